@@ -24,6 +24,13 @@ const EVERY_MS = 2000;
 const DIGITS = 12;
 const FAILURE =
   "If the new version fails before its first epoch, the last one that worked runs again.";
+const IN_PART =
+  "The app pauses after one last epoch, and continues from there under a new number: each record " +
+  "counts once. Operators that you have not named keep their program, their arguments and, " +
+  "except for sinks, their memory.";
+const ONLY_HELP =
+  "By default, the whole app is replaced. Name all operators that differ, also new ones and " +
+  "those that are gone. Separate them by commas";
 /** Time after the last change of the form until the cluster is asked what it would do. */
 const TYPING_MS = 800;
 
@@ -64,6 +71,8 @@ export class Versions {
     this.graph = { processors: [], edges: [] };
     /** The form of a new version, while it is open. @type {Job | null} */
     this.job = null;
+    /** The text in the field for the operators to replace. */
+    this.only = "";
     this.preview = new Preview();
     /** The change for which the preview was asked. */
     this.previewed = "";
@@ -156,14 +165,24 @@ export class Versions {
     this.job?.difference.close();
   }
 
+  /** The operators to replace; empty for the whole app. @returns {string[]} */
+  get part() {
+    return this.only
+      .split(",")
+      .map((it) => it.trim())
+      .filter(Boolean);
+  }
+
   /** What is different in the form; null if nothing is. @param {Job} job */
   change(job) {
-    /** @type {{binary?: string, arguments?: string[]}} */
+    /** @type {{binary?: string, arguments?: string[], only?: string[]}} */
     const body = {};
     // If a person has chosen the program that runs already, the cluster says so.
     if (job.file) body.binary = job.binary;
     if (JSON.stringify(job.arguments) !== job.first) body.arguments = job.arguments;
-    return Object.keys(body).length > 0 ? body : null;
+    if (Object.keys(body).length === 0) return null;
+    if (this.part.length > 0) body.only = this.part;
+    return body;
   }
 
   /** Asks what the change in the form would do. @param {Job} job */
@@ -223,6 +242,7 @@ export class Versions {
   /** Opens the form with the present program and arguments. @param {VersionInfo} current */
   open({ binary, arguments: given }) {
     this.job = new Job();
+    this.only = "";
     this.preview = new Preview();
     this.previewed = "";
     this.problem = "";
@@ -300,6 +320,25 @@ export class Versions {
     ];
   }
 
+  /** The field for the operators to replace. */
+  partField() {
+    return h(
+      "label",
+      { class: "field", key: "only these operators" },
+      "Replace only these operators",
+      h("input", {
+        value: this.only,
+        autocomplete: "off",
+        spellcheck: "false",
+        oninput: (/** @type {Event} */ event) => {
+          this.only = /** @type {HTMLInputElement} */ (event.target).value;
+          redraw();
+        },
+      }),
+      h("span", { class: "quiet" }, ONLY_HELP),
+    );
+  }
+
   /** @param {Job} job @param {import("../graph/dot.js").Graph} graph @param {string} name */
   form(job, graph, name) {
     let given = "--";
@@ -314,6 +353,7 @@ export class Versions {
     }
     const problem = this.problem || job.problem;
     const program = job.file ? ` ${quoted(job.file.name)}` : "";
+    const only = this.part.length > 0 ? ` --only ${quoted(this.part.join(","))}` : "";
     return [
       h("h2", null, "Change ", named(name, 60)),
       h(
@@ -329,8 +369,9 @@ export class Versions {
           },
           job.program("Without another one, the app keeps its program"),
           job.fields(),
+          this.partField(),
           this.preview.view(),
-          h("p", null, `${EFFECT} ${FAILURE}`),
+          h("p", null, `${only ? IN_PART : EFFECT} ${FAILURE}`),
           problem ? h("p", { class: "problem", role: "alert" }, said(problem)) : null,
           h(
             "div",
@@ -360,7 +401,7 @@ export class Versions {
         ),
         job.graph(graph.processors.length > 0 ? graph : null),
       ),
-      asCommand("POST", null, `update ${this.app}${program} ${given}`),
+      asCommand("POST", null, `update ${this.app}${program}${only} ${given}`),
     ];
   }
 }

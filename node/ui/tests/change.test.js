@@ -175,6 +175,31 @@ test("a running app is changed after a look at its new graph, and goes back", as
   });
 });
 
+test("a change replaces only the operators that a person names", async () => {
+  await visit({ at: "#/apps/12/versions" }, async (page, { asked }) => {
+    await press(page, "Change the app");
+    await shows(page, "The graph stays as it is.");
+    const field = page.getByLabel("Replace only these operators");
+    await field.fill("scores");
+    await shows(page, "Operators that you have not named keep their program");
+    // The names alone change nothing.
+    assert(await page.getByRole("button", { name: "Change", exact: true }).isDisabled());
+    await page.getByLabel("--scores").check();
+    await shows(page, "The new version takes over");
+
+    const again = page.waitForRequest("**/update/preview");
+    await field.fill(" scores, kim's sink,,");
+    const given = ["--topic=clicks", "--out=/data/visits", "--scores"];
+    const expected = { arguments: given, only: ["scores", "kim's sink"] };
+    assert.deepEqual((await again).postDataJSON(), expected);
+    const command = await page.locator(".command pre").last().textContent();
+    assert(command?.includes(` 12 --only 'scores,kim'\\''s sink' -- --topic=clicks`));
+    await press(page, "Change");
+    await page.waitForURL("**/#/apps/13/versions");
+    assert.deepEqual(JSON.parse(changes(asked).at(-1).body), expected);
+  });
+});
+
 test("arguments count as changed if they were typed before the form was there", async () => {
   await visit({ at: "#/apps/12/versions" }, async (page, { asked }) => {
     const go = await hold(page, "binaries/*/describe");
