@@ -79,6 +79,14 @@ export class Job {
     return options && !isLine ? write(options, this.values, this.other) : words(this.line);
   }
 
+  /**
+   * The chosen file as a command names it. Words stand in for what is not known yet.
+   * @returns {{name: string, binary: string}}
+   */
+  get inCommand() {
+    return { name: this.file?.name ?? "PROGRAM", binary: this.binary || "SHA256" };
+  }
+
   /** True if the person has changed the program or its arguments. */
   get isChanged() {
     return this.file !== null || JSON.stringify(this.arguments) !== this.first;

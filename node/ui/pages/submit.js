@@ -128,18 +128,24 @@ function form() {
 
   const isOpen = () => place().path[0] === "submit";
 
+  /** The request without its program. Throws if a field is not valid. */
+  const request = () => {
+    /** @type {Record<string, unknown>} */
+    const body = { arguments: job.arguments };
+    for (const { id, read } of [...FIELDS, ...PLACES]) {
+      const text = values[id] ?? "";
+      if (text) body[id] = read ? read(text) : text;
+    }
+    return body;
+  };
+
   const run = async () => {
     if (!job.file || isBusy) return;
     problem = "";
     isBusy = true;
     redraw();
     try {
-      /** @type {Record<string, unknown>} */
-      const body = { arguments: job.arguments };
-      for (const { id, read } of [...FIELDS, ...PLACES]) {
-        const text = values[id] ?? "";
-        if (text) body[id] = read ? read(text) : text;
-      }
+      const body = request();
       await job.ready();
       body.binary = job.binary;
       // If the answer is lost and the person tries again, one app starts.
@@ -185,7 +191,7 @@ function form() {
     );
 
   const command = () => {
-    const program = quoted(job.file?.name ?? "PROGRAM");
+    const program = quoted(job.inCommand.name);
     try {
       const given = [...FIELDS, ...PLACES].filter((it) => values[it.id]);
       const options = given.map((it) => optionOf(it, values[it.id]));
@@ -194,6 +200,17 @@ function form() {
     } catch {
       // A quote is open while the person types.
       return `submit ${program}`;
+    }
+  };
+
+  const commands = () => {
+    const program = job.inCommand;
+    try {
+      const body = { binary: program.binary, ...request() };
+      return asCommand("POST", "apps", command(), { body, program });
+    } catch {
+      // A field is not valid while the person types.
+      return asCommand("POST", null, command());
     }
   };
 
@@ -242,7 +259,7 @@ function form() {
           ),
           job.graph(null),
         ),
-        asCommand("POST", null, command()),
+        commands(),
       ];
     },
   };

@@ -343,10 +343,15 @@ export class Versions {
   form(job, graph, name) {
     let given = "--";
     let isChanged = false;
+    /** @type {import("../parts/command.js").Sent} */
+    let sent = {};
     try {
       const all = job.arguments.map(quoted).join(" ");
       given = all ? `-- ${all}` : "--no-arguments";
       isChanged = job.isChanged;
+      const body = this.change(job);
+      const program = job.file && job.inCommand;
+      sent = { body: program ? { ...body, binary: program.binary } : body, program };
       this.foresee(job);
     } catch {
       // A quote is open while the person types.
@@ -401,7 +406,12 @@ export class Versions {
         ),
         job.graph(graph.processors.length > 0 ? graph : null),
       ),
-      asCommand("POST", null, `update ${this.app}${program}${only} ${given}`),
+      asCommand(
+        "POST",
+        sent.body ? `apps/${this.app}/update` : null,
+        `update ${this.app}${program}${only} ${given}`,
+        sent,
+      ),
     ];
   }
 }

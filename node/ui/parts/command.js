@@ -16,18 +16,35 @@ export function clusterAt(page) {
 }
 
 /**
- * @param {string} method @param {string | null} path null if the request needs more than that
- * @param {string | null} gear the arguments of `gear-node`; null if it has no such command
+ * What a request sends. `body` is its JSON. `program` is a file that the nodes need first, with the
+ * digest under which they store it.
+ * @typedef {{body?: unknown, program?: {name: string, binary: string} | null}} Sent
  */
-export function asCommand(method, path, gear) {
+
+/**
+ * @param {string} method @param {string | null} path null if there is no valid request yet
+ * @param {string | null} gear the arguments of `gear-node`; null if it has no such command
+ * @param {Sent} [sent]
+ */
+export function asCommand(method, path, gear, { body, program } = {}) {
   const at = ` --cluster ${quoted(clusterAt(document.baseURI))}`;
   const header = token() ? ` -H "Authorization: Bearer $GEAR_TOKEN"` : "";
   // Options stand before the arguments of a job.
   const own = store.isJob ? null : gear?.replace(/^\S+/, (command) => command + at);
   const verb = method === "GET" ? "" : ` -X ${method}`;
+  const json = body
+    ? ` -H 'Content-Type: application/json' -d ${quoted(JSON.stringify(body))}`
+    : "";
+  // Without -g and the folder, curl reads brackets in a name as a pattern, and `-` as its input.
+  const upload =
+    program &&
+    `curl${header} -g -T ${quoted(`./${program.name}`)} ` +
+      quoted(address(`binaries/${program.binary}`));
   const lines = [
     own && `gear-node ${own}`,
-    path !== null && `curl${verb}${header} ${quoted(address(path))}`,
+    own && body && "\n# The same with curl:",
+    upload,
+    path !== null && `curl${verb}${header}${json} ${quoted(address(path))}`,
   ];
   return h(
     "details",

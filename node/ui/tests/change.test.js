@@ -1,6 +1,7 @@
 /** Drives the pages that start and change apps, against a made cluster. */
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
 
@@ -9,6 +10,19 @@ import { hold, press, shows, visit } from "./visit.js";
 
 /** What was asked for, without mere questions. @param {{path: string}[] & any[]} asked */
 const changes = (asked) => asked.filter((it) => !/\/(describe|preview)$/.test(it.path));
+
+/**
+ * The arguments that a shell gives to each `curl` of the last command on a page.
+ * @param {import("playwright-core").Page} page @returns {Promise<string[][]>}
+ */
+async function curls(page) {
+  const text = (await page.locator(".command pre").last().textContent()) ?? "";
+  const lines = text.split("\n").filter((it) => it.startsWith("curl "));
+  return lines.map((line) => {
+    const script = `curl() { printf '%s\\n' "$@"; }; ${line}`;
+    return execFileSync("sh", ["-c", script], { encoding: "utf8" }).trimEnd().split("\n");
+  });
+}
 
 test("a job of an earlier version is uploaded once, and started with its arguments", async () => {
   const cluster = new MadeCluster();
@@ -259,10 +273,37 @@ test("the command for a change that leaves no arguments removes them", async () 
     await press(page, "Change the app");
     await press(page, "Write the arguments as one line instead");
     await page.getByLabel("Arguments").fill("");
-    const command = page.locator(".command pre", { hasText: / 12 --no-arguments$/ });
+    const command = page.locator(".command pre", { hasText: / 12 --no-arguments\s/ });
     await command.waitFor({ state: "attached" });
   });
 });
+
+for (const { at, button, path } of [
+  { at: "#/submit", button: "Submit", path: "apps" },
+  { at: "#/apps/12/versions", button: "Change", path: "apps/12/update" },
+]) {
+  test(`curl sends what the button ${button} sends, whatever a person has typed`, async () => {
+    await visit({ at }, async (page, { asked, url }) => {
+      if (button === "Change") await press(page, "Change the app");
+      const name = "kim's $HOME [1]";
+      const program = { name, mimeType: "", buffer: Buffer.from("a program") };
+      await page.getByLabel("Program").setInputFiles(program);
+      await press(page, "Write the arguments as one line instead");
+      await page.getByLabel("Arguments").fill(`--topic "it's $(echo a); \`echo b\`"`);
+      const binary = createHash("sha256").update("a program").digest("hex");
+      const command = page.locator(".command pre", { hasText: binary });
+      await command.filter({ hasText: "echo b" }).waitFor({ state: "attached" });
+      const [upload, request] = await curls(page);
+      await press(page, button);
+      await page.waitForURL("**/#/apps/13{,/versions}");
+      assert.deepEqual(upload, ["-g", "-T", `./${name}`, `${url}api/v1/binaries/${binary}`]);
+      const [body] = request.splice(5, 1);
+      const options = ["-X", "POST", "-H", "Content-Type: application/json", "-d"];
+      assert.deepEqual(request, [...options, `${url}api/v1/${path}`]);
+      assert.deepEqual(JSON.parse(body), JSON.parse(changes(asked).at(-1).body));
+    });
+  });
+}
 
 test("an app is not called replaced while the next version prepares", async () => {
   const cluster = new MadeCluster();
