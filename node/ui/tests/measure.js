@@ -43,7 +43,7 @@ const COST_PAIRS = 12;
 const WINDOW_MS = 10_000;
 /** Records that the job reads in a second: so few that it never takes all cores. */
 const RATE = 20_000;
-/** An app that is not ready after this time does not run. */
+/** An app that is not ready after this time does not run, and a page does not draw. */
 const READY_MS = 60_000;
 /** Units of a second in which Linux counts processor time. */
 const TICKS = 100;
@@ -203,23 +203,34 @@ async function cost(chromium) {
     await epochs(url);
     const processes = nodes.flatMap(({ pid = 0 }) => [pid, ...children(pid)]);
     const page = await chromium.newPage();
-    /** Cores that the cluster uses while the browser shows an address. @param {string} address */
-    const cores = async (address) => {
-      await page.goto(address);
+    const box = page.locator(".graph .box:not(.old *)").first();
+    /** Cores that the cluster uses in one window. */
+    const cores = async () => {
       await pause(SETTLE_MS);
       const [before, began] = [used(processes), performance.now()];
       await pause(WINDOW_MS);
       return (1000 * (used(processes) - before)) / (performance.now() - began);
     };
-    const costs = [];
+    /** @type {{closed: number, watched: number}[]} */
+    const pairs = [];
     for (let pair = 0; pair < COST_PAIRS; pair++) {
-      const closed = await cores("about:blank");
-      const watched = await cores(`${url}#/apps/1`);
-      costs.push((100 * (watched - closed)) / availableParallelism());
+      await page.goto("about:blank");
+      const closed = await cores();
+      await page.goto(`${url}#/apps/1`);
+      // A page that shows only an error costs nothing, and would meet the target.
+      await box.waitFor({ timeout: READY_MS });
+      const watched = await cores();
+      if (!(await box.isVisible())) throw new Error("The page has lost its graph or its node");
+      pairs.push({ closed, watched });
       print(`${closed.toFixed(3)} cores without a page, ${watched.toFixed(3)} with one`);
     }
-    const share = median(costs).toFixed(2);
-    print(`an open page takes ${share} % of the machine's processor time; target 1`);
+    const closed = median(pairs.map((it) => it.closed)).toFixed(3);
+    const watched = median(pairs.map((it) => it.watched)).toFixed(3);
+    const more = median(pairs.map((it) => it.watched - it.closed));
+    const all = availableParallelism();
+    const share = ((100 * more) / all).toFixed(2);
+    print(`medians of ${COST_PAIRS} pairs: ${closed} cores without a page, ${watched} with one`);
+    print(`an open page takes ${more.toFixed(3)} of ${all} cores: ${share} %; target 1`);
   } finally {
     await endNodes(nodes);
     rmSync(folder, { recursive: true, force: true });
