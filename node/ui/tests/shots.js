@@ -37,6 +37,35 @@ const PAGES = {
   "graph-500": "#/apps/11",
   failed: "#/apps/14",
   waiting: "#/apps/15",
+  "sign-in": "#/",
+  change: "#/apps/12/versions",
+  lost: "#/apps/12",
+};
+
+/** @typedef {Awaited<ReturnType<typeof serve>>} Mock */
+/**
+ * What happens on a page before its picture. Each of these has a mock of its own.
+ * @type {Record<string, (page: import("playwright-core").Page, mock: Mock) => Promise<void>>}
+ */
+const SCENES = {
+  "sign-in": async (page, mock) => {
+    mock.token = "gear_1";
+    await page.reload();
+    await page.getByLabel("Token").waitFor();
+  },
+  change: async (page) => {
+    await page.getByRole("button", { name: "Change the app" }).click();
+    await page.getByLabel("--scores").check();
+    await page.getByLabel("Replace only these operators").fill("scores");
+    await page.getByText("The new version takes over").waitFor();
+    await page.getByText("As a command").last().click();
+    await page.evaluate("scrollTo(0, 0)");
+  },
+  lost: async (page, mock) => {
+    await page.getByRole("slider", { name: "Queues" }).waitFor();
+    mock.close();
+    await page.locator(".app.old").waitFor();
+  },
 };
 
 mkdirSync(FOLDER, { recursive: true });
@@ -50,6 +79,7 @@ const wanted = /** @type {const} */ (["light", "dark"]).flatMap((theme) =>
       theme,
       width,
       at,
+      scene: SCENES[name],
       name: `${name}-${theme}-${width}`,
     })),
   ),
@@ -57,22 +87,25 @@ const wanted = /** @type {const} */ (["light", "dark"]).flatMap((theme) =>
 const left = wanted.filter((it) => PATTERN.test(it.name));
 while (left.length > 0) {
   const work = await Promise.all(
-    left.splice(0, AT_ONCE).map(async ({ theme, width, at, name }) => {
+    left.splice(0, AT_ONCE).map(async ({ theme, width, at, scene, name }) => {
       // Pages of one context share the six connections that a browser opens to a server.
       const context = await chromium.newContext({
         colorScheme: theme,
         viewport: { width, height: width > 700 ? 900 : 800 },
       });
       const page = await context.newPage();
-      await page.goto(mock.url + at);
-      return { context, page, name };
+      const own = scene ? await serve() : null;
+      await page.goto((own ?? mock).url + at);
+      if (own) await scene(page, own);
+      return { context, page, name, own };
     }),
   );
   // Rates need a few looks at the counters.
   await new Promise((resolve) => setTimeout(resolve, 4500));
-  for (const { context, page, name } of work) {
+  for (const { context, page, name, own } of work) {
     await page.screenshot({ path: join(FOLDER, `${name}.png`), fullPage: true });
     await context.close();
+    own?.close();
   }
 }
 await chromium.close();
