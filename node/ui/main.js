@@ -33,7 +33,7 @@ const WRONG =
 const REVOKED =
   "The node does not accept your token any more: it was revoked, or belongs to another cluster. " +
   "The figures below are old.";
-const RETRIES = "The page connects again by itself: ";
+const RETRIES = "The page connects again by itself.";
 const LOST_JOB = "The job does not answer. If it has ended, its terminal says how.";
 const OF_JOB = "Open the address that the job has printed. It has a new token after each start.";
 /** Characters of a reason that appear under the pointer. */
@@ -204,7 +204,9 @@ function banners() {
       ? h(
           "p",
           { key: "lost", class: "banner", role: "alert" },
-          isJob ? LOST_JOB : [lost.code === "not_a_node" ? "" : RETRIES, said(lost.message)],
+          isJob
+            ? LOST_JOB
+            : [said(lost.message), lost.code === "not_a_node" ? null : [h("br", null), RETRIES]],
         )
       : null,
     !lost && waits && !cluster?.stale

@@ -245,7 +245,12 @@ function header({ watch, summary, view, committed }) {
 /** Says how old the figures are, if they are not of this moment. @param {Watch} watch */
 function freshness(watch) {
   const { summary, view, problem, at } = watch;
-  const age = at > 0 ? `The figures are ${seconds((Date.now() - at) / 1000)} old: ` : "";
+  const old = `The figures are ${seconds((Date.now() - at) / 1000)} old`;
+  const age = at > 0 ? `${old}: ` : "";
+  // The top of the page has the reason already.
+  if (at > 0 && problem?.code === "unreachable" && store.lost?.code === "unreachable") {
+    return h("p", { class: "problem" }, `${old}.`);
+  }
   if (problem) {
     return h("p", { class: "problem", role: "alert" }, age, said(problem.message));
   }
