@@ -173,7 +173,7 @@ export class Processes {
         gaps > 0
           ? sign("failed", several(gaps, "gap"))
           : sign("runs", checked > 0 ? "Nothing is missing" : "Nothing was compared yet"),
-        ` ${several(checked, "check")} of what was sent with what arrived: ` +
+        `. ${several(checked, "check")} of what was sent with what arrived: ` +
           `${gaps > 0 ? several(gaps, "gap") : "no gaps"}, ${doubles}.`,
       ),
       this.links.view(links),

@@ -85,7 +85,7 @@ export class Time {
     /** @type {Table<Row>} */
     this.table = new Table({
       name: "times",
-      sort: "time",
+      sort: "-behind",
       key: (row) => row.id,
       text: (row) => `${clip(row.name, 500)} ${row.kind}`,
       empty: "The graph is not known yet.",
