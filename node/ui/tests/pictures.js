@@ -13,7 +13,8 @@ import { pause } from "./nodes.js";
 import { serve } from "./server.js";
 
 const FOLDER = fileURLToPath(new URL("../../../docs/images", import.meta.url));
-const VIEW = { width: 1240, height: 704 };
+/** Has room for the main figures in one row, and for the whole charts. */
+const VIEW = { width: 1320, height: 714 };
 /** Time for a few reports, from which the page knows its rates. */
 const SETTLE_MS = 4500;
 
