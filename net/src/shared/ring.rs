@@ -36,7 +36,7 @@ use super::memory::Memory;
 /// of the batch has less than 15 KiB.
 pub(super) const SLOT_BYTES: usize = 64 * 1_024;
 /// Pieces of at least this length begin a read of their own: a copy of shorter ones costs less than
-/// another read.
+/// another read. They also do not enter the writer's cache, which would delay a short one.
 const LONG_BYTES: usize = 16 * 1_024;
 /// Slots of a ring: as many batches as an event loop reads at once if its process is slow. While
 /// the reader keeps up, one or two are in use.
@@ -147,7 +147,12 @@ impl Writer {
         let mut bytes = 0;
         for piece in parts.into_iter().flat_map(|part| part.chunks(SLOT_BYTES)) {
             let Some(at) = self.place(piece.len()) else { break };
-            self.ring.memory.write(self.ring.start + DATA_AT + at, piece);
+            let to = self.ring.start + DATA_AT + at;
+            if piece.len() >= LONG_BYTES {
+                self.ring.memory.write_past_cache(to, piece);
+            } else {
+                self.ring.memory.write(to, piece);
+            }
             let described = ((at as u64) << 32) | piece.len() as u64;
             self.ring.piece(self.written).store(described, Ordering::Relaxed);
             self.written += 1;
