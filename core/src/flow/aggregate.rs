@@ -268,7 +268,8 @@ where
     }
 
     /// Processes some records, in several loops, so that the memory that one look-up waits for is
-    /// fetched together with that of the next ones. False after the last record.
+    /// fetched together with that of the next ones. One loop in which the steps of 256 records
+    /// overlap was no faster. False after the last record.
     ///
     /// If a key function panics, the records before it have not been added and come again.
     #[inline]

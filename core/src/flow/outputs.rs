@@ -212,26 +212,30 @@ impl Outputs {
     #[inline(always)]
     pub fn push<T: Record>(&mut self, port: usize, lane: usize, meta: Meta, view: &T::View<'_>) {
         let record = self.record;
-        let place = &mut self.ports[port].lanes[lane];
-        if place.record != record {
-            place.record = record;
-            if place.batch.len() >= place.full_bytes || place.batch.is_empty() {
-                self.renew(port, lane);
-            }
-            let place = &mut self.ports[port].lanes[lane];
-            place.mark = place.batch.mark();
-            place.batch.push_ahead::<T>(meta.at, view);
-        } else {
-            if place.batch.len() >= place.full_bytes {
-                self.split(port, lane);
-            }
-            self.ports[port].lanes[lane].batch.push_ahead::<T>(meta.at, view);
+        let mut place = &mut self.ports[port].lanes[lane];
+        if place.batch.len() >= place.full_bytes || place.batch.is_empty() {
+            place = self.make_room(port, lane);
         }
+        if place.record != record {
+            (place.record, place.mark) = (record, place.batch.mark());
+        }
+        place.batch.push_ahead::<T>(meta.at, view);
+    }
+
+    /// Prepares a lane that is full or empty for the next record.
+    #[cold]
+    fn make_room(&mut self, port: usize, lane: usize) -> &mut Lane {
+        let place = &self.ports[port].lanes[lane];
+        if place.record != self.record {
+            self.renew(port, lane);
+        } else if place.batch.len() >= place.full_bytes {
+            self.split(port, lane);
+        }
+        &mut self.ports[port].lanes[lane]
     }
 
     /// Begins another batch in the middle of a record's output: one record can emit more than a
     /// link carries at once.
-    #[cold]
     fn split(&mut self, port: usize, lane: usize) {
         let record = self.record;
         let empty = self.empty_batch(port, lane);
@@ -248,7 +252,6 @@ impl Outputs {
     }
 
     /// Seals a full lane and gives an empty one a buffer.
-    #[cold]
     fn renew(&mut self, port: usize, lane: usize) {
         if !self.ports[port].lanes[lane].batch.is_empty() {
             self.seal(port, lane);

@@ -83,33 +83,36 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         let most = context.files.records_per_turn();
         let has_claims = self.claims.is_some();
         for _ in 0..RECORDS_PER_SLICE.min(most) {
-            let advance = match has_claims {
-                false => self.source.advance(&mut context),
-                true => self.advance_within_claims(&mut context),
-            };
-            match advance? {
-                Advance::Record => {
-                    self.records += 1;
-                    let (meta, view) = self.source.current();
-                    if meta.partition != partition {
-                        partition = meta.partition;
-                        self.places.enter(partition, self.records - 1);
-                        self.next.outputs().stir();
-                        if let Some(clocks) = self.next.clocks() {
-                            clocks.on_batch(partition, now);
-                        }
-                    }
-                    self.next.outputs().begin_record();
-                    self.pushing = true;
-                    self.next.push(meta, view);
-                    self.pushing = false;
-                    if let Some(clocks) = self.next.clocks()
-                        && clocks.wants_number()
-                    {
-                        clocks.number(self.places.number(self.records));
-                    }
+            // Each branch looks at its own result: a common one would be copied for each record.
+            if has_claims {
+                match self.advance_within_claims(&mut context)? {
+                    Advance::Record => {}
+                    other => return self.without_record(other, now),
                 }
-                other => return self.without_record(other, now),
+            } else {
+                match self.source.advance(&mut context)? {
+                    Advance::Record => {}
+                    other => return self.without_record(other, now),
+                }
+            }
+            self.records += 1;
+            let (meta, view) = self.source.current();
+            if meta.partition != partition {
+                partition = meta.partition;
+                self.places.enter(partition, self.records - 1);
+                self.next.outputs().stir();
+                if let Some(clocks) = self.next.clocks() {
+                    clocks.on_batch(partition, now);
+                }
+            }
+            self.next.outputs().begin_record();
+            self.pushing = true;
+            self.next.push(meta, view);
+            self.pushing = false;
+            if let Some(clocks) = self.next.clocks()
+                && clocks.wants_number()
+            {
+                clocks.number(self.places.number(self.records));
             }
         }
         Ok(None)
