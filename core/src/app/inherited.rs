@@ -11,7 +11,6 @@ use super::master::{AppMaster, Run};
 use super::outcome::Outcome;
 use crate::checkpoint::plan::{AppPlan, Guarantee, ProcessorPlan};
 use crate::checkpoint::record::TaskKey;
-use crate::dag::graph::spread;
 use crate::effect::Effect;
 use crate::fault::Faults;
 use crate::id::{AppTerm, Attempt, ExecutorId, ProcessorId, TaskId};
@@ -159,7 +158,6 @@ impl<F: Faults> AppMaster<F> {
                 fresh.insert(it.id);
             }
         }
-        spread(&self.plan.edges, &mut fresh, false);
         paused.retain(|task, _| !fresh.contains(&task.processor));
         for (task, (executor, attempt)) in paused {
             self.scaling.kept.insert(task, attempt);

@@ -25,7 +25,7 @@ use crate::checkpoint::history::History;
 use crate::checkpoint::plan::{AppPlan, Guarantee, Placement, ProcessorPlan};
 use crate::checkpoint::record::{EpochRecord, TaskKey};
 use crate::control::AppSpec;
-use crate::dag::graph::spread;
+use crate::dag::graph::add_connected;
 use crate::dag::{Edge, Graph, Partitioner};
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults, Rare};
@@ -181,7 +181,7 @@ impl<F: Faults> AppMaster<F> {
         let changes = self.plan.processors.iter().zip(&other);
         let changes = changes.filter(|(processor, tasks)| processor.parallelism != **tasks);
         let mut replaced = changes.map(|(processor, _)| processor.id).collect();
-        spread(&self.plan.edges, &mut replaced, true);
+        add_connected(&self.plan.edges, &mut replaced);
         let most = F::choose(Rare::PauseDeadline, PAUSE_DEADLINE, &[millis(50), seconds(1)]);
         let (step, deadline) = (Step::Drain, Some(now + most));
         let trouble = String::new();
@@ -353,9 +353,9 @@ impl<F: Faults> AppMaster<F> {
         self.fleet.as_ref().is_some_and(|fleet| fleet.is_ready() && fits(fleet))
     }
 
-    /// The paused tasks that go on with what they hold, each with its attempt: those that get
-    /// nothing from a task that is replaced. Sinks are not among them, because what they write
-    /// belongs to an attempt.
+    /// The paused tasks that go on with what they hold, each with its attempt: those of the
+    /// processors that keep their number of tasks. Sinks are not among them, because what they
+    /// write belongs to an attempt.
     fn tasks_that_go_on(&self, change: &Change) -> BTreeMap<TaskId, Attempt> {
         let Some(run) = &self.run else { return BTreeMap::new() };
         let has_ended = |processor: &ProcessorPlan| {
@@ -368,7 +368,6 @@ impl<F: Faults> AppMaster<F> {
                 fresh.insert(processor.id);
             }
         }
-        spread(&self.plan.edges, &mut fresh, false);
         let goes_on = |task: &TaskId| {
             change.replaced.contains(&task.processor) && !fresh.contains(&task.processor)
         };

@@ -122,13 +122,12 @@ pub(crate) fn joined_tasks(
     })
 }
 
-/// Adds everything that these processors write to, directly or through others. With `both`, also
-/// everything that they read from.
-pub(crate) fn spread(edges: &[Edge], found: &mut BTreeSet<ProcessorId>, both: bool) {
+/// Adds everything that these processors write to or read from, directly or through others.
+pub(crate) fn add_connected(edges: &[Edge], found: &mut BTreeSet<ProcessorId>) {
     loop {
         let before = found.len();
         for edge in edges {
-            if found.contains(&edge.from) || both && found.contains(&edge.to) {
+            if found.contains(&edge.from) || found.contains(&edge.to) {
                 found.extend([edge.from, edge.to]);
             }
         }

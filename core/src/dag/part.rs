@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 
 use super::diff::{GraphDiff, diff};
-use super::graph::{Graph, Kind, Partitioner, spread};
+use super::graph::{Graph, Kind, Partitioner};
 use super::scale::{ScaleError, find, listed};
 use crate::id::ProcessorId;
 
@@ -24,10 +24,10 @@ pub enum PartError {
         /// The names of the processors.
         others: String,
     },
-    /// All processors are replaced, or read from those that are.
+    /// All processors are replaced, or are sinks.
     #[error(
-        "everything else reads from {part}, so nothing could run on: leave out --only to replace \
-         the whole app"
+        "the job has only sinks besides {part}, so nothing could run on: leave out --only to \
+         replace the whole app"
     )]
     Everything {
         /// The names of the processors that were to be replaced.
@@ -156,14 +156,10 @@ fn others(old: &Graph, new: &Graph, part: &BTreeSet<String>) -> BTreeSet<String>
     others
 }
 
-/// The processors whose tasks go on with what they hold if this part is replaced: those that read
-/// nothing from it. Sinks are not among them, because what they write belongs to an attempt.
+/// The processors whose tasks go on with what they hold if this part is replaced: all others, but
+/// for the sinks, because what they write belongs to an attempt.
 #[must_use]
 pub fn going_on(graph: &Graph, part: &BTreeSet<String>) -> BTreeSet<String> {
-    let is_fresh = |uid: &String| part.contains(uid);
-    let fresh = graph.with_ids().filter(|(_, it)| is_fresh(&it.uid) || it.kind == Kind::Sink);
-    let mut fresh: BTreeSet<ProcessorId> = fresh.map(|(id, _)| id).collect();
-    spread(&graph.edges, &mut fresh, false);
-    let others = graph.with_ids().filter(|(id, _)| !fresh.contains(id));
-    others.map(|(_, it)| it.uid.clone()).collect()
+    let others = graph.processors.iter().filter(|it| !part.contains(&it.uid));
+    others.filter(|it| it.kind != Kind::Sink).map(|it| it.uid.clone()).collect()
 }

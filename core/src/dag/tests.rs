@@ -145,11 +145,12 @@ fn a_part_has_all_that_differs_and_what_deals_records_to_it() {
     assert_eq!(replaced(&old, &new, "alarm"), Ok(vec!["alarm".into()]));
     let on = |part: &str| part::going_on(&new, &[part.to_string()].into());
     assert_eq!(on("alarm").into_iter().collect::<Vec<_>>(), ["count", "deal", "read"]);
-    assert_eq!(on("read").len(), 0);
+    assert_eq!(on("read").into_iter().collect::<Vec<_>>(), ["count", "deal"]);
     let others = replaced(&old, &new, "count");
     assert_eq!(others, Err(PartError::Others { others: "alarm".into() }));
-    let everything = replaced(&old, &old, "read");
-    assert_eq!(everything, Err(PartError::Everything { part: "read".into() }));
+    assert_eq!(replaced(&old, &old, "read"), Ok(vec!["read".into()]));
+    let everything = part(&old, &old, [].into(), &["read".into(), "count".into()]);
+    assert_eq!(everything, Err(PartError::Everything { part: "read, count".into() }));
     let known = "alarm, count, deal, read, show".to_string();
     let unknown = ScaleError::Unknown { name: "rank".into(), known };
     assert_eq!(replaced(&old, &new, "rank"), Err(PartError::Name(unknown)));

@@ -6,7 +6,6 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::wiring::inputs;
 use super::{Executor, Program};
 use crate::dag::part::written;
 use crate::dag::{Edge, Graph, Kind, Partitioner, Processor};
@@ -35,9 +34,9 @@ pub(super) struct Shape {
     pub(super) edges: Vec<Edge>,
 }
 
-/// An input of a processor: who writes it, with how many tasks, from which output, how its records
-/// are dealt, and at which input they arrive.
-type InputEdge<'a> = (&'a str, u32, u32, &'a Partitioner, u32);
+/// An input of a processor: who writes it, from which output, how its records are dealt, and at
+/// which input they arrive.
+type InputEdge<'a> = (&'a str, u32, &'a Partitioner, u32);
 
 impl<F: Faults> Executor<F> {
     /// From now on, the executor works for another version of the app. Its tasks wait until the app
@@ -99,7 +98,10 @@ fn renumber<F: Faults>(task: &mut Task<F>, before: &Graph, now: &Graph) -> bool 
     let (old, is) = (was.processor, TaskId { processor, index: was.index });
     let same = sources(before, old).eq(sources(now, processor))
         && written(before, old) == written(now, processor);
-    same && task.renumber(is, &inputs(now, is))
+    if same {
+        task.renumber(is);
+    }
+    same
 }
 
 /// The inputs of a processor, in the order in which its tasks know them.
@@ -107,7 +109,7 @@ fn sources(graph: &Graph, of: ProcessorId) -> impl Iterator<Item = InputEdge<'_>
     let edges = graph.edges.iter().filter(move |edge| edge.to == of);
     edges.filter_map(|edge| {
         let from = graph.processor(edge.from)?;
-        Some((&*from.uid, from.parallelism, edge.output, &edge.partitioner, edge.input))
+        Some((&*from.uid, edge.output, &edge.partitioner, edge.input))
     })
 }
 

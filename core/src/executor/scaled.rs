@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::wiring::{outputs, store_prefix};
+use super::wiring::{inputs, outputs, store_prefix};
 use super::{Deployed, Executor, Program};
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
@@ -90,8 +90,8 @@ impl<F: Faults> Executor<F> {
             false => (term, attempt),
         };
         let prefix = store_prefix(&info.uid, info.task, of_term, of_attempt);
-        let outputs = outputs(&self.program.graph, info.task);
-        there.task.go_on(attempt, prefix, outputs, fx);
+        let (graph, task) = (&self.program.graph, info.task);
+        there.task.go_on(attempt, prefix, inputs(graph, task), outputs(graph, task), fx);
         (there.attempt, there.term) = (attempt, term);
         self.tasks.push(there);
     }

@@ -62,8 +62,9 @@ pub enum Command {
 impl Command {
     /// The first version of the protocol that has [`Self::Scale`].
     pub const SCALE_SINCE: u16 = 6;
-    /// The first version of the protocol that has [`Self::Leave`].
-    pub const LEAVE_SINCE: u16 = 7;
+    /// The first version of the protocol whose executors can go on after [`Self::Leave`]. Those of
+    /// versions 7 to 9 know the command, but cannot give a task other senders.
+    pub const LEAVE_SINCE: u16 = 10;
     /// The first version of the protocol that has [`Self::ReplayGroup`] and [`Self::DropGroup`].
     pub const GROUPS_SINCE: u16 = 8;
 }

@@ -27,7 +27,8 @@ use crate::id::AppTerm;
 /// and version 9 [`ControlMessage::Successor`] and [`Request::CallOff`]. No process sends them to
 /// one that cannot read them, so version 2 is still read.
 ///
-/// Version 6 adds [`ProgressReport`](crate::control::ControlMessage::ProgressReport).
+/// Version 6 adds [`ProgressReport`](crate::control::ControlMessage::ProgressReport). With
+/// version 10, an executor can let a task go on whose senders are replaced.
 ///
 /// [`Request::CallOff`]: crate::control::Request::CallOff
 /// [`Request::Forget`]: crate::control::Request::Forget
@@ -38,7 +39,7 @@ use crate::id::AppTerm;
 /// [`Command::ReplayGroup`]: crate::host::command::Command::ReplayGroup
 /// [`ControlMessage::Successor`]: crate::control::ControlMessage::Successor
 /// [`ControlMessage::TroubledReport`]: crate::control::ControlMessage::TroubledReport
-pub const VERSIONS: Versions = Versions { lowest: 2, highest: 9 };
+pub const VERSIONS: Versions = Versions { lowest: 2, highest: 10 };
 
 /// A range of protocol versions, including both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -5,8 +5,9 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::input::Input;
+use super::input::{Input, Queued};
 use super::{Phase, Task};
+use crate::clock::InputClock;
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
 use crate::flow::logic::{Logic, TaskInfo};
@@ -28,8 +29,8 @@ impl<F: Faults> Task<F> {
     /// True if nothing has come to the task and nothing was sent by it since the barrier of this
     /// epoch. Then it holds exactly what the epoch's record says.
     pub(crate) fn pauses_at(&mut self, epoch: Epoch) -> bool {
-        let is_quiet = |input: &Input| input.queue.is_empty() && input.records == 0 && !input.ended;
-        let has_rested = self.inputs.iter().all(is_quiet)
+        let has_rested = !self.has_read_on
+            && self.queued.items == 0
             && self.replays.is_idle()
             && self.logic.outputs().is_quiet();
         self.phase == Phase::Running
@@ -66,27 +67,19 @@ impl<F: Faults> Task<F> {
         self.snapshots.put_off_full(now + SUCCESSOR_PATIENCE);
     }
 
-    /// Gives a task that pauses its numbers in another version of the app. False if its inputs are
-    /// others than before.
-    pub(crate) fn renumber(&mut self, task: TaskId, inputs: &[(ChannelId, u32)]) -> bool {
-        let ports = self.inputs.iter().map(|input| input.port);
-        if !ports.eq(inputs.iter().map(|(_, port)| *port)) {
-            return false;
-        }
-        for (input, (channel, _)) in self.inputs.iter_mut().zip(inputs) {
-            input.id = *channel;
-        }
+    /// Gives a task that pauses its number in another version of the app.
+    pub(crate) fn renumber(&mut self, task: TaskId) {
         self.info.task = task;
         self.snapshots.renumber(task);
-        true
     }
 
-    /// Lets a task that pauses go on in a later attempt, with these outputs and in this folder of
+    /// Lets a task that pauses go on in a later attempt, with these channels and in this folder of
     /// the store. Like a task that was restored, it waits for the order to run.
     pub(crate) fn go_on(
         &mut self,
         attempt: Attempt,
         store_prefix: String,
+        inputs: Vec<(ChannelId, u32)>,
         outputs: Outputs,
         fx: &mut Vec<Effect>,
     ) {
@@ -95,6 +88,9 @@ impl<F: Faults> Task<F> {
         self.snapshots.go_on(attempt, store_prefix);
         self.logic.outputs().rewire(outputs);
         self.outgoing = self.logic.outputs().channels().collect();
+        if !self.is_source && !F::has(Fault::KeepOldInputs) {
+            self.read_from(inputs);
+        }
         // The senders begin again with full credit.
         self.credits.clear();
         self.stopped = F::has(Fault::StayPaused);
@@ -103,5 +99,17 @@ impl<F: Faults> Task<F> {
         let TaskInfo { task, .. } = self.info;
         let message = Message::Ready { task, attempt };
         fx.push(Effect::Send { to: Place::AppMaster, message });
+    }
+
+    /// From now on, the task reads these channels. Their senders may be other tasks than before, so
+    /// each has to say again how far its event time is, and that it is idle or has ended. Until
+    /// then, the clock stays where it is, and the readers of this task wait for it.
+    fn read_from(&mut self, inputs: Vec<(ChannelId, u32)>) {
+        self.clock = InputClock::starting_at(inputs.len(), self.clock.current());
+        self.inputs = inputs.into_iter().map(|(id, port)| Input::new(id, port)).collect();
+        self.queued = Queued::default();
+        (self.served, self.aligned_before) = (0, 0);
+        (self.idle_sent, self.forward_idle) = (false, false);
+        self.logic.outputs().forget_idleness();
     }
 }

@@ -127,6 +127,8 @@ pub struct Task<F: Faults = NoFaults> {
     asked: VecDeque<EpochStart>,
     /// True if it has passed the last barrier of a stop. The app would repeat what follows.
     stopped: bool,
+    /// True if it has taken anything else than barriers since its last snapshot began.
+    has_read_on: bool,
     waits_until: Option<Time>,
     credits: Vec<(ChannelId, u64, Vec<u8>)>,
     idle_sent: bool,
@@ -213,6 +215,7 @@ impl<F: Faults> Task<F> {
             realign: false,
             asked: VecDeque::new(),
             stopped: false,
+            has_read_on: false,
             waits_until: None,
             credits: Vec::new(),
             idle_sent: false,
@@ -244,7 +247,9 @@ impl<F: Faults> Task<F> {
     pub fn run(&mut self) {
         if self.phase == Phase::Ready {
             self.phase = Phase::Running;
-            self.logic.outputs().repeat_clock();
+            if !F::has(Fault::KeepClockSecret) {
+                self.logic.outputs().repeat_clock();
+            }
         }
     }
 
@@ -535,6 +540,7 @@ impl<F: Faults> Task<F> {
     }
 
     fn take(&mut self, input: usize, item: Item, world: &mut World<'_>) -> Result<(), TaskError> {
+        self.has_read_on |= !matches!(item, Item::Barrier(_));
         match item {
             Item::Batch(batch) => {
                 // It had finished, and a new version of the job gives it more to read.
@@ -630,6 +636,7 @@ impl<F: Faults> Task<F> {
         }
         self.forward();
         self.stopped |= start.stop;
+        self.has_read_on = false;
         let mut cx = world.cx(&mut self.io);
         let replayed = self.replays.capture(start.epoch);
         self.snapshots.begin(start, false, replayed, self.logic.as_mut(), &mut cx)?;

@@ -15,7 +15,8 @@ use gear_core::flow::push::{Guard, Pause};
 use gear_core::host::NoFaults;
 use gear_core::id::{AppTerm, Attempt, ChannelId, Epoch, ExecutorId, ProcessorId, TaskId, Token};
 use gear_core::message::{
-    Deployment, EpochStart, Input, Item, Message, Partition, TaskDeployment, TaskPhase, TaskReport,
+    Barrier, Deployment, EpochStart, Input, Item, Message, Partition, TaskDeployment, TaskPhase,
+    TaskReport,
 };
 use gear_core::task::{QuarantinePolicy, TaskOptions, World};
 use gear_core::time::{Duration, EventTime, Time, WallTime, seconds};
@@ -138,6 +139,17 @@ impl Rig {
             self.with(|executor, world, fx| executor.run(world, fx));
         }
         std::mem::take(&mut self.fx)
+    }
+
+    /// Gives the first operator an item of one of its senders, and returns what it sends itself.
+    fn receive(&mut self, from: u32, number: u64, item: Item) -> Vec<Item> {
+        let channel = ChannelId { edge: 0, from, to: 0 };
+        self.say(Message::Item { channel, attempt: attempt(number), item });
+        let sent = self.turns().into_iter().filter_map(|effect| match effect {
+            Effect::Send { message: Message::Item { item, .. }, .. } => Some(item),
+            _ => None,
+        });
+        sent.collect()
     }
 
     fn report(&mut self, term: u64) -> Option<Vec<TaskReport>> {
@@ -301,6 +313,53 @@ fn a_source_that_pauses_goes_on_with_more_readers() {
         _ => None,
     });
     assert_eq!(readers.collect::<BTreeSet<u32>>(), [0, 1].into());
+}
+
+/// Lets an operator pause with an epoch, perhaps get another item, and go on with two senders
+/// instead of one. Returns it when it runs again, and whether it had anything to restore.
+fn with_more_senders(after_barrier: Option<Item>) -> (Rig, bool) {
+    let mut app = App::new("behind", (), Settings { parallelism: 1, key_groups: 16 });
+    let numbers = app.source("numbers", Numbers { partitions: 2, len: 9 }).rebalance();
+    numbers.inspect("look", |_| {}).sink("copy", epochs());
+    let mut rig = Rig::of(app.finish().expect("a job"), Pause::default());
+    let operator = task(1, 0);
+    let placement = |senders: u32| {
+        let others = (0..senders).map(|index| task(0, index)).chain([task(2, 0)]);
+        others.map(|task| (task, ELSEWHERE)).chain([(operator, HERE)]).collect()
+    };
+    rig.place(1, 1, placement(1));
+    rig.run(1);
+    let start = EpochStart { epoch: Epoch(1), base: None, stop: true };
+    let barrier = Item::Barrier(Barrier { start, records: 0, born: WallTime(0) });
+    for item in [Item::Watermark(EventTime(5)), barrier].into_iter().chain(after_barrier) {
+        rig.receive(0, 1, item);
+    }
+    let (kept, tasks) = ([(operator, attempt(1))].into(), vec![2, 1, 1]);
+    rig.say(Message::Parallelism { term: AppTerm(1), attempt: attempt(2), tasks, kept });
+    let Message::Deploy(mut next) = rig.order(1, 2, placement(2)) else { panic!("it is one") };
+    next.epoch = Epoch(1);
+    rig.say(Message::Deploy(next));
+    // Only a task that goes on is ready before its first turn.
+    let is_restored = rig.fx.is_empty();
+    rig.run(2);
+    (rig, is_restored)
+}
+
+#[test]
+fn an_operator_that_goes_on_keeps_its_clock_and_waits_for_each_new_sender() {
+    let (mut rig, is_restored) = with_more_senders(None);
+    assert!(!is_restored);
+    let watermark = |at| Item::Watermark(EventTime(at));
+    assert_eq!(rig.receive(0, 2, watermark(9)), [watermark(5)], "the other one may be behind");
+    assert_eq!(rig.receive(1, 2, watermark(3)), []);
+    assert_eq!(rig.receive(1, 2, watermark(7)), [watermark(7)]);
+}
+
+#[test]
+fn an_operator_that_has_read_behind_the_last_barrier_is_restored() {
+    for item in [Item::Watermark(EventTime(6)), Item::End] {
+        assert!(with_more_senders(Some(item.clone())).1, "{item:?}");
+    }
 }
 
 #[test]

@@ -33,8 +33,8 @@ impl NewPart {
         let on = going_on(new, &self.processors);
         let on: Vec<String> = on.into_iter().map(|uid| format!("`{uid}`")).collect();
         let on = format!(
-            "these operators keep running with their state: {}; all others restart from the last \
-             epoch",
+            "these operators keep running with their state, unless they ask a service or get \
+             another input: {}; all others restart from the last epoch",
             on.join(", ")
         );
         let s = if self.more == 1 { "" } else { "s" };
@@ -125,9 +125,8 @@ impl Api {
         let knows = |job: &Description| job.wire.highest >= Command::LEAVE_SINCE;
         let known = graphs.zip(streams).filter(|_| knows(&before) && knows(&after));
         let Some(((old, new), (old_streams, new_streams))) = known else {
-            let what = "one of the two versions does not say enough about its job to replace only \
-                        a part of it, because it was built with an earlier version of Gear: leave \
-                        out --only";
+            let what = "one of the two versions can only be replaced as a whole, because it was \
+                        built with an earlier version of Gear: leave out --only";
             return Err(refused(what.into()));
         };
         let replaced = app.spec.part().unwrap_or_default().processors;

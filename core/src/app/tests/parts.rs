@@ -34,23 +34,23 @@ fn next_plan(executors: u32) -> AppPlan {
 
 #[test]
 fn the_next_version_goes_on_with_the_tasks_that_it_does_not_replace() {
-    let led = left();
-    let (store, paused) = (led.store.clone(), led.tasks.clone());
-    let mut next = Led::begin(next_plan(3), 3, store, BTreeMap::new(), paused);
-    let kept = next.said.iter().find_map(|message| match message {
-        Message::Parallelism { kept, .. } => Some(kept.clone()),
-        _ => None,
-    });
-    let stays = |task: &TaskId| [READ, ALONE].contains(&task.processor);
-    let before = led.tasks.iter().filter(|(task, _)| stays(task));
-    assert_eq!(kept, Some(before.map(|(task, it)| (*task, it.attempt)).collect()));
-    for (task, it) in &next.tasks {
-        let before = &led.tasks[task];
-        assert!(!stays(task) || it.executor == before.executor, "{task:?} has moved");
-        let is_new = it.executor == ExecutorId(2);
-        assert!(task.processor != COUNT || is_new, "an old executor has the old code");
+    for (name, replaced, other) in [("count", COUNT, READ), ("read", READ, COUNT)] {
+        let led = left();
+        let (store, paused) = (led.store.clone(), led.tasks.clone());
+        let plan = AppPlan { replaced: [name.to_string()].into(), ..next_plan(3) };
+        let mut next = Led::begin(plan, 3, store, BTreeMap::new(), paused);
+        let stays = |task: &TaskId| [other, ALONE].contains(&task.processor);
+        let before = led.tasks.iter().filter(|(task, _)| stays(task));
+        let before = before.map(|(task, it)| (*task, it.attempt)).collect();
+        assert_eq!(Led::kept(&next.said).map(|(_, kept)| kept), Some(before));
+        for (task, it) in &next.tasks {
+            let before = &led.tasks[task];
+            assert!(!stays(task) || it.executor == before.executor, "{task:?} has moved");
+            let is_new = it.executor == ExecutorId(2);
+            assert!(task.processor != replaced || is_new, "an old executor has the old code");
+        }
+        next.commit(Epoch(5));
     }
-    next.commit(Epoch(5));
 }
 
 #[test]

@@ -319,6 +319,14 @@ impl Led {
         said
     }
 
+    /// The numbers of tasks that these messages announce first, and the tasks that go on then.
+    pub(super) fn kept(said: &[Message]) -> Option<(Vec<u32>, BTreeMap<TaskId, Attempt>)> {
+        said.iter().find_map(|message| match message {
+            Message::Parallelism { tasks, kept, .. } => Some((tasks.clone(), kept.clone())),
+            _ => None,
+        })
+    }
+
     /// The tasks of the deployments in these messages.
     pub(super) fn given(said: &[Message]) -> BTreeSet<(ProcessorId, u32)> {
         let deployments = said.iter().filter_map(|message| match message {
@@ -387,10 +395,7 @@ fn only_tasks_that_streams_join_to_the_changed_ones_are_replaced() {
     assert_eq!(led.scale("count", 3), [(7, Ok(Epoch(4)))]);
     let said = &led.said[said..];
     assert_eq!(Led::given(said), tasks(&[(READ, 2), (COUNT, 3), (OUT, 2)]));
-    let kept = said.iter().find_map(|message| match message {
-        Message::Parallelism { tasks, kept, .. } => Some((tasks.clone(), kept.clone())),
-        _ => None,
-    });
+    let kept = Led::kept(said);
     let read = (0..2).map(|index| TaskId { processor: READ, index });
     let read = read.map(|task| (task, before[&task].attempt)).collect();
     assert_eq!(kept, Some(([2, 3, 2, 1].into(), read)), "sources hold what they held");
@@ -400,6 +405,17 @@ fn only_tasks_that_streams_join_to_the_changed_ones_are_replaced() {
     });
     assert_eq!(paused, Some((Epoch(3), 2)), "the other source reads on");
     assert_eq!(led.counted(), 3);
+    led.commit(Epoch(6));
+}
+
+#[test]
+fn tasks_behind_the_changed_ones_hold_what_they_held() {
+    let mut led = Led::running();
+    let (before, said) = (led.tasks.clone(), led.said.len());
+    assert_eq!(led.scale("read", 1), [(7, Ok(Epoch(4)))]);
+    let count = (0..2).map(|index| TaskId { processor: COUNT, index });
+    let count = count.map(|task| (task, before[&task].attempt)).collect();
+    assert_eq!(Led::kept(&led.said[said..]), Some(([1, 2, 2, 1].into(), count)));
     led.commit(Epoch(6));
 }
 

@@ -21,6 +21,11 @@ impl Outputs {
         self.repeats = true;
     }
 
+    /// The readers have to wait for this task, until it tells them again that it is idle.
+    pub(crate) const fn forget_idleness(&mut self) {
+        self.idle = false;
+    }
+
     /// Tells new readers how far event time is, or that they must not wait for this task.
     pub(crate) fn repeat_clock(&mut self) {
         if !core::mem::take(&mut self.repeats) {
