@@ -2,7 +2,7 @@
 
 use gear_core::time::Duration;
 
-use crate::cluster::{self, FaultKind, Faults, Planned, Setup, Swarm, Wanted};
+use crate::cluster::{self, FaultKind, Faults, Planned, Replaces, Setup, Swarm, Wanted};
 use crate::direct;
 use crate::random::Random;
 use crate::report::{Options, Report};
@@ -71,6 +71,12 @@ pub static SCENARIOS: &[Scenario] = &[
         name: cluster::PARTS_NAME,
         about: "as `updates`, but new code replaces a part of a job while the rest runs on",
         run: cluster::run_parts,
+        shrinks: true,
+    },
+    Scenario {
+        name: cluster::CHANGES_NAME,
+        about: "as `updates`, but any part is replaced or scaled, also of jobs with Kafka or HDFS",
+        run: cluster::run_changes,
         shrinks: true,
     },
     Scenario {
@@ -145,6 +151,12 @@ pub static SCENARIOS: &[Scenario] = &[
         name: DAG_VERSION,
         about: "each leader is lost right after it has acknowledged an app, and the app runs",
         run: dag_version_after_leader_loss::<Seeded>,
+        shrinks: true,
+    },
+    Scenario {
+        name: MANY_UPDATES,
+        about: "an app is updated again and again, and loses its leader and app master each time",
+        run: many_updates,
         shrinks: true,
     },
 ];
@@ -433,6 +445,29 @@ pub fn dag_version_after_leader_loss<F: gear_core::host::Faults>(
         report.violations.push("no leader was lost with what it had acknowledged".into());
     }
     report
+}
+
+/// The name of the scenario [`many_updates`].
+const MANY_UPDATES: &str = "many-updates";
+
+/// Repeats four failures of Gearpump's changes: the old graph ran again after a failover, sources
+/// could not be replaced, an app failed after its fifth change, and a change that had failed was
+/// not taken back. Here, seven versions replace any part of an app, and some cannot start. Each
+/// leader that acknowledges one is lost at once, and an app master a little later.
+fn many_updates(seed: u64, wanted: &Wanted, options: &Options) -> Report {
+    let swarm = Swarm::draw(seed).undisturbed(Some(1)).changing(Replaces::Any);
+    scripted_with::<Seeded>(MANY_UPDATES, seed, swarm, wanted, options, |setup, random| {
+        setup.rates.strike_acknowledger = 1_000;
+        setup.patience = cluster::CHANGES_PATIENCE;
+        let mut at = 0;
+        for _ in 0..7 {
+            at += random.between(4_000, 6_000);
+            setup.planned.push(planned(FaultKind::UpdateApp, at, 0, random));
+            let later = at + random.between(500, 4_000);
+            setup.planned.push(planned(FaultKind::KillAppMaster, later, 0, random));
+        }
+        setup.safety = Duration::from_millis(at + 4_000);
+    })
 }
 
 /// Requires that enough epochs have committed within `span`.

@@ -82,6 +82,8 @@ bugs! {
     keep_any_task: KeepAnyTask, 10_202;
     keep_old_names: KeepOldNames, 144;
     stay_paused: StayPaused, 0;
+    keep_clock_secret: KeepClockSecret, 0;
+    keep_old_inputs: KeepOldInputs, 0;
 }
 
 /// Shows that the scenario that was written for a bug finds it.

@@ -99,7 +99,7 @@ const RARE: &[&str] = &[
 ];
 
 /// The scenarios that draw everything from the seed. They have tests of their own.
-const RANDOM: [&str; 9] = [
+const RANDOM: [&str; 10] = [
     "embedded",
     "kafka-embedded",
     "logs",
@@ -108,6 +108,7 @@ const RANDOM: [&str; 9] = [
     "hdfs",
     "updates",
     "parts",
+    "changes",
     "turmoil",
 ];
 

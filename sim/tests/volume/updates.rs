@@ -1,14 +1,14 @@
 //! Many seeds of jobs that are updated, scaled and rolled back while they run.
 
-use gear_sim::cluster::{FaultKind, Wanted, run_parts, run_updates};
+use gear_sim::cluster::{FaultKind, Wanted, run_changes, run_parts, run_updates};
 use gear_sim::report::{Ensemble, Options, Report};
 use gear_sim::scenario;
 use gear_sim::steps::{Blow, OF_PARALLELISM, OF_VERSIONS};
 
 use crate::seeds::{all_seeds, run_seeds};
 
-/// How many seeds of each of the two scenarios with new versions are checked.
-const SEEDS: u64 = 300;
+/// How many seeds of each of the three scenarios with new versions are checked.
+const SEEDS: u64 = 200;
 /// How many seeds are checked in which only the parallelism changes. Each changes it several times.
 const SCALED_SEEDS: u64 = 20;
 
@@ -19,9 +19,11 @@ const BLOWS_MIN: usize = 12;
 const SCALED_BLOWS_MIN: usize = 3;
 
 /// Rare states that the seeds must reach.
-const RARE: [&str; 3] = [
+const RARE: [&str; 5] = [
     "a new version of an app was given up",
     "a new version of an app read on",
+    "a source was replaced while executors went on",
+    "an app master was lost after the fifth change of its app",
     "an executor went on in the next version of its app",
 ];
 
@@ -41,11 +43,12 @@ fn check_blows(all: &Ensemble, pairs: &[Blow], least: usize) {
 fn new_versions_are_right() {
     let mut all = check(SEEDS, run_updates);
     all.join(check(SEEDS, run_parts));
+    all.join(check(SEEDS, run_changes));
     if !all_seeds() {
         return;
     }
     println!("{:?}\n{:?}", all.fired, all.rare);
-    for kind in FaultKind::VERSIONS {
+    for kind in FaultKind::VERSIONS.iter().chain([&FaultKind::ScaleTasks]) {
         let name = kind.name();
         assert!(all.fired.contains_key(name), "{name} never fired: {:?}", all.fired);
     }

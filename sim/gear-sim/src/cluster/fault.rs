@@ -430,6 +430,9 @@ const CHANGES: &[FaultKind] = &[
     FaultKind::RollBackApp,
 ];
 
+/// Other numbers of tasks for apps that run on, also drawn separately.
+const SCALINGS: &[FaultKind] = &[FaultKind::ScaleTasks];
+
 /// An operator's command takes at most this long, unless something goes wrong.
 const ORDER_LASTS: Duration = Duration::from_secs(5);
 /// A leader that is to be deposed is cut off for at most this long.
@@ -444,7 +447,7 @@ const OUTAGES_MAX: u64 = 4;
 const REMOVALS_MAX: u64 = 6;
 /// How often an app master is cut off in a run, at most.
 const CUT_OFFS_MAX: u64 = 3;
-/// The most new versions of apps in a run.
+/// The most new versions of apps in a run, and the most changes of their parallelism.
 const CHANGES_MAX: u64 = 10;
 /// The most faults around elections in a run.
 const ELECTIONS_MAX: u64 = 3;
@@ -466,6 +469,7 @@ pub(super) const PLANS: &[FaultGroup] = &[
     FaultGroup { kinds: REMOVALS, most: REMOVALS_MAX, part: 109 },
     FaultGroup { kinds: CUT_OFFS, most: CUT_OFFS_MAX, part: 110 },
     FaultGroup { kinds: CHANGES, most: CHANGES_MAX, part: 118 },
+    FaultGroup { kinds: SCALINGS, most: CHANGES_MAX, part: 129 },
 ];
 
 /// Draws which of the allowed kinds a run has. Each run leaves some out entirely.

@@ -44,6 +44,7 @@ pub(crate) use nemesis::ACKNOWLEDGER_LOST;
 pub(crate) use pauses::Reads;
 pub use real::Real;
 pub(crate) use services::Paced;
+pub(crate) use setup::CHANGES_PATIENCE;
 pub use setup::{Rates, Setup, Slow, Wanted};
 pub use subject::{
     Answer, AppLook, Assembly, Channels, ChildStart, ClientStart, ExecutorLook, KnownApp,
@@ -51,7 +52,9 @@ pub use subject::{
 };
 pub(crate) use subject::{judged, never_ran};
 pub use swarm::Swarm;
+pub(crate) use versions::Replaces;
 
+use crate::random::Random;
 use crate::report::{Options, Report, add_counts};
 use crate::seeded::{Seeded, choosing};
 use crate::trace::Trace;
@@ -178,6 +181,23 @@ pub fn run_parts(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let swarm = Swarm::draw_parts(seed);
     let setup = Setup::draw_with_changes(seed, swarm.slots(), wanted);
     run_setup::<Seeded>(PARTS_NAME, &setup, &swarm, wanted, options)
+}
+
+/// The scenario in which an operator changes apps in all ways, one after the other.
+pub const CHANGES_NAME: &str = "changes";
+
+/// Runs a seed in which apps get other numbers of tasks while they run, and new versions that
+/// replace any part of them. Some of the apps use Kafka, and some an HDFS.
+#[must_use]
+pub fn run_changes(seed: u64, wanted: &Wanted, options: &Options) -> Report {
+    let (swarm, services) = match Random::for_part(seed, 133).below(5) {
+        0 => (Swarm::draw_from_kafka::<Seeded>(seed, false), FaultKind::BROKERS),
+        1 => (Swarm::draw_folders::<Seeded>(seed), FaultKind::HDFS),
+        _ => (Swarm::draw(seed), [].as_slice()),
+    };
+    let swarm = swarm.changing(Replaces::Any);
+    let setup = Setup::draw_with_all_changes(seed, swarm.slots(), services, wanted);
+    run_setup::<Seeded>(CHANGES_NAME, &setup, &swarm, wanted, options)
 }
 
 /// Runs a given setup and workload.

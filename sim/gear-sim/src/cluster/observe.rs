@@ -1,6 +1,6 @@
 //! What the oracles see of a running cluster, and which rare states the cluster reaches.
 
-use gear_core::control::{Role, Wish};
+use gear_core::control::{AppSpec, Role, Wish};
 use gear_core::effect::Notice;
 use gear_core::id::{AppId, AppTerm, MasterTerm};
 use gear_core::time::Time;
@@ -15,6 +15,10 @@ use crate::steps::CommitStep;
 
 /// The rare state in which a version of an app has executors of the one before.
 const TAKEN_OVER: &str = "an executor went on in the next version of its app";
+/// The rare state in which that version has replaced a source.
+const SOURCE_REPLACED: &str = "a source was replaced while executors went on";
+/// The rare state in which an app that was changed five times or more needs a new app master.
+const LOST_AFTER_FIVE: &str = "an app master was lost after the fifth change of its app";
 
 impl World<'_> {
     /// A process has made a step: compares what it shows with what it showed before.
@@ -24,6 +28,10 @@ impl World<'_> {
             && before.app != now.app
         {
             self.seen(TAKEN_OVER);
+            let part = self.watch.updates.spec(now.app).and_then(AppSpec::part);
+            if part.is_some_and(|part| part.processors.iter().any(|it| it.starts_with("source-"))) {
+                self.seen(SOURCE_REPLACED);
+            }
         }
         let judged = match look {
             _ if look == before => return,
@@ -238,6 +246,9 @@ impl World<'_> {
                 }
                 self.lost_in_commit(look.app);
                 self.seen("an app master was lost");
+                if self.watch.updates.changes_until(look.app) >= 5 {
+                    self.seen(LOST_AFTER_FIVE);
+                }
                 match self.processes[process].log {
                     LogState::Quiet => {}
                     LogState::Asked => {

@@ -157,7 +157,8 @@ impl World<'_> {
             FaultKind::ScaleTasks => {
                 let apps: Vec<AppId> = self.services.keys().copied().collect();
                 let app = (!apps.is_empty()).then(|| apps[random.place(apps.len())]);
-                let tasks = self.work.scaled(random);
+                let spec = app.and_then(|app| self.watch.updates.spec(self.at_work(app)));
+                let tasks = spec.and_then(|spec| self.work.scaled(spec, random));
                 app.zip(tasks).map(|(app, tasks)| Order::Scale { app, tasks })
             }
             FaultKind::Savepoint => {
@@ -218,6 +219,7 @@ impl World<'_> {
             self.processes[master].trap = Some((effects, Doom::Kill));
         }
         if let Order::Scale { app, .. } = order {
+            let app = self.at_work(app);
             self.draw_ambush(app, app);
         }
         self.issue(order);
@@ -312,6 +314,11 @@ impl World<'_> {
             let leads = matches!(hosted.role(), Some(Role::AppMaster(_)));
             hosted.alive && leads && self.home(hosted.app()) == app
         })
+    }
+
+    /// The version of an app that has an app master, or else the first one.
+    fn at_work(&self, app: AppId) -> AppId {
+        self.app_master(app).map_or(app, |master| self.processes[master].app())
     }
 
     /// A set of voters with one node more or one less than at the moment, if no other change is
@@ -478,7 +485,7 @@ impl World<'_> {
                 self.strike_changed(app);
                 self.version_accepted(app, fresh);
                 let judged = self.watch.updates.restarted(request(number), app, fresh);
-                judged.and_then(|()| self.told())
+                judged.and_then(|()| self.told()).inspect(|()| self.strike_acknowledger())
             }
             (Order::Scale { app, tasks }, Answer::Scaled { epoch }) => {
                 self.operator.open.remove(&number);

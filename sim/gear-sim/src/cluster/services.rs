@@ -109,7 +109,8 @@ impl World<'_> {
             return;
         }
         self.grow_later(home);
-        let (store, commits) = self.new_store(home, spec);
+        let (store, mut commits) = self.new_store(home, spec);
+        commits.passes_watermarks_on = self.work.passes_watermarks_on();
         let (mut disk, brokers) = (self.files.clone(), self.work.brokers());
         if let Some(brokers) = &brokers {
             brokers.offer(&mut disk, self.setup.seed ^ home.0);

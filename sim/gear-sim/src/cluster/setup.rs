@@ -166,7 +166,7 @@ const LEAVING_FULL: u64 = 500;
 /// How long the core may take to finish apps that change. Before they read on, the executors of the
 /// next version start, the version before is killed if it does not stop within 30 seconds, and the
 /// masters may have to return to an earlier one.
-const CHANGES_PATIENCE: Duration = Duration::from_secs(180);
+pub(crate) const CHANGES_PATIENCE: Duration = Duration::from_secs(180);
 /// An operator who has to change an app tries again after this time.
 const CHANGE_AGAIN: Duration = Duration::from_millis(250);
 
@@ -202,8 +202,36 @@ impl Setup {
         Self::draw_of(there.without_all(FaultKind::VERSIONS), seed, executors, wanted)
     }
 
-    /// The same with only the kinds of faults in `there`.
+    /// The same for apps that get new versions and, while they run, other numbers of tasks. Each
+    /// run has both. `services` are the faults of the services that the apps use.
+    #[must_use]
+    pub fn draw_with_all_changes(
+        seed: u64,
+        executors: u32,
+        services: &[FaultKind],
+        wanted: &Wanted,
+    ) -> Self {
+        let there = Faults::all().without_all(FaultKind::BROKERS).without_all(FaultKind::HDFS);
+        let there = services.iter().copied().fold(there, Faults::with);
+        let always = Faults::only(&[FaultKind::UpdateApp, FaultKind::ScaleTasks]);
+        let setup = Self::draw_with(there, always, seed, executors, wanted);
+        Self { patience: CHANGES_PATIENCE, ..setup }
+    }
+
+    /// The same with only the kinds of faults in `there`, for apps that keep their tasks.
     fn draw_of(there: Faults, seed: u64, executors: u32, wanted: &Wanted) -> Self {
+        let there = there.without(FaultKind::ScaleTasks);
+        Self::draw_with(there, Faults::none(), seed, executors, wanted)
+    }
+
+    /// The same with the kinds of faults in `always`, and with some others of those in `there`.
+    fn draw_with(
+        there: Faults,
+        always: Faults,
+        seed: u64,
+        executors: u32,
+        wanted: &Wanted,
+    ) -> Self {
         let mut random = Random::for_part(seed, 101);
         let masters = random.pick(&[1, 3, 3, 3, 3, 5]);
         let workers = random.between(1, 4) as usize;
@@ -222,9 +250,9 @@ impl Setup {
         } else {
             &[]
         };
-        let there = there.without(FaultKind::ScaleTasks);
         let allowed = wanted.faults.unwrap_or(Faults::all()).and(there).without_all(newer);
         let drawn = swarm(allowed, &mut Random::for_part(seed, 102));
+        let drawn = always.and(allowed).kinds().fold(drawn, Faults::with);
         let faults = wanted.off.kinds().fold(drawn, Faults::without);
         let safety = random.pick(&[2_000, 6_000, 10_000]);
         let safety = wanted.safety.unwrap_or(Duration::from_millis(safety));

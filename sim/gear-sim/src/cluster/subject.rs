@@ -349,9 +349,9 @@ pub trait Work {
     }
 
     /// Other numbers of tasks for all processors of an app, as an operator asks for them while it
-    /// runs. `None` if it cannot have them.
-    fn scaled(&self, random: &mut Random) -> Option<BTreeMap<String, u32>> {
-        let _ = random;
+    /// runs with this spec. `None` if it cannot have them.
+    fn scaled(&self, spec: &AppSpec, random: &mut Random) -> Option<BTreeMap<String, u32>> {
+        let _ = (spec, random);
         None
     }
 
@@ -412,6 +412,11 @@ pub trait Work {
 
     /// True if no record may be late.
     fn punctual(&self) -> bool;
+
+    /// True if no operator of the job holds a watermark back.
+    fn passes_watermarks_on(&self) -> bool {
+        false
+    }
 
     /// Judges the output of a finished app. Returns what is wrong, and the number of records.
     fn judge(&self, output: &Output<'_>) -> (Vec<String>, u64);

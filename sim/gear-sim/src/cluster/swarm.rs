@@ -17,7 +17,7 @@ use super::heirs;
 use super::jobs::{Jobs, spec};
 use super::operator::HEIRS_IN_ALL;
 use super::subject::{LaterWish, Output, Work};
-use super::versions::Version;
+use super::versions::{Replaces, Version};
 use crate::direct::{Config, Store};
 use crate::oracle::result::Committed;
 use crate::oracle::{marks, output, savepoints};
@@ -46,10 +46,8 @@ pub struct Swarm {
     unfenced: bool,
     /// The folders, if the job writes to an HDFS.
     folders: Option<Folders>,
-    /// An operator replaces the apps by other versions, which mark the rows that they process.
-    changes: bool,
-    /// New code replaces only the part that marks rows, and the rest runs on.
-    parts: bool,
+    /// What new code replaces, if an operator gives the apps other versions.
+    changes: Option<Replaces>,
     /// An operator starts other apps from savepoints.
     has_heirs: bool,
 }
@@ -70,7 +68,11 @@ const WISHES: u64 = 25;
 const WISHES_SPAN: u64 = 8_000;
 /// Of 1,000 apps with savepoints from which others start, this many are stopped by the user.
 const STOPPED: u64 = 400;
-/// The least time between the epochs of such an app, because several of them run at a time.
+/// Of 1,000 versions that can replace any part of an app, this many do not replace all of it.
+const IN_PART: u64 = 750;
+/// Of 1,000 processors, this many belong to such a part.
+const REPLACED: u64 = 200;
+/// The least time between the epochs of an app with heirs, because several of them run at a time.
 const HEIRS_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Swarm {
@@ -100,8 +102,7 @@ impl Swarm {
             topics: None,
             unfenced: false,
             folders: None,
-            changes: false,
-            parts: false,
+            changes: None,
             has_heirs: false,
         }
     }
@@ -109,24 +110,51 @@ impl Swarm {
     /// Draws a job that an operator changes while it runs.
     #[must_use]
     pub fn draw_changes(seed: u64) -> Self {
-        let mut swarm = Self::draw(seed);
-        // Each row is to be marked once.
-        swarm.config.guarantee = Guarantee::ExactlyOnce;
-        Self { changes: true, ..swarm }
+        Self::draw(seed).changing(Replaces::All)
     }
 
     /// Draws a job of which an operator replaces a part while the rest runs on.
     #[must_use]
     pub fn draw_parts(seed: u64) -> Self {
-        Self { parts: true, ..Self::draw_changes(seed) }
+        Self::draw(seed).changing(Replaces::Marks)
     }
 
-    /// The version with this spec if it replaces only the processors that mark rows. They run in an
-    /// executor of their own.
-    fn in_part(&self, spec: &AppSpec) -> AppSpec {
-        let sources = 0..self.config.sources.len();
+    /// The same workload with an operator who gives the apps other versions.
+    pub(crate) fn changing(mut self, replaces: Replaces) -> Self {
+        // Each row is to be marked once.
+        self.config.guarantee = Guarantee::ExactlyOnce;
+        Self { changes: Some(replaces), ..self }
+    }
+
+    /// True if the versions of the job mark the rows that they process.
+    const fn has_marks(&self) -> bool {
+        self.changes.is_some() && self.topics.is_none() && self.folders.is_none()
+    }
+
+    /// The version with this spec if it replaces only a part of the version `of`. The part runs in
+    /// an executor of its own.
+    fn in_part(&self, of: &AppSpec, spec: AppSpec) -> AppSpec {
+        let sources = 0..if self.has_marks() { self.config.sources.len() } else { 0 };
         let sinks = sources.flat_map(|source| [0, 1].map(|code| mark(code, source)));
-        spec.in_part(sinks.flat_map(|sink| [format!("{sink}m"), sink]).collect(), 1)
+        let marks = sinks.flat_map(|sink| [format!("{sink}m"), sink]);
+        let mut random = Random::for_part(self.config.seed ^ mix(Version::of(&spec).code), 131);
+        match self.changes {
+            Some(Replaces::Marks) => spec.in_part(marks.collect(), 1),
+            Some(Replaces::Any) if random.permille(IN_PART) => {
+                let others = self.built(0).job.graph.processors.into_iter().map(|it| it.uid);
+                let others = others.filter(|_| random.permille(REPLACED));
+                let before = of.part().unwrap_or_default().processors;
+                spec.in_part(marks.chain(others).chain(before).collect(), 1)
+            }
+            _ => spec,
+        }
+    }
+
+    /// The job of the version with this spec, as a process builds it.
+    fn built_for(&self, process: u64, spec: &AppSpec) -> Built {
+        let (version, (_, first)) = (Version::of(spec), self.config.shape(0));
+        let (parallelism, shift) = version.parallelism(first, self.config.key_groups);
+        self.built_as(process, parallelism, shift, self.has_marks().then_some(version.code), 0)
     }
 
     /// Draws a job from Kafka to Kafka, with the bugs `F` in its connectors.
@@ -147,7 +175,7 @@ impl Swarm {
     }
 
     /// Draws a job from Kafka to Kafka. `grows` says whether its topics get more partitions.
-    fn draw_from_kafka<F: Faults>(seed: u64, grows: bool) -> Self {
+    pub(crate) fn draw_from_kafka<F: Faults>(seed: u64, grows: bool) -> Self {
         let mut swarm = Self::draw(seed);
         swarm.config.guarantee = Guarantee::ExactlyOnce;
         let sources = std::mem::take(&mut swarm.config.sources);
@@ -239,7 +267,8 @@ impl Swarm {
     #[must_use]
     pub const fn slots(&self) -> u32 {
         // A new version of a part runs in one more executor.
-        let app = self.executors + 1 + self.parts as u32;
+        let has_parts = matches!(self.changes, Some(Replaces::Marks | Replaces::Any));
+        let app = self.executors + 1 + has_parts as u32;
         self.apps * app * if self.has_heirs { 1 + HEIRS_IN_ALL } else { 1 }
     }
 
@@ -370,14 +399,11 @@ impl Jobs for Swarm {
     }
 
     fn job_for(&self, process: u64, order: &LaunchOrder) -> Result<Job, String> {
-        if self.changes {
-            let version = Version::of(&order.spec);
-            if !version.starts_as(order.process.role) {
+        if self.changes.is_some() {
+            if !Version::of(&order.spec).starts_as(order.process.role) {
                 return Err("this version cannot start".into());
             }
-            let (_, first) = self.config.shape(0);
-            let (parallelism, shift) = version.parallelism(first, self.config.key_groups);
-            return Ok(self.built_as(process, parallelism, shift, Some(version.code), 0).job);
+            return Ok(self.built_for(process, &order.spec).job);
         }
         let rescales = self.config.faults.rescale && !is_earlier(self.config.seed);
         let shapes = self.config.shapes.len() as u64;
@@ -413,12 +439,11 @@ impl Work for Swarm {
             Version { code: number, ..before }
         };
         let spec = next.spec(of, self.executors);
-        let spec = if self.parts && !scales { self.in_part(&spec) } else { spec };
-        self.changes.then_some(spec)
+        self.changes.map(|_| if scales { spec } else { self.in_part(of, spec) })
     }
 
-    fn scaled(&self, random: &mut Random) -> Option<BTreeMap<String, u32>> {
-        let mut graph = self.built(0).job.graph;
+    fn scaled(&self, spec: &AppSpec, random: &mut Random) -> Option<BTreeMap<String, u32>> {
+        let mut graph = self.built_for(0, spec).job.graph;
         let place = random.place(graph.processors.len());
         let (uid, tasks) = (graph.processors[place].uid.clone(), random.between(1, 4) as u32);
         scale(&mut graph, &[(uid, tasks)]).ok()?;
@@ -480,6 +505,10 @@ impl Work for Swarm {
         self.config.plan.punctual
     }
 
+    fn passes_watermarks_on(&self) -> bool {
+        !self.config.plan.asks()
+    }
+
     fn judge(&self, left: &Output<'_>) -> (Vec<String>, u64) {
         let built = self.built(0);
         let sources = self.config.sources.as_slice();
@@ -499,7 +528,7 @@ impl Work for Swarm {
             _ if self.folders.is_some() => folders::found(left.disk, place, &mut violations),
             _ => rows(left.disk, &mut violations),
         };
-        if self.changes {
+        if self.has_marks() {
             let code = |spec: &AppSpec| Version::of(spec).code;
             let (readers, specs, part) = (left.commits.readers(), &left.specs, left.is_part());
             violations.extend(marks::judge(sources, readers, specs, code, &mut found, part));

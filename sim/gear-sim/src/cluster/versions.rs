@@ -11,6 +11,17 @@ const BROKEN_OF: u64 = 4;
 const CODE: &str = "--code=";
 const SHAPE: &str = "--shape=";
 
+/// What a version with new code replaces. The rest of the app runs on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Replaces {
+    /// The whole app.
+    All,
+    /// The processors that mark rows.
+    Marks,
+    /// These and any others, such as sources and operators with state; or the whole app.
+    Any,
+}
+
 /// A version of an app. The first one has the code 0 and the shape 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Version {

@@ -17,6 +17,7 @@ use super::attempts::Attempts;
 use super::chains::Chains;
 use super::marks::Readers;
 use super::quarantine::Deleted;
+use super::watermarks;
 use crate::cluster::TaskLook;
 use crate::direct::Store;
 
@@ -42,6 +43,8 @@ pub struct Progress {
 pub struct Commits {
     /// Epochs may be skipped, because some are cancelled.
     gaps: bool,
+    /// No operator of the job holds a watermark back.
+    pub(crate) passes_watermarks_on: bool,
     term: AppTerm,
     last: Epoch,
     epochs: u64,
@@ -197,6 +200,9 @@ impl Commits {
             }
         }
         self.keeps(&record)?;
+        if self.passes_watermarks_on {
+            watermarks::judge(&record)?;
+        }
         self.leave(&record, &new, &refused, store)?;
         self.refused = refused;
         self.aside = record.aside;

@@ -25,6 +25,7 @@ pub mod topics;
 pub mod updates;
 pub mod voids;
 pub mod watch;
+mod watermarks;
 
 use std::collections::BTreeMap;
 use std::ops::Range;

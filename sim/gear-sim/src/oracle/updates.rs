@@ -116,6 +116,13 @@ impl Updates {
         named.map(|(app, spec)| (*app, spec.clone())).collect()
     }
 
+    /// How many apps have had the name of this one before it.
+    #[must_use]
+    pub(crate) fn changes_until(&self, app: AppId) -> usize {
+        let Some(spec) = self.known.get(&app) else { return 0 };
+        self.known.range(..app).filter(|(_, other)| other.name == spec.name).count()
+    }
+
     /// The last version of an app, if an operator has asked for any. It may have failed before one
     /// of its processes was there, but not while the version before ran on.
     #[must_use]
