@@ -30,6 +30,22 @@ struct Options {
     /// Word before each line of the output, so that the versions of a job differ
     #[arg(long, default_value = "line")]
     mark: String,
+
+    /// What is wrong with this version of the job `versions`
+    #[arg(long, value_enum)]
+    defect: Option<Defect>,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+enum Defect {
+    /// The program crashes before it has described its job
+    Start,
+    /// Its process crashes at the first record
+    Record,
+    /// It refuses every record
+    Refusal,
+    /// Its state has another type
+    State,
 }
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
@@ -66,6 +82,8 @@ enum Case {
     Follow,
     /// The same for the lines of a topic, and writes to another one
     Topics,
+    /// Counts numbers without end by their last digit, unless it has a defect
+    Versions,
 }
 
 fn main() -> ExitCode {
@@ -73,7 +91,7 @@ fn main() -> ExitCode {
 }
 
 fn job(app: &mut App<Options>) -> Result<()> {
-    let Options { case, count, path, out, brokers, mark } = app.options().clone();
+    let Options { case, count, path, out, brokers, mark, defect } = app.options().clone();
     let numbers = generate::from_fn(count, 4, |number| number);
     match case {
         Case::State => held(app, count, path.unwrap_or_else(|| out.clone()), out),
@@ -161,6 +179,7 @@ fn job(app: &mut App<Options>) -> Result<()> {
             let lines = app.source("lines", kafka::source(&brokers, path).text());
             numbered(lines, mark).sink("out", kafka::sink::<String>(brokers, out));
         }
+        Case::Versions => version(app, defect, out),
     }
     Ok(())
 }
@@ -178,6 +197,31 @@ fn numbered(
         .count("numbers")
         .updates()
         .map("mark", move |(key, number)| format!("{mark} {key} {number}"))
+}
+
+/// Writes each number, and how many with its last digit there have been.
+fn version(app: &mut App<Options>, defect: Option<Defect>, out: String) {
+    if defect == Some(Defect::Start) {
+        std::process::abort();
+    }
+    let numbers = generate::from_fn(u64::MAX, 1, |number| number).rate(500);
+    let digits = app.source("numbers", numbers).key_by(|number| number % 10);
+    let counts = if defect == Some(Defect::State) {
+        digits.scan("count", String::new(), |_, number: u64| Some((number, 0))).fork()
+    } else {
+        let count = |count: &mut u64, number: u64| {
+            *count += 1;
+            Some((number, *count))
+        };
+        digits.scan("count", 0, count).fork()
+    };
+    counts
+        .try_map::<(u64, u64), _, _>("check", move |counted| match defect {
+            Some(Defect::Record) => std::process::abort(),
+            Some(Defect::Refusal) => Err("this version takes nothing"),
+            _ => Ok(*counted),
+        })
+        .sink("out", files::sink::<(u64, u64)>(out, pair));
 }
 
 /// One call lasts until the file `end` exists, or else longer than a silent process may live.

@@ -153,6 +153,14 @@ impl ChangePreview {
     }
 }
 
+/// Says why an operator cannot read its state. The job gives the reason as it would in one process,
+/// where the user can start over. On a cluster, the user can drop the state of this operator alone.
+fn misfit(uid: &str, reason: &str) -> String {
+    let reason = reason.strip_prefix(&format!("{uid}: ")).unwrap_or(reason);
+    let drops = format!("give the operator another name, and add the argument {DROP_STATE}");
+    format!("`{uid}` cannot go on with its state: {}", reason.replace("start with --fresh", &drops))
+}
+
 /// True if the store has this object of a state, and only recent builds can read it.
 async fn is_recent(store: &dyn ObjectStore, name: String) -> bool {
     let options = GetOptions::new().with_range(Some(0..SNAPSHOT_HEADER as u64));
@@ -343,7 +351,7 @@ impl Api {
         let Ok(before) = self.describe_app(app).await else { return Ok(()) };
         for (uid, reason) in self.misfits(version.digest, new, &before).await {
             if preview.state.iter().any(|saved| saved.processor == uid && saved.bytes > 0) {
-                preview.problems.push(format!("`{uid}` cannot go on with its state: {reason}"));
+                preview.problems.push(misfit(&uid, &reason));
             }
         }
         for (uid, was) in &before.connectors {

@@ -2,6 +2,7 @@
 
 mod at_most_once;
 mod bad_input;
+mod bad_versions;
 mod chaos;
 mod documents;
 mod full_disk;
