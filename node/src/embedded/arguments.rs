@@ -164,7 +164,8 @@ fn differences(
         let shown = option.map_or(name.as_str(), |option| &option.shown);
         match (before.get(name), now.get(name)) {
             (Some(before), Some(now)) if before != now => {
-                found.push(format!("{shown} was {}, and is {} now", given(before), given(now)));
+                let (before, now) = (given(before), given(now));
+                found.push(format!("{shown} was {before}, and is {now} now{}", remedy(name)));
             }
             // The option is new in this version of the job.
             (None, Some(now)) if option.is_some_and(|option| !option.is_default) => {
@@ -175,6 +176,18 @@ fn differences(
         }
     }
     Some(found)
+}
+
+/// What the author can do about a changed option that seems to list brokers. Otherwise the user
+/// would have to keep old addresses, or discard the state.
+fn remedy(field: &str) -> String {
+    if !["broker", "bootstrap"].iter().any(|word| field.contains(word)) {
+        return String::new();
+    }
+    format!(
+        " (if it only says how to reach Kafka, add `.connection_option(\"{field}\")` to the job's \
+         `JobMain`)"
+    )
 }
 
 fn given(value: &str) -> String {
@@ -281,6 +294,13 @@ mod tests {
             assert!(error.contains(differences) && error.contains("--fresh"), "{error}");
             assert!(!error.contains(['{', '"']), "{error}");
         }
+    }
+
+    #[test]
+    fn other_brokers_are_refused_with_the_call_that_permits_them() {
+        let now = BEFORE.replace("one:9092", "two:9092");
+        let found = differences(BEFORE, &now, &BTreeMap::new()).unwrap();
+        assert!(found[0].contains(r#"add `.connection_option("brokers")`"#), "{found:?}");
     }
 
     #[test]
