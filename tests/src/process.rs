@@ -222,6 +222,12 @@ impl Running {
         self.child.id()
     }
 
+    /// What it has written to standard output so far.
+    #[must_use]
+    pub fn out(&self) -> String {
+        text(&self.out)
+    }
+
     /// What it has written to standard error so far.
     #[must_use]
     pub fn err(&self) -> String {

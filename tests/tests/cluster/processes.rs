@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use gear_core::control::AppOutcome;
 use gear_core::id::{AppId, Epoch};
 use gear_tests::cluster::{self, Cluster};
-use gear_tests::process::Room;
+use gear_tests::process::{Room, Running};
 use gear_tests::words::{self, Count};
 
 const NODE: &str = env!("CARGO_BIN_EXE_node_program");
@@ -89,6 +89,7 @@ fn a_job_is_submitted_from_the_command_line() {
         "--cluster",
         &at,
         "--json",
+        "--wait",
         "--executors",
         "2",
         WORD_COUNT,
@@ -102,18 +103,11 @@ fn a_job_is_submitted_from_the_command_line() {
         "100ms",
     ]);
     let submitted = submitted.ok();
-    let app: serde_json::Value = serde_json::from_str(&submitted.out).expect("it is JSON");
-    let app = app["app"].as_u64().expect("it has a number").to_string();
-    let mut last = String::new();
-    for _ in 0..600 {
-        last = room.run(&["app", "--cluster", &at, "--json", &app]).ok().out;
-        if last.contains("finished") {
-            break;
-        }
-        assert!(!last.contains("failed"), "{last} {}", cluster.logs());
-        std::thread::sleep(std::time::Duration::from_millis(100));
-    }
-    assert!(last.contains("finished"), "{last} {}", cluster.logs());
+    // The answer to the submission is followed by the app as it has ended.
+    let answers = serde_json::Deserializer::from_str(&submitted.out).into_iter();
+    let answers: Vec<serde_json::Value> = answers.map(|it| it.expect("it is JSON")).collect();
+    assert_eq!(answers[1]["app"], answers[0]["app"]);
+    assert_eq!(answers[1]["state"], "finished", "{}", cluster.logs());
     assert_counted(&cluster, &expected(&text));
     let other = room.run(&["submit", "--cluster", &at, NODE]);
     other.refused(&["Usage:"]);
@@ -121,6 +115,35 @@ fn a_job_is_submitted_from_the_command_line() {
     room.write("job.sh", "#!/bin/sh\n");
     let script = room.run(&["submit", "--cluster", &at, script.to_str().expect("it is text")]);
     script.refused(&["not a program"]);
+}
+
+#[test]
+fn a_user_who_waits_for_an_app_learns_why_it_has_failed() {
+    let cluster = Cluster::start(NODE, 1, 1);
+    let (at, out) = (cluster.serves(0).to_string(), cluster.path("out").display().to_string());
+    let job = ["--case", "bad", "--on-bad-record", "fail", "--out", &out];
+    let submit = ["submit", "--cluster", &at, "--wait", HOSTILE, "--"];
+    let failed = Room::new(NODE).run(&[&submit[..], &job].concat());
+    assert_eq!(failed.code, Some(1), "{failed:?}");
+    failed.says(&["7 is refused"]);
+}
+
+#[test]
+fn a_log_that_is_followed_shows_what_happens_later() {
+    let mut cluster = Cluster::start(NODE, 1, 1);
+    let (at, out) = (cluster.serves(0).to_string(), cluster.path("out").display().to_string());
+    let app = cluster.submit(Path::new(HOSTILE), 1, &["--case", "endless", "--out", &out]);
+    cluster.wait_for_epochs(app, 1);
+    let room = Room::new(NODE);
+    let mut logs = room.start(&["logs", &app.0.to_string(), "--follow", "--cluster", &at]);
+    let shows = |logs: &Running, text: &str| logs.out().contains(text);
+    cluster.wait_for("the log is shown", |_| shows(&logs, "== "));
+    assert!(!shows(&logs, "is lost"), "{}", logs.out());
+    let children = cluster.children(0);
+    let executor = children.iter().find(|(_, name)| name.contains("executor "));
+    cluster::kill(*executor.expect("the job runs").0);
+    cluster.wait_for("the loss is shown", |_| shows(&logs, "is lost"));
+    assert!(!logs.has_ended(), "{}", logs.err());
 }
 
 #[test]

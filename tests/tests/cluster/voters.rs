@@ -207,6 +207,12 @@ fn a_master_whose_whole_folder_is_lost_votes_again_with_one_command() {
     assert!(done.out.contains(&format!("in the place of node {old}")), "{done:?}");
     let votes = who_votes(&room, &cluster, leader);
     assert!(votes.contains(&new) && !votes.contains(&old) && votes.len() == MASTERS, "{votes:?}");
+    // Other commands also take its address for the new node.
+    let asked = cluster.serves(leader).to_string();
+    for command in ["drain", "undrain"] {
+        let done = room.run(&[command, &at, "--cluster", &asked]).ok();
+        assert!(done.out.contains(&new) && !done.out.contains(&old), "{done:?}");
+    }
 }
 
 #[test]
