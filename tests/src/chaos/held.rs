@@ -20,11 +20,25 @@ const MEMORY: &str = "/dev/shm";
 /// How the names of the marks begin.
 const MARK: &str = "mark";
 
-/// The commands, each with the names of its figures. The first one changes nothing.
-const KINDS: [(&str, [&str; 2]); 3] = [
-    ("versions", ["no change, next record", "no change, next visible output"]),
-    ("restart", ["restart to next record", "restart to next visible output"]),
-    ("update", ["update to next record", "update to next visible output"]),
+/// What is done to the job.
+#[derive(Clone, Copy)]
+enum Change {
+    Nothing,
+    Restart,
+    Update,
+    /// The source in front of the state gets another number of tasks.
+    Scale,
+    /// That source is replaced.
+    Part,
+}
+
+/// The changes, each with the names of its figures.
+const KINDS: [(Change, [&str; 2]); 5] = [
+    (Change::Nothing, ["no change, next record", "no change, next visible output"]),
+    (Change::Restart, ["restart to next record", "restart to next visible output"]),
+    (Change::Update, ["update to next record", "update to next visible output"]),
+    (Change::Scale, ["scale to next record", "scale to next visible output"]),
+    (Change::Part, ["update --only to next record", "update --only to next visible output"]),
 ];
 
 impl Bench {
@@ -63,8 +77,8 @@ impl Bench {
     /// records that the job processes, and between two epochs with visible output.
     pub fn changes_of_held(&mut self, times: usize) -> Vec<Figure> {
         let mut figures = Vec::new();
-        for (command, names) in KINDS {
-            let pauses: Vec<_> = (0..times).map(|_| self.change_held(command)).collect();
+        for (change, names) in KINDS {
+            let pauses: Vec<_> = (0..times).map(|time| self.change_held(change, time)).collect();
             for (number, what) in names.into_iter().enumerate() {
                 let took = pauses.iter().map(|pause| pause[number]).collect();
                 figures.push(Figure { what, target: None, took });
@@ -73,12 +87,15 @@ impl Bench {
         figures
     }
 
-    fn change_held(&mut self, name: &str) -> [Duration; 2] {
-        let mut command = Command::new(self.program);
-        command.args([name, &self.app.0.to_string()]);
-        if name == "update" {
-            command.arg(&self.binary);
-        }
+    fn change_held(&mut self, change: Change, time: usize) -> [Duration; 2] {
+        let (mut command, app) = (Command::new(self.program), self.app.0.to_string());
+        match change {
+            Change::Nothing => command.args(["versions", &app]),
+            Change::Restart => command.args(["restart", &app]),
+            Change::Update => command.args(["update", &app]).arg(&self.binary),
+            Change::Scale => command.args(["scale", &app, &format!("others={}", 3 - time % 2)]),
+            Change::Part => command.args(["update", &app, "--only", "others"]).arg(&self.binary),
+        };
         command.args(["--cluster", &self.cluster.serves(MASTERS).to_string()]);
         command.stdin(Stdio::null()).stdout(Stdio::null());
         let command = command.spawn().expect("the program can be run");
