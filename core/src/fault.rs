@@ -132,6 +132,8 @@ pub enum Fault {
     KeepClockSecret,
     /// A task that goes on in a new attempt reads the channels that it had before.
     KeepOldInputs,
+    /// A new version begins as soon as the one before has been told to stop.
+    BeginBeforeEnd,
 }
 
 impl Fault {

@@ -49,6 +49,7 @@ bugs! {
     hide_open_files: HideOpenFiles, 47;
     return_to_any: ReturnToAny, 107;
     forget_last_changes: ForgetLastChanges, 418;
+    begin_before_end: BeginBeforeEnd, 6;
     return_twice: ReturnTwice, 320;
 }
 
@@ -80,7 +81,7 @@ bugs! {
     forget_parallelism: ForgetParallelism, 4;
     work_behind_last_barrier: WorkBehindLastBarrier, 22;
     keep_any_task: KeepAnyTask, 10_202;
-    keep_old_names: KeepOldNames, 144;
+    keep_old_names: KeepOldNames, 60;
     stay_paused: StayPaused, 0;
     keep_clock_secret: KeepClockSecret, 0;
     keep_old_inputs: KeepOldInputs, 0;

@@ -8,9 +8,11 @@ use gear_sim::steps::{Blow, OF_PARALLELISM, OF_VERSIONS};
 use crate::seeds::{all_seeds, run_seeds};
 
 /// How many seeds of each of the three scenarios with new versions are checked.
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 300;
 /// How many seeds are checked in which only the parallelism changes. Each changes it several times.
 const SCALED_SEEDS: u64 = 20;
+/// How many seeds are checked in which an app is updated seven times.
+const MANY_SEEDS: u64 = 5;
 
 /// At least this many of the pairs in [`OF_VERSIONS`] have to be reached, of a step of a change and
 /// the process that is hit then.
@@ -19,11 +21,10 @@ const BLOWS_MIN: usize = 12;
 const SCALED_BLOWS_MIN: usize = 3;
 
 /// Rare states that the seeds must reach.
-const RARE: [&str; 5] = [
+const RARE: [&str; 4] = [
     "a new version of an app was given up",
     "a new version of an app read on",
     "a source was replaced while executors went on",
-    "an app master was lost after the fifth change of its app",
     "an executor went on in the next version of its app",
 ];
 
@@ -65,4 +66,12 @@ fn changes_of_the_parallelism_are_right() {
     if all_seeds() {
         check_blows(&all, OF_PARALLELISM, SCALED_BLOWS_MIN);
     }
+}
+
+#[test]
+fn an_app_survives_failures_after_its_fifth_change() {
+    let scenario = scenario::find("many-updates").expect("the scenario is known");
+    let all = check(MANY_SEEDS, scenario.run);
+    let state = "an app master was lost after the fifth change of its app";
+    assert!(!all_seeds() || all.rare.contains_key(state), "{:?}", all.rare);
 }

@@ -6,7 +6,7 @@ use super::requests::{done, on_wish, own_folder};
 use super::update::takeover;
 use super::{Change, Leader};
 use crate::control::{AppOutcome, AppSpec, ProcessId, ProcessState, Reply, Role, Wish};
-use crate::fault::Faults;
+use crate::fault::{Fault, Faults};
 use crate::id::{AppId, AppTerm, ExecutorId, RequestId};
 use crate::master::state::{App, AppMasterRecord, Assignment, State};
 use crate::time::{Duration, Time};
@@ -89,7 +89,7 @@ impl<F: Faults> Leader<F> {
                 && !self.hand_over(id, app, state, change)
                 && !self.may_follow(id, app, old, state, change)
                 && (self.prepare(now, id, app, state, change)
-                    || self.hinders(now, id, old, state, change))
+                    || !F::has(Fault::BeginBeforeEnd) && self.hinders(now, id, old, state, change))
             {
                 continue;
             }
