@@ -1,12 +1,13 @@
 //! The processes of a cluster: launched, driven, paused and killed.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use gear_core::api::Files;
 use gear_core::api::files::NoFiles;
 use gear_core::control::{Address, LaunchOrder, ProcessId, Role};
 use gear_core::executor::Activity;
-use gear_core::host::process::{DiskReply, DiskRequest, ProcessEffect, ProcessInput};
+use gear_core::host::process::{ProcessEffect, ProcessInput};
 use gear_core::id::{AppId, ConnectionId, Incarnation, NodeId, TaskId};
 use gear_core::task;
 use gear_core::time::Time;
@@ -48,6 +49,8 @@ pub(crate) struct Hosted {
     turn: Option<Time>,
     /// When its sources may read again, by the clock of its machine.
     pub(super) reads_at: Time,
+    /// One of them has found in this turn that it may read.
+    pub(super) has_read: Cell<bool>,
     /// When its deadline comes, if one is settled.
     timeout: Option<Time>,
     /// Deadlines that came without time passing.
@@ -158,6 +161,7 @@ impl World<'_> {
             accepted: 0,
             turn: None,
             reads_at: Time::ZERO,
+            has_read: Cell::default(),
             timeout: None,
             spins: (Time::ZERO, 0),
             disk_at: Time::ZERO,
@@ -272,7 +276,8 @@ impl World<'_> {
         let home = self.files_home(app);
         let files: &mut dyn Files = match self.services.get_mut(&home) {
             Some(services) => {
-                paced.insert(Paced { disk: &mut services.disk, reads, programs: None })
+                let has_read = Some(&self.processes[process].has_read);
+                paced.insert(Paced { disk: &mut services.disk, reads, has_read, programs: None })
             }
             None => &mut nothing,
         };
@@ -474,55 +479,6 @@ impl World<'_> {
         }
     }
 
-    fn ask_disk(&mut self, process: usize, token: gear_core::id::Token, request: DiskRequest) {
-        let hosted = &self.processes[process];
-        let machine = &mut self.machines[hosted.machine];
-        let slowness = if machine.slow_disk_until > self.now { 50 } else { 1 };
-        let nanos = 1 + self.random.disk.below(self.setup.slow.disk) * slowness;
-        let at = Time(self.now.0 + nanos).max(hosted.disk_at);
-        self.processes[process].disk_at = at;
-        match request {
-            DiskRequest::Load => {
-                let failed = machine.disk.failed;
-                let reply = machine.disk.read(machine.full_until > self.now);
-                if failed && !machine.disk.failed {
-                    self.seen("a master came back after its disk was full");
-                }
-                self.push(at, Event::Hear { process, input: ProcessInput::Disk { token, reply } });
-            }
-            DiskRequest::Write { entries } => {
-                machine.disk.submit(token, entries);
-                self.push(at, Event::Disk { process, token });
-            }
-        }
-    }
-
-    /// A machine's disk answers its oldest write.
-    pub(crate) fn disk_answers(&mut self, process: usize, token: gear_core::id::Token) {
-        if !self.processes[process].alive {
-            return;
-        }
-        let machine = &mut self.machines[self.processes[process].machine];
-        let full = machine.full_until > self.now;
-        let reply = machine.disk.settle(token, full, &mut self.random.disk);
-        let room_at = machine.full_until;
-        if full {
-            self.count(FaultKind::FillDisk);
-            self.stopwatch.disturb(room_at);
-        }
-        if matches!(reply, DiskReply::Failed { .. }) && !self.setup.leaves_full {
-            let nanos = 1 + self.random.other.below(OPERATOR);
-            self.start_again(process, Time(room_at.max(self.now).0 + nanos));
-        }
-        self.hear(process, ProcessInput::Disk { token, reply });
-    }
-
-    /// The operator starts a node again whose disk has failed.
-    pub(crate) fn start_again(&mut self, process: usize, at: Time) {
-        let reason = "its operator starts it again".into();
-        self.push(at, Event::Die { process, reason });
-    }
-
     fn spawn(&mut self, parent: usize, order: LaunchOrder) {
         let machine = self.processes[parent].machine;
         // Ports come again, so that an old address may lead to somebody else.
@@ -692,8 +648,6 @@ impl World<'_> {
 
 /// The cluster's id.
 pub(crate) const CLUSTER: u64 = 0x6765_6172;
-/// An operator has seen that a disk has failed within this time, in nanoseconds.
-const OPERATOR: u64 = 2_000_000_000;
 /// Ports of a machine's children.
 const PORTS: u64 = 40;
 /// The clock of clients, which run on none of the machines.

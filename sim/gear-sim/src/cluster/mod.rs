@@ -10,6 +10,7 @@ mod client;
 pub(crate) mod clock;
 mod conn;
 pub(crate) mod disk;
+mod disk_requests;
 mod fault;
 mod growth;
 mod heirs;

@@ -37,13 +37,14 @@ impl World<'_> {
         Reads { records: pace.records(0, turn).min(most), pauses_until }
     }
 
-    /// Gives an executor its turn. If its sources could read, they pause after it.
+    /// Gives an executor its turn. If one of its sources has read, they all pause after it. A turn
+    /// for a barrier must not count, or frequent epochs could take every turn between two pauses.
     pub(super) fn give_turn(&mut self, process: usize) -> Activity {
         let activity = self.step(process, |subject, world, fx| subject.turn(world, fx));
         let (now, pause) = (self.local(process), self.work.pace().pause(self.setup.slow.turn));
-        let reads_at = &mut self.processes[process].reads_at;
-        if *reads_at <= now {
-            *reads_at = now + pause;
+        let hosted = &mut self.processes[process];
+        if hosted.has_read.take() {
+            hosted.reads_at = now + pause;
         }
         activity
     }

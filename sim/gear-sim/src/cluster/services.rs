@@ -2,6 +2,7 @@
 //! Kafka of its connectors.
 
 use std::any::Any;
+use std::cell::Cell;
 
 use gear_connectors::model::ModelDisk;
 use gear_core::api::{FileInfo, Files};
@@ -47,6 +48,8 @@ pub(crate) struct Paced<'a> {
     pub(crate) disk: &'a mut ModelDisk,
     /// What a source may read.
     pub(crate) reads: Reads,
+    /// Is set when a source finds that it may read.
+    pub(crate) has_read: Option<&'a Cell<bool>>,
     /// Programs that write to the files between any two requests of a source.
     pub(crate) programs: Option<&'a mut Programs>,
 }
@@ -85,6 +88,9 @@ impl Files for Paced<'_> {
     }
 
     fn pauses_until(&self) -> Option<Time> {
+        if let (Some(has_read), None) = (self.has_read, self.reads.pauses_until) {
+            has_read.set(true);
+        }
         self.reads.pauses_until
     }
 

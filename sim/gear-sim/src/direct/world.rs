@@ -329,7 +329,12 @@ impl<'c, F: Faults> World<'c, F> {
         let mut fx = std::mem::take(&mut self.fx);
         let process = &mut self.processes[number as usize];
         let reads = Reads::up_to(self.config.records_per_turn(self.events));
-        let mut files = Paced { disk: &mut self.files, reads, programs: self.programs.as_mut() };
+        let mut files = Paced {
+            disk: &mut self.files,
+            reads,
+            has_read: None,
+            programs: self.programs.as_mut(),
+        };
         if let Err(panic) = catch(|| process.hear(self.now, &mut files, place, input, &mut fx)) {
             self.violations.push(format!("a machine panicked: {panic}"));
             return;
@@ -360,7 +365,12 @@ impl<'c, F: Faults> World<'c, F> {
         process.turns[executor] = None;
         let random = &mut self.random;
         let reads = Reads::up_to(self.config.records_per_turn(self.events));
-        let mut files = Paced { disk: &mut self.files, reads, programs: self.programs.as_mut() };
+        let mut files = Paced {
+            disk: &mut self.files,
+            reads,
+            has_read: None,
+            programs: self.programs.as_mut(),
+        };
         let turn = catch(|| {
             process.turn(self.now, &mut files, executor, single.then_some(random), &mut fx)
         });
