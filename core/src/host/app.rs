@@ -233,7 +233,7 @@ impl<F: Faults> AppProcess<F> {
                 Answer::Done
             }
             Command::Status => Answer::Status(Box::new(self.status(now))),
-            Command::Request { .. } | Command::Readmit => {
+            Command::Request { .. } | Command::Readmit | Command::Voters { .. } => {
                 Answer::Refused { reason: "this is an app master: ask a node".into() }
             }
         };

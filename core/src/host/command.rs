@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::figures::{AppFigures, ProcessFigures};
 use crate::app::QuarantineResult;
-use crate::control::{Reply, Request};
-use crate::id::{Epoch, RequestId};
+use crate::control::{Address, Reply, Request};
+use crate::id::{Epoch, NodeId, RequestId};
 use crate::task::QuarantineGroup;
 
 /// A command to a process.
@@ -56,6 +56,12 @@ pub enum Command {
     DropGroup {
         /// The group.
         group: QuarantineGroup,
+    },
+    /// For a node that finds no leader: also report to these nodes, which say that they vote. All
+    /// masters that it knows may have been replaced while it was away.
+    Voters {
+        /// The nodes, and where they listen.
+        voters: BTreeMap<NodeId, Address>,
     },
 }
 

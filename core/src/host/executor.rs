@@ -417,6 +417,7 @@ impl<F: Faults> Process for ExecutorProcess<F> {
                     Command::Savepoint { .. }
                     | Command::Request { .. }
                     | Command::Readmit
+                    | Command::Voters { .. }
                     | Command::Replay
                     | Command::Drop
                     | Command::Scale { .. }

@@ -217,6 +217,10 @@ impl<F: Faults> NodeProcess<F> {
                 let answer = self.readmit(now);
                 out.push(ProcessEffect::Answer { id, answer });
             }
+            Command::Voters { voters } => {
+                self.know_voters(voters);
+                out.push(ProcessEffect::Answer { id, answer: Answer::Done });
+            }
             Command::Savepoint { .. }
             | Command::Status
             | Command::Replay

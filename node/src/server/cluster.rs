@@ -1,12 +1,13 @@
 //! The cluster as seen from one of its nodes, for the REST API.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use gear_core::control::{ProcessId, Reply, Request};
+use gear_core::control::{Address, ProcessId, Reply, Request};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{NodeId, RequestId};
 use gear_net::Handle;
@@ -123,6 +124,11 @@ impl Cluster {
     /// Lets this node's master begin a new data folder after the old one was lost.
     pub async fn readmit(&self) -> Answer {
         self.command(Command::Readmit, "the node has not answered").await
+    }
+
+    /// Lets this node also report to these masters, until it has found the leader.
+    pub(super) async fn try_voters(&self, voters: BTreeMap<NodeId, Address>) {
+        self.command(Command::Voters { voters }, "the node has not answered").await;
     }
 
     /// Sends a command to this node. `silence` is the error message if it does not answer.

@@ -112,10 +112,10 @@ impl ClusterWatcher {
     /// other nodes.
     async fn update_voters(&self) {
         let asking = self.cluster.request(Request::Cluster);
-        let Ok(Reply::Cluster(status)) = timeout(VOTERS_TIMEOUT, asking).await else { return };
-        if status.stale || status.voters.is_empty() {
-            return;
-        }
+        let status = match timeout(VOTERS_TIMEOUT, asking).await {
+            Ok(Reply::Cluster(status)) if !status.stale && !status.voters.is_empty() => status,
+            _ => return self.try_other_voters().await,
+        };
         if status.leader == Some(self.cluster.node()) {
             self.cluster.led_terms().note(status.term, SystemTime::now());
             self.look_at_apps().await;
@@ -124,6 +124,20 @@ impl ClusterWatcher {
         self.masters.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&status.voters);
         self.gossip.publish_cluster(self.id, &status.voters, is_master).await;
         self.stored.try_change(|identity| identity.voters = status.voters);
+    }
+
+    /// No leader answers, perhaps because other masters have taken the place of those that this
+    /// node knows. The leader cannot dial this node if it does not have its address.
+    async fn try_other_voters(&self) {
+        let known = self.stored.identity().voters;
+        let nodes = self.gossip.nodes().into_iter();
+        let own = nodes.filter(|it| it.cluster == Some(self.id) && !it.suspected);
+        let new =
+            own.filter(|it| it.voters.contains_key(&it.node) && !known.contains_key(&it.node));
+        let voters: BTreeMap<_, _> = new.map(|it| (it.node, it.listen)).collect();
+        if !voters.is_empty() {
+            self.cluster.try_voters(voters).await;
+        }
     }
 }
 

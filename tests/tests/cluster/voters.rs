@@ -215,6 +215,28 @@ fn a_master_whose_whole_folder_is_lost_votes_again_with_one_command() {
     }
 }
 
+/// The leader does not dial a node that it has forgotten.
+#[test]
+fn a_node_finds_the_masters_that_have_replaced_all_that_it_knew() {
+    let mut cluster = Cluster::start(NODE, 3, 1);
+    let room = Room::new(NODE);
+    let [old, new, away] = [0, 1, 2].map(|node| number(&cluster, node));
+    cluster.kill_node(2);
+    for set in [format!("{old},{new}"), new] {
+        cluster.wait_for("the voters have changed", |cluster| {
+            voters(&room, cluster, 1, &["--set", &set]).code == Some(0)
+        });
+    }
+    cluster.kill_node(0);
+    let at = cluster.serves(1).to_string();
+    cluster.wait_for("the node is forgotten", |_| {
+        room.run(&["forget", &away, "--cluster", &at]).code == Some(0)
+    });
+    cluster.join(2, cluster.listens(1));
+    cluster.start_node(2);
+    cluster.wait_for("the node has found the leader", |cluster| cluster.is_ready(2));
+}
+
 #[test]
 fn the_first_node_returns_to_its_cluster_after_its_whole_data_folder_was_lost() {
     let mut cluster = Cluster::start(NODE, MASTERS, 1);

@@ -8,12 +8,13 @@
 use std::collections::BTreeMap;
 
 use gear_core::control::AppSpec;
+use gear_core::host::process::{Command, ProcessInput};
 use gear_core::id::AppId;
 use gear_core::time::{Duration, Time};
 
 use super::fault::FaultKind;
 use super::subject::{ClientStart, KnownApp, Look, Output, judged, never_ran};
-use super::world::{Event, World};
+use super::world::{Event, Machine, World};
 use crate::random::Random;
 use crate::seeded::is_earlier;
 
@@ -30,6 +31,8 @@ const FOLLOWS_WITHIN: Duration = Duration::from_secs(30);
 /// If a master of the core reads its disk again within this time, the operator can leave its node
 /// alone. The first pause after a full disk is shorter.
 const READS_WITHIN: Duration = Duration::from_secs(20);
+/// Gossip is this slow, so that it hides no fault of the other ways in which nodes find the leader.
+const GOSSIP_INTERVAL: Duration = Duration::from_secs(60);
 /// After this many events, the run is taken for an endless loop.
 const EVENTS_MAX: u64 = 4_000_000;
 /// The rare state in which the masters have given up a new version of an app.
@@ -64,7 +67,7 @@ impl World<'_> {
         let core = self.heal();
         self.feed(1_000);
         loop {
-            self.finish();
+            self.finish(&core);
             self.go_on();
             self.follow(&core);
             // A node that finds the leader late may still bring it an operator's command, which
@@ -76,15 +79,43 @@ impl World<'_> {
     }
 
     /// Waits until the core has finished all apps.
-    fn finish(&mut self) {
+    fn finish(&mut self, core: &[usize]) {
         let disks = READS_WITHIN * u32::from(self.setup.leaves_full);
         let deadline = self.now + self.setup.patience + disks;
+        let mut gossip_at = self.now + GOSSIP_INTERVAL;
         while self.violations.is_empty() && !self.all_done() {
             if self.now > deadline {
                 self.stuck();
                 return;
             }
+            if self.now > gossip_at {
+                gossip_at = self.now + GOSSIP_INTERVAL;
+                self.gossip(core);
+            }
             self.run_until(self.now + LOOK_INTERVAL, Self::in_circles);
+        }
+    }
+
+    /// Tells each node of the core that finds no leader which of the others say that they vote, as
+    /// gossip does in production.
+    fn gossip(&mut self, core: &[usize]) {
+        let votes = |machine: &&usize| {
+            self.machines[**machine].masters.contains_key(&Self::node_id(**machine))
+        };
+        let voters =
+            core.iter().filter(votes).map(|it| (Self::node_id(*it), Self::node_address(*it)));
+        let voters: BTreeMap<_, _> = voters.collect();
+        for machine in self.astray(core) {
+            let Machine { node, masters, .. } = &self.machines[machine];
+            let mut voters = voters.clone();
+            voters.retain(|voter, _| !masters.contains_key(voter));
+            if let Some(process) = node.filter(|_| !voters.is_empty()) {
+                // The number of no command, so that the answer is ignored.
+                self.hear(
+                    process,
+                    ProcessInput::Command { id: 0, command: Command::Voters { voters } },
+                );
+            }
         }
     }
 
