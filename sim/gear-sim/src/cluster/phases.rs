@@ -14,7 +14,7 @@ use gear_core::time::{Duration, Time};
 
 use super::fault::FaultKind;
 use super::subject::{ClientStart, KnownApp, Look, Output, judged, never_ran};
-use super::world::{Event, Machine, World};
+use super::world::{Event, World};
 use crate::random::Random;
 use crate::seeded::is_earlier;
 
@@ -96,26 +96,27 @@ impl World<'_> {
         }
     }
 
-    /// Tells each node of the core that finds no leader which of the others say that they vote, as
-    /// gossip does in production.
+    /// Tells each node of the core that finds no leader where the others listen, and which of them
+    /// say that they vote, as gossip does in production.
     fn gossip(&mut self, core: &[usize]) {
-        let votes = |machine: &&usize| {
-            self.machines[**machine].masters.contains_key(&Self::node_id(**machine))
-        };
-        let voters =
-            core.iter().filter(votes).map(|it| (Self::node_id(*it), Self::node_address(*it)));
-        let voters: BTreeMap<_, _> = voters.collect();
-        for machine in self.astray(core) {
-            let Machine { node, masters, .. } = &self.machines[machine];
-            let mut voters = voters.clone();
-            voters.retain(|voter, _| !masters.contains_key(voter));
-            if let Some(process) = node.filter(|_| !voters.is_empty()) {
-                // The number of no command, so that the answer is ignored.
-                self.hear(
-                    process,
-                    ProcessInput::Command { id: 0, command: Command::Voters { voters } },
-                );
+        let mut voters = BTreeMap::new();
+        for machine in core {
+            let node = Self::node_id(*machine);
+            if self.machines[*machine].masters.contains_key(&node) {
+                voters.insert(node, Self::node_address(*machine));
             }
+        }
+        for machine in self.astray(core) {
+            let Some(process) = self.machines[machine].node else { continue };
+            for other in core.iter().copied().filter(|other| *other != machine) {
+                let (node, address) = (Self::node_id(other), Self::node_address(other));
+                self.hear(process, ProcessInput::Known { node, address });
+            }
+            let mut voters = voters.clone();
+            voters.retain(|voter, _| !self.machines[machine].masters.contains_key(voter));
+            // The number of no command, so that the answer is ignored.
+            let command = Command::Voters { voters };
+            self.hear(process, ProcessInput::Command { id: 0, command });
         }
     }
 
