@@ -17,6 +17,14 @@ pub fn programs(features: &[&str], names: &[&str]) -> Option<Vec<PathBuf>> {
     let mut build = Command::new(cargo);
     build.args(["build", "--quiet", "--package", "gear-tests"]).current_dir(crate::root());
     build.args(["--profile", profile]);
+    // `cargo run` sets these. The build script of `ring` watches them, so cargo would compile it
+    // and all that uses it again, here and in the next `cargo run`.
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            build.env_remove(&name);
+        }
+    }
     build.args(["--features", &features.join(",")]);
     build.args(names.iter().flat_map(|name| ["--bin", name]));
     let built = build.status().is_ok_and(|status| status.success());
