@@ -6,9 +6,15 @@ import { several } from "../base/format.js";
 /** @typedef {import("./boxes.js").Stream} Stream */
 /** @typedef {import("./dot.js").Graph} Graph */
 /** @typedef {import("./dot.js").Processor} Processor */
+/**
+ * `names` has the name of a processor, or those of the two ends of a stream.
+ * @typedef {{names: string[], status: string}} Change
+ */
+
+const WORDS = { added: "+ new", removed: "\u2212 removed" };
 
 /** @param {Processor} before @param {Processor} after what has changed between them; or nothing */
-function changes(before, after) {
+function differences(before, after) {
   const found = [];
   if (before.parallelism !== after.parallelism) {
     found.push(`${before.parallelism} \u2192 ${several(after.parallelism, "task")}`);
@@ -21,26 +27,22 @@ function changes(before, after) {
 /**
  * Processors are the same if they have the same name, as their state is.
  * @param {Graph | null} before null for a graph that is new as a whole @param {Graph} after
- * @returns {{boxes: Box[], streams: Stream[], changed: number}}
+ * @returns {{boxes: Box[], streams: Stream[], changes: Change[]}}
  */
 export function compare(before, after) {
   const old = new Map(before?.processors.map((it) => [it.name, it]));
   const now = new Map(after.processors.map((it) => [it.name, it]));
   const names = [...now.keys(), ...[...old.keys()].filter((it) => !now.has(it))];
   const ids = new Map(names.map((name, id) => [name, id]));
-  let changed = 0;
+  /** @type {Change[]} */
+  const changes = [];
   const boxes = names.map((name, id) => {
     const [was, is] = [old.get(name), now.get(name)];
     const it = is ?? was ?? after.processors[0];
-    const change = was && is ? changes(was, is) : "";
+    const change = was && is ? differences(was, is) : "";
     const style = !before ? "unknown" : !was ? "added" : !is ? "removed" : change ? "changed" : "";
-    if (before && style) changed += 1;
-    const words = {
-      added: "+ new",
-      removed: "\u2212 removed",
-      changed: `~ ${change}`,
-      unknown: it.operators,
-    };
+    const words = { ...WORDS, changed: `~ ${change}`, unknown: it.operators };
+    if (before && style) changes.push({ names: [name], status: words[style] });
     return {
       id,
       count: 1,
@@ -63,8 +65,8 @@ export function compare(before, after) {
     const [from, to] = ends.split(" ").map(Number);
     const edge = is.get(ends) ?? was.get(ends);
     const style = !before ? "" : !was.has(ends) ? "added" : !is.has(ends) ? "removed" : "";
-    if (style) changed += 1;
+    if (style) changes.push({ names: [names[from], names[to]], status: WORDS[style] });
     return { from, to, style, text: `${edge?.record} by ${edge?.partitioner}` };
   });
-  return { boxes, streams, changed };
+  return { boxes, streams, changes };
 }

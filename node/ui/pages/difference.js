@@ -10,16 +10,32 @@ import { Picture } from "../graph/picture.js";
 /** @typedef {import("../base/types.js").Dag} Dag */
 /** @typedef {import("../graph/dot.js").Graph} Graph */
 
-/** Changes to processors that are listed; the picture has all of them. */
+/** Changes that are listed at first; a click shows the others. */
 const CHANGES_MAX = 20;
-const CHANGED = ["added", "removed", "changed"];
+
+/** @param {import("../graph/diff.js").Change[]} changes */
+function list(changes) {
+  const items = changes.map(({ names, status }) => {
+    const [first, second] = names.map((it) => named(it, 60));
+    return h("li", null, second ? ["Stream from ", first, " to ", second] : first, `: ${status}`);
+  });
+  return h("ul", { class: "changes" }, items);
+}
 
 /** @param {Graph | null} before @param {Dag} dag */
 function compared(before, dag) {
   const after = graphOf(dag);
   const tasks = after.processors.reduce((sum, it) => sum + it.parallelism, 0);
   const size = `${several(after.processors.length, "processor")}, ${several(tasks, "task")}`;
-  return { of: [before, dag], size, ...compare(before, after) };
+  const { boxes, streams, changes } = compare(before, after);
+  const more = changes.slice(CHANGES_MAX);
+  const lists = [
+    list(changes.slice(0, CHANGES_MAX)),
+    more.length > 0
+      ? h("details", null, h("summary", null, several(more.length, "more change")), list(more))
+      : null,
+  ];
+  return { of: [before, dag], size, boxes, streams, changed: changes.length, lists };
 }
 
 export class Difference {
@@ -38,20 +54,13 @@ export class Difference {
     if (this.known?.of[0] !== before || this.known.of[1] !== dag) {
       this.known = compared(before, dag);
     }
-    const { boxes, streams, changed, size } = this.known;
+    const { boxes, streams, changed, size, lists } = this.known;
     const changes = `${several(changed, "change")} to the graph that runs.`;
     const news = changed > 0 ? changes : "The graph stays as it is.";
     return [
       h("p", { class: "quiet" }, before ? `${size}. ${news}` : `${size}.`),
       this.picture.draw({ boxes, streams, chosen: null, choose: () => {} }),
-      h(
-        "ul",
-        { class: "changes" },
-        boxes
-          .filter((it) => CHANGED.includes(it.style))
-          .slice(0, CHANGES_MAX)
-          .map((it) => h("li", { key: it.id }, named(it.title, 60), `: ${it.status}`)),
-      ),
+      lists,
     ];
   }
 }

@@ -189,6 +189,37 @@ test("a running app is changed after a look at its new graph, and goes back", as
   });
 });
 
+test("a preview lists each change that it counts, also that of a stream", async () => {
+  await visit({ at: "#/apps/12/versions" }, async (page) => {
+    await press(page, "Change the app");
+    await page.getByLabel("--scores").check();
+    await shows(page, "2 changes to the graph that runs.");
+    assert.deepEqual(await page.locator(".changes li").allTextContents(), [
+      "scores: + new",
+      "Stream from sessions to scores: + new",
+    ]);
+  });
+});
+
+test("a preview with many changes says how many more there are, and shows them", async () => {
+  const cluster = new MadeCluster();
+  const dag = answer("JobDescription").graph;
+  const [processor, edge] = [dag.processors[0], dag.edges[0]];
+  dag.processors = [...Array(10).keys()].map((id) => ({ ...processor, id, name: `step-${id}` }));
+  dag.edges = [...Array(9).keys()].map((from) => ({ ...edge, from, to: from + 1 }));
+  cluster.answers["POST apps/12/rollback/preview"] = { ...answer("ChangePreview"), dag };
+  await visit({ cluster, at: "#/apps/12/versions" }, async (page) => {
+    await page.getByRole("row", { name: "app 11" }).getByRole("button").click();
+    // 10 processors and 9 streams replace 7 processors and 7 streams.
+    await shows(page, "33 changes to the graph that runs.");
+    const listed = page.locator("dialog .changes li:visible");
+    assert.equal(await listed.count(), 20);
+    await page.getByText("13 more changes").click();
+    assert.equal(await listed.count(), 33);
+    assert.equal(await listed.last().textContent(), "Stream from parse to alerts: \u2212 removed");
+  });
+});
+
 test("a change replaces only the operators that a person names", async () => {
   await visit({ at: "#/apps/12/versions" }, async (page, { asked }) => {
     await press(page, "Change the app");

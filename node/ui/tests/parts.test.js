@@ -326,7 +326,7 @@ test("a new version of a graph is compared by the names of its processors", () =
       [2, 1],
     ],
   );
-  const { boxes, streams, changed } = compare(before, after);
+  const { boxes, streams, changes } = compare(before, after);
   assert.deepEqual(
     boxes.map((it) => `${it.title}: ${it.status}`),
     ["in: unchanged", "alerts: + new", "parse: ~ 4 \u2192 8 tasks", "debug: \u2212 removed"],
@@ -339,7 +339,7 @@ test("a new version of a graph is compared by the names of its processors", () =
       [2, 3, "removed"],
     ],
   );
-  assert.equal(changed, 5);
+  assert.equal(changes.length, 5);
 });
 
 test("a command names the node with its scheme and its folder", () => {
