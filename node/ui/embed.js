@@ -7,7 +7,7 @@
 
 import { lend } from "./base/rest.js";
 import { drawWith, redraw } from "./base/store.js";
-import { said } from "./base/text.js";
+import { sentence } from "./base/text.js";
 import { h, render } from "./base/view.js";
 import { boxes, streams } from "./graph/boxes.js";
 import { Focus } from "./graph/focus.js";
@@ -71,7 +71,7 @@ class GearElement extends HTMLElement {
     const { problem, missing, view, isOld } = watch;
     const reason = problem?.message ?? missing;
     render(place, [
-      reason ? h("p", { class: "reason" }, said(reason, REASON_MAX)) : null,
+      reason ? h("p", { class: "reason" }, sentence(reason, REASON_MAX)) : null,
       view || watch.graph.processors.length > 0
         ? h("div", { class: isOld ? "old" : "" }, content.view(watch))
         : null,

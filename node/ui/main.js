@@ -6,7 +6,7 @@ import { remember } from "./base/memory.js";
 import { setToken, token } from "./base/rest.js";
 import { arrive, hasToken, isEmbedded, link, place, takeToken } from "./base/route.js";
 import { drawWith, isOld, isSilent, redraw, setZone, start, store } from "./base/store.js";
-import { clip, named, said, visible } from "./base/text.js";
+import { clip, named, said, sentence, visible } from "./base/text.js";
 import { h, render } from "./base/view.js";
 import { app } from "./pages/app.js";
 import { apps } from "./pages/apps.js";
@@ -184,7 +184,9 @@ function banners() {
   // The process of a job ends with it.
   if (isJob && apps?.some(hasEnded)) return [];
   return [
-    cluster?.warning ? h("p", { key: "warning", class: "banner" }, said(cluster.warning)) : null,
+    cluster?.warning
+      ? h("p", { key: "warning", class: "banner" }, sentence(cluster.warning))
+      : null,
     cluster && version !== cluster.version
       ? h(
           "p",
@@ -206,11 +208,14 @@ function banners() {
           { key: "lost", class: "banner", role: "alert" },
           isJob
             ? LOST_JOB
-            : [said(lost.message), lost.code === "not_a_node" ? null : [h("br", null), RETRIES]],
+            : [
+                sentence(lost.message),
+                lost.code === "not_a_node" ? null : [h("br", null), RETRIES],
+              ],
         )
       : null,
     !lost && waits && !cluster?.stale
-      ? h("p", { key: "waits", class: "banner", role: "alert" }, said(waits))
+      ? h("p", { key: "waits", class: "banner", role: "alert" }, sentence(waits))
       : null,
   ];
 }

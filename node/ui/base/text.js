@@ -20,6 +20,14 @@ const CONTROLS = new RegExp(
   "g",
 );
 
+/**
+ * A name or a command in backquotes. A backquote within a word, or with a space on its inner side,
+ * belongs to no pair: so a single one does not take the first backquote of the next name.
+ */
+const QUOTED = /(?<![\w`])`([^`\s](?:[^`\n]*[^`\s])?)`(?![\w`])/;
+/** After these words, the reason why a process has ended quotes its log (`child/children.rs`). */
+const LOG_FOLLOWS = "the end of its log: ";
+
 /** @param {string} text */
 export function withoutTerminalCodes(text) {
   return text.replace(TERMINAL, "").replace(/\r\n/g, "\n");
@@ -55,11 +63,40 @@ export function named(name, max = NAME_MAX) {
 }
 
 /**
- * A text of any length: its beginning, and how to get the rest.
+ * The parts of a sentence, with its names in backquotes as code. A line of a log stays as it is.
+ * @param {string} text
+ */
+export function withCode(text) {
+  if (!text.includes("`")) return text;
+  const log = text.indexOf(LOG_FOLLOWS);
+  const parts = (log < 0 ? text : text.slice(0, log)).split(QUOTED);
+  if (log >= 0) parts[parts.length - 1] += text.slice(log);
+  return parts.map((it, at) => (at % 2 === 1 ? h("code", null, it) : it || null));
+}
+
+/**
+ * A text of any length in which each character counts, such as a record, a line of a log or
+ * arguments. For a message, use [`sentence`].
  * @param {string} text @param {number} [max]
  */
 export function said(text, max = TEXT_MAX) {
-  const shown = visible(clip(text, max));
+  return beginning(text, max, visible(clip(text, max)));
+}
+
+/**
+ * A message of any length, from a node or from the page. Its names in backquotes become code.
+ * @param {string} text @param {number} [max]
+ */
+export function sentence(text, max = TEXT_MAX) {
+  return beginning(text, max, withCode(visible(clip(text, max))));
+}
+
+/**
+ * The beginning of a text, and how to get the rest.
+ * @param {string} text @param {number} max
+ * @param {import("./view.js").NestedChildren} shown its first `max` characters
+ */
+function beginning(text, max, shown) {
   if (text.length <= max) return h("bdi", { class: "said" }, shown);
   const left = exact(text.length - max);
   return h(

@@ -4,7 +4,7 @@ import { hasEnded } from "../base/apps.js";
 import { bytes, count, exact, moment, rate, seconds } from "../base/format.js";
 import { isEmbedded, link, place } from "../base/route.js";
 import { isOld, store } from "../base/store.js";
-import { clip, named, said, visible } from "../base/text.js";
+import { clip, named, sentence, visible } from "../base/text.js";
 import { h } from "../base/view.js";
 import { OF_APP, sign } from "../parts/signs.js";
 import { when } from "../parts/when.js";
@@ -93,7 +93,7 @@ export function app(name) {
       return [
         h("h1", null, "App ", named(name)),
         problem
-          ? h("p", { class: "problem", role: "alert" }, said(problem.message))
+          ? h("p", { class: "problem", role: "alert" }, sentence(problem.message))
           : h("p", { class: "quiet" }, "Asking the app\u2026"),
       ];
     }
@@ -202,7 +202,11 @@ function header({ watch, summary, view, committed }) {
     missingRole("operator"),
     freshness(watch),
     summary.reason
-      ? h("p", { class: summary.state === "failed" ? "problem" : "reason" }, said(summary.reason))
+      ? h(
+          "p",
+          { class: summary.state === "failed" ? "problem" : "reason" },
+          sentence(summary.reason),
+        )
       : null,
     hasEnded(summary) ? afterEnd(summary) : null,
     why(watch.model.sentences),
@@ -252,7 +256,7 @@ function freshness(watch) {
     return h("p", { class: "problem" }, `${old}.`);
   }
   if (problem) {
-    return h("p", { class: "problem", role: "alert" }, age, said(problem.message));
+    return h("p", { class: "problem", role: "alert" }, age, sentence(problem.message));
   }
   if (summary && hasEnded(summary)) {
     return view
@@ -266,6 +270,6 @@ function freshness(watch) {
     "p",
     { class: "reason" },
     age || "The app master does not answer: ",
-    said(watch.missing),
+    sentence(watch.missing),
   );
 }

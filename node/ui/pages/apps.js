@@ -3,7 +3,7 @@
 import { count, exact, rate, seconds } from "../base/format.js";
 import { link, place } from "../base/route.js";
 import { store } from "../base/store.js";
-import { clip, named, visible } from "../base/text.js";
+import { clip, named, visible, withCode } from "../base/text.js";
 import { h } from "../base/view.js";
 import { asCommand } from "../parts/command.js";
 import { OF_APP, sign } from "../parts/signs.js";
@@ -147,7 +147,7 @@ export function apps() {
             ? h(
                 "span",
                 { class: "clipped", title: visible(clip(app.reason, SEARCHED_MAX)) },
-                h("bdi", null, visible(clip(app.reason, 200))),
+                h("bdi", null, withCode(visible(clip(app.reason, 200)))),
               )
             : null,
       },

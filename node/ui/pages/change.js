@@ -4,7 +4,7 @@ import { bytes, several } from "../base/format.js";
 import { EPOCH_MS, changeKey, isUnknownEndpoint, problemOf, send } from "../base/rest.js";
 import { link, openApp, place } from "../base/route.js";
 import { noteRefusal, redraw } from "../base/store.js";
-import { said } from "../base/text.js";
+import { sentence } from "../base/text.js";
 import { h } from "../base/view.js";
 import { ask } from "../parts/dialog.js";
 import { Difference } from "./difference.js";
@@ -72,9 +72,9 @@ export class Preview {
     const of = `${bytes(size)} of state of ${several(kept.length, "processor")}`;
     const isKnown = before !== undefined && before.processors.length > 0;
     return [
-      problem ? h("p", { class: "problem", role: "alert" }, said(problem, 1000)) : null,
+      problem ? h("p", { class: "problem", role: "alert" }, sentence(problem, 1000)) : null,
       answer?.problems.map((it, at) =>
-        h("p", { key: `problem ${at}`, class: "problem", role: "alert" }, said(it, 1000)),
+        h("p", { key: `problem ${at}`, class: "problem", role: "alert" }, sentence(it, 1000)),
       ),
       isKnown && answer?.dag ? this.difference.view(before, answer.dag) : null,
       kept.length > 0 ? h("p", null, `The new version takes over ${of}.`) : null,
@@ -82,7 +82,7 @@ export class Preview {
         ? h(
             "ul",
             { class: "notes" },
-            answer.notes.map((it, at) => h("li", { key: at }, said(it, 1000))),
+            answer.notes.map((it, at) => h("li", { key: at }, sentence(it, 1000))),
           )
         : null,
     ];

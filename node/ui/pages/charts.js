@@ -4,7 +4,7 @@ import { bytes, percent, rate, seconds } from "../base/format.js";
 import { Poll } from "../base/poll.js";
 import { keep, place } from "../base/route.js";
 import { redraw, store } from "../base/store.js";
-import { named, said } from "../base/text.js";
+import { named, sentence } from "../base/text.js";
 import { h } from "../base/view.js";
 import { bars, line } from "../parts/chart.js";
 
@@ -87,7 +87,7 @@ export class Charts {
     }
     const { answer, isUnknown, problem } = this.poll;
     if (isUnknown) return processor === null ? this.sinceOpened(watch) : null;
-    if (!answer) return problem ? h("p", { class: "quiet" }, said(problem.message)) : null;
+    if (!answer) return problem ? h("p", { class: "quiet" }, sentence(problem.message)) : null;
     const asked = this.hasSpans ? place().query.get("span") : null;
     const span = SPANS.find((it) => it.id === asked) ?? SPANS[1];
     const to = answer.at.at(-1) ?? Date.now() / 1000;

@@ -5,7 +5,7 @@ import { bytes, exact, seconds, several } from "../base/format.js";
 import { get, isUnknownEndpoint, problemOf, send } from "../base/rest.js";
 import { link } from "../base/route.js";
 import { noteRefusal, redraw, store } from "../base/store.js";
-import { named, said } from "../base/text.js";
+import { named, sentence } from "../base/text.js";
 import { h } from "../base/view.js";
 import { taskPlace } from "../graph/explain.js";
 import { asCommand } from "../parts/command.js";
@@ -185,7 +185,7 @@ export class Epochs {
     if (this.seen !== store.actions) void this.read(app);
     return [
       h("h2", null, "Savepoints"),
-      this.problem ? h("p", { class: "problem" }, said(this.problem)) : null,
+      this.problem ? h("p", { class: "problem" }, sentence(this.problem)) : null,
       this.savepoints ? this.kept.view(this.savepoints) : null,
       h(
         "div",

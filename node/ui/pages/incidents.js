@@ -3,7 +3,7 @@
 import { addressOf, nameOfApp } from "../base/names.js";
 import { Poll } from "../base/poll.js";
 import { link } from "../base/route.js";
-import { clip, named, said, visible } from "../base/text.js";
+import { clip, named, sentence, visible } from "../base/text.js";
 import { h } from "../base/view.js";
 import { asCommand } from "../parts/command.js";
 import { sign } from "../parts/signs.js";
@@ -67,7 +67,7 @@ const COLUMNS = [
     narrow: true,
     value: (row) => clip(row.text, 500),
     view: (row) =>
-      h("span", null, row.process ? [named(row.process, 40), ": "] : null, said(row.text, 500)),
+      h("span", null, row.process ? [named(row.process, 40), ": "] : null, sentence(row.text, 500)),
   },
   {
     id: "by",
@@ -137,9 +137,9 @@ export class IncidentList {
     if (isUnknown || problem?.code === "file") return null;
     return [
       h("h2", null, title),
-      problem ? h("p", { class: "problem", role: "alert" }, said(problem.message)) : null,
+      problem ? h("p", { class: "problem", role: "alert" }, sentence(problem.message)) : null,
       answer?.missing.map((it) =>
-        h("p", { key: it, class: "reason" }, "A node does not answer: ", said(it)),
+        h("p", { key: it, class: "reason" }, "A node does not answer: ", sentence(it)),
       ),
       answer ? h("div", { class: isOld ? "old" : "" }, this.table.view(this.all.rows)) : null,
       asCommand("GET", path, this.app === null ? "incidents" : `incidents ${this.app}`),

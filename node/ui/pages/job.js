@@ -4,7 +4,7 @@ import { GIVEN, keyOf, quoted, read, words, write } from "../base/arguments.js";
 import { bytes, percent } from "../base/format.js";
 import { hex, isUnknownEndpoint, problemOf, Problem, send, sendFile } from "../base/rest.js";
 import { may, noteRefusal, redraw } from "../base/store.js";
-import { clip, named, said, visible } from "../base/text.js";
+import { clip, named, sentence, visible } from "../base/text.js";
 import { h } from "../base/view.js";
 import { Difference } from "./difference.js";
 
@@ -293,7 +293,7 @@ export class Job {
           checked: value !== "",
           onchange: () => this.edit(() => set(value ? "" : GIVEN)),
         }),
-        h("span", null, visibleName(key), h("span", { class: "quiet" }, said(help, 500))),
+        h("span", null, visibleName(key), h("span", { class: "quiet" }, sentence(help, 500))),
       );
     }
     if (choices.length > 0 && !repeats) {
@@ -316,7 +316,7 @@ export class Job {
             ),
           ),
         ),
-        h("span", { class: "quiet" }, said(help, 500)),
+        h("span", { class: "quiet" }, sentence(help, 500)),
       );
     }
     const hint = repeats ? ". Separate several by spaces" : "";
@@ -348,7 +348,7 @@ export class Job {
         oninput: (/** @type {Event} */ event) =>
           this.edit(() => set(/** @type {HTMLInputElement} */ (event.target).value)),
       }),
-      h("span", { class: "quiet" }, said(help, 500)),
+      h("span", { class: "quiet" }, sentence(help, 500)),
     );
   }
 
@@ -364,7 +364,7 @@ export class Job {
       "section",
       { class: "preview", "aria-label": "Graph of the job" },
       h("h2", null, named(name, 60)),
-      problems.map((it, at) => h("p", { key: at, class: "reason" }, said(it, 1000))),
+      problems.map((it, at) => h("p", { key: at, class: "reason" }, sentence(it, 1000))),
       graph
         ? this.difference.view(before, graph)
         : h("p", { class: "quiet" }, "The graph appears here when the arguments are complete."),

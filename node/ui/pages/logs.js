@@ -5,7 +5,7 @@ import { addressOf } from "../base/names.js";
 import { get, problemOf } from "../base/rest.js";
 import { keep, place } from "../base/route.js";
 import { may, noteRefusal, redraw, store } from "../base/store.js";
-import { named, said, save, visible, withoutTerminalCodes } from "../base/text.js";
+import { named, save, sentence, visible, withoutTerminalCodes } from "../base/text.js";
 import { h } from "../base/view.js";
 import { choice } from "../parts/choice.js";
 import { asCommand } from "../parts/command.js";
@@ -123,9 +123,9 @@ export class Logs {
     this.process = chosen?.process ?? "";
     const names = logs.map((it) => ({ value: nameOf(it), text: visible(nameOf(it)) }));
     return [
-      this.problem ? h("p", { class: "problem", role: "alert" }, said(this.problem)) : null,
+      this.problem ? h("p", { class: "problem", role: "alert" }, sentence(this.problem)) : null,
       this.logs?.missing.map((it) =>
-        h("p", { key: it, class: "problem" }, "A node does not answer: ", said(it)),
+        h("p", { key: it, class: "problem" }, "A node does not answer: ", sentence(it)),
       ),
       h(
         "div",

@@ -5,7 +5,7 @@ import { nameOfApp } from "../base/names.js";
 import { Poll } from "../base/poll.js";
 import { link } from "../base/route.js";
 import { store } from "../base/store.js";
-import { clip, named, said } from "../base/text.js";
+import { clip, named, sentence } from "../base/text.js";
 import { h } from "../base/view.js";
 import { PAUSE_MAX_MS } from "../graph/figures.js";
 import { asCommand } from "../parts/command.js";
@@ -100,7 +100,7 @@ function processTable() {
         id: "detail",
         title: "Address",
         value: (row) => clip(row.detail ?? "", 500),
-        view: (row) => (row.detail ? said(row.detail, 500) : null),
+        view: (row) => (row.detail ? sentence(row.detail, 500) : null),
       },
     ],
   });
@@ -180,7 +180,7 @@ export function node(name) {
               "p",
               { class: "problem", role: "alert" },
               `Memory and cores are ${answer ? "old" : "not known"}: `,
-              said(problem.message),
+              sentence(problem.message),
             )
           : null,
         h("div", { class: isOld ? "old" : "" }, table.view(rows(worker?.processes ?? NONE))),

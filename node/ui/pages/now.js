@@ -3,7 +3,7 @@
 import { exact, percent, seconds, several, timeThere } from "../base/format.js";
 import { link } from "../base/route.js";
 import { isOld, store } from "../base/store.js";
-import { clip, named, said } from "../base/text.js";
+import { clip, named, sentence } from "../base/text.js";
 import { h } from "../base/view.js";
 import { asCommand } from "../parts/command.js";
 import { sign } from "../parts/signs.js";
@@ -75,7 +75,7 @@ function look() {
       key: `app ${app.app}`,
       state: what.state,
       word: what.word,
-      text: [named(app.name), `, app ${app.app}: `, said(what.why, 400)],
+      text: [named(app.name), `, app ${app.app}: `, sentence(what.why, 400)],
       to: link(["apps", app.app]),
     });
   }

@@ -4,7 +4,7 @@ import { quoted } from "../base/arguments.js";
 import { bytes, exact, several } from "../base/format.js";
 import { addressOf } from "../base/names.js";
 import { Poll } from "../base/poll.js";
-import { clip, named, said } from "../base/text.js";
+import { clip, named, said, sentence } from "../base/text.js";
 import { h } from "../base/view.js";
 import { asCommand } from "../parts/command.js";
 import { sign } from "../parts/signs.js";
@@ -108,7 +108,7 @@ export class Processes {
           id: "detail",
           title: "Address, or why it has exited",
           value: (row) => clip(row.detail ?? "", 500),
-          view: (row) => (row.detail ? said(row.detail, 500) : null),
+          view: (row) => (row.detail ? sentence(row.detail, 500) : null),
         },
       ],
     });
@@ -123,14 +123,14 @@ export class Processes {
     this.poll ??= new Poll(watch.path, EVERY_MS);
     const { answer, problem, isOld } = this.poll;
     if (!answer)
-      return h("p", { class: "quiet" }, said(problem?.message ?? "Asking the masters\u2026"));
+      return h("p", { class: "quiet" }, sentence(problem?.message ?? "Asking the masters\u2026"));
     const { spec, processes, live } = answer;
     const given = spec.arguments.map(quoted).join(" ");
     const labels = Object.entries(spec.labels)
       .map(([name, value]) => `${name}=${value}`)
       .join(" ");
     return [
-      problem ? h("p", { class: "problem", role: "alert" }, said(problem.message)) : null,
+      problem ? h("p", { class: "problem", role: "alert" }, sentence(problem.message)) : null,
       h(
         "div",
         { class: isOld ? "old" : "" },

@@ -5,7 +5,7 @@ import { exact, several } from "../base/format.js";
 import { EPOCH_MS, get, send } from "../base/rest.js";
 import { keep, place } from "../base/route.js";
 import { may, noteRefusal, redraw, store } from "../base/store.js";
-import { clip, named, said, save, visible } from "../base/text.js";
+import { clip, named, said, save, sentence, visible } from "../base/text.js";
 import { h } from "../base/view.js";
 import { choice } from "../parts/choice.js";
 import { asCommand } from "../parts/command.js";
@@ -314,7 +314,7 @@ export class Quarantine {
     // The process of a job ends with it, so it cannot do anything with the records any more.
     const isServed = this.runs || !store.isJob;
     return [
-      this.problem ? h("p", { class: "problem", role: "alert" }, said(this.problem)) : null,
+      this.problem ? h("p", { class: "problem", role: "alert" }, sentence(this.problem)) : null,
       summary && !isEmpty
         ? h(
             "p",

@@ -4,7 +4,7 @@ import { quoted, words } from "../base/arguments.js";
 import { changeKey, isUnknownEndpoint, problemOf, Problem, send } from "../base/rest.js";
 import { link, place } from "../base/route.js";
 import { may, noteRefusal, redraw } from "../base/store.js";
-import { said } from "../base/text.js";
+import { sentence } from "../base/text.js";
 import { h } from "../base/view.js";
 import { asCommand } from "../parts/command.js";
 import { tell } from "../parts/dialog.js";
@@ -245,7 +245,7 @@ function form() {
               PLACES.map(input),
             ),
             problem || job.problem
-              ? h("p", { class: "problem", role: "alert" }, said(problem || job.problem))
+              ? h("p", { class: "problem", role: "alert" }, sentence(problem || job.problem))
               : null,
             h(
               "button",

@@ -3,7 +3,7 @@
 import { bytes, count, percent, rate, seconds, several } from "../base/format.js";
 import { Poll } from "../base/poll.js";
 import { keep, link, place } from "../base/route.js";
-import { clip, named, said, visible } from "../base/text.js";
+import { clip, named, sentence, visible } from "../base/text.js";
 import { h } from "../base/view.js";
 import { ORDER, worstFirst } from "../graph/boxes.js";
 import { BLOCKED_MIN } from "../graph/explain.js";
@@ -265,7 +265,7 @@ export class Tasks {
         this.list(rows, all, asked, chosen),
         tasks.length > 1 ? chooseWay() : null,
       ),
-      problem ? h("p", { class: "problem", role: "alert" }, said(problem.message)) : null,
+      problem ? h("p", { class: "problem", role: "alert" }, sentence(problem.message)) : null,
       poll?.answer
         ? h(
             "div",

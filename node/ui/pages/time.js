@@ -4,7 +4,7 @@ import { ago, count, inZone, seconds, several } from "../base/format.js";
 import { Poll } from "../base/poll.js";
 import { link } from "../base/route.js";
 import { store } from "../base/store.js";
-import { clip, named, said } from "../base/text.js";
+import { clip, named, sentence } from "../base/text.js";
 import { h } from "../base/view.js";
 import { asCommand } from "../parts/command.js";
 import { sign } from "../parts/signs.js";
@@ -149,7 +149,7 @@ export class Time {
         ? h(
             "div",
             { class: this.poll?.isOld ? "old" : "" },
-            h("p", null, said(inZone(why.text, store.utc), 1000)),
+            h("p", null, sentence(inZone(why.text, store.utc), 1000)),
             why.windows.length > 0 ? this.windows.view(why.windows) : null,
             asCommand("GET", `apps/${app}/why`, `why ${app}`),
           )

@@ -7,7 +7,7 @@ import { Poll } from "../base/poll.js";
 import { changeKey, send } from "../base/rest.js";
 import { link, openApp } from "../base/route.js";
 import { noteRefusal, redraw } from "../base/store.js";
-import { clip, named, said } from "../base/text.js";
+import { clip, named, said, sentence } from "../base/text.js";
 import { h } from "../base/view.js";
 import { asCommand } from "../parts/command.js";
 import { tell } from "../parts/dialog.js";
@@ -144,7 +144,7 @@ export class Versions {
           id: "reason",
           title: "Reason",
           value: (row) => clip(row.reason, 500) || null,
-          view: (row) => said(row.reason, 300),
+          view: (row) => sentence(row.reason, 300),
           optional: true,
         },
         {
@@ -293,7 +293,7 @@ export class Versions {
     const { current, job } = this;
     const next = answer?.find((it) => it.app > app && !hasEnded(it));
     return [
-      problem ? h("p", { class: "problem", role: "alert" }, said(problem.message)) : null,
+      problem ? h("p", { class: "problem", role: "alert" }, sentence(problem.message)) : null,
       next ? successor(next, current !== undefined && !hasEnded(current)) : null,
       next && current && goesOn(current)
         ? h("div", { class: "buttons" }, this.keep("Keep this version", current, next))
@@ -377,7 +377,7 @@ export class Versions {
           this.partField(),
           this.preview.view(),
           h("p", null, `${only ? IN_PART : EFFECT} ${FAILURE}`),
-          problem ? h("p", { class: "problem", role: "alert" }, said(problem)) : null,
+          problem ? h("p", { class: "problem", role: "alert" }, sentence(problem)) : null,
           h(
             "div",
             { class: "buttons" },

@@ -1,7 +1,7 @@
 /** Questions before an action, and the notices about what came of it. */
 
 import { noteRefusal, redraw, store } from "../base/store.js";
-import { said, visible } from "../base/text.js";
+import { sentence, visible } from "../base/text.js";
 import { h } from "../base/view.js";
 
 /** Notices that stay on the page at once. */
@@ -136,7 +136,7 @@ export function dialog() {
             asked.help ? h("span", { class: "quiet" }, asked.help) : null,
           )
         : null,
-      mine.problem ? h("p", { class: "problem", role: "alert" }, said(mine.problem)) : null,
+      mine.problem ? h("p", { class: "problem", role: "alert" }, sentence(mine.problem)) : null,
       h(
         "div",
         { class: "buttons" },
@@ -166,7 +166,7 @@ export function noticeList() {
       h(
         "p",
         { key: id, class: good ? "notice" : "notice problem" },
-        said(text),
+        sentence(text),
         h(
           "button",
           {

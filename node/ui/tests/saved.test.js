@@ -53,7 +53,7 @@ test("the state of an app can be looked at without its cluster", async () => {
     }
     assert.equal(mock.served(), before, "the page asks no cluster");
     await press(page, "Close the file");
-    await shows(page, "there is no app `12`");
+    await shows(page, "there is no app 12");
   });
 });
 
