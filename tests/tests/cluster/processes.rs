@@ -125,7 +125,8 @@ fn a_user_who_waits_for_an_app_learns_why_it_has_failed() {
     let submit = ["submit", "--cluster", &at, "--wait", HOSTILE, "--"];
     let failed = Room::new(NODE).run(&[&submit[..], &job].concat());
     assert_eq!(failed.code, Some(1), "{failed:?}");
-    failed.says(&["7 is refused"]);
+    // Each task has a bad record, and either may be the first to fail.
+    failed.says(&["`numbers` (task ", "a record at generated ", "--on-bad-record keep"]);
 }
 
 #[test]
