@@ -1,8 +1,8 @@
 //! How cost grows: records a second and memory, by the number of keys, of executors and of tasks.
 //!
 //! Each run has processes of its own, so that the kernel knows the most memory that it has taken.
-//! With `--rounds 1`, most rows take less than a minute. Those of 100 million keys take three, and
-//! need 16 GiB of memory and 6 GiB of disk.
+//! With `--rounds 1`, most rows take less than a minute. Those of 100 million keys take two, and
+//! need 6 GiB of memory and as much disk.
 
 use std::cell::RefCell;
 use std::collections::{HashMap, VecDeque};

@@ -4,7 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::mem;
 
-use super::index::{Index, NEAR};
+use super::index::Index;
 use crate::api::key::{Key, KeyArena};
 use crate::api::record::Malformed;
 use crate::api::state::State;
@@ -15,7 +15,7 @@ pub(super) const CHUNK: usize = 64;
 /// Entries in a segment, the unit of storage. When a group grows, it copies at most one segment,
 /// which takes much less than 1 ms. The groups of most tasks have a single segment, which is found
 /// without a directory.
-const SEGMENT: usize = NEAR;
+const SEGMENT: usize = 16_384;
 const NONE: u32 = u32::MAX;
 
 /// The epoch of a write, counted from the epoch that the table was restored from.
@@ -186,11 +186,11 @@ impl<K: Key, V: State> Group<K, V> {
     #[inline(always)]
     pub(super) fn hit(&self, hash: u64, key: &K::View<'_>, open: Stamp) -> Option<u32> {
         let index = self.index.find_near(K::probe(key, hash), |index| {
-            let entry = self.head.get(usize::from(index));
+            let entry = self.head.get(index as usize);
             entry.is_some_and(|entry| K::matches(&entry.key, key, &self.arena))
         })?;
-        let slot = &self.head[usize::from(index)].slot;
-        matches!(slot, Slot::Live { stamp, .. } if *stamp == open).then_some(u32::from(index))
+        let slot = &self.head[index as usize].slot;
+        matches!(slot, Slot::Live { stamp, .. } if *stamp == open).then_some(index)
     }
 
     /// Requests from memory what [`Self::guess`] reads.
@@ -202,7 +202,7 @@ impl<K: Key, V: State> Group<K, V> {
     /// An entry that may be the key's. Only the index is read. The entry is requested from memory.
     #[inline(always)]
     pub(super) fn guess(&self, hash: u64, key: &K::View<'_>) -> Option<u32> {
-        let index = u32::from(self.index.guess(K::probe(key, hash))?);
+        let index = self.index.guess(K::probe(key, hash))?;
         self.request_entry(index);
         Some(index)
     }
@@ -211,7 +211,7 @@ impl<K: Key, V: State> Group<K, V> {
     /// the open epoch, what [`Self::mark`] changes is requested from memory.
     #[inline(always)]
     pub(super) fn confirms(&self, index: u32, key: &K::View<'_>, open: Stamp) -> bool {
-        let Some(entry) = self.head.get(index as usize) else { return false };
+        let entry = self.entry(index);
         if !K::matches(&entry.key, key, &self.arena) {
             return false;
         }
@@ -222,10 +222,15 @@ impl<K: Key, V: State> Group<K, V> {
         true
     }
 
-    /// Requests an entry from memory.
+    /// Requests an entry from memory. It need not exist.
     #[inline(always)]
     pub(super) fn request_entry(&self, index: u32) {
-        prefetch::for_reading(self.head.as_ptr().wrapping_add(index as usize));
+        let index = index as usize;
+        if index < SEGMENT {
+            prefetch::for_reading(self.head.as_ptr().wrapping_add(index));
+        } else if let Some(segment) = self.tail.get(index / SEGMENT - 1) {
+            prefetch::for_reading(segment.as_ptr().wrapping_add(index % SEGMENT));
+        }
     }
 
     /// The hash by which the index has an entry, if it was added in the epoch `open` or later: then

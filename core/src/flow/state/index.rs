@@ -10,8 +10,12 @@ use hashbrown::HashTable;
 
 use crate::batch::prefetch;
 
-/// Entries below this place are near: a line has room for them.
-pub(super) const NEAR: usize = 16_384;
+/// Entries below this place are near: a line has the bits for them. With 1,024 groups, that is
+/// enough for a billion keys. A look-up of any other entry waits for memory four times in a row.
+const NEAR: usize = 1 << (u16::BITS as usize + HIGH_BITS);
+/// The bits of a place that a line keeps apart from the lower 16.
+const HIGH_BITS: usize = 4;
+const HIGH_MASK: u64 = (1 << HIGH_BITS) - 1;
 
 /// Places in a line.
 const WIDTH: usize = 16;
@@ -38,7 +42,10 @@ pub(super) struct Index {
 struct Line {
     /// A byte of the hash for each place, the first one in the lowest bits.
     tags: u128,
-    places: [u16; WIDTH],
+    /// The high bits of each place, the first one in the lowest bits.
+    high: u64,
+    /// The other bits of each place.
+    low: [u16; WIDTH],
     /// Entries that belong to this line and are in the other table.
     far: u32,
 }
@@ -46,7 +53,14 @@ struct Line {
 const _: () = assert!(size_of::<Line>() == 64, "a look-up reads one cache line of the index");
 
 impl Line {
-    const EMPTY: Self = Self { tags: 0, places: [0; WIDTH], far: 0 };
+    const EMPTY: Self = Self { tags: 0, high: 0, low: [0; WIDTH], far: 0 };
+
+    /// The place with this number.
+    #[inline(always)]
+    fn place(&self, number: usize) -> u32 {
+        let high = (self.high >> (HIGH_BITS * number)) & HIGH_MASK;
+        ((high as u32) << u16::BITS) | u32::from(self.low[number])
+    }
 
     /// Which places have this tag, as the highest bit of a byte for each of them.
     #[inline(always)]
@@ -60,20 +74,22 @@ impl Line {
     }
 
     /// Adds a place. False if the line is full.
-    fn put(&mut self, tag: u8, place: u16) -> bool {
+    fn put(&mut self, tag: u8, place: u32) -> bool {
         let free = self.tagged(FREE);
         if free != 0 {
             let number = first(free);
             self.tags |= u128::from(tag) << (8 * number);
-            self.places[number] = place;
+            self.high &= !(HIGH_MASK << (HIGH_BITS * number));
+            self.high |= u64::from(place >> u16::BITS) << (HIGH_BITS * number);
+            self.low[number] = place as u16;
         }
         free != 0
     }
 
     /// Removes a place. False if the line does not have it.
-    fn remove(&mut self, tag: u8, place: u16) -> bool {
+    fn remove(&mut self, tag: u8, place: u32) -> bool {
         let mut found = self.tagged(tag);
-        while found != 0 && self.places[first(found)] != place {
+        while found != 0 && self.place(first(found)) != place {
             found &= found - 1;
         }
         if found != 0 {
@@ -83,10 +99,9 @@ impl Line {
     }
 
     /// The places that are used.
-    fn used(&self) -> impl Iterator<Item = u16> {
-        let tags = self.tags.to_le_bytes();
-        let used = tags.into_iter().zip(self.places).filter(|(tag, _)| *tag != FREE);
-        used.map(|(_, place)| place)
+    fn used(&self) -> impl Iterator<Item = u32> {
+        let tags = self.tags.to_le_bytes().into_iter().enumerate();
+        tags.filter(|(_, tag)| *tag != FREE).map(|(number, _)| self.place(number))
     }
 }
 
@@ -137,11 +152,11 @@ impl Index {
 
     /// The near place with this hash for which `matches` holds, if it is in its line.
     #[inline(always)]
-    pub(super) fn find_near(&self, hash: u64, mut matches: impl FnMut(u16) -> bool) -> Option<u16> {
+    pub(super) fn find_near(&self, hash: u64, mut matches: impl FnMut(u32) -> bool) -> Option<u32> {
         let line = self.line(hash)?;
         let mut found = line.tagged(tag(hash));
         while found != 0 {
-            let place = line.places[first(found)];
+            let place = line.place(first(found));
             if matches(place) {
                 return Some(place);
             }
@@ -153,15 +168,15 @@ impl Index {
     /// A near place that may be the one with this hash. Only the index is read: the caller looks at
     /// the entry later.
     #[inline(always)]
-    pub(super) fn guess(&self, hash: u64) -> Option<u16> {
+    pub(super) fn guess(&self, hash: u64) -> Option<u32> {
         self.find_near(hash, |_| true)
     }
 
     /// The place with this hash for which `matches` holds.
     #[inline(always)]
     pub(super) fn find(&self, hash: u64, mut matches: impl FnMut(u32) -> bool) -> Option<u32> {
-        if let Some(place) = self.find_near(hash, |place| matches(u32::from(place))) {
-            return Some(u32::from(place));
+        if let Some(place) = self.find_near(hash, &mut matches) {
+            return Some(place);
         }
         if self.line(hash)?.far == 0 {
             return None;
@@ -179,7 +194,7 @@ impl Index {
         let lines = alloc::vec![Line::EMPTY; near / SPREAD + 1].into_boxed_slice();
         let lines = mem::replace(&mut self.lines, lines);
         let far = self.far.take();
-        for place in lines.iter().flat_map(Line::used).map(u32::from) {
+        for place in lines.iter().flat_map(Line::used) {
             self.add(hash_of(place), place, &hash_of);
         }
         if let Some(far) = far {
@@ -197,7 +212,7 @@ impl Index {
     fn add(&mut self, hash: u64, place: u32, hash_of: &impl Fn(u32) -> u64) {
         let home = self.home(hash);
         let line = &mut self.lines[home];
-        if (place as usize) < NEAR && line.put(tag(hash), place as u16) {
+        if (place as usize) < NEAR && line.put(tag(hash), place) {
             return;
         }
         line.far += 1;
@@ -210,7 +225,7 @@ impl Index {
         const THERE: &str = "invariant: an entry is in its group's index";
         let home = self.home(hash);
         let line = &mut self.lines[home];
-        if (place as usize) < NEAR && line.remove(tag(hash), place as u16) {
+        if (place as usize) < NEAR && line.remove(tag(hash), place) {
             return;
         }
         line.far -= 1;
@@ -238,7 +253,7 @@ mod tests {
 
     #[test]
     fn each_entry_is_found_until_it_is_removed() {
-        const END: u32 = 40_000;
+        const END: u32 = NEAR as u32 + 40_000;
         let find = |index: &Index, place| index.find(hash(place), |other| other == place);
         let mut index = filled(END, hash);
         (0..END).for_each(|place| assert_eq!(find(&index, place), Some(place)));
@@ -271,10 +286,12 @@ mod tests {
 
     #[test]
     fn most_guesses_are_right() {
-        let index = filled(1_000, hash);
-        let is_right = |place: &u32| index.guess(hash(*place)).map(u32::from) == Some(*place);
-        let right = (0..1_000).filter(is_right).count();
-        assert!(right >= 940, "{right} of 1,000");
+        // The second group is one of a task with 100 million keys.
+        for end in [1_000, 100_000] {
+            let index = filled(end, hash);
+            let right = (0..end).filter(|place| index.guess(hash(*place)) == Some(*place)).count();
+            assert!(right >= end as usize / 100 * 94, "{right} of {end}");
+        }
     }
 
     #[test]
