@@ -69,7 +69,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Quarantined>, String> {
 pub(crate) fn refuse(entry: &Quarantined) -> String {
     let position = if entry.position.is_empty() { &entry.partition } else { &entry.position };
     alloc::format!(
-        "a record at {position} could not be processed by {}: {}; correct the record or the \
+        "a record at {position} could not be processed by `{}`: {}; correct the record or the \
          operator, or quarantine such records with --on-bad-record keep",
         entry.operator,
         entry.error
