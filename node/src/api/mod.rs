@@ -23,6 +23,7 @@ mod logs;
 mod metrics;
 mod origins;
 mod partial;
+mod pause;
 mod peers;
 mod preview;
 mod processes;

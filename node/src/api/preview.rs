@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use futures_util::StreamExt as _;
 use gear_core::checkpoint::history::History;
 use gear_core::checkpoint::recovery::{LeftBehind, left_behind};
-use gear_core::control::{AppOutcome, AppSpec, AppStatus, ClusterStatus, Request, WorkerStatus};
+use gear_core::control::{AppOutcome, AppStatus, Request};
 use gear_core::dag::{Graph, Kind, diff};
 use gear_core::flow::state::{SNAPSHOT_HEADER, SNAPSHOT_VERSION_SINCE, has_newest_format};
 use object_store::{GetOptions, ObjectStore};
@@ -15,6 +15,7 @@ use object_store::{GetOptions, ObjectStore};
 use super::apps::TAG;
 use super::errors::{Code, Problem};
 use super::extract::Json as Body;
+use super::pause::Replaced;
 use super::rollback::kept;
 use super::types::{ChangePreview, Dag, RollbackRequest, SavedState, ScaleRequest, UpdateRequest};
 use super::versions::{DROP_STATE, Version};
@@ -168,22 +169,6 @@ async fn is_recent(store: &dyn ObjectStore, name: String) -> bool {
     object.bytes().await.is_ok_and(|header| has_newest_format(&header))
 }
 
-/// How many executors of a new version find room beside all that runs.
-fn startable(cluster: &ClusterStatus, new: &AppSpec) -> u32 {
-    let places = |worker: &WorkerStatus| {
-        let WorkerStatus { capacity, used, .. } = worker;
-        let (slots, memory) = (new.executor.slots.max(1), new.executor.memory.max(1));
-        let slots = capacity.slots.saturating_sub(used.slots) / slots;
-        u64::from(slots).min(capacity.memory.saturating_sub(used.memory) / memory)
-    };
-    let may_run = |worker: &&WorkerStatus| {
-        let mut labels = new.labels.iter();
-        worker.alive && !worker.drains && labels.all(|(key, it)| worker.labels.get(key) == Some(it))
-    };
-    let places: u64 = cluster.workers.values().filter(may_run).map(places).sum();
-    new.executors.min(u32::try_from(places).unwrap_or(u32::MAX))
-}
-
 impl Api {
     async fn preview(
         &self,
@@ -224,6 +209,8 @@ impl Api {
             let what = "only the changed operators and those that streams connect to them pause; \
                         no process restarts";
             preview.notes.push(what.into());
+            let bytes = Replaced::Scaled.bytes(&preview.state, before.as_deref(), &description);
+            preview.notes.push(self.expect_pause(app, bytes).await);
             return Ok(());
         }
         let restarts = |source: &&String| {
@@ -237,12 +224,19 @@ impl Api {
                  processed by then is lost, because it cannot be read again"
             )
         }));
-        match version.part.as_ref().zip(description.graph.as_ref()) {
-            Some((part, new)) => preview.notes.extend(part.notes(new)),
-            None if app.outcome.is_none() => {
-                preview.notes.extend(self.expect_pause(app, &spec).await);
+        let replaced = match version.part.as_ref().zip(description.graph.as_ref()) {
+            Some((part, new)) => {
+                preview.notes.extend(part.notes(new));
+                Some(Replaced::Part(part))
             }
-            None => {}
+            None if app.outcome.is_none() => {
+                Some(self.expect_restart(&spec, &mut preview.notes).await)
+            }
+            None => None,
+        };
+        if let Some(replaced) = replaced {
+            let bytes = replaced.bytes(&preview.state, before.as_deref(), &description);
+            preview.notes.push(self.expect_pause(app, bytes).await);
         }
         let request = Request::Update { app: app.app, spec: Box::new(spec), only_check: true };
         self.execute(request).await
@@ -266,34 +260,6 @@ impl Api {
                 changed.join(" and ")
             )
         })
-    }
-
-    /// What is known of the pause in which another version replaces all tasks of an app that runs.
-    async fn expect_pause(&self, app: &AppStatus, new: &AppSpec) -> Vec<String> {
-        let what =
-            "all tasks restart: the app pauses from its last epoch until the new version runs";
-        let mut notes = vec![what.to_owned()];
-        let live = self.live(app, false).await.unwrap_or_default();
-        let longest = live.epochs.iter().map(|it| it.duration_seconds).fold(0.0, f64::max);
-        if longest > 0.0 {
-            notes.push(format!(
-                "the pause lasts for one more epoch and the start of the new version; the last \
-                 epochs took up to {longest:.2} s"
-            ));
-        }
-        if let Ok(cluster @ ClusterStatus { stale: false, .. }) = self.cluster().await {
-            notes.push(match (startable(&cluster, new), new.executors) {
-                (0, all) => format!(
-                    "the cluster has no free slots for the new executors, so they start during the \
-                     pause: to shorten it, make room for {all} more"
-                ),
-                (some, all) => format!(
-                    "the cluster has free slots for {some} of {all} new executors: they start \
-                     before the pause, and the state is in memory twice for a while"
-                ),
-            });
-        }
-        notes
     }
 
     /// Refuses a version that could not go on with what the last committed epoch of the app holds.
