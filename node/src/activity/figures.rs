@@ -333,10 +333,10 @@ impl From<&ProcessorFigures> for ProcessorInfo {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::time::{Duration, Instant};
 
     use gear_core::api::ConnectorFigure;
-    use gear_core::host::figures::ProcessFigures;
+    use gear_core::host::figures::{ProcessFigures, RegionFigures};
     use gear_core::id::ProcessorId;
 
     use super::*;
@@ -395,5 +395,26 @@ mod tests {
         };
         assert_eq!(clock_holder(&of, now), Some(expected));
         assert_eq!(current_tasks(&of).count(), 3);
+    }
+
+    #[test]
+    fn the_time_to_list_tasks_does_not_grow_with_their_square() {
+        // A search through all tasks for each of them would take minutes.
+        const TASKS: u32 = 100_000;
+        let ids = || (0..TASKS).map(|index| TaskId { processor: ProcessorId(0), index });
+        let tasks = ids().map(|task| (task, source(50, "clicks#0", 990, 0))).collect();
+        let region =
+            |task| RegionFigures { tasks: [task].into(), state: RegionState::Down, failures: 1 };
+        let process = ProcessFigures { tasks, ..ProcessFigures::default() };
+        let of = AppFigures {
+            min_clock: ids().next().map(|task| (EventTime(50), task)),
+            placement: ids().map(|task| (task, ExecutorId(1))).collect(),
+            regions: ids().map(region).collect(),
+            executors: [(ExecutorId(1), process)].into(),
+            ..figures()
+        };
+        let began = Instant::now();
+        assert_eq!(AppLive::from(&of).tasks.len(), TASKS as usize);
+        assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
     }
 }
