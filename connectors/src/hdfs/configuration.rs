@@ -70,19 +70,10 @@ impl Configuration {
         if texts.is_empty() {
             return Self::Missing(folder);
         }
-        let mut properties = BTreeMap::new();
-        for text in texts {
-            let options = roxmltree::ParsingOptions { allow_dtd: true, ..Default::default() };
-            let Ok(document) = roxmltree::Document::parse_with_options(text, options) else {
-                return Self::Unclear;
-            };
-            let children = document.root_element().children();
-            properties.extend(children.filter(|it| it.has_tag_name("property")).filter_map(|it| {
-                let text = |tag| it.children().find(|it| it.has_tag_name(tag))?.text();
-                Some((text("name")?.trim().to_owned(), text("value")?.trim().to_owned()))
-            }));
+        match super::properties::read(&folder, texts) {
+            Some(properties) => Self::Known { folder, properties },
+            None => Self::Unclear,
         }
-        Self::Known { folder, properties }
     }
 
     /// The value of a property.

@@ -30,6 +30,8 @@ mod objects;
 mod patience;
 #[cfg(feature = "hdfs")]
 mod performer;
+#[cfg(feature = "hdfs")]
+mod properties;
 mod trouble;
 
 use std::time::Duration;

@@ -49,16 +49,14 @@ impl NewFiles {
     }
 }
 
-/// Reads a property; `None` if it is not set, or if its value refers to another property.
+/// Reads a property; `None` if it is not set.
 fn get<T>(
     configuration: &Configuration,
     name: &str,
     advice: &str,
     parse: impl FnOnce(&str) -> Option<T>,
 ) -> Result<Option<T>, String> {
-    let Some(value) = configuration.get(name).filter(|it| !it.contains("${")) else {
-        return Ok(None);
-    };
+    let Some(value) = configuration.get(name) else { return Ok(None) };
     let wrong = || format!("the property {name} has the value `{value}`; {advice}");
     parse(value).map(Some).ok_or_else(wrong)
 }
@@ -133,7 +131,7 @@ mod tests {
             ("u=rwx,g=rx,o=", 0o640, 0o750),
             ("u=rwx", 0o600, 0o700),
             ("a=rwx,o-w", 0o664, 0o775),
-            ("${umask}", 0o644, 0o755),
+            ("${env.UNSET_UMASK:-077}", 0o600, 0o700),
         ] {
             let new = of(UMASK, value).unwrap();
             assert_eq!((new.options().permission, new.folder_permission()), (file, folder));
@@ -158,6 +156,7 @@ mod tests {
             (UMASK, "rwx"),
             (UMASK, "1777"),
             (UMASK, "u=rws"),
+            (UMASK, "${unknown}"),
             (REPLICATION, "0"),
             (BLOCK_SIZE, "m"),
             (BLOCK_SIZE, "99999999e"),
