@@ -24,6 +24,8 @@ use crate::child::Description;
 
 /// How many objects of the state are looked at together: a cloud's store takes a while for each.
 const OBJECTS_AT_ONCE: usize = 8;
+/// A version with the same graph may still have other code or arguments.
+const SAME_GRAPH: &str = "the graph stays the same; Gear cannot compare what operators do";
 /// Why a binary cannot go on with a state, and what to do.
 const LONG_LISTS: &str = "this binary was built with an earlier version of Gear, and cannot read \
     long lists to which the present version has added. Build the program with the present version, \
@@ -112,7 +114,10 @@ impl ChangePreview {
             return;
         };
         let differences = diff(old, new);
-        self.graph = differences.to_string().lines().map(str::to_owned).collect();
+        self.graph = match differences.is_empty() {
+            true => vec![SAME_GRAPH.into()],
+            false => differences.to_string().lines().map(str::to_owned).collect(),
+        };
         let may_keep = |uid: &&String| {
             let processor = new.find(uid).and_then(|id| new.processor(id));
             processor.is_some_and(|processor| processor.kind != Kind::Sink)
@@ -424,6 +429,10 @@ mod tests {
         let preview = ask(&["--new", DROP_STATE]).await;
         assert_eq!(preview.problems, [] as [&str; 0]);
         assert!(preview.notes[0].contains("discards state of `seen`"), "{preview:?}");
+        keep_job(&api, binary, &["--slow"], &[("count", 2), ("seen", 2)]);
+        let preview = ask(&["--slow"]).await;
+        assert_eq!(preview.graph, [SAME_GRAPH]);
+        assert!(preview.notes.iter().any(|note| note.starts_with("expect a pause")), "{preview:?}");
         let asked = double.asked.lock().expect("not poisoned").clone();
         let is_check =
             |request: &Request| matches!(request, Request::Update { only_check: true, .. });
