@@ -254,11 +254,19 @@ impl<F: Faults> Leader<F> {
     ) {
         let before: Vec<(AppId, &App)> = self.versions_before(id, app, state).collect();
         let has_reported = |(it, _): &(AppId, &App)| self.committed(*it, state, change) > Epoch(0);
-        let Some(last) = before.iter().rposition(has_reported) else { return };
-        if found <= self.committed(before[last].0, state, change) {
-            return;
-        }
-        if let Some((ran, _)) = before[last..].iter().find(|(_, app)| ended_early(app)) {
+        let ran = match before.iter().rposition(has_reported) {
+            Some(last) if found <= self.committed(before[last].0, state, change) => None,
+            Some(last) => before[last..].iter().find(|(_, app)| ended_early(app)),
+            // The epoch may be that of the savepoint.
+            None if app.spec().from.is_some() => None,
+            // A leader was lost before it stored any epoch of the first version. One that was
+            // killed is more likely to have worked than one that has failed.
+            None => {
+                let early = before.iter().filter(|(_, app)| ended_early(app));
+                early.min_by_key(|(_, app)| app.outcome() != Some(&AppOutcome::Killed))
+            }
+        };
+        if let Some((ran, _)) = ran {
             change.app(*ran, &App { committed: Max(found), ..App::default() });
         }
     }

@@ -1,7 +1,7 @@
 //! For which version of an app a committed epoch counts.
 
 use super::updates::{Cluster, SECOND, binary, fail, reach, update, with_app, with_app_on};
-use super::world::app_master;
+use super::world::{app_master, spec};
 use crate::control::{AppOutcome, ControlMessage, Peer, Reply, Request, Wish};
 use crate::id::{AppId, Epoch};
 use crate::master::duties::RESTART_PATIENCE;
@@ -33,6 +33,21 @@ fn what_a_version_committed_without_a_report_does_not_count_for_the_next() {
     reach(&mut world, third, 6);
     fail(&mut world, third);
     assert_eq!(binary(&world, AppId(third.0 + 1)), Some(&b"second"[..]));
+}
+
+#[test]
+fn what_a_first_version_committed_without_any_report_does_not_count_for_the_next() {
+    let mut world = Cluster::with_workers(1, 2, 4);
+    let old = world.submit(spec("words", 2));
+    world.run(SECOND);
+    assert_eq!(world.command(Request::Wish { app: old, wish: Wish::Kill }), Reply::Done);
+    let new = update(&mut world, old, "second");
+    world.run(SECOND);
+    reach(&mut world, new, 7);
+    let third = update(&mut world, new, "third");
+    world.run(2 * SECOND);
+    fail(&mut world, third);
+    assert_eq!(binary(&world, AppId(third.0 + 1)), Some(&b"binary"[..]));
 }
 
 #[test]

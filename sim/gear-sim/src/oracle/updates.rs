@@ -302,7 +302,10 @@ impl Updates {
                 };
                 if old >= *app || !fits {
                     let spec = &there.spec;
-                    return Err(format!("updates: {app} does not replace {old}: {spec:?}"));
+                    let epochs: Vec<_> = known.iter().map(|(id, it)| (id, it.committed)).collect();
+                    return Err(format!(
+                        "updates: {app} does not replace {old}: {spec:?}; committed: {epochs:?}"
+                    ));
                 }
             } else if let Some(other) = first.insert(name, *app) {
                 return Err(format!("updates: two apps are called `{name}`: {other} and {app}"));
