@@ -122,8 +122,11 @@ impl World<'_> {
     /// know what was acknowledged.
     pub(crate) fn told(&mut self) -> Result<(), String> {
         match self.leader().and_then(|at| self.machines[at].node) {
-            Some(process) => self.leader_knows(process),
-            None => Ok(()),
+            // A paused process cannot know that another leader has come and gone since.
+            Some(process) if !self.processes[process].defers(self.now) => {
+                self.leader_knows(process)
+            }
+            _ => Ok(()),
         }
     }
 
