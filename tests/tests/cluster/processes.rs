@@ -126,6 +126,8 @@ fn a_user_who_waits_for_an_app_learns_why_it_has_failed() {
     let failed = Room::new(NODE).run(&[&submit[..], &job].concat());
     assert_eq!(failed.code, Some(1), "{failed:?}");
     // Each task has a bad record, and either may be the first to fail.
+    let reasons = ["`refuse`: 7 is refused", "`panic`: 8 panics"];
+    assert!(reasons.iter().any(|reason| failed.err.contains(reason)), "{failed:?}");
     failed.says(&["`numbers` (task ", "a record at generated ", "--on-bad-record keep"]);
 }
 
