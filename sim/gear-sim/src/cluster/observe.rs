@@ -121,13 +121,14 @@ impl World<'_> {
     /// A client got an acknowledgement, which must never be forgotten. So the current leader has to
     /// know what was acknowledged.
     pub(crate) fn told(&mut self) -> Result<(), String> {
-        match self.leader().and_then(|at| self.machines[at].node) {
-            // A paused process cannot know that another leader has come and gone since.
-            Some(process) if !self.processes[process].defers(self.now) => {
-                self.leader_knows(process)
-            }
-            _ => Ok(()),
-        }
+        let Some(process) = self.leader().and_then(|at| self.machines[at].node) else {
+            return Ok(());
+        };
+        let hosted = &self.processes[process];
+        let is_superseded =
+            matches!(hosted.look, Look::Node(look) if self.watch.leaders.is_superseded(look.term));
+        // A paused process cannot know that another leader has come and gone since.
+        if is_superseded && hosted.defers(self.now) { Ok(()) } else { self.leader_knows(process) }
     }
 
     /// Checks that an acting leader knows everything that was acknowledged.

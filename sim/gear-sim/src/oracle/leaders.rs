@@ -47,6 +47,11 @@ impl Leaders {
         Err(format!("leaders: {node} (life {life}) and {other} (life {other_life}) act in {term}"))
     }
 
+    /// True if a leader has acted in a later term than this one.
+    pub(crate) fn is_superseded(&self, term: MasterTerm) -> bool {
+        self.acted.last_key_value().is_some_and(|(last, _)| *last > term)
+    }
+
     /// The number of terms in which a leader acted.
     #[must_use]
     pub fn terms(&self) -> usize {
