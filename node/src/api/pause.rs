@@ -9,7 +9,7 @@ use super::types::SavedState;
 use crate::child::Description;
 
 /// Seconds from the last epoch until tasks without state run again. This figure and the next one
-/// are rounded from the table of changes in `docs/benchmarks.md`.
+/// are rounded from the slowest runs of `chaos --changes`, so that an estimate is rather too long.
 const START_SECONDS: f64 = 0.1;
 /// Bytes of state that an app restores in a second from a local checkpoint store.
 const RESTORED_BYTES_PER_SECOND: f64 = 350.0 * 1024.0 * 1024.0;
