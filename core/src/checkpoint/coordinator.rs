@@ -7,6 +7,7 @@
 //! master has to carry out. Messages may arrive twice, late and in any order.
 
 mod held;
+mod sinks;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +21,8 @@ use crate::limits::{EPOCH_INTERVAL_DEFAULT, EPOCHS_UNCOMMITTED_MAX, LAST_EPOCH_W
 use crate::message::{EpochStart, TaskSnapshot};
 use crate::time::{Duration, Time};
 
+use sinks::Sinks;
+
 /// An epoch older than this many intervals is reported to the user.
 const AGE_INTERVALS: u32 = 10;
 
@@ -30,9 +33,10 @@ pub struct Coordinator {
     /// Set if epochs follow each other quickly after a start.
     pace: Option<Pace>,
     tasks: BTreeMap<TaskId, Member>,
-    /// The sink tasks that acknowledge commits, each with the highest epoch that it has made
-    /// visible.
-    sinks: BTreeMap<TaskId, Epoch>,
+    /// How many of them have not finished.
+    unfinished: Unfinished,
+    /// The sink tasks that acknowledge commits.
+    sinks: Sinks,
     /// Highest epoch that all sinks had made visible before this run.
     sinks_before: Epoch,
     /// The most epochs that have not committed.
@@ -66,6 +70,20 @@ struct Member {
     source: bool,
     /// The last epoch whose barrier the task forwarded, and its snapshot for all later epochs.
     finished: Option<(Epoch, TaskSnapshot)>,
+}
+
+/// Counts the tasks that have not finished, so that a message needs no look at all of them.
+#[derive(Clone, Copy, Debug)]
+struct Unfinished {
+    tasks: usize,
+    sources: usize,
+}
+
+impl Unfinished {
+    fn of(tasks: &BTreeMap<TaskId, Member>) -> Self {
+        let all = tasks.values().filter(|member| member.finished.is_none());
+        Self { tasks: all.clone().count(), sources: all.filter(|member| member.source).count() }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -153,11 +171,14 @@ impl Coordinator {
         let member = |(task, source)| (task, Member { source, finished: None });
         let tasks: BTreeMap<_, _> = config.tasks.into_iter().map(member).collect();
         assert!(config.sinks.iter().all(|sink| tasks.contains_key(sink)));
+        let mut sinks = Sinks::default();
+        sinks.add(config.sinks, Epoch(0));
         Self {
             interval: config.interval.filter(|interval| !interval.is_zero()),
             pace: None,
+            unfinished: Unfinished::of(&tasks),
             tasks,
-            sinks: config.sinks.into_iter().map(|sink| (sink, Epoch(0))).collect(),
+            sinks,
             sinks_before: config.sinks_committed,
             open_max: EPOCHS_UNCOMMITTED_MAX,
             last_wait: LAST_EPOCH_WAIT,
@@ -256,13 +277,12 @@ impl Coordinator {
     #[must_use]
     pub fn visible(&self) -> Epoch {
         // Without sinks there is nothing to wait for.
-        self.sinks.values().min().map_or(self.committed, |epoch| self.sinks_before.max(*epoch))
+        self.sinks.lowest().map_or(self.committed, |epoch| self.sinks_before.max(epoch))
     }
 
     /// The sink tasks that have not yet made the last committed epoch visible.
     pub fn silent_sinks(&self) -> impl Iterator<Item = TaskId> {
-        let is_silent = |(_, epoch): &(&TaskId, &Epoch)| **epoch < self.committed;
-        self.sinks.iter().filter(is_silent).map(|(task, _)| *task)
+        self.sinks.behind(self.committed)
     }
 
     /// The oldest committed epoch that epochs in flight still use as a base. Their incremental
@@ -342,6 +362,7 @@ impl Coordinator {
                     member.finished = None;
                 }
             }
+            self.unfinished = Unfinished::of(&self.tasks);
         }
         let snapshots = flights.into_iter().flat_map(|flight| flight.snapshots.into_values());
         snapshots.flat_map(|snapshot| snapshot.chain.into_iter().chain(snapshot.objects)).collect()
@@ -414,7 +435,11 @@ impl Coordinator {
         // A task cannot have ended before an epoch in which it took part.
         let took_part = |flight: &&Flight| flight.snapshots.contains_key(&task);
         let last = self.flights.iter().rev().find(took_part).map(|flight| flight.start.epoch);
-        member.finished.get_or_insert((after.max(last.unwrap_or_default()), snapshot));
+        if member.finished.is_none() {
+            member.finished = Some((after.max(last.unwrap_or_default()), snapshot));
+            self.unfinished.tasks -= 1;
+            self.unfinished.sources -= usize::from(member.source);
+        }
         self.advance(now, out);
     }
 
@@ -430,9 +455,9 @@ impl Coordinator {
         if epoch > self.committed {
             return;
         }
-        let Some(acknowledged) = self.sinks.get_mut(&task) else { return };
-        *acknowledged = epoch.max(*acknowledged);
-        self.advance(now, out);
+        if self.sinks.acknowledge(task, epoch) {
+            self.advance(now, out);
+        }
     }
 
     /// The record of the epoch that [`Step::Append`] asked for is in the log.
@@ -456,7 +481,8 @@ impl Coordinator {
     fn advance(&mut self, now: Time, out: &mut Vec<Step>) {
         self.check();
         if let Some(ending) = self.ending {
-            let is_over = self.running && self.silent_sinks().next().is_none();
+            let is_visible = self.sinks.lowest().is_none_or(|epoch| epoch >= self.committed);
+            let is_over = self.running && is_visible;
             if is_over && !self.over {
                 self.over = true;
                 out.push(Step::Over(ending));
@@ -483,7 +509,7 @@ impl Coordinator {
     /// When all tasks have finished, the next epoch is the last one. It needs no barrier, so it is
     /// created if it does not exist, and later epochs are dropped.
     fn end_if_all_finished(&mut self, now: Time) {
-        if !self.all_finished() {
+        if self.unfinished.tasks > 0 {
             return;
         }
         let is_last = |flight: &Flight| self.is_final(flight.start.epoch);
@@ -534,8 +560,8 @@ impl Coordinator {
         };
         let tasks = self.tasks.iter().map(|(task, member)| (*task, part(task, member))).collect();
         let finished = self.is_final(epoch);
-        let sinks_committed = match self.sinks.values().min() {
-            Some(acknowledged) => self.sinks_before.max(*acknowledged),
+        let sinks_committed = match self.sinks.lowest() {
+            Some(acknowledged) => self.sinks_before.max(acknowledged),
             // Without sinks there is nothing to wait for.
             None => epoch,
         };
@@ -545,17 +571,13 @@ impl Coordinator {
     }
 
     fn may_start(&self) -> bool {
-        let reads = self.tasks.values().any(|member| member.source && member.finished.is_none());
+        let reads = self.unfinished.sources > 0;
         let stops = self.flights.back().is_some_and(|flight| flight.start.stop);
         let has_room = self.flights.len() < self.open_max;
         // Without a source that reads, no task can send a barrier. The tasks will end by
         // themselves.
         let may_run = self.running && !self.held && self.ending.is_none();
         may_run && has_room && !stops && reads
-    }
-
-    fn all_finished(&self) -> bool {
-        self.tasks.values().all(|member| member.finished.is_some())
     }
 
     /// True if every task had finished before this epoch.
@@ -595,7 +617,7 @@ impl Coordinator {
         // One more than the bound, because the last epoch needs no barrier and blocks nothing.
         assert!(self.flights.len() <= EPOCHS_UNCOMMITTED_MAX + 1);
         assert!(!self.appending || !self.flights.is_empty());
-        assert!(self.sinks.values().all(|epoch| *epoch <= self.committed));
+        assert!(self.sinks.highest().is_none_or(|epoch| epoch <= self.committed));
         assert!(self.started >= self.committed);
     }
 }

@@ -4,7 +4,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use super::{Coordinator, Member, Step};
+use super::{Coordinator, Member, Step, Unfinished};
 use crate::id::{ProcessorId, TaskId};
 use crate::message::EpochStart;
 use crate::time::Time;
@@ -51,12 +51,11 @@ impl Coordinator {
         assert!(!self.running && self.flights.is_empty(), "tasks are replaced between two epochs");
         self.held = false;
         self.tasks.retain(|task, _| !replaced.contains(&task.processor));
-        self.sinks.retain(|task, _| !replaced.contains(&task.processor));
+        self.sinks.remove(|task| replaced.contains(&task.processor));
         for (task, source) in tasks {
             self.tasks.entry(task).or_insert(Member { source, finished: None });
         }
-        for sink in sinks {
-            self.sinks.entry(sink).or_insert(self.committed);
-        }
+        self.unfinished = Unfinished::of(&self.tasks);
+        self.sinks.add(sinks, self.committed);
     }
 }
