@@ -27,6 +27,8 @@ pub struct InputClock {
     active: usize,
     /// Channels in [`State::Idle`].
     idle: usize,
+    /// The channel that held the clock back at the last look.
+    behind: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +62,7 @@ impl InputClock {
             current: if channels == 0 { EventTime::MAX } else { clock },
             active: channels,
             idle: 0,
+            behind: 0,
         }
     }
 
@@ -161,6 +164,14 @@ impl InputClock {
     }
 
     fn advance(&mut self) -> Option<EventTime> {
+        // Hundreds of channels can hold the clock at the same time, and let it go one by one. So
+        // each search goes on where the last one has ended.
+        let holds = |it: &Channel| it.state == State::Active && it.watermark <= self.current;
+        if let Some(further) = self.channels[self.behind..].iter().position(holds) {
+            self.behind += further;
+            return None;
+        }
+        self.behind = 0;
         let lowest = if self.all_ended() {
             EventTime::MAX
         } else {
