@@ -89,6 +89,8 @@ pub const POOL_BUFFERS_MAX: usize = 32;
 pub const RECORDS_PER_SLICE: usize = 256;
 /// A source reads this many slices in one turn. Then the other tasks of the thread get their turn.
 pub const SLICES_PER_TURN: usize = 16;
+/// In its turn, a task does the work of one full batch for every so many of its channels.
+pub const CHANNELS_PER_STEP: usize = 64;
 /// Time between two watermarks of a busy source: each watermark sends the batches before it.
 pub const WATERMARK_INTERVAL: Duration = Duration::from_millis(20);
 /// If more tasks than this read a busy source by key, it reads [`RECORDS_PER_READER`] for each of

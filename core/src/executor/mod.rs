@@ -4,10 +4,12 @@
 
 #[cfg(test)]
 mod endless;
+mod ends;
 mod inherited;
 mod prepared;
 mod scaled;
 mod states;
+mod turns;
 mod watch;
 mod windows;
 mod wiring;
@@ -24,19 +26,17 @@ use crate::fault::{Fault, Faults, NoFaults};
 use crate::flow::letters::DeadLetters;
 use crate::flow::logic::{Factory, TaskInfo};
 use crate::flow::outputs::Outputs;
-use crate::flow::push::Pause;
 use crate::id::{AppTerm, Attempt, ChannelId, ExecutorId, TaskId};
-use crate::limits::RECORD_BYTES_MAX;
 use crate::message::{Deployment, EpochStart, Input, Item, Message};
 use crate::metrics::{Figures, TaskFigures};
 use crate::request::{Level, Notice, Place};
 use crate::task::error::TaskError;
-use crate::task::{Task, TaskOptions, Turn, World};
+use crate::task::{Task, TaskOptions, World};
 use crate::time::Time;
-use crate::wire::frame::PAYLOAD_BYTES_MAX;
 pub use prepared::PreparedState;
 pub use watch::{SlowTurn, TurnWatch};
 
+use ends::Ends;
 use inherited::{Heritage, Shape};
 use prepared::Prepared;
 use scaled::Parallelism;
@@ -80,15 +80,6 @@ const OTHER_GRAPH: &str = "the job described another graph in this process than 
     master; its function must describe the same streams whenever it is called with the same \
     arguments: do not let it depend on the machine, the time, the environment, chance, or the \
     order of a HashMap";
-
-/// Why a task fails that emits a record which no link carries.
-const TOO_LARGE: &str = "it emitted a record of more than 64 MiB for a task in another process, \
-    which is the limit: split the record, or run the job with one executor";
-const _: () = assert!(RECORD_BYTES_MAX == 64 << 20, "the text names it");
-
-fn is_too_large(item: &Item) -> bool {
-    matches!(item, Item::Batch(batch) if batch.len() > PAYLOAD_BYTES_MAX)
-}
 
 /// Where a channel leads.
 #[derive(Clone, Copy, Debug)]
@@ -140,9 +131,9 @@ pub struct Executor<F: Faults = NoFaults> {
     /// The index of each task, by its serial number.
     places: BTreeMap<u64, usize>,
     /// The task and the slot that send on a channel.
-    senders: BTreeMap<ChannelId, (usize, usize)>,
+    senders: Ends,
     /// The task and input that receive on a channel.
-    receivers: BTreeMap<ChannelId, (usize, usize)>,
+    receivers: Ends,
     /// Where each task of the app runs, and since which attempt.
     placement: BTreeMap<TaskId, (ExecutorId, Attempt)>,
     /// Executors that do not acknowledge what they are sent. Tasks that send to them get no turn.
@@ -187,8 +178,8 @@ impl<F: Faults> Executor<F> {
             tasks: Vec::new(),
             serials: 0,
             places: BTreeMap::new(),
-            senders: BTreeMap::new(),
-            receivers: BTreeMap::new(),
+            senders: Ends::senders(),
+            receivers: Ends::receivers(),
             placement: BTreeMap::new(),
             crowded: BTreeSet::new(),
             early: Vec::new(),
@@ -275,7 +266,7 @@ impl<F: Faults> Executor<F> {
 
     /// A channel has delivered something other than what was sent, so the task that reads it fails.
     pub fn fail_channel(&mut self, channel: ChannelId, reason: &str, fx: &mut Vec<Effect>) {
-        if let Some(&(task, _)) = self.receivers.get(&channel) {
+        if let Some((task, _)) = self.receivers.get(channel) {
             self.tasks[task].task.fail(String::from(reason), fx);
         }
     }
@@ -346,7 +337,7 @@ impl<F: Faults> Executor<F> {
             Message::Shutdown { .. } => self.stopped = true,
             Message::Item { channel, attempt, item } => self.item(channel, attempt, item, fx),
             Message::Credit { channel, attempt, bytes, buffer } => {
-                if let Some(&(task, slot)) = self.senders.get(&channel)
+                if let Some((task, slot)) = self.senders.get(channel)
                     && self.tasks[task].attempt == attempt
                 {
                     self.tasks[task].task.credit(slot, bytes, buffer);
@@ -363,7 +354,7 @@ impl<F: Faults> Executor<F> {
     }
 
     fn item(&mut self, channel: ChannelId, attempt: Attempt, item: Item, fx: &mut Vec<Effect>) {
-        if let Some(&(task, input)) = self.receivers.get(&channel)
+        if let Some((task, input)) = self.receivers.get(channel)
             && self.tasks[task].attempt == attempt
         {
             self.tasks[task].task.receive(input, item);
@@ -475,23 +466,20 @@ impl<F: Faults> Executor<F> {
         self.receivers.clear();
         for (place, there) in self.tasks.iter().enumerate() {
             self.places.insert(there.serial, place);
-            for (input, (channel, _)) in
-                inputs(&self.program.graph, there.task.id()).iter().enumerate()
-            {
-                self.receivers.insert(*channel, (place, input));
-            }
+            let inputs = inputs(&self.program.graph, there.task.id());
+            self.receivers.add(place, inputs.into_iter().map(|(channel, _)| channel));
+            self.senders.add(place, there.task.output_channels().iter().copied());
         }
         for place in 0..self.tasks.len() {
-            let channels = self.tasks[place].task.output_channels().to_vec();
             let attempt = self.tasks[place].attempt;
-            let routes = channels.into_iter().enumerate().map(|(slot, channel)| {
-                self.senders.insert(channel, (place, slot));
-                match self.receivers.get(&channel) {
-                    Some(&(task, input)) if self.tasks[task].attempt == attempt => {
-                        Route::Local { task, input }
-                    }
-                    _ => Route::Remote(self.placed(self.receiver(channel))),
+            let routes = self.tasks[place].task.output_channels().iter().map(|&channel| match self
+                .receivers
+                .get(channel)
+            {
+                Some((task, input)) if self.tasks[task].attempt == attempt => {
+                    Route::Local { task, input }
                 }
+                _ => Route::Remote(self.placed(self.receiver(channel))),
             });
             self.tasks[place].routes = routes.collect();
         }
@@ -505,41 +493,6 @@ impl<F: Faults> Executor<F> {
 
     fn placed(&self, task: TaskId) -> ExecutorId {
         self.placement.get(&task).expect("every task of a region is placed").0
-    }
-
-    /// From now on, only tasks that send nothing to these executors get turns. Credit does not stop
-    /// the others, because watermarks need none.
-    pub fn hold_senders_to(&mut self, crowded: BTreeSet<ExecutorId>) {
-        self.crowded = crowded;
-    }
-
-    fn is_held(&self, place: usize) -> bool {
-        let leads_there =
-            |route: &Route| matches!(route, Route::Remote(to) if self.crowded.contains(to));
-        !self.crowded.is_empty() && self.tasks[place].routes.iter().any(leads_there)
-    }
-
-    /// Gives each task a turn.
-    pub fn run(&mut self, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Activity {
-        if self.pauses() {
-            return Activity::Idle(None);
-        }
-        let mut until: Option<Time> = None;
-        let mut busy = false;
-        for place in 0..self.tasks.len() {
-            if self.is_held(place) {
-                continue;
-            }
-            self.tasks[place].begin_call(world);
-            match self.turn(place, world, fx) {
-                Turn::Busy => busy = true,
-                Turn::Waits(Some(at)) => until = Some(until.map_or(at, |until| until.min(at))),
-                Turn::Waits(None) => {}
-            }
-        }
-        world.guard.turn_of(None);
-        self.end_round(fx);
-        if busy { Activity::Busy } else { Activity::Idle(until) }
     }
 
     /// Checks the memory in use from time to time. For a driver that gives the turns itself.
@@ -564,50 +517,6 @@ impl<F: Faults> Executor<F> {
     #[must_use]
     pub fn task_count(&self) -> usize {
         self.tasks.len()
-    }
-
-    /// One task's turn.
-    pub fn turn(&mut self, place: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
-        let mut turn = self.tasks[place].task.step(world, fx);
-        if world.guard.pause().is_some_and(Pause::is_asked) {
-            // It may have left some of its input.
-            turn = Turn::Busy;
-        }
-        let attempt = self.tasks[place].attempt;
-        while let Some((slot, item)) = self.tasks[place].task.take_ready() {
-            match self.tasks[place].routes[slot] {
-                Route::Local { task, input } => {
-                    self.tasks[task].task.receive(input, item);
-                    turn = Turn::Busy;
-                }
-                Route::Remote(_) if is_too_large(&item) => {
-                    // Another try would emit it again.
-                    self.tasks[place].task.fail(TaskError::lasting(TOO_LARGE.into()), fx);
-                    break;
-                }
-                Route::Remote(to) => {
-                    let channel = self.tasks[place].task.channel(slot);
-                    let message = Message::Item { channel, attempt, item };
-                    fx.push(Effect::Send { to: Place::Executor(to), message });
-                    // There is room again for items that it could not emit.
-                    turn = Turn::Busy;
-                }
-            }
-        }
-        while let Some((channel, bytes, buffer)) = self.tasks[place].task.take_credit() {
-            if let Some(&(task, slot)) = self.senders.get(&channel)
-                && self.tasks[task].attempt == attempt
-            {
-                self.tasks[task].task.credit(slot, bytes, buffer);
-                turn = Turn::Busy;
-            } else {
-                let processor = self.program.graph.edges[channel.edge as usize].from;
-                let to = self.placed(TaskId { processor, index: channel.from });
-                let message = Message::Credit { channel, attempt, bytes, buffer };
-                fx.push(Effect::Send { to: Place::Executor(to), message });
-            }
-        }
-        turn
     }
 
     fn check_memory(&mut self, fx: &mut Vec<Effect>) {

@@ -48,8 +48,8 @@ impl<F: Faults> Executor<F> {
     /// How large the window of each channel can get on which another process sends, in bytes; none
     /// without a budget.
     pub(crate) fn largest_window(&self) -> Option<usize> {
-        let from_elsewhere = |channel: &&ChannelId| !self.senders.contains_key(*channel);
-        let channels = self.receivers.keys().filter(from_elsewhere).count();
+        let from_elsewhere = |channel: &ChannelId| self.senders.get(*channel).is_none();
+        let channels = self.receivers.channels().filter(from_elsewhere).count();
         (self.memory > 0).then(|| self.memory / WAITING_MEMORY_PARTS / channels.max(1))
     }
 
@@ -120,15 +120,11 @@ mod tests {
         let options = TaskOptions { align: true, quarantine: QuarantinePolicy::Keep };
         let program = Program { graph: Graph::default(), factories: Vec::new(), options };
         let mut executor: Executor = Executor::new(ExecutorId(0), Arc::new(program), memory);
-        for from in 0..from_here + from_elsewhere {
-            let channel = ChannelId { edge: 0, from, to: 0 };
-            executor.receivers.insert(channel, (0, from as usize));
-            if from < from_here {
-                executor.senders.insert(channel, (1, 0));
-            }
-        }
+        let channel = |from| ChannelId { edge: 0, from, to: 0 };
+        executor.receivers.add(0, (0..from_here + from_elsewhere).map(channel));
+        (0..from_here).for_each(|from| executor.senders.add(1 + from as usize, [channel(from)]));
         // It also sends to other processes.
-        executor.senders.insert(ChannelId { edge: 1, from: 0, to: 0 }, (0, 0));
+        executor.senders.add(0, [ChannelId { edge: 1, from: 0, to: 0 }]);
         executor.largest_window()
     }
 

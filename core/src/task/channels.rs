@@ -5,10 +5,39 @@ use alloc::vec::Vec;
 use super::{Phase, Task};
 use crate::fault::{Fault, Faults};
 use crate::id::ChannelId;
-use crate::limits::BATCH_BYTES_MIN;
+use crate::limits::{BATCH_BYTES, BATCH_BYTES_MIN};
 use crate::message::Item;
 
+/// To take an item from a channel takes about as long as to process this many bytes of records.
+const ITEM_COST: usize = 128;
+
+/// What a task has taken from its inputs so far.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Taken {
+    bytes: u64,
+    /// The items that still wait.
+    waiting: usize,
+}
+
 impl<F: Faults> Task<F> {
+    /// The number of its inputs, or of its output channels if these are more.
+    pub(crate) fn most_channels(&self) -> usize {
+        self.inputs.len().max(self.outgoing.len())
+    }
+
+    pub(crate) const fn taken(&self) -> Taken {
+        Taken { bytes: self.bytes_in, waiting: self.queued.items }
+    }
+
+    /// The work of the step that followed `before`, in bytes of records. A step that has done
+    /// anything else than to take an item counts as a full batch.
+    pub(crate) fn cost_of_step(&self, before: Taken) -> usize {
+        if self.queued.items == before.waiting || self.snapshots.is_writing() {
+            return BATCH_BYTES;
+        }
+        ITEM_COST + (self.bytes_in - before.bytes) as usize
+    }
+
     /// The next item to send, with the slot of its channel.
     pub fn take_ready(&mut self) -> Option<(usize, Item)> {
         self.logic.outputs().take_ready()

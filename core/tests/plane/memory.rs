@@ -346,3 +346,17 @@ fn batches_with_few_records_give_back_their_room_while_they_wait() {
     let numbers = rig.records::<u64>(0).into_iter().map(|(_, number)| number);
     assert!(numbers.eq(0..1_000));
 }
+
+#[test]
+fn a_task_with_many_inputs_takes_their_small_items_in_few_turns() {
+    const READERS: u32 = 200;
+    let gate = Gate::default();
+    gate.is_open.store(true, Ordering::Relaxed);
+    let mut process = Process::new(0, job(&gate, READERS, true), HERE, false);
+    process.start_epoch(1);
+    let rounds = (0..).take_while(|_| process.turn()).count();
+    assert_eq!(gate.taken.load(Ordering::Relaxed), 2 * u64::from(SOURCES) * RECORDS);
+    assert_eq!(process.stored.len(), process.tasks.len(), "the epoch has passed all tasks");
+    // Each sink gets a barrier and the end of the stream over each of its inputs.
+    assert!(rounds < READERS as usize / 2, "{rounds} rounds");
+}

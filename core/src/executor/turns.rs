@@ -1,0 +1,134 @@
+//! The turns of an executor's tasks, and the delivery of what they send.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use super::{Activity, Executor, Route};
+use crate::effect::Effect;
+use crate::fault::Faults;
+use crate::flow::push::Pause;
+use crate::id::{ExecutorId, TaskId};
+use crate::limits::{BATCH_BYTES, CHANNELS_PER_STEP, RECORD_BYTES_MAX};
+use crate::message::{Item, Message};
+use crate::request::Place;
+use crate::task::error::TaskError;
+use crate::task::{Turn, World};
+use crate::time::Time;
+use crate::wire::frame::PAYLOAD_BYTES_MAX;
+
+/// Why a task fails that emits a record which no link carries.
+const TOO_LARGE: &str = "it emitted a record of more than 64 MiB for a task in another process, \
+    which is the limit: split the record, or run the job with one executor";
+const _: () = assert!(RECORD_BYTES_MAX == 64 << 20, "the text names it");
+
+fn is_too_large(item: &Item) -> bool {
+    matches!(item, Item::Batch(batch) if batch.len() > PAYLOAD_BYTES_MAX)
+}
+
+impl<F: Faults> Executor<F> {
+    /// From now on, only tasks that send nothing to these executors get turns. Credit does not stop
+    /// the others, because watermarks need none.
+    pub fn hold_senders_to(&mut self, crowded: BTreeSet<ExecutorId>) {
+        self.crowded = crowded;
+    }
+
+    fn is_held(&self, place: usize) -> bool {
+        let leads_there =
+            |route: &Route| matches!(route, Route::Remote(to) if self.crowded.contains(to));
+        !self.crowded.is_empty() && self.tasks[place].routes.iter().any(leads_there)
+    }
+
+    /// Gives each task a turn.
+    pub fn run(&mut self, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Activity {
+        if self.pauses() {
+            return Activity::Idle(None);
+        }
+        let mut until: Option<Time> = None;
+        let mut busy = false;
+        for place in 0..self.tasks.len() {
+            if self.is_held(place) {
+                continue;
+            }
+            self.tasks[place].begin_call(world);
+            match self.turn(place, world, fx) {
+                Turn::Busy => busy = true,
+                Turn::Waits(Some(at)) => until = Some(until.map_or(at, |until| until.min(at))),
+                Turn::Waits(None) => {}
+            }
+        }
+        world.guard.turn_of(None);
+        self.end_round(fx);
+        if busy { Activity::Busy } else { Activity::Idle(until) }
+    }
+
+    /// One task's turn, which is one step unless the task has many channels.
+    ///
+    /// The batches of such a task are small, and hundreds of other tasks have their turns between
+    /// two of its own. So it goes on while its state and its buffers are in the processor's cache.
+    pub fn turn(&mut self, place: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
+        let steps = self.tasks[place].task.most_channels().div_ceil(CHANNELS_PER_STEP);
+        if steps <= 1 {
+            return self.step(place, world, fx);
+        }
+        let mut turn = Turn::Waits(None);
+        // Small batches, watermarks and barriers count for what they take, and not as whole steps.
+        let mut left = steps * BATCH_BYTES;
+        while left > 0 {
+            let before = self.tasks[place].task.taken();
+            match self.step(place, world, fx) {
+                Turn::Busy => turn = Turn::Busy,
+                waits if turn != Turn::Busy => return waits,
+                Turn::Waits(_) => break,
+            }
+            left = left.saturating_sub(self.tasks[place].task.cost_of_step(before));
+            if world.guard.pause().is_some_and(Pause::is_asked) {
+                break;
+            }
+        }
+        turn
+    }
+
+    /// One step of a task. Passes on what it has sent, and its credit.
+    fn step(&mut self, place: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
+        let mut turn = self.tasks[place].task.step(world, fx);
+        if world.guard.pause().is_some_and(Pause::is_asked) {
+            // It may have left some of its input.
+            turn = Turn::Busy;
+        }
+        let attempt = self.tasks[place].attempt;
+        while let Some((slot, item)) = self.tasks[place].task.take_ready() {
+            match self.tasks[place].routes[slot] {
+                Route::Local { task, input } => {
+                    self.tasks[task].task.receive(input, item);
+                    turn = Turn::Busy;
+                }
+                Route::Remote(_) if is_too_large(&item) => {
+                    // Another try would emit it again.
+                    self.tasks[place].task.fail(TaskError::lasting(TOO_LARGE.into()), fx);
+                    break;
+                }
+                Route::Remote(to) => {
+                    let channel = self.tasks[place].task.channel(slot);
+                    let message = Message::Item { channel, attempt, item };
+                    fx.push(Effect::Send { to: Place::Executor(to), message });
+                    // There is room again for items that it could not emit.
+                    turn = Turn::Busy;
+                }
+            }
+        }
+        while let Some((channel, bytes, buffer)) = self.tasks[place].task.take_credit() {
+            if let Some((task, slot)) = self.senders.get(channel)
+                && self.tasks[task].attempt == attempt
+            {
+                self.tasks[task].task.credit(slot, bytes, buffer);
+                turn = Turn::Busy;
+            } else {
+                let processor = self.program.graph.edges[channel.edge as usize].from;
+                let to = self.placed(TaskId { processor, index: channel.from });
+                let message = Message::Credit { channel, attempt, bytes, buffer };
+                fx.push(Effect::Send { to: Place::Executor(to), message });
+            }
+        }
+        turn
+    }
+}
