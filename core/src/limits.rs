@@ -87,7 +87,8 @@ pub const TIMERS_IN_A_ROW_MAX: u64 = 100_000;
 pub const POOL_BUFFERS_MAX: usize = 32;
 /// A task checks its budget and the room in its outputs after this many records.
 pub const RECORDS_PER_SLICE: usize = 256;
-/// A source reads this many slices in one turn. Then the other tasks of the thread get their turn.
+/// A source reads this many slices in one step. Then the other tasks of the thread get their turn,
+/// unless it has more readers than [`CHANNELS_PER_STEP`].
 pub const SLICES_PER_TURN: usize = 16;
 /// In its turn, a task does the work of one full batch for every so many of its channels.
 pub const CHANNELS_PER_STEP: usize = 64;

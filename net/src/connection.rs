@@ -28,9 +28,9 @@ const PAYLOAD_PATIENCE: Duration = Duration::from_millis(10);
 /// While the turns of the process are short, no more is read from a connection if this much waits
 /// for the loop. A batch is longer, and some messages together are shorter.
 const WAITING_BYTES: usize = 16 * 1_024;
-/// After this many waits for the loop, the process gets one more turn before the next read. A task
-/// takes one item in a turn, and watermarks and barriers are items, too. Without such turns, more
-/// and more batches would wait behind them.
+/// After this many waits for the loop, the process gets one more turn before the next read. Most
+/// tasks take one item in a turn, and watermarks and barriers are items, too. Without such turns,
+/// more and more batches would wait behind them.
 const WAITS_PER_TURN: u32 = 32;
 
 /// What was read from a connection, and waits for the loop.
@@ -50,7 +50,7 @@ impl Waiting {
     /// The loop takes a piece of this length. `is_quick` means that the turns of its process are
     /// short.
     ///
-    /// A task takes one batch in a turn. If more came between two turns, the others would pile up
+    /// Most tasks take one batch a turn. If more came between two turns, the others would pile up
     /// until the sender has no credit left, and each batch would leave the cache before its turn.
     /// If turns are long, this costs little in comparison. Then everything is read as soon as it
     /// comes, because the window of a channel depends on how long its batches wait for the task.

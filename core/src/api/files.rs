@@ -62,8 +62,8 @@ pub trait Files {
         Duration::ZERO
     }
 
-    /// The most records that a source reads before other tasks get their turn. A simulator uses it
-    /// to spread an input over time.
+    /// The most records that a source reads in one step. A simulator uses it to spread an input
+    /// over time.
     fn records_per_turn(&self) -> usize {
         usize::MAX
     }

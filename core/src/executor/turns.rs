@@ -25,6 +25,14 @@ fn is_too_large(item: &Item) -> bool {
     matches!(item, Item::Batch(batch) if batch.len() > PAYLOAD_BYTES_MAX)
 }
 
+/// The result of a task's step.
+struct Step {
+    turn: Turn,
+    /// False if the task waits or has to pause, and if it has sent anything else than batches. Such
+    /// items need no credit, so many of them in one turn could overflow a link.
+    may_go_on: bool,
+}
+
 impl<F: Faults> Executor<F> {
     /// From now on, only tasks that send nothing to these executors get turns. Credit does not stop
     /// the others, because watermarks need none.
@@ -68,35 +76,35 @@ impl<F: Faults> Executor<F> {
     pub fn turn(&mut self, place: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
         let steps = self.tasks[place].task.most_channels().div_ceil(CHANNELS_PER_STEP);
         if steps <= 1 {
-            return self.step(place, world, fx);
+            return self.step(place, world, fx).turn;
         }
-        let mut turn = Turn::Waits(None);
+        let waited = world.files.waited();
         // Small batches, watermarks and barriers count for what they take, and not as whole steps.
         let mut left = steps * BATCH_BYTES;
-        while left > 0 {
+        let mut has_worked = false;
+        loop {
             let before = self.tasks[place].task.taken();
-            match self.step(place, world, fx) {
-                Turn::Busy => turn = Turn::Busy,
-                waits if turn != Turn::Busy => return waits,
-                Turn::Waits(_) => break,
-            }
+            let Step { turn, may_go_on } = self.step(place, world, fx);
             left = left.saturating_sub(self.tasks[place].task.cost_of_step(before));
-            if world.guard.pause().is_some_and(Pause::is_asked) {
-                break;
+            // A source bounds its waits for a server in each step, so they must not add up.
+            if !may_go_on || left == 0 || world.files.waited() != waited {
+                return if has_worked { Turn::Busy } else { turn };
             }
+            has_worked = true;
         }
-        turn
     }
 
     /// One step of a task. Passes on what it has sent, and its credit.
-    fn step(&mut self, place: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
+    fn step(&mut self, place: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Step {
         let mut turn = self.tasks[place].task.step(world, fx);
+        let mut may_go_on = turn == Turn::Busy;
         if world.guard.pause().is_some_and(Pause::is_asked) {
             // It may have left some of its input.
-            turn = Turn::Busy;
+            (turn, may_go_on) = (Turn::Busy, false);
         }
         let attempt = self.tasks[place].attempt;
         while let Some((slot, item)) = self.tasks[place].task.take_ready() {
+            may_go_on &= matches!(item, Item::Batch(_));
             match self.tasks[place].routes[slot] {
                 Route::Local { task, input } => {
                     self.tasks[task].task.receive(input, item);
@@ -129,6 +137,6 @@ impl<F: Faults> Executor<F> {
                 fx.push(Effect::Send { to: Place::Executor(to), message });
             }
         }
-        turn
+        Step { turn, may_go_on }
     }
 }

@@ -29,8 +29,8 @@ impl<F: Faults> Task<F> {
         Taken { bytes: self.bytes_in, waiting: self.queued.items }
     }
 
-    /// The work of the step that followed `before`, in bytes of records. A step that has done
-    /// anything else than to take an item counts as a full batch.
+    /// The work of the step that followed `before`, in bytes of records. A step counts as a full
+    /// batch if it has taken no item, or while a snapshot is written.
     pub(crate) fn cost_of_step(&self, before: Taken) -> usize {
         if self.queued.items == before.waiting || self.snapshots.is_writing() {
             return BATCH_BYTES;

@@ -275,7 +275,7 @@ impl<F: Faults> Task<F> {
         self.phase == Phase::Ended
     }
 
-    /// One step: takes at most one item, or gives a source one turn.
+    /// One step: takes at most one item, or polls a source once.
     pub fn step(&mut self, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
         if self.phase == Phase::Failed {
             return Turn::Waits(None);
@@ -420,7 +420,7 @@ impl<F: Faults> Task<F> {
         }
     }
 
-    /// Gives a source one turn.
+    /// Polls a source once.
     fn poll(&mut self, world: &mut World<'_>) -> Result<Turn, TaskError> {
         if let Some(start) = self.asked.pop_front() {
             self.barrier(start, world.wall, world)?;

@@ -160,12 +160,19 @@ struct Process {
     stored: BTreeSet<(TaskId, Epoch)>,
     /// Bytes of records that were sent to other executors.
     sent: usize,
+    /// Watermarks that were sent to other executors.
+    watermarks: usize,
 }
 
 impl Process {
     /// Runs the sources of a job here, and all other tasks at `place`. The tasks of an executor can
     /// hold `memory` bytes.
     fn new(memory: usize, job: Job, place: ExecutorId, is_cluster: bool) -> Self {
+        Self::with(0, memory, job, place, is_cluster)
+    }
+
+    /// The same with another processor than the sources.
+    fn with(processor: u32, memory: usize, job: Job, place: ExecutorId, is_cluster: bool) -> Self {
         let tasks: Vec<TaskId> = job.graph.tasks().collect();
         let program =
             Program { graph: job.graph, factories: job.factories, options: options(true) };
@@ -175,8 +182,10 @@ impl Process {
             store: BTreeMap::new(),
             stored: BTreeSet::new(),
             sent: 0,
+            watermarks: 0,
         };
-        let placed = |task: &TaskId| (*task, if task.processor.0 == 0 { HERE } else { place });
+        let placed =
+            |task: &TaskId| (*task, if task.processor.0 == processor { HERE } else { place });
         let placement: Vec<_> = process.tasks.iter().map(placed).collect();
         let here = placement.iter().filter(|(_, place)| *place == HERE);
         let deployment = Deployment {
@@ -236,6 +245,7 @@ impl Process {
                 }
                 Effect::Send { message, .. } => match message {
                     Message::Item { item: Item::Batch(batch), .. } => self.sent += batch.len(),
+                    Message::Item { item: Item::Watermark(_), .. } => self.watermarks += 1,
                     Message::Snapshot { task, epoch, .. } => {
                         self.stored.insert((task, epoch));
                     }
@@ -359,4 +369,27 @@ fn a_task_with_many_inputs_takes_their_small_items_in_few_turns() {
     assert_eq!(process.stored.len(), process.tasks.len(), "the epoch has passed all tasks");
     // Each sink gets a barrier and the end of the stream over each of its inputs.
     assert!(rounds < READERS as usize / 2, "{rounds} rounds");
+}
+
+#[test]
+fn a_task_sends_one_watermark_in_a_turn_to_each_of_many_readers() {
+    const READERS: u32 = 200;
+    let settings = Settings { parallelism: READERS, key_groups: KEY_GROUPS_DEFAULT };
+    let mut app = App::new("memory", (), settings);
+    let numbers = app.source("numbers", Numbers { readers: READERS }).set_parallelism(1);
+    let passed = numbers.rebalance().filter("pass", |_| true).set_parallelism(1);
+    passed.partition_by("deal", |record, _| usize::from(record[0])).sink("out", Gate::default());
+    let job = app.finish().expect("a job");
+    let channel = job.graph.channels().next().expect("the source has one");
+    let middle = job.graph.edges[channel.edge as usize].to;
+    let mut process = Process::with(middle.0, 0, job, ELSEWHERE, true);
+    for at in 1..=500 {
+        let item = Item::Watermark(EventTime(at));
+        process.say(Message::Item { channel, attempt: ATTEMPT, item });
+    }
+    process.turn();
+    // They need no credit, and the driver sees only between two turns that a link is crowded.
+    assert_eq!(process.watermarks, READERS as usize);
+    process.settle();
+    assert_eq!(process.watermarks, 500 * READERS as usize);
 }
