@@ -19,7 +19,7 @@ use crate::time::EventTime;
 /// again, even if it has not moved. Otherwise they would continue without this task.
 ///
 /// Methods that take a channel panic if there is no channel with this number.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 pub struct InputClock {
     channels: Vec<Channel>,
     current: EventTime,
@@ -29,6 +29,13 @@ pub struct InputClock {
     idle: usize,
     /// The channel that held the clock back at the last look.
     behind: usize,
+}
+
+impl PartialEq for InputClock {
+    /// The other fields follow from these, or only shorten a search.
+    fn eq(&self, other: &Self) -> bool {
+        self.channels == other.channels && self.current == other.current
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
