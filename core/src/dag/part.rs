@@ -37,7 +37,7 @@ pub enum PartError {
 
 /// How the tasks of a processor write one of its outputs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Written {
+struct Written {
     /// With the event time of each record.
     timed: bool,
     /// What chooses a task for each record, if anything does. Its function belongs to the writer.
@@ -45,7 +45,7 @@ pub(crate) struct Written {
 }
 
 /// How the tasks of a processor write those outputs that anything reads.
-pub(crate) fn written(graph: &Graph, writer: ProcessorId) -> BTreeMap<u32, Written> {
+fn written(graph: &Graph, writer: ProcessorId) -> BTreeMap<u32, Written> {
     let mut written: BTreeMap<u32, Written> = BTreeMap::new();
     for (_, edge) in graph.outputs_of(writer) {
         let how = written.entry(edge.output).or_default();
@@ -55,6 +55,27 @@ pub(crate) fn written(graph: &Graph, writer: ProcessorId) -> BTreeMap<u32, Writt
         }
     }
     written
+}
+
+/// An input of a processor: who writes it, from which output, how its records are dealt, and at
+/// which input they arrive.
+type InputEdge<'a> = (&'a str, u32, &'a Partitioner, u32);
+
+/// The inputs of a processor, in the order in which its tasks know them.
+fn sources(graph: &Graph, of: ProcessorId) -> impl Iterator<Item = InputEdge<'_>> {
+    let edges = graph.edges.iter().filter(move |edge| edge.to == of);
+    edges.filter_map(|edge| {
+        let from = graph.processor(edge.from)?;
+        Some((&*from.uid, edge.output, &edge.partitioner, edge.input))
+    })
+}
+
+/// True if a processor reads and writes the same streams in two graphs. Otherwise its tasks cannot
+/// go on from one to the other.
+#[must_use]
+pub fn has_same_streams(old: (&Graph, ProcessorId), new: (&Graph, ProcessorId)) -> bool {
+    sources(old.0, old.1).eq(sources(new.0, new.1))
+        && written(old.0, old.1) == written(new.0, new.1)
 }
 
 /// The processors that `new` replaces if a user names some operators of them. `before` are those

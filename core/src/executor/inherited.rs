@@ -7,13 +7,13 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{Executor, Program};
-use crate::dag::part::written;
-use crate::dag::{Edge, Graph, Kind, Partitioner, Processor};
+use crate::dag::part::has_same_streams;
+use crate::dag::{Edge, Graph, Kind, Processor};
 use crate::effect::Effect;
 use crate::fault::Faults;
 use crate::flow::logic::{Factory, Logic, TaskInfo};
 use crate::flow::outputs::Outputs;
-use crate::id::{AppTerm, Attempt, ProcessorId, TaskId};
+use crate::id::{AppTerm, Attempt, TaskId};
 use crate::message::{Message, PausedTask};
 use crate::request::Place;
 use crate::task::Task;
@@ -33,10 +33,6 @@ pub(super) struct Shape {
     pub(super) processors: Vec<(String, u32)>,
     pub(super) edges: Vec<Edge>,
 }
-
-/// An input of a processor: who writes it, from which output, how its records are dealt, and at
-/// which input they arrive.
-type InputEdge<'a> = (&'a str, u32, &'a Partitioner, u32);
 
 impl<F: Faults> Executor<F> {
     /// From now on, the executor works for another version of the app. Its tasks wait until the app
@@ -96,21 +92,11 @@ fn renumber<F: Faults>(task: &mut Task<F>, before: &Graph, now: &Graph) -> bool 
     let TaskInfo { uid, task: was, .. } = task.info();
     let Some(processor) = now.find(uid) else { return false };
     let (old, is) = (was.processor, TaskId { processor, index: was.index });
-    let same = sources(before, old).eq(sources(now, processor))
-        && written(before, old) == written(now, processor);
+    let same = has_same_streams((before, old), (now, processor));
     if same {
         task.renumber(is);
     }
     same
-}
-
-/// The inputs of a processor, in the order in which its tasks know them.
-fn sources(graph: &Graph, of: ProcessorId) -> impl Iterator<Item = InputEdge<'_>> {
-    let edges = graph.edges.iter().filter(move |edge| edge.to == of);
-    edges.filter_map(|edge| {
-        let from = graph.processor(edge.from)?;
-        Some((&*from.uid, edge.output, &edge.partitioner, edge.input))
-    })
 }
 
 /// A program with the processors and streams of another version. It can run those processors that
@@ -152,7 +138,7 @@ mod tests {
     use crate::executor::Activity;
     use crate::executor::endless::Endless;
     use crate::flow::push::Unguarded;
-    use crate::id::{Epoch, ExecutorId};
+    use crate::id::{Epoch, ExecutorId, ProcessorId};
     use crate::message::{Deployment, Input, TaskDeployment};
     use crate::task::{QuarantinePolicy, TaskOptions, World};
     use crate::time::{Time, WallTime};

@@ -33,8 +33,8 @@ impl NewPart {
         let on = going_on(new, &self.processors);
         let on: Vec<String> = on.into_iter().map(|uid| format!("`{uid}`")).collect();
         let on = format!(
-            "these operators keep running with their state, unless they ask a service or get \
-             another input: {}; all others restart from the last epoch",
+            "these operators keep running with their state, unless they ask a service or \
+             their streams change: {}; all others restart from the last epoch",
             on.join(", ")
         );
         let s = if self.more == 1 { "" } else { "s" };

@@ -1,6 +1,7 @@
 //! Estimates for how long a change pauses an app.
 
 use gear_core::control::{AppSpec, AppStatus, ClusterStatus, WorkerStatus};
+use gear_core::dag::part::has_same_streams;
 use indicatif::BinaryBytes;
 
 use super::Api;
@@ -38,7 +39,7 @@ impl Replaced<'_> {
         let is_scaled = tasks(old) != tasks(new);
         match self {
             Self::Scaled => is_scaled,
-            Self::Part(part) => part.processors.contains(uid),
+            Self::Part(part) => part.processors.contains(uid) || has_other_streams(uid, old, new),
             // Only typed state that stays as it is can be read in advance.
             Self::AllInAdvance => {
                 is_scaled || old.states.get(uid).is_none_or(|it| new.states.get(uid) != Some(it))
@@ -57,6 +58,12 @@ impl Replaced<'_> {
         let is_read = |it: &&SavedState| it.kept && self.reads_in_pause(&it.processor, old, new);
         saved.iter().filter(is_read).map(|it| it.bytes).sum()
     }
+}
+
+/// True if a processor reads or writes other streams in the new version, or if that is not known.
+fn has_other_streams<'a>(uid: &str, old: &'a Description, new: &'a Description) -> bool {
+    let find = |job: &'a Description| job.graph.as_ref().and_then(|it| Some((it, it.find(uid)?)));
+    find(old).zip(find(new)).is_none_or(|(old, new)| !has_same_streams(old, new))
 }
 
 /// Says how long the pause is, if tasks read `bytes` of state in it. `epoch` is how many seconds
@@ -129,6 +136,8 @@ impl Api {
 mod tests {
     use std::sync::Arc;
 
+    use gear_core::dag::{Edge, Partitioner};
+
     use super::*;
     use crate::api::tests::double::{Double, api, keep_job, known_job};
     use crate::security::Access;
@@ -173,5 +182,12 @@ mod tests {
             assert_eq!(replaced.bytes(&saved, Some(&old), &new), bytes, "{replaced:?}");
         }
         assert_eq!(Replaced::AllInAdvance.bytes(&saved, None, &new), 1_111);
+
+        let mut graph = new.graph.clone().expect("it has a graph");
+        let [from, to] = ["converted", "untyped"].map(|uid| graph.find(uid).expect("it is there"));
+        let partitioner = Partitioner::Forward;
+        graph.edges.push(Edge { from, output: 0, to, input: 0, partitioner, timed: false });
+        let rewired = Description { graph: Some(graph), ..new };
+        assert_eq!(Replaced::Part(&part).bytes(&saved, Some(&old), &rewired), 1_110);
     }
 }
