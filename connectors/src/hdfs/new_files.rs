@@ -27,13 +27,15 @@ impl NewFiles {
     /// # Errors
     /// Which property has a value that is not valid.
     pub(crate) fn of(configuration: &Configuration) -> Result<Self, String> {
+        // A reference can name what only a Java program knows. Then the name node decides. The umask
+        // has no such way out, because the default could show private files to others.
+        let known = |name| configuration.get(name).filter(|value| !value.contains("${"));
+        let count = |value: &str| value.parse().ok().filter(|count| *count > 0);
+        let advice = "set an octal number such as 027";
         Ok(Self {
-            umask: get(configuration, UMASK, "set an octal number such as 027", umask)?
-                .unwrap_or(UMASK_DEFAULT),
-            replication: get(configuration, REPLICATION, "set a number such as 3", |it| {
-                it.parse().ok().filter(|count| *count > 0)
-            })?,
-            block_size: get(configuration, BLOCK_SIZE, "set a size such as 128m", size)?,
+            umask: parsed(UMASK, configuration.get(UMASK), advice, umask)?.unwrap_or(UMASK_DEFAULT),
+            replication: parsed(REPLICATION, known(REPLICATION), "set a number such as 3", count)?,
+            block_size: parsed(BLOCK_SIZE, known(BLOCK_SIZE), "set a size such as 128m", size)?,
         })
     }
 
@@ -49,14 +51,14 @@ impl NewFiles {
     }
 }
 
-/// Reads a property; `None` if it is not set.
-fn get<T>(
-    configuration: &Configuration,
+/// Parses the value of a property; `None` if it has no value.
+fn parsed<T>(
     name: &str,
+    value: Option<&str>,
     advice: &str,
     parse: impl FnOnce(&str) -> Option<T>,
 ) -> Result<Option<T>, String> {
-    let Some(value) = configuration.get(name) else { return Ok(None) };
+    let Some(value) = value else { return Ok(None) };
     let wrong = || format!("the property {name} has the value `{value}`; {advice}");
     parse(value).map(Some).ok_or_else(wrong)
 }
@@ -148,6 +150,12 @@ mod tests {
         }
         let left = of("other", "1").unwrap().options();
         assert_eq!((left.replication, left.block_size), (None, None));
+    }
+
+    #[test]
+    fn the_name_node_decides_on_copies_and_blocks_if_a_reference_is_unknown() {
+        assert_eq!(of(REPLICATION, "${of.java}").unwrap().options().replication, None);
+        assert_eq!(of(BLOCK_SIZE, "${env.UNSET_SIZE}m").unwrap().options().block_size, None);
     }
 
     #[test]
