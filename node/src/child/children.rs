@@ -68,6 +68,8 @@ const ENVIRONMENT: &[&str] = &[
 /// programs. State is read in random order. With pages of 4 KiB, the processor often has to search
 /// for the page first, which takes most time on a virtual machine.
 const HUGE_PAGES: (&str, &str) = ("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1");
+/// After these words, the reason why a process has ended quotes its log. The dashboard looks for them.
+const LOG_FOLLOWS: &str = "the end of its log: ";
 /// Time between two requests for a child's status.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 /// Bytes of a child's output to read at once.
@@ -271,7 +273,7 @@ impl ChildProcess {
                 Err(error) => format!("its exit status is unknown: {error}"),
             };
             match said {
-                Some(line) => format!("{how}; the end of its log: {line}"),
+                Some(line) => format!("{how}; {LOG_FOLLOWS}{line}"),
                 None => how,
             }
         })
@@ -588,6 +590,12 @@ const fn name_of(signal: i32) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_dashboard_knows_the_words_before_a_quoted_log() {
+        let script = include_str!("../../ui/base/text.js");
+        assert!(script.contains(&format!("const LOG_FOLLOWS = {LOG_FOLLOWS:?};")));
+    }
 
     /// What a program has printed last, as a node finds it out when the program has ended. After a
     /// longer time, the masters would have replaced the process without a reason.
