@@ -90,7 +90,7 @@ pub const RECORDS_PER_SLICE: usize = 256;
 /// A source reads this many slices in one step. Then the other tasks of the thread get their turn,
 /// unless it has more readers than [`CHANNELS_PER_STEP`].
 pub const SLICES_PER_TURN: usize = 16;
-/// In its turn, a task does the work of one full batch for every so many of its channels.
+/// In its turn, a task does the work of one full batch for each group of this many channels.
 pub const CHANNELS_PER_STEP: usize = 64;
 /// Time between two watermarks of a busy source: each watermark sends the batches before it.
 pub const WATERMARK_INTERVAL: Duration = Duration::from_millis(20);

@@ -27,8 +27,8 @@ impl NewFiles {
     /// # Errors
     /// Which property has a value that is not valid.
     pub(crate) fn of(configuration: &Configuration) -> Result<Self, String> {
-        // A reference can name what only a Java program knows. Then the name node decides. The umask
-        // has no such way out, because the default could show private files to others.
+        // A reference can name what only a Java program knows. Then the name node decides. An
+        // unknown umask is refused, because the default could show private files to others.
         let known = |name| configuration.get(name).filter(|value| !value.contains("${"));
         let count = |value: &str| value.parse().ok().filter(|count| *count > 0);
         let advice = "set an octal number such as 027";

@@ -8,7 +8,7 @@ use alloc::collections::BTreeMap;
 
 use crate::id::ChannelId;
 
-/// A channel as one of its ends sees it: the edge, the index of its own task, and that of the other.
+/// A channel as one of its ends sees it: the edge, the index of its task, and that of the peer.
 type Seen = (u32, u32, u32);
 
 /// Channels of a task and an edge whose numbers follow each other, as those of their peers do.
@@ -78,7 +78,7 @@ impl Ends {
     }
 }
 
-/// How many peers after the channel `start` the other one comes, if both have the same edge and task.
+/// How many peers after the channel `start` the other one comes, if edge and task are the same.
 fn distance(start: Seen, (edge, own, peer): Seen) -> Option<usize> {
     let further = peer.checked_sub(start.2).filter(|_| (start.0, start.1) == (edge, own))?;
     Some(further as usize)

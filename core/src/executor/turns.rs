@@ -29,7 +29,7 @@ fn is_too_large(item: &Item) -> bool {
 struct Step {
     turn: Turn,
     /// False if the task waits or has to pause, and if it has sent anything else than batches. Such
-    /// items need no credit, so many of them in one turn could overflow a link.
+    /// items need no credit, and hundreds of them in one turn could overflow a link.
     may_go_on: bool,
 }
 

@@ -68,7 +68,7 @@ const ENVIRONMENT: &[&str] = &[
 /// programs. State is read in random order. With pages of 4 KiB, the processor often has to search
 /// for the page first, which takes most time on a virtual machine.
 const HUGE_PAGES: (&str, &str) = ("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1");
-/// After these words, the reason why a process has ended quotes its log. The dashboard looks for them.
+/// After these words, the reason why a process has ended quotes its log. The dashboard finds them.
 const LOG_FOLLOWS: &str = "the end of its log: ";
 /// Time between two requests for a child's status.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);

@@ -30,7 +30,7 @@ impl Sinks {
         }
     }
 
-    /// Notes an acknowledgement. False if the task is no sink.
+    /// Notes an acknowledgement. False if the task is not a sink.
     pub(super) fn acknowledge(&mut self, task: TaskId, epoch: Epoch) -> bool {
         let Some(last) = self.by_task.get_mut(&task) else { return false };
         leave(&mut self.counts, *last);
