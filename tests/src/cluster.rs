@@ -76,7 +76,7 @@ fn some_number_below(end: u16) -> u16 {
 }
 
 /// Returns an address that is free for TCP and UDP, and that this process has not returned before.
-fn free_address() -> SocketAddr {
+pub fn free_address() -> SocketAddr {
     static GIVEN: AtomicU16 = AtomicU16::new(0);
     // The first port of this process, which it holds. No other process then takes a port of the
     // block while the node that has it is down.

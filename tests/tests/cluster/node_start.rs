@@ -7,7 +7,7 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use gear_tests::cluster::Cluster;
+use gear_tests::cluster::{Cluster, free_address};
 use gear_tests::process::{Ended, Room};
 
 const NODE: &str = env!("CARGO_BIN_EXE_node_program");
@@ -34,7 +34,8 @@ fn a_port_in_use_is_named_and_so_is_what_to_do() {
         &["--listen", &at, ANYWHERE[2], ANYWHERE[3]],
         &["--listen", &at, "in use", "address of its own"],
     );
-    let taken = UdpSocket::bind("127.0.0.1:0").expect("there is a port");
+    // A port that the kernel chooses for UDP may be in use for TCP.
+    let taken = UdpSocket::bind(free_address()).expect("the port is free");
     let at = taken.local_addr().expect("it has an address").to_string();
     refused(
         &room(),
