@@ -63,8 +63,7 @@ type InputEdge<'a> = (&'a str, u32, &'a Partitioner, u32);
 
 /// The inputs of a processor, in the order in which its tasks know them.
 fn sources(graph: &Graph, of: ProcessorId) -> impl Iterator<Item = InputEdge<'_>> {
-    let edges = graph.edges.iter().filter(move |edge| edge.to == of);
-    edges.filter_map(|edge| {
+    graph.inputs_of(of).filter_map(|(_, edge)| {
         let from = graph.processor(edge.from)?;
         Some((&*from.uid, edge.output, &edge.partitioner, edge.input))
     })
