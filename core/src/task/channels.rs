@@ -8,7 +8,7 @@ use crate::id::ChannelId;
 use crate::limits::{BATCH_BYTES, BATCH_BYTES_MIN};
 use crate::message::Item;
 
-/// To take an item from a channel takes about as long as to process this many bytes of records.
+/// Each item counts as this many bytes besides its records, so that watermarks also end a turn.
 const ITEM_COST: usize = 128;
 
 /// What a task has taken from its inputs so far.

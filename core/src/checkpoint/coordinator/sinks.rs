@@ -55,7 +55,7 @@ impl Sinks {
     }
 }
 
-/// A task is no longer at this epoch.
+/// Subtracts one task from the count of this epoch, and removes a count that reaches 0.
 fn leave(counts: &mut BTreeMap<Epoch, usize>, epoch: Epoch) {
     match counts.get_mut(&epoch) {
         Some(count) if *count > 1 => *count -= 1,
