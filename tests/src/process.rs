@@ -38,6 +38,7 @@ impl Input {
     }
 
     /// The number of records for the last start of the job: a little more than it can have read.
+    /// Call it when no process of the job runs, because such a process could read beyond it.
     #[must_use]
     pub fn count(&self) -> u64 {
         (self.began.elapsed().as_secs() + 2) * self.rate

@@ -109,12 +109,21 @@ fn of_two_processes_on_one_store_the_later_one_goes_on() {
     let mut first = room.start_command(place.command(&room, &arguments(&place, Input::ENDLESS)));
     assert!(first.wait_until(|| place.last_record(NAME) >= 4), "{}", first.err());
     // Use another state folder, as on another machine, so that the lock does not stop the process.
-    let count = input.count();
-    let mut elsewhere = arguments(&place, count);
-    elsewhere.extend(["--state".to_owned(), "elsewhere".to_owned()]);
-    let second = room.start_command(place.command(&room, &elsewhere));
+    let elsewhere = |count| {
+        let mut command = place.command(&room, &arguments(&place, count));
+        command.args(["--state", "elsewhere"]);
+        room.start_command(command)
+    };
+    // The first process reads on until the second one has taken over, however long that takes. So
+    // the input can get its end only afterwards.
+    let mut second = elsewhere(Input::ENDLESS);
     first.wait().refused(&["another app master", "taken over", "commits nothing more"]);
-    let _ = second.wait().ok();
+    let until = place.last_record(NAME) + 4;
+    assert!(second.wait_until(|| place.last_record(NAME) >= until), "{}", second.err());
+    second.interrupt();
+    assert_eq!(second.wait().code, Some(130));
+    let count = input.count();
+    let _ = elsewhere(count).wait().ok();
     judge(&room, count);
     assert_ne!(Epoch(place.last_record(NAME)), Epoch(0));
 }
