@@ -8,7 +8,8 @@ use gear_core::message::Partition;
 use gear_core::time::WallTime;
 
 use super::identity::is_of;
-use super::partition::{ONCE, identity_in, parse};
+use super::partition::{ONCE, parse};
+use super::position::identity_in;
 
 /// Linux takes the times of files from a clock that is up to this much behind, so a file that was
 /// written right after a moment can have a time before it.

@@ -39,6 +39,7 @@ mod owner;
 mod owner_tests;
 mod partition;
 mod patterns;
+mod position;
 mod reader;
 mod reconcile;
 mod records;
