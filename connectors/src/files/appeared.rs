@@ -8,6 +8,7 @@ use gear_core::time::Time;
 
 use super::FOLLOWED_FILES_KEPT;
 use super::discovery::{GONE_FOR, Known, New, WasRead};
+use super::fingerprint::Fingerprint;
 use super::follow::{bytes_at, is_at};
 use super::identity::is_among;
 use super::lines::Line;
@@ -29,6 +30,9 @@ impl Part {
             return false;
         };
         if crc32c::crc32c(&tail) == read.tail {
+            let raw = if read.is_coded { 0 } else { read.offset };
+            let Ok(fingerprint) = Fingerprint::read(&file.path, raw, files) else { return false };
+            self.fingerprint = fingerprint;
             (self.identity, self.offset, self.tail) = (Some(file.identity), read.offset, tail);
             self.is_coded = read.is_coded;
         }

@@ -4,12 +4,10 @@ use gear_core::api::source::{Advance, SourceContext};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 
-use super::coded::{Coded, Piece};
 use super::copied::is_younger;
 use super::lines::Line;
 use super::partition::{Asked, Part, ReadError, TAIL_BYTES, read_error};
 use super::reader::{FilesReader, Fill};
-use super::records::Framing;
 use super::rotation::{Log, LogFile, followed_log, is_written_after, numbered, rotated};
 use crate::faults::{Fault, Faults};
 use crate::hdfs::is_hdfs;
@@ -72,63 +70,6 @@ pub(super) fn bytes_at(
     }
     found.truncate(read);
     Ok(found)
-}
-
-impl Part {
-    /// True if the open file still has what was read before the offset.
-    fn is_as_read(&self, files: &mut dyn Files) -> Result<bool, IoError> {
-        let len = self.tail.len();
-        Ok(bytes_at(&self.at, self.offset - len as u64, len, files)? == self.tail)
-    }
-
-    /// True if a file has what was read before the offset, which is known. To expand a large file
-    /// takes several calls; until then the error says that the file is unavailable.
-    pub(super) fn is_in(&mut self, log: &LogFile, files: &mut dyn Files) -> Result<bool, IoError> {
-        let (path, len) = (&log.file.path, self.tail.len());
-        let from = self.offset - len as u64;
-        if !is_at(&log.file, files)? {
-            return Ok(false);
-        }
-        if !log.is_compressed {
-            return Ok(bytes_at(path, from, len, files)? == self.tail);
-        }
-        let identity = log.file.identity;
-        let mut search = self.search.take().filter(|it| it.offset == self.offset);
-        let search = search.get_or_insert_default();
-        search.offset = self.offset;
-        let now = search.now.take().filter(|(found, ..)| *found == identity);
-        let new = || (identity, Coded::new(super::Encoding::Utf8, Framing::Lines), Vec::new());
-        let (_, mut coded, mut text) = now.unwrap_or_else(new);
-        let mut lines = Vec::new();
-        let is_other = search.others.contains(&(identity, log.file.len));
-        let mut is_it = !is_other;
-        while is_it && text.len() < len {
-            let at = from + text.len() as u64;
-            match coded.fill(path, at, false, usize::MAX, &mut lines, files) {
-                Ok(Piece::Lines) => text.append(&mut lines),
-                Ok(Piece::Later) => {
-                    search.now = Some((identity, coded, text));
-                    self.search = Some(std::mem::take(search));
-                    let reason = "the file is still being expanded".to_owned();
-                    let (path, kind) = (path.clone(), IoErrorKind::Unavailable);
-                    return Err(IoError { path, reason, kind });
-                }
-                // A file that cannot be decoded is not the one.
-                _ => is_it = false,
-            }
-        }
-        is_it = is_it && text.starts_with(&self.tail);
-        if !is_it && !is_other {
-            search.others.push((identity, log.file.len));
-        }
-        self.search = Some(std::mem::take(search));
-        Ok(is_it)
-    }
-
-    /// True if the partition waits only because a large file is being expanded.
-    pub(super) fn is_searching(&self) -> bool {
-        self.search.as_ref().is_some_and(|search| search.now.is_some())
-    }
 }
 
 impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
@@ -584,7 +525,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         let is_untouched = is_empty && part.end_len == here.len && !is_written;
         let is_known = is_untouched || is_unread && !is_empty;
         let is_beyond = part.is_beyond(here) && !F::has(Fault::OverlookTruncation);
-        let is_same = !is_beyond && (is_known || self.is_as_before(cx)?);
+        let is_same = !is_beyond && (is_known || self.is_not_truncated(cx)?);
         let part = &mut self.parts[number];
         (part.end_len, part.is_compared) = (here.len, false);
         part.end_written = written.or(part.end_written);
@@ -654,8 +595,18 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         Ok(next.map(|file| Next::new(file, Vec::new(), false)))
     }
 
-    /// False if a followed file was truncated, and has grown again since it was read last.
+    /// False if the bytes that were just read of a followed file do not continue the earlier ones.
     pub(super) fn is_as_before(&mut self, cx: &mut SourceContext<'_>) -> Result<bool, ReadError> {
+        if !self.is_not_truncated(cx)? {
+            return Ok(false);
+        }
+        let part = &self.parts[self.part];
+        Ok(is_hdfs(&part.at)
+            || part.is_open(cx.files).map_err(|error| read_error(error, part.offset))?)
+    }
+
+    /// False if a followed file was truncated, and has grown again since it was read last.
+    fn is_not_truncated(&mut self, cx: &mut SourceContext<'_>) -> Result<bool, ReadError> {
         let number = self.part;
         let part = &self.parts[number];
         // Open files are known by their paths, and rotated files share paths with younger ones. So

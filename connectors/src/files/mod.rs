@@ -15,6 +15,9 @@ mod direct;
 mod discovery;
 #[cfg(test)]
 mod early_tests;
+mod fingerprint;
+#[cfg(test)]
+mod fingerprint_tests;
 mod first_bytes;
 mod follow;
 mod header;

@@ -11,6 +11,7 @@ use gear_core::time::{Duration, Time, WallTime};
 use super::FOLLOW_POLL;
 use super::coded::Coded;
 use super::discovery::Known;
+use super::fingerprint::{Fingerprint, Search};
 use super::follow::Next;
 use super::identity;
 use super::kind::{Encoding, Form};
@@ -48,16 +49,6 @@ pub(crate) struct Passing {
     pub(crate) kept: Vec<u8>,
     /// The last bytes before `at`.
     pub(crate) tail: Vec<u8>,
-}
-
-/// The search for the compressed file that has what a partition has read up to an offset.
-#[derive(Default)]
-pub(crate) struct Search {
-    pub(crate) offset: u64,
-    /// The files that do not have it, with their lengths: a program may still be writing them.
-    pub(crate) others: Vec<(u64, u64)>,
-    /// The file that is being decoded, and its text before the offset.
-    pub(crate) now: Option<(u64, Coded, Vec<u8>)>,
 }
 
 /// A partition: a range of a file that one task reads, and how far it has read.
@@ -112,6 +103,8 @@ pub(crate) struct Part {
     /// The last bytes before `offset` of a followed file. They show whether it was truncated and
     /// has grown again.
     pub(crate) tail: Vec<u8>,
+    /// The beginning of a followed file, which tells it from others with the same tail.
+    pub(crate) fingerprint: Fingerprint,
     /// True if an unread file has been compared with the copies of its log since its last end.
     pub(crate) is_compared: bool,
     /// The length of a followed file at its last end.
@@ -265,6 +258,7 @@ impl Part {
             is_compressed: false,
             is_copy: false,
             tail: Vec::new(),
+            fingerprint: Fingerprint::default(),
             is_compared: false,
             end_len: 0,
             end_written: None,
@@ -399,10 +393,14 @@ impl Part {
             self.done = true;
         }
         match form {
-            Form::Plain { mark } if self.start == 0 && self.offset == 0 => {
-                self.offset = mark as u64;
+            Form::Plain { mark } => {
+                if self.start == 0 && self.offset == 0 {
+                    self.offset = mark as u64;
+                }
+                if self.fingerprint.len == 0 {
+                    self.fingerprint.mark = mark as u8;
+                }
             }
-            Form::Plain { .. } => {}
             Form::Coded { .. } => self.coded = Some(Box::new(Coded::new(encoding, framing))),
         }
         self.is_coded = is_coded;
@@ -434,6 +432,7 @@ impl Part {
         (self.next, self.end_len, self.is_gone) = (None, 0, false);
         (self.passing, self.zeros, self.search) = (None, 0, None);
         self.tail.clear();
+        self.fingerprint = Fingerprint::default();
     }
 
     /// Goes on at the same offset in the file that now has the data.
@@ -441,8 +440,10 @@ impl Part {
         if self.identity != Some(log.file.identity) {
             (self.form, self.header, self.coded, self.is_copy) = (None, None, None, true);
             (self.passing, self.zeros) = (None, 0);
-            // The offset is now one in decoded text, also if it is saved before the file is read.
-            self.is_coded |= log.is_compressed;
+            if log.is_compressed {
+                // The offset is now one in decoded text, also if it is saved before the next read.
+                (self.offset, self.is_coded) = (self.offset_in_text(), true);
+            }
         }
         (self.identity, self.at, self.is_found) = (Some(log.file.identity), log.file.path, true);
         (self.is_compressed, self.next, self.is_gone) = (log.is_compressed, None, false);
@@ -451,7 +452,13 @@ impl Part {
 
     /// Adds what was read to the bytes before the offset.
     pub(crate) fn note_read(&mut self, read: &[u8]) {
-        self.tail = self.tail_with(read);
+        (self.tail, self.fingerprint) = (self.tail_with(read), self.fingerprint_with(read));
+    }
+
+    /// The fingerprint after more was read. Decoded text adds nothing to it.
+    pub(super) fn fingerprint_with(&self, read: &[u8]) -> Fingerprint {
+        let is_raw = self.end.is_none() && !self.is_coded;
+        if is_raw { self.fingerprint.with(self.offset, read) } else { self.fingerprint }
     }
 
     /// The bytes before the offset after more was read. For decoded text they are not known.

@@ -3,6 +3,7 @@
 use gear_core::message::Partition;
 
 use super::discovery::IDENTITY_MIN;
+use super::fingerprint::{FINGERPRINT_BYTES, Fingerprint};
 use super::partition::{BEFORE_MAX, Part, TAIL_BYTES};
 use super::rotation::MARKS;
 
@@ -16,7 +17,10 @@ const POSITION_BYTES: usize = 18;
 /// identities of the files before this one. If no task has looked for the file, the machine that
 /// has listed it follows.
 const POSITION_VERSION_FOLLOWED: u8 = 4;
-/// The same with earlier identities.
+/// The same with a fingerprint behind the offset: the length of the byte-order mark, the number of
+/// bytes, and their checksum.
+const POSITION_VERSION_FINGERPRINT: u8 = 5;
+/// The format for followed files with earlier identities.
 const POSITION_VERSION_FOLLOWED_BEFORE: u8 = 2;
 /// The flag of a position after the line that belongs to the previous partition.
 const BEGUN: u8 = 1;
@@ -51,11 +55,16 @@ impl Part {
             |at: usize| fields[at..].first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
         let (identity, offset) = (number(0), number(8));
         let is_plain = rest.is_empty() && *flags <= BEGUN | CODED;
+        let is_followed = self.end.is_none() && *flags < FLAGS_MAX;
         let is_known = match *version {
             POSITION_VERSION => is_plain && self.end.is_some(),
             POSITION_VERSION_BEFORE => is_plain,
             POSITION_VERSION_FOLLOWED | POSITION_VERSION_FOLLOWED_BEFORE => {
-                self.end.is_none() && *flags < FLAGS_MAX && self.set_context(*flags, offset, rest)
+                is_followed && self.set_context(*flags, offset, rest)
+            }
+            POSITION_VERSION_FINGERPRINT => {
+                let rest = self.set_fingerprint(rest).filter(|_| is_followed);
+                rest.is_some_and(|rest| self.set_context(*flags, offset, rest))
             }
             _ => false,
         };
@@ -74,6 +83,16 @@ impl Part {
             (self.begun, self.offset, self.is_coded) = (true, 0, false);
         }
         true
+    }
+
+    /// Restores the fingerprint, and returns the bytes behind it. `None` if it is damaged.
+    fn set_fingerprint<'a>(&mut self, bytes: &'a [u8]) -> Option<&'a [u8]> {
+        let (&mark, rest) = bytes.split_first()?;
+        let (len, rest) = rest.split_first_chunk()?;
+        let (checksum, rest) = rest.split_first_chunk()?;
+        let (len, checksum) = (u16::from_le_bytes(*len), u32::from_le_bytes(*checksum));
+        self.fingerprint = Fingerprint { mark, len, checksum };
+        (len <= FINGERPRINT_BYTES).then_some(rest)
     }
 
     /// Restores what surrounds a position in a followed file.
@@ -98,7 +117,12 @@ impl Part {
     /// The position after `read`, which follows the offset.
     pub(super) fn position(&self, read: &[u8]) -> Vec<u8> {
         let is_followed = self.end.is_none();
-        let version = if is_followed { POSITION_VERSION_FOLLOWED } else { POSITION_VERSION };
+        let fingerprint = self.fingerprint_with(read);
+        let version = match fingerprint.end() {
+            _ if !is_followed => POSITION_VERSION,
+            0 => POSITION_VERSION_FOLLOWED,
+            _ => POSITION_VERSION_FINGERPRINT,
+        };
         let flag = |is_set: bool, flag| if is_set { flag } else { 0 };
         let flags = flag(self.begun, BEGUN)
             | flag(self.is_coded, CODED)
@@ -110,6 +134,11 @@ impl Part {
         let mut position = vec![version, flags];
         position.extend_from_slice(&self.identity.unwrap_or(0).to_le_bytes());
         position.extend_from_slice(&(self.offset + read.len() as u64).to_le_bytes());
+        if version == POSITION_VERSION_FINGERPRINT {
+            position.push(fingerprint.mark);
+            position.extend_from_slice(&fingerprint.len.to_le_bytes());
+            position.extend_from_slice(&fingerprint.checksum.to_le_bytes());
+        }
         if is_followed {
             let tail = if read.is_empty() { self.tail.clone() } else { self.tail_with(read) };
             position.push(tail.len() as u8);

@@ -1,0 +1,157 @@
+//! How a followed file is recognised by what was read of it: its first bytes, and the last ones.
+//!
+//! The last bytes alone are not enough. If lines have one width and end alike, each file of a log
+//! has the same bytes before each line.
+
+use gear_core::api::Files;
+use gear_core::effect::{IoError, IoErrorKind};
+
+use super::coded::{Coded, Piece};
+use super::follow::{bytes_at, is_at, look};
+use super::kind::{Encoding, marked};
+use super::partition::Part;
+use super::records::Framing;
+use super::rotation::LogFile;
+
+/// A fingerprint stands for at most this many bytes.
+pub(super) const FINGERPRINT_BYTES: u16 = 1_024;
+
+/// The checksum of the first bytes that were read of a file's text. Without any bytes, it fits each
+/// file: an earlier version of Gear may have read the beginning.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Fingerprint {
+    /// The length of the byte-order mark in front of the text.
+    pub(super) mark: u8,
+    pub(super) len: u16,
+    pub(super) checksum: u32,
+}
+
+impl Fingerprint {
+    /// The fingerprint after `read`, which is at this offset of the file.
+    pub(super) fn with(self, offset: u64, read: &[u8]) -> Self {
+        if offset != self.end() {
+            return self;
+        }
+        let read = &read[..read.len().min(usize::from(FINGERPRINT_BYTES - self.len))];
+        let checksum = crc32c::crc32c_append(self.checksum, read);
+        Self { len: self.len + read.len() as u16, checksum, ..self }
+    }
+
+    /// The fingerprint of a file that has been read up to an offset.
+    pub(super) fn read(path: &str, offset: u64, files: &mut dyn Files) -> Result<Self, IoError> {
+        let first = bytes_at(path, 0, offset.min(FINGERPRINT_BYTES.into()) as usize, files)?;
+        let mark = marked(&first).map_or(0, |(_, mark)| mark);
+        Ok(Self { mark: mark as u8, ..Self::default() }.with(mark as u64, &first[mark..]))
+    }
+
+    /// The offset in the file behind its bytes.
+    pub(super) fn end(self) -> u64 {
+        u64::from(self.mark) + u64::from(self.len)
+    }
+
+    fn fits(self, text: &[u8]) -> bool {
+        text.get(..self.len.into()).is_some_and(|first| crc32c::crc32c(first) == self.checksum)
+    }
+
+    /// True if a file that is not compressed begins with its bytes.
+    fn is_of(self, path: &str, files: &mut dyn Files) -> Result<bool, IoError> {
+        Ok(self.fits(&bytes_at(path, self.mark.into(), self.len.into(), files)?))
+    }
+
+    /// The same for a compressed file.
+    fn is_of_compressed(self, path: &str, files: &mut dyn Files) -> bool {
+        let mut coded = Coded::new(Encoding::Utf8, Framing::Lines);
+        let (mut text, mut lines) = (Vec::new(), Vec::new());
+        while text.len() < self.len.into() {
+            match coded.fill(path, text.len() as u64, false, usize::MAX, &mut lines, files) {
+                Ok(Piece::Lines) => text.append(&mut lines),
+                // The first line is too long for one turn, so the last bytes alone decide.
+                Ok(Piece::Later) => return true,
+                _ => return false,
+            }
+        }
+        self.fits(&text)
+    }
+}
+
+/// The search for the compressed file that has what a partition has read up to an offset.
+#[derive(Default)]
+pub(crate) struct Search {
+    offset: u64,
+    /// The files that do not have it, with their lengths: a program may still be writing them.
+    others: Vec<(u64, u64)>,
+    /// The file that is being decoded, and its text before the offset.
+    now: Option<(u64, Coded, Vec<u8>)>,
+}
+
+impl Part {
+    /// True if the open file still has what was read before the offset.
+    pub(super) fn is_as_read(&self, files: &mut dyn Files) -> Result<bool, IoError> {
+        let len = self.tail.len();
+        Ok(bytes_at(&self.at, self.offset - len as u64, len, files)? == self.tail)
+    }
+
+    /// False if another file has been opened in place of the partition's. Open files are known by
+    /// their paths, and a rotation gives such a path to the next file. A program may change the
+    /// header of its log, so the identity has the last word.
+    pub(super) fn is_open(&self, files: &mut dyn Files) -> Result<bool, IoError> {
+        Ok(self.fingerprint.is_of(&self.at, files)?
+            || look(&self.at, files)?.is_some_and(|here| Some(here.identity) == self.identity))
+    }
+
+    /// The offset in the text of a compressed copy, which has no byte-order mark.
+    pub(super) fn offset_in_text(&self) -> u64 {
+        self.offset.saturating_sub(if self.is_coded { 0 } else { self.fingerprint.mark.into() })
+    }
+
+    /// True if a file has what was read before the offset, which is known. To expand a large file
+    /// takes several calls; until then the error says that the file is unavailable.
+    pub(super) fn is_in(&mut self, log: &LogFile, files: &mut dyn Files) -> Result<bool, IoError> {
+        let (path, len) = (&log.file.path, self.tail.len());
+        if !is_at(&log.file, files)? {
+            return Ok(false);
+        }
+        if !log.is_compressed {
+            let has_tail = bytes_at(path, self.offset - len as u64, len, files)? == self.tail;
+            return Ok(has_tail && self.fingerprint.is_of(path, files)?);
+        }
+        let from = self.offset_in_text().saturating_sub(len as u64);
+        let identity = log.file.identity;
+        let mut search = self.search.take().filter(|it| it.offset == self.offset);
+        let search = search.get_or_insert_default();
+        search.offset = self.offset;
+        let now = search.now.take().filter(|(found, ..)| *found == identity);
+        let is_other = search.others.contains(&(identity, log.file.len));
+        let mut is_it =
+            !is_other && (now.is_some() || self.fingerprint.is_of_compressed(path, files));
+        let new = || (identity, Coded::new(Encoding::Utf8, Framing::Lines), Vec::new());
+        let (_, mut coded, mut text) = now.unwrap_or_else(new);
+        let mut lines = Vec::new();
+        while is_it && text.len() < len {
+            let at = from + text.len() as u64;
+            match coded.fill(path, at, false, usize::MAX, &mut lines, files) {
+                Ok(Piece::Lines) => text.append(&mut lines),
+                Ok(Piece::Later) => {
+                    search.now = Some((identity, coded, text));
+                    self.search = Some(std::mem::take(search));
+                    let reason = "the file is still being expanded".to_owned();
+                    let (path, kind) = (path.clone(), IoErrorKind::Unavailable);
+                    return Err(IoError { path, reason, kind });
+                }
+                // A file that cannot be decoded is not the one.
+                _ => is_it = false,
+            }
+        }
+        is_it = is_it && text.starts_with(&self.tail);
+        if !is_it && !is_other {
+            search.others.push((identity, log.file.len));
+        }
+        self.search = Some(std::mem::take(search));
+        Ok(is_it)
+    }
+
+    /// True if the partition waits only because a large file is being expanded.
+    pub(super) fn is_searching(&self) -> bool {
+        self.search.as_ref().is_some_and(|search| search.now.is_some())
+    }
+}
