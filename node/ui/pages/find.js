@@ -49,8 +49,9 @@ function matching(all, text) {
 
 /** Asks what to find. @param {Place[]} own what the open page adds */
 export function find(own) {
-  const all = [...own, ...places()];
   let text = "";
+  // Enter can come before the next frame shows what was typed, and the lists can arrive later.
+  const matches = () => matching([...own, ...places()], text);
   /** @param {Place | undefined} place */
   const go = (place) => {
     if (!place) return;
@@ -69,7 +70,7 @@ export function find(own) {
   ask({
     title: "Find",
     text: () => {
-      const found = matching(all, text);
+      const found = matches();
       const more = found.length - PLACES_MAX;
       const none = text && found.length === 0 ? "Nothing has this name." : "";
       return h(
@@ -88,7 +89,7 @@ export function find(own) {
               redraw();
             },
             onkeydown: (/** @type {KeyboardEvent} */ event) => {
-              if (event.key === "Enter") go(found[0]);
+              if (event.key === "Enter") go(matches()[0]);
             },
           }),
         ),

@@ -51,6 +51,7 @@ test("the focus is where the next key is of use", async () => {
     await page.keyboard.press("s");
     await page.locator("dialog input:focus").waitFor();
     await page.keyboard.type("web-clicks");
+    await page.locator("dialog").getByRole("link", { name: "web-clicks" }).waitFor();
     await page.keyboard.press("ArrowDown");
     await page.locator("dialog a:focus", { hasText: "web-clicks" }).waitFor();
     await page.keyboard.press("Enter");

@@ -103,6 +103,19 @@ test("apps, nodes and processors are found by a part of their names", async () =
   });
 });
 
+test("Enter leads to what was typed, also before the page has shown it", async () => {
+  await visit({ at: "#/apps" }, async (page) => {
+    await shows(page, "web-clicks");
+    await press(page, "Find");
+    await page.locator("dialog input:focus").evaluate((field) => {
+      Object.assign(field, { value: "invoices" });
+      field.dispatchEvent(new Event("input"));
+      field.dispatchEvent(new KeyboardEvent("keydown", { key: "Enter" }));
+    });
+    await page.waitForURL("**/#/apps/11");
+  });
+});
+
 test("the first page says what has happened lately on the cluster, and who did it", async () => {
   await visit({}, async (page) => {
     const name = /web-clicks savepoint before-upgrade was taken anna 10\.0\.0\.1:7400/;
