@@ -4,7 +4,12 @@ import { existsSync } from "node:fs";
 
 import { chromium } from "playwright-core";
 
-const PLACES = ["/usr/bin/chromium", "/usr/bin/chromium-browser", "/usr/bin/google-chrome"];
+const PLACES = [
+  "/usr/bin/chromium",
+  "/usr/bin/chromium-browser",
+  "/usr/bin/google-chrome",
+  "/usr/bin/chromium-headless-shell",
+];
 
 export function browser() {
   const executablePath = process.env.GEAR_TEST_BROWSER ?? PLACES.find((it) => existsSync(it));
