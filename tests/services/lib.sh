@@ -294,7 +294,7 @@ class_path() {
 set_options() {
   local name=$1 archive=$libraries/$2.jsa
   options=("-Dgear.server=$dir/$name" "-Dgear.log=$dir/$name/log" "-Xmx${HEAP}m"
-    -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:+ExitOnOutOfMemoryError
+    -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData -XX:+ExitOnOutOfMemoryError
     -Djava.net.preferIPv4Stack=true "-Dlog4j.configuration=file:$services/servers/log4j.properties"
     # A killed server leaves unpacked files here. They are removed with the instance.
     "-Djava.io.tmpdir=$dir/$name/tmp")

@@ -43,4 +43,6 @@
   <property><name>dfs.namenode.handler.count</name><value>4</value></property>
   <property><name>dfs.datanode.handler.count</name><value>3</value></property>
   <property><name>dfs.block.scanner.volume.bytes.per.second</name><value>0</value></property>
+  <!-- An idle NameNode would look for deleted blocks every 10 ms. -->
+  <property><name>dfs.namenode.block.deletion.unlock.interval.ms</name><value>500</value></property>
 </configuration>
