@@ -6,7 +6,7 @@
 use gear_core::api::Files;
 use gear_core::effect::{IoError, IoErrorKind};
 
-use super::coded::{Coded, Piece};
+use super::coded::{Coded, CodedError, Piece};
 use super::follow::{bytes_at, is_at, look};
 use super::kind::{Encoding, marked};
 use super::partition::Part;
@@ -59,18 +59,33 @@ impl Fingerprint {
     }
 
     /// The same for a compressed file.
-    fn is_of_compressed(self, path: &str, files: &mut dyn Files) -> bool {
+    fn is_of_compressed(self, path: &str, files: &mut dyn Files) -> Result<bool, IoError> {
         let mut coded = Coded::new(Encoding::Utf8, Framing::Lines);
         let (mut text, mut lines) = (Vec::new(), Vec::new());
         while text.len() < self.len.into() {
-            match coded.fill(path, text.len() as u64, false, usize::MAX, &mut lines, files) {
-                Ok(Piece::Lines) => text.append(&mut lines),
+            match expand(&mut coded, path, text.len() as u64, &mut lines, files)? {
+                Piece::Lines => text.append(&mut lines),
                 // The first line is too long for one turn, so the last bytes alone decide.
-                Ok(Piece::Later) => return true,
-                _ => return false,
+                Piece::Later => return Ok(true),
+                _ => return Ok(false),
             }
         }
-        self.fits(&text)
+        Ok(self.fits(&text))
+    }
+}
+
+/// Puts the lines of a compressed file from an offset on into `lines`. A file that cannot be
+/// decoded has none, but the reader waits for one that is unavailable.
+fn expand(
+    coded: &mut Coded,
+    path: &str,
+    offset: u64,
+    lines: &mut Vec<u8>,
+    files: &mut dyn Files,
+) -> Result<Piece, IoError> {
+    match coded.fill(path, offset, false, usize::MAX, lines, files) {
+        Err(CodedError::Io(error)) if error.kind == IoErrorKind::Unavailable => Err(error),
+        piece => Ok(piece.unwrap_or(Piece::Nothing)),
     }
 }
 
@@ -91,12 +106,24 @@ impl Part {
         Ok(bytes_at(&self.at, self.offset - len as u64, len, files)? == self.tail)
     }
 
-    /// False if another file has been opened in place of the partition's. Open files are known by
-    /// their paths, and a rotation gives such a path to the next file. A program may change the
-    /// header of its log, so the identity has the last word.
-    pub(super) fn is_open(&self, files: &mut dyn Files) -> Result<bool, IoError> {
-        Ok(self.fingerprint.is_of(&self.at, files)?
-            || look(&self.at, files)?.is_some_and(|here| Some(here.identity) == self.identity))
+    /// False if the open file has another beginning than the one that was read, so that the reader
+    /// has to look for its file. The log may have been truncated, or its program may have changed a
+    /// header. Or it is another file: open files are known by their paths, which rotations pass on.
+    pub(super) fn begins_as_read(&mut self, files: &mut dyn Files) -> Result<bool, IoError> {
+        // A file that was removed can be read only as long as it stays open.
+        self.is_changed = !self.is_coded
+            && !self.fingerprint.is_of(&self.at, files)?
+            && look(&self.at, files)?.is_some();
+        Ok(!self.is_changed)
+    }
+
+    /// Takes the present beginning of a file that has turned out to be the partition's after all.
+    pub(super) fn renew_fingerprint(&mut self, files: &mut dyn Files) -> Result<(), IoError> {
+        if self.is_changed {
+            self.fingerprint = Fingerprint::read(&self.at, self.offset, files)?;
+        }
+        self.is_changed = false;
+        Ok(())
     }
 
     /// The offset in the text of a compressed copy, which has no byte-order mark.
@@ -115,38 +142,36 @@ impl Part {
             let has_tail = bytes_at(path, self.offset - len as u64, len, files)? == self.tail;
             return Ok(has_tail && self.fingerprint.is_of(path, files)?);
         }
-        let from = self.offset_in_text().saturating_sub(len as u64);
+        let (from, offset) = (self.offset_in_text().saturating_sub(len as u64), self.offset);
         let identity = log.file.identity;
-        let mut search = self.search.take().filter(|it| it.offset == self.offset);
-        let search = search.get_or_insert_default();
-        search.offset = self.offset;
+        self.search.take_if(|search| search.offset != offset);
+        let search = self.search.get_or_insert_default();
+        search.offset = offset;
+        // The file that is being expanded keeps its progress while those before it are asked again.
+        if search.others.contains(&(identity, log.file.len)) {
+            return Ok(false);
+        }
         let now = search.now.take().filter(|(found, ..)| *found == identity);
-        let is_other = search.others.contains(&(identity, log.file.len));
-        let mut is_it =
-            !is_other && (now.is_some() || self.fingerprint.is_of_compressed(path, files));
+        let mut is_it = now.is_some() || self.fingerprint.is_of_compressed(path, files)?;
         let new = || (identity, Coded::new(Encoding::Utf8, Framing::Lines), Vec::new());
         let (_, mut coded, mut text) = now.unwrap_or_else(new);
         let mut lines = Vec::new();
         while is_it && text.len() < len {
-            let at = from + text.len() as u64;
-            match coded.fill(path, at, false, usize::MAX, &mut lines, files) {
-                Ok(Piece::Lines) => text.append(&mut lines),
-                Ok(Piece::Later) => {
+            match expand(&mut coded, path, from + text.len() as u64, &mut lines, files)? {
+                Piece::Lines => text.append(&mut lines),
+                Piece::Later => {
                     search.now = Some((identity, coded, text));
-                    self.search = Some(std::mem::take(search));
                     let reason = "the file is still being expanded".to_owned();
                     let (path, kind) = (path.clone(), IoErrorKind::Unavailable);
                     return Err(IoError { path, reason, kind });
                 }
-                // A file that cannot be decoded is not the one.
                 _ => is_it = false,
             }
         }
         is_it = is_it && text.starts_with(&self.tail);
-        if !is_it && !is_other {
+        if !is_it {
             search.others.push((identity, log.file.len));
         }
-        self.search = Some(std::mem::take(search));
         Ok(is_it)
     }
 

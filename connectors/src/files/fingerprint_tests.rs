@@ -2,14 +2,17 @@
 
 use std::ops::RangeInclusive;
 
-use gear_core::api::Files;
 use gear_core::api::source::{Source, SourceConnector};
+use gear_core::api::{FileInfo, Files};
+use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::message::Partition;
 
 use super::coded_tests::gzip;
-use super::rotation_tests::{LOG, ROTATION, lines, more, sorted, start};
-use super::source;
+use super::partition::Part;
+use super::rotation::LogFile;
+use super::rotation_tests::{LOG, ROTATION, Rotation, lines, more, sorted, start};
 use super::source_tests::{cx, saved};
+use super::{PASSED_PER_TURN, source};
 use crate::model::ModelDisk;
 
 const OLD: &str = "logs/app.1.log";
@@ -124,6 +127,74 @@ fn a_log_whose_program_changes_its_header_goes_on() {
     disk.truncate(LOG, 0);
     disk.append(LOG, format!("lines=3\n{}", padded(1..=3)).as_bytes());
     assert_eq!(more(&mut reader, &mut disk), lines(&padded(3..=3)));
+    // Its copy has the new header.
+    disk.append(LOG, padded(4..=4).as_bytes());
+    Rotation::CopyAndTruncate.rotate(&mut disk, 1);
+    disk.append(LOG, b"lines=0\n");
+    assert_eq!(more(&mut reader, &mut disk), lines(&(padded(4..=4) + "lines=0")));
+    // It is read to its end as long as it is open.
+    disk.append(LOG, padded(5..=5).as_bytes());
+    assert_eq!(more(&mut reader, &mut disk), lines(&padded(5..=5)));
+    disk.truncate(LOG, 0);
+    disk.append(LOG, format!("lines=2\n{}", padded(5..=6)).as_bytes());
+    disk.remove(LOG);
+    assert_eq!(more(&mut reader, &mut disk), lines(&padded(6..=6)));
+}
+
+#[test]
+fn a_log_that_was_copied_and_has_grown_again_is_read_once() {
+    let mut disk = ModelDisk::new(0);
+    disk.put(LOG, padded(1..=2));
+    let mut reader = start(&source([LOG]).follow(), &[], &mut disk);
+    assert_eq!(more(&mut reader, &mut disk), lines(&padded(1..=2)));
+    for (last, next) in [(3, 4..=8), (9, 10..=14), (15, 16..=16)] {
+        disk.append(LOG, padded(last..=last).as_bytes());
+        Rotation::CopyAndTruncate.rotate(&mut disk, 1);
+        disk.append(LOG, padded(next.clone()).as_bytes());
+        assert_eq!(more(&mut reader, &mut disk), lines(&padded(last..=*next.end())));
+    }
+}
+
+/// A disk on which the first reads of compressed files fail.
+struct Slow(ModelDisk, u32);
+
+impl Files for Slow {
+    fn list(&mut self, pattern: &str) -> Result<Vec<FileInfo>, IoError> {
+        self.0.list(pattern)
+    }
+
+    fn stat(&mut self, path: &str) -> Result<FileInfo, IoError> {
+        self.0.stat(path)
+    }
+
+    fn read_at(&mut self, path: &str, offset: u64, buffer: &mut [u8]) -> Result<usize, IoError> {
+        if path.ends_with(".gz") && self.1 > 0 {
+            self.1 -= 1;
+            let (path, reason) = (path.to_owned(), "the server is away".to_owned());
+            return Err(IoError { path, reason, kind: IoErrorKind::Unavailable });
+        }
+        self.0.read_at(path, offset, buffer)
+    }
+}
+
+#[test]
+fn the_search_in_a_compressed_file_survives_other_files_and_an_outage() {
+    let long = format!("{}\n", ".".repeat(9_999)).repeat(PASSED_PER_TURN as usize / 4_000);
+    let mut disk = Slow(ModelDisk::new(0), 1);
+    let mut compressed = |name: &str, text: &str| {
+        disk.0.put(name, gzip(text.as_bytes()));
+        LogFile::named(disk.stat(name).unwrap())
+    };
+    let (own, other) = (compressed("own.gz", &long), compressed("other.gz", "other\n"));
+    let mut part = Part::new("log#0-", "log", 0, None);
+    part.note_read(long.as_bytes());
+    part.offset = long.len() as u64;
+    assert_eq!(part.is_in(&own, &mut disk).unwrap_err().reason, "the server is away");
+    let turns = (1..20).find(|_| {
+        assert!(!part.is_in(&other, &mut disk).unwrap());
+        part.is_in(&own, &mut disk).is_ok_and(|is_it| is_it)
+    });
+    assert!(turns.is_some_and(|turns| turns > 1), "{turns:?}");
 }
 
 #[test]

@@ -35,7 +35,7 @@ impl Next {
 
 /// Where a partition goes on.
 pub(super) enum Place {
-    /// In this file, at the same offset. The number is that of the next file of the log.
+    /// In this file, behind what was read. The number is that of the next file of the log.
     In(LogFile, usize),
     /// Its file is gone. The log goes on with the file of this number.
     Gone(usize),
@@ -177,7 +177,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         Ok(())
     }
 
-    /// Goes on at the same offset in another file, or under another name.
+    /// Goes on behind what was read in another file, or under another name.
     fn go_on_in(
         &mut self,
         number: usize,
@@ -188,6 +188,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         part.is_found = is_at(&file.file, cx.files)?;
         if part.is_found {
             part.go_on_in(file);
+            part.renew_fingerprint(cx.files)?;
         }
         Ok(())
     }
@@ -525,7 +526,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         let is_untouched = is_empty && part.end_len == here.len && !is_written;
         let is_known = is_untouched || is_unread && !is_empty;
         let is_beyond = part.is_beyond(here) && !F::has(Fault::OverlookTruncation);
-        let is_same = !is_beyond && (is_known || self.is_not_truncated(cx)?);
+        let is_same = !is_beyond && (is_known || self.is_as_before(cx)?);
         let part = &mut self.parts[number];
         (part.end_len, part.is_compared) = (here.len, false);
         part.end_written = written.or(part.end_written);
@@ -595,18 +596,8 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         Ok(next.map(|file| Next::new(file, Vec::new(), false)))
     }
 
-    /// False if the bytes that were just read of a followed file do not continue the earlier ones.
+    /// False if the open file is not as it was read: it may be truncated, or another one.
     pub(super) fn is_as_before(&mut self, cx: &mut SourceContext<'_>) -> Result<bool, ReadError> {
-        if !self.is_not_truncated(cx)? {
-            return Ok(false);
-        }
-        let part = &self.parts[self.part];
-        Ok(is_hdfs(&part.at)
-            || part.is_open(cx.files).map_err(|error| read_error(error, part.offset))?)
-    }
-
-    /// False if a followed file was truncated, and has grown again since it was read last.
-    fn is_not_truncated(&mut self, cx: &mut SourceContext<'_>) -> Result<bool, ReadError> {
         let number = self.part;
         let part = &self.parts[number];
         // Open files are known by their paths, and rotated files share paths with younger ones. So
@@ -617,9 +608,12 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         if is_sure || F::has(Fault::OverlookTruncation) || is_hdfs(&part.at) {
             return Ok(true);
         }
-        let failed = |error| read_error(error, part.offset);
-        let is_same = if part.offset > 0 {
+        let offset = part.offset;
+        let failed = |error| read_error(error, offset);
+        let is_same = if offset > 0 {
+            let part = &mut self.parts[number];
             part.is_as_read(cx.files).map_err(failed)?
+                && part.begins_as_read(cx.files).map_err(failed)?
         } else if part.is_alone || part.at != part.path {
             let here = look(&part.at, cx.files).map_err(failed)?;
             here.is_none_or(|here| Some(here.identity) == part.identity)

@@ -105,6 +105,8 @@ pub(crate) struct Part {
     pub(crate) tail: Vec<u8>,
     /// The beginning of a followed file, which tells it from others with the same tail.
     pub(crate) fingerprint: Fingerprint,
+    /// True if the open file did not fit the fingerprint.
+    pub(crate) is_changed: bool,
     /// True if an unread file has been compared with the copies of its log since its last end.
     pub(crate) is_compared: bool,
     /// The length of a followed file at its last end.
@@ -259,6 +261,7 @@ impl Part {
             is_copy: false,
             tail: Vec::new(),
             fingerprint: Fingerprint::default(),
+            is_changed: false,
             is_compared: false,
             end_len: 0,
             end_written: None,
@@ -432,14 +435,14 @@ impl Part {
         (self.next, self.end_len, self.is_gone) = (None, 0, false);
         (self.passing, self.zeros, self.search) = (None, 0, None);
         self.tail.clear();
-        self.fingerprint = Fingerprint::default();
+        (self.fingerprint, self.is_changed) = (Fingerprint::default(), false);
     }
 
-    /// Goes on at the same offset in the file that now has the data.
+    /// Goes on behind what was read in the file that now has the data.
     pub(crate) fn go_on_in(&mut self, log: LogFile) {
         if self.identity != Some(log.file.identity) {
             (self.form, self.header, self.coded, self.is_copy) = (None, None, None, true);
-            (self.passing, self.zeros) = (None, 0);
+            (self.passing, self.zeros, self.is_changed) = (None, 0, false);
             if log.is_compressed {
                 // The offset is now one in decoded text, also if it is saved before the next read.
                 (self.offset, self.is_coded) = (self.offset_in_text(), true);
