@@ -110,7 +110,7 @@ test("Enter leads to what was typed, also before the page has shown it", async (
     await page.locator("dialog input:focus").evaluate((field) => {
       Object.assign(field, { value: "invoices" });
       field.dispatchEvent(new Event("input"));
-      field.dispatchEvent(new KeyboardEvent("keydown", { key: "Enter" }));
+      field.dispatchEvent(new globalThis.KeyboardEvent("keydown", { key: "Enter" }));
     });
     await page.waitForURL("**/#/apps/11");
   });
