@@ -26,7 +26,7 @@ const POSITION_VERSION_FOLLOWED_BEFORE: u8 = 2;
 const BEGUN: u8 = 1;
 /// The flag of an offset in decoded text instead of in the file.
 const CODED: u8 = 2;
-/// The flag of a position that names the files before this one, even if there are none.
+/// The flag of a position that lists the files before this one. The list can be empty.
 const BEFORE: u8 = 4;
 /// The flag of a position in a log whose old files get a number before their extension.
 const RENUMBERED: u8 = 8;

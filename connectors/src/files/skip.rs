@@ -144,6 +144,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         }
         let Passing { at, kept, tail } = passing;
         let part = &mut self.parts[number];
+        // The tail does not follow the offset, so the line's beginning goes into the fingerprint.
         part.fingerprint = part.fingerprint_with(&kept);
         part.note_read(&tail);
         part.offset = at;
