@@ -2,9 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use gear_core::api::Files;
 use gear_core::api::source::{Source, SourceConnector};
-use gear_core::api::{FileInfo, Files};
-use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::message::Partition;
 
 use super::coded_tests::gzip;
@@ -68,7 +67,7 @@ fn the_file_that_takes_the_name_of_an_old_one_is_read_once() {
         disk.append(LOG, padded(7..=8).as_bytes());
         ROTATION.rotate(&mut disk, 1);
         disk.append(LOG, padded(9..=9).as_bytes());
-        // The task has so many files that it has closed these.
+        // A task closes files when it follows more than it may keep open.
         disk.close();
         if is_restarted {
             disk.remove("logs/app.2.log");
@@ -155,41 +154,21 @@ fn a_log_that_was_copied_and_has_grown_again_is_read_once() {
     }
 }
 
-/// A disk on which the first reads of compressed files fail.
-struct Slow(ModelDisk, u32);
-
-impl Files for Slow {
-    fn list(&mut self, pattern: &str) -> Result<Vec<FileInfo>, IoError> {
-        self.0.list(pattern)
-    }
-
-    fn stat(&mut self, path: &str) -> Result<FileInfo, IoError> {
-        self.0.stat(path)
-    }
-
-    fn read_at(&mut self, path: &str, offset: u64, buffer: &mut [u8]) -> Result<usize, IoError> {
-        if path.ends_with(".gz") && self.1 > 0 {
-            self.1 -= 1;
-            let (path, reason) = (path.to_owned(), "the server is away".to_owned());
-            return Err(IoError { path, reason, kind: IoErrorKind::Unavailable });
-        }
-        self.0.read_at(path, offset, buffer)
-    }
-}
-
 #[test]
 fn the_search_in_a_compressed_file_survives_other_files_and_an_outage() {
     let long = format!("{}\n", ".".repeat(9_999)).repeat(PASSED_PER_TURN as usize / 4_000);
-    let mut disk = Slow(ModelDisk::new(0), 1);
+    let mut disk = ModelDisk::new(0);
     let mut compressed = |name: &str, text: &str| {
-        disk.0.put(name, gzip(text.as_bytes()));
+        disk.put(name, gzip(text.as_bytes()));
         LogFile::named(disk.stat(name).unwrap())
     };
     let (own, other) = (compressed("own.gz", &long), compressed("other.gz", "other\n"));
     let mut part = Part::new("log#0-", "log", 0, None);
     part.note_read(long.as_bytes());
     part.offset = long.len() as u64;
-    assert_eq!(part.is_in(&own, &mut disk).unwrap_err().reason, "the server is away");
+    disk.read_late(1_000);
+    assert_eq!(part.is_in(&own, &mut disk).unwrap_err().reason, "the data has not arrived yet");
+    disk.read_late(0);
     let turns = (1..20).find(|_| {
         assert!(!part.is_in(&other, &mut disk).unwrap());
         part.is_in(&own, &mut disk).is_ok_and(|is_it| is_it)
