@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use super::restart::first_term;
 use super::{COMMITTED_INTERVAL, Change, Leader, Said};
 use crate::control::{AppOutcome, AppReport, ProcessId, Role};
 use crate::crdt::{Max, Register};
@@ -42,8 +43,9 @@ pub(super) struct Heard {
     /// The first epoch of which this leader has heard; 0 if it has heard of none. All later epochs
     /// are the app's own.
     first: Epoch,
-    /// True if the app has found the first epoch in the commit log. Otherwise this leader may have
-    /// missed the report that named what was found, and the first epoch may be the app's own.
+    /// True if the app's first app master has found the first epoch in the commit log. Otherwise
+    /// this leader may have missed the report that named what was found, and the first epoch may be
+    /// the app's own.
     is_found: bool,
     committed: Epoch,
     records: Option<u64>,
@@ -90,11 +92,15 @@ impl<F: Faults> Leader<F> {
             out.push(Said::Notice(Notice { level: Level::Warning, text }));
         }
         // The app may commit more epochs before this leader can store the one that it has found. If
-        // a report is missing, the leader does not know that one.
+        // a report is missing, the leader does not know that one. A later app master may find an
+        // epoch that the one before it has committed without a report.
+        let is_inherited = || committed > Epoch(0) && term <= first_term(id, app, state);
         let (first, is_found) = match last {
             Some(heard) if heard.first > Epoch(0) => (heard.first, heard.is_found),
-            Some(heard) => (committed, heard.term == term && heard.number + 1 == number),
-            None => (committed, is_found && number == 1),
+            Some(heard) => {
+                (committed, heard.term == term && heard.number + 1 == number && is_inherited())
+            }
+            None => (committed, is_found && number == 1 && is_inherited()),
         };
         let owned = |executor: &ExecutorId| app.executors.get(executor.0.into()).is_some();
         let since = |executor: &ExecutorId| before?.lost.get(executor).copied();

@@ -76,6 +76,24 @@ fn the_first_epoch_of_a_version_does_not_count_for_one_that_failed_before_it() {
 }
 
 #[test]
+fn what_a_lost_app_master_committed_does_not_count_for_a_version_that_failed_before_it() {
+    let (mut world, old) = with_app();
+    let second = update(&mut world, old, "second");
+    world.run(2 * SECOND);
+    fail(&mut world, second);
+    let back = AppId(second.0 + 1);
+    // Its first app master commits epoch 6 without a report, and the next one finds this epoch.
+    world.exit(app_master(back, world.app(back).term().0));
+    world.run(2 * SECOND);
+    reach(&mut world, back, 6);
+    assert_eq!(world.app(second).committed.0, Epoch(0));
+    let third = update(&mut world, back, "third");
+    world.run(2 * SECOND);
+    fail(&mut world, third);
+    assert_eq!(binary(&world, AppId(third.0 + 1)), Some(&b"binary"[..]));
+}
+
+#[test]
 fn the_epoch_that_a_version_has_found_never_seems_to_be_its_own() {
     let (mut world, old) = with_app();
     assert_eq!(world.command(Request::Wish { app: old, wish: Wish::Kill }), Reply::Done);
