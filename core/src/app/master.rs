@@ -27,9 +27,10 @@ use crate::checkpoint::log::{Log, LogError, LogEvent};
 use crate::checkpoint::record::{EpochRecord, Record, TaskKey, object_name};
 use crate::checkpoint::recovery::{self, Choice};
 use crate::checkpoint::retention::Retention;
+use crate::control::FoundEpoch;
 use crate::effect::Effect;
 use crate::fault::{Faults, NoFaults, Rare};
-use crate::id::{Attempt, Epoch, ExecutorId, LogNumber, TaskId};
+use crate::id::{Attempt, ExecutorId, LogNumber, TaskId};
 use crate::limits::{EPOCHS_UNCOMMITTED_MAX, LAST_EPOCH_WAIT};
 use crate::message::{ErrorKind, Input, Message, TaskReport, TaskSnapshot};
 use crate::metrics::EpochFigures;
@@ -76,7 +77,7 @@ pub(super) struct Run {
     pub(super) recorded: BTreeSet<TaskKey>,
     pub(super) key_groups: u32,
     /// The last epoch at the time when the log was read.
-    pub(super) recovered: Epoch,
+    pub(super) found: FoundEpoch,
     /// The record of the last committed epoch.
     pub(super) last: Option<Box<EpochRecord>>,
     pub(super) layout: Layout,
@@ -338,8 +339,7 @@ impl<F: Faults> AppMaster<F> {
             Some(run) => run.reports.is_none() && run.is_at_rest(),
         };
         if is_idle {
-            let epoch = self.run.as_ref().map(|run| run.recovered).filter(|it| *it > Epoch(0));
-            self.end(Outcome::Stopped { epoch }, out);
+            self.end(Outcome::Stopped { epoch: self.recovered() }, out);
         } else if let Some(run) = &mut self.run {
             let mut steps = Vec::new();
             run.coordinator.handle_stop(now, &mut steps);
@@ -473,10 +473,11 @@ impl<F: Faults> AppMaster<F> {
 
     fn begin(&mut self, now: Time, choice: Choice, history: &History, out: &mut Vec<Effect>) {
         let Choice { record, passed_over } = choice;
-        let recovered = record.as_ref().map_or(Epoch(0), |record| record.epoch);
+        let found = record.as_ref().map(|it| FoundEpoch { epoch: it.epoch, term: it.term });
+        let found = found.unwrap_or_default();
         let only_sinks = record.as_ref().is_some_and(|record| record.finished);
         let config = self.coordinator_config(record.as_deref());
-        let mut retention = Retention::new(history, recovered);
+        let mut retention = Retention::new(history, found.epoch);
         if self.fleet.is_none() {
             retention.start(self.log.term(), true, out);
         }
@@ -498,7 +499,7 @@ impl<F: Faults> AppMaster<F> {
             blind: passed_over.is_some(),
             recorded: BTreeSet::new(),
             key_groups: record.as_ref().map_or(self.plan.key_groups, |record| record.key_groups),
-            recovered,
+            found,
             last: record,
             layout: Layout::Own,
             reports: self.fleet.is_some().then(BTreeMap::new),

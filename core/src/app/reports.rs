@@ -111,8 +111,8 @@ impl Reports {
     }
 
     /// The report that has to come before the next one, if the app has committed epochs since its
-    /// start and the masters have heard of none. They take the first epoch of which they hear for
-    /// the one that the app master has found, and the later ones for its own.
+    /// start and the masters have heard of none. Before version 11 of the protocol, they take the
+    /// first epoch of which they hear for the one that the app master has found.
     pub fn found(&mut self, now: Time, found: Epoch, committed: Epoch) -> Option<AppReport> {
         if self.committed > Epoch(0) || found == Epoch(0) || found >= committed {
             return None;

@@ -4,6 +4,7 @@ use super::master::AppMaster;
 use super::outcome::{OpenEpoch, Stage, Status};
 use super::regions::Region;
 use crate::checkpoint::coordinator::Aged;
+use crate::control::FoundEpoch;
 use crate::fault::Faults;
 use crate::id::{AppTerm, Epoch};
 use crate::time::Time;
@@ -51,7 +52,13 @@ impl<F: Faults> AppMaster<F> {
     /// [`Status::recovered`].
     #[must_use]
     pub fn recovered(&self) -> Option<Epoch> {
-        self.run.as_ref().map(|run| run.recovered).filter(|epoch| *epoch > Epoch(0))
+        Some(self.found().epoch).filter(|epoch| *epoch > Epoch(0))
+    }
+
+    /// The epoch from which this app master continues, and the term that has committed it.
+    #[must_use]
+    pub fn found(&self) -> FoundEpoch {
+        self.run.as_ref().map(|run| run.found).unwrap_or_default()
     }
 
     /// [`Status::committed`].

@@ -1,6 +1,17 @@
 //! Which versions of an app have worked.
 
-use crate::id::{AppId, Epoch};
+use serde::{Deserialize, Serialize};
+
+use crate::id::{AppId, AppTerm, Epoch};
+
+/// The last epoch in the commit log at the time when an app master has read it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FoundEpoch {
+    /// The epoch; 0 if the log had none, or if the app master has not read it yet.
+    pub epoch: Epoch,
+    /// The term of the app master that has committed it.
+    pub term: AppTerm,
+}
 
 /// What the versions of an app before it have left. All versions use the same commit log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -17,7 +17,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-pub use earlier::EarlierVersions;
+pub use earlier::{EarlierVersions, FoundEpoch};
 pub use part::Part;
 pub use quorum::{Position, QuorumContent, QuorumMessage};
 
@@ -198,6 +198,18 @@ pub enum ControlMessage {
     /// Leader to app master, again and again: the app runs on while its next version prepares to
     /// take over. An app master knows this since version 9 of the protocol.
     Successor,
+    /// App master to every master, instead of the other three reports. It also says which app
+    /// master has committed the epoch from which this one continues.
+    OriginReport {
+        /// The report.
+        report: AppReport,
+        /// Records that the sources had read up to the last committed epoch.
+        records: u64,
+        /// What keeps the app from going on, for people; empty if nothing does.
+        trouble: String,
+        /// What the app master has found in the commit log. All later epochs are its own.
+        found: FoundEpoch,
+    },
 }
 
 impl ControlMessage {
@@ -208,6 +220,25 @@ impl ControlMessage {
     /// The first version of the protocol that has [`Self::Successor`] and
     /// [`Message::Successor`](crate::message::Message::Successor).
     pub const SUCCESSOR_SINCE: u16 = 9;
+    /// The first version of the protocol that has [`Self::OriginReport`].
+    pub const ORIGIN_SINCE: u16 = 11;
+
+    /// The report that a process of an earlier version gets in place of this one; none if it gets
+    /// the message as it is.
+    pub(crate) fn for_earlier(&self, version: u16) -> Option<Self> {
+        let Self::OriginReport { report, records, trouble, .. } = self else { return None };
+        if version >= Self::ORIGIN_SINCE {
+            return None;
+        }
+        let (report, records, trouble) = (report.clone(), *records, trouble.clone());
+        Some(if version >= Self::PROGRESS_SINCE {
+            Self::ProgressReport { report, records, trouble }
+        } else if version >= Self::TROUBLE_SINCE && !trouble.is_empty() {
+            Self::TroubledReport { report, trouble }
+        } else {
+            Self::AppReport(report)
+        })
+    }
 }
 
 /// What runs on a worker. Sent often. A master that gets no report for the grace time takes the

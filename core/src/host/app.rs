@@ -330,10 +330,10 @@ impl<F: Faults> AppProcess<F> {
                     to: to @ Peer::Executor(..),
                     purpose: Purpose::Control,
                 } => {
-                    self.links.pulse_up(now, connection, to, out);
+                    self.links.pulse_up(now, connection, to, &self.sockets, out);
                 }
                 Heard::Up { connection, to, purpose: Purpose::Control } => {
-                    self.control.dialed(now, connection, to, out);
+                    self.control.dialed(now, connection, to, &self.sockets, out);
                 }
                 Heard::Up { connection, to, .. } => {
                     self.links.connected(now, connection, to, &mut self.sockets, out);
@@ -466,32 +466,22 @@ impl<F: Faults> AppProcess<F> {
             self.trouble = None;
         }
         if let Some(first) = self.reports.found(now, found, committed) {
-            self.send_report(now, &first, out);
+            self.send_report(now, first, out);
         }
         self.reports.committed(committed);
         let report = self.reports.report(now);
-        self.send_report(now, &report, out);
+        self.send_report(now, report, out);
     }
 
     /// Sends a report to every master.
-    fn send_report(&mut self, now: Time, report: &AppReport, out: &mut Vec<ProcessEffect>) {
+    fn send_report(&mut self, now: Time, report: AppReport, out: &mut Vec<ProcessEffect>) {
         let records = self.app_master.committed_records();
         let warning = self.trouble.as_ref().map(|(text, _)| text.clone());
         let trouble = shown(warning, self.app_master.last_failure(now).map(shortened));
-        for master in self.masters.clone() {
-            let (to, report) = (Peer::Node(master), report.clone());
-            let version = self.control.version(to, &self.sockets);
-            let message = match trouble.clone() {
-                trouble if version >= Some(ControlMessage::PROGRESS_SINCE) => {
-                    let trouble = trouble.unwrap_or_default();
-                    ControlMessage::ProgressReport { report, records, trouble }
-                }
-                Some(trouble) if version >= Some(ControlMessage::TROUBLE_SINCE) => {
-                    ControlMessage::TroubledReport { report, trouble }
-                }
-                _ => ControlMessage::AppReport(report),
-            };
-            self.control.send(now, to, &message, &mut self.sockets, out);
+        let (trouble, found) = (trouble.unwrap_or_default(), self.app_master.found());
+        let message = ControlMessage::OriginReport { report, records, trouble, found };
+        for master in &self.masters {
+            self.control.send(now, Peer::Node(*master), &message, &mut self.sockets, out);
         }
     }
 

@@ -13,7 +13,7 @@ use crate::limits::{
     CONTROL_QUEUE_MAX, DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN, GRACE, MESSAGE_BYTES_MAX_V2,
     PING_INTERVAL, SILENCE_MAX,
 };
-use crate::link::handshake::Purpose;
+use crate::link::handshake::{Purpose, VERSIONS};
 use crate::request::{Level, Notice};
 use crate::time::{Duration, Time};
 use crate::wire::decode_message;
@@ -37,8 +37,9 @@ struct Line {
 struct Known {
     address: Address,
     connection: Option<ConnectionId>,
-    /// The messages that wait for the connection.
-    waiting: VecDeque<Vec<u8>>,
+    /// The messages that wait for the connection. Their bytes depend on the version of the peer,
+    /// which only the handshake tells.
+    waiting: VecDeque<ControlMessage>,
     backoff: Duration,
     not_before: Time,
     /// When it was dialled last.
@@ -126,14 +127,10 @@ impl Control {
         sockets: &mut Sockets,
         out: &mut Vec<ProcessEffect>,
     ) {
-        let mut bytes = Vec::with_capacity(256);
-        if let Err(error) = encode_entry(kind::CONTROL, message, &mut bytes) {
-            let text = format!("a message to {to} was dropped, because it cannot be sent: {error}");
-            out.push(ProcessEffect::Notice(Notice { level: Level::Error, text }));
-            return;
-        }
+        let version = self.version(to, sockets);
+        let Some(bytes) = encoded(to, message, version, out) else { return };
         if bytes.len() > MESSAGE_BYTES_MAX_V2 {
-            match self.version(to, sockets) {
+            match version {
                 Some(version) if version > 2 => {}
                 Some(_) => {
                     let text = format!(
@@ -172,7 +169,7 @@ impl Control {
                 if known.waiting.len() >= CONTROL_QUEUE_MAX {
                     known.waiting.pop_front();
                 }
-                known.waiting.push_back(bytes);
+                known.waiting.push_back(message.clone());
             }
         } else if let Some(connection) = self.accepted.get(&to).copied() {
             out.push(ProcessEffect::Write { connection, bytes });
@@ -185,6 +182,7 @@ impl Control {
         now: Time,
         connection: ConnectionId,
         peer: Peer,
+        sockets: &Sockets,
         out: &mut Vec<ProcessEffect>,
     ) {
         let mut decoder = Decoder::new();
@@ -193,8 +191,9 @@ impl Control {
         self.lines.insert(connection, line);
         if let Some(known) = self.known.get_mut(&peer) {
             known.backoff = DIAL_BACKOFF_MIN;
-            for bytes in known.waiting.drain(..) {
-                out.push(ProcessEffect::Write { connection, bytes });
+            for message in known.waiting.drain(..) {
+                let bytes = encoded(peer, &message, sockets.version(connection), out);
+                out.extend(bytes.map(|bytes| ProcessEffect::Write { connection, bytes }));
             }
         }
     }
@@ -300,6 +299,25 @@ impl Control {
             self.down(now, connection);
         }
     }
+}
+
+/// The bytes of a message for a peer of this version, or of any version if it is not known. None,
+/// with a notice, if the message cannot be encoded.
+fn encoded(
+    to: Peer,
+    message: &ControlMessage,
+    version: Option<u16>,
+    out: &mut Vec<ProcessEffect>,
+) -> Option<Vec<u8>> {
+    let earlier = message.for_earlier(version.unwrap_or(VERSIONS.lowest));
+    let mut bytes = Vec::with_capacity(256);
+    if let Err(error) = encode_entry(kind::CONTROL, earlier.as_ref().unwrap_or(message), &mut bytes)
+    {
+        let text = format!("a message to {to} was dropped, because it cannot be sent: {error}");
+        out.push(ProcessEffect::Notice(Notice { level: Level::Error, text }));
+        return None;
+    }
+    Some(bytes)
 }
 
 impl Line {

@@ -224,7 +224,7 @@ impl<F: Faults> ExecutorProcess<F> {
                     Err(refusal) => self.sockets.refuse(connection, &refusal, out),
                 },
                 Heard::Up { connection, to, purpose: Purpose::Control } => {
-                    self.links.pulse_up(now, connection, to, out);
+                    self.links.pulse_up(now, connection, to, &self.sockets, out);
                 }
                 Heard::Up { connection, to, .. } => {
                     self.links.connected(now, connection, to, &mut self.sockets, out);

@@ -166,9 +166,10 @@ impl<F: Faults> Links<F> {
         now: Time,
         connection: ConnectionId,
         peer: Peer,
+        sockets: &Sockets,
         out: &mut Vec<ProcessEffect>,
     ) {
-        self.pulses.dialed(now, connection, peer, out);
+        self.pulses.dialed(now, connection, peer, sockets, out);
     }
 
     /// The pulse of a peer has answered.

@@ -300,7 +300,7 @@ impl<F: Faults> NodeProcess<F> {
                     Err(refusal) => self.sockets.refuse(connection, &refusal, out),
                 },
                 Heard::Up { connection, to, .. } => {
-                    self.control.dialed(now, connection, to, out);
+                    self.control.dialed(now, connection, to, &self.sockets, out);
                     self.learn_version(to, connection);
                 }
                 Heard::Bytes { connection, bytes } => {

@@ -6,6 +6,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
+use core::mem::discriminant;
 
 use super::app::{AppConfig, AppProcess, advised, shown};
 use super::control::Control;
@@ -192,7 +193,7 @@ fn a_peer_that_stays_silent_is_asked_and_then_dialled_anew() {
     control.send(Time(0), B, &message, &mut a, &mut out);
     let ProcessEffect::Dial { connection, .. } = out[0] else { panic!("it dials: {out:?}") };
     out.clear();
-    control.dialed(Time(0), connection, B, &mut out);
+    control.dialed(Time(0), connection, B, &a, &mut out);
     assert!(!bytes_of(&out).is_empty(), "what waited is sent");
     out.clear();
     let mut now = Time(0);
@@ -335,7 +336,7 @@ fn the_first_release_gets_no_message_that_is_too_long_for_it() {
         let ProcessEffect::Dial { connection, .. } = out[0] else { panic!("it dials: {out:?}") };
         a.handle(Time(0), ProcessInput::Dialed { connection }, &mut out);
         received(&mut a, connection, &welcome_of(version));
-        control.dialed(Time(0), connection, B, &mut out);
+        control.dialed(Time(0), connection, B, &a, &mut out);
         out.clear();
         control.send(Time(0), B, &message(MESSAGE_BYTES_MAX_V2), &mut a, &mut out);
         assert_eq!(!bytes_of(&out).is_empty(), is_sent, "version {version}");
@@ -354,7 +355,7 @@ fn of_many_peers_only_those_that_are_needed_stay_known() {
     out.clear();
     control.send(Time(2), left, &ControlMessage::AskTurn, &mut a, &mut out);
     assert_eq!(out, vec![]);
-    control.dialed(Time(2), connection, B, &mut out);
+    control.dialed(Time(2), connection, B, &a, &mut out);
     control.send(Time(2), master, &ControlMessage::AskTurn, &mut a, &mut out);
     assert!(matches!(out[..], [ProcessEffect::Write { .. }, ProcessEffect::Dial { .. }]));
 }
@@ -420,7 +421,8 @@ fn an_app_ends_if_an_executor_has_more_files_than_its_orders_can_name() {
     assert!(app.app_master().outcome().is_some());
 }
 
-/// What an app master that is in trouble reports to a master of this version.
+/// What an app master that is in trouble reports to a master of this version. The report that has
+/// waited for the connection has to be of the same kind as the next one.
 fn reports(version: u16) -> ControlMessage {
     let config = config(AppPlan::new(Identity::default(), 1));
     let mut app = AppProcess::<NoFaults>::refusing(config, "it has no input".into());
@@ -438,14 +440,19 @@ fn reports(version: u16) -> ControlMessage {
     });
     let connection = dialed.expect("it reports to the masters");
     tell(Time(1), ProcessInput::Dialed { connection });
-    tell(Time(1), ProcessInput::Received { connection, bytes: welcome_of(version) });
-    let bytes = bytes_of(&tell(Time(1) + HEARTBEAT_INTERVAL, ProcessInput::Timeout));
-    let mut decoder = Decoder::new();
-    decoder.admit();
-    let mut input = bytes.as_slice();
-    let entry = decoder.next(&mut input);
-    let Ok(Some(Entry::Message(entry))) = entry else { panic!("{entry:?}") };
-    decode_message(kind::CONTROL, entry).expect("it is a report")
+    let welcome = ProcessInput::Received { connection, bytes: welcome_of(version) };
+    let inputs = [(Time(1), welcome), (Time(1) + HEARTBEAT_INTERVAL, ProcessInput::Timeout)];
+    let [first, next]: [ControlMessage; 2] = inputs.map(|(now, input)| {
+        let bytes = bytes_of(&tell(now, input));
+        let mut decoder = Decoder::new();
+        decoder.admit();
+        let mut input = bytes.as_slice();
+        let entry = decoder.next(&mut input);
+        let Ok(Some(Entry::Message(entry))) = entry else { panic!("{entry:?}") };
+        decode_message(kind::CONTROL, entry).expect("it is a report")
+    });
+    assert_eq!(discriminant(&first), discriminant(&next), "{first:?}, then {next:?}");
+    next
 }
 
 #[test]
@@ -475,7 +482,12 @@ fn an_earlier_master_gets_reports_that_it_can_read() {
     assert_eq!(trouble, "the disk is full");
     assert!(matches!(reports(5), ControlMessage::TroubledReport { .. }));
     let ControlMessage::ProgressReport { records, trouble, .. } = reports(6) else {
-        panic!("the latest ones hear of the records, too")
+        panic!("a still later one hears of the records, too")
     };
     assert_eq!((records, trouble.as_str()), (0, "the disk is full"));
+    assert!(matches!(reports(10), ControlMessage::ProgressReport { .. }));
+    let ControlMessage::OriginReport { found, trouble, .. } = reports(11) else {
+        panic!("the latest ones hear what the app master has found")
+    };
+    assert_eq!((found.epoch, trouble.as_str()), (Epoch(0), "the disk is full"));
 }

@@ -28,7 +28,8 @@ use crate::id::AppTerm;
 /// one that cannot read them, so version 2 is still read.
 ///
 /// Version 6 adds [`ProgressReport`](crate::control::ControlMessage::ProgressReport). With
-/// version 10, an executor can let a task go on whose senders are replaced.
+/// version 10, an executor can let a task go on whose senders are replaced. Version 11 adds
+/// [`OriginReport`](crate::control::ControlMessage::OriginReport).
 ///
 /// [`Request::CallOff`]: crate::control::Request::CallOff
 /// [`Request::Forget`]: crate::control::Request::Forget
@@ -39,7 +40,7 @@ use crate::id::AppTerm;
 /// [`Command::ReplayGroup`]: crate::host::command::Command::ReplayGroup
 /// [`ControlMessage::Successor`]: crate::control::ControlMessage::Successor
 /// [`ControlMessage::TroubledReport`]: crate::control::ControlMessage::TroubledReport
-pub const VERSIONS: Versions = Versions { lowest: 2, highest: 10 };
+pub const VERSIONS: Versions = Versions { lowest: 2, highest: 11 };
 
 /// A range of protocol versions, including both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

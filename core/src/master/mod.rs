@@ -355,7 +355,11 @@ impl<F: Faults> Master<F> {
                 self.on_app_report(now, from, news, said);
             }
             ControlMessage::ProgressReport { report, records, trouble } => {
-                let news = AppNews { report, records: Some(records), trouble };
+                let news = AppNews { report, records: Some(records), trouble, found: None };
+                self.on_app_report(now, from, news, said);
+            }
+            ControlMessage::OriginReport { report, records, trouble, found } => {
+                let news = AppNews { report, records: Some(records), trouble, found: Some(found) };
                 self.on_app_report(now, from, news, said);
             }
             ControlMessage::Request { id, request } => {

@@ -8,7 +8,7 @@ use gear_core::link::handshake::VERSIONS;
 use gear_tests::{repository_files, root};
 
 /// The version, and the digest of the definitions that belong to it.
-const DIGESTED: (u16, u64) = (10, 0xad9f_8f06_b480_85a6);
+const DIGESTED: (u16, u64) = (11, 0xeb1a_4591_5341_3dd2);
 
 /// Types outside of `core` that a node and the processes of jobs exchange.
 const OF_CHILDREN: [&str; 2] = ["node/src/child/protocol.rs", "node/src/transport.rs"];

@@ -6,7 +6,7 @@ use super::scale::{Led, joined};
 use crate::app::Timer;
 use crate::app::epochs::FIRST_EPOCH_WAIT;
 use crate::app::plan::AppPlan;
-use crate::control::Address;
+use crate::control::{Address, FoundEpoch};
 use crate::id::{AppTerm, Epoch, ExecutorId};
 use crate::master::duties::TERMS_PER_APP;
 use crate::message::Input;
@@ -41,6 +41,15 @@ fn a_new_version_soon_commits_an_epoch_whatever_its_interval_is() {
         let next = interval.map(|interval| (first + interval, Timer::Epoch));
         assert_eq!(led.master.next_timeout(), next, "this happens once");
     }
+}
+
+#[test]
+fn an_app_master_keeps_the_epoch_that_it_has_found_and_the_term_that_committed_it() {
+    assert_eq!(Led::running().master.found(), FoundEpoch::default());
+    let mut led = next_version(None);
+    led.wait();
+    assert_eq!(committed(&led), Some(Epoch(3)));
+    assert_eq!(led.master.found(), FoundEpoch { epoch: Epoch(2), term: AppTerm(1) });
 }
 
 #[test]

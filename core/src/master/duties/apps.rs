@@ -5,9 +5,9 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::restart::first_term;
+use super::attribution::Origin;
 use super::{COMMITTED_INTERVAL, Change, Leader, Said};
-use crate::control::{AppOutcome, AppReport, ProcessId, Role};
+use crate::control::{AppOutcome, AppReport, FoundEpoch, ProcessId, Role};
 use crate::crdt::{Max, Register};
 use crate::fault::Faults;
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId};
@@ -24,11 +24,13 @@ pub(in crate::master) struct AppNews {
     pub(in crate::master) records: Option<u64>,
     /// What keeps the app from going on; empty if nothing does.
     pub(in crate::master) trouble: String,
+    /// What the app master has found in the commit log; none if it is of an earlier version.
+    pub(in crate::master) found: Option<FoundEpoch>,
 }
 
 impl From<AppReport> for AppNews {
     fn from(report: AppReport) -> Self {
-        Self { report, records: None, trouble: String::new() }
+        Self { report, records: None, trouble: String::new(), found: None }
     }
 }
 
@@ -40,14 +42,8 @@ pub(super) struct Heard {
     number: u64,
     /// The app's executors that the app master has given up, and when this leader first heard so.
     pub(super) lost: BTreeMap<ExecutorId, Time>,
-    /// The first epoch of which this leader has heard; 0 if it has heard of none. All later epochs
-    /// are the app's own.
-    first: Epoch,
-    /// True if the app's first app master has found the first epoch in the commit log. Otherwise
-    /// this leader may have missed the report that named what was found, and the first epoch may be
-    /// the app's own.
-    is_found: bool,
-    committed: Epoch,
+    pub(super) origin: Origin,
+    pub(super) committed: Epoch,
     records: Option<u64>,
     pub(super) outcome: Option<AppOutcome>,
     /// What keeps the app from going on; empty if nothing does.
@@ -63,7 +59,7 @@ impl<F: Faults> Leader<F> {
         state: &State,
         out: &mut Vec<Said>,
     ) {
-        let AppNews { report, records, trouble } = news;
+        let AppNews { report, records, trouble, found } = news;
         let AppReport { app: id, term, number, lost, committed, outcome } = report;
         let Some(app) = state.app(id).filter(|app| app.outcome.is_none() && app.term() == term)
         else {
@@ -91,16 +87,13 @@ impl<F: Faults> Leader<F> {
             );
             out.push(Said::Notice(Notice { level: Level::Warning, text }));
         }
-        // The app may commit more epochs before this leader can store the one that it has found. If
-        // a report is missing, the leader does not know that one. A later app master may find an
-        // epoch that the one before it has committed without a report.
-        let is_inherited = || committed > Epoch(0) && term <= first_term(id, app, state);
-        let (first, is_found) = match last {
-            Some(heard) if heard.first > Epoch(0) => (heard.first, heard.is_found),
-            Some(heard) => {
-                (committed, heard.term == term && heard.number + 1 == number && is_inherited())
-            }
-            None => (committed, is_found && number == 1 && is_inherited()),
+        let misses_none = match last {
+            Some(heard) => heard.term == term && heard.number + 1 == number,
+            None => is_found && number == 1,
+        };
+        let origin = match found {
+            Some(found) => Origin::Reported(found),
+            None => Origin::guess(last.map(|heard| heard.origin), committed, misses_none, app),
         };
         let owned = |executor: &ExecutorId| app.executors.get(executor.0.into()).is_some();
         let since = |executor: &ExecutorId| before?.lost.get(executor).copied();
@@ -110,18 +103,8 @@ impl<F: Faults> Leader<F> {
             .map(|executor| (executor, since(&executor).unwrap_or(now)))
             .collect();
         self.stirred |= !lost.is_empty() || outcome.is_some();
-        let heard = Heard {
-            at: now,
-            term,
-            number,
-            lost,
-            first,
-            is_found,
-            committed,
-            records,
-            outcome,
-            trouble,
-        };
+        let heard =
+            Heard { at: now, term, number, lost, origin, committed, records, outcome, trouble };
         self.apps.insert(id, heard);
     }
 
@@ -150,26 +133,6 @@ impl<F: Faults> Leader<F> {
         if has_found { stored } else { stored.max(self.heard_committed(id)) }
     }
 
-    /// True if this leader cannot know whether the epoch that an app reports is its own, or that of
-    /// a version before it. The leader then stores no epoch until the app commits the next one, or
-    /// has ended well. Otherwise the masters might not return from a version that never works.
-    fn may_be_inherited(
-        &self,
-        id: AppId,
-        app: &App,
-        heard: &Heard,
-        state: &State,
-        change: &Change,
-    ) -> bool {
-        let has_ended_well =
-            matches!(heard.outcome, Some(AppOutcome::Finished | AppOutcome::Stopped));
-        !heard.is_found
-            && !has_ended_well
-            && heard.committed <= heard.first
-            && heard.committed > self.earlier(id, app, state, change).epoch
-            && self.may_have_missed(id, app, state, change)
-    }
-
     pub(super) fn take_app_reports(&mut self, now: Time, state: &State, change: &mut Change) {
         let note = now.since(self.committed_noted) >= COMMITTED_INTERVAL;
         for (id, app) in state.running() {
@@ -182,8 +145,8 @@ impl<F: Faults> Leader<F> {
                 && !(is_first && self.may_be_inherited(id, app, heard, state, change))
             {
                 change_of_app.committed = Max(heard.committed);
-                if is_first && heard.is_found {
-                    self.credit_earlier(id, app, heard.first, state, change);
+                if is_first {
+                    self.credit_earlier(id, app, heard.origin, state, change);
                 }
             }
             let ends = |outcome: &AppOutcome| {

@@ -16,6 +16,7 @@
 //! | `workers` | reports of workers, and workers that are silent |
 //! | `hearing` | when a master that does not lead last heard each worker |
 //! | `apps` | reports of app masters: outcomes, commits, executors that were given up |
+//! | `attribution` | which version of an app has committed an epoch |
 //! | `supervision` | lost and failed processes: when they are replaced, and when their app fails |
 //! | `placement` | finds places for processes that have none |
 //! | `inputs` | which nodes have the input of a job |
@@ -24,6 +25,7 @@
 //! | `orders` | orders to workers and app masters |
 
 mod apps;
+mod attribution;
 mod drain;
 mod handover;
 mod hearing;

@@ -151,7 +151,7 @@ impl<F: Faults> Leader<F> {
 
 /// The first term of an app. It is higher than the terms of all apps that wrote to the same commit
 /// log before.
-pub(super) fn first_term(id: AppId, app: &App, state: &State) -> AppTerm {
+fn first_term(id: AppId, app: &App, state: &State) -> AppTerm {
     let folder = &app.spec().state;
     let others = state.apps().filter(|(other, it)| *other != id && it.spec().state == *folder);
     let highest = others.map(|(_, it)| it.term()).max().unwrap_or_default();

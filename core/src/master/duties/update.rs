@@ -208,14 +208,14 @@ impl<F: Faults> Leader<F> {
     }
 
     /// The last committed epoch of an app, as far as it is known.
-    fn committed(&self, id: AppId, state: &State, change: &Change) -> Epoch {
+    pub(super) fn committed(&self, id: AppId, state: &State, change: &Change) -> Epoch {
         let known = state.app(id).map(|app| self.last_committed(id, app));
         let noted = change.delta.app(id).map(|app| app.committed.0);
         known.max(noted).unwrap_or_default()
     }
 
     /// The apps that have used the state of an app before it, in their order.
-    fn versions_before<'a>(
+    pub(super) fn versions_before<'a>(
         &'a self,
         id: AppId,
         app: &'a App,
@@ -239,52 +239,6 @@ impl<F: Faults> Leader<F> {
             earlier.add(before, self.committed(before, state, change));
         }
         earlier
-    }
-
-    /// Credits the first epoch that an app reports to the version that has committed it. The app
-    /// has found this epoch in the commit log. If a version before it was killed or has failed,
-    /// that version may have committed the epoch after its last report, or without any report.
-    pub(super) fn credit_earlier(
-        &self,
-        id: AppId,
-        app: &App,
-        found: Epoch,
-        state: &State,
-        change: &mut Change,
-    ) {
-        let before: Vec<(AppId, &App)> = self.versions_before(id, app, state).collect();
-        let has_reported = |(it, _): &(AppId, &App)| self.committed(*it, state, change) > Epoch(0);
-        let ran = match before.iter().rposition(has_reported) {
-            Some(last) if found <= self.committed(before[last].0, state, change) => None,
-            Some(last) => before[last..].iter().find(|(_, app)| ended_early(app)),
-            // The epoch may be that of the savepoint.
-            None if app.spec().from.is_some() => None,
-            // A leader was lost before it stored any epoch of the first version. One that was
-            // killed is more likely to have worked than one that has failed.
-            None => {
-                let early = before.iter().filter(|(_, app)| ended_early(app));
-                early.min_by_key(|(_, app)| app.outcome() != Some(&AppOutcome::Killed))
-            }
-        };
-        if let Some((ran, _)) = ran {
-            change.app(*ran, &App { committed: Max(found), ..App::default() });
-        }
-    }
-
-    /// True if a version of an app before it may have committed epochs of which no master has
-    /// heard.
-    pub(super) fn may_have_missed(
-        &self,
-        id: AppId,
-        app: &App,
-        state: &State,
-        change: &Change,
-    ) -> bool {
-        let mut before = self.versions_before(id, app, state).rev();
-        let last = before.find(|(it, version)| {
-            ended_early(version) || self.committed(*it, state, change) > Epoch(0)
-        });
-        last.is_some_and(|(_, version)| ended_early(version))
     }
 
     /// The apps that have ended and that a later one may need: the one whose state it continues,
@@ -363,13 +317,6 @@ pub(super) fn versions(state: &State) -> BTreeMap<String, Vec<AppId>> {
         versions.entry(app.spec().state.clone()).or_default().push(id);
     }
     versions
-}
-
-/// True if an app may have committed epochs after its last report. One that has stopped or finished
-/// has reported its last epoch.
-fn ended_early(app: &App) -> bool {
-    let early = matches!(app.outcome(), Some(AppOutcome::Killed | AppOutcome::Failed { .. }));
-    early && app.master.is_some()
 }
 
 /// The later version of an app that has not ended. It runs, or waits for the end of the app.

@@ -1,9 +1,10 @@
-//! For which version of an app a committed epoch counts.
+//! For which version of an app a committed epoch counts. An app master reports the term of the
+//! epoch that it has found only where a test calls [`finds`].
 
 use super::updates::{Cluster, SECOND, binary, fail, reach, update, with_app, with_app_on};
 use super::world::{app_master, spec};
-use crate::control::{AppOutcome, ControlMessage, Peer, Reply, Request, Wish};
-use crate::id::{AppId, Epoch};
+use crate::control::{AppOutcome, ControlMessage, FoundEpoch, Peer, Reply, Request, Wish};
+use crate::id::{AppId, AppTerm, Epoch};
 use crate::master::duties::RESTART_PATIENCE;
 use crate::time::millis;
 
@@ -208,4 +209,87 @@ fn the_first_report_that_arrives_can_name_a_later_epoch_than_the_one_that_was_fo
     reach(&mut world, back, 7);
     let committed = [old, second, back].map(|app| world.app(app).committed.0);
     assert_eq!(committed, [5, 0, 7].map(Epoch));
+}
+
+/// The app master reports from now on that it continues from this epoch, which a term committed.
+fn finds(world: &mut Cluster, app: AppId, epoch: u64, term: AppTerm) {
+    let master = world.app_master(app);
+    master.found = Some(FoundEpoch { epoch: Epoch(epoch), term });
+    master.report().committed = Epoch(epoch);
+}
+
+/// Kills an app, and starts another version from its state.
+fn replace_killed(world: &mut Cluster, old: AppId, binary: &str) -> AppId {
+    assert_eq!(world.command(Request::Wish { app: old, wish: Wish::Kill }), Reply::Done);
+    let new = update(world, old, binary);
+    world.run(2 * SECOND);
+    assert!(world.is_complete(new));
+    new
+}
+
+#[test]
+fn the_first_epoch_of_a_version_that_has_found_none_is_its_own() {
+    let mut world = Cluster::with_workers(1, 2, 4);
+    let old = world.submit(spec("words", 2));
+    world.run(SECOND);
+    let new = replace_killed(&mut world, old, "second");
+    finds(&mut world, new, 0, AppTerm(0));
+    reach(&mut world, new, 1);
+    assert_eq!([old, new].map(|app| world.app(app).committed.0), [0, 1].map(Epoch));
+    let third = update(&mut world, new, "third");
+    world.run(2 * SECOND);
+    fail(&mut world, third);
+    assert_eq!(binary(&world, AppId(third.0 + 1)), Some(&b"second"[..]));
+}
+
+#[test]
+fn a_found_epoch_counts_for_the_version_of_its_term_among_several_that_were_killed() {
+    for (place, expected) in [[7, 0, 7], [5, 7, 7]].into_iter().enumerate() {
+        let (mut world, old) = with_app();
+        let second = replace_killed(&mut world, old, "second");
+        let third = replace_killed(&mut world, second, "third");
+        let term = world.app([old, second][place]).term();
+        finds(&mut world, third, 7, term);
+        world.run(2 * SECOND);
+        let committed = [old, second, third].map(|app| world.app(app).committed.0);
+        assert_eq!(committed, expected.map(Epoch));
+    }
+}
+
+#[test]
+fn a_later_app_master_says_whether_the_found_epoch_is_of_its_own_version() {
+    for (is_own, expected) in [(false, [7, 7]), (true, [5, 7])] {
+        let (mut world, old) = with_app();
+        let new = replace_killed(&mut world, old, "second");
+        let term = world.app(if is_own { new } else { old }).term();
+        world.exit(app_master(new, world.app(new).term().0));
+        world.run(2 * SECOND);
+        finds(&mut world, new, 7, term);
+        world.run(2 * SECOND);
+        assert_eq!([old, new].map(|app| world.app(app).committed.0), expected.map(Epoch));
+    }
+}
+
+#[test]
+fn a_leader_that_has_missed_reports_knows_the_version_of_a_found_epoch() {
+    for miss_reports in GAPS {
+        let (mut world, old) = with_app_on(Cluster::with_workers(3, 2, 4));
+        let new = replace_killed(&mut world, old, "second");
+        let term = world.app(old).term();
+        finds(&mut world, new, 7, term);
+        miss_reports(&mut world);
+        assert_eq!([old, new].map(|app| world.app(app).committed.0), [7, 7].map(Epoch));
+    }
+}
+
+#[test]
+fn an_epoch_of_a_forgotten_version_counts_for_no_other() {
+    let (mut world, old) = with_app();
+    let new = replace_killed(&mut world, old, "second");
+    let unknown = world.app(old).term().next();
+    finds(&mut world, new, 7, unknown);
+    world.run(2 * SECOND);
+    assert_eq!([old, new].map(|app| world.app(app).committed.0), [5, 0].map(Epoch));
+    reach(&mut world, new, 8);
+    assert_eq!([old, new].map(|app| world.app(app).committed.0), [5, 8].map(Epoch));
 }

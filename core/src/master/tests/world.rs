@@ -9,8 +9,8 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 
 use crate::control::{
-    Address, AppOrders, AppOutcome, AppReport, AppSpec, ControlMessage, Grant, LaunchOrder, Peer,
-    ProcessId, ProcessState, Reply, Request, Resources, Role, Wish,
+    Address, AppOrders, AppOutcome, AppReport, AppSpec, ControlMessage, FoundEpoch, Grant,
+    LaunchOrder, Peer, ProcessId, ProcessState, Reply, Request, Resources, Role, Wish,
 };
 use crate::fault::Faults;
 use crate::id::{
@@ -42,6 +42,8 @@ pub(super) struct Child {
     report_at: Time,
     /// The records that an app master reports. Those of earlier versions report none.
     pub(super) records: Option<u64>,
+    /// What an app master has found in the commit log. Those of earlier versions do not report it.
+    pub(super) found: Option<FoundEpoch>,
     /// What an app master says that keeps its app from going on; empty if nothing does.
     pub(super) trouble: String,
     pub(super) silent: bool,
@@ -276,10 +278,14 @@ impl<F: Faults + Debug> World<F> {
             }
             let from = Peer::AppMaster(process.app, term);
             let (report, trouble) = (child.report.clone(), child.trouble.clone());
-            let message = match child.records {
-                None if trouble.is_empty() => ControlMessage::AppReport(report),
-                None => ControlMessage::TroubledReport { report, trouble },
-                Some(records) => ControlMessage::ProgressReport { report, records, trouble },
+            let records = child.records.unwrap_or_default();
+            let message = match (child.found, child.records) {
+                (Some(found), _) => {
+                    ControlMessage::OriginReport { report, records, trouble, found }
+                }
+                (None, Some(_)) => ControlMessage::ProgressReport { report, records, trouble },
+                (None, None) if trouble.is_empty() => ControlMessage::AppReport(report),
+                (None, None) => ControlMessage::TroubledReport { report, trouble },
             };
             self.tell_masters(from, &message);
         }
@@ -463,6 +469,7 @@ impl<F: Faults + Debug> World<F> {
             report,
             report_at,
             records: None,
+            found: None,
             trouble: String::new(),
             silent: false,
             heard: None,

@@ -91,7 +91,8 @@ impl Led {
                     let message = decode_message(kind::CONTROL, entry).unwrap();
                     let (ControlMessage::AppReport(report)
                     | ControlMessage::TroubledReport { report, .. }
-                    | ControlMessage::ProgressReport { report, .. }) = message
+                    | ControlMessage::ProgressReport { report, .. }
+                    | ControlMessage::OriginReport { report, .. }) = message
                     else {
                         continue;
                     };
