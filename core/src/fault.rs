@@ -128,7 +128,7 @@ pub enum Fault {
     ForgetSlides,
     /// The credit of small batches is lost on its way back to their sender.
     LoseSmallCredits,
-    /// A task that goes on in a new attempt does not tell its readers how far event time is.
+    /// A source that goes on in a new attempt does not tell its readers how far event time is.
     KeepClockSecret,
     /// A task that goes on in a new attempt reads the channels that it had before.
     KeepOldInputs,

@@ -53,7 +53,8 @@ pub trait Operator: Clone + Send + Sync + 'static {
         cx: &mut OperatorContext<'_, Self::Out>,
     );
 
-    /// The task's event time has advanced to `at`.
+    /// The task's event time has advanced to `at`. After a restart, a change of the parallelism or
+    /// an update, it begins again with the task's new input. So `at` can repeat, or be earlier.
     fn on_watermark(&mut self, at: EventTime, cx: &mut OperatorContext<'_, Self::Out>) {
         let _ = (at, cx);
     }

@@ -23,6 +23,8 @@ use crate::time::EventTime;
 pub struct InputClock {
     channels: Vec<Channel>,
     current: EventTime,
+    /// How far the clock had come before it began again with other channels.
+    before: EventTime,
     /// Channels in [`State::Active`].
     active: usize,
     /// Channels in [`State::Idle`].
@@ -34,7 +36,9 @@ pub struct InputClock {
 impl PartialEq for InputClock {
     /// The other fields follow from these, or only shorten a search.
     fn eq(&self, other: &Self) -> bool {
-        self.channels == other.channels && self.current == other.current
+        self.channels == other.channels
+            && self.current == other.current
+            && self.before == other.before
     }
 }
 
@@ -59,18 +63,25 @@ impl InputClock {
         Self::starting_at(channels, EventTime::MIN)
     }
 
-    /// The clock of a task that continues from a snapshot, where its clock was `clock`. It stays
-    /// there until every channel has sent something.
+    /// A clock that begins at this time. It stays there until every channel has sent something.
     #[must_use]
     pub fn starting_at(channels: usize, clock: EventTime) -> Self {
         let silent = Channel { watermark: EventTime::MIN, state: State::Active };
         Self {
             channels: alloc::vec![silent; channels],
             current: if channels == 0 { EventTime::MAX } else { clock },
+            before: EventTime::MIN,
             active: channels,
             idle: 0,
             behind: 0,
         }
+    }
+
+    /// The clock of the same task with this number of new channels, before anything has come. If
+    /// all of them become idle, it returns to where it was, as far as one of them has come. So a
+    /// change of a silent job does not leave the clock behind, in whichever order they say so.
+    pub(crate) fn begun_again(&self, channels: usize) -> Self {
+        Self { before: self.before.max(self.current), ..Self::new(channels) }
     }
 
     /// A watermark has come. Returns the clock if this moved it.
@@ -181,6 +192,9 @@ impl InputClock {
         self.behind = 0;
         let lowest = if self.all_ended() {
             EventTime::MAX
+        } else if self.all_idle() && self.current < self.before {
+            let idle = self.channels.iter().filter(|it| it.state == State::Idle);
+            idle.map(|it| it.watermark).max()?.min(self.before)
         } else {
             self.participants().map(|(_, watermark)| watermark).min()?
         };
@@ -264,6 +278,24 @@ mod tests {
         assert_eq!(clock.observe(1, at(30)), None);
         assert_eq!(clock.current(), at(40));
         assert_eq!(clock.observe(1, at(50)), Some(at(50)));
+    }
+
+    #[test]
+    fn a_clock_that_begins_again_follows_a_slower_channel() {
+        let mut clock = InputClock::starting_at(1, at(40)).begun_again(2);
+        assert_eq!(clock.observe(0, at(60)), None);
+        assert_eq!(clock.observe(1, at(30)), Some(at(30)));
+    }
+
+    #[test]
+    fn a_clock_that_begins_again_returns_to_its_time_if_all_channels_are_idle() {
+        for (sent, expected) in [(30, 30), (60, 40)] {
+            // The task may go on once more before it has heard of any channel.
+            let mut clock = InputClock::starting_at(1, at(40)).begun_again(3).begun_again(2);
+            assert_eq!((clock.observe(0, at(sent)), clock.idle(0)), (None, None));
+            assert_eq!(clock.clone().ended(1), Some(at(expected)));
+            assert_eq!(clock.idle(1), Some(at(expected)));
+        }
     }
 
     #[derive(Clone, Copy, Debug)]

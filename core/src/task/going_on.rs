@@ -7,7 +7,6 @@ use alloc::vec::Vec;
 
 use super::input::{Input, Queued};
 use super::{Phase, Task};
-use crate::clock::InputClock;
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
 use crate::flow::logic::{Logic, TaskInfo};
@@ -102,14 +101,15 @@ impl<F: Faults> Task<F> {
     }
 
     /// From now on, the task reads these channels. Their senders may be other tasks than before, so
-    /// each has to say again how far its event time is, and that it is idle or has ended. Until
-    /// then, the clock stays where it is, and the readers of this task wait for it.
+    /// each has to say again how far its event time is, and that it is idle or has ended. A sender
+    /// may have got a slower partition. So the clock begins again, as that of a restored task does,
+    /// and the readers of this task do not hear its earlier watermark.
     fn read_from(&mut self, inputs: Vec<(ChannelId, u32)>) {
-        self.clock = InputClock::starting_at(inputs.len(), self.clock.current());
+        self.clock = self.clock.begun_again(inputs.len());
         self.inputs = inputs.into_iter().map(|(id, port)| Input::new(id, port)).collect();
         self.queued = Queued::default();
         (self.served, self.aligned_before) = (0, 0);
         (self.idle_sent, self.forward_idle) = (false, false);
-        self.logic.outputs().forget_idleness();
+        self.logic.outputs().forget_clock();
     }
 }

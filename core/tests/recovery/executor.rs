@@ -6,8 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use gear_core::api::files::NoFiles;
 use gear_core::api::source::IDLE_PARTITIONS;
+use gear_core::api::{Operator, OperatorContext};
 use gear_core::clock::Watermarks;
-use gear_core::dsl::{App, Job, Settings};
+use gear_core::dag::Partitioner;
+use gear_core::dsl::{App, GraphBuilder, Job, Settings};
 use gear_core::effect::{Effect, Place, StoreReply, StoreRequest};
 use gear_core::executor::{Activity, Executor, Program};
 use gear_core::flow::batch::Batch;
@@ -315,12 +317,28 @@ fn a_source_that_pauses_goes_on_with_more_readers() {
     assert_eq!(readers.collect::<BTreeSet<u32>>(), [0, 1].into());
 }
 
+/// Emits a record for each watermark that it gets.
+#[derive(Clone)]
+struct Times;
+
+impl Operator for Times {
+    type In = u64;
+    type Out = u64;
+
+    fn on_record(&mut self, _: u64, _: &mut OperatorContext<'_, u64>) {}
+
+    fn on_watermark(&mut self, at: EventTime, cx: &mut OperatorContext<'_, u64>) {
+        cx.emit(at.0 as u64);
+    }
+}
+
 /// Lets an operator pause with an epoch, perhaps get another item, and go on with two senders
 /// instead of one. Returns it when it runs again, and whether it had anything to restore.
 fn with_more_senders(after_barrier: Option<Item>) -> (Rig, bool) {
     let mut app = App::new("behind", (), Settings { parallelism: 1, key_groups: 16 });
-    let numbers = app.source("numbers", Numbers { partitions: 2, len: 9 }).rebalance();
-    numbers.inspect("look", |_| {}).sink("copy", epochs());
+    let numbers = app.source("numbers", Numbers { partitions: 2, len: 9 });
+    let times = GraphBuilder::of(&app).processor("times", Times, numbers, Partitioner::Rebalance);
+    times.sink("copy", epochs());
     let mut rig = Rig::of(app.finish().expect("a job"), Pause::default());
     let operator = task(1, 0);
     let placement = |senders: u32| {
@@ -331,7 +349,18 @@ fn with_more_senders(after_barrier: Option<Item>) -> (Rig, bool) {
     rig.run(1);
     let start = EpochStart { epoch: Epoch(1), base: None, stop: true };
     let barrier = Item::Barrier(Barrier { start, records: 0, born: WallTime(0) });
-    for item in [Item::Watermark(EventTime(5)), barrier].into_iter().chain(after_barrier) {
+    rig.receive(0, 1, Item::Watermark(EventTime(5)));
+    let channel = ChannelId { edge: 0, from: 0, to: 0 };
+    rig.say(Message::Item { channel, attempt: attempt(1), item: barrier });
+    for effect in rig.turns() {
+        if let Effect::Store { token, .. } = effect {
+            let stored = Input::Stored { token, reply: StoreReply::Done };
+            rig.with(|executor, world, fx| executor.handle(stored, world, fx));
+        }
+    }
+    rig.say(Message::Committed { term: AppTerm(1), epoch: Epoch(1) });
+    rig.turns();
+    if let Some(item) = after_barrier {
         rig.receive(0, 1, item);
     }
     let (kept, tasks) = ([(operator, attempt(1))].into(), vec![2, 1, 1]);
@@ -346,13 +375,16 @@ fn with_more_senders(after_barrier: Option<Item>) -> (Rig, bool) {
 }
 
 #[test]
-fn an_operator_that_goes_on_keeps_its_clock_and_waits_for_each_new_sender() {
+fn an_operator_that_goes_on_follows_its_slowest_sender_even_behind_its_earlier_time() {
     let (mut rig, is_restored) = with_more_senders(None);
     assert!(!is_restored);
     let watermark = |at| Item::Watermark(EventTime(at));
-    assert_eq!(rig.receive(0, 2, watermark(9)), [watermark(5)], "the other one may be behind");
-    assert_eq!(rig.receive(1, 2, watermark(3)), []);
-    assert_eq!(rig.receive(1, 2, watermark(7)), [watermark(7)]);
+    assert_eq!(rig.receive(0, 2, watermark(9)), [], "the other one may be behind");
+    // It was at 5. It may hold records until their time has come, so it hears each watermark first.
+    for at in [3, 7] {
+        let sent = rig.receive(1, 2, watermark(at));
+        assert!(matches!(&sent[..], [Item::Batch(_), last] if *last == watermark(at)), "{sent:?}");
+    }
 }
 
 #[test]

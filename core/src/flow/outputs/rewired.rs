@@ -21,9 +21,9 @@ impl Outputs {
         self.repeats = true;
     }
 
-    /// The readers have to wait for this task, until it tells them again that it is idle.
-    pub(crate) const fn forget_idleness(&mut self) {
-        self.idle = false;
+    /// The readers have to wait for this task, until it sends a watermark or says that it is idle.
+    pub(crate) const fn forget_clock(&mut self) {
+        (self.watermark, self.idle) = (None, false);
     }
 
     /// Tells new readers how far event time is, or that they must not wait for this task.
