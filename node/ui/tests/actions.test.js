@@ -169,7 +169,7 @@ test("a job is submitted with where its processes run", async () => {
     await page.getByLabel("Priority").fill("-3");
     const command = page.locator(".command pre");
     const options = "--memory 2G --label zone=a --label 'disk=new ssd' --priority -3 words";
-    assert((await command.textContent())?.includes(options));
+    await command.filter({ hasText: options }).waitFor({ state: "attached" });
     await press(page, "Submit");
     await page.waitForURL("**/#/apps/13");
     const { memory_bytes, labels, priority } = JSON.parse(asked.at(-1)?.body ?? "");
