@@ -16,7 +16,8 @@ use crate::time::EventTime;
 ///
 /// While every channel that has not ended is idle, the clock stays, and the task tells its readers
 /// that it is idle ([`Self::all_idle`]). When a channel wakes, the task sends its clock to them
-/// again, even if it has not moved. Otherwise they would continue without this task.
+/// again, even if it has not moved. Otherwise they would continue without this task. Only a clock
+/// that has begun again with other channels moves while all are idle: up to where it was before.
 ///
 /// Methods that take a channel panic if there is no channel with this number.
 #[derive(Clone, Debug, Eq)]
