@@ -6,7 +6,7 @@ import { createHash } from "node:crypto";
 import { test } from "node:test";
 
 import { answer, MadeCluster } from "./cluster.js";
-import { hold, press, shows, visit } from "./visit.js";
+import { drawn, hold, press, shows, visit } from "./visit.js";
 
 /** What was asked for, without mere questions. @param {{path: string}[] & any[]} asked */
 const changes = (asked) => asked.filter((it) => !/\/(describe|preview)$/.test(it.path));
@@ -107,6 +107,7 @@ test("a job shows its options and its graph before it runs", async () => {
     await page.getByRole("button", { name: /^count operator 4 tasks/ }).waitFor();
     await press(page, "Write the arguments as one line instead");
     const line = "--format=csv --ignore-case /books/a.txt '/books/b c.txt'";
+    await drawn(page);
     assert.equal(await page.getByLabel("Arguments").inputValue(), line);
     await press(page, "Fill in a form instead");
     await press(page, "Submit");
@@ -237,6 +238,7 @@ test("a change replaces only the operators that a person names", async () => {
     const given = ["--topic=clicks", "--out=/data/visits", "--scores"];
     const expected = { arguments: given, only: ["scores", "kim's sink"] };
     assert.deepEqual((await again).postDataJSON(), expected);
+    await drawn(page);
     const command = await page.locator(".command pre").last().textContent();
     assert(command?.includes(` 12 --only 'scores,kim'\\''s sink' -- --topic=clicks`));
     await press(page, "Change");

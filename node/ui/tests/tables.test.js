@@ -6,7 +6,7 @@ import { test } from "node:test";
 
 import { asText } from "../parts/columns.js";
 import { crowded, MadeCluster } from "./cluster.js";
-import { press, shows, until, visit } from "./visit.js";
+import { drawn, press, shows, until, visit } from "./visit.js";
 
 /** The first cells of a table. @param {import("playwright-core").Page} page */
 const names = (page) => page.locator("tbody tr td:nth-child(2)").allTextContents();
@@ -20,6 +20,7 @@ test("a second column decides among equal rows", async () => {
     await page.getByRole("button", { name: /^State/ }).click();
     await page.getByRole("button", { name: /^Restarts/ }).click({ modifiers: ["Shift"] });
     assert.match(decodeURIComponent(page.url()), /apps-sort=-?state,-restarts$/);
+    await drawn(page);
     assert.deepEqual((await names(page)).slice(-3), ["orders", clicks.name, invoices.name]);
     await page.reload();
     await shows(page, clicks.name);

@@ -64,6 +64,16 @@ export async function until(page, expression) {
 }
 
 /**
+ * Waits until the page has drawn what has happened so far. It draws in its next frame, and a graph
+ * fits itself to its size in the frame after that.
+ * @param {Page} page
+ */
+export const drawn = (page) =>
+  page.evaluate(
+    () => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))),
+  );
+
+/**
  * Makes the page believe that its tab is hidden, or visible again.
  * @param {Page} page @param {boolean} hidden
  */
@@ -104,6 +114,7 @@ const AXE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.mi
  */
 export async function complaints(page) {
   if (!(await page.evaluate("'axe' in globalThis"))) await page.evaluate(AXE);
+  await drawn(page);
   const found = /** @type {{violations: any[]}} */ (await page.evaluate("axe.run()"));
   return found.violations.map(({ id, nodes: [{ html, failureSummary }] }) =>
     [id, html.slice(0, 300), failureSummary].join(" "),
