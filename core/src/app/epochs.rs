@@ -14,10 +14,10 @@ use crate::master::duties::TERMS_PER_APP;
 use crate::message::Message;
 use crate::time::{Duration, Time, millis};
 
-/// An app that continues from an epoch of another version starts its first own epoch after this
-/// time, even with a longer epoch interval or none. Until this epoch commits, output is missing,
-/// and the masters keep the earlier version ready. It does not start at once: an epoch without
-/// records would commit although the version fails at its first record.
+/// An app that continues from another version or from a savepoint starts its first own epoch after
+/// this time, even with a longer epoch interval or none. Until this epoch commits, output is
+/// missing, and the masters do not know whether the program works. It does not start at once: an
+/// epoch without records would commit although the version fails at its first record.
 pub(super) const FIRST_EPOCH_WAIT: Duration = millis(500);
 
 impl<F: Faults> AppMaster<F> {
@@ -47,13 +47,15 @@ impl<F: Faults> AppMaster<F> {
         }
     }
 
-    /// True if another version of the app has committed the last epoch. Each version has its own
-    /// range of terms.
+    /// True if the last epoch is from a savepoint, or if another version of the app has committed
+    /// it. Each version has its own range of terms.
     pub(super) fn follows_another_version(&self) -> bool {
         let version = |term: AppTerm| term.0 / TERMS_PER_APP;
         let last = self.run.as_ref().and_then(|run| run.last.as_deref());
-        self.fleet.is_some()
-            && last.is_some_and(|last| version(last.term) != version(self.log.term()))
+        let is_foreign = |last: &EpochRecord| {
+            last.is_from_savepoint() || version(last.term) != version(self.log.term())
+        };
+        self.fleet.is_some() && last.is_some_and(is_foreign)
     }
 
     /// Starts the first epoch of this version when [`FIRST_EPOCH_WAIT`] is over, unless the epoch

@@ -78,6 +78,8 @@ pub(super) struct Run {
     pub(super) key_groups: u32,
     /// The last epoch at the time when the log was read.
     pub(super) found: FoundEpoch,
+    /// True if the app has copied that epoch from a savepoint.
+    pub(super) found_savepoint: bool,
     /// The record of the last committed epoch.
     pub(super) last: Option<Box<EpochRecord>>,
     pub(super) layout: Layout,
@@ -500,6 +502,7 @@ impl<F: Faults> AppMaster<F> {
             recorded: BTreeSet::new(),
             key_groups: record.as_ref().map_or(self.plan.key_groups, |record| record.key_groups),
             found,
+            found_savepoint: record.as_deref().is_some_and(EpochRecord::is_from_savepoint),
             last: record,
             layout: Layout::Own,
             reports: self.fleet.is_some().then(BTreeMap::new),

@@ -1,7 +1,7 @@
 //! What an app master says of its app.
 
 use super::master::AppMaster;
-use super::outcome::{OpenEpoch, Stage, Status};
+use super::outcome::{OpenEpoch, Outcome, Stage, Status};
 use super::regions::Region;
 use crate::checkpoint::coordinator::Aged;
 use crate::control::FoundEpoch;
@@ -52,13 +52,27 @@ impl<F: Faults> AppMaster<F> {
     /// [`Status::recovered`].
     #[must_use]
     pub fn recovered(&self) -> Option<Epoch> {
-        Some(self.found().epoch).filter(|epoch| *epoch > Epoch(0))
+        self.run.as_ref().map(|run| run.found.epoch).filter(|epoch| *epoch > Epoch(0))
     }
 
-    /// The epoch from which this app master continues, and the term that has committed it.
+    /// The epoch from which this app master continues, and the term that has committed it. The
+    /// epoch of a savepoint does not count, because another app has committed it.
     #[must_use]
     pub fn found(&self) -> FoundEpoch {
-        self.run.as_ref().map(|run| run.found).unwrap_or_default()
+        let run = self.run.as_ref().filter(|run| !run.found_savepoint);
+        run.map(|run| run.found).unwrap_or_default()
+    }
+
+    /// The last epoch that a version of the app has committed; 0 if none has. The masters take it
+    /// as proof that a program works. So the epoch of a savepoint counts only if the app has
+    /// finished with it.
+    #[must_use]
+    pub fn committed_by_app(&self) -> Epoch {
+        let Some(run) = &self.run else { return Epoch(0) };
+        let committed = run.coordinator.committed();
+        let is_copied = run.found_savepoint && committed == run.found.epoch;
+        let has_finished = matches!(self.outcome(), Some(Outcome::Finished { .. }));
+        if is_copied && !has_finished { Epoch(0) } else { committed }
     }
 
     /// [`Status::committed`].

@@ -85,7 +85,7 @@ pub struct EpochRecord {
     pub term: AppTerm,
     /// The epoch.
     pub epoch: Epoch,
-    /// The highest attempt of the tasks that took part.
+    /// The highest attempt of the tasks that took part; 0 if the epoch is from a savepoint.
     pub attempt: Attempt,
     /// The job to which the log belongs.
     pub identity: Identity,
@@ -113,6 +113,12 @@ pub struct EpochRecord {
 }
 
 impl EpochRecord {
+    /// True if the app has copied this epoch from a savepoint. None of its tasks took part in it.
+    #[must_use]
+    pub fn is_from_savepoint(&self) -> bool {
+        self.attempt == Attempt(0)
+    }
+
     /// The objects of the tasks' state, in the order of the tasks.
     pub fn state_objects(&self) -> impl Iterator<Item = &ObjectRef> {
         self.tasks.values().flat_map(|task| &task.chain)

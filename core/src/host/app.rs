@@ -460,8 +460,8 @@ impl<F: Faults> AppProcess<F> {
     }
 
     fn send_reports(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
-        let found = self.app_master.recovered().unwrap_or_default();
-        let committed = self.app_master.committed().unwrap_or_default();
+        let found = self.app_master.found().epoch;
+        let committed = self.app_master.committed_by_app();
         if self.trouble.as_ref().is_some_and(|(_, at)| committed.0 >= at.0 + PROGRESS_EPOCHS) {
             self.trouble = None;
         }

@@ -382,7 +382,10 @@ fn followed_by(app: &str, all: &[AppSummary]) -> Option<u64> {
 
 /// Says how an app has ended.
 fn end_of(summary: &AppSummary) -> String {
-    format!("app {} has {} at epoch {}", summary.app, past(summary.state), summary.committed)
+    let AppSummary { app, state, committed, .. } = summary;
+    // Epoch 0 could suggest that the state of a savepoint is lost.
+    let note = if *committed == 0 { ": it has committed no epoch of its own" } else { "" };
+    format!("app {app} has {} at epoch {committed}{note}", past(*state))
 }
 
 /// Shows how an app has ended.

@@ -193,7 +193,7 @@ async fn stopping_waits_for_the_end_and_says_the_last_epoch() {
 #[tokio::test]
 async fn a_name_also_stops_the_version_that_runs_on_while_the_next_one_prepares() {
     for (name, expected, stopped) in [
-        ("3", "app 3 has stopped at epoch 0\n", vec![3]),
+        ("3", "app 3 has stopped at epoch 0: it has committed no epoch of its own\n", vec![3]),
         ("words", "app 1 has stopped at epoch 9\n", vec![3, 1]),
     ] {
         let double = Arc::new(Double::new(1));

@@ -12,7 +12,7 @@ use super::apps::{dated, look_until, may_pass, past, path};
 use super::output::{Output, bytes, count, staleness, table};
 use super::{CliError, savepoints, submit};
 use crate::api::types::{
-    AppState, AppSummary, ChangePreview, QuarantineSummary, RollbackRequest, SavedState,
+    AppDetail, AppState, AppSummary, ChangePreview, QuarantineSummary, RollbackRequest, SavedState,
     ScaleRequest, Submitted, UpdateRequest, VersionInfo,
 };
 use crate::api::{DROP_STATE, Problem, SAVEPOINT_TIME_MAX};
@@ -306,7 +306,8 @@ async fn show_start(
             let quarantine = path(&app.to_string()) + "/quarantine";
             // The change has succeeded, also if the quarantine cannot be read.
             let found = client.get::<QuarantineSummary>(&quarantine).await;
-            refused = found.map(|found| self::refused(*app, &all, &found)).unwrap_or_default();
+            let before = inherited_epoch(client, *app, &all).await;
+            refused = found.map(|found| self::refused(*app, before, &found)).unwrap_or_default();
         }
         return out.show(version, || success(name, version) + &refused + &note);
     }
@@ -323,11 +324,21 @@ fn success(name: &str, version: &VersionInfo) -> String {
     format!("`{name}` had finished before app {app} could begin, so nothing is left to do")
 }
 
-/// Says how many records a new version has quarantined, if there are any. Gear takes a version that
-/// refuses every record for one that works.
-fn refused(new: u64, all: &[VersionInfo], found: &QuarantineSummary) -> String {
+/// The epoch from which a new version has continued; 0 if it has started fresh.
+async fn inherited_epoch(client: &Client, new: u64, all: &[VersionInfo]) -> u64 {
     let before = all.iter().filter(|it| it.app < new).map(|it| it.committed).max();
-    let own = found.objects.iter().filter(|it| it.epoch > before.unwrap_or_default());
+    if let Some(epoch) = before.filter(|epoch| *epoch > 0) {
+        return epoch;
+    }
+    // Only the app master knows the epoch of a savepoint.
+    let detail = client.get::<AppDetail>(&path(&new.to_string())).await;
+    detail.ok().and_then(|it| it.live).map_or(0, |live| live.recovered)
+}
+
+/// Says how many records a new version has quarantined after the epoch `before`, if there are any.
+/// Gear takes a version that refuses every record for one that works.
+fn refused(new: u64, before: u64, found: &QuarantineSummary) -> String {
+    let own = found.objects.iter().filter(|it| it.epoch > before);
     let records: u64 = own.map(|it| it.records).sum();
     if records == 0 {
         return String::new();
@@ -453,12 +464,11 @@ mod tests {
 
     #[test]
     fn what_a_new_version_refuses_is_told_and_nothing_older() {
-        let version = |app, committed| VersionInfo { app, committed, ..VersionInfo::default() };
         let object =
             |epoch, records| QuarantinedObject { epoch, records, ..QuarantinedObject::default() };
         let objects = vec![object(7, 5), object(8, 2_000), object(9, 1)];
         let found = QuarantineSummary { objects, ..QuarantineSummary::default() };
-        let text = |committed| refused(3, &[version(1, committed), version(3, 9)], &found);
+        let text = |before| refused(3, before, &found);
         assert!(text(7).starts_with("; it has quarantined 2,001 records so far"), "{}", text(7));
         assert_eq!(text(9), "");
     }

@@ -61,7 +61,9 @@ function about(app, text) {
 function loss({ committed }, last) {
   // An app master that does not answer has committed more than its last report says.
   const epoch = Math.max(committed, last?.epoch ?? 0);
-  if (epoch === 0) return "it ends at once. It has no epoch yet: a restart begins from the start.";
+  if (epoch === 0) {
+    return "it ends at once. It has no epoch of its own yet: a restart begins where it began.";
+  }
   const at = last?.epoch === epoch ? last.committed_at : null;
   const age = at ? `, committed ${ago(at)},` : "";
   return (

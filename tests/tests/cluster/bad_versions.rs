@@ -45,3 +45,30 @@ fn versions_with_defects_are_refused_or_taken_back_and_each_record_counts_once()
     expected.sort_unstable();
     assert!(!found.is_empty() && found == expected, "{found:?} {}", cluster.logs());
 }
+
+#[test]
+fn a_program_that_starts_from_a_savepoint_has_not_worked_before_its_own_epoch() {
+    let mut cluster = Cluster::start(NODE, 1, 1);
+    let (room, at) = (Room::new(NODE), cluster.serves(0).to_string());
+    let folder = cluster.path("out").display().to_string();
+    let job = ["--case", "versions", "--out", &folder, "--parallelism", "1"];
+    let with = |defect: &'static str| [&["--defect", defect][..], &job].concat();
+    let run =
+        |command: &str, more: &[&str]| room.run(&[&[command, "--cluster", &at], more].concat());
+    let first = cluster.submit(Path::new(HOSTILE), 1, &with("refusal"));
+    cluster.wait_for_epochs(first, 3);
+    let _ = run("stop", &[APP, "--savepoint", "kept"]).ok();
+
+    let from = ["--name", APP, "--executors", "1", "--from", "kept", HOSTILE, "--"];
+    let _ = run("submit", &[&from[..], &with("record")].concat()).ok();
+    cluster.wait_for("the program has failed at a record", |_| {
+        run("app", &[APP]).ok().out.contains("SIGABRT")
+    });
+    // A stop could commit a last epoch before the first record.
+    let _ = run("kill", &[APP]).ok();
+    let updated = run("update", &[&[APP, "--"][..], &job].concat()).ok();
+    assert!(!updated.out.contains("quarantined"), "the savepoint had these records: {updated:?}");
+    let replayed = run("quarantine", &[APP, "--replay"]).ok();
+    assert!(replayed.out.contains("records replayed"), "{replayed:?}");
+    run("rollback", &[APP]).refused(&["no earlier version"]);
+}

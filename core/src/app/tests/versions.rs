@@ -1,6 +1,7 @@
 //! Versions that continue from an epoch of another version, and when they take their first one.
 
 use alloc::collections::BTreeMap;
+use alloc::format;
 
 use super::scale::{Led, joined};
 use crate::app::Timer;
@@ -50,6 +51,42 @@ fn an_app_master_keeps_the_epoch_that_it_has_found_and_the_term_that_committed_i
     led.wait();
     assert_eq!(committed(&led), Some(Epoch(3)));
     assert_eq!(led.master.found(), FoundEpoch { epoch: Epoch(2), term: AppTerm(1) });
+}
+
+/// An app that has copied a savepoint of epoch 3, and has not committed an epoch since.
+fn from_savepoint() -> Led {
+    let mut old = Led::running();
+    old.make_savepoint("one");
+    let kept = old.store.into_iter().filter(|(name, _)| name.starts_with("savepoints/"));
+    let store = kept.map(|(name, bytes)| (format!("/app-1/{name}"), bytes)).collect();
+    let plan = AppPlan { from: Some("app-1/savepoints/one".into()), ..plan(1, None) };
+    Led::begin(plan, 2, store, BTreeMap::new(), BTreeMap::new())
+}
+
+#[test]
+fn the_epoch_of_a_savepoint_counts_for_no_version_of_the_app_that_starts_from_it() {
+    let next = |term| {
+        Led::begin(plan(term, None), 2, from_savepoint().store, BTreeMap::new(), BTreeMap::new())
+    };
+    for mut led in [from_savepoint(), next(2), next(TERMS_PER_APP)] {
+        assert_eq!((led.master.recovered(), committed(&led)), (Some(Epoch(3)), Some(Epoch(3))));
+        assert_eq!(led.master.committed_by_app(), Epoch(0));
+        assert_eq!(led.master.next_timeout(), Some((Time::ZERO + FIRST_EPOCH_WAIT, Timer::Epoch)));
+        led.wait();
+        assert_eq!(led.master.committed_by_app(), Epoch(4));
+        assert_eq!(led.master.found(), FoundEpoch::default());
+        assert_eq!(led.master.next_timeout(), None, "only its first epoch starts early");
+    }
+}
+
+#[test]
+fn an_epoch_after_that_of_a_savepoint_counts_for_the_version_that_committed_it() {
+    let mut first = from_savepoint();
+    first.wait();
+    let next = plan(TERMS_PER_APP, None);
+    let next = Led::begin(next, 2, first.store, BTreeMap::new(), BTreeMap::new());
+    assert_eq!(next.master.found(), FoundEpoch { epoch: Epoch(4), term: AppTerm(1) });
+    assert_eq!(next.master.committed_by_app(), Epoch(4));
 }
 
 #[test]

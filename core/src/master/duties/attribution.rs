@@ -101,7 +101,10 @@ impl<F: Faults> Leader<F> {
                 !has_had(app, term) && self.version_with_term(id, app, term, state).is_none()
             }
             Origin::Guessed { is_found, .. } => {
-                !is_found && self.may_have_missed(id, app, state, change)
+                // The versions before it may have left nothing but the epoch of their savepoint.
+                let may_be_copied = app.spec().from.is_some()
+                    && self.earlier(id, app, state, change).worked.is_none();
+                may_be_copied || !is_found && self.may_have_missed(id, app, state, change)
             }
         };
         !has_ended_well

@@ -3,7 +3,7 @@
 
 use super::updates::{Cluster, SECOND, binary, fail, reach, update, with_app, with_app_on};
 use super::world::{app_master, spec};
-use crate::control::{AppOutcome, ControlMessage, FoundEpoch, Peer, Reply, Request, Wish};
+use crate::control::{AppOutcome, AppSpec, ControlMessage, FoundEpoch, Peer, Reply, Request, Wish};
 use crate::id::{AppId, AppTerm, Epoch};
 use crate::master::duties::RESTART_PATIENCE;
 use crate::time::millis;
@@ -147,6 +147,19 @@ fn an_epoch_that_a_version_may_have_found_does_not_show_that_it_works() {
         fail(&mut world, new);
         let back = binary(&world, AppId(new.0 + 1));
         assert_eq!(back, returns.then_some(&b"binary"[..]), "after epoch {last}");
+    }
+}
+
+#[test]
+fn an_epoch_that_may_be_that_of_a_savepoint_does_not_show_that_a_version_works() {
+    let mut world = Cluster::with_workers(1, 2, 4);
+    let from = Some("app-9/savepoints/a".into());
+    let old = world.submit(AppSpec { from, ..spec("words", 2) });
+    world.run(SECOND);
+    let new = replace_killed(&mut world, old, "second");
+    for (reported, expected) in [(814, [0, 0]), (815, [0, 815])] {
+        reach(&mut world, new, reported);
+        assert_eq!([old, new].map(|app| world.app(app).committed.0), expected.map(Epoch));
     }
 }
 
