@@ -434,7 +434,7 @@ impl<F: Faults> AppMaster<F> {
         if !(0..self.regions.len()).all(runs) {
             return;
         }
-        let is_first = self.follows_another_version();
+        let is_first = self.has_inherited_last_epoch();
         // The epoch for which a request waits may have been given up. Without an interval, no other
         // one would start.
         let is_wanted = self.scaling.is_on_trial()

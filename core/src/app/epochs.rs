@@ -49,7 +49,7 @@ impl<F: Faults> AppMaster<F> {
 
     /// True if the last epoch is from a savepoint, or if another version of the app has committed
     /// it. Each version has its own range of terms.
-    pub(super) fn follows_another_version(&self) -> bool {
+    pub(super) fn has_inherited_last_epoch(&self) -> bool {
         let version = |term: AppTerm| term.0 / TERMS_PER_APP;
         let last = self.run.as_ref().and_then(|run| run.last.as_deref());
         let is_foreign = |last: &EpochRecord| {
@@ -61,7 +61,7 @@ impl<F: Faults> AppMaster<F> {
     /// Starts the first epoch of this version when [`FIRST_EPOCH_WAIT`] is over, unless the epoch
     /// interval was shorter.
     pub(super) fn start_first_epoch(&mut self, now: Time, out: &mut Vec<Effect>) {
-        let is_first = self.follows_another_version();
+        let is_first = self.has_inherited_last_epoch();
         let Some(run) = &mut self.run else { return };
         let is_due = run.first_epoch_at.take_if(|at| *at <= now).is_some();
         // If a region is down, the wait begins again when all of them run.
