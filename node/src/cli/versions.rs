@@ -243,12 +243,9 @@ async fn change(
 /// # Errors
 /// If it is not possible.
 fn show_preview(preview: &ChangePreview, mut out: Output<'_>) -> Result<(), CliError> {
-    let ChangePreview { app, name, graph, state, problems, notes, stays, .. } = preview;
+    let ChangePreview { graph, state, problems, notes, .. } = preview;
     out.show(preview, || {
-        let mut text = match stays {
-            true => format!("app {app} `{name}` would get another parallelism\n"),
-            false => format!("another version would replace app {app} `{name}`\n"),
-        };
+        let mut text = verdict(preview) + "\n";
         graph.iter().for_each(|line| text.push_str(&format!("{line}\n")));
         for saved in state.iter().filter(|saved| saved.kept) {
             let SavedState { processor, partitions, .. } = saved;
@@ -262,6 +259,18 @@ fn show_preview(preview: &ChangePreview, mut out: Output<'_>) -> Result<(), CliE
         text
     })?;
     if problems.is_empty() { Ok(()) } else { Err(CliError::Failed(problems.join("\n"))) }
+}
+
+/// The first line of a preview. The reasons for a refusal follow as the command's error.
+fn verdict(preview: &ChangePreview) -> String {
+    let ChangePreview { app, name, problems, stays, .. } = preview;
+    if !problems.is_empty() {
+        format!("Gear would refuse this change of app {app} `{name}`")
+    } else if *stays {
+        format!("app {app} `{name}` would get another parallelism")
+    } else {
+        format!("another version would replace app {app} `{name}`")
+    }
 }
 
 /// Waits for the first epoch of a new version, and shows how it has started.
@@ -483,6 +492,15 @@ mod tests {
             let all = [version(1, old, ""), version(3, AppState::Waiting, "no free slot")];
             let text = delay("words", 3, &all);
             assert!(text.contains(&format!("yet: no free slot; {advice}")), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_preview_does_not_announce_a_change_that_gear_would_refuse() {
+        for stays in [false, true] {
+            let (name, problems) = ("words".into(), vec!["it does not fit".into()]);
+            let preview = ChangePreview { app: 3, name, problems, stays, ..Default::default() };
+            assert_eq!(verdict(&preview), "Gear would refuse this change of app 3 `words`");
         }
     }
 
