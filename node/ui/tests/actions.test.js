@@ -87,6 +87,15 @@ test("a kill names the last epoch even if the app master reports an earlier one"
   });
 });
 
+test("a kill of an app without an epoch says where a restart begins", async () => {
+  const cluster = new MadeCluster();
+  Object.assign(cluster.apps[0], { committed: 0, state: "waiting" });
+  await visit({ cluster, at: "#/apps/12" }, async (page) => {
+    await press(page, "Kill");
+    await shows(page, "It has no epoch of its own yet: a restart begins where it began.");
+  });
+});
+
 test("an app that restarts does not take the place of another one on the page", async () => {
   await visit({ at: "#/apps/12" }, async (page) => {
     const go = await hold(page, "apps/12/restart");

@@ -4,9 +4,10 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 
 use super::scale::{Led, joined};
-use crate::app::Timer;
 use crate::app::epochs::FIRST_EPOCH_WAIT;
 use crate::app::plan::AppPlan;
+use crate::app::{Outcome, Timer};
+use crate::checkpoint::record::{EpochRecord, Record};
 use crate::control::{Address, FoundEpoch};
 use crate::id::{AppTerm, Epoch, ExecutorId};
 use crate::master::duties::TERMS_PER_APP;
@@ -55,8 +56,17 @@ fn an_app_master_keeps_the_epoch_that_it_has_found_and_the_term_that_committed_i
 
 /// An app that has copied a savepoint of epoch 3, and has not committed an epoch since.
 fn from_savepoint() -> Led {
+    from_savepoint_with(|_| {})
+}
+
+/// The same, after this change to the savepoint's record.
+fn from_savepoint_with(change: impl FnOnce(&mut EpochRecord)) -> Led {
     let mut old = Led::running();
     old.make_savepoint("one");
+    let bytes = old.store.get_mut("savepoints/one/record").expect("the savepoint is made");
+    let Ok(Record::Epoch(mut record)) = Record::decode(bytes) else { panic!("it is an epoch") };
+    change(&mut record);
+    *bytes = Record::Epoch(record).encode();
     let kept = old.store.into_iter().filter(|(name, _)| name.starts_with("savepoints/"));
     let store = kept.map(|(name, bytes)| (format!("/app-1/{name}"), bytes)).collect();
     let plan = AppPlan { from: Some("app-1/savepoints/one".into()), ..plan(1, None) };
@@ -77,6 +87,15 @@ fn the_epoch_of_a_savepoint_counts_for_no_version_of_the_app_that_starts_from_it
         assert_eq!(led.master.found(), FoundEpoch::default());
         assert_eq!(led.master.next_timeout(), None, "only its first epoch starts early");
     }
+}
+
+#[test]
+fn an_app_that_only_publishes_the_last_output_of_a_savepoint_finishes_with_its_epoch() {
+    let led = from_savepoint_with(|record| {
+        (record.finished, record.sinks_committed) = (true, Epoch(2));
+    });
+    assert_eq!(led.master.outcome(), Some(&Outcome::Finished { epoch: Epoch(3) }));
+    assert_eq!(led.master.committed_by_app(), Epoch(3));
 }
 
 #[test]
