@@ -12,9 +12,12 @@ use crate::effect::Effect;
 use crate::fault::Faults;
 use crate::id::TaskId;
 use crate::request::Level;
+use crate::time::Time;
 
 /// The most tasks that a notice names. It only counts the others.
 const NAMED_MAX: usize = 5;
+/// These words identify the warning about an epoch that is overdue.
+const OLD_AND_WAITS: &str = "s old and waits for";
 
 impl<F: Faults> AppMaster<F> {
     pub(super) fn notice_start(&self, record: Option<&EpochRecord>, out: &mut Vec<Effect>) {
@@ -55,6 +58,20 @@ impl<F: Faults> AppMaster<F> {
     }
 
     pub(super) fn notice_age(&self, aged: &Aged, out: &mut Vec<Effect>) {
+        notice(Level::Warning, self.describe_age(aged), out);
+    }
+
+    /// An earlier warning as it holds now. An overdue epoch gets older, may wait for other tasks,
+    /// and needs no warning once it has committed. Other warnings stay as they are.
+    pub(crate) fn current_warning(&self, warning: &str, now: Time) -> Option<String> {
+        if !(warning.starts_with("epoch ") && warning.contains(OLD_AND_WAITS)) {
+            return Some(warning.into());
+        }
+        let aged = self.run.as_ref()?.coordinator.overdue(now)?;
+        Some(self.describe_age(&aged))
+    }
+
+    fn describe_age(&self, aged: &Aged) -> String {
         let mut names: Vec<String> = aged
             .waiting
             .iter()
@@ -71,7 +88,6 @@ impl<F: Faults> AppMaster<F> {
         }
         let whom = if names.is_empty() { "the checkpoint store".into() } else { names.join(", ") };
         let (epoch, age) = (aged.epoch, aged.age.as_secs_f32());
-        let text = format!("{epoch} is {age:.1} s old and waits for {whom}");
-        notice(Level::Warning, text, out);
+        format!("{epoch} is {age:.1} {OLD_AND_WAITS} {whom}")
     }
 }

@@ -260,6 +260,11 @@ impl Coordinator {
         self.flights.front().map(|flight| self.age_of(flight, now))
     }
 
+    /// The same, but only after [`Step::Aged`] has reported this epoch.
+    pub(crate) fn overdue(&self, now: Time) -> Option<Aged> {
+        self.flights.front().filter(|flight| flight.aged).map(|flight| self.age_of(flight, now))
+    }
+
     /// How long ago the oldest epoch was started that is not committed.
     #[must_use]
     pub fn oldest_age(&self, now: Time) -> Option<Duration> {

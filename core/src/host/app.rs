@@ -476,7 +476,9 @@ impl<F: Faults> AppProcess<F> {
     /// Sends a report to every master.
     fn send_report(&mut self, now: Time, report: AppReport, out: &mut Vec<ProcessEffect>) {
         let records = self.app_master.committed_records();
-        let warning = self.trouble.as_ref().map(|(text, _)| text.clone());
+        let warning = self.trouble.as_ref().map(|(text, _)| text);
+        let warning = warning.and_then(|text| self.app_master.current_warning(text, now));
+        let warning = warning.as_deref().map(shortened);
         let trouble = shown(warning, self.app_master.last_failure(now).map(shortened));
         let (trouble, found) = (trouble.unwrap_or_default(), self.app_master.found());
         let message = ControlMessage::OriginReport { report, records, trouble, found };

@@ -1,5 +1,6 @@
 //! The app master with a model of the store.
 
+mod notices;
 mod parts;
 mod random;
 mod regions;

@@ -24,7 +24,7 @@ use crate::message::{
     Deployment, ErrorKind, Input, Message, Partition, PausedTask, TaskPhase, TaskReport,
     TaskSnapshot,
 };
-use crate::request::{Place, StoreRequest};
+use crate::request::{Level, Notice, Place, StoreRequest};
 use crate::task::QuarantineGroup;
 use crate::time::Time;
 
@@ -44,6 +44,7 @@ pub(super) struct Led {
     paused: BTreeMap<TaskId, Running>,
     started: BTreeSet<Epoch>,
     pub(super) said: Vec<Message>,
+    pub(super) warnings: Vec<String>,
     /// The executors take no part in this epoch and later ones.
     pub(super) mute_from: Epoch,
     /// What these tasks say in their snapshots, beside their partitions.
@@ -113,6 +114,7 @@ impl Led {
             paused,
             started: BTreeSet::new(),
             said: Vec::new(),
+            warnings: Vec::new(),
             mute_from: Epoch(u64::MAX),
             parts: BTreeMap::new(),
             broken: false,
@@ -238,6 +240,7 @@ impl Led {
                     ahead.extend(said.into_iter().map(input));
                     self.said.push(message);
                 }
+                Effect::Notice(Notice { level: Level::Warning, text }) => self.warnings.push(text),
                 _ => {}
             }
         }
