@@ -78,10 +78,10 @@ fn in_scaled(bug: Bug, known: u64) {
 bugs! {
     Fault, in_scaled;
     scale_unrecorded: ScaleUnrecorded, 1;
-    forget_parallelism: ForgetParallelism, 4;
+    forget_parallelism: ForgetParallelism, 0;
     work_behind_last_barrier: WorkBehindLastBarrier, 22;
     keep_any_task: KeepAnyTask, 10_202;
-    keep_old_names: KeepOldNames, 60;
+    keep_old_names: KeepOldNames, 131;
     stay_paused: StayPaused, 0;
     keep_clock_secret: KeepClockSecret, 0;
     keep_old_inputs: KeepOldInputs, 0;
