@@ -88,6 +88,6 @@ impl<F: Faults> AppMaster<F> {
         }
         let whom = if names.is_empty() { "the checkpoint store".into() } else { names.join(", ") };
         let (epoch, age) = (aged.epoch, aged.age.as_secs_f32());
-        format!("{epoch} is {age:.1} {OLD_AND_WAITS} {whom}")
+        format!("{epoch} is {age:.1} s old and waits for {whom}")
     }
 }
