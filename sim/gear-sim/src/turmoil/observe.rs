@@ -104,10 +104,18 @@ impl State {
     /// A client got an acknowledgement, which must never be forgotten. So the current leader has to
     /// know what was acknowledged.
     fn told(&mut self, now: Time) -> Result<(), String> {
-        match self.leader().and_then(|at| self.machines[at].node) {
+        match self.latest_leader() {
             Some(process) => self.leader_knows(now, process),
             None => Ok(()),
         }
+    }
+
+    /// The process of the acting leader, unless another one has led since. A paused process cannot
+    /// know that, and its gate may be open before it has made its next step.
+    pub(super) fn latest_leader(&self) -> Option<usize> {
+        let process = self.machines[self.leader()?].node?;
+        let Look::Node(look) = self.processes[process].look else { return None };
+        (!self.watch.leaders.is_superseded(look.term)).then_some(process)
     }
 
     /// Checks that an acting leader knows everything that was acknowledged.
