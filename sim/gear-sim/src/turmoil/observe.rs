@@ -104,18 +104,20 @@ impl State {
     /// A client got an acknowledgement, which must never be forgotten. So the current leader has to
     /// know what was acknowledged.
     fn told(&mut self, now: Time) -> Result<(), String> {
-        match self.latest_leader() {
-            Some(process) => self.leader_knows(now, process),
-            None => Ok(()),
+        let Some(process) = self.leader().and_then(|at| self.machines[at].node) else {
+            return Ok(());
+        };
+        // A paused process cannot know that another leader has come and gone since.
+        if self.is_superseded(process) && self.processes[process].gate.is_shut() {
+            return Ok(());
         }
+        self.leader_knows(now, process)
     }
 
-    /// The process of the acting leader, unless another one has led since. A paused process cannot
-    /// know that, and its gate may be open before it has made its next step.
-    pub(super) fn latest_leader(&self) -> Option<usize> {
-        let process = self.machines[self.leader()?].node?;
-        let Look::Node(look) = self.processes[process].look else { return None };
-        (!self.watch.leaders.is_superseded(look.term)).then_some(process)
+    /// True if a leader has acted in a later term than this node's.
+    pub(super) fn is_superseded(&self, process: usize) -> bool {
+        let look = self.processes[process].look;
+        matches!(look, Look::Node(look) if self.watch.leaders.is_superseded(look.term))
     }
 
     /// Checks that an acting leader knows everything that was acknowledged.

@@ -105,8 +105,13 @@ impl Stage<'_> {
 
     /// True if the leader knows all apps, and each has ended.
     fn all_done(&self) -> bool {
+        let Some(leader) = self.leader() else { return false };
         let state = &mut *self.shared.state.borrow_mut();
-        let Some(process) = state.latest_leader() else { return false };
+        let Some(process) = state.machines[leader].node else { return false };
+        // The healing opens the gate of a paused leader before that process makes its next step.
+        if state.is_superseded(process) {
+            return false;
+        }
         let subject = state.processes[process].subject.as_ref();
         let local = state.local(self.now(), process);
         let Some(known) = subject.and_then(|subject| subject.known(local)) else { return false };
