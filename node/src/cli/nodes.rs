@@ -59,10 +59,12 @@ pub(super) async fn list(client: &Client, mut out: Output<'_>) -> Result<(), Cli
     let nodes: Vec<NodeEntry> = client.get("/api/v1/nodes").await?;
     let warning = if out.json { String::new() } else { warning(client).await };
     let stale = staleness(client, out.json);
-    out.show(&nodes, || warning + &stale + &rows(&nodes))
+    let is_stale = !stale.is_empty();
+    out.show(&nodes, || warning + &stale + &rows(&nodes, is_stale))
 }
 
-pub(super) fn rows(nodes: &[NodeEntry]) -> String {
+/// The table of nodes. A stale list cannot call a worker lost: only a leader hears the workers.
+pub(super) fn rows(nodes: &[NodeEntry], is_stale: bool) -> String {
     let row = |node: &NodeEntry| {
         let master = match (node.leads, node.votes) {
             (true, _) => "leader",
@@ -74,6 +76,7 @@ pub(super) fn rows(nodes: &[NodeEntry]) -> String {
             Some(it) if it.drains && it.processes.is_empty() => "drained",
             Some(it) if it.drains => "draining",
             Some(it) if it.alive => "alive",
+            Some(_) if is_stale => "unknown",
             Some(_) => "lost",
         };
         let (slots, memory) = match &node.worker {

@@ -157,6 +157,20 @@ async fn tables_for_people_and_json_for_programs() {
 }
 
 #[tokio::test]
+async fn workers_are_not_called_lost_while_the_masters_have_no_leader() {
+    let double = Arc::new(Double::new(1));
+    let served = served(&double, Access::everybody());
+    for is_stale in [true, false] {
+        double.is_stale.store(is_stale, std::sync::atomic::Ordering::Relaxed);
+        for list in [&["nodes"][..], &["top", "--once"]] {
+            let text = ask(&served, list).await.expect("it is told");
+            assert!(!text.contains("lost"), "{list:?}: {text}");
+            assert_eq!(text.contains("unknown"), is_stale, "{list:?}: {text}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn every_list_says_that_it_may_be_out_of_date() {
     let double = Arc::new(Double::new(1));
     let served = served(&double, Access::everybody());

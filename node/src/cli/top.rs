@@ -88,12 +88,14 @@ async fn look(client: &Client) -> Result<(serde_json::Value, String), CliError> 
     let mut apps: Vec<AppSummary> = client.get("/api/v1/apps").await?;
     apps::keep_current(&mut apps);
     let leader = cluster.leader.as_deref().unwrap_or("none");
-    let mut text = warning(client).await + &staleness(client, false);
+    let warning = warning(client).await;
+    let stale = staleness(client, false);
+    let mut text = warning + &stale;
     text.push_str(&format!(
         "cluster {}, term {}, leader {leader}, {} of {} slots in use\n\n",
         cluster.cluster, cluster.term, cluster.used.slots, cluster.capacity.slots
     ));
-    text.push_str(&nodes::rows(&nodes));
+    text.push_str(&nodes::rows(&nodes, !stale.is_empty()));
     text.push('\n');
     text.push_str(&apps::rows(&apps));
     Ok((json!({ "cluster": cluster, "nodes": nodes, "apps": apps }), text))

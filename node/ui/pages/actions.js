@@ -172,7 +172,8 @@ function room({ node, worker }) {
     0,
   );
   const used = worker?.used.slots ?? 0;
-  if (used === 0) return "";
+  // Without a leader, the list does not say which workers are alive.
+  if (used === 0 || store.cluster?.stale) return "";
   const needs = `It needs ${several(used, "slot")}, and the other nodes have ${exact(free)} free`;
   return free >= used ? `${needs}.` : `${needs}: some of the processes will wait for room.`;
 }

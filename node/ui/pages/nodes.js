@@ -21,9 +21,18 @@ const STATES = [
   { word: "alive", state: "runs" },
 ];
 
+/**
+ * True if the node does not answer. Only a leader hears the workers, so without one gossip decides.
+ * @param {NodeEntry} node
+ */
+export function isLost({ suspected, worker }) {
+  return suspected || (worker?.alive === false && !store.cluster?.stale);
+}
+
 /** The place of a node's state in the list. @param {NodeEntry} node */
-function rank({ suspected, worker }) {
-  if (suspected || worker?.alive === false) return 0;
+function rank(node) {
+  const { worker } = node;
+  if (isLost(node)) return 0;
   return worker ? (worker.drains ? 1 : 3) : 2;
 }
 

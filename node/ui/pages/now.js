@@ -11,6 +11,7 @@ import { Table } from "../parts/table.js";
 import { when } from "../parts/when.js";
 import { FIGURES } from "./apps.js";
 import { IncidentList } from "./incidents.js";
+import { isLost } from "./nodes.js";
 
 /** @typedef {import("../base/types.js").AppSummary} AppSummary */
 /** @typedef {import("../graph/explain.js").State} State */
@@ -81,7 +82,7 @@ function look() {
   }
   found.push(...rejections(apps ?? []));
   for (const node of nodes ?? []) {
-    const lost = node.suspected || node.worker?.alive === false;
+    const lost = isLost(node);
     if (!lost && !node.worker?.drains) continue;
     found.push({
       key: `node ${node.node}`,

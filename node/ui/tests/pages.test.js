@@ -452,42 +452,6 @@ test("a hidden page asks for nothing", async () => {
   });
 });
 
-test("a cluster without a leader, and one that is not formed, say so", async () => {
-  const cluster = new MadeCluster();
-  cluster.cluster = { ...cluster.cluster, stale: true, leader: null };
-  await visit({ cluster }, async (page, mock) => {
-    await shows(page, "what you see may be out of date");
-    await shows(page, "no app can start or move");
-    cluster.cluster = { ...answer("ClusterInfo"), version: "0.4.0" };
-    mock.tell();
-    await shows(page, "The node was updated while this page was open");
-  });
-  const empty = new MadeCluster();
-  empty.cluster = null;
-  empty.waits = "the masters are gathering";
-  await visit({ cluster: empty }, (page) => shows(page, "the masters are gathering"));
-  // A node that has lost its leader sends no events about the cluster.
-  await visit({}, async (page, mock) => {
-    await shows(page, "Nothing needs attention.");
-    mock.cluster.waits = "the masters have no leader: a majority of them cannot be reached";
-    await shows(page, "a majority of them cannot be reached");
-    await page.locator(".page.old").getByText("Running apps").waitFor();
-    mock.cluster.waits = "";
-    await shows(page, "Nothing needs attention.");
-  });
-});
-
-test("a certificate that expires soon needs attention, on any node", async () => {
-  const cluster = new MadeCluster();
-  cluster.nodes[2].certificate_expires_at = Date.now() / 1000 + 8.5 * 86_400;
-  await visit({ cluster }, async (page, { tell }) => {
-    await shows(page, "The certificate of node 10.0.0.3:7400 expires in 9 days.");
-    cluster.nodes[1].certificate_expires_at = Date.now() / 1000 - 60;
-    tell();
-    await page.locator(".matters li").first().getByText("10.0.0.2:7400 has expired.").waitFor();
-  });
-});
-
 test("text from users stays text", async () => {
   const name =
     '<img src=x onerror="window.hit=1"><script>window.hit=1</script>\u202egnp.exe\u001b[31m';

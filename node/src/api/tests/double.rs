@@ -140,6 +140,7 @@ impl Double {
     }
 
     fn cluster(&self) -> ClusterStatus {
+        let stale = self.is_stale.load(Ordering::Relaxed);
         let worker = WorkerStatus {
             incarnation: Incarnation(1),
             address: Address("127.0.0.1:7400".into()),
@@ -147,14 +148,15 @@ impl Double {
             used: Resources { slots: 1, memory: 1 << 20 },
             labels: [("zone".to_owned(), "a".to_owned())].into(),
             drains: false,
-            alive: true,
+            // As in a real master, only the answer of a leader calls a worker alive.
+            alive: !stale,
             processes: BTreeMap::new(),
         };
         let drained = self.drained.lock().expect("not poisoned").clone();
         let drained =
             drained.into_iter().map(|it| (it, WorkerStatus { drains: true, ..worker.clone() }));
         ClusterStatus {
-            stale: self.is_stale.load(Ordering::Relaxed),
+            stale,
             leader: Some(NodeId(1)),
             term: MasterTerm(3),
             voters: self.voters.lock().expect("not poisoned").clone(),
