@@ -59,6 +59,12 @@ pub trait SourceConnector: Send + Sync + 'static {
         true
     }
 
+    /// How the records of its partitions are ordered by event time. The engine decides by this
+    /// which partition is read first, and whether one that is far ahead waits for the others.
+    fn time_order(&self) -> TimeOrder {
+        TimeOrder::Stream
+    }
+
     /// How the input has changed since these partitions were read to their ends, at the time
     /// `finished`: the end of a sentence, for the user. `None` if it has not changed, or if the
     /// source cannot know that. Called when a job that has finished is started again, and at the
@@ -98,6 +104,77 @@ pub trait SourceConnector: Send + Sync + 'static {
     fn total_bytes(&self, files: &mut dyn Files) -> Option<u64> {
         let _ = files;
         None
+    }
+}
+
+/// How the records of a source's partitions are ordered by event time. It has no effect on a stream
+/// without watermarks, or in processing time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TimeOrder {
+    /// All partitions are read side by side, like those of a Kafka topic. If the job runs short of
+    /// memory, those that are ahead in event time wait: see [`Source::set_order`].
+    #[default]
+    Stream,
+    /// Each partition is in the order of its time, within the bound that the job has declared, like
+    /// a log. The partitions may begin at any time, and may overlap. The engine asks
+    /// [`Source::probe`] where each begins, and has the earliest read first. So windows close while
+    /// other partitions are still unread. Partitions wait like those of a stream.
+    Sorted,
+    /// Nothing is known about the order, as for a file that is sorted by key. A partition that has
+    /// not been begun holds the watermark back. The source reads in an order of its own and never
+    /// waits: the engine calls neither [`Source::probe`] nor [`Source::set_order`].
+    Any,
+}
+
+/// Takes the sample records of [`Source::probe`].
+pub trait Samples<T: Record> {
+    /// Takes a record as [`Source::current`] would return it. `place` is 0 for the records that
+    /// follow the partition's position without a gap, and grows with each jump to a further place.
+    ///
+    /// Returns true if the engine wants the next record from this place too. It wants a few dozen,
+    /// and more if the job filters most records out before it looks at their time.
+    fn take(&mut self, place: u32, meta: Meta, record: T::View<'_>) -> bool;
+}
+
+/// What [`Source::probe`] has done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Probed {
+    /// It has given all samples, or none if the partition has no record now.
+    Done,
+    /// It has to wait, for example for a server. The engine asks for the same partition again, at
+    /// this time or when woken, and calls [`Source::advance`] only after that. The samples so far
+    /// count: continue behind them.
+    Later(Time),
+    /// The partition cannot be probed: it is a pipe, or reading has failed. The samples so far do
+    /// not count. The partition holds the watermark back until it has had a record.
+    Unknown,
+}
+
+/// Which partitions a source reads next: see [`Source::set_order`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReadOrder<'a> {
+    /// Numbers of partitions, the one with the lowest watermark first. Usually these are only a few
+    /// of the task's partitions. The list can be empty.
+    pub partitions: &'a [u32],
+    /// True if all other partitions are paused. If false, the source reads them as it likes
+    /// whenever those of the list have no record ready.
+    pub pauses_others: bool,
+}
+
+impl<'a> ReadOrder<'a> {
+    /// These partitions come first, and none is paused.
+    #[must_use]
+    pub const fn first(partitions: &'a [u32]) -> Self {
+        Self { partitions, pauses_others: false }
+    }
+
+    /// All partitions but these are paused.
+    #[must_use]
+    pub const fn only(partitions: &'a [u32]) -> Self {
+        Self { partitions, pauses_others: true }
     }
 }
 
@@ -169,6 +246,58 @@ pub trait Source: Send + 'static {
     fn is_read_once(&self, partition: u32) -> bool {
         let _ = partition;
         true
+    }
+
+    /// Gives sample records of a partition, from which the engine learns at which event time the
+    /// partition begins, and whether it is in the order of its time. No position changes, and
+    /// nothing counts as read: [`Self::advance`] yields the same records later.
+    ///
+    /// Called only for [`TimeOrder::Sorted`], for one partition after the other: after
+    /// [`Self::open`] and before the first [`Self::advance`]. A partition that is done, or whose
+    /// event time is known from an epoch, is left out. So is one that the source finds later.
+    ///
+    /// Begin at the partition's position, with place 0, and give one record after the other until
+    /// [`Samples::take`] returns false. If the format can be entered in the middle, do the same at
+    /// about four further places that are spread evenly over the rest, the last one shortly before
+    /// the end of the partition.
+    ///
+    /// - Give records in the order of the partition, and none twice. Leave out a place that the
+    ///   samples have passed already.
+    /// - Give only records of this partition, and leave out what is malformed.
+    /// - A task can have thousands of partitions, so read little: a few KiB at first, and at most
+    ///   about 256 KiB at one place. Then go to the next place, even if the engine wants more.
+    /// - Report no error and no notice. Return [`Probed::Unknown`]: reading meets the same fault.
+    fn probe(
+        &mut self,
+        partition: u32,
+        samples: &mut dyn Samples<Self::Out>,
+        cx: &mut SourceContext<'_>,
+    ) -> Probed {
+        let _ = (partition, samples, cx);
+        Probed::Unknown
+    }
+
+    /// Says which partitions to read from now on. It holds until the next call; before the first,
+    /// the source reads as it likes. Return true if the source follows such orders. One that
+    /// returns false can only wait as a whole: the engine does not call [`Self::advance`] then.
+    ///
+    /// Take records from the first partition of the list that has some ready. The source may first
+    /// finish the chunk or batch that it is in, so a reader of files changes the file when it fills
+    /// its buffer. Skip numbers of partitions that have ended. A [`TimeOrder::Stream`] gets an
+    /// empty list unless partitions are paused, and may read those of a list side by side.
+    ///
+    /// If [`ReadOrder::pauses_others`] is set and no partition of the list has a record, return
+    /// [`Advance::Wait`]; never [`Advance::End`] while a paused partition has not ended. Go on
+    /// looking for new partitions. The engine sees to it that a paused partition does not become
+    /// idle, and that an idle one is not paused.
+    ///
+    /// The engine calls this between two calls of [`Self::advance`], when the order has changed.
+    /// That can be every few hundred records. So only note the order, in a time that does not
+    /// depend on the number of the task's partitions, and keep what was fetched for a paused one.
+    /// [`Self::current`] and [`Self::positions`] must return what they did before.
+    fn set_order(&mut self, order: ReadOrder<'_>) -> bool {
+        let _ = order;
+        false
     }
 
     /// Moves to the next record.
