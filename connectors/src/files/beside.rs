@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use gear_core::api::{FileInfo, Files};
 use gear_core::time::Time;
 
-use super::discovery::{Known, UNKNOWN, WasRead, of_path};
-use super::identity::{file_system, identity};
+use super::discovery::{Known, UNKNOWN, WasRead};
+use super::position::{Fact, had_number, of_path};
 use super::rotation::{
-    Age, Folders, Log, LogFile, MARKS, is_written_after, mark_of, numbered, uncompressed,
+    Age, Folders, Log, LogFile, is_written_after, mark_of, numbered, uncompressed,
 };
 use crate::hdfs::is_hdfs;
 
@@ -39,23 +39,6 @@ struct OldFiles {
     unread: BTreeSet<u64>,
 }
 
-/// Marks a path such as `app.1.log` beside `app.log`. Its partition ends if another file gets this
-/// name, unless that file turns out to be a log.
-pub(super) fn beside(path: &str) -> u64 {
-    of_path(path).rotate_left(1)
-}
-
-/// Stands for a log, given as a hash, whose old files get this mark and a number before their
-/// extension.
-pub(super) const fn renumbered(log: u64, mark: char) -> u64 {
-    log.rotate_left(2) ^ mark as u64
-}
-
-/// Stands for a file that has had a number before its extension, in addition to its identity.
-const fn had_number(file: u64) -> u64 {
-    identity(!file, file_system(file))
-}
-
 impl Known {
     /// Who reads the new files that have a number before their extension, if their logs are there.
     /// The keys are the identities of the files.
@@ -70,8 +53,9 @@ impl Known {
         self.note_renumbered(found, is_listed, now);
         let is_known = |file: &FileInfo| self.identities.contains_key(&file.identity);
         let is_beside = |file: &FileInfo, log: &str| {
-            let has_log = is_listed.contains(&of_path(log)) || self.paths.contains(&of_path(log));
-            has_log || self.paths.contains(&beside(&file.path))
+            let has_log = is_listed.contains(&of_path(log))
+                || self.paths.has(of_path(log), Fact::HasPartition);
+            has_log || self.paths.has(of_path(&file.path), Fact::BesideLog)
         };
         let new = found.iter().filter(|file| !is_hdfs(&file.path) && self.is_news(file));
         let new = new.filter_map(|file| Some((file, numbered(&file.path)?)));
@@ -118,7 +102,7 @@ impl Known {
         for file in found.iter().filter(|file| !is_hdfs(&file.path)) {
             let Some((log, _)) = numbered(&file.path) else { continue };
             let log = of_path(&log);
-            let has_partition = self.paths.contains(&log);
+            let has_partition = self.paths.has(log, Fact::HasPartition);
             if !has_partition && !is_listed.contains(&log) {
                 continue;
             }
@@ -134,12 +118,9 @@ impl Known {
         for file in found.iter().filter(|file| self.identities.contains_key(&file.identity)) {
             logs.remove(&of_path(&file.path));
         }
-        self.paths.extend(logs.into_iter().map(|(log, mark)| renumbered(log, mark)));
-    }
-
-    /// Which mark rotations of a log, given as a hash, put before the numbers of its old files.
-    pub(super) fn mark_of_log(&self, log: u64) -> Option<char> {
-        MARKS.into_iter().find(|mark| self.paths.contains(&renumbered(log, *mark)))
+        for (log, mark) in logs {
+            self.paths.insert(log, Fact::Renumbered(mark));
+        }
     }
 
     /// The files beside a log that have this mark before their numbers.
@@ -171,8 +152,8 @@ impl Known {
         };
         let unread = alike[from..].iter().filter(|log| is_sure && is_in_time(log));
         let unread = unread.map(|log| log.file.identity).collect();
-        let is_own = |mark: &char| self.paths.contains(&renumbered(of_path(path), *mark));
-        let are_own = if MARKS.iter().any(is_own) {
+        let is_own = |mark: &char| self.paths.has(of_path(path), Fact::Renumbered(*mark));
+        let are_own = if self.paths.mark(of_path(path)).is_some() {
             mark.as_ref().is_some_and(is_own)
         } else {
             mark.is_some() && mark == log.compressed_mark()
@@ -188,7 +169,7 @@ impl Known {
         here: Option<bool>,
         old: &OldFiles,
     ) -> Option<Owner> {
-        let has_partition = self.paths.contains(&of_path(log));
+        let has_partition = self.paths.has(of_path(log), Fact::HasPartition);
         if uncompressed(&file.path).is_some() {
             return has_partition.then_some(Owner::Log);
         }
@@ -196,13 +177,13 @@ impl Known {
             let is_unread = old.unread.contains(&file.identity);
             return Some(if is_unread { Owner::Log } else { Owner::InDoubt });
         }
-        let is_new_name = !self.paths.contains(&of_path(&file.path));
+        let is_new_name = !self.paths.has(of_path(&file.path), Fact::HasPartition);
         match here {
             Some(_) if old.are_dated && is_new_name => None,
             Some(_) => Some(Owner::Itself),
             // The partition of this name may go on with the file.
             None => {
-                let is_apart = is_new_name || self.paths.contains(&beside(&file.path));
+                let is_apart = is_new_name || self.paths.has(of_path(&file.path), Fact::BesideLog);
                 is_apart.then_some(Owner::Itself)
             }
         }

@@ -6,11 +6,9 @@ use gear_core::api::source::SourceContext;
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::IoError;
 
-use super::follow::{Place, bytes_at, is_at, look};
-use super::lines::Line;
-use super::partition::{Asked, Part, TAIL_BYTES};
-use super::reader::FilesReader;
+use super::follow::{Following, Place, bytes_at, is_at, look};
 use super::rotation::{Log, LogFile};
+use super::tail::{Asked, TAIL_BYTES, Tail};
 use crate::faults::Faults;
 
 /// How many bytes at the beginning of a log are compared with those of its copy.
@@ -57,7 +55,7 @@ fn pieces(path: &str, offset: u64, files: &mut dyn Files) -> Result<[Vec<u8>; 2]
     Ok([bytes_at(path, 0, BEGINNING_BYTES, files)?, last])
 }
 
-impl Part {
+impl Tail {
     /// True if a file with the name of the current one, which is gone, may be a copy of it that has
     /// grown. `rsync` replaces a log like this. `unfinished` is the length of a last line that has
     /// no end yet.
@@ -67,10 +65,10 @@ impl Part {
         unfinished: usize,
         files: &mut dyn Files,
     ) -> bool {
-        if self.at != file.path || self.tail.len() != TAIL_BYTES {
+        if self.cursor.at != file.path || self.last_bytes.len() != TAIL_BYTES {
             return false;
         }
-        let len = self.offset + unfinished as u64;
+        let len = self.cursor.offset + unfinished as u64;
         // A copy of the same length can be a report that is written again and again. But if nothing
         // was written, its file system has only given the file another inode.
         file.len > len || file.len == len && self.is_untouched(file, files)
@@ -89,36 +87,35 @@ impl Part {
         log: &LogFile,
         files: &mut dyn Files,
     ) -> Result<bool, IoError> {
-        let old = pieces(&self.at, self.offset, files)?;
+        let old = pieces(&self.cursor.at, self.cursor.offset, files)?;
         let is_copy = self.is_in(log, files)?;
         // If there are many files, the old one may have been closed before.
         let is_closed = old.iter().all(Vec::is_empty);
-        Ok(is_copy && (is_closed || pieces(&log.file.path, self.offset, files)? == old))
+        Ok(is_copy && (is_closed || pieces(&log.file.path, self.cursor.offset, files)? == old))
     }
 }
 
-impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
+impl<F: Faults> Following<'_, F> {
     /// False if a followed file, of which nothing has been read, was copied and truncated. Then the
     /// lines that it had are in the copy.
     pub(super) fn is_not_copied(
         &mut self,
-        number: usize,
         here: &FileInfo,
         cx: &mut SourceContext<'_>,
     ) -> Result<bool, IoError> {
-        let asked = self.asked(number, Some(here));
-        let (place, _) = self.place(number, Some(here), cx)?;
+        let asked = self.asked(Some(here));
+        let (place, _) = self.place(Some(here), cx)?;
         if !matches!(place, Place::In(log, _) if log.file.identity == here.identity) {
             // The reader now looks for the place where it goes on. This is the same question, so
             // the same list of the folder answers it.
-            self.parts[number].missed = Some(asked);
+            self.tail.missed = Some(asked);
             return Ok(false);
         }
         // The copy may be younger than the list of its folder. A log that has not been rotated yet
         // does not wait for the next list if it has lines.
-        let before = self.parts[number].before.as_ref();
+        let before = self.tail.before.as_ref();
         let may_be_copied = here.len == 0 || before.is_some_and(|it| !it.is_empty());
-        self.settle(number, asked, !may_be_copied)?;
+        self.settle(asked, !may_be_copied)?;
         Ok(true)
     }
 
@@ -126,11 +123,10 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// Then its name has another file or no file, and the next list shows where the log is.
     pub(super) fn check_not_renamed(
         &mut self,
-        number: usize,
         here: Option<&FileInfo>,
         cx: &mut SourceContext<'_>,
     ) -> Result<(), IoError> {
-        let identity = self.parts[number].identity;
+        let identity = self.tail.cursor.identity;
         let Some(here) = here.filter(|here| identity == Some(here.identity)) else {
             return Ok(());
         };
@@ -140,7 +136,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         }
         // This is a new question, which the present list cannot answer.
         let asked = Asked { lists: self.folders.lists(), here: now };
-        self.settle(number, asked, false)
+        self.settle(asked, false)
     }
 
     /// True if a partition has just read what may be a copy of a log that is still to be truncated.
@@ -148,19 +144,19 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// lines, so the partition only waits, and skips nothing.
     pub(super) fn may_be_truncated(
         &mut self,
-        number: usize,
         log: &Log,
         cx: &mut SourceContext<'_>,
     ) -> Result<bool, IoError> {
-        let part = &mut self.parts[number];
-        let is_recent = cx.now.since(part.heard) < TRUNCATED_WITHIN;
+        let tail = &mut *self.tail;
+        let is_recent = cx.now.since(tail.last_data_at) < TRUNCATED_WITHIN;
         match &log.files[..] {
-            [.., copy, here] if is_recent && here.file.path == part.path => Ok(part.tail.len()
-                == TAIL_BYTES
-                && part.identity == Some(copy.file.identity)
-                && !copy.is_compressed
-                && part.is_in(here, cx.files)?
-                && !is_younger(&here.file, copy, cx.files)?),
+            [.., copy, here] if is_recent && here.file.path == tail.cursor.path => {
+                Ok(tail.last_bytes.len() == TAIL_BYTES
+                    && tail.cursor.identity == Some(copy.file.identity)
+                    && !copy.is_compressed
+                    && tail.is_in(here, cx.files)?
+                    && !is_younger(&here.file, copy, cx.files)?)
+            }
             _ => Ok(false),
         }
     }

@@ -6,21 +6,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use gear_core::api::source::{WHOLE_SOURCE, growing, grows};
-use gear_core::api::{FileInfo, Files, Key, Ref};
+use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::Time;
 use serde::{Deserialize, Serialize};
 
-use super::beside::{Owner, beside, renumbered};
+use super::beside::Owner;
 use super::copied::is_foreign;
 use super::identity::{self, earlier, elsewhere, file_system, is_of};
 use super::outputs::leave_out;
 use super::partition::{ONCE, name};
 use super::patterns::Patterns;
+use super::position::{Fact, PathFacts, of_path};
 use super::reconcile::Follower;
 use super::rotation::{
-    Age, Folders, MARKS, compressed, is_one_of_log, is_written_after, numbered, plain, rotated,
+    Age, Folders, compressed, is_one_of_log, is_written_after, numbered, plain, rotated,
     uncompressed,
 };
 use crate::hdfs::is_hdfs;
@@ -34,20 +34,10 @@ const LISTED_PER_SECOND: usize = 10_000;
 const LIST_POLL: Duration = Duration::from_millis(50);
 /// A file that has been gone for this long does not come back under another name.
 pub(super) const GONE_FOR: Duration = Duration::from_secs(600);
-/// The format of a position: version, how many paths there are, the paths, and the identities.
-const POSITION_VERSION: u8 = 3;
-/// The format if files are remembered that have no partition: version, the length of the first
-/// format, the same numbers, and these files with `postcard`. The followers of logs are among them.
-const POSITION_VERSION_READ: u8 = 4;
-/// The same two formats with the identities of earlier versions of Gear.
-const POSITION_VERSION_BEFORE: u8 = 1;
-const POSITION_VERSION_READ_BEFORE: u8 = 2;
 /// When a file was seen last, if another process saw it.
 pub(super) const UNKNOWN: Time = Time::MAX;
 /// Only files that are still missing have a lower identity.
 pub(super) const IDENTITY_MIN: u64 = 1 << 32;
-/// Digits of a number in the name of the partition.
-const DIGITS: usize = 16;
 
 /// How far a file was read that has no partition any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,8 +77,8 @@ impl New {
 /// The files that have been found, as hashes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Known {
-    /// The paths that have a partition, and the marks of some of them.
-    pub(super) paths: BTreeSet<u64>,
+    /// Which paths have a partition, and of what kind.
+    pub(super) paths: PathFacts,
     /// The identities of all files, and when each was seen last. Files with a number before their
     /// extension have another entry beside that.
     pub(super) identities: BTreeMap<u64, Time>,
@@ -104,98 +94,12 @@ pub(crate) struct Known {
     pub(super) late: bool,
 }
 
-/// Hashes a path, however a list of files writes it.
-pub(super) fn of_path(path: &str) -> u64 {
-    <Ref<str> as Key>::hash(&plain(path), 0)
-}
-
-/// Marks a path whose partitions have one file each.
-fn mark(path: &str) -> u64 {
-    !of_path(path)
-}
-
 impl Known {
-    /// Reads the name of the partition that stands for later files. `None` for any other name.
-    pub(crate) fn parse(name: &str) -> Option<Self> {
-        let (group, paths) = grows(name)?;
-        let digits = group.strip_prefix(WHOLE_SOURCE)?;
-        let number = |at| u64::from_str_radix(digits.get(at..at + DIGITS)?, 16).ok();
-        let numbers: Option<Vec<u64>> = (0..digits.len()).step_by(DIGITS).map(number).collect();
-        Self::of(numbers?, paths as usize)
-    }
-
-    fn of(mut numbers: Vec<u64>, paths: usize) -> Option<Self> {
-        let identities =
-            if paths <= numbers.len() { numbers.split_off(paths) } else { return None };
-        let identities = identities.into_iter().map(|identity| (identity, UNKNOWN)).collect();
-        Some(Self { paths: numbers.into_iter().collect(), identities, ..Self::default() })
-    }
-
-    /// The name of the partition that stands for the files which appear after these.
-    pub(crate) fn name(&self) -> String {
-        let numbers = self.paths.iter().chain(self.identities.keys());
-        let digits: String = numbers.map(|number| format!("{number:0DIGITS$x}")).collect();
-        growing(&format!("{WHOLE_SOURCE}{digits}"), self.paths.len() as u32)
-    }
-
-    /// The name of the partition as soon as it has a position.
-    pub(crate) fn short_name() -> String {
-        growing(&WHOLE_SOURCE.to_string(), 0)
-    }
-
-    pub(crate) fn position(&self) -> Vec<u8> {
-        let identities =
-            self.identities.keys().filter(|identity| !self.read.contains_key(identity));
-        let numbers: Vec<u64> = self.paths.iter().chain(identities).copied().collect();
-        let followers = self.saved_followers();
-        let mut position = vec![POSITION_VERSION];
-        if !self.read.is_empty() || !followers.is_empty() {
-            position[0] = POSITION_VERSION_READ;
-            position.extend_from_slice(&(numbers.len() as u64).to_le_bytes());
-        }
-        position.extend_from_slice(&(self.paths.len() as u64).to_le_bytes());
-        numbers.iter().for_each(|number| position.extend_from_slice(&number.to_le_bytes()));
-        for (identity, read) in self.read.iter().chain(&followers) {
-            // A hash is shorter without the encoding of numbers.
-            let entry = (identity.to_le_bytes(), read);
-            position = postcard::to_extend(&entry, position).expect("it is a few numbers");
-        }
-        position
-    }
-
-    /// False if these bytes are not what [`Self::position`] returned.
-    pub(crate) fn set_position(&mut self, bytes: &[u8]) -> bool {
-        Self::of_position(bytes).map(|known| *self = known).is_some()
-    }
-
-    fn of_position(bytes: &[u8]) -> Option<Self> {
-        let (version, rest) = bytes.split_first()?;
-        let (numbers, mut read) = match *version {
-            POSITION_VERSION | POSITION_VERSION_BEFORE => (rest, &[][..]),
-            POSITION_VERSION_READ | POSITION_VERSION_READ_BEFORE => {
-                let (count, rest) = rest.split_first_chunk()?;
-                let count = usize::try_from(u64::from_le_bytes(*count)).ok()?;
-                rest.split_at_checked(count.checked_add(1)?.checked_mul(size_of::<u64>())?)?
-            }
-            _ => return None,
-        };
-        let (numbers, odd) = numbers.as_chunks();
-        let mut numbers = numbers.iter().map(|number| u64::from_le_bytes(*number));
-        let paths = numbers.next().filter(|_| odd.is_empty())?;
-        let mut known = Self::of(numbers.collect(), usize::try_from(paths).ok()?)?;
-        while !read.is_empty() {
-            let ((identity, entry), rest) = postcard::take_from_bytes(read).ok()?;
-            let identity = u64::from_le_bytes(identity);
-            known.identities.insert(identity, UNKNOWN);
-            known.read.insert(identity, entry);
-            read = rest;
-        }
-        Some(known)
-    }
-
     /// Adds files that other partitions read.
     pub(crate) fn add_paths<'a>(&mut self, paths: impl IntoIterator<Item = &'a str>) {
-        self.paths.extend(paths.into_iter().map(of_path));
+        for path in paths {
+            self.paths.insert(of_path(path), Fact::HasPartition);
+        }
     }
 
     /// Forgets which files were found, for a seeded bug.
@@ -205,7 +109,8 @@ impl Known {
 
     /// True if this path has a partition that reads every file of this name.
     fn has(&self, path: &str) -> bool {
-        self.paths.contains(&of_path(path)) && !self.paths.contains(&mark(path))
+        let path = of_path(path);
+        self.paths.has(path, Fact::HasPartition) && !self.paths.has(path, Fact::OneFileEach)
     }
 
     /// True if a partition has read this file, or will do so: the last list was not the first one
@@ -237,10 +142,7 @@ impl Known {
 
     fn forget_path(&mut self, path: &str) {
         let log = of_path(path);
-        let marks = MARKS.map(|mark| renumbered(log, mark));
-        for number in [log, mark(path), beside(path)].iter().chain(&marks) {
-            self.paths.remove(number);
-        }
+        self.paths.forget(log);
         self.followers.remove(&log);
     }
 
@@ -257,7 +159,8 @@ impl Known {
     /// The partition of this path ends. `read` says how far it has read its file, if that is there.
     pub(crate) fn end(&mut self, path: &str, read: Option<(u64, WasRead)>) {
         // If another file has a name such as `app.1.log` now, it has another partition.
-        if read.is_some() || !self.paths.contains(&beside(path)) || !self.is_listed(path) {
+        let is_beside_log = self.paths.has(of_path(path), Fact::BesideLog);
+        if read.is_some() || !is_beside_log || !self.is_listed(path) {
             self.forget_path(path);
         }
         self.read.extend(read.filter(|(identity, _)| self.identities.contains_key(identity)));
@@ -356,7 +259,7 @@ impl Known {
             }
             let is_there = |path: &str| {
                 let path = of_path(path);
-                is_listed.contains(&path) || self.paths.contains(&path)
+                is_listed.contains(&path) || self.paths.has(path, Fact::HasPartition)
             };
             let was_there = |path: &str| self.listed.contains(&of_path(path));
             let before = uncompressed(&file.path);
@@ -425,7 +328,8 @@ impl Known {
         self.add_paths(new.iter().map(|new| new.file.path.as_str()));
         for New { file, .. } in new.iter().filter(|new| new.is_alone) {
             let is_numbered = numbered(&file.path).is_some();
-            self.paths.insert(if is_numbered { beside(&file.path) } else { mark(&file.path) });
+            let fact = if is_numbered { Fact::BesideLog } else { Fact::OneFileEach };
+            self.paths.insert(of_path(&file.path), fact);
         }
         self.listed = is_listed;
         self.identities.retain(|_, seen| {
@@ -457,11 +361,23 @@ impl Known {
     }
 }
 
+/// The partition that stands for the files that appear later.
+#[derive(Debug)]
+pub(crate) struct Discovery {
+    pub(super) known: Known,
+    pub(super) lister: Lister,
+    pub(super) done: bool,
+}
+
+impl Discovery {
+    pub(super) const fn new(known: Known) -> Self {
+        Self { known, lister: Lister::new(), done: false }
+    }
+}
+
 /// Lists the patterns of a source now and then.
 #[derive(Debug)]
-pub(super) struct Discovery {
-    /// The number of the partition that stands for later files.
-    pub(super) number: usize,
+pub(super) struct Lister {
     /// When to list next.
     at: Time,
     is_first: bool,
@@ -473,10 +389,10 @@ pub(super) struct Discovery {
     next: usize,
 }
 
-impl Discovery {
-    pub(super) const fn new(number: usize) -> Self {
+impl Lister {
+    const fn new() -> Self {
         let found = (Vec::new(), String::new());
-        Self { number, at: Time::ZERO, is_first: true, trouble: String::new(), found, next: 0 }
+        Self { at: Time::ZERO, is_first: true, trouble: String::new(), found, next: 0 }
     }
 
     /// True if [`Self::list`] has returned the files that were there at the start.

@@ -9,9 +9,9 @@ use gear_core::effect::{IoError, IoErrorKind};
 use super::coded::{Coded, CodedError, Piece};
 use super::follow::{bytes_at, is_at, look};
 use super::kind::{Encoding, marked};
-use super::partition::Part;
 use super::records::Framing;
 use super::rotation::LogFile;
+use super::tail::Tail;
 
 /// A fingerprint stands for at most this many bytes.
 pub(super) const FINGERPRINT_BYTES: u16 = 1_024;
@@ -99,11 +99,12 @@ pub(crate) struct Search {
     now: Option<(u64, Coded, Vec<u8>)>,
 }
 
-impl Part {
+impl Tail {
     /// True if the open file still has what was read before the offset.
     pub(super) fn is_as_read(&self, files: &mut dyn Files) -> Result<bool, IoError> {
-        let len = self.tail.len();
-        Ok(bytes_at(&self.at, self.offset - len as u64, len, files)? == self.tail)
+        let len = self.last_bytes.len();
+        Ok(bytes_at(&self.cursor.at, self.cursor.offset - len as u64, len, files)?
+            == self.last_bytes)
     }
 
     /// False if the open file has another beginning than the one that was read, so that the reader
@@ -111,16 +112,16 @@ impl Part {
     /// header. Or it is another file: open files are known by their paths, which rotations pass on.
     pub(super) fn begins_as_read(&mut self, files: &mut dyn Files) -> Result<bool, IoError> {
         // A file that was removed can be read only as long as it stays open.
-        self.is_changed = !self.is_coded
-            && !self.fingerprint.is_of(&self.at, files)?
-            && look(&self.at, files)?.is_some();
+        self.is_changed = !self.cursor.is_coded
+            && !self.fingerprint.is_of(&self.cursor.at, files)?
+            && look(&self.cursor.at, files)?.is_some();
         Ok(!self.is_changed)
     }
 
     /// Takes the present beginning of a file that has turned out to be the partition's after all.
     pub(super) fn renew_fingerprint(&mut self, files: &mut dyn Files) -> Result<(), IoError> {
         if self.is_changed {
-            self.fingerprint = Fingerprint::read(&self.at, self.offset, files)?;
+            self.fingerprint = Fingerprint::read(&self.cursor.at, self.cursor.offset, files)?;
         }
         self.is_changed = false;
         Ok(())
@@ -128,21 +129,26 @@ impl Part {
 
     /// The offset in the text of a compressed copy, which has no byte-order mark.
     pub(super) fn offset_in_text(&self) -> u64 {
-        self.offset.saturating_sub(if self.is_coded { 0 } else { self.fingerprint.mark.into() })
+        self.cursor.offset.saturating_sub(if self.cursor.is_coded {
+            0
+        } else {
+            self.fingerprint.mark.into()
+        })
     }
 
     /// True if a file has what was read before the offset, which is known. To expand a large file
     /// takes several calls; until then the error says that the file is unavailable.
     pub(super) fn is_in(&mut self, log: &LogFile, files: &mut dyn Files) -> Result<bool, IoError> {
-        let (path, len) = (&log.file.path, self.tail.len());
+        let (path, len) = (&log.file.path, self.last_bytes.len());
         if !is_at(&log.file, files)? {
             return Ok(false);
         }
         if !log.is_compressed {
-            let has_tail = bytes_at(path, self.offset - len as u64, len, files)? == self.tail;
+            let has_tail =
+                bytes_at(path, self.cursor.offset - len as u64, len, files)? == self.last_bytes;
             return Ok(has_tail && self.fingerprint.is_of(path, files)?);
         }
-        let (from, offset) = (self.offset_in_text().saturating_sub(len as u64), self.offset);
+        let (from, offset) = (self.offset_in_text().saturating_sub(len as u64), self.cursor.offset);
         let identity = log.file.identity;
         self.search.take_if(|search| search.offset != offset);
         let search = self.search.get_or_insert_default();
@@ -168,7 +174,7 @@ impl Part {
                 _ => is_it = false,
             }
         }
-        is_it = is_it && text.starts_with(&self.tail);
+        is_it = is_it && text.starts_with(&self.last_bytes);
         if !is_it {
             search.others.push((identity, log.file.len));
         }

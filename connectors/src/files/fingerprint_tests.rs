@@ -7,10 +7,10 @@ use gear_core::api::source::{Source, SourceConnector};
 use gear_core::message::Partition;
 
 use super::coded_tests::gzip;
-use super::partition::Part;
 use super::rotation::LogFile;
 use super::rotation_tests::{LOG, ROTATION, Rotation, lines, more, sorted, start};
 use super::source_tests::{cx, saved};
+use super::tail::Tail;
 use super::{PASSED_PER_TURN, source};
 use crate::model::ModelDisk;
 
@@ -163,9 +163,9 @@ fn the_search_in_a_compressed_file_survives_other_files_and_an_outage() {
         LogFile::named(disk.stat(name).unwrap())
     };
     let (own, other) = (compressed("own.gz", &long), compressed("other.gz", "other\n"));
-    let mut part = Part::new("log#0-", "log", 0, None);
+    let mut part = Tail::new("log#0-", "log");
     part.note_read(long.as_bytes());
-    part.offset = long.len() as u64;
+    part.cursor.offset = long.len() as u64;
     disk.read_late(1_000);
     assert_eq!(part.is_in(&own, &mut disk).unwrap_err().reason, "the data has not arrived yet");
     disk.read_late(0);

@@ -5,11 +5,12 @@ use gear_core::api::source::SourceContext;
 use gear_core::effect::{IoError, IoErrorKind};
 
 use super::coded::{Coded, not_followed, refused};
+use super::fill::Fill;
 use super::follow::bytes_at;
 use super::kind::{ARCHIVE_MARK, ARCHIVE_MARK_AT, Form, HEAD_BYTES, unmarked, without_data};
 use super::lines::Line;
 use super::partition::{ReadError, read_error};
-use super::reader::{FilesReader, Fill};
+use super::reader::FilesReader;
 use crate::faults::Faults;
 
 impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
@@ -18,17 +19,17 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         let part = &mut self.parts[self.part];
         if part.is_once() {
             // The first bytes of a pipe cannot be read again, so its decoder looks at them.
-            part.coded = Some(Box::new(Coded::new(self.encoding, self.framing)));
-            part.form = Some(Form::Coded { compression: None });
+            part.cursor_mut().coded = Some(Box::new(Coded::new(self.encoding, self.framing)));
+            part.cursor_mut().form = Some(Form::Coded { compression: None });
             return Ok(None);
         }
         let mut head = Vec::new();
         while head.len() < HEAD_BYTES {
             let from = head.len();
             head.resize(HEAD_BYTES, 0);
-            let read = match cx.files.read_at(&part.at, from as u64, &mut head[from..]) {
-                Err(error) if error.kind == IoErrorKind::NotFound && part.end.is_none() => 0,
-                read => read.map_err(|error| read_error(error, part.offset))?,
+            let read = match cx.files.read_at(&part.cursor().at, from as u64, &mut head[from..]) {
+                Err(error) if error.kind == IoErrorKind::NotFound && part.tail().is_some() => 0,
+                read => read.map_err(|error| read_error(error, part.cursor().offset))?,
             };
             head.truncate(from + read);
             if read == 0 {
@@ -37,18 +38,23 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         }
         let is_blank = !head.is_empty() && head.iter().all(|byte| *byte == 0);
         if is_blank
-            && part.is_unwritten(cx.files).map_err(|error| read_error(error, part.offset))?
+            && part
+                .is_unwritten(cx.files)
+                .map_err(|error| read_error(error, part.cursor().offset))?
         {
             head.clear();
         }
-        if head.is_empty() && part.end.is_none() && (part.offset == 0 || part.is_coded) {
+        if head.is_empty()
+            && part.tail().is_some()
+            && (part.cursor().offset == 0 || part.cursor().is_coded)
+        {
             // The first line of a followed file is still to come, or another file has its name.
             return self.at_end(&[], cx).map(Some);
         }
-        add_archive_mark(&part.at, &mut head, cx.files)
-            .map_err(|error| read_error(error, part.offset))?;
+        add_archive_mark(&part.cursor().at, &mut head, cx.files)
+            .map_err(|error| read_error(error, part.cursor().offset))?;
         let may_skip = self.may_skip(self.part);
-        let path = &self.parts[self.part].at;
+        let path = &self.parts[self.part].cursor().at;
         let kind = match Form::of(&head, self.encoding) {
             Err(kind) => Some(kind),
             Ok(Form::Plain { .. }) => {
@@ -67,16 +73,17 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         self.tell_of_json(&head);
         self.tell_of_copy(cx.files);
         let part = &mut self.parts[self.part];
-        match part.form {
+        match part.cursor().form {
             Some(Form::Coded { compression: Some(compression) })
-                if part.end.is_none() && (part.at == part.path || part.done) =>
+                if part.tail().is_some()
+                    && (part.cursor().at == part.cursor().path || part.cursor().done) =>
             {
-                self.notices.push(not_followed(&part.path, compression));
-                part.done = true;
+                self.notices.push(not_followed(&part.cursor().path, compression));
+                part.cursor_mut().done = true;
                 Ok(Some(Fill::Nothing))
             }
             // The first partition reads the whole file, because it can only be decoded in order.
-            Some(Form::Coded { .. }) if part.start > 0 => Ok(Some(Fill::Nothing)),
+            Some(Form::Coded { .. }) if part.start() > 0 => Ok(Some(Fill::Nothing)),
             _ => Ok(None),
         }
     }

@@ -1,37 +1,25 @@
 //! How a reader follows a log that is renamed, copied, truncated and compressed.
 
+use std::collections::{BTreeSet, VecDeque};
+use std::marker::PhantomData;
+
 use gear_core::api::source::{Advance, SourceContext};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 
 use super::copied::is_younger;
-use super::lines::Line;
-use super::partition::{Asked, Part, ReadError, TAIL_BYTES, read_error};
-use super::reader::{FilesReader, Fill};
-use super::rotation::{Log, LogFile, followed_log, is_written_after, numbered, rotated};
+use super::cursor::Cursor;
+use super::fill::Fill;
+use super::hints::Told;
+use super::partition::{ReadError, read_error};
+use super::patterns::Patterns;
+use super::rotation::{Folders, Log, LogFile, followed_log, is_written_after, numbered, rotated};
+use super::tail::{Asked, Next, Scope, TAIL_BYTES, Tail, TailState};
 use crate::faults::{Fault, Faults};
 use crate::hdfs::is_hdfs;
 
 /// How many files are compared to find the one that a partition was reading.
 const COMPARED_MAX: usize = 8;
-
-/// The next file of a log.
-#[derive(Clone, Debug)]
-pub(crate) struct Next {
-    file: LogFile,
-    /// The identities of the files before it.
-    before: Vec<u64>,
-    /// It may be a longer copy of the current file, which is gone.
-    may_be_copy: bool,
-    /// The current file cannot be read any more.
-    pub(super) is_due: bool,
-}
-
-impl Next {
-    const fn new(file: LogFile, before: Vec<u64>, may_be_copy: bool) -> Self {
-        Self { file, before, may_be_copy, is_due: false }
-    }
-}
 
 /// Where a partition goes on.
 pub(super) enum Place {
@@ -72,64 +60,79 @@ pub(super) fn bytes_at(
     Ok(found)
 }
 
-impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
+/// The tail that is being read, and the parts of its reader that following needs.
+pub(super) struct Following<'a, F> {
+    /// The number of the tail's partition.
+    pub(super) number: usize,
+    pub(super) tail: &'a mut Tail,
+    pub(super) patterns: &'a Patterns,
+    pub(super) folders: &'a mut Folders,
+    pub(super) earlier: &'a BTreeSet<u64>,
+    pub(super) pending: &'a mut VecDeque<(Advance, Option<u32>)>,
+    pub(super) counted: &'a mut (usize, u64, u64),
+    pub(super) notices: &'a mut Vec<String>,
+    pub(super) told: &'a mut Told,
+    pub(super) faults: PhantomData<F>,
+}
+
+impl<F: Faults> Following<'_, F> {
     /// Looks for the file of the current partition, because it was missing or has changed.
     pub(super) fn find_again(&mut self, cx: &mut SourceContext<'_>) -> Result<Fill, ReadError> {
-        let part = &self.parts[self.part];
-        let failed = |error| read_error(error, part.offset);
-        if part.is_gone && look(&part.path, cx.files).map_err(failed)?.is_none() {
+        let tail = &*self.tail;
+        let failed = |error| read_error(error, tail.cursor.offset);
+        if tail.state.is_gone() && look(&tail.cursor.path, cx.files).map_err(failed)?.is_none() {
             return Ok(Fill::Nothing);
         }
-        self.find(self.part, cx)?;
-        let part = &mut self.parts[self.part];
-        part.is_gone = !part.is_found;
-        Ok(if part.is_found { Fill::Again } else { Fill::Nothing })
+        self.find(cx)?;
+        self.tail.state.end_search();
+        Ok(if self.tail.state.is_found() { Fill::Again } else { Fill::Nothing })
     }
 
-    /// Sets which file a partition reads. If there is none yet, `is_found` stays false.
-    fn find(&mut self, number: usize, cx: &mut SourceContext<'_>) -> Result<(), ReadError> {
-        let part = &mut self.parts[number];
-        let (path, offset) = (part.path.clone(), part.offset);
+    /// Sets which file a partition reads. If there is none yet, the partition still searches.
+    fn find(&mut self, cx: &mut SourceContext<'_>) -> Result<(), ReadError> {
+        let tail = &mut *self.tail;
+        let (path, offset) = (tail.cursor.path.clone(), tail.cursor.offset);
         let failed = |error| read_error(error, offset);
         let here = look(&path, cx.files).map_err(failed)?;
         if is_hdfs(&path) {
             if let Some(here) = here {
-                part.check(&here)?;
-                part.is_found = true;
+                tail.cursor.check(&here, None)?;
+                tail.state = TailState::Reading;
             }
             return Ok(());
         }
-        if part.identity.is_none() {
-            return self.begin_log(number, here.as_ref(), cx).map_err(failed);
+        if tail.cursor.identity.is_none() {
+            return self.begin_log(here.as_ref(), cx).map_err(failed);
         }
-        let (place, log) = self.place(number, here.as_ref(), cx).map_err(failed)?;
-        if self.parts[number].identity.is_none() {
+        let (place, log) = self.place(here.as_ref(), cx).map_err(failed)?;
+        if self.tail.cursor.identity.is_none() {
             // Another machine has listed other files than this one has.
-            return self.begin_log(number, here.as_ref(), cx).map_err(failed);
+            return self.begin_log(here.as_ref(), cx).map_err(failed);
         }
         match place {
             Place::In(file, _) => {
-                if self.was_begun_before(number, &file.file) {
-                    self.parts[number].done = true;
+                if self.was_begun_before(&file.file) {
+                    self.tail.cursor.done = true;
                     return Ok(());
                 }
-                self.go_on_in(number, file, cx).map_err(failed)
+                self.go_on_in(file, cx).map_err(failed)
             }
             Place::Gone(next) if here.is_none() && next == log.files.len() => {
                 // Its folder may be away, as before a disk is mounted. Then the file goes on.
-                self.parts[number].is_found = false;
+                self.tail.state.lose();
                 Ok(())
             }
             Place::Gone(next) => {
                 // A file that was restored from a backup has another identity. A rotated file
                 // without its log then gets a partition of its own.
-                let part = &mut self.parts[number];
-                let identity = part.identity;
+                let tail = &mut *self.tail;
+                let identity = tail.cursor.identity;
                 let same = here.clone().map(LogFile::plain);
-                if let Some(same) = same.filter(|_| part.tail.len() == TAIL_BYTES && !part.is_alone)
-                    && part.is_in(&same, cx.files).map_err(failed)?
+                if let Some(same) =
+                    same.filter(|_| tail.last_bytes.len() == TAIL_BYTES && !tail.is_alone())
+                    && tail.is_in(&same, cx.files).map_err(failed)?
                 {
-                    return self.go_on_in(number, same, cx).map_err(failed);
+                    return self.go_on_in(same, cx).map_err(failed);
                 }
                 let has_name = here.is_some();
                 let is_here = here.is_some_and(|here| Some(here.identity) == identity);
@@ -140,20 +143,20 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
                          followed there are missing, unless a rotated file has them"
                     ));
                 }
-                if self.parts[number].is_alone && !is_here {
+                if self.tail.is_alone() && !is_here {
                     // Another file of this name has a partition of its own.
-                    let part = &mut self.parts[number];
-                    (part.done, part.is_found) = (has_name, false);
+                    self.tail.cursor.done = has_name;
+                    self.tail.state.lose();
                     return Ok(());
                 }
-                if self.belongs_to_log(number, cx).map_err(failed)? {
+                if self.belongs_to_log(cx).map_err(failed)? {
                     // The partition of that log reads the file that has this name now.
-                    let part = &mut self.parts[number];
-                    (part.done, part.is_found) = (true, false);
+                    self.tail.cursor.done = true;
+                    self.tail.state.lose();
                     return Ok(());
                 }
-                self.parts[number].forget(log.before(next));
-                self.begin_file(number, &log, next, cx).map_err(failed)
+                self.tail.forget(log.before(next));
+                self.begin_file(&log, next, cx).map_err(failed)
             }
         }
     }
@@ -161,56 +164,49 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// Begins to read a file of a log from its beginning, if it is there.
     pub(super) fn begin_file(
         &mut self,
-        number: usize,
         log: &Log,
         place: usize,
         cx: &mut SourceContext<'_>,
     ) -> Result<(), IoError> {
         let Some(file) = log.files.get(place) else { return Ok(()) };
         if is_at(&file.file, cx.files)? {
-            self.parts[number].restart(file.clone(), log.before(place));
-            self.counted = (number, 0, 0);
+            self.tail.restart(file.clone(), log.before(place));
+            *self.counted = (self.number, 0, 0);
             if F::has(Fault::BeginAtEnd) {
-                self.parts[number].offset = file.file.len;
+                self.tail.cursor.offset = file.file.len;
             }
         }
         Ok(())
     }
 
     /// Goes on behind what was read in another file, or under another name.
-    fn go_on_in(
-        &mut self,
-        number: usize,
-        file: LogFile,
-        cx: &mut SourceContext<'_>,
-    ) -> Result<(), IoError> {
-        let part = &mut self.parts[number];
-        part.is_found = is_at(&file.file, cx.files)?;
-        if part.is_found {
-            part.go_on_in(file);
-            part.renew_fingerprint(cx.files)?;
+    fn go_on_in(&mut self, file: LogFile, cx: &mut SourceContext<'_>) -> Result<(), IoError> {
+        let tail = &mut *self.tail;
+        if !is_at(&file.file, cx.files)? {
+            tail.state.lose();
+            return Ok(());
         }
-        Ok(())
+        tail.go_on_in(file);
+        tail.renew_fingerprint(cx.files)
     }
 
     /// What a partition asks about its log. This stays the same as long as the log's present file
     /// does, so that one new list of a folder answers the questions about all logs in it.
-    pub(super) fn asked(&self, number: usize, here: Option<&FileInfo>) -> Asked {
+    pub(super) fn asked(&self, here: Option<&FileInfo>) -> Asked {
         let here = here.map(|here| here.identity);
-        let asked = self.parts[number].missed.filter(|asked| asked.here == here);
+        let asked = self.tail.missed.filter(|asked| asked.here == here);
         asked.unwrap_or_else(|| Asked { lists: self.folders.lists(), here })
     }
 
     /// The files of a partition's log, and the question that they answer.
     pub(super) fn ask(
         &mut self,
-        number: usize,
         here: Option<&FileInfo>,
         cx: &mut SourceContext<'_>,
     ) -> Result<(Log, Asked), IoError> {
-        let asked = self.asked(number, here);
-        let part = &mut self.parts[number];
-        let Part { path, at, identity, before, missed, mark, listed_on, .. } = part;
+        let asked = self.asked(here);
+        let Tail { cursor, before, missed, mark, listed_on, .. } = &mut *self.tail;
+        let Cursor { path, at, identity, .. } = cursor;
         let log = self.folders.log(path, here, cx.now, cx.files);
         let mut log = log.inspect_err(|_| *missed = Some(asked))?;
         if !F::has(Fault::CompareFileSystems) {
@@ -228,14 +224,14 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         if let Some(read) = *identity
             && log.rotated().is_empty()
             && let Some(old) = self.folders.log_with_number(path, here, read, cx.files)
-            && !old.is_followed(&self.patterns)
+            && !old.is_followed(self.patterns)
         {
             log = old;
         }
         if let Some(read) = identity.filter(|_| log.is_numbered) {
             // The file that had the log's name shows what rotations do with it.
             let shown = log.mark(read).filter(|_| at == path);
-            let may_have_old = log.may_have_old(&self.patterns);
+            let may_have_old = log.may_have_old(self.patterns);
             let compressed = || log.compressed_mark().filter(|_| may_have_old);
             *mark = shown.or(*mark).or_else(compressed);
         }
@@ -248,7 +244,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             before.retain(|it| log.has(*it) || !self.folders.has(path, *it));
         }
         let read: Vec<u64> = before.iter().flatten().chain(identity.iter()).copied().collect();
-        log.keep_own(&self.patterns, *identity, mark.is_some(), here);
+        log.keep_own(self.patterns, *identity, mark.is_some(), here);
         if F::has(Fault::OverlookNumbered) && log.is_numbered {
             log.leave_out_rotated(here);
         }
@@ -260,7 +256,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         let has_name = here.is_some_and(|here| *identity == Some(here.identity) && is_listed(here));
         if log.is_numbered && has_name && log.files.len() > log.rotated().len() {
             // The next file of the log is still to come, so all of these are older.
-            self.parts[number].set_before(log.before(log.rotated().len()));
+            self.tail.set_before(log.before(log.rotated().len()));
         }
         Ok((log, asked))
     }
@@ -269,36 +265,31 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// present file. Any other answer counts only if the list was begun after the question, because
     /// files may have been renamed since. Many can change at once, so all of them wait for the next
     /// list.
-    pub(super) fn settle(
-        &mut self,
-        number: usize,
-        asked: Asked,
-        is_clear: bool,
-    ) -> Result<(), IoError> {
-        let part = &mut self.parts[number];
+    pub(super) fn settle(&mut self, asked: Asked, is_clear: bool) -> Result<(), IoError> {
+        let tail = &mut *self.tail;
         // A list without that file is older than the last rotation, and may lack rotated ones too.
-        let is_present = asked.here.is_none_or(|here| self.folders.has(&part.path, here));
-        if is_clear && is_present || self.folders.is_younger(&part.path, asked.lists) {
-            part.missed = None;
+        let is_present = asked.here.is_none_or(|here| self.folders.has(&tail.cursor.path, here));
+        if is_clear && is_present || self.folders.is_younger(&tail.cursor.path, asked.lists) {
+            tail.missed = None;
             return Ok(());
         }
-        part.missed = Some(asked);
-        let (path, reason) = (part.path.clone(), "its folder has to be listed again".to_owned());
+        tail.missed = Some(asked);
+        let (path, reason) =
+            (tail.cursor.path.clone(), "its folder has to be listed again".to_owned());
         Err(IoError { path, reason, kind: IoErrorKind::Unavailable })
     }
 
     /// Where a partition that has read something goes on, and the files of its log.
     pub(super) fn place(
         &mut self,
-        number: usize,
         here: Option<&FileInfo>,
         cx: &mut SourceContext<'_>,
     ) -> Result<(Place, Log), IoError> {
-        let (log, asked) = self.ask(number, here, cx)?;
-        let mut place = self.place_in(number, here, &log, cx)?;
-        self.settle(number, asked, matches!(place, Place::In(..)))?;
+        let (log, asked) = self.ask(here, cx)?;
+        let mut place = self.place_in(here, &log, cx)?;
+        self.settle(asked, matches!(place, Place::In(..)))?;
         if matches!(place, Place::Gone(_)) {
-            self.check_not_renamed(number, here, cx)?;
+            self.check_not_renamed(here, cx)?;
         }
         if let Place::In(file, next) = &mut place
             && log.is_numbered
@@ -306,7 +297,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         {
             // If a person has saved an old file, the numbers seem to count the other way. Those
             // behind a date can do so as well. A compressed file has a later time than its lines.
-            let is_known = self.parts[number].before.iter().flatten().any(|it| log.has(*it));
+            let is_known = self.tail.before.iter().flatten().any(|it| log.has(*it));
             let may_be_older = (log.is_dated() || !is_known) && !file.is_compressed;
             let (this, later) = (&file.file.path, &later.file.path);
             if may_be_older && is_written_after(this, later, cx.files) {
@@ -318,13 +309,12 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
 
     fn place_in(
         &mut self,
-        number: usize,
         here: Option<&FileInfo>,
         log: &Log,
         cx: &mut SourceContext<'_>,
     ) -> Result<Place, IoError> {
-        let part = &mut self.parts[number];
-        let Some(identity) = part.identity else { return Ok(Place::Gone(0)) };
+        let tail = &mut *self.tail;
+        let Some(identity) = tail.cursor.identity else { return Ok(Place::Gone(0)) };
         let rotated = log.rotated();
         if let Some(here) = here.filter(|_| F::has(Fault::FollowName)) {
             return Ok(Place::In(LogFile::plain(here.clone()), log.files.len()));
@@ -333,39 +323,41 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         if let Some(place) = rotated.iter().position(is_ours) {
             return Ok(Place::In(rotated[place].clone(), place + 1));
         }
-        let place = part.place(rotated);
+        let place = tail.place(rotated);
         let here = here.filter(|here| here.identity == identity);
         // The log may also have been copied and truncated, and have grown again.
         let mut may_be_here = false;
         if let Some(here) = here {
-            may_be_here = !part.is_beyond(here) && part.is_as_read(cx.files)?;
-            let is_known = part.offset == 0 || !part.tail.is_empty();
+            may_be_here = !tail.is_beyond(here) && tail.is_as_read(cx.files)?;
+            let is_known = tail.cursor.offset == 0 || !tail.last_bytes.is_empty();
             let copy = rotated[place..].iter().find(|log| log.file.len > 0);
             let is_copied = match copy.filter(|_| is_known) {
-                Some(copy) if copy.is_compressed => part.offset == 0,
+                Some(copy) if copy.is_compressed => tail.cursor.offset == 0,
                 Some(copy) => is_younger(here, copy, cx.files)?,
                 None => false,
             };
             if may_be_here && !is_copied {
                 return Ok(Place::In(LogFile::plain(here.clone()), log.files.len()));
             }
-        } else if let Some(moved) = self.folders.find(&part.path, identity, cx.now, cx.files)? {
+        } else if let Some(moved) =
+            self.folders.find(&tail.cursor.path, identity, cx.now, cx.files)?
+        {
             return Ok(Place::In(LogFile::named(moved), place));
         }
-        if part.is_alone || numbered(&part.path).is_some() {
+        if tail.is_alone() || numbered(&tail.cursor.path).is_some() {
             // Files with numbers are told apart by what was read of them.
-            let may_change = part.is_beside_log && !part.tail.is_empty();
-            let found = self.folders.compressed(&part.at, may_change);
+            let may_change = tail.is_beside_log() && !tail.last_bytes.is_empty();
+            let found = self.folders.compressed(&tail.cursor.at, may_change);
             for file in found.into_iter().take(COMPARED_MAX) {
-                if part.is_in(&file, cx.files)? {
+                if tail.is_in(&file, cx.files)? {
                     return Ok(Place::In(file, place));
                 }
             }
         }
         // An earlier version of Gear did not note which files were there. Then a truncated log was
         // most likely copied to its youngest rotated file.
-        let is_old = part.before.is_none() && here.is_some();
-        let is_lost = part.has_lost_all(rotated);
+        let is_old = tail.before.is_none() && here.is_some();
+        let is_lost = tail.has_lost_all(rotated);
         let from = if is_old {
             rotated.len().saturating_sub(1)
         } else if is_lost {
@@ -377,14 +369,14 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         for (place, log) in rotated.iter().enumerate().skip(from).take(COMPARED_MAX) {
             let bug =
                 if log.is_compressed { Fault::OverlookCompressed } else { Fault::OverlookCopies };
-            if part.offset > 0 && log.is_unreadable() {
+            if tail.cursor.offset > 0 && log.is_unreadable() {
                 // It cannot be compared. Most likely it is the file that was being read.
                 return Ok(Place::Gone(place + 1));
             }
-            let is_it = match &part.tail[..] {
+            let is_it = match &tail.last_bytes[..] {
                 [] if is_lost => false,
-                [] => place == from && (log.is_compressed || log.file.len >= part.offset),
-                _ => !F::has(bug) && part.is_in(log, cx.files)?,
+                [] => place == from && (log.is_compressed || log.file.len >= tail.cursor.offset),
+                _ => !F::has(bug) && tail.is_in(log, cx.files)?,
             };
             if is_it {
                 return Ok(Place::In(log.clone(), place + 1));
@@ -398,68 +390,69 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     }
 
     /// Handles the end of a followed file; the buffer is empty or has an unfinished line.
-    pub(super) fn at_end_of_followed(
+    pub(super) fn at_end(
         &mut self,
         buffer: &[u8],
         cx: &mut SourceContext<'_>,
     ) -> Result<Fill, ReadError> {
-        let number = self.part;
-        let part = &mut self.parts[number];
-        part.is_compared = false;
-        let offset = part.offset;
+        let tail = &mut *self.tail;
+        tail.is_compared = false;
+        let offset = tail.cursor.offset;
         let failed = |error| read_error(error, offset);
-        if let Some(next) = part.next.take() {
+        if let Some(next) = tail.state.take_next() {
             return self.begin_next(next, buffer, cx).map_err(failed);
         }
-        let here = look(&part.path, cx.files).map_err(failed)?;
+        let here = look(&tail.cursor.path, cx.files).map_err(failed)?;
         if let Some(here) = &here
-            && part.at == part.path
-            && part.identity == Some(here.identity)
+            && tail.cursor.at == tail.cursor.path
+            && tail.cursor.identity == Some(here.identity)
         {
             return self.at_end_here(buffer, here, cx);
         }
-        if is_hdfs(&part.path) || here.is_none() && part.is_gone {
-            part.is_gone = here.is_none();
+        if is_hdfs(&tail.cursor.path) || here.is_none() && tail.state.is_gone() {
+            tail.state.reach_end(here.is_none());
             return Ok(Fill::Nothing);
         }
-        let known = part.identity;
-        let (place, log) = self.place(number, here.as_ref(), cx).map_err(failed)?;
-        let part = &mut self.parts[number];
+        let known = tail.cursor.identity;
+        let (place, log) = self.place(here.as_ref(), cx).map_err(failed)?;
+        let tail = &mut *self.tail;
         let is_gone = matches!(place, Place::Gone(_));
-        part.is_gone = here.is_none() && is_gone;
+        tail.state.reach_end(here.is_none() && is_gone);
         let next = match place {
-            Place::In(file, _) if file.file.path != part.at || part.identity != known => {
+            Place::In(file, _)
+                if file.file.path != tail.cursor.at || tail.cursor.identity != known =>
+            {
                 // It may have more lines than could be read under the old name, or before its file
                 // system was mounted again.
-                self.go_on_in(number, file, cx).map_err(failed)?;
+                self.go_on_in(file, cx).map_err(failed)?;
                 return Ok(Fill::Again);
             }
             Place::In(_, next) | Place::Gone(next) => next,
         };
         // Another partition reads the file that has this name now, or those that follow in the log.
-        let is_replaced = part.is_alone && is_gone && here.is_some();
-        if is_replaced || self.belongs_to_log(number, cx).map_err(failed)? {
-            self.parts[number].done = buffer.is_empty();
+        let is_replaced = tail.is_alone() && is_gone && here.is_some();
+        if is_replaced || self.belongs_to_log(cx).map_err(failed)? {
+            self.tail.cursor.done = buffer.is_empty();
             return Ok(if buffer.is_empty() { Fill::Nothing } else { Fill::Lines });
         }
-        if self.parts[number].is_alone {
+        if self.tail.is_alone() {
             return Ok(Fill::Nothing);
         }
         let is_last = next + 1 == log.files.len();
         // As long as the next file is empty, its program may still write to the old one.
         let file = log.files.get(next).filter(|log| !is_last || log.file.len > 0);
         let Some(file) = file.cloned() else { return Ok(Fill::Nothing) };
-        if is_last && self.may_be_truncated(number, &log, cx).map_err(failed)? {
+        if is_last && self.may_be_truncated(&log, cx).map_err(failed)? {
             return Ok(Fill::Nothing);
         }
-        self.tell_of_numbers(number);
+        self.tell_of_numbers();
         if F::has(Fault::LeaveRestOfRotated) {
-            self.parts[number].restart(file, log.before(next));
+            self.tail.restart(file, log.before(next));
             return Ok(Fill::Again);
         }
-        let part = &mut self.parts[number];
-        let may_be_copy = is_gone && part.may_be_copied_to(&file.file, buffer.len(), cx.files);
-        part.next = Some(Next::new(file, log.before(next).collect(), may_be_copy));
+        let tail = &mut *self.tail;
+        let may_be_copy = is_gone && tail.may_be_copied_to(&file.file, buffer.len(), cx.files);
+        tail.state.drain(Next::new(file, log.before(next).collect(), may_be_copy));
         Ok(Fill::Again)
     }
 
@@ -470,11 +463,10 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         buffer: &[u8],
         cx: &mut SourceContext<'_>,
     ) -> Result<Fill, IoError> {
-        let number = self.part;
-        let part = &mut self.parts[number];
+        let tail = &mut *self.tail;
         if std::mem::take(&mut next.may_be_copy) {
-            if part.is_copied_to(&next.file, cx.files)? {
-                part.go_on_in(next.file);
+            if tail.is_copied_to(&next.file, cx.files)? {
+                tail.go_on_in(next.file);
                 return Ok(Fill::Again);
             }
             // Both files had the same name, so the look at the new one has closed the old one.
@@ -482,18 +474,18 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         }
         // The old file gets no more data, so its unfinished last line is a line.
         if !buffer.is_empty() {
-            part.next = Some(next);
+            tail.state.drain(next);
             return Ok(Fill::Lines);
         }
-        if !part.is_alone && is_at(&next.file.file, cx.files)? {
-            part.restart(next.file, next.before);
-            self.counted = (number, 0, 0);
+        if !tail.is_alone() && is_at(&next.file.file, cx.files)? {
+            tail.restart(next.file, next.before);
+            *self.counted = (self.number, 0, 0);
             return Ok(Fill::Again);
         }
-        if let Some(coded) = &mut part.coded {
+        if let Some(coded) = &mut tail.cursor.coded {
             coded.set_complete(false);
         }
-        Ok(if part.is_alone { Fill::Nothing } else { Fill::Again })
+        Ok(if tail.is_alone() { Fill::Nothing } else { Fill::Again })
     }
 
     /// Handles the end of a followed file that still has its name.
@@ -503,87 +495,81 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         here: &FileInfo,
         cx: &mut SourceContext<'_>,
     ) -> Result<Fill, ReadError> {
-        let number = self.part;
-        let coded = self.parts[number].coded.as_ref();
+        let coded = self.tail.cursor.coded.as_ref();
         if !buffer.is_empty() || coded.is_some_and(|coded| coded.is_unfinished()) {
-            self.tell_of_unfinished(number, here.len, cx.now);
+            self.tell_of_unfinished(here.len, cx.now);
         }
-        let part = &mut self.parts[number];
-        if is_hdfs(&part.path) {
+        let tail = &mut *self.tail;
+        if is_hdfs(&tail.cursor.path) {
             // There, a file can only grow.
-            part.check(here)?;
-            (part.end_len, part.is_gone) = (here.len, false);
+            tail.cursor.check(here, None)?;
+            (tail.end_len, tail.state) = (here.len, TailState::Reading);
             return Ok(Fill::Nothing);
         }
         // It may have been truncated and have grown to the same length. An empty file may have had
         // lines that are only in its copy now. What is in the buffer has been compared.
-        let is_unread = part.offset == 0;
+        let is_unread = tail.cursor.offset == 0;
         let is_empty = is_unread && buffer.is_empty();
-        let has_grown = part.end_len != here.len;
-        let times = if is_empty || has_grown { cx.files.times(&part.at) } else { None };
+        let has_grown = tail.end_len != here.len;
+        let times = if is_empty || has_grown { cx.files.times(&tail.cursor.at) } else { None };
         let written = times.map(|times| times.written);
-        let is_written = written.is_none() || written != part.end_written;
-        let is_untouched = is_empty && part.end_len == here.len && !is_written;
+        let is_written = written.is_none() || written != tail.end_written;
+        let is_untouched = is_empty && tail.end_len == here.len && !is_written;
         let is_known = is_untouched || is_unread && !is_empty;
-        let is_beyond = part.is_beyond(here) && !F::has(Fault::OverlookTruncation);
+        let is_beyond = tail.is_beyond(here) && !F::has(Fault::OverlookTruncation);
         let is_same = !is_beyond && (is_known || self.is_as_before(cx)?);
-        let part = &mut self.parts[number];
-        (part.end_len, part.is_compared) = (here.len, false);
-        part.end_written = written.or(part.end_written);
+        let tail = &mut *self.tail;
+        (tail.end_len, tail.is_compared) = (here.len, false);
+        tail.end_written = written.or(tail.end_written);
         if !is_same {
             return self.find_again(cx);
         }
-        let offset = part.offset;
+        let offset = tail.cursor.offset;
         if !buffer.is_empty()
-            && let Some(next) =
-                self.after_alone(number, cx).map_err(|error| read_error(error, offset))?
+            && let Some(next) = self.after_alone(cx).map_err(|error| read_error(error, offset))?
         {
-            self.parts[number].next = Some(next);
+            self.tail.state.drain(next);
             return Ok(Fill::Again);
         }
-        let part = &mut self.parts[number];
-        if part.is_beside_log && !std::mem::replace(&mut part.is_let_go, true) {
+        if let Scope::BesideLog { is_let_go, .. } = &mut self.tail.scope
+            && !std::mem::replace(is_let_go, true)
+        {
             // It may be an old file. Event time does not wait for it until it has grown.
-            self.pending.push_back((Advance::PartitionEnd(number as u32), None));
+            self.pending.push_back((Advance::PartitionEnd(self.number as u32), None));
         }
         Ok(Fill::Nothing)
     }
 
     /// True if a partition has the name of an old file, and the source follows its log too.
-    fn belongs_to_log(
-        &mut self,
-        number: usize,
-        cx: &mut SourceContext<'_>,
-    ) -> Result<bool, IoError> {
-        let part = &self.parts[number];
-        let Some((log, age)) = followed_log(&self.patterns, &part.path) else {
-            let is_old = numbered(&part.path).is_some_and(|(log, _)| self.patterns.stand_for(&log));
+    fn belongs_to_log(&mut self, cx: &mut SourceContext<'_>) -> Result<bool, IoError> {
+        let tail = &*self.tail;
+        let Some((log, age)) = followed_log(self.patterns, &tail.cursor.path) else {
+            let is_old =
+                numbered(&tail.cursor.path).is_some_and(|(log, _)| self.patterns.stand_for(&log));
             // The user may have left the old files of the log out since the partition began.
-            if !is_old || !self.patterns.stand_for(&part.path) {
+            if !is_old || !self.patterns.stand_for(&tail.cursor.path) {
                 return Ok(is_old);
             }
-            let log = self.folders.log_of(&part.path, cx.now, cx.files)?;
+            let log = self.folders.log_of(&tail.cursor.path, cx.now, cx.files)?;
             let Some(log) = log else { return Ok(false) };
             let has_log = look(&log, cx.files)?.is_some();
             // The log may be away for a moment while it is rotated.
-            return Ok(has_log || part.is_beside_log && look(&part.path, cx.files)?.is_some());
+            return Ok(
+                has_log || tail.is_beside_log() && look(&tail.cursor.path, cx.files)?.is_some()
+            );
         };
         // Until the program opens its next file, no file has the log's name. But a rotation has
         // given the partition's file an older name.
         let is_moved =
-            rotated(&part.at).is_some_and(|(other, now)| other == log && now.is_older(&age));
+            rotated(&tail.cursor.at).is_some_and(|(other, now)| other == log && now.is_older(&age));
         Ok(is_moved || look(log, cx.files)?.is_some())
     }
 
     /// The file that has followed the only one of a partition in its log. From then on the program
     /// writes there, so an unfinished last line is a line.
-    fn after_alone(
-        &mut self,
-        number: usize,
-        cx: &mut SourceContext<'_>,
-    ) -> Result<Option<Next>, IoError> {
-        let part = &self.parts[number];
-        let log = rotated(&part.path).filter(|_| part.is_alone);
+    fn after_alone(&mut self, cx: &mut SourceContext<'_>) -> Result<Option<Next>, IoError> {
+        let tail = &*self.tail;
+        let log = rotated(&tail.cursor.path).filter(|_| tail.is_alone());
         let Some((log, _)) = log else { return Ok(None) };
         let Some(here) = look(log, cx.files)? else { return Ok(None) };
         // If the folder has not been listed yet, the next look finds out.
@@ -591,45 +577,44 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             return Ok(None);
         };
         let mut files = log.files.into_iter();
-        let is_found = files.any(|log| Some(log.file.identity) == part.identity);
+        let is_found = files.any(|log| Some(log.file.identity) == tail.cursor.identity);
         let next = files.find(|log| is_found && log.file.len > 0);
         Ok(next.map(|file| Next::new(file, Vec::new(), false)))
     }
 
     /// False if the open file is not as it was read: it may be truncated, or another one.
     pub(super) fn is_as_before(&mut self, cx: &mut SourceContext<'_>) -> Result<bool, ReadError> {
-        let number = self.part;
-        let part = &self.parts[number];
+        let tail = &*self.tail;
         // Open files are known by their paths, and rotated files share paths with younger ones. So
         // such a file may have been closed, and another one opened, since the last look.
-        let is_shared = part.is_alone || numbered(&part.path).is_some();
+        let is_shared = tail.is_alone() || numbered(&tail.cursor.path).is_some();
         // What was read tells each time. A log can be truncated and grow while its task is held up.
-        let is_sure = part.is_compared && !is_shared && part.offset == 0;
-        if is_sure || F::has(Fault::OverlookTruncation) || is_hdfs(&part.at) {
+        let is_sure = tail.is_compared && !is_shared && tail.cursor.offset == 0;
+        if is_sure || F::has(Fault::OverlookTruncation) || is_hdfs(&tail.cursor.at) {
             return Ok(true);
         }
-        let offset = part.offset;
+        let offset = tail.cursor.offset;
         let failed = |error| read_error(error, offset);
         let is_same = if offset > 0 {
-            let part = &mut self.parts[number];
-            part.is_as_read(cx.files).map_err(failed)?
-                && part.begins_as_read(cx.files).map_err(failed)?
-        } else if part.is_alone || part.at != part.path {
-            let here = look(&part.at, cx.files).map_err(failed)?;
-            here.is_none_or(|here| Some(here.identity) == part.identity)
+            let tail = &mut *self.tail;
+            tail.is_as_read(cx.files).map_err(failed)?
+                && tail.begins_as_read(cx.files).map_err(failed)?
+        } else if tail.is_alone() || tail.cursor.at != tail.cursor.path {
+            let here = look(&tail.cursor.at, cx.files).map_err(failed)?;
+            here.is_none_or(|here| Some(here.identity) == tail.cursor.identity)
         } else {
-            let here = look(&part.path, cx.files).map_err(failed)?;
-            match here.filter(|here| Some(here.identity) == part.identity) {
+            let here = look(&tail.cursor.path, cx.files).map_err(failed)?;
+            match here.filter(|here| Some(here.identity) == tail.cursor.identity) {
                 // Each answer needs a new list of the folder. If each read of a turn asked, a line
                 // that takes two reads would never be complete.
-                Some(_) if part.is_compared => true,
+                Some(_) if tail.is_compared => true,
                 Some(here) => {
-                    self.is_not_copied(number, &here, cx).map_err(|error| read_error(error, 0))?
+                    self.is_not_copied(&here, cx).map_err(|error| read_error(error, 0))?
                 }
                 None => !is_shared,
             }
         };
-        self.parts[number].is_compared = is_same;
+        self.tail.is_compared = is_same;
         Ok(is_same)
     }
 }

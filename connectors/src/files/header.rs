@@ -20,8 +20,8 @@ const TYPE: &[u8] = b"#TYPE ";
 
 impl Part {
     /// True for a pipe of which something was read before the task started.
-    pub(super) const fn has_lost_header(&self) -> bool {
-        self.is_once() && self.identity.is_some() && !self.done
+    pub(super) fn has_lost_header(&self) -> bool {
+        self.is_once() && self.cursor().identity.is_some() && !self.is_done()
     }
 }
 
@@ -30,16 +30,17 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     pub(super) fn with_header(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
         loop {
             let at = self.base + self.lines.line_start() as u64;
-            let part = &mut self.parts[self.part];
-            let names = part.header.as_deref().filter(|names| !names.is_empty());
+            let is_once = self.parts[self.part].is_once();
+            let cursor = self.parts[self.part].cursor_mut();
+            let names = cursor.header.as_deref().filter(|names| !names.is_empty());
             let row = row_of(self.lines.line());
             let row = row.filter(|row| !is_blank(row, names.unwrap_or(row), self.framing));
             // A pipe gives its header only once.
-            if part.is_once() && part.header.is_none() && row.is_some() {
-                (part.header, part.header_at) = (row.map(<[u8]>::to_vec), at);
+            if is_once && cursor.header.is_none() && row.is_some() {
+                (cursor.header, cursor.header_at) = (row.map(<[u8]>::to_vec), at);
             }
-            let header = part.header.as_deref().unwrap_or_default();
-            let may_be_values = || at > part.header_at && is_numbered(header, self.framing);
+            let header = cursor.header.as_deref().unwrap_or_default();
+            let may_be_values = || at > cursor.header_at && is_numbered(header, self.framing);
             if let Some(row) = row.filter(|row| *row != header || may_be_values()) {
                 if is_reordered(row, header, self.framing) && !may_be_values() {
                     return Err(self.other_order(cx));
@@ -74,15 +75,15 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// Reads the header of the current file. False if it cannot be read yet.
     pub(super) fn read_header(&mut self, cx: &mut SourceContext<'_>) -> Result<bool, ReadError> {
         let part = &mut self.parts[self.part];
-        if part.header.is_some() || part.is_once() {
+        if part.cursor().header.is_some() || part.is_once() {
             return Ok(true);
         }
-        let (path, is_followed) = (&part.at, part.end.is_none() && !part.is_compressed);
+        let (path, is_followed) = (&part.cursor().at, part.may_grow());
         let (mut text, mut coded) = (Vec::new(), Coded::new(self.encoding, self.framing));
         let max = self.line_bytes_max;
         let piece = match coded.fill(path, 0, is_followed, max, &mut text, cx.files) {
             // The file has been renamed.
-            Err(CodedError::Io(error)) if part.end.is_none() && is_missing(&error) => {
+            Err(CodedError::Io(error)) if part.tail().is_some() && is_missing(&error) => {
                 return Ok(false);
             }
             piece => piece.map_err(|error| error.of(path))?,
@@ -108,10 +109,10 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             return Ok(false);
         }
         // The decoder has dropped the mark of a file whose bytes are its text.
-        let mark = if let Some(Form::Plain { mark }) = part.form { mark } else { 0 };
+        let mark = if let Some(Form::Plain { mark }) = part.cursor().form { mark } else { 0 };
         let before = header.map_or(0, |header| header.as_ptr().addr() - text.as_ptr().addr());
-        part.header_at = coded.offset() - text.len() as u64 + (mark + before) as u64;
-        part.header = Some(header.unwrap_or_default().to_vec());
+        part.cursor_mut().header_at = coded.offset() - text.len() as u64 + (mark + before) as u64;
+        part.cursor_mut().header = Some(header.unwrap_or_default().to_vec());
         Ok(true)
     }
 }

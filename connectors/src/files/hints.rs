@@ -3,8 +3,9 @@
 use gear_core::api::Files;
 use gear_core::time::{Duration, Time};
 
+use super::cursor::Cursor;
+use super::follow::Following;
 use super::lines::Line;
-use super::partition::Part;
 use super::reader::FilesReader;
 use super::records::{Framing, is_json_on_lines};
 use super::rotation::{numbered, uncompressed};
@@ -50,6 +51,14 @@ pub(super) fn hint_for_long(line: &[u8], framing: Framing) -> &'static str {
     }
 }
 
+/// The warning about a file that another partition may have read too, at least in part.
+pub(super) fn doubt(path: &str) -> String {
+    format!(
+        "{path} may be an old file of a log that the source has read. The source reads it, because \
+         a line could be missing otherwise, and some lines may come twice"
+    )
+}
+
 /// True if there are zeros behind other letters of a line. Those in front of a line are what a
 /// truncation or a loss of power leaves.
 fn has_zeros_inside(lines: &[u8]) -> bool {
@@ -62,13 +71,13 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// Looks at the first bytes of the current file.
     pub(super) fn tell_of_json(&mut self, head: &[u8]) {
         let part = &self.parts[self.part];
-        let is_read_by_lines = self.framing == Framing::Lines && part.start == 0;
+        let is_read_by_lines = self.framing == Framing::Lines && part.start() == 0;
         if is_read_by_lines && !self.told.json && is_json_on_lines(head) {
             self.told.json = true;
             self.notices.push(format!(
                 "{} has JSON values over several lines, and the source reads it line by line; with \
                  `.json()` it reads whole values",
-                part.path
+                part.cursor().path
             ));
         }
     }
@@ -77,7 +86,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// columns have names, such rows are refused.
     pub(super) fn tell_of_fields(&mut self) {
         let part = &self.parts[self.part];
-        if let Some(row) = part.coded.as_ref().and_then(|coded| coded.uneven())
+        if let Some(row) = part.cursor().coded.as_ref().and_then(|coded| coded.uneven())
             && !self.has_header
             && !self.told.fields
         {
@@ -86,7 +95,10 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
                 "line {} of {} has another number of fields than the first row: {} instead of {}; \
                  a text needs quotes if it has a separator in it, or else the fields behind it \
                  get wrong values",
-                row.line, part.path, row.fields, row.columns
+                row.line,
+                part.cursor().path,
+                row.fields,
+                row.columns
             ));
         }
     }
@@ -95,9 +107,9 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// made it.
     pub(super) fn tell_of_copy(&mut self, files: &mut dyn Files) {
         let part = &self.parts[self.part];
-        let path = &part.path;
+        let path = &part.cursor().path;
         let original = uncompressed(path).or_else(|| path.strip_suffix('~'));
-        if let Some(original) = original.filter(|_| part.end.is_some() && part.start == 0)
+        if let Some(original) = original.filter(|_| part.end().is_some() && part.start() == 0)
             && !self.told.copy
             && self.patterns.stand_for(original)
             && files.stat(original).is_ok()
@@ -117,7 +129,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             self.notices.push(format!(
                 "{} has a list of JSON values without its end `]`; if the file is not complete, \
                  the last values are missing",
-                self.parts[self.part].path
+                self.parts[self.part].cursor().path
             ));
         }
     }
@@ -125,10 +137,10 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// Looks at the first lines of the current file.
     pub(super) fn tell_of_beginning(&mut self, lines: &[u8]) {
         let part = &self.parts[self.part];
-        if part.start > 0 || part.offset > MARK_BYTES {
+        if part.start() > 0 || part.cursor().offset > MARK_BYTES {
             return;
         }
-        let path = &part.path;
+        let path = &part.cursor().path;
         if !self.told.zeros && L::IS_TEXT && has_zeros_inside(lines) {
             self.told.zeros = true;
             self.notices.push(format!(
@@ -150,41 +162,35 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             ));
         }
     }
+}
 
+impl<F: Faults> Following<'_, F> {
     /// Names a followed file of this length whose last line has had no end for long. The program
     /// that has written the whole file may never write one.
-    pub(super) fn tell_of_unfinished(&mut self, number: usize, len: u64, now: Time) {
-        let part = &mut self.parts[number];
-        if part.end_len != len {
+    pub(super) fn tell_of_unfinished(&mut self, len: u64, now: Time) {
+        let tail = &mut *self.tail;
+        if tail.end_len != len {
             // The program is writing the line.
-            part.heard = now;
-        } else if !part.is_told
+            tail.last_data_at = now;
+        } else if !tail.warned.unfinished
             && self.told.unfinished < UNFINISHED_MAX
-            && now.since(part.heard) >= UNFINISHED_FOR
+            && now.since(tail.last_data_at) >= UNFINISHED_FOR
         {
-            part.is_told = true;
+            tail.warned.unfinished = true;
             self.told.unfinished += 1;
             let is_last = self.told.unfinished == UNFINISHED_MAX;
             self.notices.push(format!(
                 "{} ends in the middle of a line, which the source reads when its line break is \
                  written; if the file is complete, add the line break{}",
-                part.path,
+                tail.cursor.path,
                 if is_last { "; further files like this are not named" } else { "" }
             ));
         }
     }
 
-    /// Names a file that another partition may have read too, at least in part.
-    pub(super) fn tell_of_doubt(&mut self, path: &str) {
-        self.notices.push(format!(
-            "{path} may be an old file of a log that the source has read. The source reads it, \
-             because a line could be missing otherwise, and some lines may come twice"
-        ));
-    }
-
     /// Looks at the new name of a file whose partition goes on with the next file of the old name.
-    pub(super) fn tell_of_numbers(&mut self, number: usize) {
-        let Part { path, at, .. } = &self.parts[number];
+    pub(super) fn tell_of_numbers(&mut self) {
+        let Cursor { path, at, .. } = &self.tail.cursor;
         let log = |path: &str| Some(numbered(path)?.0);
         let is_other_number = path != at && log(path).is_some() && log(path) == log(at);
         if !self.told.numbers && is_other_number && self.patterns.stand_for(at) {

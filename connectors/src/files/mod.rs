@@ -10,11 +10,13 @@ mod coded;
 mod coded_tests;
 pub(crate) mod continued;
 mod copied;
+mod cursor;
 mod decode;
 mod direct;
 mod discovery;
 #[cfg(test)]
 mod early_tests;
+mod fill;
 mod fingerprint;
 #[cfg(test)]
 mod fingerprint_tests;
@@ -60,7 +62,9 @@ mod skip;
 mod source;
 #[cfg(test)]
 mod source_tests;
+mod split;
 mod start;
+mod tail;
 pub(crate) mod text;
 mod turn;
 mod unwritten;

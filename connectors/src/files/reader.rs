@@ -6,31 +6,29 @@ use std::marker::PhantomData;
 
 use gear_core::api::Record;
 use gear_core::api::source::{Advance, Source, SourceContext};
-use gear_core::effect::{IoError, IoErrorKind};
+use gear_core::effect::IoError;
 use gear_core::flow::push::Meta;
 use gear_core::message::Partition;
 use gear_core::time::{EventTime, Time};
 
-use super::coded::{CodedError, Piece};
-use super::discovery::{Discovery, is_missing};
+use super::discovery::Lister;
+use super::fill::Fill;
+use super::follow::Following;
 use super::hints::{Told, hint_for_long};
 use super::kind::Encoding;
-use super::lines::{Line, Lines, NextLine, is_end_mark, room, zeros};
-use super::partition::{Part, ReadError, read_error};
+use super::lines::{Line, Lines, NextLine};
+use super::partition::{Part, ReadError};
 use super::patterns::Patterns;
 use super::records::Framing;
 use super::rotation::{Folders, is_one_of_log};
+use super::tail::{Scope, Tail};
 use super::turn::Turn;
 use super::{
     CHUNK_BYTES, COUNTED_BYTES_MAX, FILES_PER_TURN, MALFORMED_BYTES_KEPT, ONCE_POLL,
-    PASSED_PER_TURN, POLLS_PER_TURN, QUIET_POLL, QUIET_POLLS_PER_SECOND, UNAVAILABLE_NOTICE_EVERY,
-    UNAVAILABLE_POLL,
+    POLLS_PER_TURN, QUIET_POLL, QUIET_POLLS_PER_SECOND, UNAVAILABLE_NOTICE_EVERY, UNAVAILABLE_POLL,
 };
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::hdfs::is_hdfs;
-
-/// The fewest bytes that are asked for.
-const PROBE_BYTES: usize = 4 * 1_024;
 
 /// Reads the partitions of one task: followed files in turn, all others one after the other.
 pub struct FilesReader<L: Line + ?Sized = str, F: Faults = NoFaults> {
@@ -52,8 +50,8 @@ pub struct FilesReader<L: Line + ?Sized = str, F: Faults = NoFaults> {
     /// The files in the positions of the first version of Gear, which had no partition for some old
     /// files.
     pub(super) earlier: BTreeSet<u64>,
-    /// Looks for files that appear later, if this task has the partition that stands for them.
-    pub(super) discovery: Option<Discovery>,
+    /// The number of the partition that stands for later files, if this task has it.
+    pub(super) discovery: Option<usize>,
     /// What the engine has to know before the next record. A new partition may take the number of
     /// one that is forgotten.
     pub(super) pending: VecDeque<(Advance, Option<u32>)>,
@@ -122,61 +120,23 @@ impl<L: Line + ?Sized, F: Faults> fmt::Debug for FilesReader<L, F> {
     }
 }
 
-/// Result of an attempt to fill the buffer from a partition.
-pub(super) enum Fill {
-    /// The buffer has lines.
-    Lines,
-    /// The partition has no more lines at the moment.
-    Nothing,
-    /// The partition continues in another file, or at another place.
-    Again,
-    /// There is more to do before the next line, and other tasks should have a turn.
-    Later,
-    /// There was a line longer than the limit; it has been skipped.
-    Passed(Advance),
-}
-
 impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
     type Out = L::Out;
 
     fn open(&mut self, partitions: &[Partition], cx: &mut SourceContext<'_>) -> Result<(), String> {
-        let parts = partitions.iter().map(|it| Part::open(it, cx)).collect::<Result<_, _>>();
+        let parts = partitions.iter().map(|it| Part::open(it, cx.files)).collect::<Result<_, _>>();
         self.parts = parts.map_err(|error| self.failed(error))?;
         self.part = 0;
-        for part in &mut self.parts {
-            part.heard = cx.now;
-            // The source follows the log too, and another file soon has the name of a rotated one.
-            if part.end.is_none() && is_one_of_log(&self.patterns, &part.path) {
-                part.keep_to_one_file();
-            }
-            if self.has_header && part.has_lost_header() {
-                self.is_lost = true;
-                return Err(format!(
-                    "{} cannot be read again, and the names of its columns are in the part that \
-                     the job has read already; start over with --fresh",
-                    part.path
-                ));
-            }
+        if let Some(part) = self.parts.iter().find(|it| self.has_header && it.has_lost_header()) {
+            self.is_lost = true;
+            return Err(format!(
+                "{} cannot be read again, and the names of its columns are in the part that the \
+                 job has read already; start over with --fresh",
+                part.cursor().path
+            ));
         }
-        let is_followed = |part: &Part| {
-            part.end.is_none() && part.known.is_none() && !part.done && !is_hdfs(&part.path)
-        };
-        let earlier = self.parts.iter().filter(|part| is_followed(part) && part.before.is_none());
-        self.earlier = earlier.filter_map(|part| part.identity).collect();
-        for part in &mut self.parts {
-            part.in_doubt = !self.earlier.is_empty() && part.is_beside_log && part.offset == 0;
-        }
-        if let Some(number) = self.parts.iter().position(|part| part.known.is_some()) {
-            // This partition never has lines, so it must not hold back the watermark.
-            self.pending.push_back((Advance::PartitionEnd(number as u32), None));
-            self.discovery = Some(Discovery::new(number));
-            // Earlier versions of Gear read some files that the list does not have.
-            let others = self.parts.iter().filter(|part| !part.is_alone);
-            let paths: Vec<String> = others.map(|part| part.path.clone()).collect();
-            if let Some(known) = &mut self.parts[number].known {
-                known.add_paths(paths.iter().map(String::as_str).filter(|path| !path.is_empty()));
-            }
-        }
+        self.open_tails(cx.now);
+        self.open_discovery();
         Ok(())
     }
 
@@ -213,7 +173,7 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
         let is_other = partition as usize != self.part;
         self.parts
             .get(partition as usize)
-            .is_some_and(|it| is_other && !it.done && it.end.is_some() && !it.is_once())
+            .is_some_and(|it| is_other && !it.is_done() && it.split().is_some() && !it.is_once())
     }
 
     fn taken_number(&self) -> Option<u32> {
@@ -222,17 +182,20 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
 
     /// Files may be away, may not be known yet, or may wait until their folder has been listed.
     fn is_caught_up(&self) -> bool {
-        let is_known = |part: &Part| {
-            part.missed.is_none() && part.known.as_ref().is_none_or(|known| known.is_complete())
+        let is_known = |part: &Part| match part {
+            Part::Tail(tail) => tail.missed.is_none(),
+            Part::Discovery(discovery) => discovery.known.is_complete(),
+            Part::Split(_) | Part::Free => true,
         };
         self.unavailable_since.is_none()
             && self.pending.is_empty()
-            && self.discovery.as_ref().is_none_or(Discovery::has_listed)
+            && self.lister().is_none_or(Lister::has_listed)
             && self.parts.iter().all(is_known)
     }
 
     fn bytes_read(&self) -> u64 {
-        let is_coded = self.parts.get(self.part).is_some_and(|part| part.coded.is_some());
+        let cursor = self.parts.get(self.part).and_then(Part::file);
+        let is_coded = cursor.is_some_and(|cursor| cursor.coded.is_some());
         self.read + if is_coded { 0 } else { self.lines.consumed() as u64 }
     }
 
@@ -242,6 +205,64 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
 }
 
 impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
+    /// Prepares the followed files that [`Source::open`] has restored.
+    fn open_tails(&mut self, now: Time) {
+        for tail in self.parts.iter_mut().filter_map(Part::tail_mut) {
+            tail.last_data_at = now;
+            // The source follows the log too, and another file soon has the name of a rotated one.
+            if is_one_of_log(&self.patterns, &tail.cursor.path) {
+                tail.keep_to_one_file();
+            }
+        }
+        let is_earlier = |tail: &&Tail| {
+            tail.before.is_none() && !tail.cursor.done && !is_hdfs(&tail.cursor.path)
+        };
+        let earlier = self.parts.iter().filter_map(Part::tail).filter(is_earlier);
+        self.earlier = earlier.filter_map(|tail| tail.cursor.identity).collect();
+        for tail in self.parts.iter_mut().filter_map(Part::tail_mut) {
+            if let Scope::BesideLog { in_doubt, .. } = &mut tail.scope {
+                *in_doubt = !self.earlier.is_empty() && tail.cursor.offset == 0;
+            }
+        }
+    }
+
+    /// Prepares the search for later files, if this task has the partition that stands for them.
+    fn open_discovery(&mut self) {
+        self.discovery = self.parts.iter().position(|part| matches!(part, Part::Discovery(_)));
+        let Some(number) = self.discovery else { return };
+        // This partition never has lines, so it must not hold back the watermark.
+        self.pending.push_back((Advance::PartitionEnd(number as u32), None));
+        // Earlier versions of Gear read some files that the list does not have.
+        let others = self.parts.iter().filter(|part| !part.tail().is_some_and(Tail::is_alone));
+        let paths: Vec<String> = others.filter_map(Part::file).map(|it| it.path.clone()).collect();
+        if let Part::Discovery(discovery) = &mut self.parts[number] {
+            discovery.known.add_paths(paths.iter().map(String::as_str));
+        }
+    }
+
+    fn lister(&self) -> Option<&Lister> {
+        match &self.parts[self.discovery?] {
+            Part::Discovery(discovery) => Some(&discovery.lister),
+            _ => None,
+        }
+    }
+
+    /// What follows the log of the current partition; `None` unless that is a tail.
+    pub(super) fn following(&mut self) -> Option<Following<'_, F>> {
+        Some(Following {
+            number: self.part,
+            tail: self.parts[self.part].tail_mut()?,
+            patterns: &self.patterns,
+            folders: &mut self.folders,
+            earlier: &self.earlier,
+            pending: &mut self.pending,
+            counted: &mut self.counted,
+            notices: &mut self.notices,
+            told: &mut self.told,
+            faults: PhantomData,
+        })
+    }
+
     #[inline]
     fn next_record(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
         match self.lines.advance::<L>(self.line_bytes_max) {
@@ -289,7 +310,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     pub(super) fn current_line(&mut self, cx: &mut SourceContext<'_>) -> String {
         let at = self.base + self.lines.line_start() as u64;
         let number = self.line_number(at, cx);
-        let path = &self.parts[self.part].path;
+        let path = &self.parts[self.part].cursor().path;
         match number {
             Some(number) => format!("line {number} of {path}"),
             None => format!("the line at byte {at} of {path}"),
@@ -300,7 +321,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// have to be read for it, or if the file is unavailable.
     fn line_number(&mut self, at: u64, cx: &mut SourceContext<'_>) -> Option<u64> {
         let part = self.parts.get(self.part)?;
-        if let Some(coded) = &part.coded {
+        if let Some(coded) = &part.cursor().coded {
             return Some(coded.lines_before() + self.lines.breaks_before() + 1);
         }
         let (number, mut offset, mut breaks) = self.counted;
@@ -314,7 +335,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         let mut buffer = vec![0; most(offset)];
         while offset < at {
             let wanted = most(offset);
-            let read = cx.files.read_at(&part.at, offset, &mut buffer[..wanted]).ok()?;
+            let read = cx.files.read_at(&part.cursor().at, offset, &mut buffer[..wanted]).ok()?;
             if read == 0 {
                 return None;
             }
@@ -333,14 +354,14 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     }
 
     pub(super) fn malformed_at(&self, at: u64, bytes: Vec<u8>, reason: String) -> Advance {
-        let position = format!("{}:{at}", self.parts[self.part].path);
+        let position = format!("{}:{at}", self.parts[self.part].cursor().path);
         Advance::Malformed { partition: self.part as u32, position, bytes, reason }
     }
 
     /// True if others have a turn after each chunk of this partition: it is followed, or a pipe
     /// beside followed ones, which may be silent for ever.
     fn takes_turns(&self) -> bool {
-        let is_followed = |part: &Part| part.end.is_none();
+        let is_followed = |part: &Part| part.split().is_none();
         self.parts.get(self.part).is_some_and(|part| {
             is_followed(part) || part.is_once() && self.parts.iter().any(is_followed)
         })
@@ -351,11 +372,9 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         if let Some(advance) = self.appeared(cx) {
             return Ok(advance);
         }
-        let consumed = self.lines.consumed() as u64;
+        self.read = self.bytes_read();
         if let Some(part) = self.parts.get_mut(self.part) {
-            self.read += if part.coded.is_some() { 0 } else { consumed };
-            part.note_read(self.lines.read());
-            part.offset += consumed;
+            part.pass(self.lines.read());
         }
         let mut buffer = self.lines.take();
         let count = self.parts.len();
@@ -363,18 +382,18 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         let takes_turns = self.takes_turns();
         let slowest = QUIET_POLL * (1 + count / QUIET_POLLS_PER_SECOND) as u32;
         // When there is something to look at again.
-        let mut due = self.discovery.as_ref().map_or(Time::MAX, Discovery::next_due);
+        let mut due = self.lister().map_or(Time::MAX, Lister::next_due);
         let mut polls = 0;
         for step in 0..=count {
             if step > 0 || takes_turns {
                 number = if number + 1 < count { number + 1 } else { 0 };
             }
             let Some(part) = self.parts.get(number) else { continue };
-            if part.done || part.known.is_some() {
+            if part.file().is_none_or(|cursor| cursor.done) {
                 continue;
             }
-            if part.end.is_none() && cx.now < part.look_at {
-                due = due.min(part.look_at);
+            if let Some(tail) = part.tail().filter(|tail| cx.now < tail.look_at) {
+                due = due.min(tail.look_at);
                 continue;
             }
             if polls == POLLS_PER_TURN || self.turn.is_over(cx) {
@@ -382,7 +401,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
                 return Ok(Advance::Wait(cx.now));
             }
             polls += 1;
-            let was_gone = part.is_gone;
+            let was_gone = part.tail().is_some_and(|tail| tail.state.is_gone());
             self.part = number;
             let filled = match self.fill_from_files(&mut buffer, cx) {
                 Err(ReadError::Unavailable(_)) if F::has(Fault::CutLines) && !buffer.is_empty() => {
@@ -392,15 +411,16 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
                     // Once the file is available again, the incomplete line is read from its
                     // beginning. By then the log may have been copied and truncated.
                     buffer.clear();
-                    let part = &mut self.parts[number];
-                    part.is_compared = false;
-                    if part.missed.is_some() {
-                        part.look_at = self.folders.next_list().max(cx.now + ONCE_POLL);
-                        due = due.min(part.look_at);
-                        continue;
+                    if let Some(tail) = self.parts[number].tail_mut() {
+                        tail.is_compared = false;
+                        if tail.missed.is_some() {
+                            tail.look_at = self.folders.next_list().max(cx.now + ONCE_POLL);
+                            due = due.min(tail.look_at);
+                            continue;
+                        }
                     }
                     self.lines.put::<L>(buffer, 0);
-                    if self.parts[number].is_searching() {
+                    if self.parts[number].tail().is_some_and(Tail::is_searching) {
                         return Ok(Advance::Wait(cx.now));
                     }
                     if self.parts[number].is_once() {
@@ -417,7 +437,9 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
                 Ok(filled) => filled,
             };
             (self.unavailable_since, self.notice_at) = (None, None);
-            self.parts[number].missed = None;
+            if let Some(tail) = self.parts[number].tail_mut() {
+                tail.missed = None;
+            }
             let advance = match filled {
                 Fill::Lines => return self.begin_lines(buffer, cx),
                 Fill::Passed(advance) => Some(advance),
@@ -430,20 +452,24 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
                 return Ok(advance);
             }
             let part = &mut self.parts[number];
-            if part.is_gone && !was_gone {
-                part.heard = cx.now;
+            let pause = self.turn.pause(count, cx);
+            if let Some(tail) = part.tail_mut() {
+                if tail.state.is_gone() && !was_gone {
+                    tail.last_data_at = cx.now;
+                }
+                tail.rest(cx.now, slowest);
+                tail.look_at = tail.look_at.max(cx.now + pause);
+                due = due.min(tail.look_at);
             }
-            part.rest(cx.now, slowest);
-            part.look_at = part.look_at.max(cx.now + self.turn.pause(count, cx));
-            due = due.min(part.look_at);
-            if part.end.is_some() || part.done {
-                (part.done, part.coded, part.header) = (true, None, None);
+            if part.split().is_some() || part.is_done() {
+                let cursor = part.cursor_mut();
+                (cursor.done, cursor.coded, cursor.header) = (true, None, None);
                 self.lines.put::<L>(buffer, 0);
                 return Ok(Advance::PartitionEnd(number as u32));
             }
         }
         self.lines.put::<L>(buffer, 0);
-        let following = self.parts.iter().any(|part| !part.done);
+        let following = self.parts.iter().any(|part| !part.is_done());
         Ok(if following { Advance::Wait(due.max(cx.now + ONCE_POLL)) } else { Advance::End })
     }
 
@@ -478,13 +504,15 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         self.tell_of_beginning(&buffer);
         self.tell_of_fields();
         let part = &mut self.parts[self.part];
-        part.heard = cx.now;
-        self.base = part.offset;
-        let end = part.end.filter(|_| part.coded.is_none()).unwrap_or(u64::MAX);
+        if let Some(tail) = part.tail_mut() {
+            tail.last_data_at = cx.now;
+        }
+        self.base = part.cursor().offset;
+        let end = part.end().filter(|_| part.cursor().coded.is_none()).unwrap_or(u64::MAX);
         // Its first line may begin with zeros that reach into the next partition.
-        let owned = end.saturating_sub(part.offset).max(1);
+        let owned = end.saturating_sub(part.cursor().offset).max(1);
         self.lines.put::<L>(buffer, owned);
-        if let Some(coded) = &mut self.parts[self.part].coded {
+        if let Some(coded) = &mut self.parts[self.part].cursor_mut().coded {
             self.lines.set_records(coded.take_records());
         }
         self.next_record(cx)
@@ -503,193 +531,4 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         }
         Advance::Wait(now + UNAVAILABLE_POLL)
     }
-
-    /// Reads from the partition's offset until the buffer has at least one whole line.
-    fn fill(
-        &mut self,
-        buffer: &mut Vec<u8>,
-        cx: &mut SourceContext<'_>,
-    ) -> Result<Fill, ReadError> {
-        let number = self.part;
-        let part = &mut self.parts[number];
-        if part.end.is_none() && !part.is_found {
-            return self.find_again(cx);
-        }
-        if !part.is_once() && part.end.is_some() {
-            let info = cx.files.stat(&part.path).map_err(|error| read_error(error, part.offset))?;
-            part.check(&info)?;
-        }
-        if part.form.is_none()
-            && let Some(fill) = self.look(cx)?
-        {
-            return Ok(fill);
-        }
-        if self.has_header && !self.read_header(cx)? {
-            return self.at_end(&[], cx);
-        }
-        let part = &mut self.parts[number];
-        if part.coded.is_some() {
-            return self.fill_coded(buffer, cx);
-        }
-        if part.passing.is_some() {
-            return if part.end.is_some() || self.is_as_before(cx)? {
-                self.pass_line(buffer, cx)
-            } else {
-                self.find_again(cx)
-            };
-        }
-        if !part.begun && !self.begin(buffer, cx)? {
-            return Ok(Fill::Nothing);
-        }
-        let part = &mut self.parts[number];
-        if part.end.is_some_and(|end| part.offset >= end) {
-            return Ok(Fill::Nothing);
-        }
-        let mut passed = 0;
-        loop {
-            let from = buffer.len();
-            let part = &self.parts[number];
-            let ended = append(part, part.offset + part.zeros + from as u64, buffer, cx)?;
-            if part.end.is_none() && !buffer.is_empty() && !self.is_as_before(cx)? {
-                buffer.clear();
-                return self.find_again(cx);
-            }
-            let part = &mut self.parts[number];
-            if L::IS_TEXT && from == 0 && buffer.first() == Some(&0) {
-                let zeros = zeros(buffer);
-                self.read += zeros as u64;
-                passed += zeros as u64;
-                if part.end.is_none() {
-                    part.note_read(&buffer[..zeros]);
-                    part.offset += zeros as u64;
-                } else {
-                    // The line belongs to the partition in which the zeros begin, so the
-                    // partition's offset follows them only with the line.
-                    part.zeros += zeros as u64;
-                }
-                buffer.drain(..zeros);
-                if buffer.is_empty() && passed >= PASSED_PER_TURN {
-                    return Ok(Fill::Later);
-                }
-                if buffer.is_empty() {
-                    continue;
-                }
-            }
-            if let Some(newline) = memchr::memrchr(b'\n', &buffer[from..]) {
-                buffer.truncate(from + newline + 1);
-                part.offset += std::mem::take(&mut part.zeros);
-                return Ok(Fill::Lines);
-            }
-            if ended {
-                part.offset += std::mem::take(&mut part.zeros);
-                let filled = self.at_end(buffer, cx)?;
-                return Ok(if self.has_only_mark(buffer) { Fill::Nothing } else { filled });
-            }
-            if buffer.len() > self.line_bytes_max {
-                part.offset += std::mem::take(&mut part.zeros);
-                return self.pass_line(buffer, cx);
-            }
-        }
-    }
-
-    /// Reads lines that have to be decoded.
-    fn fill_coded(
-        &mut self,
-        buffer: &mut Vec<u8>,
-        cx: &mut SourceContext<'_>,
-    ) -> Result<Fill, ReadError> {
-        let part = &mut self.parts[self.part];
-        let (is_followed, path) = (part.end.is_none() && !part.is_compressed, part.at.clone());
-        let Some(coded) = &mut part.coded else { return Ok(Fill::Nothing) };
-        let before = coded.bytes_read();
-        let max = self.line_bytes_max;
-        let mut piece = coded.fill(&path, part.offset, is_followed, max, buffer, cx.files);
-        if part.next.is_some() && matches!(piece, Ok(Piece::Nothing)) {
-            // The old file gets no more data, so its unfinished last line is a line.
-            coded.set_complete(true);
-            piece = coded.fill(&path, part.offset, is_followed, max, buffer, cx.files);
-        }
-        self.read += coded.bytes_read() - before;
-        let (offset, read, is_in_list) = (coded.offset(), coded.bytes_read(), coded.is_in_list());
-        let piece = match piece {
-            // The file was renamed, and was closed before that because others were read.
-            Err(CodedError::Io(error)) if part.end.is_none() && is_missing(&error) => {
-                return self.at_end(&[], cx);
-            }
-            piece => piece.map_err(|error| error.of(&path))?,
-        };
-        match piece {
-            Piece::Lines => {
-                // There may be text between the records that no record needs.
-                part.offset = offset - buffer.len() as u64;
-                Ok(if self.has_only_mark(buffer) { Fill::Again } else { Fill::Lines })
-            }
-            Piece::TooLong(at, kept) => {
-                part.offset = offset;
-                let reason = self.too_long(&kept);
-                Ok(Fill::Passed(self.malformed_at(at, kept, reason)))
-            }
-            Piece::Later => Ok(Fill::Later),
-            Piece::Nothing if part.end.is_none() => self.at_end(buffer, cx),
-            Piece::Nothing => {
-                // Partitions after the first one are read by it too.
-                if !part.is_once() {
-                    part.check_readable(read)?;
-                }
-                if is_in_list {
-                    self.tell_of_open_list();
-                }
-                Ok(Fill::Nothing)
-            }
-        }
-    }
-
-    /// True if nothing is left of a text but the mark at its end, which is not a line.
-    fn has_only_mark(&self, buffer: &[u8]) -> bool {
-        let is_whole = self.parts[self.part].end.is_some() && self.framing == Framing::Lines;
-        L::IS_TEXT && is_whole && is_end_mark(buffer)
-    }
-
-    /// Handles the end of the file; the buffer is empty or has an unfinished line.
-    pub(super) fn at_end(
-        &mut self,
-        buffer: &[u8],
-        cx: &mut SourceContext<'_>,
-    ) -> Result<Fill, ReadError> {
-        let part = &mut self.parts[self.part];
-        if part.end.is_none() {
-            return self.at_end_of_followed(buffer, cx);
-        }
-        let info = cx.files.stat(&part.path).map_err(|error| read_error(error, part.offset))?;
-        part.check(&info)?;
-        part.check_readable(part.offset + buffer.len() as u64)?;
-        Ok(if buffer.is_empty() { Fill::Nothing } else { Fill::Lines })
-    }
-}
-
-/// Appends the bytes at `offset` to the buffer; true if there were none.
-pub(super) fn append(
-    part: &Part,
-    offset: u64,
-    buffer: &mut Vec<u8>,
-    cx: &mut SourceContext<'_>,
-) -> Result<bool, ReadError> {
-    if part.next.as_ref().is_some_and(|next| next.is_due) {
-        return Ok(true);
-    }
-    let from = buffer.len();
-    // To clear a whole buffer for each of very many small files would take longer than to read
-    // them. There is often nothing after the last end of a followed file.
-    let is_end = part.end.is_none() && offset == part.end_len;
-    let rest = part.end.and_then(|end| end.checked_sub(offset)).unwrap_or(u64::MAX);
-    let rest = usize::try_from(if is_end { 0 } else { rest }).unwrap_or(CHUNK_BYTES);
-    let wanted = rest.clamp(PROBE_BYTES, CHUNK_BYTES);
-    let result = part.read_at(offset, room(buffer, wanted), cx.files);
-    let read = match result {
-        Ok(read) => read.min(CHUNK_BYTES),
-        Err(error) if error.kind == IoErrorKind::NotFound && part.end.is_none() => 0,
-        Err(error) => return Err(read_error(error, offset)),
-    };
-    buffer.truncate(from + read);
-    Ok(read == 0)
 }

@@ -9,10 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::message::Partition;
 
-use super::beside::renumbered;
-use super::discovery::{Known, UNKNOWN, WasRead, of_path};
+use super::discovery::{Known, UNKNOWN};
 use super::identity::{elsewhere, file_system, identity};
 use super::partition::Part;
+use super::position::{Fact, of_path};
+use super::tail::Tail;
 
 /// A file that has followed another one under the name of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,33 +24,25 @@ pub(super) struct Follower {
     pub(super) len: u64,
 }
 
-/// Stands for the follower of a log, given as a hash, where a position has identities.
-const fn follower_of(log: u64) -> u64 {
-    log.rotate_left(3)
-}
-
 /// Lets each partition know what the others have seen.
 pub(super) fn reconcile(partitions: &mut [Partition]) {
     let is_search = |partition: &Partition| Known::parse(&partition.name).is_some();
     let Some(place) = partitions.iter().position(is_search) else { return };
     // If a position cannot be read, the task that gets it tells the user.
-    let search = Part::saved(&partitions[place]).ok().and_then(|part| part.known);
-    let Some(mut known) = search else { return };
+    let Ok(Part::Discovery(discovery)) = Part::saved(&partitions[place]) else { return };
+    let mut known = discovery.known;
     let (mut read, mut begun) = (BTreeSet::new(), Vec::new());
     for partition in partitions.iter_mut() {
-        let Ok(mut part) = Part::saved(partition) else { continue };
-        if part.end.is_some() || part.known.is_some() {
-            continue;
+        let Ok(Part::Tail(mut tail)) = Part::saved(partition) else { continue };
+        known.forget_unread(&tail);
+        if known.share_mark(&mut tail) {
+            partition.position = Some(tail.position(&[]));
         }
-        known.forget_unread(&part);
-        if known.share_mark(&mut part) {
-            partition.position = part.partition(&[]).position;
-        }
-        read.extend(part.identity);
+        read.extend(tail.cursor.identity);
         // It did not find the file before this one among the old files of the log.
-        let is_first = part.before.as_ref().is_some_and(Vec::is_empty);
-        if is_first && part.mark.is_none() && !part.done {
-            begun.extend(part.identity);
+        let is_first = tail.before.as_ref().is_some_and(Vec::is_empty);
+        if is_first && tail.mark.is_none() && !tail.cursor.done {
+            begun.extend(tail.cursor.identity);
         }
     }
     known.add_begun(&begun, &read);
@@ -57,26 +50,13 @@ pub(super) fn reconcile(partitions: &mut [Partition]) {
 }
 
 impl Known {
-    /// The followers as a position has them: like files that were read, so that earlier versions of
-    /// Gear can read it too. Once it is known which names the old files of a log get, its partition
-    /// finds all of them.
-    pub(super) fn saved_followers(&self) -> BTreeMap<u64, WasRead> {
-        let unsure = self.followers.iter().filter(|(log, _)| self.mark_of_log(**log).is_none());
-        let entry = |(log, follower): (&u64, &Follower)| {
-            let Follower { file, len } = *follower;
-            (follower_of(*log), WasRead { len: file, offset: len, is_coded: false, tail: 0 })
-        };
-        unsure.map(entry).collect()
-    }
-
     /// Forgets the follower of a log if the partition of the log had not noticed it. If the log was
     /// rotated again since, this partition cannot find the file. So it counts as new.
-    fn forget_unread(&mut self, part: &Part) {
-        let entry = follower_of(of_path(&part.path));
-        let Some(WasRead { len: file, offset: len, .. }) = self.read.remove(&entry) else { return };
-        self.identities.remove(&entry);
-        let Some(current) = part.identity.filter(|_| !part.done) else { return };
-        let mut read = part.before.iter().flatten().chain([&current]);
+    fn forget_unread(&mut self, tail: &Tail) {
+        let follower = self.take_saved_follower(of_path(&tail.cursor.path));
+        let Some(Follower { file, len }) = follower else { return };
+        let Some(current) = tail.cursor.identity.filter(|_| !tail.cursor.done) else { return };
+        let mut read = tail.before.iter().flatten().chain([&current]);
         if read.any(|read| elsewhere(file).contains(read)) {
             return;
         }
@@ -90,15 +70,15 @@ impl Known {
 
     /// Exchanges which mark the old files of a log have before their numbers. True if this is news
     /// for the partition of the log.
-    fn share_mark(&mut self, part: &mut Part) -> bool {
-        let log = of_path(&part.path);
-        match (part.mark, self.mark_of_log(log)) {
+    fn share_mark(&mut self, tail: &mut Tail) -> bool {
+        let log = of_path(&tail.cursor.path);
+        match (tail.mark, self.paths.mark(log)) {
             (None, Some(mark)) => {
-                part.mark = Some(mark);
+                tail.mark = Some(mark);
                 true
             }
             (Some(mark), None) => {
-                self.paths.insert(renumbered(log, mark));
+                self.paths.insert(log, Fact::Renumbered(mark));
                 false
             }
             _ => false,

@@ -5,10 +5,13 @@ use gear_core::api::source::SourceContext;
 use gear_core::effect::IoError;
 use gear_core::time::{Duration, Time};
 
+use super::cursor::Passing;
+use super::fill::{Fill, append};
 use super::kind::Form;
 use super::lines::Line;
-use super::partition::{Passing, ReadError, TAIL_BYTES, read_error};
-use super::reader::{FilesReader, Fill, append};
+use super::partition::{Part, ReadError, read_error};
+use super::reader::FilesReader;
+use super::tail::TAIL_BYTES;
 use super::{MALFORMED_BYTES_KEPT, PASSED_PER_TURN};
 use crate::faults::Faults;
 
@@ -16,8 +19,8 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// True for a followed file that the user has not named: it is in a folder, or it is a rotated
     /// one. If it cannot be read, the job goes on with the others.
     pub(super) fn may_skip(&self, number: usize) -> bool {
-        let part = &self.parts[number];
-        part.end.is_none() && (part.at != part.path || !self.patterns.name(&part.path))
+        let cursor = self.parts[number].tail().map(|tail| &tail.cursor);
+        cursor.is_some_and(|it| it.at != it.path || !self.patterns.name(&it.path))
     }
 
     /// Tells the user once that this user may not read a followed file, and returns when to look at
@@ -29,14 +32,14 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         now: Time,
         slowest: Duration,
     ) -> Time {
-        let part = &mut self.parts[number];
-        if !std::mem::replace(&mut part.is_denied, true) {
+        let Some(tail) = self.parts[number].tail_mut() else { return now };
+        if !std::mem::replace(&mut tail.warned.denied, true) {
             self.notices.push(format!(
                 "{error}; the source reads the file as soon as this user has the right to do so"
             ));
         }
-        part.rest(now, slowest);
-        part.look_at
+        tail.rest(now, slowest);
+        tail.look_at
     }
 
     /// Skips a followed file that is not text. After a rotated one, the log goes on.
@@ -45,16 +48,16 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         kind: &str,
         cx: &mut SourceContext<'_>,
     ) -> Result<Fill, ReadError> {
-        let part = &mut self.parts[self.part];
-        let path = &part.at;
+        let cursor = self.parts[self.part].cursor_mut();
+        let path = &cursor.at;
         self.notices.push(format!("{path} is {kind}. It has no lines to follow, so it is skipped"));
-        if part.at == part.path {
-            part.done = true;
+        if cursor.at == cursor.path {
+            cursor.done = true;
             return Ok(Fill::Nothing);
         }
-        let file = cx.files.stat(&part.at).map_err(|error| read_error(error, 0))?;
-        (part.offset, part.form) = (file.len, Some(Form::Plain { mark: 0 }));
-        self.at_end_of_followed(&[], cx)
+        let file = cx.files.stat(&cursor.at).map_err(|error| read_error(error, 0))?;
+        (cursor.offset, cursor.form) = (file.len, Some(Form::Plain { mark: 0 }));
+        self.at_end(&[], cx)
     }
 
     /// Skips the line that belongs to the previous partition. False if that line reaches to the end
@@ -65,30 +68,29 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         cx: &mut SourceContext<'_>,
     ) -> Result<bool, ReadError> {
         let part = &mut self.parts[self.part];
-        let end = part.end.unwrap_or(u64::MAX);
+        let (start, end) = (part.start(), part.end().unwrap_or(u64::MAX));
         // If the byte before the partition is a line break, a line begins exactly at its start.
-        let mut at = part.start.saturating_sub(1);
+        let mut at = start.saturating_sub(1);
         while at + 1 < end {
             buffer.clear();
             let ended = append(part, at, buffer, cx)?;
+            let Part::Split(split) = part else { break };
             if let Some(newline) = memchr::memchr(b'\n', buffer) {
                 let offset = at + newline as u64 + 1;
-                self.read += offset.min(end) - part.start.min(offset);
-                part.offset = offset;
-                part.begun = true;
+                self.read += offset.min(end) - start.min(offset);
+                (split.cursor.offset, split.begun) = (offset, true);
                 buffer.clear();
                 return Ok(offset < end);
             }
             if ended {
-                let info = cx.files.stat(&part.path).map_err(|error| read_error(error, at))?;
-                part.check(&info)?;
-                part.check_readable(at)?;
+                split.check(at, cx.files)?;
+                split.check_readable(at)?;
                 break;
             }
             at += buffer.len() as u64;
         }
         buffer.clear();
-        self.read += end.saturating_sub(part.start);
+        self.read += end.saturating_sub(start);
         Ok(false)
     }
 
@@ -100,18 +102,19 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         cx: &mut SourceContext<'_>,
     ) -> Result<Fill, ReadError> {
         let number = self.part;
-        let start = self.parts[number].offset;
-        let mut passing = self.parts[number].passing.take().unwrap_or_else(|| Passing {
-            at: start + buffer.len() as u64,
-            kept: buffer[..buffer.len().min(MALFORMED_BYTES_KEPT)].to_vec(),
-            tail: buffer[buffer.len().saturating_sub(TAIL_BYTES)..].to_vec(),
-        });
+        let start = self.parts[number].cursor().offset;
+        let mut passing =
+            self.parts[number].cursor_mut().passing.take().unwrap_or_else(|| Passing {
+                at: start + buffer.len() as u64,
+                kept: buffer[..buffer.len().min(MALFORMED_BYTES_KEPT)].to_vec(),
+                tail: buffer[buffer.len().saturating_sub(TAIL_BYTES)..].to_vec(),
+            });
         let until = passing.at + PASSED_PER_TURN;
         loop {
             buffer.clear();
             let part = &mut self.parts[number];
             if passing.at >= until {
-                part.passing = Some(passing);
+                part.cursor_mut().passing = Some(passing);
                 return Ok(Fill::Later);
             }
             let ended = append(part, passing.at, buffer, cx)?;
@@ -125,29 +128,33 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             if newline.is_some() {
                 break;
             }
-            if ended && part.end.is_some() {
-                part.check_readable(passing.at)?;
+            if let Some(split) = part.split().filter(|_| ended) {
+                split.check_readable(passing.at)?;
                 break;
             }
             if ended {
                 // The line has no end yet, or it was the last one before a rotation.
                 let kept = passing.kept.clone();
-                part.passing = Some(passing);
-                match self.at_end_of_followed(&kept, cx)? {
+                part.cursor_mut().passing = Some(passing);
+                match self.at_end(&kept, cx)? {
                     Fill::Lines => {}
                     other => return Ok(other),
                 }
-                let Some(rest) = self.parts[number].passing.take() else { return Ok(Fill::Again) };
+                let Some(rest) = self.parts[number].cursor_mut().passing.take() else {
+                    return Ok(Fill::Again);
+                };
                 passing = rest;
                 break;
             }
         }
         let Passing { at, kept, tail } = passing;
         let part = &mut self.parts[number];
-        // The tail does not follow the offset, so the line's beginning goes into the fingerprint.
-        part.fingerprint = part.fingerprint_with(&kept);
-        part.note_read(&tail);
-        part.offset = at;
+        if let Some(log) = part.tail_mut() {
+            // The last bytes do not follow the offset, so the fingerprint gets the first ones.
+            log.fingerprint = log.fingerprint_with(&kept);
+            log.note_read(&tail);
+        }
+        part.cursor_mut().offset = at;
         self.read += at - start;
         let reason = self.too_long(&kept);
         Ok(Fill::Passed(self.malformed_at(start, kept, reason)))

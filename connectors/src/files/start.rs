@@ -10,9 +10,10 @@ use gear_core::api::source::begins_at;
 use gear_core::time::Time;
 
 use super::discovery::{IDENTITY_MIN, New};
-use super::partition::{ONCE, Part, name};
+use super::partition::{ONCE, name};
 use super::patterns::Patterns;
 use super::rotation::{Folders, numbered};
+use super::tail::{Scope, Tail};
 use crate::hdfs::is_hdfs;
 
 /// The name of the partition of a file that is there when the job starts, with the position at
@@ -34,9 +35,11 @@ pub(super) fn name_at_start(
     // If its folder cannot be listed, the partition begins with the file that its task finds.
     let Ok(mut log) = folders.log(&file.path, here, Time::ZERO, files) else { return name };
     log.keep_own(patterns, None, false, here);
-    let mut part = Part::new(&name, &file.path, 0, None);
-    part.is_beside_log = new.is_alone && numbered(&file.path).is_some();
-    part.begin_with(&log, log.first(patterns, here));
-    part.listed_on = Some(folders.machine(files));
-    begins_at(&name, &part.partition(&[]).position.unwrap_or_default())
+    let mut tail = Tail::new(&name, &file.path);
+    if new.is_alone && numbered(&file.path).is_some() {
+        tail.scope = Scope::BESIDE_LOG;
+    }
+    tail.begin_with(&log, log.first(patterns, here));
+    tail.listed_on = Some(folders.machine(files));
+    begins_at(&name, &tail.position(&[]))
 }

@@ -16,7 +16,12 @@ const LAST_BYTES: u64 = 64;
 impl Part {
     /// True if all of the text of a followed file is still to come.
     pub(super) fn is_unwritten(&self, files: &mut dyn Files) -> Result<bool, IoError> {
-        Ok(self.end.is_none() && self.next.is_none() && has_only_zeros(&self.at, 0, files)?)
+        Ok(self.waits_for_text() && has_only_zeros(&self.cursor().at, 0, files)?)
+    }
+
+    /// False if everything that is in the file is read: it is not followed, or is about to be left.
+    fn waits_for_text(&self) -> bool {
+        self.tail().is_some_and(|tail| tail.state.next().is_none())
     }
 
     /// Reads from the file of this partition, but not the zeros in whose place its text is still to
@@ -27,11 +32,12 @@ impl Part {
         buffer: &mut [u8],
         files: &mut dyn Files,
     ) -> Result<usize, IoError> {
-        // Before a partition leaves a file, it reads everything that is there.
-        if self.end.is_some() || self.next.is_some() {
-            return files.read_at(&self.at, offset, buffer);
+        let path = &self.cursor().at;
+        if self.waits_for_text() {
+            read_written(path, offset, buffer, 1, files)
+        } else {
+            files.read_at(path, offset, buffer)
         }
-        read_written(&self.at, offset, buffer, 1, files)
     }
 }
 
