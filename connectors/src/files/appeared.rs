@@ -157,8 +157,6 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         if new.in_doubt {
             self.notices.push(doubt(&file.path));
         }
-        // What was counted may be in the file of the partition that had this number before.
-        self.counted = (0, 0, 0);
         let taken = self.free.pop();
         match taken.and_then(|number| self.parts.get_mut(number as usize)) {
             Some(free) => *free = part,

@@ -126,6 +126,18 @@ impl Coded {
         !self.text.is_empty()
     }
 
+    /// True if everything that was read from the file has been given.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.text.is_empty() && self.decoder.as_ref().is_some_and(Decoder::is_drained)
+    }
+
+    /// Frees the unused room of its buffers, because very many files wait for their turn.
+    pub(crate) fn shrink(&mut self) {
+        self.text.shrink_to_fit();
+        self.head.shrink_to_fit();
+        self.decoder.iter_mut().for_each(Decoder::shrink);
+    }
+
     /// True if the list of records in which the text is has no end so far.
     pub(crate) fn is_in_list(&self) -> bool {
         self.cutter.as_ref().is_some_and(Cutter::is_in_list)

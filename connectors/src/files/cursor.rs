@@ -47,6 +47,8 @@ pub(crate) struct Cursor {
     pub(crate) passing: Option<Passing>,
     /// How many zeros have been skipped in front of the line at the offset.
     pub(crate) zeros: u64,
+    /// An offset in the file and the number of line breaks before it, from the last message.
+    pub(crate) counted: (u64, u64),
 }
 
 impl Cursor {
@@ -67,6 +69,7 @@ impl Cursor {
             is_coded: false,
             passing: None,
             zeros: 0,
+            counted: (0, 0),
         }
     }
 
@@ -117,7 +120,7 @@ impl Cursor {
     /// Drops what was learned of the file's text, because another file takes its place.
     pub(crate) fn forget_text(&mut self) {
         (self.form, self.header, self.coded) = (None, None, None);
-        (self.passing, self.zeros) = (None, 0);
+        (self.passing, self.zeros, self.counted) = (None, 0, (0, 0));
     }
 
     /// Rejects a file that is not the one of the saved position. Without a saved identity, the

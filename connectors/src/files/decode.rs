@@ -94,6 +94,20 @@ impl Decoder {
         }
     }
 
+    /// True if it has no bytes that wait to be expanded or converted.
+    pub(crate) const fn is_drained(&self) -> bool {
+        self.input.is_empty() && self.expanded.is_empty()
+    }
+
+    /// Frees the unused room of its buffers.
+    pub(crate) fn shrink(&mut self) {
+        self.input.shrink_to_fit();
+        self.expanded.shrink_to_fit();
+        if let Expander::Gzip(decoder) = &mut self.expander {
+            decoder.get_mut().shrink_to_fit();
+        }
+    }
+
     /// The bytes that follow in the file.
     pub(crate) fn input(&mut self) -> &mut Vec<u8> {
         &mut self.input

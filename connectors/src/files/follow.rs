@@ -69,7 +69,6 @@ pub(super) struct Following<'a, F> {
     pub(super) folders: &'a mut Folders,
     pub(super) earlier: &'a BTreeSet<u64>,
     pub(super) pending: &'a mut VecDeque<(Advance, Option<u32>)>,
-    pub(super) counted: &'a mut (usize, u64, u64),
     pub(super) notices: &'a mut Vec<String>,
     pub(super) told: &'a mut Told,
     pub(super) faults: PhantomData<F>,
@@ -171,7 +170,6 @@ impl<F: Faults> Following<'_, F> {
         let Some(file) = log.files.get(place) else { return Ok(()) };
         if is_at(&file.file, cx.files)? {
             self.tail.restart(file.clone(), log.before(place));
-            *self.counted = (self.number, 0, 0);
             if F::has(Fault::BeginAtEnd) {
                 self.tail.cursor.offset = file.file.len;
             }
@@ -479,7 +477,6 @@ impl<F: Faults> Following<'_, F> {
         }
         if !tail.is_alone() && is_at(&next.file.file, cx.files)? {
             tail.restart(next.file, next.before);
-            *self.counted = (self.number, 0, 0);
             return Ok(Fill::Again);
         }
         if let Some(coded) = &mut tail.cursor.coded {

@@ -38,6 +38,9 @@ pub(crate) mod not_local;
 #[cfg(test)]
 mod numbered_tests;
 mod only_old;
+mod order;
+#[cfg(test)]
+mod order_tests;
 pub(crate) mod outputs;
 mod owner;
 #[cfg(test)]
@@ -45,16 +48,21 @@ mod owner_tests;
 mod partition;
 mod patterns;
 mod position;
+mod probe;
+#[cfg(test)]
+mod probe_tests;
 mod reader;
 mod reconcile;
 mod records;
 #[cfg(test)]
 mod records_tests;
+mod refill;
 mod rotation;
 #[cfg(test)]
 mod rotation_tests;
 #[cfg(test)]
 mod scale_tests;
+mod short_reads;
 mod sink;
 #[cfg(test)]
 mod sink_tests;

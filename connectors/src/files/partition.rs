@@ -5,6 +5,7 @@
 //! stands for the files that appear later.
 
 use std::fmt;
+use std::ops::Range;
 
 use gear_core::api::Files;
 use gear_core::effect::{IoError, IoErrorKind};
@@ -48,16 +49,19 @@ pub(crate) fn name(path: &str, start: u64, end: Option<u64>) -> String {
     end.map_or_else(|| format!("{path}#{start}-"), |end| format!("{path}#{start}-{end}"))
 }
 
-/// The names of all partitions of a file.
-pub(crate) fn split(path: &str, len: u64, split_bytes: u64, names: &mut Vec<String>) {
-    let split_bytes = split_bytes.max(1);
-    let mut start = 0;
-    while start == 0 || start < len {
-        let bytes = if start == 0 { split_bytes.max(FIRST_BYTES_MIN) } else { split_bytes };
-        let end = start.saturating_add(bytes).min(len);
-        names.push(name(path, start, Some(end)));
-        start = end.max(1);
-    }
+/// The ranges of the splits of a file.
+pub(crate) fn ranges(len: u64, split_bytes: u64) -> impl Iterator<Item = Range<u64>> {
+    let from = move |start: u64, bytes: u64| start..start.saturating_add(bytes).min(len);
+    let next =
+        move |last: &Range<u64>| (last.end < len).then(|| from(last.end, split_bytes.max(1)));
+    std::iter::successors(Some(from(0, split_bytes.max(FIRST_BYTES_MIN))), next)
+}
+
+/// The name of a split of a file of `len` bytes, with zeros in front of its start. The engine deals
+/// partitions to tasks in the order of their names, which is then the order in the file.
+pub(crate) fn sortable_name(path: &str, range: &Range<u64>, len: u64) -> String {
+    let digits = len.checked_ilog10().unwrap_or(0) as usize + 1;
+    format!("{path}#{:0digits$}-{}", range.start, range.end)
 }
 
 pub(crate) fn parse(name: &str) -> Option<(&str, u64, Option<u64>)> {

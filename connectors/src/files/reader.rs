@@ -5,32 +5,30 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use gear_core::api::Record;
-use gear_core::api::source::{Advance, Source, SourceContext};
-use gear_core::effect::IoError;
+use gear_core::api::source::{Advance, Probed, ReadOrder, Samples, Source, SourceContext};
 use gear_core::flow::push::Meta;
 use gear_core::message::Partition;
 use gear_core::time::{EventTime, Time};
 
 use super::discovery::Lister;
-use super::fill::Fill;
 use super::follow::Following;
 use super::hints::{Told, hint_for_long};
 use super::kind::Encoding;
 use super::lines::{Line, Lines, NextLine};
+use super::order::Order;
 use super::partition::{Part, ReadError};
 use super::patterns::Patterns;
+use super::probe::Prober;
 use super::records::Framing;
 use super::rotation::{Folders, is_one_of_log};
 use super::tail::{Scope, Tail};
 use super::turn::Turn;
-use super::{
-    CHUNK_BYTES, COUNTED_BYTES_MAX, FILES_PER_TURN, MALFORMED_BYTES_KEPT, ONCE_POLL,
-    POLLS_PER_TURN, QUIET_POLL, QUIET_POLLS_PER_SECOND, UNAVAILABLE_NOTICE_EVERY, UNAVAILABLE_POLL,
-};
+use super::{CHUNK_BYTES, COUNTED_BYTES_MAX, MALFORMED_BYTES_KEPT};
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::hdfs::is_hdfs;
 
-/// Reads the partitions of one task: followed files in turn, all others one after the other.
+/// Reads the partitions of one task: followed files in turn and all others one after the other, or
+/// in the order of their event time.
 pub struct FilesReader<L: Line + ?Sized = str, F: Faults = NoFaults> {
     pub(super) parts: Vec<Part>,
     /// The partition whose lines are in the buffer, as an index into `parts`.
@@ -59,18 +57,22 @@ pub struct FilesReader<L: Line + ?Sized = str, F: Faults = NoFaults> {
     pub(super) taken: Option<u32>,
     /// The numbers of forgotten partitions.
     pub(super) free: Vec<u32>,
-    /// A partition, an offset in its file, and how many line breaks are before it.
-    pub(super) counted: (usize, u64, u64),
     /// What the user has to know; at most one for each partition.
     pub(super) notices: Vec<String>,
     pub(super) told: Told,
     /// Bytes of the lines that earlier buffers held.
     pub(super) read: u64,
     /// Since when the files have been unavailable.
-    unavailable_since: Option<Time>,
+    pub(super) unavailable_since: Option<Time>,
     /// When the user is told again that files are unavailable.
-    notice_at: Option<Time>,
-    turn: Turn,
+    pub(super) notice_at: Option<Time>,
+    pub(super) turn: Turn,
+    /// Which partitions come first; `None` unless the engine has said so.
+    pub(super) order: Option<Order>,
+    /// Takes samples until the first record is read.
+    pub(super) prober: Option<Box<Prober<L, F>>>,
+    /// False for the reader of a prober: nobody reads its messages.
+    counts_lines: bool,
     /// It has failed, and no later try can succeed.
     is_lost: bool,
     kind: PhantomData<fn() -> (*const L, F)>,
@@ -101,16 +103,25 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             pending: VecDeque::new(),
             taken: None,
             free: Vec::new(),
-            counted: (0, 0, 0),
             notices: Vec::new(),
             told: Told::default(),
             read: 0,
             unavailable_since: None,
             notice_at: None,
             turn: Turn::default(),
+            order: None,
+            prober: None,
+            counts_lines: true,
             is_lost: false,
             kind: PhantomData,
         }
+    }
+
+    /// A reader that finds the same records in a file as this one.
+    fn for_probes(&self) -> Self {
+        let Self { line_bytes_max, encoding, framing, has_header, .. } = *self;
+        let reader = Self::new(&[], line_bytes_max, encoding, framing, has_header);
+        Self { counts_lines: false, ..reader }
     }
 }
 
@@ -126,7 +137,8 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
     fn open(&mut self, partitions: &[Partition], cx: &mut SourceContext<'_>) -> Result<(), String> {
         let parts = partitions.iter().map(|it| Part::open(it, cx.files)).collect::<Result<_, _>>();
         self.parts = parts.map_err(|error| self.failed(error))?;
-        self.part = 0;
+        (self.part, self.base) = (0, 0);
+        self.lines.take();
         if let Some(part) = self.parts.iter().find(|it| self.has_header && it.has_lost_header()) {
             self.is_lost = true;
             return Err(format!(
@@ -146,6 +158,22 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
 
     fn is_read_once(&self, partition: u32) -> bool {
         self.parts.get(partition as usize).is_some_and(Part::is_once)
+    }
+
+    fn probe(
+        &mut self,
+        partition: u32,
+        samples: &mut dyn Samples<L::Out>,
+        cx: &mut SourceContext<'_>,
+    ) -> Probed {
+        let Some(part) = self.parts.get(partition as usize) else { return Probed::Unknown };
+        let prober = self.prober.take().unwrap_or_else(|| Box::new(Prober::new(self.for_probes())));
+        self.prober.insert(prober).probe(partition, part, samples, cx)
+    }
+
+    fn set_order(&mut self, order: ReadOrder<'_>) -> bool {
+        self.order.get_or_insert_default().set(order);
+        true
     }
 
     #[inline]
@@ -169,11 +197,12 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
     }
 
     fn is_unread(&self, partition: u32) -> bool {
-        // Followed files are all looked at again and again; the others are read one by one.
-        let is_other = partition as usize != self.part;
-        self.parts
-            .get(partition as usize)
-            .is_some_and(|it| is_other && !it.is_done() && it.split().is_some() && !it.is_once())
+        let part = self.parts.get(partition as usize).filter(|part| !part.is_done());
+        part.is_some_and(|part| match part {
+            Part::Split(split) => partition as usize != self.part && !split.is_once(),
+            // Without an order, all followed files are looked at again and again.
+            part => self.order.as_ref().is_some_and(|order| order.has_passed_over(part)),
+        })
     }
 
     fn taken_number(&self) -> Option<u32> {
@@ -240,7 +269,13 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         }
     }
 
-    fn lister(&self) -> Option<&Lister> {
+    /// The offset behind the current record in the current file.
+    pub(super) fn offset(&self) -> u64 {
+        let cursor = self.parts.get(self.part).and_then(Part::file);
+        cursor.map_or(0, |cursor| cursor.offset) + self.lines.consumed() as u64
+    }
+
+    pub(super) fn lister(&self) -> Option<&Lister> {
         match &self.parts[self.discovery?] {
             Part::Discovery(discovery) => Some(&discovery.lister),
             _ => None,
@@ -256,7 +291,6 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             folders: &mut self.folders,
             earlier: &self.earlier,
             pending: &mut self.pending,
-            counted: &mut self.counted,
             notices: &mut self.notices,
             told: &mut self.told,
             faults: PhantomData,
@@ -264,7 +298,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     }
 
     #[inline]
-    fn next_record(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
+    pub(super) fn next_record(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
         match self.lines.advance::<L>(self.line_bytes_max) {
             NextLine::Line if self.has_header => self.with_header(cx),
             NextLine::Line => Ok(Advance::Record),
@@ -320,14 +354,11 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// The number of the line at this offset, counted from 1. `None` if too much of the file would
     /// have to be read for it, or if the file is unavailable.
     fn line_number(&mut self, at: u64, cx: &mut SourceContext<'_>) -> Option<u64> {
-        let part = self.parts.get(self.part)?;
-        if let Some(coded) = &part.cursor().coded {
+        let cursor = self.parts.get_mut(self.part).filter(|_| self.counts_lines)?.cursor_mut();
+        if let Some(coded) = &cursor.coded {
             return Some(coded.lines_before() + self.lines.breaks_before() + 1);
         }
-        let (number, mut offset, mut breaks) = self.counted;
-        if number != self.part || offset > at {
-            (offset, breaks) = (0, 0);
-        }
+        let (mut offset, mut breaks) = if cursor.counted.0 > at { (0, 0) } else { cursor.counted };
         if at - offset > COUNTED_BYTES_MAX {
             return None;
         }
@@ -335,14 +366,14 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         let mut buffer = vec![0; most(offset)];
         while offset < at {
             let wanted = most(offset);
-            let read = cx.files.read_at(&part.cursor().at, offset, &mut buffer[..wanted]).ok()?;
+            let read = cx.files.read_at(&cursor.at, offset, &mut buffer[..wanted]).ok()?;
             if read == 0 {
                 return None;
             }
             breaks += memchr::memchr_iter(b'\n', &buffer[..read]).count() as u64;
             offset += read as u64;
         }
-        self.counted = (self.part, offset, breaks);
+        cursor.counted = (offset, breaks);
         Some(breaks + 1)
     }
 
@@ -358,177 +389,9 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         Advance::Malformed { partition: self.part as u32, position, bytes, reason }
     }
 
-    /// True if others have a turn after each chunk of this partition: it is followed, or a pipe
-    /// beside followed ones, which may be silent for ever.
-    fn takes_turns(&self) -> bool {
-        let is_followed = |part: &Part| part.split().is_none();
-        self.parts.get(self.part).is_some_and(|part| {
-            is_followed(part) || part.is_once() && self.parts.iter().any(is_followed)
-        })
-    }
-
-    /// Fills the empty buffer from this partition, or from the next one that has lines.
-    fn refill(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
-        if let Some(advance) = self.appeared(cx) {
-            return Ok(advance);
-        }
-        self.read = self.bytes_read();
-        if let Some(part) = self.parts.get_mut(self.part) {
-            part.pass(self.lines.read());
-        }
-        let mut buffer = self.lines.take();
-        let count = self.parts.len();
-        let mut number = self.part;
-        let takes_turns = self.takes_turns();
-        let slowest = QUIET_POLL * (1 + count / QUIET_POLLS_PER_SECOND) as u32;
-        // When there is something to look at again.
-        let mut due = self.lister().map_or(Time::MAX, Lister::next_due);
-        let mut polls = 0;
-        for step in 0..=count {
-            if step > 0 || takes_turns {
-                number = if number + 1 < count { number + 1 } else { 0 };
-            }
-            let Some(part) = self.parts.get(number) else { continue };
-            if part.file().is_none_or(|cursor| cursor.done) {
-                continue;
-            }
-            if let Some(tail) = part.tail().filter(|tail| cx.now < tail.look_at) {
-                due = due.min(tail.look_at);
-                continue;
-            }
-            if polls == POLLS_PER_TURN || self.turn.is_over(cx) {
-                self.lines.put::<L>(buffer, 0);
-                return Ok(Advance::Wait(cx.now));
-            }
-            polls += 1;
-            let was_gone = part.tail().is_some_and(|tail| tail.state.is_gone());
-            self.part = number;
-            let filled = match self.fill_from_files(&mut buffer, cx) {
-                Err(ReadError::Unavailable(_)) if F::has(Fault::CutLines) && !buffer.is_empty() => {
-                    Fill::Lines
-                }
-                Err(ReadError::Unavailable(error)) => {
-                    // Once the file is available again, the incomplete line is read from its
-                    // beginning. By then the log may have been copied and truncated.
-                    buffer.clear();
-                    if let Some(tail) = self.parts[number].tail_mut() {
-                        tail.is_compared = false;
-                        if tail.missed.is_some() {
-                            tail.look_at = self.folders.next_list().max(cx.now + ONCE_POLL);
-                            due = due.min(tail.look_at);
-                            continue;
-                        }
-                    }
-                    self.lines.put::<L>(buffer, 0);
-                    if self.parts[number].tail().is_some_and(Tail::is_searching) {
-                        return Ok(Advance::Wait(cx.now));
-                    }
-                    if self.parts[number].is_once() {
-                        return Ok(Advance::Wait(cx.now + ONCE_POLL));
-                    }
-                    return Ok(self.wait_until_available(&error, cx.now));
-                }
-                Err(ReadError::Denied(error)) if self.may_skip(number) => {
-                    buffer.clear();
-                    due = due.min(self.wait_for_right(number, &error, cx.now, slowest));
-                    continue;
-                }
-                Err(error) => return Err(self.failed(error)),
-                Ok(filled) => filled,
-            };
-            (self.unavailable_since, self.notice_at) = (None, None);
-            if let Some(tail) = self.parts[number].tail_mut() {
-                tail.missed = None;
-            }
-            let advance = match filled {
-                Fill::Lines => return self.begin_lines(buffer, cx),
-                Fill::Passed(advance) => Some(advance),
-                Fill::Later => Some(Advance::Wait(cx.now)),
-                Fill::Nothing | Fill::Again => None,
-            };
-            buffer.clear();
-            if let Some(advance) = advance {
-                self.lines.put::<L>(buffer, 0);
-                return Ok(advance);
-            }
-            let part = &mut self.parts[number];
-            let pause = self.turn.pause(count, cx);
-            if let Some(tail) = part.tail_mut() {
-                if tail.state.is_gone() && !was_gone {
-                    tail.last_data_at = cx.now;
-                }
-                tail.rest(cx.now, slowest);
-                tail.look_at = tail.look_at.max(cx.now + pause);
-                due = due.min(tail.look_at);
-            }
-            if part.split().is_some() || part.is_done() {
-                let cursor = part.cursor_mut();
-                (cursor.done, cursor.coded, cursor.header) = (true, None, None);
-                self.lines.put::<L>(buffer, 0);
-                return Ok(Advance::PartitionEnd(number as u32));
-            }
-        }
-        self.lines.put::<L>(buffer, 0);
-        let following = self.parts.iter().any(|part| !part.is_done());
-        Ok(if following { Advance::Wait(due.max(cx.now + ONCE_POLL)) } else { Advance::End })
-    }
-
     /// The text of an error, for the user. Notes whether another try can help.
     pub(super) fn failed(&mut self, error: ReadError) -> String {
         self.is_lost |= matches!(error, ReadError::Final(_));
         error.text()
-    }
-
-    /// Fills the buffer, and passes some files of a log if they have no lines.
-    fn fill_from_files(
-        &mut self,
-        buffer: &mut Vec<u8>,
-        cx: &mut SourceContext<'_>,
-    ) -> Result<Fill, ReadError> {
-        let mut filled = self.fill(buffer, cx);
-        for _ in 0..FILES_PER_TURN {
-            if matches!(filled, Ok(Fill::Again)) {
-                buffer.clear();
-                filled = self.fill(buffer, cx);
-            }
-        }
-        filled
-    }
-
-    /// Moves to the first of the lines that were read from the current partition.
-    fn begin_lines(
-        &mut self,
-        buffer: Vec<u8>,
-        cx: &mut SourceContext<'_>,
-    ) -> Result<Advance, String> {
-        self.tell_of_beginning(&buffer);
-        self.tell_of_fields();
-        let part = &mut self.parts[self.part];
-        if let Some(tail) = part.tail_mut() {
-            tail.last_data_at = cx.now;
-        }
-        self.base = part.cursor().offset;
-        let end = part.end().filter(|_| part.cursor().coded.is_none()).unwrap_or(u64::MAX);
-        // Its first line may begin with zeros that reach into the next partition.
-        let owned = end.saturating_sub(part.cursor().offset).max(1);
-        self.lines.put::<L>(buffer, owned);
-        if let Some(coded) = &mut self.parts[self.part].cursor_mut().coded {
-            self.lines.set_records(coded.take_records());
-        }
-        self.next_record(cx)
-    }
-
-    /// Waits for files that are unavailable, without a limit, because the outage of a server may
-    /// pass. The user is told now and then.
-    fn wait_until_available(&mut self, error: &IoError, now: Time) -> Advance {
-        let since = *self.unavailable_since.get_or_insert(now);
-        let notice_at = self.notice_at.get_or_insert(since + UNAVAILABLE_NOTICE_EVERY);
-        if now >= *notice_at {
-            *notice_at = now + UNAVAILABLE_NOTICE_EVERY;
-            let minutes = now.since(since).as_secs() / 60;
-            let text = format!("{error}; the source has waited for {minutes} minutes and goes on");
-            self.notices.push(text);
-        }
-        Advance::Wait(now + UNAVAILABLE_POLL)
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::marker::PhantomData;
 
-use gear_core::api::source::SourceConnector;
+use gear_core::api::source::{SourceConnector, TimeOrder};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::message::Partition;
@@ -21,12 +21,22 @@ use super::patterns::Patterns;
 use super::reader::FilesReader;
 use super::reconcile::reconcile;
 use super::records::Framing;
-use super::rotation::{Age, Folders, numbered};
+use super::rotation::{Age, Folders, numbered, uncompressed};
 use super::start::name_at_start;
 use super::{LINE_BYTES_MAX_DEFAULT, SPLIT_BYTES_DEFAULT};
 use crate::faults::{Faults, NoFaults};
 use crate::hdfs::is_hdfs;
 use crate::os::once::{is_once, is_stdin};
+
+/// The smallest default size of a partition of files in time order. Tasks read neighbouring
+/// partitions at once, so each is up to one partition ahead of the watermark, and the job keeps
+/// that much as state. Probes cost about a hundredth of the time at this size.
+const SPLIT_BYTES_MIN: u64 = 8 * 1_024 * 1_024;
+/// The smallest default on HDFS, where each place of a probe opens the file.
+const HDFS_SPLIT_BYTES_MIN: u64 = 32 * 1_024 * 1_024;
+/// Partitions of files in time order get larger beyond this number, because each epoch saves about
+/// 100 bytes for each. A terabyte has partitions of 64 MB.
+const SPLITS_WANTED: u64 = 16 * 1_024;
 
 /// A source of lines; made by [`super::source`] and [`super::bytes_source`].
 ///
@@ -36,7 +46,11 @@ use crate::os::once::{is_once, is_stdin};
 pub struct FilesSource<L: Line + ?Sized = str, F: Faults = NoFaults> {
     patterns: Vec<String>,
     follow: bool,
-    split_bytes: u64,
+    is_in_time_order: bool,
+    /// The size of a partition, if the job has chosen one.
+    split_bytes: Option<u64>,
+    /// The size of a partition otherwise, for files in any order.
+    split_bytes_default: u64,
     line_bytes_max: usize,
     encoding: Encoding,
     framing: Framing,
@@ -50,7 +64,9 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
         Self {
             patterns,
             follow: false,
-            split_bytes: SPLIT_BYTES_DEFAULT,
+            is_in_time_order: false,
+            split_bytes: None,
+            split_bytes_default: SPLIT_BYTES_DEFAULT,
             line_bytes_max: LINE_BYTES_MAX_DEFAULT,
             encoding: Encoding::Utf8,
             framing: Framing::Lines,
@@ -74,10 +90,40 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
         self
     }
 
-    /// Size of a partition in bytes, at least 1. A followed file is not split.
+    /// Says that each file is in the order of its event time, like a log, within the bound that the
+    /// job declares for its watermarks. The files may have any names, and may overlap in time.
+    ///
+    /// The job then reads the earliest records first, and windows close while later files are still
+    /// unread. So a backfill of any length needs little memory. Before it reads, the source looks
+    /// at a few records of each partition. One that is clearly not in order holds the watermark
+    /// back until it has been read. Other records that break the bound are late, as in any stream.
+    #[must_use]
+    pub const fn in_time_order(mut self) -> Self {
+        self.is_in_time_order = true;
+        self
+    }
+
+    /// Says that nothing is known about the order of the records, as in files that are sorted by
+    /// key. A partition that has not been begun holds the watermark back, so the job keeps the
+    /// state of nearly all windows until the end. This is the default of [`super::source`].
+    #[must_use]
+    pub const fn in_any_order(mut self) -> Self {
+        self.is_in_time_order = false;
+        self
+    }
+
+    /// Size of a partition in bytes, at least 1. A followed file is not split. By default it is
+    /// [`SPLIT_BYTES_DEFAULT`]; [in time order](Self::in_time_order) it depends on the size of all
+    /// files.
     #[must_use]
     pub const fn split_bytes(mut self, bytes: u64) -> Self {
-        self.split_bytes = bytes;
+        self.split_bytes = Some(bytes);
+        self
+    }
+
+    /// Another default for the size of a partition of files in any order.
+    pub(crate) const fn split_bytes_default(mut self, bytes: u64) -> Self {
+        self.split_bytes_default = bytes;
         self
     }
 
@@ -150,7 +196,9 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
         FilesSource {
             patterns: self.patterns,
             follow: self.follow,
+            is_in_time_order: self.is_in_time_order,
             split_bytes: self.split_bytes,
+            split_bytes_default: self.split_bytes_default,
             line_bytes_max: self.line_bytes_max,
             encoding: self.encoding,
             framing: self.framing,
@@ -176,6 +224,24 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
             }));
         }
         Ok(found)
+    }
+
+    /// The size of the partitions of a file. `total` is the size of all files.
+    fn split_bytes_of(&self, path: &str, total: u64) -> u64 {
+        // Only lines can be told apart without what is before them.
+        if self.framing != Framing::Lines {
+            return u64::MAX;
+        }
+        if !self.is_in_time_order {
+            return self.split_bytes.unwrap_or(self.split_bytes_default);
+        }
+        // The first partition reads all of such a file. The empty ones behind it could make the
+        // engine deal all first ones to the same task.
+        if uncompressed(path).is_some() {
+            return u64::MAX;
+        }
+        let least = if is_hdfs(path) { HDFS_SPLIT_BYTES_MIN } else { SPLIT_BYTES_MIN };
+        self.split_bytes.unwrap_or_else(|| total.div_ceil(SPLITS_WANTED).max(least))
     }
 
     /// The partitions of a followed source: one for each log, and one for the files that appear
@@ -246,16 +312,22 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
         if self.follow {
             return self.followed(files);
         }
+        let found = self.files(files)?;
+        let total = found.iter().map(|file| file.len).filter(|len| *len != ONCE).sum();
         let mut names = Vec::new();
-        // Only lines can be told apart without what is before them.
-        let is_split = self.framing == Framing::Lines;
-        let split_bytes = if is_split { self.split_bytes } else { u64::MAX };
-        for file in self.files(files)? {
-            if file.len == ONCE {
-                names.push(partition::name(&file.path, 0, Some(ONCE)));
-            } else {
-                partition::split(&file.path, file.len, split_bytes, &mut names);
+        for file in &found {
+            let FileInfo { path, len, .. } = file;
+            if *len == ONCE {
+                names.push(partition::name(path, 0, Some(ONCE)));
+                continue;
             }
+            names.extend(partition::ranges(*len, self.split_bytes_of(path, total)).map(|range| {
+                if self.is_in_time_order {
+                    partition::sortable_name(path, &range, *len)
+                } else {
+                    partition::name(path, range.start, Some(range.end))
+                }
+            }));
         }
         Ok(names)
     }
@@ -275,6 +347,10 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
 
     fn has_event_time(&self) -> bool {
         false
+    }
+
+    fn time_order(&self) -> TimeOrder {
+        if self.is_in_time_order { TimeOrder::Sorted } else { TimeOrder::Any }
     }
 
     fn changed(

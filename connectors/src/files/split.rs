@@ -29,6 +29,14 @@ impl Split {
         self.end == ONCE
     }
 
+    /// True if the next read most likely finds the end.
+    pub(crate) fn has_given_all(&self) -> bool {
+        match &self.cursor.coded {
+            Some(coded) => coded.bytes_read() >= self.end && coded.is_drained(),
+            None => self.cursor.offset >= self.end,
+        }
+    }
+
     /// Sets what has to be done to get the text.
     pub(crate) fn set_form(
         &mut self,

@@ -118,12 +118,12 @@ pub(crate) fn complete(path: &str, len: u64, io: &mut IoQueue) {
 /// `_`, which Hadoop hides) or a glob in the syntax of Hadoop's shell. A file that is still being
 /// written is rejected, unless it is followed; a followed file may only grow.
 pub fn source<P: Into<String>>(patterns: impl IntoIterator<Item = P>) -> FilesSource<str> {
-    crate::files::source(patterns).split_bytes(SPLIT_BYTES_DEFAULT)
+    crate::files::source(patterns).split_bytes_default(SPLIT_BYTES_DEFAULT)
 }
 
 /// Reads the lines of files on HDFS as `Ref<[u8]>`, without their `\n`, in any encoding.
 pub fn bytes_source<P: Into<String>>(patterns: impl IntoIterator<Item = P>) -> FilesSource<[u8]> {
-    crate::files::bytes_source(patterns).split_bytes(SPLIT_BYTES_DEFAULT)
+    crate::files::bytes_source(patterns).split_bytes_default(SPLIT_BYTES_DEFAULT)
 }
 
 /// Writes files to `folder`, such as `hdfs://host:port/out`. A file becomes visible when the epoch
