@@ -76,7 +76,7 @@ enum Case {
     Print,
     /// Lines that are not numbers are dead letters, and numbers above 3 are quarantined
     Letters,
-    /// Nothing reads the late records of its windows
+    /// Nothing reads one of its branches, or the late records of its windows
     Unread,
     /// Numbers the lines that are appended to files, separately for each first word
     Follow,
@@ -171,6 +171,8 @@ fn job(app: &mut App<Options>) -> Result<()> {
             .window(Tumbling::of(minutes(1)))
             .count("windows")
             .map("count", |(_, _, count)| count)
+            .branch("some", |count| *count > 0)
+            .0
             .sink("out", files::lines_sink::<u64>(out)),
         Case::Follow => numbered(app.source("lines", files::source(path).follow()), mark)
             // With one byte a file, each epoch makes its lines visible.

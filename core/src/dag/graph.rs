@@ -65,6 +65,9 @@ impl fmt::Display for Kind {
     }
 }
 
+/// The name of the output for records that came too late. A job need not read it.
+pub(crate) const LATE_OUTPUT: &str = "late";
+
 /// Where an edge begins or ends.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Port {

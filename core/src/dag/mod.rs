@@ -10,6 +10,7 @@ pub mod validate;
 
 pub use diff::{GraphDiff, diff};
 pub use explain::{explain_dot, explain_text};
+pub(crate) use graph::LATE_OUTPUT;
 pub use graph::{Cycle, Edge, Graph, Kind, Partitioner, Port, Processor};
 pub use part::{PartError, part};
 pub use scale::{ScaleError, scale};

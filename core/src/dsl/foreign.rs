@@ -8,6 +8,7 @@ use core::marker::PhantomData;
 use crate::api::either::Either;
 use crate::api::key::Key;
 use crate::api::record::{Owned, Record, encoded, type_name};
+use crate::dag::LATE_OUTPUT;
 use crate::dsl::chain::{Flow, FromInput, Processed};
 use crate::dsl::join::{EitherStream, tagging};
 use crate::dsl::keyed::{KeyedStream, key_bytes};
@@ -165,7 +166,7 @@ where
         let changes: KeyedStream<F, Change<F, P, T>, _, _> =
             KeyedStream { stream: changes, key: ForeignKey, more: None, types: PhantomData };
         let EitherStream { keyed, .. } = changes.either(others);
-        let joined = keyed.processed(name, Lookup::new(time_to_live), op, "late");
+        let joined = keyed.processed(name, Lookup::new(time_to_live), op, LATE_OUTPUT);
         builder.borrow_mut().model.nodes[joined.draft.node.0].inputs = inputs;
         joined
     }

@@ -9,6 +9,7 @@ use crate::api::either::Either;
 use crate::api::key::Key;
 use crate::api::process::Process;
 use crate::api::record::{Owned, Record, encoded, type_name};
+use crate::dag::LATE_OUTPUT;
 use crate::dsl::builder::JobError;
 use crate::dsl::chain::{Flow, FromInput, Joined, Ordered, Processed, Tagged};
 use crate::dsl::expiring::ExpiringStream;
@@ -490,7 +491,7 @@ where
         let op = ModelOp::Join { key, partners: partners.clone(), kind: M::KIND };
         let key = keyed.key.clone();
         let flow = Joined { name: Arc::from(name), key, partners, types: PhantomData };
-        keyed.head(name, op, Vec::from([port::<Either<T, U>>("late")]), flow)
+        keyed.head(name, op, Vec::from([port::<Either<T, U>>(LATE_OUTPUT)]), flow)
     }
 }
 

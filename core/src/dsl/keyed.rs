@@ -10,7 +10,7 @@ use crate::api::key::Key;
 use crate::api::process::Process;
 use crate::api::record::{Owned, Record, encoded};
 use crate::api::state::State;
-use crate::dag::{Partitioner, Port};
+use crate::dag::{LATE_OUTPUT, Partitioner, Port};
 use crate::dsl::builder::{Connect, Draft, JobError, Shared, Upstream};
 use crate::dsl::chain::{
     Aggregated, Distinct, Flow, FromInput, Ordered, Processed, Sessions, Windowed,
@@ -162,7 +162,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
         self.stream.builder.borrow_mut().check_time(name, &self.stream.draft, false);
         let flow = Ordered { name: Arc::from(name), key: self.key.clone(), types: PhantomData };
         // For the reference model, it does nothing: the order of its records has no meaning.
-        self.head(name, ModelOp::Union, Vec::from([port::<T>("late")]), flow)
+        self.head(name, ModelOp::Union, Vec::from([port::<T>(LATE_OUTPUT)]), flow)
     }
 
     /// Changes a state of each key with each record, and emits the records that `f` returns, as
@@ -294,7 +294,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
             results: Plain,
             types: PhantomData,
         };
-        self.head(name, op, Vec::from([port::<T>("late")]), flow)
+        self.head(name, op, Vec::from([port::<T>(LATE_OUTPUT)]), flow)
     }
 
     /// Refuses windows of nothing, and those of time in a stream without it. Warns about records
@@ -334,7 +334,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
             results: Plain,
             types: PhantomData,
         };
-        self.head(name, op, Vec::from([port::<T>("late")]), flow)
+        self.head(name, op, Vec::from([port::<T>(LATE_OUTPUT)]), flow)
     }
 
     /// Removes the state of a key when no record has come for the key for this time. An aggregate

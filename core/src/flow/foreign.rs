@@ -118,7 +118,6 @@ where
     fn on_record(&mut self, row: T, cx: &mut ProcessContext<'_, Self::Out, ()>) {
         let foreign = (self.foreign)(&row);
         if cx.at < cx.watermark {
-            cx.count_late();
             return cx.emit((foreign, None, Some(row)));
         }
         let at = cx.at.min(LAST);
@@ -252,6 +251,7 @@ where
         let change: Waiting<P, T, U> = match record {
             Either::Left((_, Some(key), row)) => Either::Left((key, row)),
             Either::Left((_, None, row)) => {
+                cx.count_late();
                 return row.into_iter().for_each(|row| cx.side(Either::Left(row)));
             }
             Either::Right(row) if cx.at < cx.watermark => {

@@ -36,6 +36,12 @@ use crate::time::{EventTime, MICRO, WallTime};
 /// windows.
 pub(crate) const SIDE_PORT: usize = 1;
 
+/// What a task says about its first late record, if the job does not read those.
+const LATE_RECORDS_DROPPED: &str = "a record came later than the watermark allows, and is dropped. \
+    Further late records are only counted, in the summary of the run and in the metric \
+    `gear_task_late_records_total`. To wait longer for them, raise the time in \
+    `Watermarks::bounded(..)`; to keep them, end `.late()` in a sink";
+
 /// An operator with state, as [`Stateful`] drives it.
 ///
 /// It changes its state and emits. When, and what happens after a panic, is the loop's.
@@ -274,6 +280,8 @@ pub(crate) struct Stateful<S: Step, P> {
     claims: Option<ClockClaims>,
     /// What was due at the start may have been written before, so its output is dropped.
     is_muted: bool,
+    /// The user has been told that late records are dropped.
+    has_told_late: bool,
 }
 
 impl<S: Step, P: Push<S::Out>> Stateful<S, P> {
@@ -288,6 +296,7 @@ impl<S: Step, P: Push<S::Out>> Stateful<S, P> {
             running: Running::Other,
             claims: None,
             is_muted: false,
+            has_told_late: false,
         }
     }
 
@@ -545,6 +554,10 @@ impl<S: Step, P: Push<S::Out>> Logic for Stateful<S, P> {
     }
 
     fn notice(&mut self) -> Option<String> {
+        if !self.emitted.has_side && !self.has_told_late && self.late() > 0 {
+            self.has_told_late = true;
+            return Some(LATE_RECORDS_DROPPED.into());
+        }
         self.step.notice()
     }
 

@@ -147,7 +147,7 @@ fn a_row_that_comes_too_late_changes_nothing_and_goes_aside() {
     assert_eq!(tables.pass(20), [(11, (1, 7), Some(21))]);
     let late = tables.joined.records::<Either<Row, Row>>(1);
     assert_eq!(late, [(3, Either::Left((1, 8))), (4, Either::Right((7, 20)))]);
-    assert_eq!([tables.rows.task.figures().late, tables.joined.task.figures().late], [1, 1]);
+    assert_eq!([tables.rows.task.figures().late, tables.joined.task.figures().late], [0, 2]);
 }
 
 #[test]

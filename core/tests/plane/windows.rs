@@ -400,6 +400,27 @@ fn a_key_that_panics_undoes_nothing_of_the_record_before() {
 }
 
 #[test]
+fn a_job_warns_about_late_records_only_when_it_drops_one() {
+    let dropping = Plane::of(true, |events: Stream<Event>| {
+        events.key_by(|event| event.0).window(windows(10, 10, 0)).count("w").sink("out", drain());
+    });
+    assert_eq!(dropping.job.warnings, []);
+    for (plane, warnings) in [(dropping, 1), (counting(windows(10, 10, 0)), 0)] {
+        let mut rig = plane.task("w", 1);
+        rig.watermark(0, 10);
+        rig.batch::<Event>(0, &[(10, (1, 1))]);
+        rig.settle();
+        assert_eq!(rig.notices, [""; 0]);
+        for number in 2..4 {
+            rig.batch::<Event>(0, &[(9, (1, number))]);
+            rig.settle();
+        }
+        assert_eq!((rig.notices.len(), rig.task.figures().late), (warnings, 2));
+        assert!(rig.notices.iter().all(|it| it.starts_with("w: a record came later than")));
+    }
+}
+
+#[test]
 fn state_is_dropped_when_its_lateness_is_over() {
     let plane = plane(windows(10, 10, 5));
     let mut rig = plane.task("w", 1);
