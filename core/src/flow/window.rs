@@ -1,8 +1,10 @@
 //! Event-time windows over keyed streams whose bounds do not depend on the records, with lateness
 //! and a late output.
 
+mod pane;
+mod snapshot;
+
 use alloc::collections::{BTreeMap, VecDeque};
-use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -11,9 +13,9 @@ use core::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::conversion::{Conversion, Nothing, StoredType, skip_state};
+use self::pane::Pane;
 use crate::api::key::{Key, Scoped};
-use crate::api::record::{Malformed, Meta, Record, Ref};
+use crate::api::record::{Meta, Record};
 use crate::api::state::State;
 use crate::api::window::Firing;
 pub use crate::api::window::Window;
@@ -21,17 +23,15 @@ use crate::fault::Fault;
 use crate::flow::clocks::GroupClocks;
 use crate::flow::copies::Copies;
 use crate::flow::early::{Emission, Pace, Results};
-use crate::flow::logic::{Captured, Cx, SnapshotOrder, Work};
+use crate::flow::logic::{Cx, Work};
 use crate::flow::merging::Shown;
 use crate::flow::push::Push;
-use crate::flow::saved::{Saved, begin, restore};
 use crate::flow::slides::Slides;
 pub use crate::flow::spans::Spans;
-use crate::flow::spans::{describe, even};
-use crate::flow::state::{AHEAD, Cursor, EntryId, SnapshotReader, SnapshotWriter, Table};
+use crate::flow::spans::even;
+use crate::flow::state::{AHEAD, Cursor, EntryId, Table};
 use crate::flow::stateful::{Emitted, Stateful, Step};
 use crate::flow::tail::KeyFn;
-use crate::id::Epoch;
 use crate::limits::RECORDS_PER_SLICE;
 use crate::time::{Duration, EventTime, WallTime};
 
@@ -60,65 +60,8 @@ impl Windows {
     }
 }
 
-/// The value of a key in a window, and what has been emitted of it.
-#[derive(Clone, Debug)]
-pub(crate) struct Pane<V> {
-    value: V,
-    emission: Emission,
-}
-
-impl<V: State> State for Pane<V> {
-    fn save(&self, out: &mut Vec<u8>) {
-        self.emission.save(false, out);
-        self.value.save(out);
-    }
-
-    fn load(input: &mut &[u8]) -> Result<Self, Malformed> {
-        let (emission, _) = Emission::load(input)?;
-        Ok(Self { emission, value: V::load(input)? })
-    }
-
-    fn heap_bytes(&self) -> usize {
-        self.value.heap_bytes()
-    }
-
-    fn state_name(out: &mut String) {
-        out.push_str("pane ");
-        V::state_name(out);
-    }
-
-    fn state_fields(out: &mut String) {
-        out.push_str("pane ");
-        V::state_fields(out);
-    }
-
-    fn stored_state(stored: &mut StoredType<'_>) -> Option<Conversion> {
-        stored.take("pane ")?;
-        let parts = [Conversion::Same(skip_state::<Pane<Nothing>>), V::stored_state(stored)?];
-        Some(Conversion::parts(parts.into(), skip_state::<Self>))
-    }
-
-    #[inline(always)]
-    fn note_epoch(&mut self, epoch: u32) {
-        self.value.note_epoch(epoch);
-    }
-
-    #[inline(always)]
-    fn growth_since(&self, epoch: u32) -> Option<Self> {
-        let value = self.value.growth_since(epoch)?;
-        Some(Self { value, emission: self.emission })
-    }
-
-    fn grow(&mut self, growth: Self) -> Result<(), Malformed> {
-        self.emission = growth.emission;
-        self.value.grow(growth.value)
-    }
-}
-
 /// The port of the records that came too late for all of their windows.
 pub(crate) use crate::flow::stateful::SIDE_PORT as LATE_PORT;
-
-const SECTION: &str = "windows";
 
 /// A value for each key and window.
 pub(crate) struct WindowStep<T, K, KF, A, R>
@@ -236,21 +179,6 @@ where
     KF: KeyFn<T, K>,
     A: Shown<T>,
 {
-    /// Refuses state whose windows have another shape: their values cannot be divided.
-    fn compare(&self, saved: Option<((u64, u64), &str)>) -> Result<(), String> {
-        if saved == Some((self.spans.shape(), self.spans.beginning().as_str())) {
-            return Ok(());
-        }
-        let other = || String::from("an operator of another kind");
-        let saved = saved.map_or_else(other, |(shape, beginning)| describe(shape, beginning));
-        Err(format!(
-            "{}: the saved state has {saved}, and the job now has {}; set the windows that it \
-             had, or give the operator another name and start with --drop-state",
-            self.name,
-            self.spans.describe()
-        ))
-    }
-
     /// Adds a record only to its slide, if the windows of that are known. False if it has to be
     /// added to each window.
     #[inline(always)]
@@ -325,14 +253,6 @@ fn add_others<T: Record, K: Key, A: Shown<T>>(
     if let Some(pane) = table.value_mut(id) {
         aggregator.combine(&mut pane.value, value);
     }
-}
-
-/// The length and the distance of the saved windows, and where they begin. None if this says
-/// something else.
-fn saved_shape(mut meta: &[u8]) -> Option<((u64, u64), &str)> {
-    let shape = <(u64, u64)>::decode(&mut meta).ok()?;
-    let beginning = if meta.is_empty() { "" } else { <Ref<str>>::decode(&mut meta).ok()? };
-    meta.is_empty().then_some((shape, beginning))
 }
 
 /// Marks a pane as emitted, and gives what is emitted: its window, key and value, and which result
@@ -621,76 +541,5 @@ where
                 slides.pass(at, |id, value| add_others::<T, K, A>(table, aggregator, id, value));
             }
         }
-    }
-}
-
-impl<T, K, KF, A, R> Saved for WindowStep<T, K, KF, A, R>
-where
-    T: Record,
-    K: Key,
-    KF: KeyFn<T, K>,
-    A: Shown<T>,
-{
-    fn restore(
-        &mut self,
-        _: &str,
-        object: &SnapshotReader<'_>,
-        epoch: Epoch,
-    ) -> Result<(), String> {
-        if object.section(SECTION).is_none() {
-            return self.compare(None);
-        }
-        let mut meta = object.meta();
-        self.clocks.restore(&mut meta)?;
-        // Earlier versions did not write it.
-        if !meta.is_empty() {
-            self.compare(saved_shape(meta))?;
-        }
-        restore(&mut self.table, object, SECTION, epoch)
-    }
-
-    fn continues_chain(&self) -> bool {
-        self.table.continues_chain()
-    }
-
-    fn restored(&mut self, epoch: Epoch) {
-        self.table.restored(epoch);
-    }
-
-    fn claim(&mut self, at: EventTime) {
-        self.clocks.claim(at);
-    }
-
-    fn begin_snapshot(&mut self, snapshot: SnapshotOrder) -> Captured {
-        if !self.forgets_slides {
-            self.complete();
-        }
-        self.saved_meta.clear();
-        self.clocks.save(&mut self.saved_meta);
-        <(u64, u64)>::encode(&self.spans.shape(), &mut self.saved_meta);
-        let beginning = self.spans.beginning();
-        if !beginning.is_empty() {
-            String::encode(&beginning, &mut self.saved_meta);
-        }
-        begin(&mut self.table, snapshot)
-    }
-
-    fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {
-        out.set_meta(&self.saved_meta);
-        self.table.write_snapshot(SECTION, entries, out)
-    }
-
-    fn committed(&mut self, epoch: Epoch) {
-        self.table.committed(epoch);
-    }
-
-    fn allocated(&self) -> usize {
-        let ids = self.open.values().map(|ids| ids.capacity() * size_of::<EntryId>());
-        let slides = self.slides.as_ref().map_or(0, Slides::allocated);
-        self.table.allocated() + ids.sum::<usize>() + self.pace.allocated() + slides
-    }
-
-    fn late(&self) -> u64 {
-        self.late
     }
 }
