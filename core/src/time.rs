@@ -177,6 +177,7 @@ impl Visitor<'_> for AsWritten {
 impl Add<Duration> for EventTime {
     type Output = Self;
 
+    #[inline]
     fn add(self, span: Duration) -> Self {
         Self(self.0.saturating_add(micros(span)))
     }
@@ -209,6 +210,7 @@ pub struct WallTime(pub i64);
 impl Add<Duration> for WallTime {
     type Output = Self;
 
+    #[inline]
     fn add(self, span: Duration) -> Self {
         Self(self.0.saturating_add(micros(span)))
     }
@@ -257,6 +259,7 @@ const fn date(days: i64) -> (i64, i64, i64) {
 pub(crate) const MICRO: Duration = Duration::from_micros(1);
 
 /// The microseconds of a span. A span that is too long for an event time gives the largest number.
+#[inline]
 pub(crate) fn micros(span: Duration) -> i64 {
     i64::try_from(span.as_micros()).unwrap_or(i64::MAX)
 }

@@ -207,10 +207,12 @@ number!(u8, u16, u32, u64, u128, i8, i16, i32, i64, i128, f32, f64);
 impl Record for usize {
     type View<'a> = Self;
 
+    #[inline]
     fn encode(view: &Self, out: &mut Vec<u8>) {
         u64::encode(&(*view as u64), out);
     }
 
+    #[inline]
     fn decode(input: &mut &[u8]) -> Result<Self, Malformed> {
         Self::try_from(u64::decode(input)?).map_err(|_| Malformed::new("usize"))
     }
@@ -223,10 +225,12 @@ impl Record for usize {
 impl Record for bool {
     type View<'a> = Self;
 
+    #[inline]
     fn encode(view: &Self, out: &mut Vec<u8>) {
         out.push(u8::from(*view));
     }
 
+    #[inline]
     fn decode(input: &mut &[u8]) -> Result<Self, Malformed> {
         match u8::decode(input)? {
             0 => Ok(false),
@@ -261,10 +265,12 @@ impl Record for () {
 
     // One byte, because a record without bytes could not be distinguished from the end of its
     // batch.
+    #[inline]
     fn encode(_: &Self, out: &mut Vec<u8>) {
         out.push(0);
     }
 
+    #[inline]
     fn decode(input: &mut &[u8]) -> Result<Self, Malformed> {
         take(input, 1, "()").map(drop)
     }
@@ -279,10 +285,12 @@ macro_rules! micros {
         impl Record for $type {
             type View<'a> = Self;
 
+            #[inline]
             fn encode(view: &Self, out: &mut Vec<u8>) {
                 i64::encode(&view.0, out);
             }
 
+            #[inline]
             fn decode(input: &mut &[u8]) -> Result<Self, Malformed> {
                 i64::decode(input).map(Self)
             }
@@ -337,14 +345,17 @@ impl Record for Ref<str> {
 impl Record for String {
     type View<'a> = Self;
 
+    #[inline]
     fn encode(view: &Self, out: &mut Vec<u8>) {
         Ref::<str>::encode(&view.as_str(), out);
     }
 
+    #[inline]
     fn decode(input: &mut &[u8]) -> Result<Self, Malformed> {
         Ref::<str>::decode(input).map(Self::from)
     }
 
+    #[inline]
     fn bytes_on_heap(view: &Self) -> usize {
         view.capacity()
     }

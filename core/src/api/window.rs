@@ -18,6 +18,7 @@ pub struct Window {
 
 impl Window {
     /// True if the time lies in the window: at its start or later, and before its end.
+    #[inline]
     #[must_use]
     pub const fn contains(self, at: EventTime) -> bool {
         self.start.0 <= at.0 && at.0 < self.end.0
@@ -33,11 +34,13 @@ impl Window {
 impl Record for Window {
     type View<'a> = Self;
 
+    #[inline]
     fn encode(view: &Self, out: &mut Vec<u8>) {
         EventTime::encode(&view.start, out);
         EventTime::encode(&view.end, out);
     }
 
+    #[inline]
     fn decode(input: &mut &[u8]) -> Result<Self, Malformed> {
         Ok(Self { start: EventTime::decode(input)?, end: EventTime::decode(input)? })
     }

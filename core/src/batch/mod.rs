@@ -63,6 +63,7 @@ impl Batch {
     }
 
     /// True if it holds no record.
+    #[inline(always)]
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.count == 0

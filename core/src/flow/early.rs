@@ -135,6 +135,7 @@ const KNOWN: u8 = FIRED | HAS_VALUE | CORRECTS | HAS_UNSEEN | IS_GROWTH;
 
 impl Emission {
     /// The value is emitted after the end of its window. Gives which result that is.
+    #[inline]
     pub(crate) const fn fire(&mut self) -> Firing {
         let firing = if self.corrects { Firing::Late } else { Firing::Last };
         *self = Self { fired: true, corrects: true, unseen: 0, is_growth: false };
@@ -148,6 +149,7 @@ impl Emission {
     }
 
     /// Appends it, together with a flag of the owner.
+    #[inline]
     pub(crate) fn save(self, has_value: bool, out: &mut Vec<u8>) {
         // A value that was emitted is corrected by the next one, so that needs no bit of its own.
         let bits = [

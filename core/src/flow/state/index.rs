@@ -74,6 +74,7 @@ impl Line {
     }
 
     /// Adds a place. False if the line is full.
+    #[inline]
     fn put(&mut self, tag: u8, place: u32) -> bool {
         let free = self.tagged(FREE);
         if free != 0 {
@@ -87,6 +88,7 @@ impl Line {
     }
 
     /// Removes a place. False if the line does not have it.
+    #[inline]
     fn remove(&mut self, tag: u8, place: u32) -> bool {
         let mut found = self.tagged(tag);
         while found != 0 && self.place(first(found)) != place {
@@ -126,6 +128,7 @@ const fn turn(hash: u64) -> u64 {
 
 impl Index {
     /// Bytes of memory in use.
+    #[inline]
     pub(super) fn allocated(&self) -> usize {
         let far = |far: &HashTable<u32>| far.allocation_size() + size_of::<HashTable<u32>>();
         size_of_val(&*self.lines) + self.far.as_deref().map_or(0, far)
@@ -221,6 +224,7 @@ impl Index {
     }
 
     /// Removes an entry that the index has.
+    #[inline]
     pub(super) fn remove(&mut self, hash: u64, place: u32) {
         const THERE: &str = "invariant: an entry is in its group's index";
         let home = self.home(hash);
