@@ -43,6 +43,83 @@ pub trait Key: Record {
 
     /// True if `stored` is this key.
     fn matches(stored: &Self::Stored, view: &Self::View<'_>, arena: &KeyArena) -> bool;
+
+    // Tables call the following for each entry that they move, remove or save. A key that owns
+    // memory replaces them, so that it is not allocated each time.
+
+    /// [`Self::hash`] of the key that was stored.
+    #[doc(hidden)]
+    #[inline(always)]
+    fn hash_stored(stored: &Self::Stored, arena: &KeyArena, seed: u64) -> u64 {
+        Self::hash(&Self::load(stored, arena), seed)
+    }
+
+    /// [`Self::probe`] of the key that was stored.
+    #[doc(hidden)]
+    #[inline(always)]
+    fn probe_stored(stored: &Self::Stored, arena: &KeyArena) -> u64 {
+        let key = Self::load(stored, arena);
+        Self::probe(&key, Self::hash(&key, 0))
+    }
+
+    /// Appends the encoding of the key that was stored.
+    #[doc(hidden)]
+    #[inline(always)]
+    fn encode_stored(stored: &Self::Stored, arena: &KeyArena, out: &mut Vec<u8>) {
+        Self::encode(&Self::load(stored, arena), out);
+    }
+
+    /// Stores a key again, in another arena.
+    #[doc(hidden)]
+    #[inline(always)]
+    fn copy_stored(stored: &Self::Stored, from: &KeyArena, to: &mut KeyArena) -> Self::Stored {
+        Self::store(&Self::load(stored, from), to)
+    }
+}
+
+/// Text or bytes in a record, which [`key_by_ref`](crate::dsl::Stream::key_by_ref) can borrow as a
+/// key: `str`, `String`, `[u8]` and `Vec<u8>`.
+#[diagnostic::on_unimplemented(
+    message = "`key_by_ref` cannot borrow a `{Self}` as a key",
+    label = "neither text nor bytes",
+    note = "return a `&str`, a `&String` or a `&[u8]`; for other keys, call `key_by`"
+)]
+pub trait Borrowable: 'static {
+    /// What the key is: `str` or `[u8]`.
+    type Borrowed: ?Sized + 'static;
+
+    /// The key.
+    fn borrowed(&self) -> &Self::Borrowed;
+}
+
+impl<Q: ?Sized + 'static> Borrowable for Q
+where
+    Ref<Q>: Key,
+{
+    type Borrowed = Q;
+
+    #[inline(always)]
+    fn borrowed(&self) -> &Q {
+        self
+    }
+}
+
+impl Borrowable for alloc::string::String {
+    type Borrowed = str;
+
+    #[inline(always)]
+    fn borrowed(&self) -> &str {
+        self
+    }
+}
+
+impl Borrowable for Vec<u8> {
+    type Borrowed = [u8];
+
+    #[inline(always)]
+    fn borrowed(&self) -> &[u8] {
+        self
+    }
 }
 
 /// The group of a key: fixed for the life of an app, whatever its parallelism.
@@ -56,7 +133,12 @@ pub const fn key_group(hash: u64, groups: u32) -> u32 {
 #[inline(always)]
 #[must_use]
 pub const fn task_of_group(group: u32, parallelism: u32, groups: u32) -> u32 {
-    (group as u64 * parallelism as u64 / groups as u64) as u32
+    let scaled = group as u64 * parallelism as u64;
+    // It is computed for each record, and a division takes as long as the hash of a short key.
+    if groups.is_power_of_two() {
+        return (scaled >> groups.trailing_zeros()) as u32;
+    }
+    (scaled / groups as u64) as u32
 }
 
 /// The key groups of a task: those for which [`task_of_group`] returns it.
@@ -75,6 +157,7 @@ pub struct KeyArena {
 
 impl KeyArena {
     /// Bytes of memory in use.
+    #[inline]
     #[must_use]
     pub fn allocated(&self) -> usize {
         self.bytes.capacity()
@@ -195,8 +278,35 @@ impl Key for Ref<[u8]> {
     }
 }
 
+/// What a table does with a stored text is what it does with its bytes.
+macro_rules! stored_as_bytes {
+    () => {
+        #[inline(always)]
+        fn hash_stored(stored: &StoredBytes, arena: &KeyArena, seed: u64) -> u64 {
+            Ref::<[u8]>::hash_stored(stored, arena, seed)
+        }
+
+        #[inline(always)]
+        fn probe_stored(stored: &StoredBytes, arena: &KeyArena) -> u64 {
+            Ref::<[u8]>::probe_stored(stored, arena)
+        }
+
+        #[inline(always)]
+        fn encode_stored(stored: &StoredBytes, arena: &KeyArena, out: &mut Vec<u8>) {
+            Ref::<[u8]>::encode_stored(stored, arena, out);
+        }
+
+        #[inline(always)]
+        fn copy_stored(stored: &StoredBytes, from: &KeyArena, to: &mut KeyArena) -> StoredBytes {
+            Ref::<[u8]>::copy_stored(stored, from, to)
+        }
+    };
+}
+
 impl Key for Ref<str> {
     type Stored = StoredBytes;
+
+    stored_as_bytes!();
 
     #[inline(always)]
     fn hash(view: &&str, seed: u64) -> u64 {
@@ -208,6 +318,7 @@ impl Key for Ref<str> {
         StoredBytes::new(view.as_bytes(), arena)
     }
 
+    #[inline]
     fn load<'a>(stored: &'a StoredBytes, arena: &'a KeyArena) -> &'a str {
         core::str::from_utf8(stored.get(arena)).expect("a string was stored")
     }
@@ -221,18 +332,24 @@ impl Key for Ref<str> {
 impl Key for alloc::string::String {
     type Stored = StoredBytes;
 
+    stored_as_bytes!();
+
+    #[inline(always)]
     fn hash(view: &Self, seed: u64) -> u64 {
         Ref::<str>::hash(&view.as_str(), seed)
     }
 
+    #[inline(always)]
     fn store(view: &Self, arena: &mut KeyArena) -> StoredBytes {
         Ref::<str>::store(&view.as_str(), arena)
     }
 
+    #[inline(always)]
     fn load<'a>(stored: &'a StoredBytes, arena: &'a KeyArena) -> Self {
         Self::from(Ref::<str>::load(stored, arena))
     }
 
+    #[inline(always)]
     fn matches(stored: &StoredBytes, view: &Self, arena: &KeyArena) -> bool {
         stored.matches(view.as_bytes(), arena)
     }
@@ -292,6 +409,31 @@ macro_rules! tuple_key {
             fn matches(stored: &Self::Stored, view: &Self::View<'_>, arena: &KeyArena) -> bool {
                 $($name::matches(&stored.$place, &view.$place, arena))&&+
             }
+
+            #[inline(always)]
+            fn hash_stored(stored: &Self::Stored, arena: &KeyArena, mut seed: u64) -> u64 {
+                $(seed = $name::hash_stored(&stored.$place, arena, seed);)+
+                seed
+            }
+
+            #[inline(always)]
+            fn probe_stored(stored: &Self::Stored, arena: &KeyArena) -> u64 {
+                Self::hash_stored(stored, arena, 0)
+            }
+
+            #[inline(always)]
+            fn encode_stored(stored: &Self::Stored, arena: &KeyArena, out: &mut Vec<u8>) {
+                $($name::encode_stored(&stored.$place, arena, out);)+
+            }
+
+            #[inline(always)]
+            fn copy_stored(
+                stored: &Self::Stored,
+                from: &KeyArena,
+                to: &mut KeyArena,
+            ) -> Self::Stored {
+                ($($name::copy_stored(&stored.$place, from, to),)+)
+            }
         }
     };
 }
@@ -350,6 +492,26 @@ impl<S: Key, K: Key> Key for Scoped<S, K> {
     fn matches(stored: &Self::Stored, view: &Self::View<'_>, arena: &KeyArena) -> bool {
         <(S, K)>::matches(stored, view, arena)
     }
+
+    #[inline(always)]
+    fn hash_stored(stored: &Self::Stored, arena: &KeyArena, seed: u64) -> u64 {
+        K::hash_stored(&stored.1, arena, seed)
+    }
+
+    #[inline(always)]
+    fn probe_stored(stored: &Self::Stored, arena: &KeyArena) -> u64 {
+        S::hash_stored(&stored.0, arena, Self::hash_stored(stored, arena, 0))
+    }
+
+    #[inline(always)]
+    fn encode_stored(stored: &Self::Stored, arena: &KeyArena, out: &mut Vec<u8>) {
+        <(S, K)>::encode_stored(stored, arena, out);
+    }
+
+    #[inline(always)]
+    fn copy_stored(stored: &Self::Stored, from: &KeyArena, to: &mut KeyArena) -> Self::Stored {
+        <(S, K)>::copy_stored(stored, from, to)
+    }
 }
 
 #[cfg(test)]
@@ -380,6 +542,29 @@ mod tests {
         assert_eq!(<(u64, Ref<str>)>::hash(&(1, "a"), 0), Ref::<str>::hash(&"a", u64::hash(&1, 0)));
         assert_eq!(Option::<u64>::hash(&None, 7), xxh3_64_with_seed(&[0], 7));
         assert_eq!(Option::<u64>::hash(&Some(42), 7), <(bool, u64)>::hash(&(true, 42), 7));
+    }
+
+    #[test]
+    fn a_stored_key_has_the_hash_and_the_encoding_of_its_view() {
+        fn check<K: Key>(view: &K::View<'_>) {
+            let (mut first, mut arena) = (KeyArena::default(), KeyArena::default());
+            Ref::<str>::store(&"another key that is long", &mut first);
+            let stored = K::store(view, &mut first);
+            let stored = K::copy_stored(&stored, &first, &mut arena);
+            assert!(K::matches(&stored, view, &arena));
+            assert_eq!(K::hash_stored(&stored, &arena, 7), K::hash(view, 7));
+            assert_eq!(K::probe_stored(&stored, &arena), K::probe(view, K::hash(view, 0)));
+            let mut bytes = Vec::new();
+            K::encode_stored(&stored, &arena, &mut bytes);
+            assert_eq!(bytes, crate::api::record::encoded::<K>(view));
+        }
+        type Text = alloc::string::String;
+        for text in ["", "short", "a rather longer key than that"] {
+            check::<Ref<str>>(&text);
+            check::<Text>(&text.into());
+            check::<(u8, Text, Option<Text>)>(&(1, text.into(), Some(text.into())));
+            check::<Scoped<EventTime, Text>>(&(EventTime(5), text.into()));
+        }
     }
 
     #[test]

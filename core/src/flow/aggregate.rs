@@ -36,6 +36,13 @@ pub trait Aggregator<T: Record>: Clone + Send + Sync + 'static {
     /// The value of the first record.
     fn first(&self, view: T::View<'_>) -> Self::Value;
 
+    /// The value before the first record, if there is one and it owns no memory: [`Self::add`]
+    /// makes of it what [`Self::first`] gives.
+    #[inline(always)]
+    fn empty(&self) -> Option<Self::Value> {
+        None
+    }
+
     /// Adds another record.
     fn add(&self, value: &mut Self::Value, view: T::View<'_>);
 
@@ -71,6 +78,11 @@ impl<T: Record> Aggregator<T> for Count {
     #[inline(always)]
     fn first(&self, _: T::View<'_>) -> u64 {
         1
+    }
+
+    #[inline(always)]
+    fn empty(&self) -> Option<u64> {
+        Some(0)
     }
 
     #[inline(always)]
@@ -112,6 +124,12 @@ where
         let mut value = self.initial.clone();
         (self.f)(&mut value, view);
         value
+    }
+
+    #[inline(always)]
+    fn empty(&self) -> Option<A> {
+        // A table measures the memory of a value when it gets it.
+        (!Copies::<A>::NEEDED).then(|| self.initial.clone())
     }
 
     #[inline(always)]

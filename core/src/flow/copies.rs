@@ -30,6 +30,8 @@ pub(crate) struct Copies<V> {
     bytes: usize,
     /// The records that have copied some, and how many values there were after the last of them.
     records: (usize, usize),
+    /// One of the values: often, record after record changes the same one.
+    last: Option<EntryId>,
 }
 
 impl<V: State> Copies<V> {
@@ -38,7 +40,7 @@ impl<V: State> Copies<V> {
     pub(crate) const NEEDED: bool = core::mem::needs_drop::<V>();
 
     pub(crate) const fn new() -> Self {
-        Self { values: BTreeMap::new(), bytes: 0, records: (0, 0) }
+        Self { values: BTreeMap::new(), bytes: 0, records: (0, 0), last: None }
     }
 
     /// Another part of a batch begins, or another batch.
@@ -46,7 +48,7 @@ impl<V: State> Copies<V> {
     pub(crate) fn clear(&mut self) {
         if Self::NEEDED {
             self.values.clear();
-            (self.bytes, self.records) = (0, (0, 0));
+            (self.bytes, self.records, self.last) = (0, (0, 0), None);
         }
     }
 
@@ -65,7 +67,9 @@ impl<V: State> Copies<V> {
     /// The record at `offset` is about to change a value.
     #[inline]
     pub(crate) fn keep(&mut self, id: EntryId, offset: usize, value: &V) {
-        if let Entry::Vacant(place) = self.values.entry(id) {
+        if self.last.replace(id) != Some(id)
+            && let Entry::Vacant(place) = self.values.entry(id)
+        {
             self.bytes += size_of::<V>() + value.heap_bytes();
             place.insert((offset, value.clone()));
         }
@@ -82,6 +86,7 @@ impl<V: State> Copies<V> {
         work: &Work,
         mut add: impl FnMut(&mut V, EventTime, &T::View<'_>),
     ) -> V {
+        self.last = None;
         let (offset, mut value) = self.values.remove(&id).expect("it was kept before its change");
         let mut reader = work.batch.reader(offset);
         while work.batch.len() - reader.remaining() < work.cursor {

@@ -27,7 +27,6 @@ pub(crate) mod scan;
 pub mod segment;
 pub mod session;
 pub mod sink;
-mod slides;
 pub(crate) mod sorted;
 pub mod source;
 mod spans;

@@ -83,6 +83,7 @@ impl Holding {
 
 impl Spans {
     /// How long behind its end a window still takes records.
+    #[inline]
     #[must_use]
     pub const fn lateness(&self) -> Duration {
         match self {
@@ -110,6 +111,7 @@ impl Spans {
     }
 
     /// True if no time is in two windows.
+    #[inline]
     #[must_use]
     pub fn is_disjoint(&self) -> bool {
         match self {
@@ -151,13 +153,26 @@ impl Spans {
         if let Self::Even { windows, offset } = self {
             return even(*windows, *offset, at);
         }
-        if near.is_none_or(|window| !window.contains(at)) {
-            *near = self.holding(at).next();
-        }
-        Holding { at: at.0, next: *near, size: 0, slide: 0 }
+        Holding { at: at.0, next: self.only_near(at, near), size: 0, slide: 0 }
+    }
+
+    /// The window that holds a time, if the windows do not overlap. `near` has that of the record
+    /// before: most records have the same one, and need no division then.
+    #[inline(always)]
+    pub(crate) fn only_near(&self, at: EventTime, near: &mut Option<Window>) -> Option<Window> {
+        near.filter(|window| window.contains(at)).or_else(|| self.only(at, near))
+    }
+
+    #[cold]
+    fn only(&self, at: EventTime, near: &mut Option<Window>) -> Option<Window> {
+        let window = self.holding(at).latest();
+        // A window that is cut at the beginning of time reaches into the next one.
+        *near = window.filter(|window| window.start > EventTime::MIN);
+        window
     }
 
     /// The window that begins at a time.
+    #[inline]
     pub(crate) fn starting(&self, start: EventTime) -> Window {
         let end = match self {
             Self::Even { windows, .. } => windows.end(start),

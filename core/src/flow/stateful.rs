@@ -94,22 +94,7 @@ pub(crate) trait Step: Send {
         out: &mut Emitted<Self::Out, Self::Side>,
         cx: &Cx<'_>,
     ) -> Result<(), String> {
-        let mut reader = work.batch.reader(work.cursor);
-        for _ in 0..RECORDS_PER_SLICE {
-            match reader.next::<Self::In>() {
-                Ok(Some((at, view))) => {
-                    // Before the key function, which may panic as well.
-                    out.begin();
-                    self.begin();
-                    let meta = Meta { at, partition: work.channel };
-                    self.record(meta, work.cursor, &view, out, cx);
-                    work.cursor = work.batch.len() - reader.remaining();
-                }
-                Ok(None) => break,
-                Err(malformed) => return Err(malformed.to_string()),
-            }
-        }
-        Ok(())
+        one_by_one(self, work, out, cx)
     }
 
     /// Does the next thing that is due without a record: a timer, some panes of a window that has
@@ -194,6 +179,35 @@ pub(crate) trait Step: Send {
     fn next_result(&self) -> Option<EventTime> {
         None
     }
+}
+
+/// Gives an operator the next records of a batch, at most [`RECORDS_PER_SLICE`].
+///
+/// # Errors
+/// The batch does not hold records of its type.
+#[inline(always)]
+pub(crate) fn one_by_one<S: Step + ?Sized>(
+    step: &mut S,
+    work: &mut Work,
+    out: &mut Emitted<S::Out, S::Side>,
+    cx: &Cx<'_>,
+) -> Result<(), String> {
+    let mut reader = work.batch.reader(work.cursor);
+    for _ in 0..RECORDS_PER_SLICE {
+        match reader.next::<S::In>() {
+            Ok(Some((at, view))) => {
+                // Before the key function, which may panic as well.
+                out.begin();
+                step.begin();
+                let meta = Meta { at, partition: work.channel };
+                step.record(meta, work.cursor, &view, out, cx);
+                work.cursor = work.batch.len() - reader.remaining();
+            }
+            Ok(None) => break,
+            Err(malformed) => return Err(malformed.to_string()),
+        }
+    }
+    Ok(())
 }
 
 /// What an operator has emitted and the chain behind it has not yet taken.

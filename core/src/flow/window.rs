@@ -1,10 +1,12 @@
 //! Event-time windows over keyed streams whose bounds do not depend on the records, with lateness
 //! and a late output.
 
+mod ahead;
 mod pane;
+mod slides;
 mod snapshot;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -13,8 +15,10 @@ use core::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use self::ahead::Prepared;
 use self::pane::Pane;
-use crate::api::key::{Key, Scoped};
+use self::slides::Slides;
+use crate::api::key::Key;
 use crate::api::record::{Meta, Record};
 use crate::api::state::State;
 use crate::api::window::Firing;
@@ -26,11 +30,10 @@ use crate::flow::early::{Emission, Pace, Results};
 use crate::flow::logic::{Cx, Work};
 use crate::flow::merging::Shown;
 use crate::flow::push::Push;
-use crate::flow::slides::Slides;
 pub use crate::flow::spans::Spans;
 use crate::flow::spans::even;
-use crate::flow::state::{AHEAD, Cursor, EntryId, Table};
-use crate::flow::stateful::{Emitted, Stateful, Step};
+use crate::flow::state::{AHEAD, EntryId, Panes, WindowId};
+use crate::flow::stateful::{Emitted, Stateful, Step, one_by_one};
 use crate::flow::tail::KeyFn;
 use crate::limits::RECORDS_PER_SLICE;
 use crate::time::{Duration, EventTime, WallTime};
@@ -54,6 +57,7 @@ impl Windows {
     }
 
     /// The end of the window that starts at `start`: the first time that is not in it.
+    #[inline]
     #[must_use]
     pub fn end(self, start: EventTime) -> EventTime {
         start + self.size
@@ -75,11 +79,9 @@ where
     aggregator: A,
     results: R,
     spans: Spans,
-    table: Table<Scoped<EventTime, K>, Pane<A::Value>>,
-    /// The entries of each open window, by its start; built again from the table on a restore.
-    open: BTreeMap<EventTime, Vec<EntryId>>,
+    panes: Panes<K, Pane<A::Value>>,
     clocks: GroupClocks,
-    /// The window of a calendar that a record had last.
+    /// The window that a record had last, if windows do not overlap.
     near: Option<Window>,
     /// What open windows do not have yet; none if each record is added to each of its windows.
     slides: Option<Slides<K, A::Value>>,
@@ -95,6 +97,8 @@ where
     /// The panes that the present record has changed, and how to undo that.
     undo: Vec<(EventTime, EntryId, Before<A::Value>)>,
     copies: Copies<A::Value>,
+    /// The panes that were made for the records at hand, in the order of these.
+    prepared: Vec<Prepared>,
     /// A seeded bug.
     forgets_slides: bool,
     types: PhantomData<fn(T)>,
@@ -110,6 +114,20 @@ enum Before<V> {
     Copied { emission: Emission },
     /// It was this one.
     Whole(Pane<V>),
+}
+
+impl<V: State> Before<V> {
+    /// How the next change of a pane can be undone. For [`Self::Copied`], the caller keeps a copy.
+    #[inline(always)]
+    fn of<T: Record, A: Shown<T, Value = V>>(pane: &Pane<V>, aggregator: &A) -> Self {
+        if let Some(mark) = aggregator.mark(&pane.value) {
+            Self::Marked { emission: pane.emission, mark }
+        } else if Copies::<V>::NEEDED {
+            Self::Copied { emission: pane.emission }
+        } else {
+            Self::Whole(pane.clone())
+        }
+    }
 }
 
 /// A window that is over.
@@ -146,17 +164,18 @@ where
         mut next: P,
     ) -> Self {
         let late_port = next.outputs().has_readers(LATE_PORT);
+        // An early result needs the value of its window after each record.
+        let slides = Slides::of(&spans, groups.0.clone(), groups.1);
+        let slides = slides.filter(|_| A::COMBINES && !R::IS_EARLY);
         let step = WindowStep {
             name: Arc::clone(&name),
             key,
             pace: Pace::new(results.span()),
-            // An early result needs the value of its window after each record.
-            slides: if A::COMBINES && !R::IS_EARLY { Slides::of(&spans) } else { None },
+            slides,
             aggregator,
             results,
             spans,
-            table: Table::new(groups.0.clone(), groups.1),
-            open: BTreeMap::new(),
+            panes: Panes::new(groups.0.clone(), groups.1),
             clocks: GroupClocks::new(groups),
             near: None,
             due: VecDeque::new(),
@@ -165,6 +184,7 @@ where
             saved_meta: Vec::new(),
             undo: Vec::new(),
             copies: Copies::new(),
+            prepared: Vec::new(),
             forgets_slides: false,
             types: PhantomData,
         };
@@ -179,46 +199,39 @@ where
     KF: KeyFn<T, K>,
     A: Shown<T>,
 {
-    /// Adds a record only to its slide, if the windows of that are known. False if it has to be
-    /// added to each window.
+    /// Adds a record only to its slide, if none of its windows is over. False if it has to be added
+    /// to each window.
     #[inline(always)]
-    fn add_to_slide(
-        &mut self,
-        latest: Option<Window>,
-        hash: u64,
-        key: &K::View<'_>,
-        view: &T::View<'_>,
-    ) -> bool {
-        let Self { aggregator, slides, table, .. } = self;
-        let (Some(slides), Some(latest)) = (slides, latest) else { return false };
-        let Some(ahead) = slides.enter(hash, latest.start, key) else {
-            slides.give_way(|id, value| add_others::<T, K, A>(table, aggregator, id, value));
-            return false;
-        };
-        if let Some(value) = ahead {
+    fn add_to_slide(&mut self, at: EventTime, view: &T::View<'_>) -> bool {
+        let Self { key, aggregator, spans, clocks, slides, .. } = self;
+        let Some(slides) = slides else { return false };
+        let key = key.key(view);
+        let hash = K::hash(&key, 0);
+        let slide = slides.holding(spans, at).filter(|slide| slide.end > clocks.of(hash));
+        let Some(slide) = slide else { return false };
+        if let Some(value) = slides.value(slide, hash, &key, || aggregator.first(view.clone())) {
             aggregator.add(value, view.clone());
-        } else {
-            *ahead = Some(aggregator.first(view.clone()));
+        } else if slides.is_full() {
+            self.pass_slides(EventTime::MAX);
         }
         true
     }
 
-    /// Adds to the open windows what they do not have yet.
-    fn complete(&mut self) {
-        let Self { aggregator, slides, table, .. } = self;
+    /// Adds to the windows what they do not have yet of the slides that have ended at this time.
+    fn pass_slides(&mut self, at: EventTime) {
+        let Self { aggregator, slides, panes, .. } = self;
         if let Some(slides) = slides {
-            slides.complete(|id, value| add_others::<T, K, A>(table, aggregator, id, value));
+            slides.pass(at, panes, |value, others| aggregator.combine(value, others));
         }
     }
 
     /// The value of a pane before the present record.
     fn value_before(&mut self, id: EntryId, start: EventTime, work: &Work) -> A::Value {
-        let Self { key, aggregator, spans, table, .. } = self;
+        let Self { key, aggregator, spans, panes, .. } = self;
         self.copies.restore::<T>(id, work, |value, at, view| {
             if spans.holding(at).any(|other| other.start == start) {
                 let key = key.key(view);
-                let pane = table.get(K::hash(&key, 0), &(start, key));
-                if pane.is_some_and(|(other, _)| other == id) {
+                if panes.find(WindowId::of(id), K::hash(&key, 0), &key) == Some(id) {
                     aggregator.add(value, view.clone());
                 }
             }
@@ -235,7 +248,7 @@ where
 {
     /// Emits the value of a pane, unless that was done before.
     fn emit(&mut self, id: EntryId, is_early: bool, out: &mut Emitted<R::Out, T>) {
-        let fired = fire(&mut self.table, id, is_early);
+        let fired = fire(&mut self.panes, id, is_early);
         let Some((start, key, value, firing)) = fired else { return };
         let bounds = self.spans.starting(start);
         let result = R::result(key, bounds, self.aggregator.show(value), firing);
@@ -243,34 +256,22 @@ where
     }
 }
 
-/// Adds the value of other records to a pane.
-fn add_others<T: Record, K: Key, A: Shown<T>>(
-    table: &mut Table<Scoped<EventTime, K>, Pane<A::Value>>,
-    aggregator: &A,
-    id: EntryId,
-    value: &A::Value,
-) {
-    if let Some(pane) = table.value_mut(id) {
-        aggregator.combine(&mut pane.value, value);
-    }
-}
-
 /// Marks a pane as emitted, and gives what is emitted: its window, key and value, and which result
 /// it is. None if there is nothing to emit.
 fn fire<K: Key, V: State>(
-    table: &mut Table<Scoped<EventTime, K>, Pane<V>>,
+    panes: &mut Panes<K, Pane<V>>,
     id: EntryId,
     is_early: bool,
 ) -> Option<(EventTime, K::View<'_>, V, Firing)> {
-    let Emission { fired, unseen, .. } = table.value(id)?.emission;
+    let Emission { fired, unseen, .. } = panes.value(id)?.emission;
     if fired || is_early && unseen == 0 {
         return None;
     }
-    let Pane { value, emission } = table.value_mut(id)?;
+    let Pane { value, emission } = panes.value_mut(id)?;
     let firing = if is_early { Firing::Early } else { emission.fire() };
     emission.unseen = 0;
     let value = value.clone();
-    let (start, key) = table.key(id);
+    let (start, key) = panes.key(id);
     Some((start, key, value, firing))
 }
 
@@ -310,20 +311,20 @@ where
         out: &mut Emitted<Self::Out, T>,
         _: &Cx<'_>,
     ) {
+        if A::COMBINES && self.add_to_slide(meta.at, view) {
+            return;
+        }
         let key = self.key.key(view);
         let hash = K::hash(&key, 0);
         let windows = self.spans.holding_near(meta.at, &mut self.near);
-        if self.add_to_slide(windows.latest(), hash, &key, view) {
-            return;
-        }
         let clock = self.clocks.of(hash);
         let lateness = self.spans.lateness();
-        let mut pane_key = (meta.at, key);
-        if self.slides.is_some() {
+        if !self.spans.is_disjoint() {
             // What the look-ups read of the index arrives at the same time.
             for window in windows.clone().take(AHEAD) {
-                pane_key.0 = window.start;
-                self.table.request(hash, &pane_key);
+                if let Some(window) = self.panes.window(window.start) {
+                    self.panes.request(window, hash);
+                }
             }
         }
         for (number, bounds) in windows.enumerate() {
@@ -336,28 +337,22 @@ where
                 }
                 break;
             }
-            pane_key.0 = start;
-            let mut first = false;
-            let (id, pane, _) = self.table.get_or_insert_with(hash, &pane_key, || {
-                first = true;
-                let value = self.aggregator.first(view.clone());
-                Pane { value, emission: Emission::default() }
+            let window = self.panes.open_window(start);
+            let (id, first) = self.panes.find_or_insert_with(window, hash, &key, || Pane {
+                value: self.aggregator.first(view.clone()),
+                emission: Emission::default(),
             });
+            let pane = self.panes.value_mut(id).expect("it was found just now");
             let (aggregator, results) = (&self.aggregator, &self.results);
             let holds = |value: &A::Value| aggregator.peek(value, &|shown| results.holds(shown));
             let held = R::IS_EARLY && !first && holds(&pane.value);
             if first {
-                self.open.entry(start).or_default().push(id);
                 self.undo.push((start, id, Before::Missing));
             } else {
-                let before = if let Some(mark) = self.aggregator.mark(&pane.value) {
-                    Before::Marked { emission: pane.emission, mark }
-                } else if Copies::<A::Value>::NEEDED {
+                let before = Before::of::<T, A>(pane, &self.aggregator);
+                if matches!(before, Before::Copied { .. }) {
                     self.copies.keep(id, offset, &pane.value);
-                    Before::Copied { emission: pane.emission }
-                } else {
-                    Before::Whole(pane.clone())
-                };
+                }
                 self.undo.push((start, id, before));
                 self.aggregator.add(&mut pane.value, view.clone());
             }
@@ -383,13 +378,7 @@ where
             };
             let shown = self.aggregator.show(pane.value.clone());
             let at = EventTime(bounds.end.0 - 1);
-            out.push(at, &R::result(pane_key.1.clone(), bounds, shown, firing));
-        }
-        if let Some(slides) = &mut self.slides
-            && let [(latest, ..), .., (earliest, ..)] = self.undo.as_slice()
-            && self.spans.starting(*earliest).end > clock
-        {
-            slides.know(*latest, &pane_key.1, self.undo.iter().map(|(_, id, _)| *id));
+            out.push(at, &R::result(key.clone(), bounds, shown, firing));
         }
     }
 
@@ -397,7 +386,7 @@ where
         for (start, id, before) in core::mem::take(&mut self.undo) {
             let before = match (before, work) {
                 (Before::Marked { emission, mark }, _) => {
-                    if let Some(pane) = self.table.value_mut(id) {
+                    if let Some(pane) = self.panes.value_mut(id) {
                         self.aggregator.cut(&mut pane.value, mark);
                         pane.emission = emission;
                     }
@@ -408,21 +397,42 @@ where
                     Pane { value: self.value_before(id, start, work), emission }
                 }
                 (Before::Missing | Before::Copied { .. }, _) => {
-                    self.table.remove_id(id);
-                    if let Some(ids) = self.open.get_mut(&start) {
-                        ids.retain(|other| *other != id);
-                    }
+                    self.panes.take(id);
                     continue;
                 }
             };
-            if let Some(pane) = self.table.value_mut(id) {
+            if let Some(pane) = self.panes.value_mut(id) {
                 *pane = before;
+            }
+        }
+        let done = work.map_or(0, |work| work.cursor);
+        while let Some(Prepared { record_end, id }) = self.prepared.pop() {
+            if record_end > done {
+                self.panes.take(id);
             }
         }
     }
 
     fn begin_work(&mut self) {
         self.copies.clear();
+    }
+
+    #[inline(always)]
+    fn slice(
+        &mut self,
+        work: &mut Work,
+        out: &mut Emitted<Self::Out, T>,
+        cx: &Cx<'_>,
+    ) -> Result<(), String> {
+        if R::IS_EARLY || !self.spans.is_disjoint() {
+            return one_by_one(self, work, out, cx);
+        }
+        for _ in 0..RECORDS_PER_SLICE / AHEAD {
+            if !self.some(work, out, cx)? {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Emits some panes of a window, removes them, or both.
@@ -442,39 +452,28 @@ where
         let Due { start, from, fires, drops } = due;
         let bounds = self.spans.starting(start);
         let at = EventTime(bounds.end.0 - 1);
-        let Some(ids) = self.open.get(&start) else { return Ok(true) };
-        let end = ids.len().min(from + RECORDS_PER_SLICE);
-        let some = &ids[from..end];
-        if drops && !R::IS_EARLY {
-            self.table.discard(some, |(_, key), mut pane| {
-                if fires && !pane.emission.fired {
-                    let firing = pane.emission.fire();
-                    let shown = self.aggregator.show(pane.value);
-                    out.push(at, &R::result(key, bounds, shown, firing));
-                }
-            });
-        } else {
-            for id in some {
-                if fires && let Some((_, key, value, firing)) = fire(&mut self.table, *id, false) {
-                    let shown = self.aggregator.show(value);
-                    out.push(at, &R::result(key, bounds, shown, firing));
-                }
-                if drops {
-                    // An early result may be due for this place, so no other pane may get it yet.
-                    self.table.remove_id(*id);
-                }
+        let Some(window) = self.panes.window(start) else { return Ok(true) };
+        let end = self.panes.end(window).min(from + RECORDS_PER_SLICE);
+        for id in (from..end).map(|number| window.pane(number)) {
+            if drops {
+                let pane = self.panes.take(id).filter(|pane| fires && !pane.emission.fired);
+                let Some(Pane { value, mut emission }) = pane else { continue };
+                let (shown, (_, key)) = (self.aggregator.show(value), self.panes.key(id));
+                out.push(at, &R::result(key, bounds, shown, emission.fire()));
+            } else if let Some((_, key, value, firing)) = fire(&mut self.panes, id, false) {
+                out.push(at, &R::result(key, bounds, self.aggregator.show(value), firing));
             }
         }
-        if end < ids.len() {
+        if end < self.panes.end(window) {
             self.due.push_front(Due { from: end, ..due });
         } else if drops {
-            self.open.remove(&start);
+            self.panes.remove_window(window);
         }
         Ok(true)
     }
 
     fn owns(&self, view: &T::View<'_>) -> bool {
-        self.table.owns(K::hash(&self.key.key(view), 0))
+        self.panes.owns(K::hash(&self.key.key(view), 0))
     }
 
     fn spoil(&mut self, fault: Fault) {
@@ -482,33 +481,33 @@ where
             Fault::ForgetEmitted => |emission: &mut Emission| *emission = Emission::default(),
             Fault::ForgetEarlyCounts => |emission: &mut Emission| emission.unseen = 0,
             Fault::ForgetClock => return self.clocks.forget(),
-            Fault::ForgetTombstones => return self.table.forget_tombstones(),
+            Fault::ForgetTombstones => return self.panes.forget_tombstones(),
             Fault::ForgetSlides => {
                 self.forgets_slides = true;
                 return;
             }
             _ => return,
         };
-        self.table.change_all(|pane| forget(&mut pane.emission));
+        self.panes.change_all(|pane| forget(&mut pane.emission));
     }
 
     fn start(&mut self, _: &mut Emitted<Self::Out, T>, _: &Cx<'_>) {
         self.clocks.start();
-        let mut cursor = Cursor::default();
-        while let Some((id, (start, _), pane)) = self.table.next_entry(&mut cursor) {
-            self.open.entry(start).or_default().push(id);
-            if pane.emission.unseen > 0 {
-                self.pace.note(id);
+        self.panes.start();
+        for (start, window) in self.panes.windows() {
+            let end = self.spans.starting(start).end;
+            for id in (0..self.panes.end(window)).map(|number| window.pane(number)) {
+                let Some(Pane { emission, .. }) = self.panes.value(id) else { continue };
+                if emission.unseen > 0 {
+                    self.pace.note(id);
+                }
+                // A job that runs at most once may have emitted it after the snapshot: its output
+                // is dropped. Otherwise, the rules of a time zone have changed, and the window ends
+                // earlier.
+                if !emission.fired && end <= self.clocks.of_group(self.panes.key_group(id)) {
+                    self.overdue.push(id);
+                }
             }
-        }
-        // A job that runs at most once may have emitted them after the snapshot: their output is
-        // dropped. Otherwise, the rules of a time zone have changed, and the window ends earlier.
-        for (start, ids) in &self.open {
-            let end = self.spans.starting(*start).end;
-            let over = ids.iter().filter(|id| end <= self.clocks.of_group(id.group));
-            let is_waiting =
-                |id: &&EntryId| self.table.value(**id).is_some_and(|pane| !pane.emission.fired);
-            self.overdue.extend(over.filter(is_waiting));
         }
     }
 
@@ -517,15 +516,20 @@ where
     }
 
     fn open_window(&self) -> Option<(EventTime, Option<u64>)> {
-        let ends = self.open.iter().map(|(start, ids)| (self.spans.starting(*start).end, ids));
-        let mut open = ends.filter(|(end, ids)| *end > self.clocks.now() && !ids.is_empty());
-        open.next().map(|(end, ids)| (end, Some(ids.len() as u64)))
+        let open = self.panes.windows().find_map(|(start, window)| {
+            let (end, keys) = (self.spans.starting(start).end, self.panes.keys(window));
+            (end > self.clocks.now() && keys > 0).then_some((end, keys))
+        });
+        let of_slides = self.slides.as_ref().and_then(|slides| slides.earliest(&self.panes));
+        // Of two with the same end, the first one has all keys.
+        let (end, keys) = of_slides.into_iter().chain(open).min_by_key(|(end, _)| *end)?;
+        Some((end, Some(keys as u64)))
     }
 
     fn on_watermark(&mut self, at: EventTime, _: &mut Emitted<Self::Out, T>, _: &Cx<'_>) {
         let Some(before) = self.clocks.advance(at) else { return };
-        let due = self.due.len();
-        for &start in self.open.keys() {
+        self.pass_slides(at);
+        for (start, _) in self.panes.windows() {
             let end = self.spans.starting(start).end;
             if end > at {
                 break;
@@ -533,12 +537,6 @@ where
             let (fires, drops) = (end > before, end + self.spans.lateness() <= at);
             if fires || drops {
                 self.due.push_back(Due { start, from: 0, fires, drops });
-            }
-        }
-        if self.due.len() > due {
-            let Self { aggregator, slides, table, .. } = self;
-            if let Some(slides) = slides {
-                slides.pass(at, |id, value| add_others::<T, K, A>(table, aggregator, id, value));
             }
         }
     }

@@ -36,4 +36,5 @@ mod sorted;
 mod stages;
 mod turns;
 mod versions;
+mod window_batches;
 mod windows;

@@ -26,19 +26,21 @@ pub(super) struct Entry<K: Key, V> {
     pub(super) slot: Slot<V>,
 }
 
-/// What an entry holds. The stamp and the flag share a word with the tag.
+/// What an entry holds. The stamp shares a word with the tag.
 #[derive(Debug)]
 pub(super) enum Slot<V> {
     Live {
-        /// No snapshot has the key: the entry was added in the epoch of the stamp.
-        is_new: bool,
         stamp: Stamp,
         value: V,
     },
     /// Removed, but no snapshot has recorded that yet.
-    Dead { stamp: Stamp },
+    Dead {
+        stamp: Stamp,
+    },
     /// Can be used again; its key has no meaning.
-    Free { next: u32 },
+    Free {
+        next: u32,
+    },
 }
 
 /// What a snapshot has of an entry that has changed.
@@ -90,7 +92,8 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    const fn live(self, stamp: Stamp) -> bool {
+    #[inline(always)]
+    pub(super) const fn live(self, stamp: Stamp) -> bool {
         stamp <= self.epoch
             && match self.base {
                 Some(base) => stamp > base,
@@ -98,13 +101,14 @@ impl Wanted {
             }
     }
 
-    const fn dead(self, stamp: Stamp) -> bool {
+    #[inline(always)]
+    pub(super) const fn dead(self, stamp: Stamp) -> bool {
         self.base.is_some() && self.live(stamp)
     }
 
     /// What was added to a value since the base, if nothing else has changed in it.
     #[inline(always)]
-    fn growth<V: State>(self, value: &V) -> Option<V> {
+    pub(super) fn growth<V: State>(self, value: &V) -> Option<V> {
         value.growth_since(self.base?)
     }
 
@@ -233,19 +237,6 @@ impl<K: Key, V: State> Group<K, V> {
         }
     }
 
-    /// The hash by which the index has an entry, if it was added in the epoch `open` or later: then
-    /// no snapshot has its key. What [`Self::vacate`] reads of the index is requested from memory.
-    #[inline(always)]
-    pub(super) fn hash_if_new(&self, index: u32, open: Stamp) -> Option<u64> {
-        let Slot::Live { is_new: true, stamp, .. } = self.slot(index) else { return None };
-        if *stamp < open {
-            return None;
-        }
-        let hash = self.hash_of(index);
-        self.index.request(hash);
-        Some(hash)
-    }
-
     /// The value that [`Self::hit`] has found.
     #[inline(always)]
     pub(super) fn hit_mut(&mut self, index: u32) -> &mut V {
@@ -312,8 +303,7 @@ impl<K: Key, V: State> Group<K, V> {
     }
 
     fn hash_of(&self, index: u32) -> u64 {
-        let key = K::load(&self.entry(index).key, &self.arena);
-        K::probe(&key, K::hash(&key, 0))
+        K::probe_stored(&self.entry(index).key, &self.arena)
     }
 
     /// Changes the index and counts its memory. The index may ask for the hashes of entries.
@@ -337,7 +327,7 @@ impl<K: Key, V: State> Group<K, V> {
         let key = K::store(key, &mut self.arena);
         self.bytes += self.arena.allocated() - arena_before;
         let heap = value.heap_bytes();
-        let entry = Entry { key, slot: Slot::Live { is_new: true, stamp, value } };
+        let entry = Entry { key, slot: Slot::Live { stamp, value } };
         let index = if self.free == NONE {
             self.push(entry)
         } else {
@@ -346,7 +336,7 @@ impl<K: Key, V: State> Group<K, V> {
             let Slot::Free { next } = old.slot else { unreachable!("the list holds free entries") };
             self.free = next;
             self.free_count -= 1;
-            // A record of overlapping windows adds several entries to its group.
+            // The next new key of the group takes that one.
             self.request_entry(next);
             index
         };
@@ -418,8 +408,7 @@ impl<K: Key, V: State> Group<K, V> {
             _ => None,
         };
         match slot {
-            Slot::Live { is_new, stamp, value } => {
-                *is_new = false;
+            Slot::Live { stamp, value } => {
                 value.note_epoch(mem::replace(stamp, open));
             }
             Slot::Dead { stamp } => *stamp = open,
@@ -431,7 +420,7 @@ impl<K: Key, V: State> Group<K, V> {
     /// Puts a value into a removed entry, which has been touched.
     pub(super) fn revive(&mut self, index: u32, value: V, stamp: Stamp) {
         let heap = value.heap_bytes();
-        *self.slot_mut(index) = Slot::Live { is_new: false, stamp, value };
+        *self.slot_mut(index) = Slot::Live { stamp, value };
         self.metas[index as usize / CHUNK].heap += heap;
         self.bytes += heap;
     }
@@ -472,20 +461,19 @@ impl<K: Key, V: State> Group<K, V> {
         Some(value)
     }
 
+    /// Takes the value out of an entry of a group that is dropped afterwards.
+    pub(super) fn take_restored(&mut self, index: u32) -> Option<V> {
+        self.take(index, Slot::Dead { stamp: 0 })
+    }
+
     /// Removes a key at once, without a tombstone. Only a restore does so: its changes are not part
     /// of the next snapshot.
     pub(super) fn erase(&mut self, hash: u64, key: &K::View<'_>) -> Option<V> {
         let index = self.find(hash, key)?;
         let value = self.take(index, Slot::Dead { stamp: 0 });
-        self.vacate(index, K::probe(key, hash));
-        value
-    }
-
-    /// Frees an entry whose value was taken, and which needs no tombstone. `hash` is the one by
-    /// which the index has it.
-    pub(super) fn vacate(&mut self, index: u32, hash: u64) {
-        self.release(index, hash);
+        self.release(index, K::probe(key, hash));
         self.pack();
+        value
     }
 
     /// Frees removed entries up to the stamp `limit`, which no later snapshot needs as tombstones.
@@ -532,8 +520,7 @@ impl<K: Key, V: State> Group<K, V> {
         let mut arena = KeyArena::default();
         for entry in self.head.iter_mut().chain(self.tail.iter_mut().flatten()) {
             if !matches!(entry.slot, Slot::Free { .. }) {
-                let key = K::store(&K::load(&entry.key, &self.arena), &mut arena);
-                entry.key = key;
+                entry.key = K::copy_stored(&entry.key, &self.arena, &mut arena);
             }
         }
         self.bytes = self.bytes + arena.allocated() - self.arena.allocated();
@@ -552,7 +539,7 @@ impl<K: Key, V: State> Group<K, V> {
         chunk: usize,
         wanted: Wanted,
         kept: &[OldValue<V>],
-        mut each: impl FnMut(&K::View<'_>, Change<&V>),
+        mut each: impl FnMut(&K::Stored, &KeyArena, Change<&V>),
     ) {
         let meta = &self.metas[chunk];
         // Where the old value of each entry is.
@@ -579,7 +566,7 @@ impl<K: Key, V: State> Group<K, V> {
                 (None, Slot::Dead { stamp }) if wanted.dead(*stamp) => Change::Removed,
                 _ => continue,
             };
-            each(&K::load(&entry.key, &self.arena), change);
+            each(&entry.key, &self.arena, change);
         }
         self.bytes = self.bytes + heap - mem::replace(&mut self.metas[chunk].heap, heap);
     }

@@ -7,6 +7,7 @@
 mod group;
 mod index;
 mod merge;
+mod panes;
 mod restore;
 mod scan;
 mod snapshot;
@@ -20,6 +21,7 @@ mod model;
 pub(crate) use merge::LastObjects;
 #[cfg(test)]
 pub(crate) use merge::merge;
+pub(crate) use panes::{Panes, WindowId};
 pub use snapshot::{
     HEADER as SNAPSHOT_HEADER, SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE, Section, Snapshot,
     SnapshotError, SnapshotReader, SnapshotWriter, has_newest_format,

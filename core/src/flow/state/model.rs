@@ -22,7 +22,6 @@ enum Step {
     Set(u16, u64),
     Update(u16),
     Remove(u16),
-    Discard(u16),
     /// The barrier; true for a snapshot of everything.
     Barrier(bool),
     Write(usize),
@@ -36,8 +35,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         20 => (key.clone(), any::<u64>()).prop_map(|(key, value)| Step::Set(key, value)),
         8 => key.clone().prop_map(Step::Update),
-        8 => key.clone().prop_map(Step::Remove),
-        8 => key.prop_map(Step::Discard),
+        16 => key.prop_map(Step::Remove),
         2 => prop::bool::weighted(0.2).prop_map(Step::Barrier),
         4 => (1..200_usize).prop_map(Step::Write),
         1 => Just(Step::GiveUp),
@@ -179,17 +177,6 @@ impl Run {
                     _ => table.remove(hash(&key), &&*key),
                 };
                 assert_eq!(removed, self.content.remove(&key));
-            }
-            Step::Discard(key) => {
-                let key = name(*key);
-                let table = &mut self.task(&key).table;
-                let id = table.get(hash(&key), &&*key).map(|found| found.0);
-                let mut discarded = None;
-                table.discard(id.as_slice(), |other, value| {
-                    assert_eq!(other, key);
-                    discarded = Some(value);
-                });
-                assert_eq!(discarded, self.content.remove(&key));
             }
             Step::Barrier(full) => self.barrier(*full),
             Step::Write(budget) => self.write(*budget),
@@ -354,31 +341,6 @@ fn a_place_is_used_again_only_after_the_commit() {
     table.begin_snapshot(Epoch(3), Some(Epoch(2)));
     assert_eq!(set(&mut table, 5, 5), first);
     assert_eq!(entries(&mut table), 2);
-}
-
-#[test]
-fn an_entry_that_no_snapshot_has_leaves_no_tombstone() {
-    let mut table = Table::new(0..1, 1);
-    let old = set(&mut table, 1, 1);
-    table.begin_snapshot(Epoch(1), None);
-    let new = [2, 3].map(|key| set(&mut table, key, key));
-    assert_eq!(entries(&mut table), 1);
-    table.committed(Epoch(1));
-
-    let mut discarded = Vec::new();
-    table.discard(&[old, new[0], new[1]], |key, value| discarded.push((key, value)));
-    assert_eq!(discarded, [(1, 1), (2, 2), (3, 3)]);
-    assert!(table.is_empty());
-    assert_eq!([4, 5].map(|key| set(&mut table, key, key)), [new[1], new[0]]);
-    assert_eq!(table.recount(), table.allocated());
-    table.begin_snapshot(Epoch(2), Some(Epoch(1)));
-    assert_eq!(entries(&mut table), 3, "two keys and the tombstone of the old one");
-
-    // The snapshot has these two now.
-    table.discard(&new, |_, _| {});
-    assert!(!new.contains(&set(&mut table, 6, 6)));
-    table.begin_snapshot(Epoch(3), Some(Epoch(2)));
-    assert_eq!(entries(&mut table), 3, "a key and two tombstones");
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::id::Epoch;
 /// Tombstones that one commit frees at most; later writes and snapshots free the rest.
 const SWEPT_BY_COMMIT: usize = 1_024;
 /// An entry that writes more than this to a snapshot counts as several, since it takes longer.
-const ENTRY_BYTES: usize = 128;
+pub(super) const ENTRY_BYTES: usize = 128;
 
 /// A snapshot that is being written: everything before `group` and `chunk` is done.
 pub(super) struct Scan<V> {
@@ -166,8 +166,8 @@ impl<K: Key, V: State> Table<K, V> {
                 let kept = &scan.kept[scan.group];
                 let before = out.len();
                 self.measured(scan.group, |group| {
-                    group.scan_chunk(scan.chunk, scan.wanted, kept, |key, change| {
-                        out.entry::<K, V>(number, key, change);
+                    group.scan_chunk(scan.chunk, scan.wanted, kept, |key, arena, change| {
+                        out.entry::<K, V>(number, key, arena, change);
                     });
                 });
                 left = left.saturating_sub(CHUNK.max((out.len() - before) / ENTRY_BYTES));

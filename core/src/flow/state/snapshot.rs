@@ -26,7 +26,7 @@ use core::ops::Range;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::group::Change;
-use crate::api::key::Key;
+use crate::api::key::{Key, KeyArena};
 use crate::api::record::{Malformed, Record, take, type_name};
 use crate::api::state::State;
 use crate::id::Epoch;
@@ -171,6 +171,25 @@ struct Run {
     at: usize,
 }
 
+/// Appends an entry. `key` appends the encoding of its key.
+#[inline(always)]
+pub(super) fn put_entry<V: State>(
+    change: Change<&V>,
+    out: &mut Vec<u8>,
+    key: impl FnOnce(&mut Vec<u8>),
+) {
+    let (flag, value) = match change {
+        Change::Removed => (TOMBSTONE, None),
+        Change::Whole(value) => (LIVE, Some(value)),
+        Change::Growth(growth) => (GROWTH, Some(growth)),
+    };
+    out.push(flag);
+    key(out);
+    if let Some(value) = value {
+        value.save(out);
+    }
+}
+
 impl Default for SnapshotWriter {
     fn default() -> Self {
         Self::new(Vec::new())
@@ -249,7 +268,8 @@ impl SnapshotWriter {
     pub(super) fn entry<K: Key, V: State>(
         &mut self,
         group: u32,
-        key: &K::View<'_>,
+        key: &K::Stored,
+        arena: &KeyArena,
         change: Change<&V>,
     ) {
         match &mut self.run {
@@ -260,16 +280,17 @@ impl SnapshotWriter {
                 self.bytes.extend_from_slice(&[0; RUN_HEADER]);
             }
         }
-        let (flag, value) = match change {
-            Change::Removed => (TOMBSTONE, None),
-            Change::Whole(value) => (LIVE, Some(value)),
-            Change::Growth(growth) => (GROWTH, Some(growth)),
-        };
-        self.has_growth |= flag == GROWTH;
-        self.bytes.push(flag);
-        K::encode(key, &mut self.bytes);
-        if let Some(value) = value {
-            value.save(&mut self.bytes);
+        self.has_growth |= matches!(change, Change::Growth(_));
+        put_entry(change, &mut self.bytes, |bytes| K::encode_stored(key, arena, bytes));
+    }
+
+    /// Writes all entries of a key group, which [`put_entry`] has encoded.
+    pub(super) fn copy_run(&mut self, group: u32, entries: u32, bytes: &[u8]) {
+        if entries > 0 {
+            self.run = Some(Run { group, entries, at: self.bytes.len() });
+            self.bytes.extend_from_slice(&[0; RUN_HEADER]);
+            self.bytes.extend_from_slice(bytes);
+            self.end_run();
         }
     }
 

@@ -4,8 +4,6 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Range;
 
-use arrayvec::ArrayVec;
-
 use super::group::{Group, Slot, Stamp, Wanted};
 use super::scan::Scan;
 use crate::api::key::{Key, key_group};
@@ -17,11 +15,10 @@ use crate::id::Epoch;
 pub(crate) const AHEAD: usize = 32;
 
 /// The place of an entry. It does not change until the entry is removed, so that windows and timers
-/// can keep it. It is used for another entry only after the removal has been committed, or at once
-/// if the operator discards the entry.
+/// can keep it. It is used for another entry only after the removal has been committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EntryId {
-    /// The key group.
+    /// The key group. For the pane of a window, it is the number of that window instead.
     pub group: u32,
     /// The place within the group.
     pub index: u32,
@@ -64,8 +61,6 @@ pub struct Table<K: Key, V: State> {
     /// True if an object was restored that belongs to other key groups, holds other types, or does
     /// not say enough about its types.
     pub(super) is_foreign: bool,
-    /// A seeded bug.
-    forgets_tombstones: bool,
 }
 
 impl<K: Key, V: State> fmt::Debug for Table<K, V> {
@@ -106,7 +101,6 @@ impl<K: Key, V: State> Table<K, V> {
             len: 0,
             bytes: groups.len() * size_of::<Group<K, V>>(),
             is_foreign: false,
-            forgets_tombstones: false,
         }
     }
 
@@ -121,11 +115,6 @@ impl<K: Key, V: State> Table<K, V> {
     /// its types have. If they change, a later version of the job could not notice it.
     pub(crate) const fn end_chain(&mut self) {
         self.is_foreign = true;
-    }
-
-    /// From now on, [`Self::discard`] leaves no tombstones. This is a seeded bug.
-    pub(crate) const fn forget_tombstones(&mut self) {
-        self.forgets_tombstones = true;
     }
 
     /// The key groups that the task owns.
@@ -330,47 +319,6 @@ impl<K: Key, V: State> Table<K, V> {
     /// Removes an entry and gives its value; none if it was removed before.
     pub fn remove_id(&mut self, id: EntryId) -> Option<V> {
         self.remove_at(self.place(id), id.index)
-    }
-
-    /// Removes entries, and gives their keys and values to `each`. An entry that was removed before
-    /// is left out. No entry may be named twice, and the caller must forget all of these places.
-    ///
-    /// An entry that no snapshot has needs no tombstone, so its place is free at once. Where most
-    /// entries are short-lived, this keeps the table small enough for the processor's caches.
-    pub(crate) fn discard(&mut self, ids: &[EntryId], mut each: impl FnMut(K::View<'_>, V)) {
-        let open = if self.forgets_tombstones { 0 } else { self.open };
-        // Each loop requests what the next one reads.
-        for ids in ids.chunks(AHEAD) {
-            for id in ids {
-                self.groups[self.place(*id)].request_entry(id.index);
-            }
-            let hash = |id: &EntryId| self.groups[self.place(*id)].hash_if_new(id.index, open);
-            let hashes: ArrayVec<_, AHEAD> = ids.iter().map(hash).collect();
-            for (id, hash) in ids.iter().zip(hashes) {
-                self.discard_one(*id, hash, &mut each);
-            }
-        }
-    }
-
-    /// Removes an entry. If no snapshot has it, `hash` is the one by which the index has it.
-    #[inline(always)]
-    fn discard_one(
-        &mut self,
-        id: EntryId,
-        hash: Option<u64>,
-        each: &mut impl FnMut(K::View<'_>, V),
-    ) {
-        let (at, index) = (self.place(id), id.index);
-        let value = match hash {
-            Some(_) => self.measured(at, |group| group.take(index, Slot::Dead { stamp: 0 })),
-            None => self.remove_at(at, index),
-        };
-        let Some(value) = value else { return };
-        each(self.groups[at].key(index), value);
-        if let Some(hash) = hash {
-            self.len -= 1;
-            self.measured(at, |group| group.vacate(index, hash));
-        }
     }
 
     /// Undoes a removal of the open epoch: the entry has this value again, in its place.

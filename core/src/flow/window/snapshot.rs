@@ -4,14 +4,14 @@ use alloc::format;
 use alloc::string::String;
 
 use super::WindowStep;
+use super::slides::Slides;
 use crate::api::key::Key;
 use crate::api::record::{Record, Ref};
 use crate::flow::logic::{Captured, SnapshotOrder};
 use crate::flow::merging::Shown;
-use crate::flow::saved::{Saved, begin, restore};
-use crate::flow::slides::Slides;
+use crate::flow::saved::{Saved, restore};
 use crate::flow::spans::describe;
-use crate::flow::state::{EntryId, SnapshotReader, SnapshotWriter};
+use crate::flow::state::{SnapshotReader, SnapshotWriter};
 use crate::flow::tail::KeyFn;
 use crate::id::Epoch;
 use crate::time::EventTime;
@@ -65,15 +65,15 @@ where
         if !meta.is_empty() {
             self.compare(saved_shape(meta))?;
         }
-        restore(&mut self.table, object, SECTION, epoch)
+        restore(self.panes.restoring(), object, SECTION, epoch)
     }
 
     fn continues_chain(&self) -> bool {
-        self.table.continues_chain()
+        self.panes.continues_chain()
     }
 
     fn restored(&mut self, epoch: Epoch) {
-        self.table.restored(epoch);
+        self.panes.restoring().restored(epoch);
     }
 
     fn claim(&mut self, at: EventTime) {
@@ -82,7 +82,7 @@ where
 
     fn begin_snapshot(&mut self, snapshot: SnapshotOrder) -> Captured {
         if !self.forgets_slides {
-            self.complete();
+            self.pass_slides(EventTime::MAX);
         }
         self.saved_meta.clear();
         self.clocks.save(&mut self.saved_meta);
@@ -91,22 +91,25 @@ where
         if !beginning.is_empty() {
             String::encode(&beginning, &mut self.saved_meta);
         }
-        begin(&mut self.table, snapshot)
+        // At the end of the stream there is nothing to keep.
+        if !snapshot.last {
+            self.panes.begin_snapshot(snapshot.epoch, snapshot.base);
+        }
+        Captured { state: !snapshot.last, ..Captured::default() }
     }
 
     fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {
         out.set_meta(&self.saved_meta);
-        self.table.write_snapshot(SECTION, entries, out)
+        self.panes.write_snapshot(SECTION, entries, out)
     }
 
     fn committed(&mut self, epoch: Epoch) {
-        self.table.committed(epoch);
+        self.panes.committed(epoch);
     }
 
     fn allocated(&self) -> usize {
-        let ids = self.open.values().map(|ids| ids.capacity() * size_of::<EntryId>());
         let slides = self.slides.as_ref().map_or(0, Slides::allocated);
-        self.table.allocated() + ids.sum::<usize>() + self.pace.allocated() + slides
+        self.panes.allocated() + self.pace.allocated() + slides
     }
 
     fn late(&self) -> u64 {

@@ -1,0 +1,357 @@
+//! The state of windows: a value for each window and key.
+//!
+//! The panes of one window lie together, in a *sheet*. Records come roughly in the order of time,
+//! so they need only a few sheets, and these stay in the processor's caches however many windows
+//! are open. A window that is over is read from front to back, and freed as a whole.
+//!
+//! A snapshot has the same bytes as that of a [`Table`] whose keys are `(start, key)`. Such a table
+//! reads it, too.
+
+#[cfg(test)]
+mod model;
+mod scan;
+mod sheet;
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use self::scan::{Epochs, Scan};
+use self::sheet::{Sheet, Use};
+use super::group::{CHUNK, Stamp};
+use super::table::{EntryId, Table};
+use crate::api::key::{Key, Scoped, key_group};
+use crate::api::state::State;
+use crate::limits::KEY_GROUPS_MAX;
+use crate::time::EventTime;
+
+/// So many windows are found without a search, if they were used last: a power of two.
+const RECENT: usize = 64;
+
+const _: () = assert!(KEY_GROUPS_MAX <= 1 << u16::BITS, "an entry has 16 bits for its group");
+
+/// A window that is open. The number is used again after the window has been removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct WindowId(u32);
+
+impl WindowId {
+    /// The window of a pane.
+    #[inline(always)]
+    pub(crate) const fn of(pane: EntryId) -> Self {
+        Self(pane.group)
+    }
+
+    /// Its pane with this number. The panes are numbered in the order in which their keys came.
+    #[inline(always)]
+    pub(crate) const fn pane(self, number: usize) -> EntryId {
+        EntryId { group: self.0, index: number as u32 }
+    }
+}
+
+/// Values by window and key, for the key groups that a task owns.
+pub(crate) struct Panes<K: Key, V: State> {
+    groups: Range<u32>,
+    total_groups: u32,
+    sheets: Vec<Sheet<K, V>>,
+    /// The open windows by their start.
+    open: BTreeMap<EventTime, WindowId>,
+    /// For each hash of a start, the sheet that was last found with it.
+    recent: [u32; RECENT],
+    /// The sheets that hold tombstones, the oldest first.
+    removed: VecDeque<(Stamp, u32)>,
+    free: Vec<u32>,
+    epochs: Epochs,
+    scan: Option<Scan>,
+    /// Bytes of memory of the sheets and their values.
+    bytes: usize,
+    /// What has been restored, until [`Self::start`] takes it.
+    restoring: Option<Table<Scoped<EventTime, K>, V>>,
+    /// A seeded bug.
+    forgets_tombstones: bool,
+}
+
+#[inline(always)]
+const fn recent_place(start: EventTime) -> usize {
+    /// An odd number whose bits are evenly distributed.
+    const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
+    ((start.0 as u64).wrapping_mul(FACTOR) >> (u64::BITS - RECENT.ilog2())) as usize
+}
+
+impl<K: Key, V: State> Panes<K, V> {
+    /// No panes, in a task that owns `groups` of an app's `total_groups`.
+    pub(crate) fn new(groups: Range<u32>, total_groups: u32) -> Self {
+        Self {
+            groups,
+            total_groups,
+            sheets: Vec::new(),
+            open: BTreeMap::new(),
+            recent: [0; RECENT],
+            removed: VecDeque::new(),
+            free: Vec::new(),
+            epochs: Epochs::default(),
+            scan: None,
+            bytes: 0,
+            restoring: None,
+            forgets_tombstones: false,
+        }
+    }
+
+    /// True if a key of this hash belongs to this task.
+    pub(crate) fn owns(&self, hash: u64) -> bool {
+        self.groups.contains(&key_group(hash, self.total_groups))
+    }
+
+    /// The table into which the objects of the restored epoch are read.
+    pub(crate) fn restoring(&mut self) -> &mut Table<Scoped<EventTime, K>, V> {
+        self.restoring.get_or_insert_with(|| Table::new(self.groups.clone(), self.total_groups))
+    }
+
+    /// As [`Table::continues_chain`], before [`Self::start`].
+    pub(crate) fn continues_chain(&self) -> bool {
+        self.restoring.as_ref().is_none_or(Table::continues_chain)
+    }
+
+    /// Takes over what was restored, if it has not done so before.
+    pub(crate) fn start(&mut self) {
+        let Some(table) = self.restoring.take() else { return };
+        self.epochs.origin = table.origin;
+        // Each group is freed before the next one is copied.
+        for mut group in table.groups {
+            for index in 0..group.used() {
+                let Some(value) = group.take_restored(index) else { continue };
+                let (start, key) = group.key(index);
+                let window = self.open_window(start);
+                self.insert(window, K::hash(&key, 0), &key, None, value, 0);
+            }
+        }
+        self.sheets.iter_mut().for_each(|sheet| sheet.saved = sheet.entries.len());
+    }
+
+    /// From now on, a window that is removed leaves no tombstones. This is a seeded bug.
+    pub(crate) const fn forget_tombstones(&mut self) {
+        self.forgets_tombstones = true;
+    }
+
+    /// Bytes of memory in use. What values hold on the heap is measured as in a [`Table`].
+    pub(crate) fn allocated(&self) -> usize {
+        self.bytes
+            + self.sheets.capacity() * size_of::<Sheet<K, V>>()
+            + self.open.len() * size_of::<(EventTime, WindowId)>()
+            + self.removed.capacity() * size_of::<(Stamp, u32)>()
+            + self.free.capacity() * size_of::<u32>()
+            + self.scan.as_ref().map_or(0, Scan::allocated)
+            + self.restoring.as_ref().map_or(0, Table::allocated)
+    }
+
+    /// The open windows with their starts, the earliest first.
+    pub(crate) fn windows(&self) -> impl Iterator<Item = (EventTime, WindowId)> {
+        self.open.iter().map(|(start, window)| (*start, *window))
+    }
+
+    /// The window that begins at a time, if it is open.
+    #[inline(always)]
+    pub(crate) fn window(&mut self, start: EventTime) -> Option<WindowId> {
+        let recent = &mut self.recent[recent_place(start)];
+        let sheet = self.sheets.get(*recent as usize);
+        if !sheet.is_some_and(|sheet| sheet.start == start && sheet.usage == Use::Open) {
+            *recent = self.open.get(&start)?.0;
+        }
+        Some(WindowId(*recent))
+    }
+
+    /// The window that begins at a time. It is opened if it is not open yet.
+    #[inline(always)]
+    pub(crate) fn open_window(&mut self, start: EventTime) -> WindowId {
+        self.window(start).unwrap_or_else(|| self.add_window(start))
+    }
+
+    #[cold]
+    fn add_window(&mut self, start: EventTime) -> WindowId {
+        let sheet = Sheet::new(start, Use::Open);
+        let number = self.free.pop().unwrap_or(self.sheets.len() as u32);
+        match self.sheets.get_mut(number as usize) {
+            Some(free) => *free = sheet,
+            None => self.sheets.push(sheet),
+        }
+        self.open.insert(start, WindowId(number));
+        WindowId(number)
+    }
+
+    #[inline(always)]
+    fn sheet(&self, window: WindowId) -> &Sheet<K, V> {
+        &self.sheets[window.0 as usize]
+    }
+
+    /// The numbers of a window's panes are below this one. Some of them may have been removed.
+    pub(crate) fn end(&self, window: WindowId) -> usize {
+        self.sheet(window).entries.len()
+    }
+
+    /// How many keys have a value in a window.
+    pub(crate) fn keys(&self, window: WindowId) -> usize {
+        self.sheet(window).live
+    }
+
+    /// Requests from memory what [`Self::request_pane`] reads.
+    ///
+    /// To look up many keys, call this for all of them, then [`Self::request_pane`] for all of
+    /// them. So the cache misses of all keys are served at the same time.
+    #[inline(always)]
+    pub(crate) fn request(&self, window: WindowId, hash: u64) {
+        self.sheet(window).request(hash);
+    }
+
+    /// Requests from memory the pane of a key with this hash.
+    #[inline(always)]
+    pub(crate) fn request_pane(&self, window: WindowId, hash: u64) {
+        self.sheet(window).request_entry(hash);
+    }
+
+    /// The pane of a key, if it has one.
+    #[inline(always)]
+    pub(crate) fn find(&self, window: WindowId, hash: u64, key: &K::View<'_>) -> Option<EntryId> {
+        let sheet = self.sheet(window);
+        let number = sheet.find(hash, key)? as usize;
+        sheet.entries[number].value.is_some().then_some(window.pane(number))
+    }
+
+    /// The pane of a key, and whether this call has made it. If `init` panics, nothing has changed.
+    ///
+    /// # Panics
+    /// If the key belongs to another task.
+    #[inline(always)]
+    pub(crate) fn find_or_insert_with(
+        &mut self,
+        window: WindowId,
+        hash: u64,
+        key: &K::View<'_>,
+        init: impl FnOnce() -> V,
+    ) -> (EntryId, bool) {
+        let sheet = self.sheet(window);
+        match sheet.find(hash, key) {
+            Some(number) if sheet.entries[number as usize].value.is_some() => {
+                (window.pane(number as usize), false)
+            }
+            found => (self.insert(window, hash, key, found, init(), self.epochs.open), true),
+        }
+    }
+
+    /// Gives a value to a key that has none. `found` is its entry, if it has had a value before.
+    #[inline]
+    fn insert(
+        &mut self,
+        window: WindowId,
+        hash: u64,
+        key: &K::View<'_>,
+        found: Option<u32>,
+        value: V,
+        stamp: Stamp,
+    ) -> EntryId {
+        let group = key_group(hash, self.total_groups);
+        assert!(self.groups.contains(&group), "the key of a record differs from call to call");
+        let group = (group - self.groups.start) as u16;
+        let sheet = &mut self.sheets[window.0 as usize];
+        let (before, heap) = (sheet.allocated(), value.heap_bytes());
+        let number = found.unwrap_or_else(|| sheet.push(hash, key, group)) as usize;
+        let (entry, chunk) = (&mut sheet.entries[number], &mut sheet.chunks[number / CHUNK]);
+        entry.value = Some(value);
+        (entry.stamp, chunk.stamp, sheet.stamp) = (stamp, stamp, stamp);
+        chunk.heap += heap;
+        sheet.live += 1;
+        self.bytes += sheet.allocated() - before + heap;
+        window.pane(number)
+    }
+
+    /// The start of a pane's window.
+    #[inline(always)]
+    pub(crate) fn start_of(&self, id: EntryId) -> EventTime {
+        self.sheet(WindowId::of(id)).start
+    }
+
+    /// The start of a pane's window, and its key.
+    #[inline(always)]
+    pub(crate) fn key(&self, id: EntryId) -> (EventTime, K::View<'_>) {
+        let sheet = self.sheet(WindowId::of(id));
+        (sheet.start, K::load(&sheet.entries[id.index as usize].key, &sheet.arena))
+    }
+
+    /// The hash of a pane's key.
+    #[inline(always)]
+    pub(crate) fn hash(&self, id: EntryId) -> u64 {
+        let sheet = self.sheet(WindowId::of(id));
+        K::hash_stored(&sheet.entries[id.index as usize].key, &sheet.arena, 0)
+    }
+
+    /// The key group of a pane.
+    pub(crate) fn key_group(&self, id: EntryId) -> u32 {
+        let entry = &self.sheet(WindowId::of(id)).entries[id.index as usize];
+        self.groups.start + u32::from(entry.group)
+    }
+
+    /// The value of a pane, for reading; none if it was removed.
+    #[inline(always)]
+    pub(crate) fn value(&self, id: EntryId) -> Option<&V> {
+        self.sheet(WindowId::of(id)).entries.get(id.index as usize)?.value.as_ref()
+    }
+
+    /// The value of a pane, for writing; none if it was removed.
+    #[inline(always)]
+    pub(crate) fn value_mut(&mut self, id: EntryId) -> Option<&mut V> {
+        self.written(id)?.as_mut()
+    }
+
+    #[inline(always)]
+    fn written(&mut self, id: EntryId) -> Option<&mut Option<V>> {
+        if self.sheet(WindowId::of(id)).entries.get(id.index as usize)?.stamp != self.epochs.open {
+            self.touch(id);
+        }
+        Some(&mut self.sheets[id.group as usize].entries[id.index as usize].value)
+    }
+
+    /// Takes the value out of a pane. Either it was made in the open epoch, or
+    /// [`Self::remove_window`] follows before the next barrier: only that leaves tombstones.
+    #[inline(always)]
+    pub(crate) fn take(&mut self, id: EntryId) -> Option<V> {
+        let value = self.written(id)?.take()?;
+        let sheet = &mut self.sheets[id.group as usize];
+        sheet.live -= 1;
+        // The value may have grown since it was last measured.
+        let chunk = &mut sheet.chunks[id.index as usize / CHUNK];
+        let heap = value.heap_bytes().min(chunk.heap);
+        chunk.heap -= heap;
+        self.bytes -= heap;
+        Some(value)
+    }
+
+    /// Removes a window whose values have all been taken.
+    pub(crate) fn remove_window(&mut self, window: WindowId) {
+        let sheet = &mut self.sheets[window.0 as usize];
+        assert!(sheet.live == 0, "invariant: the active snapshot has got the values as they went");
+        self.open.remove(&sheet.start);
+        self.bytes -= sheet.chunks.iter().map(|chunk| chunk.heap).sum::<usize>();
+        if sheet.saved == 0 || self.forgets_tombstones {
+            return self.release(window.0);
+        }
+        let before = sheet.allocated();
+        sheet.bury(self.epochs.open);
+        self.bytes -= before - sheet.allocated();
+        self.removed.push_back((self.epochs.open, window.0));
+    }
+
+    fn release(&mut self, number: u32) {
+        let sheet = &mut self.sheets[number as usize];
+        self.bytes -= sheet.allocated();
+        *sheet = Sheet::new(sheet.start, Use::Free);
+        self.free.push(number);
+    }
+
+    /// Changes every value.
+    pub(crate) fn change_all(&mut self, mut change: impl FnMut(&mut V)) {
+        self.start();
+        for (_, window) in self.windows().collect::<Vec<_>>() {
+            for number in 0..self.end(window) {
+                self.value_mut(window.pane(number)).map(&mut change);
+            }
+        }
+    }
+}

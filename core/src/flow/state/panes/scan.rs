@@ -1,0 +1,251 @@
+//! Snapshots of panes, between writes.
+//!
+//! A snapshot has its entries in the order of key groups, and a sheet has keys of all groups. So
+//! the scan first sorts the encoded entries into a buffer for each group, and then copies these. A
+//! pane that changes before the scan has reached it goes into its buffer at that moment.
+
+use alloc::vec::Vec;
+use core::mem;
+
+use super::Panes;
+use super::sheet::{Entry, Use};
+use crate::api::key::{Key, KeyArena, Scoped};
+use crate::api::record::Record;
+use crate::api::state::State;
+use crate::flow::state::group::{CHUNK, Change, Stamp, Wanted};
+use crate::flow::state::scan::ENTRY_BYTES;
+use crate::flow::state::snapshot::{SectionHead, SnapshotWriter, put_entry};
+use crate::flow::state::table::EntryId;
+use crate::id::Epoch;
+use crate::time::EventTime;
+
+/// A buffer grows before an entry if it has less room than this. It grows by a quarter, because the
+/// buffers count for the memory budget.
+const ROOM_MIN: usize = 128;
+
+/// The epochs, counted as in a [`Table`](crate::flow::state::Table).
+pub(super) struct Epochs {
+    /// The epoch with the stamp 0: the one that was restored, or epoch 0.
+    pub(super) origin: Epoch,
+    pub(super) open: Stamp,
+    committed: Stamp,
+    /// The base of the last snapshot. Tombstones since then are kept.
+    floor: Option<Stamp>,
+    /// Tombstones up to here may have been freed: a snapshot with an older base has to be full.
+    forgotten: Stamp,
+}
+
+impl Default for Epochs {
+    fn default() -> Self {
+        Self { origin: Epoch(0), open: 1, committed: 0, floor: None, forgotten: 0 }
+    }
+}
+
+impl Epochs {
+    fn stamp(&self, epoch: Epoch) -> Stamp {
+        let stamp = epoch.0.saturating_sub(self.origin.0);
+        Stamp::try_from(stamp).expect("invariant: a task sees fewer than 2^32 epochs")
+    }
+
+    const fn epoch(&self, stamp: Stamp) -> Epoch {
+        Epoch(self.origin.0 + stamp as u64)
+    }
+}
+
+/// The encoded entries of a key group.
+#[derive(Clone, Default)]
+struct Run {
+    entries: u32,
+    bytes: Vec<u8>,
+}
+
+/// A snapshot that is being written.
+pub(super) struct Scan {
+    wanted: Wanted,
+    /// The sheet and its chunk before which all entries are in the runs.
+    next: (usize, usize),
+    /// Sheets that there were at the barrier.
+    sheets: usize,
+    runs: Vec<Run>,
+    /// Runs that are in the snapshot; none before its section has begun.
+    copied: Option<usize>,
+    has_growth: bool,
+    /// Bytes of memory of the runs.
+    bytes: usize,
+}
+
+impl Scan {
+    pub(super) const fn allocated(&self) -> usize {
+        self.bytes
+    }
+
+    /// Puts an entry into its run. Gives the length of its encoding.
+    #[inline]
+    fn put<K: Key, V: State>(
+        &mut self,
+        start: EventTime,
+        entry: &Entry<K, V>,
+        arena: &KeyArena,
+        change: Change<&V>,
+    ) -> usize {
+        let Run { entries, bytes } = &mut self.runs[usize::from(entry.group)];
+        let (len, capacity) = (bytes.len(), bytes.capacity());
+        if capacity - len < ROOM_MIN {
+            bytes.reserve_exact((len / 4).max(2 * ROOM_MIN));
+        }
+        self.has_growth |= matches!(change, Change::Growth(_));
+        put_entry(change, bytes, |bytes| {
+            EventTime::encode(&start, bytes);
+            K::encode_stored(&entry.key, arena, bytes);
+        });
+        *entries += 1;
+        self.bytes += bytes.capacity() - capacity;
+        bytes.len() - len
+    }
+
+    /// Puts an entry into its run if it has a value that the snapshot needs.
+    #[inline]
+    fn put_value<K: Key, V: State>(
+        &mut self,
+        start: EventTime,
+        entry: &Entry<K, V>,
+        arena: &KeyArena,
+    ) -> usize {
+        let value = entry.value.as_ref().filter(|_| self.wanted.live(entry.stamp));
+        let Some(value) = value else { return 0 };
+        let growth = self.wanted.growth(value);
+        self.put(start, entry, arena, growth.as_ref().map_or(Change::Whole(value), Change::Growth))
+    }
+}
+
+impl<K: Key, V: State> Panes<K, V> {
+    /// Comes before the first write to a pane in the open epoch.
+    #[inline(never)]
+    pub(super) fn touch(&mut self, id: EntryId) {
+        let (number, open) = (id.index as usize, self.epochs.open);
+        let sheet = &mut self.sheets[id.group as usize];
+        let entry = &mut sheet.entries[number];
+        if let Some(scan) = &mut self.scan
+            && (id.group as usize, number / CHUNK) >= scan.next
+        {
+            scan.put_value(sheet.start, entry, &sheet.arena);
+        }
+        let Some(value) = &mut entry.value else { return };
+        value.note_epoch(mem::replace(&mut entry.stamp, open));
+        (sheet.chunks[number / CHUNK].stamp, sheet.stamp) = (open, open);
+    }
+
+    /// As [`Table::begin_snapshot`](crate::flow::state::Table::begin_snapshot).
+    pub(crate) fn begin_snapshot(&mut self, epoch: Epoch, base: Option<Epoch>) {
+        let epochs = &mut self.epochs;
+        assert!(self.scan.is_none(), "one snapshot at a time");
+        assert!(epoch >= epochs.epoch(epochs.open), "{epoch} has ended before");
+        assert!(base.is_none_or(|base| base < epoch), "a snapshot's base is an earlier epoch");
+        let known = base.filter(|base| *base >= epochs.epoch(epochs.forgotten));
+        let ended = epochs.stamp(epoch);
+        self.scan = Some(Scan {
+            wanted: Wanted { epoch: ended, base: known.map(|base| epochs.stamp(base)) },
+            next: (0, 0),
+            sheets: self.sheets.len(),
+            runs: alloc::vec![Run::default(); self.groups.len()],
+            copied: None,
+            has_growth: false,
+            bytes: self.groups.len() * size_of::<Run>(),
+        });
+        epochs.floor = base.map(|base| epochs.stamp(base));
+        epochs.open = ended.checked_add(1).expect("invariant: a task sees fewer than 2^32 epochs");
+        self.sheets.iter_mut().for_each(|sheet| sheet.saved = sheet.entries.len());
+        self.free_tombstones();
+    }
+
+    /// As [`Table::write_snapshot`](crate::flow::state::Table::write_snapshot).
+    pub(crate) fn write_snapshot(
+        &mut self,
+        section: &str,
+        budget_entries: usize,
+        out: &mut SnapshotWriter,
+    ) -> bool {
+        let mut scan = self.scan.take().expect("invariant: a snapshot was begun");
+        let mut copied = scan.copied.unwrap_or_else(|| {
+            out.begin_section::<Scoped<EventTime, K>, V>(SectionHead {
+                name: section,
+                epoch: self.epochs.epoch(scan.wanted.epoch),
+                base: scan.wanted.base.map(|base| self.epochs.epoch(base)),
+                groups: self.groups.clone(),
+                total_groups: self.total_groups,
+            });
+            0
+        });
+        let mut left = budget_entries;
+        while left > 0 && scan.next.0 < scan.sheets {
+            left = left.saturating_sub(self.scan_chunk(&mut scan));
+        }
+        while left > 0 && copied < scan.runs.len() {
+            let Run { entries, bytes } = mem::take(&mut scan.runs[copied]);
+            out.copy_run(self.groups.start + copied as u32, entries, &bytes);
+            scan.bytes -= bytes.capacity();
+            left = left.saturating_sub(1 + bytes.len() / ENTRY_BYTES);
+            copied += 1;
+        }
+        out.has_growth |= scan.has_growth;
+        out.settle();
+        if scan.next.0 < scan.sheets || copied < scan.runs.len() {
+            self.scan = Some(Scan { copied: Some(copied), ..scan });
+            return false;
+        }
+        out.end_section();
+        true
+    }
+
+    /// Puts what the snapshot needs of the next chunk into the runs. Gives what that has cost, in
+    /// entries.
+    fn scan_chunk(&mut self, scan: &mut Scan) -> usize {
+        let (number, chunk) = scan.next;
+        let sheet = &mut self.sheets[number];
+        let is_wanted = match sheet.usage {
+            Use::Open => scan.wanted.touched(sheet.stamp),
+            Use::Removed(stamp) => scan.wanted.dead(stamp),
+            Use::Free => false,
+        };
+        if !is_wanted || chunk * CHUNK >= sheet.saved {
+            scan.next = (number + 1, 0);
+            return 1;
+        }
+        scan.next.1 += 1;
+        let entries = sheet.entries[chunk * CHUNK..].iter().take(CHUNK);
+        let (count, mut bytes) = (entries.len(), 0);
+        if sheet.usage != Use::Open {
+            for entry in entries {
+                bytes += scan.put(sheet.start, entry, &sheet.arena, Change::Removed);
+            }
+        } else if scan.wanted.touched(sheet.chunks[chunk].stamp) {
+            let mut heap = 0;
+            for entry in entries {
+                bytes += scan.put_value(sheet.start, entry, &sheet.arena);
+                heap += entry.value.as_ref().map_or(0, V::heap_bytes);
+            }
+            self.bytes = self.bytes + heap - mem::replace(&mut sheet.chunks[chunk].heap, heap);
+        } else {
+            return 1;
+        }
+        count.max(bytes / ENTRY_BYTES)
+    }
+
+    /// The record of `epoch` is in the commit log.
+    pub(crate) fn committed(&mut self, epoch: Epoch) {
+        let epochs = &mut self.epochs;
+        epochs.committed = epochs.committed.max(epochs.stamp(epoch).min(epochs.open - 1));
+        self.free_tombstones();
+    }
+
+    /// The base of the last barrier counts as well as the last commit: the task may hear of a
+    /// commit before it gets a barrier that was started without knowing of it.
+    fn free_tombstones(&mut self) {
+        let Epochs { committed, floor, .. } = self.epochs;
+        let limit = floor.map_or(committed, |floor| floor.min(committed));
+        while let Some((stamp, number)) = self.removed.pop_front_if(|(stamp, _)| *stamp <= limit) {
+            self.epochs.forgotten = stamp;
+            self.release(number);
+        }
+    }
+}
