@@ -21,6 +21,7 @@ pub mod kafka;
 pub mod model;
 pub mod os;
 mod random;
+mod scan;
 pub mod schemes;
 pub mod services;
 pub mod socket;

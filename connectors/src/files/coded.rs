@@ -1,11 +1,16 @@
-//! Lines or records of a file whose text has to be read from its beginning, or that can be read
-//! only once.
+//! Lines or records of a file whose text has to be read from its beginning, that can be read only
+//! once, or whose records can have several lines.
+
+use std::ops::Range;
 
 use gear_core::api::Files;
 use gear_core::effect::IoError;
 
 use super::decode::{ContentError, Decoder};
+use super::entry::Entry;
+use super::fill::READ_BYTES_MIN;
 use super::kind::{Compression, Encoding, Form, HEAD_BYTES};
+use super::layout::Rest;
 use super::lines::room;
 use super::partition::{ReadError, read_error};
 use super::records::{Cutter, Framing, Step};
@@ -48,6 +53,20 @@ pub(crate) struct Coded {
     /// How many fields the first row has.
     columns: Option<usize>,
     uneven: Option<Uneven>,
+    /// Set if the partition has only some rows of a file that needs no decoding.
+    window: Option<Window>,
+}
+
+/// The rows of a file of CSV that one partition has.
+struct Window {
+    /// The length of the byte-order mark in front of the text.
+    mark: u64,
+    /// Rows that begin at this offset or later belong to the next partition.
+    end: u64,
+    /// Looks for the state of the cutter at the beginning, until it is known.
+    entry: Option<Entry>,
+    /// True if the text is read from its beginning, so that lines have their numbers.
+    is_numbered: bool,
 }
 
 /// A row that has another number of fields than the first one.
@@ -98,7 +117,49 @@ impl Coded {
             records: Vec::new(),
             columns: None,
             uneven: None,
+            window: None,
         }
+    }
+
+    /// Reads only the rows that begin in this range of the text, which begins `mark` bytes into the
+    /// file. `entry` is needed if a row may be open at the beginning of the range.
+    pub(crate) fn enter(
+        &mut self,
+        mark: usize,
+        range: Range<u64>,
+        entry: Option<impl FnOnce(Cutter) -> Entry>,
+    ) {
+        let entry = entry.zip(self.cutter.clone()).map(|(entry, cutter)| entry(cutter));
+        let (mark, is_numbered) = (mark as u64, range.start == 0);
+        (self.at, self.next) = (range.start, mark + range.start);
+        self.window = Some(Window { mark, end: range.end, entry, is_numbered });
+    }
+
+    /// Reads until [`Self::ahead`] has this many bytes, or all that there are.
+    pub(crate) fn read_ahead(
+        &mut self,
+        path: &str,
+        bytes: usize,
+        is_followed: bool,
+        files: &mut dyn Files,
+    ) -> Result<Rest, CodedError> {
+        while self.text.len() < bytes && !self.finished {
+            if !self.more(path, bytes, is_followed, files)? && is_followed {
+                self.ended = false;
+                return Ok(Rest::Unwritten);
+            }
+        }
+        Ok(if self.finished { Rest::Nothing } else { Rest::More })
+    }
+
+    /// The text that has not been given yet.
+    pub(crate) fn ahead(&self) -> &[u8] {
+        &self.text
+    }
+
+    /// Says what a record is, before the first one is given.
+    pub(crate) fn set_framing(&mut self, framing: Framing) {
+        self.cutter = Cutter::new(framing);
     }
 
     /// How many bytes of the file have been read.
@@ -111,9 +172,15 @@ impl Coded {
         self.at
     }
 
-    /// How many lines there are before those that were given last.
-    pub(crate) const fn lines_before(&self) -> u64 {
-        self.lines
+    /// How many lines there are before those that were given last. `None` if the beginning of the
+    /// text has not been read.
+    pub(crate) fn lines_before(&self) -> Option<u64> {
+        self.window.as_ref().is_none_or(|window| window.is_numbered).then_some(self.lines)
+    }
+
+    /// How many bytes the file has in front of the text, if they are all that makes them differ.
+    pub(crate) fn mark(&self) -> u64 {
+        self.window.as_ref().map_or(0, |window| window.mark)
     }
 
     /// Says whether an unfinished last line is complete, because the file gets no more data.
@@ -128,6 +195,10 @@ impl Coded {
 
     /// True if everything that was read from the file has been given.
     pub(crate) fn is_drained(&self) -> bool {
+        // A row is given without its line break.
+        if self.window.is_some() {
+            return self.text.trim_ascii().is_empty();
+        }
         self.text.is_empty() && self.decoder.as_ref().is_some_and(Decoder::is_drained)
     }
 
@@ -166,6 +237,9 @@ impl Coded {
         files: &mut dyn Files,
     ) -> Result<Piece, CodedError> {
         self.lines += std::mem::take(&mut self.given);
+        if !self.find_entry(path, buffer, files).map_err(CodedError::Io)? {
+            return Ok(Piece::Later);
+        }
         let begun = self.passed();
         loop {
             let piece = if self.cutter.is_some() {
@@ -178,7 +252,7 @@ impl Coded {
             if let Some(piece) = piece {
                 return Ok(piece);
             }
-            if !self.more(path, is_followed, files)? && is_followed {
+            if !self.more(path, CHUNK_BYTES, is_followed, files)? && is_followed {
                 self.ended = false;
                 return Ok(Piece::Nothing);
             }
@@ -186,6 +260,24 @@ impl Coded {
                 return Ok(Piece::Later);
             }
         }
+    }
+
+    /// Finds the state of the cutter at the beginning of a window. False if that needs more turns.
+    fn find_entry(
+        &mut self,
+        path: &str,
+        buffer: &mut Vec<u8>,
+        files: &mut dyn Files,
+    ) -> Result<bool, IoError> {
+        let Some(window) = &mut self.window else { return Ok(true) };
+        let Some(entry) = &mut window.entry else { return Ok(true) };
+        for _ in 0..PASSED_PER_TURN / CHUNK_BYTES as u64 {
+            if let Some(cutter) = entry.step(path, window.mark, buffer, files)? {
+                (self.cutter, window.entry) = (Some(cutter), None);
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Bytes that have been read or decoded, as a measure of the work.
@@ -214,10 +306,17 @@ impl Coded {
         max: usize,
         buffer: &mut Vec<u8>,
     ) -> Result<Option<Piece>, String> {
-        while self.searched < self.text.len() || self.finished && self.begun.is_some() {
+        let last = self.window.as_ref().map_or(u64::MAX, |window| window.end);
+        while self.skip_text() {
             let at = self.at + self.searched as u64;
             let end = match self.step(at)? {
                 Step::Inside => continue,
+                Step::Begin if at >= last => {
+                    self.searched -= 1;
+                    self.text.truncate(self.searched);
+                    self.finished = true;
+                    break;
+                }
                 Step::Begin => {
                     self.begun = Some((at, self.breaks + 1));
                     continue;
@@ -238,6 +337,8 @@ impl Coded {
             self.count_fields(line);
             let len = (end - self.at) as usize;
             if let Some((begun, kept)) = self.passing.take() {
+                let is_cut_at_break = self.text.get(len) == Some(&b'\n');
+                self.check_long_row(begun, line + u64::from(is_cut_at_break), max)?;
                 self.drop_text(len);
                 if end > from {
                     return Ok(Some(Piece::TooLong(begun, kept)));
@@ -246,13 +347,12 @@ impl Coded {
                 self.records.push(((begun - self.at) as usize, len));
             }
         }
-        if let Some((_, whole)) = self.records.last() {
-            let rest = self.text.split_off(*whole);
-            self.searched -= whole;
-            self.at += *whole as u64;
-            *buffer = std::mem::replace(&mut self.text, rest);
-            self.given = memchr::memchr_iter(b'\n', buffer).count() as u64;
+        if let Some(&(_, whole)) = self.records.last() {
+            self.give(whole, buffer);
             return Ok(Some(Piece::Lines));
+        }
+        if let (Some((begun, line)), Some(_)) = (self.begun, &self.passing) {
+            self.check_long_row(begun, line, max)?;
         }
         let begun = self.begun.map(|(begun, _)| begun);
         let needed =
@@ -266,9 +366,49 @@ impl Coded {
         Ok(self.finished.then_some(Piece::Nothing))
     }
 
+    /// Skips what cannot end a record. True if the cutter has something to look at then.
+    #[inline]
+    fn skip_text(&mut self) -> bool {
+        let counts_fields = self.counts_fields();
+        if let Some(cutter) = &mut self.cutter {
+            self.searched += cutter.skip(&self.text[self.searched..], counts_fields);
+        }
+        self.searched < self.text.len() || self.finished && self.begun.is_some()
+    }
+
+    /// Moves this much of the text into the buffer.
+    fn give(&mut self, len: usize, buffer: &mut Vec<u8>) {
+        buffer.clear();
+        buffer.extend_from_slice(&self.text[len..]);
+        std::mem::swap(buffer, &mut self.text);
+        buffer.truncate(len);
+        self.given = memchr::memchr_iter(b'\n', buffer).count() as u64;
+        self.at += len as u64;
+        self.searched = self.searched.saturating_sub(len);
+    }
+
+    /// Refuses a file that tasks share if a row that is too long goes on behind this line. Another
+    /// task could take the lines of that row for rows.
+    fn check_long_row(&self, begun: u64, line: u64, max: usize) -> Result<(), String> {
+        if self.window.is_none() || self.breaks < line {
+            return Ok(());
+        }
+        Err(format!(
+            "the row at byte {begun} has a quote that is not closed within {max} bytes; mend the \
+             file; if quotes are text, call `.quote(None)` of the source, and if rows are so long, \
+             raise its `.line_bytes_max(..)`"
+        ))
+    }
+
+    /// Rows in a window have the names of their columns, so their decoder counts their fields.
+    const fn counts_fields(&self) -> bool {
+        self.uneven.is_none() && self.window.is_none()
+    }
+
     /// Compares the row that begins in this line and has ended with the first one.
     fn count_fields(&mut self, line: u64) {
-        if let Some(fields) = self.cutter.as_ref().and_then(Cutter::fields) {
+        let cutter = self.cutter.as_ref().filter(|_| self.counts_fields());
+        if let Some(fields) = cutter.and_then(Cutter::fields) {
             let columns = *self.columns.get_or_insert(fields);
             if fields != columns {
                 self.uneven.get_or_insert(Uneven { line, fields, columns });
@@ -277,25 +417,35 @@ impl Coded {
     }
 
     /// Shows the cutter the next byte, or the end of the text.
+    #[inline]
     fn step(&mut self, at: u64) -> Result<Step, String> {
         let Some(cutter) = &mut self.cutter else { return Ok(Step::Inside) };
-        let byte = self.text.get(self.searched);
+        let byte = self.text.get(self.searched).copied();
         let step = match byte {
-            Some(byte) => cutter.step(*byte),
+            Some(byte) => cutter.step(byte),
             None => cutter.end(),
         };
-        let step = step.map_err(|what| {
-            let line = self.begun.map_or(self.breaks + 1, |(_, line)| line);
-            format!(
-                "the record that begins in line {line} {what} (byte {at} of the text); mend the \
-                 file, or leave it out of the source's pattern, and start over with --fresh"
-            )
-        })?;
+        let step = step.map_err(|what| self.broken(what, at))?;
         if let Some(byte) = byte.filter(|_| step != Step::Again) {
-            self.breaks += u64::from(*byte == b'\n');
+            self.breaks += u64::from(byte == b'\n');
             self.searched += 1;
         }
         Ok(step)
+    }
+
+    /// The error for the record that has begun, if the cutter does not find its end.
+    #[cold]
+    fn broken(&self, what: &str, at: u64) -> String {
+        let (begun, line) = self.begun.unwrap_or((at, self.breaks + 1));
+        let place = if self.lines_before().is_some() {
+            format!("in line {line}")
+        } else {
+            format!("at byte {begun}")
+        };
+        format!(
+            "the record that begins {place} {what} (byte {at} of the text); mend the file, or \
+             leave it out of the source's pattern, and start over with --fresh"
+        )
     }
 
     fn lines_of_text(&mut self, from: u64, max: usize, buffer: &mut Vec<u8>) -> Option<Piece> {
@@ -330,31 +480,41 @@ impl Coded {
         if whole == 0 {
             return Some(Piece::Nothing);
         }
-        let rest = self.text.split_off(whole);
-        *buffer = std::mem::replace(&mut self.text, rest);
-        self.given = memchr::memchr_iter(b'\n', buffer).count() as u64;
-        (self.at, self.searched) = (self.at + whole as u64, self.text.len());
+        self.give(whole, buffer);
+        self.searched = self.text.len();
         Some(Piece::Lines)
     }
 
-    /// Reads and decodes the next bytes. False if the file has no more at the moment.
+    /// Reads up to `wanted` bytes, and decodes them. False if the file has no more at the moment.
     fn more(
         &mut self,
         path: &str,
+        wanted: usize,
         is_followed: bool,
         files: &mut dyn Files,
     ) -> Result<bool, CodedError> {
+        let wanted = wanted.min(CHUNK_BYTES);
+        if let Some(window) = &self.window {
+            let left = (window.end.saturating_add(window.mark)).saturating_sub(self.next);
+            let wanted = left.min(wanted as u64).max(READ_BYTES_MIN as u64) as usize;
+            let from = self.text.len();
+            let read = files.read_at(path, self.next, room(&mut self.text, wanted));
+            self.text.truncate(from + read.as_ref().map_or(0, |read| (*read).min(wanted)));
+            self.next += (self.text.len() - from) as u64;
+            self.finished = read.map_err(CodedError::Io)? == 0;
+            return Ok(!self.finished);
+        }
         let needs_input = self.decoder.as_ref().is_none_or(Decoder::needs_input);
         if needs_input && !self.ended {
             let input = self.decoder.as_mut().map_or(&mut self.head, Decoder::input);
             let from = input.len();
-            let buffer = room(input, CHUNK_BYTES);
+            let buffer = room(input, wanted);
             let read = if is_followed {
                 read_written(path, self.next, buffer, 2, files)
             } else {
                 files.read_at(path, self.next, buffer)
             };
-            input.truncate(from + read.as_ref().map_or(0, |read| (*read).min(CHUNK_BYTES)));
+            input.truncate(from + read.as_ref().map_or(0, |read| (*read).min(wanted)));
             self.next += (input.len() - from) as u64;
             self.ended = read.map_err(CodedError::Io)? == 0;
         }

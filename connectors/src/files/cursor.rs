@@ -1,10 +1,14 @@
 //! The place of a partition in its current file, and what is needed to get text from there.
 
+use std::sync::Arc;
+
 use gear_core::api::FileInfo;
 
 use super::coded::{Coded, refused};
+use super::header::Header;
 use super::identity;
 use super::kind::{Encoding, Form};
+use super::layout::Layout;
 use super::partition::ReadError;
 use super::records::Framing;
 use crate::hdfs::is_hdfs;
@@ -37,9 +41,9 @@ pub(crate) struct Cursor {
     /// What has to be done to get the file's text; `None` until its first bytes have been read.
     pub(crate) form: Option<Form>,
     /// The row with the names of the columns, if the source gives it with each other row.
-    pub(crate) header: Option<Vec<u8>>,
-    /// Where that row begins, as an offset like `offset`.
-    pub(crate) header_at: u64,
+    pub(crate) header: Option<Header>,
+    /// How the file is written, if the source finds that out.
+    pub(crate) layout: Option<Arc<Layout>>,
     /// The decoded text, if `form` needs decoding. Then `offset` is an offset in that text.
     pub(crate) coded: Option<Box<Coded>>,
     /// True if the saved `offset` is one in decoded text.
@@ -64,7 +68,7 @@ impl Cursor {
             done: false,
             form: None,
             header: None,
-            header_at: 0,
+            layout: None,
             coded: None,
             is_coded: false,
             passing: None,
@@ -112,6 +116,10 @@ impl Cursor {
         self.form = Some(form);
     }
 
+    pub(crate) fn set_layout(&mut self, layout: Arc<Layout>) {
+        (self.header, self.layout) = (layout.header.clone(), Some(layout));
+    }
+
     /// Moves the offset behind the zeros that have been skipped.
     pub(crate) fn pass_zeros(&mut self) {
         self.offset += std::mem::take(&mut self.zeros);
@@ -119,7 +127,7 @@ impl Cursor {
 
     /// Drops what was learned of the file's text, because another file takes its place.
     pub(crate) fn forget_text(&mut self) {
-        (self.form, self.header, self.coded) = (None, None, None);
+        (self.form, self.header, self.layout, self.coded) = (None, None, None, None);
         (self.passing, self.zeros, self.counted) = (None, 0, (0, 0));
     }
 

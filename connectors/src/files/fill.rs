@@ -13,7 +13,7 @@ use super::{CHUNK_BYTES, PASSED_PER_TURN};
 use crate::faults::Faults;
 
 /// The fewest bytes that are asked for.
-const READ_BYTES_MIN: usize = 4 * 1_024;
+pub(super) const READ_BYTES_MIN: usize = 4 * 1_024;
 
 /// Result of an attempt to fill the buffer from a partition.
 pub(super) enum Fill {
@@ -46,6 +46,9 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             && let Some(fill) = self.look(cx)?
         {
             return Ok(fill);
+        }
+        if self.parts[number].is_once() {
+            self.find_layout(cx)?;
         }
         if self.has_header && !self.read_header(cx)? {
             return self.at_end(&[], cx);
@@ -143,6 +146,9 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             }
             piece => piece.map_err(|error| error.of(&path))?,
         };
+        if let (Part::Split(split), Piece::Lines | Piece::TooLong(..)) = (&mut *part, &piece) {
+            split.begun = true;
+        }
         match piece {
             Piece::Lines => {
                 // There may be text between the records that no record needs.
@@ -171,7 +177,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
 
     /// True if nothing is left of a text but the mark at its end, which is not a line.
     fn has_only_mark(&self, buffer: &[u8]) -> bool {
-        let is_whole = self.parts[self.part].split().is_some() && self.framing == Framing::Lines;
+        let is_whole = self.parts[self.part].split().is_some() && self.framing() == Framing::Lines;
         L::IS_TEXT && is_whole && is_end_mark(buffer)
     }
 

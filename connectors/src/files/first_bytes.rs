@@ -9,8 +9,9 @@ use super::fill::Fill;
 use super::follow::bytes_at;
 use super::kind::{ARCHIVE_MARK, ARCHIVE_MARK_AT, Form, HEAD_BYTES, unmarked, without_data};
 use super::lines::Line;
-use super::partition::{ReadError, read_error};
+use super::partition::{Part, ReadError, read_error};
 use super::reader::FilesReader;
+use super::records::Framing;
 use crate::faults::Faults;
 
 impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
@@ -55,7 +56,8 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             .map_err(|error| read_error(error, part.cursor().offset))?;
         let may_skip = self.may_skip(self.part);
         let path = &self.parts[self.part].cursor().at;
-        let kind = match Form::of(&head, self.encoding) {
+        let form = Form::of(&head, self.encoding);
+        let kind = match form {
             Err(kind) => Some(kind),
             Ok(Form::Plain { .. }) => {
                 unmarked(path, &head).or_else(|| without_data(&head).filter(|_| may_skip))
@@ -68,8 +70,26 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             }
             return Err(ReadError::Final(format!("{path}: {}", refused(kind))));
         }
+        let cursor = self.parts[self.part].cursor();
+        let is_skipped = matches!(form, Ok(Form::Coded { compression: Some(_) }))
+            && (self.parts[self.part].start() > 0
+                || self.parts[self.part].tail().is_some() && cursor.at == cursor.path);
+        if !is_skipped && !self.find_layout(cx)? {
+            return self.at_end(&[], cx).map(Some);
+        }
+        let framing = self.framing();
         let part = &mut self.parts[self.part];
-        part.set_form(&head, self.encoding, self.framing)?;
+        part.set_form(&head, self.encoding, framing)?;
+        let is_entered = match (part, form, framing) {
+            (Part::Split(split), Ok(Form::Plain { mark }), Framing::Csv { .. })
+                if self.detect.is_some() =>
+            {
+                split
+                    .enter(mark, if self.takes_samples { None } else { Some(self.line_bytes_max) });
+                true
+            }
+            _ => false,
+        };
         self.tell_of_json(&head);
         self.tell_of_copy(cx.files);
         let part = &mut self.parts[self.part];
@@ -83,7 +103,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
                 Ok(Some(Fill::Nothing))
             }
             // The first partition reads the whole file, because it can only be decoded in order.
-            Some(Form::Coded { .. }) if part.start() > 0 => Ok(Some(Fill::Nothing)),
+            Some(Form::Coded { .. }) if part.start() > 0 && !is_entered => Ok(Some(Fill::Nothing)),
             _ => Ok(None),
         }
     }

@@ -25,31 +25,54 @@ impl Part {
     }
 }
 
+/// The row of a file that names its columns. It is empty if the file has none.
+#[derive(Clone, Debug)]
+pub(crate) struct Header {
+    row: Vec<u8>,
+    /// Where it begins, as an offset like that of a position.
+    at: u64,
+    /// A bit for each byte that a blank row can have, or a row with these names in any order.
+    letters: [u64; 4],
+}
+
+impl Header {
+    pub(crate) fn new(row: &[u8], at: u64) -> Self {
+        let mut letters = [0; 4];
+        for byte in [row, MARK, HINT, &SEPARATORS, b" \"\r\n\x0c"].concat() {
+            letters[usize::from(byte / 64)] |= 1 << (byte % 64);
+        }
+        Self { row: row.to_vec(), at, letters }
+    }
+
+    #[cfg(any(feature = "csv", feature = "json"))]
+    pub(crate) fn row(&self) -> &[u8] {
+        &self.row
+    }
+
+    /// True if the line at this offset is certainly a row of values. In nearly all rows, the first
+    /// or the second byte shows that.
+    #[inline]
+    fn is_ordinary(&self, line: &[u8], at: u64, framing: Framing) -> bool {
+        let delimiter = if let Framing::Csv { delimiter, .. } = framing { delimiter } else { b',' };
+        let is_other = |byte: &u8| {
+            (self.letters[usize::from(byte / 64)] >> (byte % 64)) & 1 == 0 && *byte != delimiter
+        };
+        let may_be_hint = matches!(line, [b'#' | 0xef, ..] | [b's', b'e', b'p', b'=', ..]);
+        at > self.at && !may_be_hint && line.iter().any(is_other)
+    }
+}
+
 impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// Gives the current row, or the next one of the buffer, behind the header of its file.
+    #[inline]
     pub(super) fn with_header(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
         loop {
-            let at = self.base + self.lines.line_start() as u64;
-            let is_once = self.parts[self.part].is_once();
-            let cursor = self.parts[self.part].cursor_mut();
-            let names = cursor.header.as_deref().filter(|names| !names.is_empty());
-            let row = row_of(self.lines.line());
-            let row = row.filter(|row| !is_blank(row, names.unwrap_or(row), self.framing));
-            // A pipe gives its header only once.
-            if is_once && cursor.header.is_none() && row.is_some() {
-                (cursor.header, cursor.header_at) = (row.map(<[u8]>::to_vec), at);
-            }
-            let header = cursor.header.as_deref().unwrap_or_default();
-            let may_be_values = || at > cursor.header_at && is_numbered(header, self.framing);
-            if let Some(row) = row.filter(|row| *row != header || may_be_values()) {
-                if is_reordered(row, header, self.framing) && !may_be_values() {
-                    return Err(self.other_order(cx));
+            let header = self.parts[self.part].cursor().header.as_ref();
+            let (line, at, framing) = (self.lines.line(), self.line_offset(), self.framing());
+            if header.is_some_and(|it| it.is_ordinary(line, at, framing)) || self.has_values(cx)? {
+                if self.detect.is_none() {
+                    self.join_header();
                 }
-                let mut record = self.named.take();
-                record.extend_from_slice(header);
-                record.push(b'\n');
-                record.extend_from_slice(row);
-                self.named.put_line::<L>(record);
                 return Ok(Advance::Record);
             }
             match self.lines.advance::<L>(self.line_bytes_max) {
@@ -59,6 +82,40 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
                 found => return self.without_line(found, cx),
             }
         }
+    }
+
+    /// Makes the record of the current row: its header, a line break, and the row.
+    fn join_header(&mut self) {
+        let header = self.parts[self.part].cursor().header.as_ref();
+        let mut record = self.named.take();
+        record.extend_from_slice(header.map_or(&[], |header| &header.row));
+        record.push(b'\n');
+        record.extend_from_slice(without_marks(self.lines.line()));
+        self.named.put_line::<L>(record);
+    }
+
+    /// False if the current line is blank, a hint, a title, or the header.
+    #[cold]
+    fn has_values(&mut self, cx: &mut SourceContext<'_>) -> Result<bool, String> {
+        let (at, framing) = (self.line_offset(), self.framing());
+        let cursor = self.parts[self.part].cursor_mut();
+        let Some(row) = row_of(self.lines.line()) else { return Ok(false) };
+        let Some(header) = &cursor.header else {
+            // A pipe gives its header only once.
+            cursor.header = names_in(row, framing).map(|row| Header::new(row, at));
+            return Ok(false);
+        };
+        let names = if header.row.is_empty() { row } else { &header.row };
+        if at < header.at || is_blank(row, names, framing) {
+            return Ok(false);
+        }
+        if at > header.at && is_numbered(&header.row, framing) {
+            return Ok(true);
+        }
+        if is_reordered(row, &header.row, framing) {
+            return Err(self.other_order(cx));
+        }
+        Ok(row != header.row)
     }
 
     /// The error for a second header in a file. A partition that begins behind it cannot know it.
@@ -111,8 +168,8 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         // The decoder has dropped the mark of a file whose bytes are its text.
         let mark = if let Some(Form::Plain { mark }) = part.cursor().form { mark } else { 0 };
         let before = header.map_or(0, |header| header.as_ptr().addr() - text.as_ptr().addr());
-        part.cursor_mut().header_at = coded.offset() - text.len() as u64 + (mark + before) as u64;
-        part.cursor_mut().header = Some(header.unwrap_or_default().to_vec());
+        let at = coded.offset() - text.len() as u64 + (mark + before) as u64;
+        part.cursor_mut().header = Some(Header::new(header.unwrap_or_default(), at));
         Ok(true)
     }
 }
@@ -120,17 +177,27 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
 /// The first row of a text that can have names. `records` are the places of its rows, unless each
 /// line is one.
 fn first_row<'t>(text: &'t [u8], records: &[(usize, usize)], framing: Framing) -> Option<&'t [u8]> {
-    let names = |row: &'t [u8]| row_of(row).filter(|row| !is_blank(row, row, framing));
+    let names = |row: &'t [u8]| names_in(row, framing);
     if records.is_empty() {
         return text.split(|byte| *byte == b'\n').find_map(names);
     }
     records.iter().find_map(|(from, to)| names(&text[*from..*to]))
 }
 
+/// The row in a line, if it can have the names of columns.
+pub(crate) fn names_in(line: &[u8], framing: Framing) -> Option<&[u8]> {
+    row_of(line).filter(|row| !is_blank(row, row, framing))
+}
+
+#[inline]
+fn without_marks(line: &[u8]) -> &[u8] {
+    let line = line.strip_prefix(MARK).unwrap_or(line);
+    line.strip_suffix(b"\r").unwrap_or(line)
+}
+
 /// The row in a line; `None` if it has nothing but a hint for other programs.
 fn row_of(line: &[u8]) -> Option<&[u8]> {
-    let line = line.strip_prefix(MARK).unwrap_or(line);
-    let line = line.strip_suffix(b"\r").unwrap_or(line);
+    let line = without_marks(line);
     let is_hint = line.len() == HINT.len() + 1 && line.starts_with(HINT);
     (!line.is_empty() && !is_hint && !is_type(line)).then_some(line)
 }
@@ -162,11 +229,6 @@ fn separates(byte: u8, names: &[u8], framing: Framing) -> bool {
 /// True if a row has the names of the header in another order.
 fn is_reordered(row: &[u8], names: &[u8], framing: Framing) -> bool {
     let is_end = |byte: &u8| separates(*byte, names, framing);
-    // Most rows soon have a value that is not in the header.
-    let is_there = |field: &[u8]| memchr::memmem::find(names, unquoted(field)).is_some();
-    if !row.split(is_end).all(is_there) {
-        return false;
-    }
     let mut found: Vec<&[u8]> = row.split(is_end).map(unquoted).collect();
     let mut expected: Vec<&[u8]> = names.split(is_end).map(unquoted).collect();
     if found == expected {

@@ -71,7 +71,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// Looks at the first bytes of the current file.
     pub(super) fn tell_of_json(&mut self, head: &[u8]) {
         let part = &self.parts[self.part];
-        let is_read_by_lines = self.framing == Framing::Lines && part.start() == 0;
+        let is_read_by_lines = self.framing() == Framing::Lines && part.start() == 0;
         if is_read_by_lines && !self.told.json && is_json_on_lines(head) {
             self.told.json = true;
             self.notices.push(format!(
@@ -151,7 +151,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         }
         let inside = lines.len().saturating_sub(1);
         if !self.told.returns
-            && self.framing == Framing::Lines
+            && self.framing() == Framing::Lines
             && memchr::memchr(b'\n', lines).is_none()
             && memchr::memchr(b'\r', &lines[..inside]).is_some()
         {

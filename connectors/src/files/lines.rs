@@ -3,6 +3,8 @@
 use gear_core::api::Ref;
 use gear_core::api::record::Record;
 
+use super::utf8::text_of;
+
 /// The byte with which `copy` of Windows ends a file that it has made of several ones.
 pub(crate) const END_MARK: u8 = 0x1a;
 
@@ -189,8 +191,7 @@ impl Lines {
         }
         self.owned = usize::try_from(owned).unwrap_or(usize::MAX).min(self.len);
         self.content = if L::IS_TEXT {
-            String::from_utf8(bytes)
-                .map_or_else(|error| Content::Raw(error.into_bytes()), Content::Text)
+            text_of(bytes).map_or_else(Content::Raw, Content::Text)
         } else {
             Content::Raw(bytes)
         };

@@ -16,13 +16,14 @@ mod direct;
 mod discovery;
 #[cfg(test)]
 mod early_tests;
+mod entry;
 mod fill;
 mod fingerprint;
 #[cfg(test)]
 mod fingerprint_tests;
 mod first_bytes;
 mod follow;
-mod header;
+pub(crate) mod header;
 #[cfg(test)]
 mod header_tests;
 pub(crate) mod hidden;
@@ -31,6 +32,7 @@ pub(crate) mod identity;
 #[cfg(test)]
 mod independent_tests;
 mod kind;
+pub(crate) mod layout;
 pub(crate) mod lines;
 #[cfg(test)]
 mod moment_tests;
@@ -53,7 +55,7 @@ mod probe;
 mod probe_tests;
 mod reader;
 mod reconcile;
-mod records;
+pub(crate) mod records;
 #[cfg(test)]
 mod records_tests;
 mod refill;
@@ -75,7 +77,10 @@ mod start;
 mod tail;
 pub(crate) mod text;
 mod turn;
+#[cfg(any(feature = "csv", feature = "json"))]
+pub(crate) mod typed;
 mod unwritten;
+mod utf8;
 
 pub use crate::os::set_owner;
 pub use account::{Written, written};
@@ -84,6 +89,8 @@ pub use lines::Line;
 pub use reader::FilesReader;
 pub use sink::{FilesSink, FilesWriter, FoldersSink, FoldersWriter};
 pub use source::FilesSource;
+#[cfg(any(feature = "csv", feature = "json"))]
+pub use typed::{RecordsReader, RecordsSource};
 
 pub(crate) use partition::ONCE;
 

@@ -5,7 +5,7 @@
 //! samples are framed, decoded and put behind their header like all records, and the reader of the
 //! task keeps its positions and its notices.
 
-use gear_core::api::source::{Advance, Probed, Samples, Source as _, SourceContext};
+use gear_core::api::source::{Advance, Probed, Source as _, SourceContext};
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::flow::push::Meta;
 use gear_core::message::Partition;
@@ -30,6 +30,10 @@ const FURTHER_PLACES: u32 = 4;
 const GIVEN_BYTES_MAX: usize = 256 * 1_024;
 /// A place is left when this much was read there: more than a block of bzip2 or the longest line.
 const READ_BYTES_MAX: u64 = 2 * 1_024 * 1_024;
+
+/// Takes the current record of a reader as a sample from a place. True if it wants the next one
+/// too.
+pub(super) type TakeSample<'a, L, F> = dyn FnMut(u32, Meta, &FilesReader<L, F>) -> bool + 'a;
 
 /// Takes samples from one partition after the other.
 pub(super) struct Prober<L: Line + ?Sized, F: Faults> {
@@ -98,7 +102,7 @@ impl<L: Line + ?Sized, F: Faults> Prober<L, F> {
         &mut self,
         number: u32,
         part: &Part,
-        samples: &mut dyn Samples<L::Out>,
+        take: &mut TakeSample<'_, L, F>,
         cx: &mut SourceContext<'_>,
     ) -> Probed {
         let waiting = self.waiting.take().filter(|probe| probe.partition == number);
@@ -107,7 +111,7 @@ impl<L: Line + ?Sized, F: Faults> Prober<L, F> {
             Err(probed) => return probed,
         };
         loop {
-            match self.sample(&mut probe, samples, cx) {
+            match self.sample(&mut probe, take, cx) {
                 Left::Stopped(probed) => {
                     self.waiting = matches!(probed, Probed::Later(_)).then_some(probe);
                     return probed;
@@ -167,7 +171,7 @@ impl<L: Line + ?Sized, F: Faults> Prober<L, F> {
     fn sample(
         &mut self,
         probe: &mut Probe,
-        samples: &mut dyn Samples<L::Out>,
+        take: &mut TakeSample<'_, L, F>,
         cx: &mut SourceContext<'_>,
     ) -> Left {
         let (place, now, wall) = (&mut probe.place, cx.now, cx.wall);
@@ -177,10 +181,9 @@ impl<L: Line + ?Sized, F: Faults> Prober<L, F> {
             place.read += files.read;
             match advance {
                 Ok(Advance::Record) => {
-                    let (meta, record) = self.reader.current();
-                    let meta = Meta { partition: probe.partition, ..meta };
+                    let meta = Meta { partition: probe.partition, ..self.reader.current().0 };
                     probe.has_sample = true;
-                    if !samples.take(place.number, meta, record) {
+                    if !take(place.number, meta, &self.reader) {
                         break;
                     }
                 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::marker::PhantomData;
+use std::sync::Arc;
 
 use gear_core::api::Record;
 use gear_core::api::source::{Advance, Probed, ReadOrder, Samples, Source, SourceContext};
@@ -10,15 +11,17 @@ use gear_core::flow::push::Meta;
 use gear_core::message::Partition;
 use gear_core::time::{EventTime, Time};
 
+use super::coded::Coded;
 use super::discovery::Lister;
 use super::follow::Following;
 use super::hints::{Told, hint_for_long};
 use super::kind::Encoding;
+use super::layout::{Detect, Layout};
 use super::lines::{Line, Lines, NextLine};
 use super::order::Order;
 use super::partition::{Part, ReadError};
 use super::patterns::Patterns;
-use super::probe::Prober;
+use super::probe::{Prober, TakeSample};
 use super::records::Framing;
 use super::rotation::{Folders, is_one_of_log};
 use super::tail::{Scope, Tail};
@@ -41,6 +44,12 @@ pub struct FilesReader<L: Line + ?Sized = str, F: Faults = NoFaults> {
     pub(super) framing: Framing,
     /// The source gives the header of a file with each of its rows.
     pub(super) has_header: bool,
+    /// Finds out how each file is written, for a source of typed records. It then takes the place
+    /// of `framing`, and rows are given without their header.
+    pub(super) detect: Option<Detect>,
+    /// The path and the layout of the last split that was begun. The next is often of the same
+    /// file.
+    pub(super) last_layout: Option<(String, Arc<Layout>)>,
     /// The current row behind its header.
     pub(super) named: Lines,
     pub(super) patterns: Patterns,
@@ -71,8 +80,8 @@ pub struct FilesReader<L: Line + ?Sized = str, F: Faults = NoFaults> {
     pub(super) order: Option<Order>,
     /// Takes samples until the first record is read.
     pub(super) prober: Option<Box<Prober<L, F>>>,
-    /// False for the reader of a prober: nobody reads its messages.
-    counts_lines: bool,
+    /// True for the reader of a prober: nobody reads its messages, and it may miss records.
+    pub(super) takes_samples: bool,
     /// It has failed, and no later try can succeed.
     is_lost: bool,
     kind: PhantomData<fn() -> (*const L, F)>,
@@ -95,6 +104,8 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             encoding,
             framing,
             has_header,
+            detect: None,
+            last_layout: None,
             named: Lines::new(),
             patterns: Patterns::new(patterns),
             folders: Folders::default(),
@@ -111,7 +122,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             turn: Turn::default(),
             order: None,
             prober: None,
-            counts_lines: true,
+            takes_samples: false,
             is_lost: false,
             kind: PhantomData,
         }
@@ -121,7 +132,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     fn for_probes(&self) -> Self {
         let Self { line_bytes_max, encoding, framing, has_header, .. } = *self;
         let reader = Self::new(&[], line_bytes_max, encoding, framing, has_header);
-        Self { counts_lines: false, ..reader }
+        Self { takes_samples: true, detect: self.detect.clone(), ..reader }
     }
 }
 
@@ -166,9 +177,9 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
         samples: &mut dyn Samples<L::Out>,
         cx: &mut SourceContext<'_>,
     ) -> Probed {
-        let Some(part) = self.parts.get(partition as usize) else { return Probed::Unknown };
-        let prober = self.prober.take().unwrap_or_else(|| Box::new(Prober::new(self.for_probes())));
-        self.prober.insert(prober).probe(partition, part, samples, cx)
+        self.probe_with(partition, cx, &mut |place, meta, reader| {
+            samples.take(place, meta, reader.current().1)
+        })
     }
 
     fn set_order(&mut self, order: ReadOrder<'_>) -> bool {
@@ -183,7 +194,8 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
 
     #[inline]
     fn current(&self) -> (Meta, <L::Out as Record>::View<'_>) {
-        let lines = if self.has_header { &self.named } else { &self.lines };
+        let lines =
+            if self.has_header && self.detect.is_none() { &self.named } else { &self.lines };
         (Meta { at: EventTime::MIN, partition: self.part as u32 }, L::view(lines))
     }
 
@@ -234,6 +246,18 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
 }
 
 impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
+    /// As [`Source::probe`], with a function that finds each sample in a reader.
+    pub(super) fn probe_with(
+        &mut self,
+        partition: u32,
+        cx: &mut SourceContext<'_>,
+        take: &mut TakeSample<'_, L, F>,
+    ) -> Probed {
+        let Some(part) = self.parts.get(partition as usize) else { return Probed::Unknown };
+        let prober = self.prober.take().unwrap_or_else(|| Box::new(Prober::new(self.for_probes())));
+        self.prober.insert(prober).probe(partition, part, take, cx)
+    }
+
     /// Prepares the followed files that [`Source::open`] has restored.
     fn open_tails(&mut self, now: Time) {
         for tail in self.parts.iter_mut().filter_map(Part::tail_mut) {
@@ -328,7 +352,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             "the line is longer than {} bytes; `.line_bytes_max(..)` of the source sets this \
              limit{}",
             self.line_bytes_max,
-            hint_for_long(line, self.framing)
+            hint_for_long(line, self.framing())
         )
     }
 
@@ -340,9 +364,15 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         )
     }
 
+    /// Where the current line begins in the text of its file.
+    #[inline]
+    pub(super) fn line_offset(&self) -> u64 {
+        self.base + self.lines.line_start() as u64
+    }
+
     /// The current line and its file, for messages.
     pub(super) fn current_line(&mut self, cx: &mut SourceContext<'_>) -> String {
-        let at = self.base + self.lines.line_start() as u64;
+        let at = self.line_offset();
         let number = self.line_number(at, cx);
         let path = &self.parts[self.part].cursor().path;
         match number {
@@ -353,11 +383,13 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
 
     /// The number of the line at this offset, counted from 1. `None` if too much of the file would
     /// have to be read for it, or if the file is unavailable.
-    fn line_number(&mut self, at: u64, cx: &mut SourceContext<'_>) -> Option<u64> {
-        let cursor = self.parts.get_mut(self.part).filter(|_| self.counts_lines)?.cursor_mut();
-        if let Some(coded) = &cursor.coded {
-            return Some(coded.lines_before() + self.lines.breaks_before() + 1);
+    pub(super) fn line_number(&mut self, at: u64, cx: &mut SourceContext<'_>) -> Option<u64> {
+        let cursor = self.parts.get_mut(self.part).filter(|_| !self.takes_samples)?.cursor_mut();
+        let coded = cursor.coded.as_deref();
+        if let Some(before) = coded.and_then(Coded::lines_before) {
+            return Some(before + self.lines.breaks_before() + 1);
         }
+        let at = at + coded.map_or(0, Coded::mark);
         let (mut offset, mut breaks) = if cursor.counted.0 > at { (0, 0) } else { cursor.counted };
         if at - offset > COUNTED_BYTES_MAX {
             return None;
@@ -379,7 +411,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
 
     /// Reports the current line as malformed.
     fn malformed(&self, reason: String) -> Advance {
-        let at = self.base + self.lines.line_start() as u64;
+        let at = self.line_offset();
         let line = self.lines.line();
         self.malformed_at(at, line[..line.len().min(MALFORMED_BYTES_KEPT)].to_vec(), reason)
     }

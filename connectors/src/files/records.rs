@@ -2,6 +2,7 @@
 //! quoted line breaks. The text comes in pieces of any size.
 
 use super::lines::END_MARK;
+use crate::scan::any_of;
 
 /// How deeply the values of a record may nest, as in the decoder of JSON.
 const DEPTH_MAX: usize = 128;
@@ -21,6 +22,7 @@ pub(crate) enum Framing {
     /// written twice, or behind the byte `escape`.
     Csv {
         delimiter: u8,
+        quote: Option<u8>,
         escape: Option<u8>,
     },
 }
@@ -42,7 +44,7 @@ pub(crate) enum Step {
     Dropped,
 }
 
-/// Looks at one byte after the other.
+/// Looks at one byte after the other, and skips the text of fields.
 #[derive(Clone, Debug)]
 pub(crate) enum Cutter {
     Json(Json),
@@ -55,8 +57,8 @@ impl Cutter {
         match framing {
             Framing::Lines => None,
             Framing::Json => Some(Self::Json(Json::default())),
-            Framing::Csv { delimiter, escape } => {
-                Some(Self::Csv(Csv { delimiter, escape, state: Row::Start, fields: 0 }))
+            Framing::Csv { delimiter, quote, escape } => {
+                Some(Self::Csv(Csv { delimiter, quote, escape, state: Row::Start, fields: 0 }))
             }
         }
     }
@@ -70,6 +72,43 @@ impl Cutter {
             Self::Json(json) => json.step(byte),
             Self::Csv(csv) => Ok(csv.step(byte)),
         }
+    }
+
+    /// Passes the first bytes of `text` that cannot end a record or a line, and returns how many.
+    /// Without `counts_fields`, [`Self::fields`] is wrong afterwards.
+    #[inline]
+    pub(crate) fn skip(&mut self, text: &[u8], counts_fields: bool) -> usize {
+        match self {
+            Self::Json(Json { token: Token::Text(false), .. }) => any_of(text, 0, *b"\"\\\n"),
+            Self::Json(_) => 0,
+            Self::Csv(csv) => csv.skip(text, counts_fields),
+        }
+    }
+
+    /// This cutter of rows in each state that it can have in the middle of a text.
+    pub(crate) fn in_any_state(&self) -> Vec<Self> {
+        let Self::Csv(csv) = self else { return Vec::new() };
+        let marks = [Row::Mark(1), Row::Mark(2), Row::EndMark];
+        let quoted = [Row::Quoted, Row::Quote, Row::Escape];
+        let states =
+            [Row::Start, Row::FieldStart, Row::Field].into_iter().chain(marks).chain(quoted);
+        states.map(|state| Self::Csv(Csv { state, ..*csv })).collect()
+    }
+
+    /// True if the text has the quote of this cutter of rows.
+    pub(crate) fn finds_quote(&self, text: &[u8]) -> bool {
+        let Self::Csv(Csv { quote: Some(quote), .. }) = self else { return false };
+        memchr::memchr(*quote, text).is_some()
+    }
+
+    /// True behind the line break that ends a row.
+    pub(crate) fn is_between_rows(&self) -> bool {
+        matches!(self, Self::Csv(Csv { state: Row::Start, .. }))
+    }
+
+    /// True if two cutters of rows find the same rows from here on.
+    pub(crate) fn agrees(&self, other: &Self) -> bool {
+        matches!((self, other), (Self::Csv(one), Self::Csv(other)) if one.state == other.state)
     }
 
     /// Ends the text, and the record that has begun.
@@ -120,6 +159,7 @@ enum Row {
 #[derive(Clone, Debug)]
 pub(crate) struct Csv {
     delimiter: u8,
+    quote: Option<u8>,
     escape: Option<u8>,
     state: Row,
     /// How many fields of the present row have begun.
@@ -128,12 +168,32 @@ pub(crate) struct Csv {
 
 impl Csv {
     #[inline]
+    fn skip(&mut self, text: &[u8], counts_fields: bool) -> usize {
+        let quote = self.quote.unwrap_or(b'\n');
+        match self.state {
+            Row::Quoted => any_of(text, 0, [quote, self.escape.unwrap_or(quote), b'\n']),
+            Row::Field => {
+                let len = memchr::memchr3(quote, b'\n', b'\r', text).unwrap_or(text.len());
+                if text[..len].last() == Some(&self.delimiter) {
+                    self.state = Row::FieldStart;
+                }
+                if counts_fields {
+                    self.fields += memchr::memchr_iter(self.delimiter, &text[..len]).count();
+                }
+                len
+            }
+            _ => 0,
+        }
+    }
+
+    #[inline]
     fn step(&mut self, byte: u8) -> Step {
-        let before = self.state;
+        let (before, is_quote) = (self.state, self.quote == Some(byte));
         self.state = match (before, byte) {
-            (Row::Quoted, b'"') => Row::Quote,
+            (Row::Quoted, _) if is_quote => Row::Quote,
             (Row::Quoted, byte) if self.escape == Some(byte) => Row::Escape,
-            (Row::Quoted | Row::Escape, _) | (Row::Quote, b'"') => Row::Quoted,
+            (Row::Quoted | Row::Escape, _) => Row::Quoted,
+            (Row::Quote, _) if is_quote => Row::Quoted,
             (Row::Start, END_MARK) => Row::EndMark,
             (Row::Start, byte) if byte == MARK[0] => Row::Mark(1),
             (Row::Mark(2), byte) if byte == MARK[2] => Row::Start,
@@ -141,7 +201,7 @@ impl Csv {
             // Some programs on a Mac end rows with `\r` alone.
             (_, b'\n' | b'\r') => Row::Start,
             (_, byte) if byte == self.delimiter => Row::FieldStart,
-            (Row::Start | Row::FieldStart, b'"') => Row::Quoted,
+            (Row::Start | Row::FieldStart, _) if is_quote => Row::Quoted,
             _ => Row::Field,
         };
         let fields = if before == Row::Start { 1 } else { self.fields };
@@ -379,6 +439,57 @@ impl Json {
     }
 }
 
+/// The places of the rows in the first bytes of a file. The last one needs a line break, unless the
+/// text `is_whole`.
+#[cfg(feature = "csv")]
+pub(crate) fn whole_records(
+    text: &[u8],
+    framing: Framing,
+    is_whole: bool,
+) -> impl Iterator<Item = std::ops::Range<usize>> {
+    let (mut cutter, mut at, mut begun) = (Cutter::new(framing), 0, None);
+    std::iter::from_fn(move || {
+        let cutter = cutter.as_mut()?;
+        loop {
+            at += cutter.skip(&text[at..], false);
+            let Some(byte) = text.get(at) else {
+                return Some(
+                    begun.take().filter(|_| is_whole && cutter.end() == Ok(Step::Ended))?..at,
+                );
+            };
+            at += 1;
+            match cutter.step(*byte).ok()? {
+                Step::Begin => begun = Some(at - 1),
+                Step::Ended => return Some(begun.take()?..at - 1),
+                _ => {}
+            }
+        }
+    })
+}
+
+/// How a file of JSON is written: as lines if its first value has a line to itself. `None` if these
+/// first bytes do not show it.
+#[cfg(feature = "json")]
+pub(crate) fn framing_of_json(text: &[u8]) -> Option<Framing> {
+    let (mut json, mut has_ended) = (Json::default(), false);
+    for byte in text {
+        let is_mark = [b',', RECORD_SEPARATOR].contains(byte) && json.expected == Expected::Record;
+        let is_mark = is_mark && json.token == Token::None;
+        match json.step(*byte) {
+            _ if json.in_array || json.lines > 1 || is_mark => return Some(Framing::Json),
+            // The whole value can have two lines, and an array can be empty.
+            Ok(Step::Last) if json.is_new_line => return Some(Framing::Json),
+            Ok(Step::Dropped) if *byte == b']' => return Some(Framing::Json),
+            Ok(Step::Begin) if has_ended => return Some(Framing::Json),
+            Ok(Step::Last) => has_ended = true,
+            Ok(Step::Ended | Step::Again) | Err(_) => return Some(Framing::Lines),
+            Ok(_) if has_ended && *byte == b'\n' => return Some(Framing::Lines),
+            Ok(_) => {}
+        }
+    }
+    None
+}
+
 /// True if the first bytes of a file are JSON over several lines.
 pub(crate) fn is_json_on_lines(head: &[u8]) -> bool {
     let head = head.strip_prefix(b"\xef\xbb\xbf").unwrap_or(head);
@@ -392,7 +503,7 @@ mod tests {
     use super::*;
 
     fn csv(delimiter: u8, escape: Option<u8>) -> Framing {
-        Framing::Csv { delimiter, escape }
+        Framing::Csv { delimiter, quote: Some(b'"'), escape }
     }
 
     fn cut(framing: Framing, text: &str) -> Result<Vec<&str>, &'static str> {

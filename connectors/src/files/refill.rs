@@ -143,7 +143,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             return Tried::Quiet(tail.look_at);
         }
         let cursor = part.cursor_mut();
-        (cursor.done, cursor.coded, cursor.header) = (true, None, None);
+        (cursor.done, cursor.coded, cursor.header, cursor.layout) = (true, None, None, None);
         Tried::Report(Advance::PartitionEnd(self.part as u32))
     }
 

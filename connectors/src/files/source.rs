@@ -155,7 +155,7 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     /// file. The fields are separated by `delimiter`, such as `b','`. Empty rows are skipped.
     #[must_use]
     pub const fn csv(mut self, delimiter: u8) -> Self {
-        self.framing = Framing::Csv { delimiter, escape: None };
+        self.framing = Framing::Csv { delimiter, quote: Some(b'"'), escape: None };
         self
     }
 
@@ -335,7 +335,9 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
     fn source(&self) -> FilesReader<L, F> {
         let (max, encoding) = (self.line_bytes_max, self.encoding);
         let framing = match self.framing {
-            Framing::Csv { delimiter, .. } => Framing::Csv { delimiter, escape: self.escape },
+            Framing::Csv { delimiter, quote, .. } => {
+                Framing::Csv { delimiter, quote, escape: self.escape }
+            }
             framing => framing,
         };
         FilesReader::new(&self.patterns, max, encoding, framing, self.has_header)

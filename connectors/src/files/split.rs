@@ -3,6 +3,7 @@
 use gear_core::api::Files;
 
 use super::cursor::Cursor;
+use super::entry::Entry;
 use super::kind::{Encoding, Form};
 use super::partition::{ONCE, ReadError, read_error};
 use super::records::Framing;
@@ -44,11 +45,21 @@ impl Split {
         encoding: Encoding,
         framing: Framing,
     ) -> Result<(), ReadError> {
-        if self.start == 0 && self.cursor.was_read_in_other_form(form) {
+        if self.begun && self.cursor.was_read_in_other_form(form) {
             return Err(self.cursor.other_form());
         }
         self.cursor.set_form(form, encoding, framing);
         Ok(())
+    }
+
+    /// Lets the split read its own rows of a file of CSV, whose text begins behind `mark` bytes.
+    /// Other text that is cut into records is read by the first split alone.
+    /// See [`Entry::new`] for `line_bytes_max`.
+    pub(crate) fn enter(&mut self, mark: usize, line_bytes_max: Option<usize>) {
+        if let Some(coded) = &mut self.cursor.coded {
+            let entry = |cutter| Entry::new(cutter, self.cursor.offset, line_bytes_max);
+            coded.enter(mark, self.cursor.offset..self.end, (!self.begun).then_some(entry));
+        }
     }
 
     /// Rejects a file that was replaced or has shrunk. `at` is the offset that an error names.

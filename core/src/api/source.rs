@@ -317,6 +317,17 @@ pub trait Source: Send + 'static {
     /// The record to which the last [`Advance::Record`] moved.
     fn current(&self) -> (Meta, <Self::Out as Record>::View<'_>);
 
+    /// Decodes the bytes of an [`Advance::Malformed`] once more, because a person replays the
+    /// quarantine: the job may have been corrected since. The error is the new reason. `None` if
+    /// these bytes can never become a record.
+    fn decode_again<'a>(
+        &self,
+        bytes: &'a [u8],
+    ) -> Option<Result<<Self::Out as Record>::View<'a>, String>> {
+        let _ = bytes;
+        None
+    }
+
     /// Every partition of the task, with its position behind the current record. A partition with
     /// an empty name is forgotten: no later task gets it.
     fn positions(&self) -> Vec<Partition>;

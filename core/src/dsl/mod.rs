@@ -17,7 +17,8 @@
 //! * The whole record was kept. A record of more than 64 KiB was cut, and stays.
 //! * Its key still belongs to the task that quarantined it. After a change of the parallelism this
 //!   is not true for some records. They stay until the old parallelism is back.
-//! * The task has not ended, and the source was able to read the record.
+//! * The task has not ended. The source was able to read the record, or can
+//!   [decode it again](crate::api::Source::decode_again).
 //!
 //! A replayed record keeps its event time, and does not move the watermark. So if its window is
 //! over, it is late like any other record of that time: it counts as late, and goes to the late

@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::api::record::type_name;
+use crate::api::record::{Meta, type_name};
 use crate::api::source::{
     Advance, ConnectorFigure, IDLE_PARTITIONS, Partition, SILENT_SINCE, Source, SourceConnector,
     SourceContext,
@@ -13,7 +13,7 @@ use crate::clock::Emit;
 use crate::flow::at_most_once::{ReadClaims, put_claim, take_claim};
 use crate::flow::logic::{Assignment, Captured, Cx, Logic, Polled, SnapshotOrder, Work};
 use crate::flow::outputs::Outputs;
-use crate::flow::push::{Guard, Push, Quarantined, ReplayOutcome};
+use crate::flow::push::{Guard, Push, Quarantined, REPLAYED, ReplayOutcome};
 use crate::id::Epoch;
 use crate::limits::{
     JUMP_RECORDS, RECORDS_PER_READER, RECORDS_PER_SLICE, SLICES_PER_TURN, WATERMARK_INTERVAL,
@@ -375,7 +375,20 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
     ) -> Result<ReplayOutcome, String> {
         // Only bytes that a source could not read have a position.
         if *self.name == *entry.operator && !entry.position.is_empty() {
-            return Ok(ReplayOutcome::Unread);
+            let Some(decoded) = self.source.decode_again(&entry.bytes) else {
+                return Ok(ReplayOutcome::Unread);
+            };
+            self.next.outputs().begin_record();
+            let Quarantined { partition, position, at, record, bytes, .. } = entry.clone();
+            match decoded {
+                Ok(view) => self.next.push_guarded(Meta { at, partition: REPLAYED }, view, guard),
+                Err(why) => {
+                    let outputs = self.next.outputs();
+                    outputs
+                        .quarantine_bytes(&self.name, partition, position, at, record, bytes, why);
+                }
+            }
+            return Ok(ReplayOutcome::Taken);
         }
         Ok(self.next.enter(entry, guard))
     }

@@ -16,9 +16,11 @@ const LOOK_UP_PAGES: &[&str] = &["docs/troubleshooting.md"];
 /// The files in which `unsafe` may stand, each of which says above every use why it is sound.
 ///
 /// A counting allocator is an unsafe trait, a thread's processor time is a call of libc, the
-/// processor's hints are instructions, memory that processes share has to be mapped, and only in C
-/// does librdkafka take records by their topic's handle and give many at once.
+/// processor's hints are instructions, memory that processes share has to be mapped, only in C does
+/// librdkafka take records by their topic's handle and give many at once, and a text that a library
+/// has checked need not be checked again.
 const UNSAFE_FILES: &[&str] = &[
+    "connectors/src/files/utf8.rs",
     "connectors/src/kafka/driver/fetched.rs",
     "connectors/src/kafka/driver/outlet.rs",
     "core/src/batch/prefetch.rs",

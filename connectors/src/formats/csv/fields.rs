@@ -5,23 +5,24 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use ::csv::StringRecord;
 use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, Unexpected,
     VariantAccess, Visitor,
 };
 
-use super::numbers::{Numbers, advice_for_null};
-use super::reason;
+use super::Style;
+use super::numbers::{self, Guess, Marks, Numbers, advice_for_null};
+use super::row::Row;
+use crate::formats::reason;
 
 /// The fields that a type has not taken yet.
 pub(super) struct RowFields<'r> {
-    row: &'r StringRecord,
-    columns: Option<&'r StringRecord>,
-    numbers: Numbers,
-    /// Texts that stand for no value.
-    nulls: &'r [String],
+    row: &'r Row,
+    columns: Option<&'r Row>,
+    style: &'r Style,
+    /// The decimal marks that the numbers have shown, if the style does not know them.
+    pub(super) marks: Marks,
     /// How many fields were taken.
     taken: usize,
     /// How many names of columns were given.
@@ -35,6 +36,19 @@ pub(super) struct Refused {
     pub(super) field: Option<usize>,
     /// What is wrong.
     pub(super) what: String,
+    pub(super) cause: Cause,
+}
+
+/// The kinds of refusals on which code acts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The type misses a column, or has it twice.
+    Columns,
+    /// A number has two readings.
+    Ambiguous,
+    OpenQuote,
+    NoValues,
+    Other,
 }
 
 impl fmt::Display for Refused {
@@ -48,21 +62,33 @@ impl std::error::Error for Refused {}
 impl Error for Refused {
     #[cold]
     fn custom<T: fmt::Display>(what: T) -> Self {
-        Self { field: None, what: reason(what) }
+        Self { field: None, what: reason(what), cause: Cause::Other }
+    }
+
+    #[cold]
+    fn missing_field(field: &'static str) -> Self {
+        Self { cause: Cause::Columns, ..Self::custom(format_args!("missing field `{field}`")) }
+    }
+
+    #[cold]
+    fn duplicate_field(field: &'static str) -> Self {
+        Self { cause: Cause::Columns, ..Self::custom(format_args!("duplicate field `{field}`")) }
     }
 }
 
 impl<'r> RowFields<'r> {
     /// Without the names of the columns, a struct takes the fields in their order.
-    pub(super) const fn new(
-        row: &'r StringRecord,
-        columns: Option<&'r StringRecord>,
-        numbers: Numbers,
-        nulls: &'r [String],
-    ) -> Self {
-        Self { row, columns, numbers, nulls, taken: 0, named: 0 }
+    #[inline]
+    pub(super) fn new(row: &'r Row, columns: Option<&'r Row>, style: &'r Style) -> Self {
+        Self { row, columns, style, marks: Marks::default(), taken: 0, named: 0 }
     }
 
+    /// True if the type has taken each field of the row.
+    pub(super) fn has_taken_all(&self) -> bool {
+        self.taken >= self.row.len()
+    }
+
+    #[inline]
     fn take(&mut self) -> Result<&'r str, Refused> {
         let field = self.row.get(self.taken);
         self.taken += 1;
@@ -71,22 +97,46 @@ impl<'r> RowFields<'r> {
 
     /// The error for the field that was taken last.
     #[cold]
-    fn wrong(&self, what: impl fmt::Display) -> Refused {
-        Refused { field: self.taken.checked_sub(1), what: reason(what) }
+    fn wrong(&self, what: impl fmt::Display, advice: &str) -> Refused {
+        let owner = if self.style.is_source { "source" } else { "rows" };
+        let what = reason(format_args!("{what}{}", advice.replace(numbers::OWNER, owner)));
+        Refused { field: self.taken.checked_sub(1), what, cause: Cause::Other }
     }
 
+    #[inline]
     fn number<N, E: fmt::Display>(
         &mut self,
+        is_integer: bool,
         parse: impl Fn(&str) -> Result<N, E>,
     ) -> Result<N, Refused> {
         let text = self.take()?;
-        let Some(plain) = self.numbers.plain(text) else {
-            return Err(self.wrong(self.numbers.expected()));
+        if (is_integer || self.style.numbers.has_point())
+            && let Ok(number) = parse(text)
+        {
+            return Ok(number);
+        }
+        let (plain, numbers) = self.plain(text, is_integer)?;
+        parse(&plain).map_err(|error| self.wrong(error, numbers.advice(text)))
+    }
+
+    /// A number as Rust writes it, and the way in which it was read.
+    fn plain(
+        &mut self,
+        text: &'r str,
+        is_integer: bool,
+    ) -> Result<(Cow<'r, str>, Numbers), Refused> {
+        let numbers = match self.style.numbers.guess(text, is_integer, &mut self.marks) {
+            Guess::Read(numbers) => numbers,
+            Guess::Ambiguous => {
+                let what = self.wrong(format_args!("`{text}`"), numbers::AMBIGUOUS);
+                return Err(Refused { cause: Cause::Ambiguous, ..what });
+            }
         };
-        parse(&plain).map_err(|error| {
-            let advice = self.numbers.advice(text);
-            self.wrong(format_args!("{error}{advice}"))
-        })
+        let mut plain = numbers.plain(text).ok_or_else(|| self.wrong(numbers.expected(), ""))?;
+        if is_integer && self.style.is_source {
+            plain = numbers::without_zero_fraction(plain);
+        }
+        Ok((plain, numbers))
     }
 }
 
@@ -94,7 +144,7 @@ macro_rules! integers {
     ($($deserialize:ident $visit:ident $integer:ty),* $(,)?) => {$(
         #[inline]
         fn $deserialize<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-            visitor.$visit(self.number(|text| match text.strip_prefix("0x") {
+            visitor.$visit(self.number(true, |text| match text.strip_prefix("0x") {
                 Some(digits) => <$integer>::from_str_radix(digits, 16),
                 None => text.parse::<$integer>(),
             })?)
@@ -119,17 +169,23 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
     }
 
     fn deserialize_f32<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_f32(self.number(str::parse::<f32>)?)
+        visitor.visit_f32(self.number(false, str::parse::<f32>)?)
     }
 
+    #[inline]
     fn deserialize_f64<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_f64(self.number(str::parse::<f64>)?)
+        visitor.visit_f64(self.number(false, str::parse::<f64>)?)
     }
 
     /// For a type that takes what there is, such as one of several kinds of values.
+    #[inline]
     fn deserialize_any<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
         let text = self.take()?;
-        let plain = self.numbers.plain(text).unwrap_or(Cow::Borrowed(""));
+        // A time would otherwise be tried as five kinds of numbers.
+        if text.bytes().any(|byte| byte == b':') {
+            return visitor.visit_str(text);
+        }
+        let plain = self.style.numbers.plain(text).unwrap_or(Cow::Borrowed(""));
         if let Ok(value) = text.parse() {
             visitor.visit_bool(value)
         } else if let Ok(number) = plain.parse() {
@@ -154,9 +210,7 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
             Ok(value) => value,
             Err(_) if text.eq_ignore_ascii_case("true") => true,
             Err(_) if text.eq_ignore_ascii_case("false") => false,
-            Err(error) => {
-                return Err(self.wrong(format_args!("{error}{}", advice_for_null(text))));
-            }
+            Err(error) => return Err(self.wrong(error, advice_for_null(text))),
         };
         visitor.visit_bool(value)
     }
@@ -165,14 +219,16 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
         let mut characters = self.take()?.chars();
         match (characters.next(), characters.next()) {
             (Some(character), None) => visitor.visit_char(character),
-            _ => Err(self.wrong("the field has to be a single character")),
+            _ => Err(self.wrong("the field has to be a single character", "")),
         }
     }
 
+    #[inline]
     fn deserialize_str<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
         visitor.visit_borrowed_str(self.take()?)
     }
 
+    #[inline]
     fn deserialize_string<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
         visitor.visit_str(self.take()?)
     }
@@ -185,10 +241,13 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
         visitor.visit_byte_buf(self.take()?.as_bytes().to_vec())
     }
 
+    #[inline]
     fn deserialize_option<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
         match self.row.get(self.taken) {
             None => visitor.visit_none(),
-            Some(text) if text.is_empty() || self.nulls.iter().any(|null| null == text.trim()) => {
+            Some(text)
+                if text.is_empty() || self.style.nulls.iter().any(|null| null == text.trim()) =>
+            {
                 self.taken += 1;
                 visitor.visit_none()
             }
@@ -233,10 +292,12 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
         visitor.visit_seq(self)
     }
 
+    #[inline]
     fn deserialize_map<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
         if self.columns.is_some() { visitor.visit_map(self) } else { visitor.visit_seq(self) }
     }
 
+    #[inline]
     fn deserialize_struct<V: Visitor<'r>>(
         self,
         _: &'static str,
@@ -260,6 +321,7 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
     }
 
     /// Skips the field of a column that the type does not have.
+    #[inline]
     fn deserialize_ignored_any<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
         self.take()?;
         visitor.visit_unit()
@@ -283,6 +345,7 @@ impl<'r> SeqAccess<'r> for &mut RowFields<'r> {
 impl<'r> MapAccess<'r> for &mut RowFields<'r> {
     type Error = Refused;
 
+    #[inline]
     fn next_key_seed<K: DeserializeSeed<'r>>(
         &mut self,
         seed: K,
@@ -294,6 +357,7 @@ impl<'r> MapAccess<'r> for &mut RowFields<'r> {
         seed.deserialize(BorrowedStrDeserializer::<Refused>::new(name)).map(Some)
     }
 
+    #[inline]
     fn next_value_seed<S: DeserializeSeed<'r>>(&mut self, seed: S) -> Result<S::Value, Refused> {
         seed.deserialize(&mut **self)
     }

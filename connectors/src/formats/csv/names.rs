@@ -2,34 +2,67 @@
 
 use std::fmt;
 
-use ::csv::StringRecord;
 use serde::de::{DeserializeOwned, Deserializer, Error, Visitor};
 use serde::forward_to_deserialize_any;
 
-use super::{SEPARATORS, list, reason};
-use crate::formats;
+use super::row::Row;
+use super::table::list;
+use crate::formats::{self, SEPARATORS, reason};
 
 /// What begins a unit in the name of a column, such as `weight (kg)`.
 const BRACKETS: [char; 3] = ['(', '[', '\u{ff08}'];
 
-/// The names of a struct's fields, with their aliases. Other types have none.
-#[inline]
-pub(super) fn fields_of<V: DeserializeOwned>() -> &'static [&'static str] {
-    let mut fields = Fields(&[]);
-    // This always ends with an error, because there is nothing to decode.
-    let _ = V::deserialize(&mut fields);
-    fields.0
+/// How a type takes the fields of a row.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Shape {
+    /// By these names, which include aliases.
+    Struct(&'static [&'static str]),
+    /// By names that it does not tell: a map, or a struct with `#[serde(flatten)]`.
+    Map,
+    /// In their order, like a tuple.
+    Sequence,
+}
+
+impl Shape {
+    #[inline]
+    pub(super) fn of<V: DeserializeOwned>() -> Self {
+        let mut shape = Self::Sequence;
+        // This always ends with an error, because there is nothing to decode.
+        let _ = V::deserialize(&mut shape);
+        shape
+    }
+
+    #[inline]
+    pub(super) const fn fields(self) -> &'static [&'static str] {
+        match self {
+            Self::Struct(fields) => fields,
+            Self::Map | Self::Sequence => &[],
+        }
+    }
+}
+
+/// Two shapes are equal if the same columns are for the same fields.
+impl PartialEq for Shape {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self.fields(), other.fields()) || self.fields() == other.fields()
+    }
+}
+
+/// How many of the fields have a column in this row, also one with a unit behind its name.
+pub(super) fn count_named(row: &Row, fields: &[&str]) -> usize {
+    let names = |column: &str, field: &str| {
+        is_alike(column, field, MORE_MARKS)
+            || without_unit(column.trim()).is_some_and(|name| is_alike(name, field, MARKS))
+    };
+    fields.iter().filter(|field| row.iter().any(|column| names(column, field))).count()
 }
 
 /// True if a row of several fields has only names: all of the columns in their order, or some of
 /// the type's fields if the columns have no names. Otherwise a header would be a record if all its
 /// fields are text. Below names such as `0,1`, the same numbers are values.
 #[inline]
-pub(super) fn is_header(
-    record: &StringRecord,
-    columns: Option<&StringRecord>,
-    fields: &[&str],
-) -> bool {
+pub(super) fn is_header(record: &Row, columns: Option<&Row>, fields: &[&str]) -> bool {
     match columns {
         _ if record.len() < 2 => false,
         Some(columns) => record == columns && !is_numbered(columns),
@@ -38,7 +71,7 @@ pub(super) fn is_header(
 }
 
 /// True if the names of the columns are numbers.
-pub(super) fn is_numbered(columns: &StringRecord) -> bool {
+pub(super) fn is_numbered(columns: &Row) -> bool {
     formats::is_numbered(columns.iter().map(str::as_bytes))
 }
 
@@ -54,7 +87,7 @@ const MORE_MARKS: &str = "_-.\"";
 /// # Errors
 /// Why the header does not fit the fields. Otherwise a field that may be empty would be empty in
 /// every record.
-pub(super) fn matched(columns: &StringRecord, fields: &[&str]) -> Result<StringRecord, String> {
+pub(super) fn matched(columns: &Row, fields: &[&str]) -> Result<Row, String> {
     let is_known = |name: &str| fields.contains(&name);
     let names = renamed(&renamed(columns, fields, MARKS), fields, MORE_MARKS);
     for field in fields.iter().filter(|field| !names.iter().any(|name| name == **field)) {
@@ -82,7 +115,7 @@ pub(super) fn matched(columns: &StringRecord, fields: &[&str]) -> Result<StringR
 
 /// The columns, each under the name of a field that no other column has, if the two names differ at
 /// most in case, blanks and `marks`.
-fn renamed(columns: &StringRecord, fields: &[&str], marks: &str) -> StringRecord {
+fn renamed(columns: &Row, fields: &[&str], marks: &str) -> Row {
     let has = |field: &str| columns.iter().any(|column| column == field);
     let names = columns.iter().map(|column| {
         if fields.contains(&column) {
@@ -95,7 +128,7 @@ fn renamed(columns: &StringRecord, fields: &[&str], marks: &str) -> StringRecord
 }
 
 /// What to do with a header that names none of the fields.
-fn advice(columns: &StringRecord, fields: &[&str]) -> String {
+fn advice(columns: &Row, fields: &[&str]) -> String {
     let names_a_field = |text: &str| fields.iter().any(|field| is_alike(text, field, MARKS));
     let separates = |separator: char| {
         let mut names = columns.iter().flat_map(|column| column.split(separator));
@@ -126,12 +159,9 @@ fn without_unit(column: &str) -> Option<&str> {
     Some(&name[..name.rfind(BRACKETS)?])
 }
 
-/// Gets the names of a struct's fields from the code that serde derives.
-struct Fields(&'static [&'static str]);
-
 /// There is no value.
 #[derive(Debug)]
-struct Stop;
+pub(super) struct Stop;
 
 impl fmt::Display for Stop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -147,7 +177,8 @@ impl Error for Stop {
     }
 }
 
-impl<'de> Deserializer<'de> for &mut Fields {
+/// Gets the shape from the code that serde derives.
+impl<'de> Deserializer<'de> for &mut Shape {
     type Error = Stop;
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
@@ -160,12 +191,17 @@ impl<'de> Deserializer<'de> for &mut Fields {
         fields: &'static [&'static str],
         _: V,
     ) -> Result<V::Value, Stop> {
-        self.0 = fields;
+        *self = Shape::Struct(fields);
+        Err(Stop)
+    }
+
+    fn deserialize_map<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
+        *self = Shape::Map;
         Err(Stop)
     }
 
     forward_to_deserialize_any! {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option
-        unit unit_struct newtype_struct seq tuple tuple_struct map enum identifier ignored_any
+        unit unit_struct newtype_struct seq tuple tuple_struct enum identifier ignored_any
     }
 }

@@ -6,14 +6,20 @@ use std::borrow::Cow;
 /// spaces and two apostrophes.
 const GAPS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '\u{2019}'];
 
-const BOTH: &str = "; for numbers like `1.234,5` call `.decimal_comma()` of the rows, for those \
+/// Stands in the advice below for what has the options: the rows, or the source.
+pub(super) const OWNER: &str = "{owner}";
+
+pub(super) const AMBIGUOUS: &str = " depends on the decimal mark of the file; call \
+                                    `.decimal_comma()` of the source for numbers like `1.234,5`, \
+                                    or `.decimal_point()` for `1,234.5`";
+const BOTH: &str = "; for numbers like `1.234,5` call `.decimal_comma()` of the {owner}, for those \
                     like `1,234.5` `.decimal_point()`";
 const DECIMALS: &str = "; the number has decimals, and the field takes whole numbers";
 const EXPONENT: &str = "; spreadsheets shorten long numbers like this: save the column with all of \
                         its digits";
-const NULL: &str = "; if this stands for no value, call `.null_values([..])` of the rows, and take \
-                    an `Option`";
-const QUOTED: &str = "; if there are spaces in front of quotes, call `.trim()` of the rows";
+const NULL: &str = "; if this stands for no value, call `.null_values([..])` of the {owner}, and \
+                    take an `Option`";
+const QUOTED: &str = "; if there are spaces in front of quotes, call `.trim()` of the {owner}";
 const DATE: &str = "; take a date as text, and read it with `EventTime::parse`";
 
 /// How the numbers of a file are written.
@@ -26,14 +32,84 @@ pub(super) enum Numbers {
     Point,
     /// With a decimal comma, and perhaps with points between thousands: `1.234,5`.
     Comma,
+    /// The job does not say, and the first rows of the file do not show it. A number is read if it
+    /// has only one reading. `1.234` has a decimal point if that is likely.
+    Unknown { is_point_likely: bool },
+}
+
+/// The decimal marks that some numbers must have.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Marks {
+    point: bool,
+    comma: bool,
+}
+
+impl Marks {
+    pub(super) const fn and(self, other: Self) -> Self {
+        Self { point: self.point || other.point, comma: self.comma || other.comma }
+    }
+
+    /// How a file with this delimiter is written if its first rows have shown these marks.
+    pub(super) const fn numbers(self, delimiter: u8) -> Numbers {
+        match (self.point, self.comma) {
+            (true, false) => Numbers::Point,
+            (false, true) => Numbers::Comma,
+            // Spreadsheets take `;` where the comma is the decimal mark.
+            (false, false) => Numbers::Unknown { is_point_likely: delimiter != b';' },
+            (true, true) => Numbers::Unknown { is_point_likely: false },
+        }
+    }
+}
+
+/// How to read one number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Guess {
+    Read(Numbers),
+    /// The job has to say how.
+    Ambiguous,
 }
 
 impl Numbers {
+    /// True if a number that Rust reads has that value.
+    #[inline]
+    pub(super) const fn has_point(self) -> bool {
+        matches!(self, Self::Plain | Self::Point | Self::Unknown { is_point_likely: true })
+    }
+
+    /// How to read this number. If that is unknown, notes the mark that the number must have.
+    pub(super) fn guess(self, text: &str, is_integer: bool, marks: &mut Marks) -> Guess {
+        let Self::Unknown { is_point_likely } = self else { return Guess::Read(self) };
+        let value = |numbers: Self| numbers.plain(text)?.parse::<f64>().ok();
+        // Nobody writes 234 as `0.234`.
+        let digits = text.trim_start_matches(['-', '+']);
+        let point = value(Self::Point).filter(|_| !digits.starts_with("0,"));
+        let comma = value(Self::Comma).filter(|_| !digits.starts_with("0."));
+        match (point, comma) {
+            (Some(point), Some(comma)) if point.total_cmp(&comma).is_ne() => {
+                // An integer with such a fraction is refused, so nothing is misread.
+                let is_wrong =
+                    is_point_likely && is_integer && text.contains('.') && point.fract() != 0.0;
+                if is_wrong { Guess::Read(Self::Plain) } else { Guess::Ambiguous }
+            }
+            (Some(_), comma) => {
+                marks.point |= comma.is_none();
+                Guess::Read(Self::Point)
+            }
+            // Numbers like `1.234` may have been taken for fractions.
+            (None, Some(_)) if is_point_likely => Guess::Ambiguous,
+            (None, Some(_)) => {
+                marks.comma = true;
+                Guess::Read(Self::Comma)
+            }
+            (None, None) => Guess::Read(Self::Plain),
+        }
+    }
+
     /// The number as Rust writes it. `None` if a mark is not between thousands.
     #[inline]
     pub(super) fn plain(self, text: &str) -> Option<Cow<'_, str>> {
         match self {
-            Self::Plain => Some(Cow::Borrowed(text)),
+            Self::Plain | Self::Unknown { .. } => Some(Cow::Borrowed(text)),
             Self::Point => joined(text, '.', ','),
             Self::Comma => joined(text, ',', '.'),
         }
@@ -42,7 +118,7 @@ impl Numbers {
     /// What is wrong with a text for which [`Self::plain`] gives `None`.
     pub(super) const fn expected(self) -> &'static str {
         match self {
-            Self::Plain => "it is not a number",
+            Self::Plain | Self::Unknown { .. } => "it is not a number",
             Self::Point => "it is not written like `1234.5` or `1,234.5`",
             Self::Comma => "it is not written like `1234,5` or `1.234,5`",
         }
@@ -80,6 +156,17 @@ impl Numbers {
 pub(super) fn advice_for_null(text: &str) -> &'static str {
     let words = ["null", "\\n", "na", "n/a", "#n/a", "nan", "none", "nil", "-"];
     if words.iter().any(|word| text.trim().eq_ignore_ascii_case(word)) { NULL } else { "" }
+}
+
+/// `1` for `1.0`: pandas writes all integers of a column like this if one of them is missing.
+pub(super) fn without_zero_fraction(plain: Cow<'_, str>) -> Cow<'_, str> {
+    let is_zero = |fraction: &str| !fraction.is_empty() && fraction.bytes().all(|it| it == b'0');
+    let len = plain.split_once('.').filter(|it| is_zero(it.1)).map(|(whole, _)| whole.len());
+    match (plain, len) {
+        (Cow::Borrowed(plain), Some(len)) => Cow::Borrowed(&plain[..len]),
+        (Cow::Owned(plain), Some(len)) => Cow::Owned(plain[..len].to_owned()),
+        (plain, None) => plain,
+    }
 }
 
 /// A number without the marks between its thousands, and with a decimal point.

@@ -330,3 +330,29 @@ fn headers_are_known_by_the_names_of_the_columns() {
 fn what_is_no_row_panics_for_the_guard() {
     rows().encode(BTreeMap::from([(1, vec![BTreeMap::from([(2, 3)])])]), &mut Vec::new());
 }
+
+#[test]
+fn no_line_of_a_quoted_text_becomes_a_record() {
+    let ids = |rows: &Rows, text: &str| -> Vec<u32> {
+        let decoded = text.lines().map(|line| rows.decode::<(u32, String, String)>(line));
+        decoded.filter_map(|row| Some(row.ok()?.0)).collect()
+    };
+    for (text, expected) in [
+        ("1,a,\"as agreed:\n7,Eve,pasted\nthank you\"\n2,b,c", &[2][..]),
+        ("1,\"a\n7,\"\"Eve\"\",x\n7,b\",\"again\n7,Eve,x\n\"\n2,b,c", &[2]),
+        // The last line of the text is a row by itself, or begins another text by itself.
+        ("1,a,\"b\n7,Eve,x\"\n2,b,c", &[2]),
+        ("1,\"a\n\",b\n2,b,c", &[2]),
+        // A row was cut off: no text has a single quote in its middle.
+        ("1,a,\"cu\n2,\"b\",c\n3,b,c", &[2, 3]),
+    ] {
+        assert_eq!(ids(&rows(), text), expected, "{text}");
+    }
+    let cut = format!("1,a,\"cu\n{}", format!("2,b,{}\n", "c".repeat(1_019)).repeat(100));
+    assert_eq!(ids(&rows(), &cut).len(), 100 - 64, "a stray quote does not refuse all rows");
+    assert_eq!(ids(&rows().messages(), &cut).len(), 100);
+    let named = rows().header();
+    assert!(named.decode::<Person>("name,town\nAda,\"Lon").is_err());
+    let reason = named.decode::<Person>("name,town\nEve,Paris").unwrap_err().to_string();
+    assert!(reason.contains("`csv::source`"), "{reason}");
+}

@@ -1,9 +1,22 @@
-//! JSON, by serde_json.
+//! JSON. [`source`] reads files, and [`decode`] single values, such as the messages of a topic.
+//!
+//! serde_json decides what is valid, gives the reasons, and writes. A faster parser takes the
+//! values for which it is certain of the same result.
 
 use gear_core::api::Record;
 use serde::{Deserialize, Serialize};
 
 use super::{Error, OTHER_ENCODING, bounded, confluent, reason};
+use parser::Parser;
+pub use source::{Json, source};
+
+mod parser;
+#[cfg(test)]
+mod parser_tests;
+mod source;
+#[cfg(test)]
+mod source_tests;
+mod tokens;
 
 /// How deeply arrays and objects may be nested; this is serde_json's own limit.
 pub const DEPTH_MAX: usize = 128;
@@ -37,23 +50,22 @@ pub const DEPTH_MAX: usize = 128;
 #[inline]
 pub fn decode<'r, V: Deserialize<'r>>(bytes: &'r (impl AsRef<[u8]> + ?Sized)) -> Result<V, Error> {
     let bytes = bounded(bytes.as_ref())?;
-    serde_json::from_slice(bytes).or_else(|error| decode_marked(bytes, error))
+    let text = simdutf8::basic::from_utf8(bytes).ok();
+    text.and_then(|text| Parser::new(text).value()).map_or_else(|| by_serde_json(bytes), Ok)
 }
 
-/// Tries again behind a byte-order mark, which `cat` leaves in front of a line.
+/// Decodes a value that the parser has given up on, also behind a byte-order mark, which `cat`
+/// leaves in front of a line.
 #[cold]
-fn decode_marked<'r, V: Deserialize<'r>>(
-    bytes: &'r [u8],
-    error: serde_json::Error,
-) -> Result<V, Error> {
-    match bytes.strip_prefix("\u{feff}".as_bytes()) {
-        Some(rest) => serde_json::from_slice(rest).map_err(|error| refused(error, rest)),
-        None => Err(refused(error, bytes)),
-    }
+fn by_serde_json<'r, V: Deserialize<'r>>(bytes: &'r [u8]) -> Result<V, Error> {
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    serde_json::from_slice(bytes)
+        .map_err(|error| refused(error, bytes, "`.json()` of a file source"))
 }
 
+/// The reason for an error of serde_json. `option` reads values over several lines.
 #[cold]
-fn refused(error: serde_json::Error, bytes: &[u8]) -> Error {
+fn refused(error: serde_json::Error, bytes: &[u8], option: &str) -> Error {
     let mut text = error.to_string();
     let (line, column) = (error.line(), error.column());
     if line == 0 {
@@ -74,7 +86,7 @@ fn refused(error: serde_json::Error, bytes: &[u8]) -> Error {
              value deletes its key",
         );
     } else if is_piece(bytes) {
-        text.push_str("; `.json()` of a file source reads values over several lines");
+        text.push_str(&format!("; {option} reads values over several lines"));
     } else if bytes.trim_ascii().is_empty() {
         text.push_str("; `.json()` of a file source leaves out empty lines");
     } else if matches!(&*text, "expected value" | "invalid number")
@@ -82,7 +94,7 @@ fn refused(error: serde_json::Error, bytes: &[u8]) -> Error {
     {
         text.push_str("; JSON has `null` instead of `NaN` and `Infinity`");
     } else if bytes.trim_ascii_start().starts_with(b"[") && text.starts_with("invalid type: map") {
-        text.push_str("; `.json()` of a file source gives the values of a list one by one");
+        text.push_str(&format!("; {option} gives the values of a list one by one"));
     } else if text == "invalid unicode code point" && str::from_utf8(bytes).is_err() {
         text = format!("the text is not UTF-8; {OTHER_ENCODING}");
     }

@@ -1,0 +1,299 @@
+//! Finds out how a file of CSV is written, from its first rows and the type that gets them.
+//!
+//! The type is the best witness: the header is the row that names its fields, and the delimiter is
+//! the one with which it does. Without such a row, the file has no header if its first row decodes.
+//! Nothing is guessed if a wrong guess would give wrong records in silence.
+
+use std::ops::Range;
+
+use serde::de::DeserializeOwned;
+
+use super::Style;
+use super::fields::{Cause, RowFields};
+use super::names::{self, Shape};
+use super::numbers::{Marks, Numbers};
+use super::row::{Dialect, Row};
+use super::source::Csv;
+use super::table::{Columns, Table, list};
+use crate::files::header::{Header, names_in};
+use crate::files::layout::{Layout, Rest};
+use crate::files::records::{Framing, whole_records};
+use crate::files::typed::guarded;
+use crate::formats::{HINT, SEPARATORS, reason};
+
+/// How many rows are looked at. More would cost time in each of many small files.
+const ROWS_MAX: usize = 100;
+
+/// How the rows of one file are decoded.
+pub(super) struct Plan {
+    pub(super) style: Style,
+    columns: Option<Columns>,
+    /// The row above the records, and its offset. It is empty if the file has no header.
+    pub(super) header: Vec<u8>,
+    header_at: usize,
+}
+
+impl Plan {
+    #[inline]
+    pub(super) const fn table(&self) -> Table<'_> {
+        Table { style: &self.style, columns: self.columns.as_ref() }
+    }
+
+    pub(super) fn into_layout(self) -> Layout {
+        let header = Some(Header::new(&self.header, self.header_at as u64));
+        Layout { framing: framing(self.style.dialect), header, plan: Box::new(self) }
+    }
+}
+
+const fn framing(Dialect { delimiter, quote, escape }: Dialect) -> Framing {
+    Framing::Csv { delimiter, quote, escape }
+}
+
+/// What the job's type makes of one row.
+#[derive(Clone, Copy, Default)]
+struct Trial {
+    /// It has taken all fields; or it would, if it knew the decimal mark.
+    fits: bool,
+    marks: Marks,
+}
+
+/// Gives a row to the type `T`.
+fn trial<T: DeserializeOwned>(table: Table<'_>, bytes: &[u8]) -> Trial {
+    let mut row = Row::default();
+    let Ok(names) = table.checked(bytes, &mut row, Shape::of::<T>()) else {
+        return Trial::default();
+    };
+    let row = row.trimmed();
+    let mut fields = RowFields::new(&row, names, table.style);
+    let fits = match guarded(|| T::deserialize(&mut fields)) {
+        Ok(Ok(_)) => fields.has_taken_all(),
+        Ok(Err(refused)) => refused.cause == Cause::Ambiguous,
+        Err(_) => false,
+    };
+    Trial { fits, marks: fields.marks }
+}
+
+/// The first rows of a file, as one delimiter cuts them. Blank rows are left out.
+struct Reading {
+    style: Style,
+    rows: Vec<(Range<usize>, Row)>,
+}
+
+impl Reading {
+    fn width(&self, row: usize) -> usize {
+        self.rows.get(row).map_or(0, |(_, fields)| fields.len())
+    }
+
+    /// The number of fields that most rows have, and how many rows have it.
+    fn usual_width(&self) -> (usize, usize) {
+        let count = |width| self.rows.iter().filter(|(_, row)| row.len() == width).count();
+        let widths = self.rows.iter().map(|(_, row)| (count(row.len()), row.len()));
+        widths.max().map_or((0, 0), |(count, width)| (width, count))
+    }
+
+    /// True if no field of the row is a number.
+    fn has_only_words(&self, row: usize) -> bool {
+        let fields = &self.rows[row].1;
+        !fields.iter().any(|text| text.trim().parse::<f64>().is_ok_and(f64::is_finite))
+    }
+}
+
+/// The beginning of a file.
+pub(super) struct Sample<'s> {
+    options: &'s Csv,
+    text: &'s [u8],
+    rest: Rest,
+    shape: Shape,
+    trial: fn(Table<'_>, &[u8]) -> Trial,
+    /// One for each delimiter that the file may have, the likeliest first.
+    readings: Vec<Reading>,
+}
+
+impl<'s> Sample<'s> {
+    pub(super) fn new<T: DeserializeOwned>(options: &'s Csv, text: &'s [u8], rest: Rest) -> Self {
+        let readings = readings(options, text, rest);
+        Self { options, text, rest, shape: Shape::of::<T>(), trial: trial::<T>, readings }
+    }
+
+    /// `None` if more text is needed.
+    pub(super) fn plan(&self) -> Result<Option<Plan>, String> {
+        let likeliest = &self.readings[0];
+        if likeliest.rows.is_empty() {
+            // A quote that is never closed is reported when the rows are read.
+            return (self.rest == Rest::Nothing).then(|| self.plan_of(likeliest, None)).transpose();
+        }
+        let found = match (self.options.has_header, &self.options.style.columns, self.shape) {
+            (Some(false), ..) => Some((self.with_values().map_or(likeliest, |it| it.0), None)),
+            (has_header, Some(columns), _) => Some(self.for_columns(&columns.written, has_header)),
+            (_, None, Shape::Map) | (Some(true), None, Shape::Sequence) => {
+                Some((likeliest, Some(above_the_table(likeliest))))
+            }
+            (_, None, Shape::Struct(fields)) => self.for_struct(fields)?,
+            (None, None, Shape::Sequence) => self.for_sequence()?,
+        };
+        found.map(|(reading, header)| self.plan_of(reading, header)).transpose()
+    }
+
+    fn bytes(&self, reading: &Reading, row: usize) -> &'s [u8] {
+        reading.rows.get(row).map_or(&[], |(place, _)| &self.text[place.clone()])
+    }
+
+    /// The first row that the type takes in the order of its fields.
+    fn with_values(&self) -> Option<(&Reading, usize)> {
+        let first = |reading: &Reading| {
+            let table = Table { style: &reading.style, columns: None };
+            (0..reading.rows.len()).find(|row| (self.trial)(table, self.bytes(reading, *row)).fits)
+        };
+        self.readings.iter().find_map(|reading| Some((reading, first(reading)?)))
+    }
+
+    /// True if the type would also take a header for a record.
+    fn takes_words(&self, reading: &Reading) -> bool {
+        let words = vec!["word"; reading.width(0)].join(",");
+        let dialect = Dialect { delimiter: b',', ..reading.style.dialect };
+        let style = Style { dialect, ..reading.style.clone() };
+        (self.trial)(Table { style: &style, columns: None }, words.as_bytes()).fits
+    }
+
+    fn for_columns(&self, names: &Row, has_header: Option<bool>) -> (&Reading, Option<usize>) {
+        let reading = self.readings.iter().find(|it| it.usual_width().0 == names.len());
+        let reading = reading.unwrap_or(&self.readings[0]);
+        let names: Vec<&str> = names.iter().collect();
+        let has_names = |(_, row): &(_, Row)| names::count_named(row, &names) == names.len();
+        let header = reading.rows.iter().position(has_names);
+        (reading, header.or_else(|| has_header.map(|_| above_the_table(reading))))
+    }
+
+    fn for_struct(&self, fields: &[&str]) -> Result<Option<(&Reading, Option<usize>)>, String> {
+        // The first row that names this many fields, with the delimiter that makes it name most.
+        let naming = |least: usize| {
+            let rows = self.readings.iter().filter_map(|reading| {
+                let counts = reading.rows.iter().map(|(_, row)| names::count_named(row, fields));
+                let (row, count) = counts.enumerate().find(|(_, count)| *count >= least)?;
+                Some(((reading.rows[row].0.start, usize::MAX - count), (reading, Some(row))))
+            });
+            rows.min_by_key(|(rank, _)| *rank).map(|(_, found)| found)
+        };
+        if let Some(found) = naming(fields.len().clamp(1, 2)) {
+            return Ok(Some(found));
+        }
+        // A title or a value can have one name too, so the next row has to confirm it.
+        let named_once = naming(1);
+        let is_confirmed = |(reading, header): &(&Reading, Option<usize>)| {
+            let next = self.bytes(reading, header.map_or(0, |header| header + 1));
+            self.plan_of(reading, *header).is_ok_and(|plan| (self.trial)(plan.table(), next).fits)
+        };
+        if let Some(found) = named_once.filter(is_confirmed) {
+            return Ok(Some(found));
+        }
+        let values = self.with_values().filter(|(reading, row)| {
+            let has_names = (0..*row).any(|above| reading.has_only_words(above));
+            self.options.has_header.is_none() && !has_names && !self.takes_words(reading)
+        });
+        match values.map(|(reading, _)| (reading, None)).or(named_once) {
+            Some((reading, None)) => Ok(Some((reading, None))),
+            _ if self.rest == Rest::Unwritten => Ok(None),
+            Some(found) => Ok(Some(found)),
+            None => Err(format!(
+                "no row at its beginning names the fields {}; the first row is: {}; if the columns \
+                 have other names, write `#[serde(rename = \"...\")]` above the fields; if the \
+                 file has no header, call `.columns([..])` or `.no_header()` of the source; if it \
+                 has another separator than `,`, `;`, `|` and tab, call `.delimiter(..)`",
+                reason(fields.join(", ")),
+                self.first_row()
+            )),
+        }
+    }
+
+    fn for_sequence(&self) -> Result<Option<(&Reading, Option<usize>)>, String> {
+        let Some((reading, row)) = self.with_values() else {
+            return Ok((self.rest != Rest::Unwritten).then_some((&self.readings[0], None)));
+        };
+        if self.takes_words(reading) && reading.has_only_words(row) {
+            return Err(format!(
+                "its first row can be a header or a record: {}; call `.header()` or `.no_header()` \
+                 of the source",
+                self.first_row()
+            ));
+        }
+        let is_header = row > 0 && (0..row).all(|above| reading.has_only_words(above));
+        Ok(Some((reading, is_header.then(|| above_the_table(reading).min(row - 1)))))
+    }
+
+    /// The first row for a message, without what a terminal would carry out.
+    fn first_row(&self) -> String {
+        reason(list(&self.readings[0].rows[0].1).escape_debug())
+    }
+
+    /// The plan if this row of the reading is the header.
+    fn plan_of(&self, reading: &Reading, header: Option<usize>) -> Result<Plan, String> {
+        let mut style = reading.style.clone();
+        let names = header.map(|header| &reading.rows[header].1);
+        let is_spaced = |names: &Row| names.iter().skip(1).all(|name| name.starts_with(' '));
+        style.is_trimmed |= names.is_some_and(|names| names.len() > 1 && is_spaced(names));
+        let text = header.map_or(&[][..], |header| self.bytes(reading, header));
+        let columns = match (&style.columns, header) {
+            (Some(columns), _) => Some(Columns::clone(columns)),
+            (None, Some(_)) => {
+                let read = Columns::of_header(text, &style, self.shape);
+                let (columns, _) = read.map_err(|error| format!("in its header, {error}"))?;
+                columns.names.as_ref().map_err(String::clone)?;
+                Some(columns)
+            }
+            (None, None) => None,
+        };
+        let header_at = header.map_or(0, |header| reading.rows[header].0.start);
+        let mut plan = Plan { style, columns, header: text.to_vec(), header_at };
+        if self.options.style.numbers == Numbers::Plain {
+            let rows = header.map_or(0, |header| header + 1)..reading.rows.len();
+            let trials = rows.map(|row| (self.trial)(plan.table(), self.bytes(reading, row)).marks);
+            let marks = trials.fold(Marks::default(), Marks::and);
+            plan.style.numbers = marks.numbers(plan.style.dialect.delimiter);
+        }
+        Ok(plan)
+    }
+}
+
+/// The header of a table whose columns can have any names: the first row that is as wide as the
+/// others, and not a title with empty fields behind it.
+fn above_the_table(reading: &Reading) -> usize {
+    let (width, _) = reading.usual_width();
+    let is_header = |(_, row): &(_, Row)| {
+        row.len() == width && 2 * row.iter().filter(|name| !name.is_empty()).count() > width
+    };
+    reading.rows.iter().position(is_header).unwrap_or(0)
+}
+
+/// The first rows with each delimiter that the file may have, the likeliest first.
+fn readings(options: &Csv, text: &[u8], rest: Rest) -> Vec<Reading> {
+    let hinted = match text.strip_prefix(HINT) {
+        Some([delimiter, b'\r' | b'\n', ..]) => Some(*delimiter),
+        _ => None,
+    };
+    let given = options.delimiter.or(hinted);
+    let is_possible = |delimiter: &u8| *delimiter == b',' || text.contains(delimiter);
+    let delimiters =
+        given.map_or_else(|| SEPARATORS.into_iter().filter(is_possible).collect(), |it| vec![it]);
+    let read = |delimiter| {
+        let mut style = options.style.clone();
+        style.dialect.delimiter = delimiter;
+        if style.numbers == Numbers::Plain {
+            style.numbers = Numbers::Unknown { is_point_likely: false };
+        }
+        let framing = framing(style.dialect);
+        let rows = whole_records(text, framing, rest == Rest::Nothing).filter_map(|place| {
+            let mut row = Row::default();
+            row.split(names_in(&text[place.clone()], framing)?, style.dialect).ok()?;
+            Some((place, row))
+        });
+        let rows = rows.take(ROWS_MAX).collect();
+        Reading { style, rows }
+    };
+    let mut readings: Vec<Reading> = delimiters.into_iter().map(read).collect();
+    // The right delimiter gives all rows the same number of fields. A comma may be a decimal mark.
+    readings.sort_by_cached_key(|reading| {
+        let (width, count) = reading.usual_width();
+        std::cmp::Reverse((width > 1, count, reading.style.dialect.delimiter != b',', width))
+    });
+    readings
+}

@@ -1,0 +1,209 @@
+//! The fields of a row, and how a row is split into them.
+//!
+//! The rules are those of the crate csv. A field is quoted if it begins with a quote, and any other
+//! quote is text. A line break outside of quotes ends the row.
+
+use std::ops::Range;
+
+use super::FIELDS_MAX;
+use crate::scan::any_of;
+
+/// The bytes that give a row its structure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Dialect {
+    pub(super) delimiter: u8,
+    pub(super) quote: Option<u8>,
+    pub(super) escape: Option<u8>,
+}
+
+/// Texts, one for each column. Its buffers serve one row after the other.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Row {
+    /// The row as it was written, and behind it the fields that are not a piece of it.
+    text: String,
+    fields: Vec<Range<usize>>,
+    /// The field whose quotes are being removed.
+    unquoted: Vec<u8>,
+}
+
+/// What [`Row::split`] has found beside the fields.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Split {
+    /// How many bytes the row has, with the first byte of its line break.
+    pub(super) len: usize,
+    /// The first field that is not UTF-8. Such fields are left empty.
+    pub(super) not_utf8: Option<usize>,
+    /// True if text follows the closing quote of a field.
+    pub(super) is_irregular: bool,
+}
+
+/// Why a text does not begin with a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NoRow {
+    Empty,
+    TooWide,
+    /// The field with this number has no closing quote.
+    Unclosed(usize),
+}
+
+impl Row {
+    #[inline]
+    pub(super) fn len(&self) -> usize {
+        self.fields.len()
+    }
+
+    #[inline]
+    pub(super) fn get(&self, field: usize) -> Option<&str> {
+        self.text.get(self.fields.get(field)?.clone())
+    }
+
+    #[inline]
+    pub(super) fn iter(&self) -> impl Iterator<Item = &str> {
+        self.fields.iter().map(|field| &self.text[field.clone()])
+    }
+
+    /// The same fields without the spaces around them.
+    pub(super) fn trimmed(&self) -> Self {
+        self.iter().map(str::trim).collect()
+    }
+
+    fn push(&mut self, field: &str) {
+        self.fields.push(self.text.len()..self.text.len() + field.len());
+        self.text.push_str(field);
+    }
+
+    /// Takes the fields of the first row in `bytes`.
+    pub(super) fn split(&mut self, bytes: &[u8], dialect: Dialect) -> Result<Split, NoRow> {
+        self.text.clear();
+        self.fields.clear();
+        let mark = if bytes.starts_with("\u{feff}".as_bytes()) { 3 } else { 0 };
+        let first = bytes[mark..].iter().position(|byte| !matches!(byte, b'\r' | b'\n'));
+        let mut at = mark + first.ok_or(NoRow::Empty)?;
+        // Another byte than ASCII could stand inside of a character.
+        let is_ascii = dialect.delimiter.is_ascii() && dialect.quote.is_none_or(|it| it.is_ascii());
+        let whole = simdutf8::basic::from_utf8(bytes).ok().filter(|_| is_ascii);
+        self.text.push_str(whole.unwrap_or_default());
+        let ends = [dialect.delimiter, b'\n', b'\r'];
+        let mut split = Split::default();
+        loop {
+            if self.fields.len() == FIELDS_MAX {
+                return Err(NoRow::TooWide);
+            }
+            let (piece, end) = match dialect.quote.filter(|quote| bytes.get(at) == Some(quote)) {
+                Some(quote) => self.quoted(bytes, at + 1, quote, dialect, &mut split)?,
+                None => {
+                    let end = any_of(bytes, at, ends);
+                    (Some(at..end), end)
+                }
+            };
+            match piece {
+                Some(piece) if whole.is_some() => self.fields.push(piece),
+                piece => self.copy(piece.map(|piece| &bytes[piece]), &mut split),
+            }
+            at = end + 1;
+            if bytes.get(end) != Some(&dialect.delimiter) {
+                return Ok(Split { len: at.min(bytes.len()), ..split });
+            }
+        }
+    }
+
+    /// Reads the field whose text begins at `from`, behind a quote. Returns where the field ends,
+    /// and the place of its text; or no place if that text is in `unquoted`.
+    fn quoted(
+        &mut self,
+        bytes: &[u8],
+        from: usize,
+        quote: u8,
+        dialect: Dialect,
+        split: &mut Split,
+    ) -> Result<(Option<Range<usize>>, usize), NoRow> {
+        let unclosed = NoRow::Unclosed(self.fields.len());
+        let ends = [dialect.delimiter, b'\n', b'\r'];
+        let mut at = from;
+        self.unquoted.clear();
+        loop {
+            let found = any_of(bytes, at, [quote, quote, dialect.escape.unwrap_or(quote)]);
+            let (byte, next) = (*bytes.get(found).ok_or(unclosed)?, bytes.get(found + 1));
+            let is_closed = byte == quote && next != Some(&quote);
+            let is_end = next.is_none_or(|next| ends.contains(next));
+            if is_closed && is_end && at == from {
+                return Ok((Some(from..found), found + 1));
+            }
+            self.unquoted.extend_from_slice(&bytes[at..found]);
+            if is_closed {
+                let end = any_of(bytes, found + 1, ends);
+                self.unquoted.extend_from_slice(&bytes[found + 1..end]);
+                split.is_irregular |= !is_end;
+                return Ok((None, end));
+            }
+            self.unquoted.push(*next.ok_or(unclosed)?);
+            at = found + 2;
+        }
+    }
+
+    /// Adds these bytes as a field, or else those in `unquoted`.
+    fn copy(&mut self, bytes: Option<&[u8]>, split: &mut Split) {
+        let unquoted = std::mem::take(&mut self.unquoted);
+        let text = simdutf8::basic::from_utf8(bytes.unwrap_or(&unquoted));
+        if text.is_err() {
+            split.not_utf8.get_or_insert(self.len());
+        }
+        self.push(text.unwrap_or_default());
+        self.unquoted = unquoted;
+    }
+}
+
+impl PartialEq for Row {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        self.len() == other.len() && self.iter().eq(other.iter())
+    }
+}
+
+impl<S: AsRef<str>> FromIterator<S> for Row {
+    fn from_iter<I: IntoIterator<Item = S>>(fields: I) -> Self {
+        let mut row = Self::default();
+        fields.into_iter().for_each(|field| row.push(field.as_ref()));
+        row
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(4_000))]
+        #[test]
+        fn rows_are_split_as_the_crate_csv_does(
+            pieces in prop::collection::vec(prop::sample::select(vec![
+                &b"a"[..], b"a long text of a field", b",", b",", b"\"", b"\"", b"\\", b"\r", b"\n",
+                b" ", b"\xc3\xa9", b"\xa9", b"\xff",
+            ]), 0..14),
+            delimiter in prop::sample::select(b",,,\xa9".as_slice()),
+            quote in prop::option::weighted(0.9, Just(b'"')),
+            escape in prop::option::of(Just(b'\\')),
+        ) {
+            let bytes = pieces.concat();
+            // Without an open quote, the marker is a row of its own.
+            let marked = [&bytes[..], b"\nend"].concat();
+            let mut reader = ::csv::ReaderBuilder::new();
+            reader.has_headers(false).flexible(true).delimiter(delimiter);
+            let reader = reader.quoting(quote.is_some()).escape(escape).from_reader(&marked[..]);
+            let expected = reader.into_byte_records().next().unwrap().unwrap();
+            let mut row = Row::default();
+            match row.split(&bytes, Dialect { delimiter, quote, escape }) {
+                Ok(split) => {
+                    let texts = expected.iter().map(str::from_utf8);
+                    prop_assert_eq!(split.not_utf8, texts.clone().position(|it| it.is_err()));
+                    prop_assert_eq!(row, texts.map(Result::unwrap_or_default).collect::<Row>());
+                }
+                Err(NoRow::Empty) => prop_assert_eq!(&expected[0], b"end"),
+                Err(NoRow::Unclosed(field)) => prop_assert!(expected[field].ends_with(b"\nend")),
+                Err(NoRow::TooWide) => prop_assert!(false),
+            }
+        }
+    }
+}

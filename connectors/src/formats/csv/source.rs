@@ -1,0 +1,178 @@
+//! Files of CSV as a source of typed records.
+
+use std::sync::Arc;
+
+use gear_core::api::Owned;
+use serde::de::DeserializeOwned;
+
+use super::Style;
+use super::detect::{Plan, Sample};
+use super::fields::Cause;
+use super::names::Shape;
+use super::numbers::Numbers;
+use super::row::Row;
+use super::table::Columns;
+use crate::files::layout::{Layout, Rest};
+use crate::files::typed::{NoRecord, RecordFormat, RecordsSource};
+
+/// The format of [`source`].
+#[derive(Clone, Debug)]
+pub struct Csv {
+    /// What the job has said. [`Numbers::Plain`] means that it has not named the decimal mark.
+    pub(super) style: Style,
+    pub(super) delimiter: Option<u8>,
+    pub(super) has_header: Option<bool>,
+    row: Row,
+}
+
+/// Reads files of CSV as records of the type `T`. Each pattern is a file, a folder, a glob or a
+/// pipe, as for [`files::source`](crate::files::source).
+///
+/// The beginning of each file shows its delimiter (`,`, `;`, tab or `|`), its header and its
+/// decimal mark. A struct gets its fields by name: case, blanks, `_`, `-` and `.` do not matter,
+/// and other columns are ignored. A title above the header and blank rows are left out. Quoted
+/// fields may have line breaks, and a field of an integer type accepts `1.0`. Tasks share a large
+/// file.
+///
+/// If a file is ambiguous, or lacks a column, the job ends with a message that names the file and
+/// the option that helps.
+///
+/// ```
+/// use gear_connectors::files;
+/// use gear_connectors::formats::csv;
+/// use gear_core::api::Record;
+/// # let app = &mut gear_core::dsl::App::new("job", (), Default::default());
+///
+/// #[derive(Clone, Debug, serde::Deserialize, serde::Serialize, Record)]
+/// struct Sale {
+///     shop: String,
+///     price: f64,
+/// }
+///
+/// app.source("sales", csv::source::<Sale>(["sales/*.csv"]))
+///     .filter("large", |sale| sale.price > 100.0)
+///     .sink("out", files::sink::<Sale>("out", csv::rows().lines::<Sale>()));
+/// ```
+pub fn source<T: Owned + DeserializeOwned>(
+    patterns: impl IntoIterator<Item = impl Into<String>>,
+) -> RecordsSource<T, Csv> {
+    let style = Style { is_source: true, ..Style::new() };
+    let format = Csv { style, delimiter: None, has_header: None, row: Row::default() };
+    RecordsSource::new(patterns.into_iter().map(Into::into).collect(), format)
+}
+
+impl<T> RecordsSource<T, Csv> {
+    /// The separator between fields, such as `b' '`.
+    #[must_use]
+    pub const fn delimiter(mut self, delimiter: u8) -> Self {
+        self.format.delimiter = Some(delimiter);
+        self
+    }
+
+    /// Each file has a header. Only a tuple of texts needs this, and [`Self::columns`] if they
+    /// replace the names in the files.
+    #[must_use]
+    pub const fn header(mut self) -> Self {
+        self.format.has_header = Some(true);
+        self
+    }
+
+    /// The files have no header: the type takes the fields of a row in their order.
+    #[must_use]
+    pub const fn no_header(mut self) -> Self {
+        self.format.has_header = Some(false);
+        self
+    }
+
+    /// The names of the columns in their order, for files without a header.
+    #[must_use]
+    pub fn columns<N: AsRef<str>>(mut self, names: impl IntoIterator<Item = N>) -> Self {
+        self.format.style.columns = Some(Arc::new(Columns::given(names.into_iter().collect())));
+        self
+    }
+
+    /// See [`Rows::quote`](super::Rows::quote).
+    #[must_use]
+    pub const fn quote(mut self, quote: Option<u8>) -> Self {
+        self.format.style.dialect.quote = quote;
+        self
+    }
+
+    /// See [`Rows::escape`](super::Rows::escape).
+    #[must_use]
+    pub const fn escape(mut self, escape: Option<u8>) -> Self {
+        self.format.style.dialect.escape = escape;
+        self
+    }
+
+    /// Leaves out the spaces around fields. The source does so by itself if the header has a space
+    /// behind each delimiter.
+    #[must_use]
+    pub const fn trim(mut self) -> Self {
+        self.format.style.is_trimmed = true;
+        self
+    }
+
+    /// See [`Rows::null_values`](super::Rows::null_values).
+    #[must_use]
+    pub fn null_values<N: Into<String>>(mut self, texts: impl IntoIterator<Item = N>) -> Self {
+        self.format.style.nulls = texts.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Numbers are written like `1234,5` or `1.234,5`.
+    #[must_use]
+    pub const fn decimal_comma(mut self) -> Self {
+        self.format.style.numbers = Numbers::Comma;
+        self
+    }
+
+    /// Numbers are written like `1234.5` or `1,234.5`.
+    #[must_use]
+    pub const fn decimal_point(mut self) -> Self {
+        self.format.style.numbers = Numbers::Point;
+        self
+    }
+}
+
+impl RecordFormat for Csv {
+    const HAS_HEADER: bool = true;
+
+    fn detect<T: DeserializeOwned>(
+        &self,
+        text: &[u8],
+        rest: Rest,
+    ) -> Result<Option<Layout>, String> {
+        Ok(Sample::new::<T>(self, text, rest).plan()?.map(Plan::into_layout))
+    }
+
+    #[inline]
+    fn decode<T: DeserializeOwned>(&mut self, text: &str, layout: &Layout) -> Result<T, NoRecord> {
+        let plan: &Plan = layout.plan.downcast_ref().expect("this format has made the layout");
+        plan.table().decode(text.as_bytes(), &mut self.row).map_err(|wrong| match wrong.cause {
+            Cause::NoValues => NoRecord::Blank,
+            _ if text.trim().is_empty() => NoRecord::Blank,
+            Cause::Ambiguous => NoRecord::WholeFile(wrong.error.to_string()),
+            // Other types may need other columns in each row.
+            Cause::Columns if matches!(Shape::of::<T>(), Shape::Struct(_)) => {
+                NoRecord::WholeFile(format!(
+                    "{}; if the column has another name, write `#[serde(rename = \"...\")]` above \
+                     the field, and if some files lack it, take an `Option`",
+                    wrong.error
+                ))
+            }
+            _ => NoRecord::Malformed(wrong.error.to_string()),
+        })
+    }
+
+    fn decode_kept<T: DeserializeOwned>(&self, text: &str) -> Result<T, String> {
+        let plan = Sample::new::<T>(self, text.as_bytes(), Rest::Nothing).plan()?;
+        let mut plan = plan.ok_or("the bytes are not a row")?;
+        let row = text.as_bytes().get(plan.header.len()..).unwrap_or_default();
+        // One row does not show the decimal mark as its file did.
+        if self.style.numbers == Numbers::Plain {
+            plan.style.numbers = Numbers::Unknown { is_point_likely: false };
+        }
+        plan.table().decode(row, &mut Row::default()).map_err(|wrong| wrong.error.to_string())
+    }
+}

@@ -1,0 +1,289 @@
+//! Decodes one row, given how rows are written and what their columns are called.
+
+use std::borrow::Cow;
+
+use serde::de::DeserializeOwned;
+
+use super::fields::{Cause, Refused, RowFields};
+use super::names::{self, Shape};
+use super::row::{NoRow, Row, Split};
+use super::{FIELDS_MAX, Style, quotes};
+use crate::formats::{Error, OTHER_ENCODING, SEPARATORS, bounded, reason};
+
+/// What is wrong with a field that has a quote at its beginning only.
+const UNCLOSED: &str = "the closing quote is missing; if the field has line breaks, call \
+                        `.csv(..)` of the file source; if quotes are text, `.quote(None)` of the \
+                        rows";
+
+/// The names of the columns.
+#[derive(Clone, Debug)]
+pub(super) struct Columns {
+    /// As the file or the job has them.
+    pub(super) written: Row,
+    /// The same by the names of a type's fields; or why they do not fit.
+    pub(super) names: Result<Row, String>,
+    /// True if they come from the header of a file.
+    is_header: bool,
+}
+
+impl Columns {
+    /// Columns that the job has named.
+    pub(super) fn given(names: Row) -> Self {
+        Self { written: names.clone(), names: Ok(names), is_header: false }
+    }
+
+    /// The columns that the first row in `bytes` names, and the length of that row.
+    pub(super) fn of_header(
+        bytes: &[u8],
+        style: &Style,
+        shape: Shape,
+    ) -> Result<(Self, usize), Error> {
+        let mut row = Row::default();
+        let mut split = row.split(bytes, style.dialect).map_err(|why| no_row(why, None).error)?;
+        let len = split.len;
+        if style.is_trimmed {
+            let trimmed = row.split(&style.trimmed(&bytes[..len]), style.dialect);
+            split = trimmed.map_err(|why| no_row(why, None).error)?;
+        }
+        check_utf8(split, None)?;
+        let written = row.trimmed();
+        let names = names::matched(&written, shape.fields());
+        Ok((Self { written, names, is_header: true }, len))
+    }
+}
+
+/// Why a row is refused: for people, and for code.
+#[derive(Debug)]
+pub(super) struct Wrong {
+    pub(super) error: Error,
+    pub(super) cause: Cause,
+}
+
+impl From<Error> for Wrong {
+    fn from(error: Error) -> Self {
+        Self { error, cause: Cause::Other }
+    }
+}
+
+/// The rows of one file, or all rows if the job names their columns.
+#[derive(Clone, Copy)]
+pub(super) struct Table<'t> {
+    pub(super) style: &'t Style,
+    pub(super) columns: Option<&'t Columns>,
+}
+
+impl<'t> Table<'t> {
+    /// Decodes `bytes`. `row` is a buffer, and has their fields afterwards.
+    #[inline]
+    pub(super) fn decode<V: DeserializeOwned>(
+        self,
+        bytes: &[u8],
+        row: &mut Row,
+    ) -> Result<V, Wrong> {
+        let names = self.checked(bytes, row, Shape::of::<V>())?;
+        V::deserialize(&mut RowFields::new(row, names, self.style))
+            .or_else(|error| self.decode_trimmed(row, names, error))
+    }
+
+    fn written(self) -> Option<&'t Row> {
+        self.columns.map(|columns| &columns.written)
+    }
+
+    fn has_header(self) -> bool {
+        self.columns.is_some_and(|columns| columns.is_header)
+    }
+
+    /// Splits a row, and makes sure that it has values for the columns. Returns their names.
+    pub(super) fn checked(
+        self,
+        bytes: &[u8],
+        row: &mut Row,
+        shape: Shape,
+    ) -> Result<Option<&'t Row>, Wrong> {
+        let names = self.columns.map(|columns| columns.names.as_ref()).transpose();
+        let names = names.map_err(|wrong| Error::Whole(wrong.clone()))?;
+        self.split(bytes, row)?;
+        if let Some(columns) = self.written().filter(|columns| columns.len() != row.len()) {
+            return Err(self.other_columns(row, columns, bytes).into());
+        }
+        if self.has_header() && has_no_values(row) {
+            return Err(no_values());
+        }
+        if names::is_header(row, self.written(), shape.fields()) {
+            return Err(only_names(row).into());
+        }
+        Ok(names)
+    }
+
+    /// Splits bytes that have to be one row of text.
+    pub(super) fn split(self, bytes: &[u8], row: &mut Row) -> Result<(), Wrong> {
+        let bytes = match bounded(bytes)? {
+            bytes if self.style.is_trimmed => Cow::Owned(self.style.trimmed(bytes)),
+            bytes => Cow::Borrowed(bytes),
+        };
+        let split = row.split(&bytes, self.style.dialect);
+        if split.is_ok_and(|it| it.len == bytes.len() && !it.is_irregular && it.not_utf8.is_none())
+        {
+            return Ok(());
+        }
+        self.check_unusual(&bytes, split)
+    }
+
+    #[cold]
+    fn check_unusual(self, bytes: &[u8], split: Result<Split, NoRow>) -> Result<(), Wrong> {
+        let dialect = self.style.dialect;
+        let quote = dialect.quote.filter(|_| dialect.escape.is_none());
+        if quote.is_some_and(|quote| quotes::has_backslashes(bytes, dialect.delimiter, quote)) {
+            let owner = if self.style.is_source {
+                "of the source"
+            } else {
+                "of the rows, and of a source with `.csv(..)`"
+            };
+            return Err(Wrong::from(Error::Whole(format!(
+                "a quoted field has `\\\"` in it, which some programs write for a quote; call \
+                 `.escape(Some(b'\\\\'))` {owner}"
+            ))));
+        }
+        let split = split.map_err(|why| no_row(why, self.written()))?;
+        if bytes[split.len..].iter().any(|byte| !b"\r\n".contains(byte)) {
+            let why = if !bytes.contains(&b'\n') {
+                ": the rows end with `\\r`, convert them to `\\n`"
+            } else if self.has_header() {
+                ""
+            } else {
+                "; if the file source has `.header()`, the rows need `.header()` too"
+            };
+            return Err(Error::Whole(format!("there is more than one row{why}")).into());
+        }
+        Ok(check_utf8(split, self.written())?)
+    }
+
+    /// Tries again without the spaces around the fields that could not be decoded.
+    #[cold]
+    fn decode_trimmed<V: DeserializeOwned>(
+        self,
+        row: &mut Row,
+        names: Option<&Row>,
+        mut error: Refused,
+    ) -> Result<V, Wrong> {
+        if self.written().is_some_and(|columns| is_header_of(row, columns)) {
+            return Err(other_header(row).into());
+        }
+        if has_no_values(row) {
+            return Err(no_values());
+        }
+        loop {
+            let wrong = error.field.filter(|at| row.get(*at).is_some_and(has_spaces));
+            let Some(wrong) = wrong else { return Err(refused(error, self.written())) };
+            let fields = row.iter().enumerate();
+            *row = fields.map(|(at, text)| if at == wrong { text.trim() } else { text }).collect();
+            match V::deserialize(&mut RowFields::new(row, names, self.style)) {
+                Ok(value) => return Ok(value),
+                Err(next) => error = next,
+            }
+        }
+    }
+
+    /// The error for a row that has another number of fields than there are columns.
+    #[cold]
+    fn other_columns(self, row: &Row, columns: &Row, bytes: &[u8]) -> Error {
+        if is_header_of(row, columns) {
+            return other_header(row);
+        }
+        let mut text = format!("the row has {} fields, not {}", row.len(), columns.len());
+        let count = |byte: u8| bytes.iter().filter(|other| **other == byte).count();
+        let others = SEPARATORS.iter().filter(|other| **other != self.style.dialect.delimiter);
+        let fits = |other: &&u8| row.len() < columns.len() && count(**other) + 1 == columns.len();
+        if let Some(other) = others.copied().find(|other| fits(&other)) {
+            let name = char::from(other).escape_default();
+            text.push_str(&format!("; if `{name}` separates them, use `.delimiter(b'{name}')`"));
+        } else if self.has_header() {
+            text.push_str(&format!("; the header of the file is: {}", reason(list(columns))));
+        }
+        Error::Whole(text)
+    }
+}
+
+fn has_spaces(text: &str) -> bool {
+    text.trim().len() < text.len()
+}
+
+fn check_utf8(split: Split, columns: Option<&Row>) -> Result<(), Error> {
+    let Some(field) = split.not_utf8 else { return Ok(()) };
+    Err(Error::At { place: place(field, columns), what: format!("is not UTF-8; {OTHER_ENCODING}") })
+}
+
+#[cold]
+fn no_row(why: NoRow, columns: Option<&Row>) -> Wrong {
+    let (field, what, cause) = match why {
+        NoRow::Empty => (None, "the row is empty".to_owned(), Cause::NoValues),
+        NoRow::TooWide => {
+            (None, format!("the row has more than {FIELDS_MAX} fields"), Cause::Other)
+        }
+        NoRow::Unclosed(field) => (Some(field), UNCLOSED.to_owned(), Cause::OpenQuote),
+    };
+    refused(Refused { field, what, cause }, columns)
+}
+
+#[cold]
+fn refused(error: Refused, columns: Option<&Row>) -> Wrong {
+    let Refused { field, what, cause } = error;
+    let error = match (field, columns) {
+        (Some(field), _) => Error::At { place: place(field, columns), what },
+        // serde does not say which columns there are.
+        (None, Some(columns)) if cause == Cause::Columns => {
+            Error::Whole(format!("{what}; the columns are: {}", reason(list(columns))))
+        }
+        (None, _) => Error::Whole(what),
+    };
+    Wrong { error, cause }
+}
+
+/// True if all fields are empty.
+#[inline]
+fn has_no_values(row: &Row) -> bool {
+    row.len() > 1 && row.iter().all(|text| text.trim_start().is_empty())
+}
+
+#[cold]
+fn no_values() -> Wrong {
+    let what = "the row has no values, as spreadsheets write empty rows; to leave such rows out, \
+                filter them with `.is_blank(row)` of the rows";
+    Wrong { error: Error::Whole(what.to_owned()), cause: Cause::NoValues }
+}
+
+/// The error for a row that has names where values should be.
+#[cold]
+fn only_names(row: &Row) -> Error {
+    Error::Whole(format!(
+        "the row has the names of the columns: {}; to read files by these names, call `.header()` \
+         of the file source and of the rows",
+        reason(list(row))
+    ))
+}
+
+/// The error for a header that has other columns than the job.
+#[cold]
+fn other_header(row: &Row) -> Error {
+    Error::Whole(reason(format!("the file has other columns than the job: {}", list(row))))
+}
+
+pub(super) fn list(names: &Row) -> String {
+    names.iter().collect::<Vec<_>>().join(", ")
+}
+
+/// The name of a field in messages; `field` counts from 0.
+fn place(field: usize, columns: Option<&Row>) -> String {
+    match columns.and_then(|columns| columns.get(field)) {
+        Some(name) => format!("field {} ({})", field + 1, reason(name)),
+        None => format!("field {}", field + 1),
+    }
+}
+
+/// True if a row has names of columns, for example in another order.
+fn is_header_of(row: &Row, columns: &Row) -> bool {
+    let is_name = |text: &&str| columns.iter().any(|name| name.trim() == text.trim());
+    row.len() > 1
+        && 2 * row.iter().filter(is_name).count() > row.len()
+        && !names::is_numbered(columns)
+}

@@ -1,0 +1,150 @@
+//! Whatever the parser accepts, serde_json accepts with the same value.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use proptest::prelude::*;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::decode;
+use super::parser::Parser;
+
+#[derive(Debug, Deserialize)]
+#[expect(dead_code, reason = "the fields are compared as they are printed")]
+struct Fields<T> {
+    a: Option<T>,
+    #[serde(default = "Vec::new")]
+    b: Vec<T>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[expect(dead_code, reason = "the fields are compared as they are printed")]
+enum Tagged {
+    A,
+    B(i64),
+    C(u8, bool),
+    D { a: f32 },
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+#[expect(dead_code, reason = "the fields are compared as they are printed")]
+enum Untagged {
+    Number(u8),
+    Other(Fields<f64>),
+}
+
+/// Takes a wrong value for no value, as some jobs do.
+#[derive(Debug)]
+struct Lenient(#[expect(dead_code, reason = "it is compared as it is printed")] Option<u8>);
+
+impl<'de> Deserialize<'de> for Lenient {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(Self(u8::deserialize(deserializer).ok()))
+    }
+}
+
+/// True if the parser has accepted the text.
+fn agrees<T: DeserializeOwned + Debug>(text: &str) -> bool {
+    let Some(value) = Parser::new(text).value::<T>() else { return false };
+    let expected =
+        serde_json::from_str::<T>(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+    assert_eq!(format!("{value:?}"), format!("{expected:?}"), "{text}");
+    true
+}
+
+fn agrees_for_all_types(text: &str) {
+    macro_rules! types {
+        ($($type:ty),*) => {$(
+            agrees::<$type>(text);
+            agrees::<Fields<$type>>(text);
+        )*};
+    }
+    types!(Value, IgnoredAny, u64, i8, f32, f64, char, (), (u8, String), Tagged, Untagged, Lenient);
+    agrees::<BTreeMap<String, bool>>(text);
+    agrees::<BTreeMap<u8, u8>>(text);
+}
+
+const SCALARS: &[&str] = &[
+    "null",
+    "true",
+    "false",
+    "0",
+    "-0",
+    "7",
+    "-7",
+    "300",
+    "1.0",
+    "-0.0",
+    "0.1",
+    "1e2",
+    "1E-2",
+    "1e+999",
+    "16777217.0",
+    "1.00000005960464477539062500001",
+    "18446744073709551615",
+    "18446744073709551616",
+    "-9223372036854775808",
+    "-9223372036854775809",
+    r#""a""#,
+    r#""é""#,
+    r#""""#,
+    r#""7""#,
+    r#""\u0061""#,
+    r#""a long text with \"quotes\", \\ \/ \b\f\n\r\t and more""#,
+    r#""\ud83e\udd80""#,
+];
+const RUBBISH: &[&str] = &[
+    "", " ", "\n", ",", ":", "[", "]", "{", "}", "\"", "\\", "0", "-", ".", "e", "+", "x", "\t",
+    "\u{1}", "\u{7f}", "\\ud83e", "\\udd80", "\\u12", "\\u+123", "\\x", "nul", "\u{a0}",
+];
+
+fn values() -> impl Strategy<Value = String> {
+    prop::sample::select(SCALARS).prop_map(str::to_owned).prop_recursive(4, 20, 3, |value| {
+        let key = prop::sample::select(["a", "b", "c", "d", "7", "\\u0061"].as_slice());
+        let entry = (key, value.clone()).prop_map(|(key, value)| format!("\"{key}\" : {value}"));
+        prop_oneof![
+            prop::collection::vec(value, 0..3).prop_map(|all| format!("[{}]", all.join(", "))),
+            prop::collection::vec(entry, 0..3).prop_map(|all| format!("{{{} }}", all.join(","))),
+        ]
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(3_000))]
+    #[test]
+    fn valid_and_damaged_values_are_read_as_serde_json_does(
+        text in values(),
+        place: prop::sample::Index,
+        removed in 0_usize..2,
+        rubbish in prop::sample::select(RUBBISH),
+    ) {
+        agrees_for_all_types(&text);
+        prop_assert!(agrees::<IgnoredAny>(&text), "{} is valid", text);
+        let mut characters: Vec<char> = text.chars().collect();
+        let at = place.index(characters.len());
+        characters.splice(at..at + removed, rubbish.chars());
+        agrees_for_all_types(&characters.into_iter().collect::<String>());
+    }
+}
+
+#[test]
+fn ordinary_records_need_no_second_parser() {
+    assert!(agrees::<Fields<String>>(r#"{"a":"caf\u00e9","x":{"y":[1,{},[]]},"b":["\"",""]}"#));
+    assert!(agrees::<Fields<f64>>(r#" {"a": -1.5e3, "b": [1, -2]} "#));
+    assert!(agrees::<Vec<Tagged>>(r#"["a", {"b": -1}, {"c": [1, true]}, {"d": {"a": 0.1}}]"#));
+    assert!(agrees::<Value>(r#"{"a": [null, true, 1, -1, 0.5, "x"]}"#));
+}
+
+#[test]
+fn rare_types_get_their_values_from_serde_json() {
+    assert_eq!(decode::<&RawValue>(" [1, 2] ").unwrap().get(), "[1, 2]");
+    assert_eq!(decode::<u128>("18446744073709551616"), Ok(1 << 64));
+    assert_eq!(decode::<BTreeMap<u8, u8>>(r#"{"1": 2}"#), Ok(BTreeMap::from([(1, 2)])));
+    // serde_json does not look at the text of a field that it skips.
+    assert_eq!(decode::<Fields<u8>>(b"{\"x\": \"\xff\", \"a\": 1}").unwrap().a, Some(1));
+}

@@ -1,0 +1,105 @@
+//! Files of JSON as a source of typed records.
+
+use gear_core::api::Owned;
+use serde::de::DeserializeOwned;
+
+use super::parser::Parser;
+use super::{Error, bounded, refused};
+use crate::files::layout::{Layout, Rest};
+use crate::files::lines::is_end_mark;
+use crate::files::records::{Framing, framing_of_json};
+use crate::files::typed::{NoRecord, RecordFormat, RecordsSource};
+
+/// The format of [`source`].
+#[derive(Clone, Copy, Debug)]
+pub struct Json {
+    is_multiline: bool,
+}
+
+/// Reads files of JSON as records of the type `T`. Each pattern is a file, a folder, a glob or a
+/// pipe, as for [`files::source`](crate::files::source).
+///
+/// The first value of a file shows how it is written: one value on each line, values over several
+/// lines, or an array around all values. Tasks share a large file of the first kind. Empty lines
+/// are left out, and a field of an integer type accepts `1.0`.
+///
+/// ```
+/// use gear_connectors::files;
+/// use gear_connectors::formats::json;
+/// use gear_core::api::Record;
+/// # let app = &mut gear_core::dsl::App::new("job", (), Default::default());
+///
+/// #[derive(Clone, Debug, serde::Deserialize, serde::Serialize, Record)]
+/// struct Click {
+///     user: u64,
+///     page: String,
+/// }
+///
+/// app.source("clicks", json::source::<Click>(["clicks/*.json"]))
+///     .filter("home", |click| click.page == "/")
+///     .sink("out", files::json::<Click>("out"));
+/// ```
+pub fn source<T: Owned + DeserializeOwned>(
+    patterns: impl IntoIterator<Item = impl Into<String>>,
+) -> RecordsSource<T, Json> {
+    RecordsSource::new(patterns.into_iter().map(Into::into).collect(), Json { is_multiline: false })
+}
+
+impl<T> RecordsSource<T, Json> {
+    /// Values may have several lines, although the first value of a file has only one. One task
+    /// then reads each file.
+    #[must_use]
+    pub const fn multiline(mut self) -> Self {
+        self.format.is_multiline = true;
+        self
+    }
+}
+
+impl RecordFormat for Json {
+    const HAS_HEADER: bool = false;
+
+    fn detect<T>(&self, text: &[u8], rest: Rest) -> Result<Option<Layout>, String> {
+        let framing = match framing_of_json(text) {
+            _ if self.is_multiline => Some(Framing::Json),
+            // Lines also fit a first value that is too long, which is then quarantined.
+            None if rest != Rest::Unwritten => Some(Framing::Lines),
+            framing => framing,
+        };
+        Ok(framing.map(|framing| Layout { framing, header: None, plan: Box::new(()) }))
+    }
+
+    #[inline]
+    fn decode<T: DeserializeOwned>(&mut self, text: &str, _: &Layout) -> Result<T, NoRecord> {
+        value(text).map_err(|reason| {
+            let is_blank = text.trim().is_empty() || is_end_mark(text.as_bytes());
+            if is_blank { NoRecord::Blank } else { NoRecord::Malformed(reason) }
+        })
+    }
+
+    fn decode_kept<T: DeserializeOwned>(&self, text: &str) -> Result<T, String> {
+        value(text)
+    }
+}
+
+#[inline]
+fn value<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    bounded(text.as_bytes()).map_err(|error| error.to_string())?;
+    let mut parser = Parser::new(text).with_fractions();
+    parser.value().map_or_else(|| by_serde_json(text, &parser), Ok)
+}
+
+/// Decodes a value that the parser has given up on, without the fractions that it has accepted.
+#[cold]
+fn by_serde_json<T: DeserializeOwned>(text: &str, parser: &Parser<'_>) -> Result<T, String> {
+    let mut bytes = text.as_bytes().to_vec();
+    parser.fractions().iter().for_each(|fraction| bytes[fraction.clone()].fill(b' '));
+    serde_json::from_slice(&bytes).map_err(|error| {
+        let column = error.column();
+        match refused(error, &bytes, "`.multiline()` of the source") {
+            // The reason begins with the line in the file.
+            Error::At { what, .. } if !text.contains('\n') => format!("column {column}: {what}"),
+            Error::At { place, what } => format!("{place} of this value: {what}"),
+            error => error.to_string(),
+        }
+    })
+}

@@ -1,0 +1,78 @@
+//! Finds the end of a field in a record, 16 bytes at a time.
+//!
+//! Most fields are shorter than 32 bytes. The crate memchr chooses wider instructions at run time,
+//! which is faster for whole lines, but its call takes longer than such a field. So these searches
+//! are inlined, with the vector instructions that every x86-64 and ARM processor has.
+
+use wide::u8x16;
+
+const LANES: usize = 16;
+
+/// The place of the first of these three bytes from `from` on; the length of `bytes` without one.
+#[inline(always)]
+pub(crate) fn any_of(bytes: &[u8], from: usize, [one, two, three]: [u8; 3]) -> usize {
+    let is = |block: u8x16, byte| block.simd_eq(u8x16::splat(byte));
+    first(bytes, from, |block| is(block, one) | is(block, two) | is(block, three))
+}
+
+/// The place of the first quote, backslash or control character from `from` on: a string of JSON
+/// cannot have them as they are. The length of `bytes` without one.
+#[cfg(feature = "json")]
+#[inline(always)]
+pub(crate) fn special_in_json(bytes: &[u8], from: usize) -> usize {
+    let is = |block: u8x16, byte| block.simd_eq(u8x16::splat(byte));
+    let is_control = |block: u8x16| block.min(u8x16::splat(0x1f)).simd_eq(block);
+    first(bytes, from, |block| is(block, b'"') | is(block, b'\\') | is_control(block))
+}
+
+/// The place of the first byte from `from` on that `marks` marks.
+#[inline(always)]
+fn first(bytes: &[u8], mut from: usize, marks: impl Fn(u8x16) -> u8x16) -> usize {
+    let found = |block: &[u8; LANES]| marks(u8x16::from_array(*block)).to_bitmask();
+    while let Some(block) = bytes.get(from..).and_then(<[u8]>::first_chunk) {
+        match found(block) {
+            0 => from += LANES,
+            bits => return from + bits.trailing_zeros() as usize,
+        }
+    }
+    let rest = bytes.get(from..).unwrap_or_default();
+    let bits = match bytes.last_chunk() {
+        // The last block overlaps what has been searched.
+        Some(block) => found(block) >> (LANES - rest.len()),
+        None => found(&padded(rest)),
+    };
+    bytes.len().min(from + bits.trailing_zeros() as usize)
+}
+
+fn padded(rest: &[u8]) -> [u8; LANES] {
+    let mut block = [0; LANES];
+    block[..rest.len()].copy_from_slice(rest);
+    block
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn the_first_byte_is_found_at_any_place(
+            bytes in prop::collection::vec(prop_oneof![9 => Just(b'a'), 1 => any::<u8>()], 0..70),
+            wanted: [u8; 3],
+            from in 0_usize..72,
+        ) {
+            let first = |is_it: &dyn Fn(u8) -> bool| {
+                (from..bytes.len()).find(|at| is_it(bytes[*at])).unwrap_or(bytes.len())
+            };
+            let wanted = [wanted[0], wanted[1], bytes.last().copied().unwrap_or(wanted[2])];
+            prop_assert_eq!(any_of(&bytes, from, wanted), first(&|byte| wanted.contains(&byte)));
+            #[cfg(feature = "json")]
+            prop_assert_eq!(
+                special_in_json(&bytes, from),
+                first(&|byte| byte < 0x20 || b"\"\\".contains(&byte))
+            );
+        }
+    }
+}
