@@ -155,6 +155,9 @@ pub mod pages {
     #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/formats.md")]
     pub struct Formats;
+    #[cfg(feature = "services")]
+    #[doc = include_str!("../../docs/csv.md")]
+    pub struct Csv;
     #[doc = include_str!("../../docs/testing.md")]
     pub struct Testing;
     #[doc = include_str!("../../docs/coming-from.md")]
