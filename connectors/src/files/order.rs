@@ -1,7 +1,7 @@
 //! Which partition a reader fills its buffer from next.
 //!
 //! Without an [`Order`] from the engine, it reads splits one after the other, and followed files in
-//! turn. With one, it can change the file after each chunk, so many files can be half read at once.
+//! turn. With one, it can change the file after each chunk, and thousands can be half read at once.
 //! The order bounds what that costs: the records that are ahead of their time, and the decoders.
 
 use std::collections::BTreeMap;

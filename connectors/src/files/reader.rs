@@ -80,7 +80,7 @@ pub struct FilesReader<L: Line + ?Sized = str, F: Faults = NoFaults> {
     pub(super) order: Option<Order>,
     /// Takes samples until the first record is read.
     pub(super) prober: Option<Box<Prober<L, F>>>,
-    /// True for the reader of a prober: nobody reads its messages, and it may miss records.
+    /// True for the reader of a prober: its messages are dropped, and it may miss records.
     pub(super) takes_samples: bool,
     /// It has failed, and no later try can succeed.
     is_lost: bool,

@@ -40,6 +40,16 @@ pub trait Consumer: Send {
     /// Returns a batch that has been read, so that its memory can be reused.
     fn give_back(&mut self, batch: Batch);
 
+    /// Fetches nothing more of these partitions of the [`Request::Fetch`] with this `round`, and
+    /// goes on with all others where they were. Records that are on their way still come, and none
+    /// is left out. It takes effect after the requests before it.
+    ///
+    /// A consumer that cannot pause does nothing. The source then reads records ahead of their
+    /// event time, and the job keeps more state.
+    fn pause(&mut self, round: u64, numbers: &[u32]) {
+        let _ = (round, numbers);
+    }
+
     /// The id of the cluster. It is known at the latest when offsets are answered. `None` for a
     /// cluster without an id.
     fn cluster_id(&mut self) -> Option<String> {

@@ -22,6 +22,7 @@ use super::errors::{Errors, is_unknown};
 use super::fetched::{Fetched, Fetcher};
 use super::numbers::PartitionNumbers;
 use super::offsets::{ask, explain, look_up};
+use super::pauses::Pauses;
 use crate::kafka::error::KafkaError;
 use crate::kafka::port::{
     Batch, Consumer, Consumers, Event, Fetch, NO_TIMESTAMP, OffsetSpec, Request, TopicPartition,
@@ -92,6 +93,7 @@ impl Consumers for RdConsumers {
             reported: BTreeMap::new(),
             report_at: Instant::now(),
             failed_at: BTreeMap::new(),
+            pauses: Pauses::default(),
             errors: Vec::new(),
             broken: None,
             alone_since: None,
@@ -114,9 +116,15 @@ impl Consumers for RdConsumers {
     }
 }
 
+/// What the task tells the thread.
+enum Command {
+    Ask(Request),
+    Pause { round: u64, numbers: Vec<u32> },
+}
+
 /// The side of a consumer that the task uses.
 struct Handle {
-    requests: Sender<Request>,
+    requests: Sender<Command>,
     events: Receiver<Event>,
     give: Sender<Batch>,
     settings: ClientSettings,
@@ -127,7 +135,11 @@ struct Handle {
 // Sending fails only if the thread has ended, and the next poll reports that.
 impl Consumer for Handle {
     fn ask(&mut self, request: Request) {
-        let _ = self.requests.send(request);
+        let _ = self.requests.send(Command::Ask(request));
+    }
+
+    fn pause(&mut self, round: u64, numbers: &[u32]) {
+        let _ = self.requests.send(Command::Pause { round, numbers: numbers.to_vec() });
     }
 
     fn poll(&mut self) -> Option<Event> {
@@ -171,6 +183,7 @@ struct Reader {
     /// The offset at which the library last gave an error instead of a record, by the partition's
     /// number. It then counts the record at this offset as given, although that comes later.
     failed_at: BTreeMap<u32, u64>,
+    pauses: Pauses,
     /// Errors that the task does not know yet: the code, whether it is fatal, and the text.
     errors: Vec<(Code, bool, String)>,
     /// When a connection to a broker has last failed, and what the library said.
@@ -211,10 +224,16 @@ fn give(
 
 impl Reader {
     /// Reads until the task drops the consumer.
-    fn run(&mut self, requests: &Receiver<Request>, events: &SyncSender<Event>) {
+    fn run(&mut self, requests: &Receiver<Command>, events: &SyncSender<Event>) {
         loop {
             let going_on = match requests.try_recv() {
-                Ok(request) => self.answer(request, events),
+                Ok(Command::Ask(request)) => self.answer(request, events),
+                Ok(Command::Pause { round, numbers }) => {
+                    if round == self.round {
+                        self.pauses.want(numbers);
+                    }
+                    Ok(())
+                }
                 Err(TryRecvError::Empty) => self.read(events),
                 Err(TryRecvError::Disconnected) => Err(TaskGone),
             };
@@ -281,6 +300,7 @@ impl Reader {
         self.reached.clear();
         self.reported.clear();
         self.failed_at.clear();
+        self.pauses = Pauses::default();
         self.errors.clear();
         self.later_ends.lock().unwrap_or_else(PoisonError::into_inner).clear();
         self.batch.clear(round);
@@ -316,7 +336,14 @@ impl Reader {
 
     /// Reads one batch, or less if there are not enough records.
     fn read(&mut self, events: &SyncSender<Event>) -> Result<(), TaskGone> {
-        let Self { fetcher, numbers, batch, failed_at, .. } = self;
+        let Self { fetcher, numbers, batch, failed_at, pauses, .. } = self;
+        if pauses.is_due()
+            && !fetcher.has_error_ahead()
+            && pauses.apply(fetcher.client(), numbers, failed_at).is_err()
+        {
+            // It is not known which partitions are paused, so the task fetches all of them again.
+            return self.give(Event::OutOfRange { round: self.round }, events);
+        }
         let mut failure = None;
         let all = fetcher.take(POLL, |fetched| {
             if let Some((code, said)) = fetched.error() {
@@ -456,8 +483,12 @@ impl Reader {
 
     fn report_reached(&mut self, events: &SyncSender<Event>) -> Result<(), TaskGone> {
         for (number, offset) in std::mem::take(&mut self.reached) {
-            let event = Event::Reached { round: self.round, number, offset };
-            self.give(event, events)?;
+            let given = self.reported.get(&number).copied();
+            let Some(offset) = self.pauses.reached(number, offset, given) else { continue };
+            self.give(Event::Reached { round: self.round, number, offset }, events)?;
+        }
+        if self.pauses.take_stuck() {
+            self.give(Event::OutOfRange { round: self.round }, events)?;
         }
         Ok(())
     }
@@ -567,7 +598,7 @@ fn push(batch: &mut Batch, number: u32, fetched: Fetched<'_>) {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use rdkafka::config::ClientConfig;
     use rdkafka::mocking::MockCluster;
     use rdkafka::producer::{BaseProducer, BaseRecord, DefaultProducerContext, Producer as _};
@@ -576,10 +607,13 @@ mod tests {
     use super::*;
 
     /// The timeout of all waits, on the slowest machine.
-    const PATIENCE: Duration = Duration::from_secs(60);
+    pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
     /// A cluster with a topic that has this many records with this value.
-    fn cluster(records: u64, value: &str) -> MockCluster<'static, DefaultProducerContext> {
+    pub(crate) fn cluster(
+        records: u64,
+        value: &str,
+    ) -> MockCluster<'static, DefaultProducerContext> {
         let cluster = MockCluster::new(1).unwrap();
         cluster.create_topic("t", 1, 1).unwrap();
         let mut config = ClientConfig::new();
@@ -594,12 +628,12 @@ mod tests {
     }
 
     /// A consumer that reads the topic of this cluster.
-    fn consumer(cluster: &MockCluster<'_, DefaultProducerContext>) -> Box<dyn Consumer> {
+    pub(crate) fn consumer(cluster: &MockCluster<'_, DefaultProducerContext>) -> Box<dyn Consumer> {
         let source = crate::kafka::source(cluster.bootstrap_servers(), ["t"]);
         let mut consumer = RdConsumers.consumer(&source.settings().unwrap()).unwrap();
         let partition = TopicPartition { topic: "t".to_owned(), partition: 0 };
         let from = vec![Fetch { number: 0, partition, offset: 0 }];
-        consumer.ask(Request::Fetch { round: 1, from, ends: false });
+        consumer.ask(Request::Fetch { round: 1, from, ends: true });
         consumer
     }
 

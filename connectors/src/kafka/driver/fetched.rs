@@ -115,6 +115,12 @@ impl<C: ConsumerContext + 'static> Fetcher<C> {
         }
     }
 
+    /// True if an error has been taken from the library, and [`Self::take`] has not given it yet.
+    pub(super) fn has_error_ahead(&self) -> bool {
+        let fetched = |message: &*mut _| Fetched { message: *message, lives: PhantomData };
+        self.chunk[self.given..].iter().any(|message| fetched(message).error().is_some())
+    }
+
     /// Takes up to `most` fetched records. Waits until there are as many, at most for `timeout`.
     fn fill(&mut self, timeout: Duration, most: usize) {
         self.clear();

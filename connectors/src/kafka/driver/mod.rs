@@ -9,6 +9,7 @@ mod marks;
 mod numbers;
 mod offsets;
 mod outlet;
+mod pauses;
 mod producer;
 mod topic_settings;
 

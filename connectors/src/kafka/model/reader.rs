@@ -93,6 +93,7 @@ impl Consumers for ModelConsumers {
             ends: false,
             mixes: self.mixes,
             later: None,
+            pause: None,
             topics_seen: 0,
             lost: self.cluster.state().lost,
         }))
@@ -110,6 +111,8 @@ struct ModelConsumer {
     mixes: bool,
     /// An event that came up while a batch was filled; it follows the batch.
     later: Option<Event>,
+    /// The round and the partitions of a pause that has not taken effect yet.
+    pause: Option<(u64, Vec<u32>)>,
     /// How many topics there had been when this client last gave their ids.
     topics_seen: u64,
     /// How often clients had lost all brokers when this one was created.
@@ -119,6 +122,7 @@ struct ModelConsumer {
 struct Reading {
     fetch: Fetch,
     reported: Reported,
+    is_paused: bool,
 }
 
 /// What was last reported for a partition. Each report is sent only once, until the next record.
@@ -154,6 +158,7 @@ impl Consumer for ModelConsumer {
                 return answer;
             }
         }
+        self.pause_late();
         if self.reads.is_empty() {
             return None;
         }
@@ -172,6 +177,10 @@ impl Consumer for ModelConsumer {
 
     fn give_back(&mut self, _: Batch) {}
 
+    fn pause(&mut self, round: u64, numbers: &[u32]) {
+        self.pause = Some((round, numbers.to_vec()));
+    }
+
     fn cluster_id(&mut self) -> Option<String> {
         Some(self.cluster.state().id.clone())
     }
@@ -187,6 +196,15 @@ impl Consumer for ModelConsumer {
 }
 
 impl ModelConsumer {
+    /// Lets a pause take effect, now or after some more records.
+    fn pause_late(&mut self) {
+        let is_due = |_: &mut _| self.asked.is_empty() && self.random.below(2) == 0;
+        let Some((round, numbers)) = self.pause.take_if(is_due) else { return };
+        for reading in self.reads.iter_mut().filter(|_| round == self.round) {
+            reading.is_paused = numbers.contains(&reading.fetch.number);
+        }
+    }
+
     /// The ids of the topics that are read, if one of them may be new. As with a real client, they
     /// come before the first record of such a topic.
     fn topic_ids(&mut self) -> Option<Batch> {
@@ -253,7 +271,7 @@ impl ModelConsumer {
                 (self.round, self.ends, self.topics_seen) = (round, ends, 0);
                 self.reads = from
                     .into_iter()
-                    .map(|fetch| Reading { fetch, reported: Reported::Nothing })
+                    .map(|fetch| Reading { fetch, reported: Reported::Nothing, is_paused: false })
                     .collect();
                 let end = |it: &Reading| {
                     let found = offset(&mut state, OffsetSpec::Latest, &it.fetch.partition, false);
@@ -273,7 +291,9 @@ impl ModelConsumer {
     fn read(&mut self, place: usize, most: usize, state: &mut State) -> Option<Event> {
         let (round, ends, committed) = (self.round, self.ends, self.committed);
         let shown = state.shown();
-        let Reading { fetch, reported } = &mut self.reads[place];
+        let Reading { fetch, reported, is_paused: false } = &mut self.reads[place] else {
+            return None;
+        };
         let log = match state.visible(&fetch.partition.topic, fetch.partition.partition) {
             Ok(log) => log,
             Err(error) => {

@@ -1,6 +1,7 @@
 //! The Kafka source: its settings, the list of partitions, and the reader of a task.
 
 mod decide;
+mod held;
 mod part;
 mod position;
 mod reader;

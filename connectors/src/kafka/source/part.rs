@@ -1,10 +1,12 @@
 //! The partitions of a task, and their state.
 
+use gear_core::message::Partition;
 use gear_core::time::Time;
 
 use super::REPORT_EVERY_MS;
 use super::decide::{Bounds, LastKnown};
-use super::position::{Fingerprint, Position, Progress, Saved};
+use super::position::{Fingerprint, PartitionName, Position, Progress, Saved};
+use crate::faults::{Fault, Faults};
 use crate::kafka::error::KafkaError;
 use crate::kafka::port::{Fetch, FoundOffset, TopicPartition};
 
@@ -72,6 +74,42 @@ impl Part {
             topic_id: None,
             hidden: (0, 0),
         }
+    }
+
+    /// A partition at its saved position.
+    pub(super) fn restored<F: Faults>(partition: &Partition) -> Result<Self, String> {
+        let saved = partition.position.as_deref();
+        let saved = saved.map(|bytes| Saved::decode(&partition.name, bytes)).transpose()?;
+        let (position, cluster, topic_id) = saved.map_or((None, None, None), |saved| {
+            let Saved { position, cluster, topic_id } = saved;
+            (Some(position), cluster, topic_id)
+        });
+        let (of, state) = match (PartitionName::parse(&partition.name)?, position) {
+            (PartitionName::Later { topic, from }, None) => {
+                (TopicPartition { topic, partition: from }, State::Later(from))
+            }
+            (PartitionName::Later { topic, from }, Some(Position::Later(next))) => {
+                let next = if F::has(Fault::FindPartitionsAgain) { from } else { next };
+                (TopicPartition { topic, partition: from }, State::Later(next))
+            }
+            (PartitionName::One(of), None) => (of, State::Asking(LastKnown::Nothing)),
+            (PartitionName::One(of), Some(Position::Earliest)) => {
+                (of, State::Asking(LastKnown::Found))
+            }
+            (PartitionName::One(of), Some(Position::At(progress))) => {
+                (of, State::Asking(LastKnown::Read(progress)))
+            }
+            (PartitionName::Later { .. }, Some(_))
+            | (PartitionName::One(_), Some(Position::Later(_))) => {
+                return Err(format!(
+                    "the saved position in `{}` is not one of such a partition; restore the \
+                     checkpoint store, or start over with --fresh",
+                    partition.name
+                ));
+            }
+        };
+        let part = Self::new(partition.name.clone(), of, state, partition.done);
+        Ok(Self { cluster, topic_id, ..part })
     }
 
     /// Notes where the partition ends.

@@ -11,7 +11,7 @@ use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
 
 use gear_core::api::Record;
-use gear_core::api::source::{Advance, ConnectorFigure, Source, SourceContext};
+use gear_core::api::source::{Advance, ConnectorFigure, ReadOrder, Source, SourceContext};
 use gear_core::flow::push::Meta;
 use gear_core::message::Partition;
 use gear_core::time::{Duration, EventTime, Time};
@@ -22,8 +22,9 @@ use super::decide::{
     Bounds, CannotContinue, Decision, LastKnown, Shorter, chosen, decide, fingerprint, micros,
     start_millis,
 };
+use super::held::{Held, Released};
 use super::part::{Part, State, bounds};
-use super::position::{PartitionName, Position, Progress, Saved, printed};
+use super::position::{Progress, printed};
 use super::shape::Shape;
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::kafka::error::KafkaError;
@@ -57,6 +58,9 @@ pub struct KafkaReader<S: Shape, F: Faults = NoFaults> {
     /// that stands for them.
     growing: BTreeMap<String, usize>,
     batch: Batch,
+    /// True if the batch is one of the consumer, which gets it back.
+    is_lent: bool,
+    held: Held,
     /// The next entry of the batch; the one before it is the current record.
     cursor: usize,
     /// Records of this partition before this offset need no further checks.
@@ -106,6 +110,8 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             parts: Vec::new(),
             growing: BTreeMap::new(),
             batch: Batch::default(),
+            is_lent: false,
+            held: Held::default(),
             cursor: 0,
             plain: NO_PARTITION,
             plain_before: 0,
@@ -125,38 +131,8 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
     }
 
     fn add_partition(&mut self, partition: &Partition) -> Result<(), String> {
-        let saved = partition.position.as_deref();
-        let saved = saved.map(|bytes| Saved::decode(&partition.name, bytes)).transpose()?;
-        let (position, cluster, topic_id) = saved.map_or((None, None, None), |saved| {
-            let Saved { position, cluster, topic_id } = saved;
-            (Some(position), cluster, topic_id)
-        });
-        let number = self.parts.len();
-        let (of, state) = match (PartitionName::parse(&partition.name)?, position) {
-            (PartitionName::Later { topic, from }, None) => {
-                (TopicPartition { topic, partition: from }, State::Later(from))
-            }
-            (PartitionName::Later { topic, from }, Some(Position::Later(next))) => {
-                let next = if F::has(Fault::FindPartitionsAgain) { from } else { next };
-                (TopicPartition { topic, partition: from }, State::Later(next))
-            }
-            (PartitionName::One(of), None) => (of, State::Asking(LastKnown::Nothing)),
-            (PartitionName::One(of), Some(Position::Earliest)) => {
-                (of, State::Asking(LastKnown::Found))
-            }
-            (PartitionName::One(of), Some(Position::At(progress))) => {
-                (of, State::Asking(LastKnown::Read(progress)))
-            }
-            (PartitionName::Later { .. }, Some(_))
-            | (PartitionName::One(_), Some(Position::Later(_))) => {
-                return Err(format!(
-                    "the saved position in `{}` is not one of such a partition; restore the \
-                     checkpoint store, or start over with --fresh",
-                    partition.name
-                ));
-            }
-        };
-        if !partition.done && !self.plan.topics.contains(&of.topic) {
+        let (mut part, number) = (Part::restored::<F>(partition)?, self.parts.len());
+        if !partition.done && !self.plan.topics.contains(&part.partition.topic) {
             return Err(format!(
                 "the job has read `{}` before, but the source does not read its topic any more; \
                  add the topic again, give the source a new name, or start over with --fresh",
@@ -164,26 +140,25 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             ));
         }
         // A source that reads to the end ignores partitions that are added later.
-        let done = partition.done || (self.plan.until_end && matches!(state, State::Later(_)));
-        match state {
+        part.done |= self.plan.until_end && matches!(part.state, State::Later(_));
+        match part.state {
             State::Later(_) => {
                 // This entry never has records, so it must not hold back the watermark.
                 self.pending.push_back(Advance::PartitionEnd(number as u32));
-                if !done {
-                    self.growing.insert(of.topic.clone(), number);
+                if !part.done {
+                    self.growing.insert(part.partition.topic.clone(), number);
                 }
             }
-            _ if done => {}
+            _ if part.done => {}
             _ => {
                 self.question.wanted.insert(number);
             }
         }
-        let state = match state {
+        part.state = match part.state {
             State::Asking(known) if self.skips => State::Asking(known.or_more()),
             state => state,
         };
-        let part = Part::new(partition.name.clone(), of, state, done);
-        self.parts.push(Part { cluster, topic_id, ..part });
+        self.parts.push(part);
         Ok(())
     }
 
@@ -325,7 +300,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
         self.update_progress(NO_PARTITION);
         if !self.batch.entries().is_empty() {
             self.read += self.batch.bytes() as u64;
-            self.return_batch(Batch::default());
+            self.replace_batch(Batch::default(), false);
         }
         if self.parts.iter().all(|part| part.done) {
             self.consumer = None;
@@ -339,16 +314,28 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
         }
         self.ask(cx.now);
         let Some(consumer) = &mut self.consumer else { return Ok(Some(Advance::End)) };
+        if let Some(numbers) = self.held.changed_pauses(self.parts.len()) {
+            consumer.pause(self.round, &numbers);
+        }
+        if let Some(released) = self.held.release() {
+            match released {
+                Released::Records(batch) => self.replace_batch(batch, false),
+                Released::Reached { number, offset } => self.reached(number as usize, offset),
+            }
+            return Ok(None);
+        }
         let Some(event) = consumer.poll() else { return Ok(Some(Advance::Wait(cx.now + POLL))) };
         self.handle(event, cx.now)?;
         Ok(None)
     }
 
-    /// Replaces the batch, and returns the old one to the consumer.
-    fn return_batch(&mut self, next: Batch) {
+    /// Replaces the batch, and returns the old one to the consumer if it has come from there.
+    fn replace_batch(&mut self, next: Batch, is_lent: bool) {
         let batch = std::mem::replace(&mut self.batch, next);
         self.cursor = 0;
-        if let Some(consumer) = &mut self.consumer {
+        if std::mem::replace(&mut self.is_lent, is_lent)
+            && let Some(consumer) = &mut self.consumer
+        {
             consumer.give_back(batch);
         }
     }
@@ -386,14 +373,16 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
                         self.access.works();
                     }
                     self.compare_topic_ids(batch.topic_ids());
-                    self.return_batch(batch);
+                }
+                if batch.round == self.round && !self.held.hold(&batch) {
+                    self.replace_batch(batch, true);
                 } else if let Some(consumer) = &mut self.consumer {
                     consumer.give_back(batch);
                 }
                 Ok(())
             }
             Event::Reached { round, number, offset } => {
-                if round == self.round {
+                if round == self.round && !self.held.hold_reached(number, offset) {
                     self.access.works();
                     self.reached(number as usize, offset);
                     let part = self.parts.get_mut(number as usize);
@@ -560,6 +549,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
     /// Starts to read all partitions whose offset is known.
     fn fetch(&mut self) {
         self.round += 1;
+        self.held.clear();
         self.plain = NO_PARTITION;
         let parts = self.parts.iter().enumerate();
         let from = parts.filter_map(|(number, part)| part.fetch(number as u32)).collect();
@@ -595,6 +585,11 @@ impl<S: Shape, F: Faults> Source for KafkaReader<S, F> {
         }
         self.consumer = Some(self.client(cx.files).map_err(|error| error.to_string())?);
         Ok(())
+    }
+
+    fn set_order(&mut self, order: ReadOrder<'_>) -> bool {
+        self.held.set_order(order);
+        true
     }
 
     #[inline]
@@ -652,7 +647,8 @@ impl<S: Shape, F: Faults> Source for KafkaReader<S, F> {
         let part = self.parts.get(number).filter(is_read);
         // Until the cluster has said where the partition ends, there may be records.
         part.is_some_and(|part| {
-            !matches!(part.state, State::Reading(_)) || self.lag(number, part) != Some(0)
+            let waits = self.held.is_paused(partition) || self.held.has(partition);
+            waits || !matches!(part.state, State::Reading(_)) || self.lag(number, part) != Some(0)
         })
     }
 

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use gear_connectors::kafka::{Start, WhenGone};
 use gear_core::api::SourceConnector as _;
+use gear_core::api::source::ReadOrder;
 use gear_core::effect::IoErrorKind;
 use gear_core::time::EventTime;
 use gear_tests::services::{Lease, lease};
@@ -95,6 +96,39 @@ fn it_ends_behind_aborted_transactions_and_before_open_ones() {
         [(0, vec!["a".into()]), (1, vec!["committed".into()])].into();
     assert_eq!(task.by_partition(), expected);
     open.abort();
+}
+
+#[test]
+fn a_paused_partition_gives_nothing_and_then_each_of_its_records_once() {
+    // Partition 0 has more than a task holds, so the client pauses it and drops what it fetched.
+    const RECORDS: usize = 4_000;
+    let Some(services) = servers() else { return };
+    let topic = fresh_topic(&services, 2, &[]);
+    let writer = Writer::new(&services);
+    let filling = ".".repeat(10_000);
+    for number in 0..RECORDS {
+        writer.queue(&topic, 0, &format!("{number} {filling}"), 1);
+    }
+    writer.send(&topic, 1, "other", 1);
+    // The source has to find the end of the partition behind records that it never gets.
+    Writer::transactional(&services, &topic).in_transaction(&topic, 0, "aborted", false);
+    let mut task = Task::new(source(&services, &topic).until_end());
+    task.set_order(ReadOrder::only(&[1]));
+    task.until(|task| !task.records.is_empty());
+    task.quiet();
+    assert_eq!(task.by_partition(), [(1, vec!["other".into()])].into());
+    task.set_order(ReadOrder::only(&[0]));
+    task.until(|task| task.records.len() > RECORDS / 2);
+    // What the task holds when it stops is not in its positions.
+    task.restart().unwrap();
+    task.set_order(ReadOrder::only(&[]));
+    task.quiet();
+    task.set_order(ReadOrder::first(&[]));
+    task.read_to_end();
+    let given = task.by_partition();
+    let number = |value: &String| value.split(' ').next().unwrap().parse::<usize>().unwrap();
+    assert!(given[&0].iter().map(number).eq(0..RECORDS), "{} records", given[&0].len());
+    assert_eq!(given[&1], ["other"]);
 }
 
 #[test]

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use gear_connectors::kafka::{self, KafkaReader, KafkaSource, Message, Whole};
 use gear_connectors::os::OsFiles;
-use gear_core::api::source::{Advance, Source as _, SourceConnector as _, SourceContext};
+use gear_core::api::source::{
+    Advance, ReadOrder, Source as _, SourceConnector as _, SourceContext,
+};
 use gear_core::message::Partition;
 use gear_core::time::{EventTime, Time, WallTime};
 use gear_tests::process::{Room, Running};
@@ -269,6 +271,11 @@ impl Task {
         self.stop();
         self.source = source;
         self.open().unwrap();
+    }
+
+    /// Says which partitions the task reads, as the engine does when it is short of memory.
+    pub(crate) fn set_order(&mut self, order: ReadOrder<'_>) {
+        assert!(self.reader.set_order(order));
     }
 
     /// True if the task knows from where it will read a partition.

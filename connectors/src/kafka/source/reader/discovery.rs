@@ -25,7 +25,8 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             let Some(id) = ids.get(&part.partition.topic) else { continue };
             let State::Reading(progress) = &part.state else { continue };
             let is_other = part.topic_id.as_ref().is_some_and(|known| known != id);
-            let is_gone = is_other && progress.next > 0 && !part.done;
+            let is_begun = progress.next > 0 || self.held.has(number as u32);
+            let is_gone = is_other && is_begun && !part.done;
             if is_gone && !F::has(Fault::OverlookNewTopic) {
                 part.state = State::Asking(LastKnown::Recreated(progress.clone()));
                 self.question.wanted.insert(number);
