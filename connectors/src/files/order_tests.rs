@@ -231,8 +231,11 @@ proptest! {
         files in prop::collection::vec((0_usize..25, any::<bool>()), 1..5),
         events in prop::collection::vec(event(), 0..25),
         split in 8_u64..100, is_followed: bool, has_header: bool, is_csv: bool, seed: u64,
+        is_hdfs: bool,
     ) {
-        let mut disk = ComesAndGoes(ModelDisk::new(0), SplitMix(seed));
+        let (disk, folder) =
+            if is_hdfs { (ModelDisk::hdfs(0), "hdfs://h:1/in") } else { (ModelDisk::new(0), "in") };
+        let mut disk = ComesAndGoes(disk, SplitMix(seed));
         let mut expected = Vec::new();
         for (file, (count, is_compressed)) in files.into_iter().enumerate() {
             let mut text = if has_header { "file,number\n" } else { "" }.to_owned();
@@ -240,9 +243,9 @@ proptest! {
             expected.extend((0..count).map(|number| (file, number)));
             let is_compressed = is_compressed && !is_followed;
             let content = if is_compressed { gzip(text.as_bytes()) } else { text.into_bytes() };
-            disk.0.put(&format!("in/{}", char::from(b'a' + file as u8)), content);
+            disk.0.put(&format!("{folder}/{}", char::from(b'a' + file as u8)), content);
         }
-        let mut connector = source(["in"]).in_time_order().split_bytes(split);
+        let mut connector = source([folder]).in_time_order().split_bytes(split);
         connector = if is_followed { connector.follow() } else { connector };
         connector = if has_header { connector.header() } else { connector };
         connector = if is_csv { connector.csv(b',') } else { connector };
