@@ -53,7 +53,7 @@ fn explain_shows_the_graph_and_runs_nothing() {
 #[test]
 fn explain_shows_what_the_author_should_check() {
     let explained = Room::new(HOSTILE).run(&["--case", "unread", "--explain"]).ok();
-    explained.says(&["output `branch1` of `some` is not read"]);
+    let explained = explained.says(&["output `branch1` of `some` is not read"]);
     assert!(!explained.err.contains("`late`"), "no record is late yet: {}", explained.err);
 }
 
