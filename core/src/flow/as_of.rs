@@ -287,7 +287,7 @@ where
             if over > reached {
                 self.rows.wake(id, over);
             } else {
-                self.rows.table.remove_id(id);
+                self.rows.remove(id);
             }
             return Ok(true);
         }
@@ -318,7 +318,7 @@ where
             }
         }
         if rest.is_empty() {
-            self.rows.table.remove_id(id);
+            self.rows.remove(id);
         } else {
             self.emitting = Some((id, lefts.len() - rest.len()));
         }

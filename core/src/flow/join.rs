@@ -461,7 +461,7 @@ where
         }
         let over = Self::over(&self.partners, is_right, slice);
         if is_whole && is_due(over) {
-            self.rows.table.remove_id(id);
+            self.rows.remove(id);
             return Ok(true);
         }
         for (id, position) in self.met.drain(..) {

@@ -165,6 +165,12 @@ impl<K: Key, V: State> Rows<K, V> {
         }
     }
 
+    /// Removes a row that is over. If no snapshot has it, its memory is free at once: a backfill
+    /// goes through millions of rows in one epoch.
+    pub(crate) fn remove(&mut self, id: EntryId) {
+        self.table.discard(id);
+    }
+
     /// What waits for the clock, the earliest first.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = (EventTime, EntryId)> {
         self.wakes.iter().copied()

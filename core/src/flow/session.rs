@@ -586,7 +586,7 @@ where
         // could do so is late by itself.
         opens.retain(|open| bounds.end(open) + lateness + gap > clock);
         if opens.is_empty() {
-            self.rows.table.remove_id(id);
+            self.rows.remove(id);
             return Ok(true);
         }
         let due = wake(bounds, &opens, clock);

@@ -193,7 +193,7 @@ where
             out.push(at, &decode::<T>(record));
         }
         if rest.is_empty() {
-            self.rows.table.remove_id(id);
+            self.rows.remove(id);
         } else {
             self.emitting = Some((id, records.len() - rest.len()));
         }

@@ -26,21 +26,19 @@ pub(super) struct Entry<K: Key, V> {
     pub(super) slot: Slot<V>,
 }
 
-/// What an entry holds. The stamp shares a word with the tag.
+/// What an entry holds. The stamp and the flag share a word with the tag.
 #[derive(Debug)]
 pub(super) enum Slot<V> {
     Live {
+        /// No snapshot has the key: the entry was added in the epoch of the stamp.
+        is_new: bool,
         stamp: Stamp,
         value: V,
     },
     /// Removed, but no snapshot has recorded that yet.
-    Dead {
-        stamp: Stamp,
-    },
+    Dead { stamp: Stamp },
     /// Can be used again; its key has no meaning.
-    Free {
-        next: u32,
-    },
+    Free { next: u32 },
 }
 
 /// What a snapshot has of an entry that has changed.
@@ -327,7 +325,7 @@ impl<K: Key, V: State> Group<K, V> {
         let key = K::store(key, &mut self.arena);
         self.bytes += self.arena.allocated() - arena_before;
         let heap = value.heap_bytes();
-        let entry = Entry { key, slot: Slot::Live { stamp, value } };
+        let entry = Entry { key, slot: Slot::Live { is_new: true, stamp, value } };
         let index = if self.free == NONE {
             self.push(entry)
         } else {
@@ -408,7 +406,8 @@ impl<K: Key, V: State> Group<K, V> {
             _ => None,
         };
         match slot {
-            Slot::Live { stamp, value } => {
+            Slot::Live { is_new, stamp, value } => {
+                *is_new = false;
                 value.note_epoch(mem::replace(stamp, open));
             }
             Slot::Dead { stamp } => *stamp = open,
@@ -420,7 +419,7 @@ impl<K: Key, V: State> Group<K, V> {
     /// Puts a value into a removed entry, which has been touched.
     pub(super) fn revive(&mut self, index: u32, value: V, stamp: Stamp) {
         let heap = value.heap_bytes();
-        *self.slot_mut(index) = Slot::Live { stamp, value };
+        *self.slot_mut(index) = Slot::Live { is_new: false, stamp, value };
         self.metas[index as usize / CHUNK].heap += heap;
         self.bytes += heap;
     }
@@ -474,6 +473,18 @@ impl<K: Key, V: State> Group<K, V> {
         self.release(index, K::probe(key, hash));
         self.pack();
         value
+    }
+
+    /// Frees an entry that was added in the epoch `open`, so that no snapshot has its key. False if
+    /// it is an older one, which stays.
+    pub(super) fn free_if_new(&mut self, index: u32, open: Stamp) -> bool {
+        if !matches!(self.slot(index), Slot::Live { is_new: true, stamp, .. } if *stamp == open) {
+            return false;
+        }
+        self.take(index, Slot::Dead { stamp: 0 });
+        self.release(index, self.hash_of(index));
+        self.pack();
+        true
     }
 
     /// Frees removed entries up to the stamp `limit`, which no later snapshot needs as tombstones.

@@ -22,6 +22,7 @@ enum Step {
     Set(u16, u64),
     Update(u16),
     Remove(u16),
+    Discard(u16),
     /// The barrier; true for a snapshot of everything.
     Barrier(bool),
     Write(usize),
@@ -35,7 +36,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         20 => (key.clone(), any::<u64>()).prop_map(|(key, value)| Step::Set(key, value)),
         8 => key.clone().prop_map(Step::Update),
-        16 => key.prop_map(Step::Remove),
+        8 => key.clone().prop_map(Step::Remove),
+        8 => key.prop_map(Step::Discard),
         2 => prop::bool::weighted(0.2).prop_map(Step::Barrier),
         4 => (1..200_usize).prop_map(Step::Write),
         1 => Just(Step::GiveUp),
@@ -168,6 +170,14 @@ impl Run {
                     *value
                 });
                 assert_eq!(found.map(|found| found.1), expected);
+            }
+            Step::Discard(key) => {
+                let key = name(*key);
+                let table = &mut self.task(&key).table;
+                if let Some(id) = table.get(hash(&key), &&*key).map(|found| found.0) {
+                    table.discard(id);
+                }
+                self.content.remove(&key);
             }
             Step::Remove(key) => {
                 let key = name(*key);
@@ -321,6 +331,22 @@ fn entries(table: &mut Table<u64, u64>) -> u64 {
     let object = out.finish();
     let reader = SnapshotReader::open(&object.bytes).expect("it is whole");
     reader.section("s").map_or(0, Section::entries)
+}
+
+#[test]
+fn an_entry_that_no_snapshot_has_leaves_no_tombstone() {
+    let mut table = Table::new(0..1, 1);
+    let old = set(&mut table, 1, 1);
+    table.begin_snapshot(Epoch(1), None);
+    let new = set(&mut table, 2, 2);
+    assert_eq!(entries(&mut table), 1);
+    table.committed(Epoch(1));
+    [old, new].into_iter().for_each(|id| table.discard(id));
+    assert!(table.is_empty());
+    assert_eq!(set(&mut table, 3, 3), new);
+    assert_eq!(table.recount(), table.allocated());
+    table.begin_snapshot(Epoch(2), Some(Epoch(1)));
+    assert_eq!(entries(&mut table), 2, "a key and the tombstone of the old one");
 }
 
 #[test]

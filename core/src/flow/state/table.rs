@@ -15,7 +15,8 @@ use crate::id::Epoch;
 pub(crate) const AHEAD: usize = 32;
 
 /// The place of an entry. It does not change until the entry is removed, so that windows and timers
-/// can keep it. It is used for another entry only after the removal has been committed.
+/// can keep it. It is used for another entry only after the removal has been committed, or at once
+/// if the operator discards the entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EntryId {
     /// The key group. For the pane of a window, it is the number of that window instead.
@@ -319,6 +320,17 @@ impl<K: Key, V: State> Table<K, V> {
     /// Removes an entry and gives its value; none if it was removed before.
     pub fn remove_id(&mut self, id: EntryId) -> Option<V> {
         self.remove_at(self.place(id), id.index)
+    }
+
+    /// Removes an entry for good. One that no snapshot has needs no tombstone, so its place is free
+    /// at once.
+    pub(crate) fn discard(&mut self, id: EntryId) {
+        let (at, open) = (self.place(id), self.open);
+        if self.measured(at, |group| group.free_if_new(id.index, open)) {
+            self.len -= 1;
+        } else {
+            self.remove_at(at, id.index);
+        }
     }
 
     /// Undoes a removal of the open epoch: the entry has this value again, in its place.
