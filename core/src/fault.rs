@@ -134,6 +134,10 @@ pub enum Fault {
     KeepOldInputs,
     /// A new version begins as soon as the one before has been told to stop.
     BeginBeforeEnd,
+    /// A partition does not hold the watermark back before its first record was read.
+    UnreadDoesNotCount,
+    /// Sources wait for a task that has ended.
+    EndedTaskCounts,
 }
 
 impl Fault {
@@ -206,6 +210,8 @@ pub enum Rare {
     DiskPause,
     /// How much memory the channels between the tasks of a process share.
     ChannelMemory,
+    /// From how much state on sources wait for each other.
+    Pressure,
 }
 
 /// Says which bugs are active, and what the engine does where it has a choice. Production uses

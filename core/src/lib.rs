@@ -39,6 +39,7 @@ pub mod link;
 pub mod master;
 pub mod message;
 pub mod metrics;
+pub mod pace;
 mod progress;
 pub mod random;
 pub mod request;

@@ -103,6 +103,45 @@ pub const RECORDS_PER_READER: usize = 64;
 /// Longest time between two watermarks of a busy source, however few records it reads. By default,
 /// epochs are as far apart, and each of them brings a watermark, too.
 pub const WATERMARK_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// A probe wants this many event times from the beginning of a partition. They are enough to notice
+/// shuffled records, and take a few KiB.
+pub(crate) const SAMPLES_FIRST: usize = 32;
+/// And this many from each further place.
+pub(crate) const SAMPLES_FURTHER: usize = 8;
+/// Partitions that a source probes in one turn. Each takes a few small reads.
+pub(crate) const PROBED_PER_TURN: usize = 8;
+/// A source in time order is told this many of its lowest partitions. It needs more than one only
+/// if that has no record ready.
+pub(crate) const READ_FIRST_MAX: usize = 8;
+/// A source that pauses partitions reads at most this many others, besides the idle ones. The list
+/// is made again after each slice.
+pub(crate) const READ_ONLY_MAX: usize = 64;
+/// Sources begin to wait for each other when state that waits for event time takes one of this
+/// number of parts of an executor's budget. Tables double when they grow, and snapshots need room.
+pub(crate) const PRESSURE_PARTS: usize = 4;
+/// They also wait for a partition that has nothing to read when all tasks together hold one of this
+/// number of parts.
+pub(crate) const PRESSURE_HIGH_PARTS: usize = 2;
+/// An executor measures the pressure whenever its tasks have taken one of this number of parts of
+/// its budget from their inputs.
+pub(crate) const PRESSURE_CHECKS: usize = 256;
+/// Under pressure, all sources together may be ahead by one of this number of parts of the budget.
+pub(crate) const ALLOWANCE_PARTS: usize = 16;
+/// What a record takes in a window or a join besides its own bytes: its entry, its place in the
+/// index, and its timer. Without this, a lead of small records would be many times too large.
+pub(crate) const STATE_BYTES_PER_RECORD: u64 = 128;
+/// A source under pressure sends and reports its watermark this often while it reads as much as its
+/// allowance. So the answer is there before the others have to wait for it.
+pub(crate) const LEAD_REPORTS: u64 = 4;
+/// A source remembers at most this many event times of its lead.
+pub(crate) const LEAD_STEPS_MAX: usize = 64;
+/// Under pressure, an executor reports the watermarks of its sources at least this often, if they
+/// have changed.
+pub(crate) const PACE_INTERVAL: Duration = WATERMARK_INTERVAL;
+/// And this often if they have not.
+pub(crate) const PACE_REPEAT: Duration = Duration::from_millis(500);
+/// The user is warned when sources have waited this long for a partition that has nothing to read.
+pub(crate) const STALL_NOTICE_AFTER: Duration = Duration::from_secs(5);
 /// Event time that goes on with the machine's clock moves in such steps, so a window closes at most
 /// this much later. The watermarks of an idle job then cost almost no processor time.
 pub const CLOCK_STEP: Duration = Duration::from_millis(100);

@@ -16,6 +16,7 @@ use crate::control::Address;
 use crate::dag::Edge;
 use crate::id::{AppTerm, Attempt, ChannelId, Epoch, ExecutorId, QuarantineGroup, TaskId, Token};
 use crate::metrics::ProcessFigures;
+use crate::pace::{PaceOrder, PaceReport};
 use crate::request::{IoError, Place, StoreReply};
 use crate::time::{EventTime, WallTime};
 
@@ -300,6 +301,17 @@ pub enum Message {
     Successor {
         /// The app master's term.
         term: AppTerm,
+    },
+    /// Executor to app master: whether its memory is short, and how far its sources are in event
+    /// time. An app master knows this since version 12 of the protocol.
+    Progress(PaceReport),
+    /// App master to executor: how far its sources may be ahead of the others. An executor knows
+    /// this since version 12 of the protocol.
+    Pace {
+        /// The app master's term.
+        term: AppTerm,
+        /// The limits.
+        order: PaceOrder,
     },
     /// Executor to executor: an item of a channel. Between processes it is sent as a frame.
     ///

@@ -378,6 +378,15 @@ pub struct ConnectorFigure {
 pub const SILENT_SINCE: &str = "silent_since_timestamp_seconds";
 /// The metric of a source's task that counts its idle partitions.
 pub const IDLE_PARTITIONS: &str = "idle_partitions";
+/// The metric of a source's task that counts its partitions which wait, because they are ahead in
+/// event time and memory is short. It belongs to the lowest of them. Other tasks do not have it.
+pub const PAUSED_PARTITIONS: &str = "paused_partitions";
+/// The metric of such a task that says since when it waits, in seconds since 1970. It belongs to
+/// what it waits for, in words: `the partition a.log#0-100 of clicks`.
+pub const WAITS_SINCE: &str = "waits_since_timestamp_seconds";
+/// The metric of a source's task with [`TimeOrder::Sorted`] and watermarks that counts the
+/// partitions whose probes were not in the order of their time.
+pub const UNSORTED_PARTITIONS: &str = "unsorted_partitions";
 /// The metric of any task that is idle, because all of its partitions or inputs are. Its value is
 /// 1; other tasks do not have it.
 pub const IDLE: &str = "idle";

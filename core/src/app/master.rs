@@ -14,6 +14,7 @@ use core::marker::PhantomData;
 use super::fleet::{EXECUTORS_WAIT, Fleet, REPLACEMENT_WAIT};
 use super::inherited::Inheritance;
 use super::outcome::{Failure, Outcome};
+use super::pace::Paces;
 use super::plan::{AppPlan, Guarantee, Placement};
 use super::regions::{LastMove, Region, regions};
 use super::replays::Replays;
@@ -56,6 +57,7 @@ pub struct AppMaster<F: Faults = NoFaults> {
     pub(super) replays: Replays,
     pub(super) scaling: Scaling,
     pub(super) inheritance: Inheritance,
+    pub(super) paces: Paces,
     pub(super) started: bool,
     pub(super) stop_asked: bool,
     outcome: Option<Outcome>,
@@ -200,6 +202,7 @@ impl<F: Faults> AppMaster<F> {
             savepoints: Savepoints::default(),
             replays: Replays::new(),
             inheritance: Inheritance::default(),
+            paces: Paces::default(),
             started: false,
             stop_asked: false,
             outcome: None,
@@ -354,6 +357,9 @@ impl<F: Faults> AppMaster<F> {
         if let Message::Inherited { term, knows, tasks } = message {
             return self.on_inherited(from, term, knows, tasks);
         }
+        if let Message::Progress(report) = message {
+            return self.on_progress(now, from, report, out);
+        }
         if run.reports.is_some() && !matches!(message, Message::Report { .. }) {
             return self.amend(from, message);
         }
@@ -414,6 +420,8 @@ impl<F: Faults> AppMaster<F> {
             | Message::PeerLost { .. }
             | Message::Pulses { .. }
             | Message::Figures(_)
+            | Message::Progress(_)
+            | Message::Pace { .. }
             | Message::Item { .. }
             | Message::Credit { .. } => {
                 // These messages are not for an app master. A sender with a defect must not end the

@@ -4,6 +4,7 @@
 //! tasks back and brings them up again. `takeover` finds out which tasks of an earlier app master
 //! still run. `scale` changes the number of tasks while the app runs, and `inherited` goes on with
 //! executors of the version before. `fleet` and `regions` hold the state of executors and regions.
+//! `pace` makes sources wait for each other.
 //! `status` tells how far the app is. `earlier` decides what a run has to do before its app master
 //! starts.
 
@@ -17,6 +18,7 @@ mod job;
 pub mod master;
 mod notices;
 pub mod outcome;
+mod pace;
 mod regions;
 mod replays;
 pub mod reports;

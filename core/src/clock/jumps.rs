@@ -162,6 +162,13 @@ impl Jumps {
         }
     }
 
+    /// As [`Self::on_back_pressure`] for one partition. No time moves beyond `now`.
+    pub(super) fn pass_over(&mut self, partition: usize, now: Time, span: Duration) {
+        let Ahead { stands, alone, .. } = &mut self.partitions[partition];
+        stands.1 = (stands.1 + span).min(now);
+        *alone = alone.map(|since| (since + span).min(now));
+    }
+
     /// The time of the machine, with what its clock may differ; [`EventTime::MAX`] if it is not
     /// set.
     pub(super) const fn clock(&self) -> EventTime {

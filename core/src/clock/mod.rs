@@ -12,5 +12,5 @@ pub mod watermarks;
 
 pub use far::FarRecord;
 pub use inputs::InputClock;
-pub(crate) use watermarks::LAST;
 pub use watermarks::{Emit, PartitionClocks, Strategy, WatermarkGenerator, Watermarks};
+pub(crate) use watermarks::{LAST, Probe};

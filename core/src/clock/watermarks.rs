@@ -1,5 +1,7 @@
 //! How a source derives event time: the state of each partition.
 
+mod history;
+
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -9,6 +11,9 @@ use super::machine::{ArrivalClock, Silence};
 pub use super::strategy::{Custom, Strategy, WatermarkGenerator, Watermarks};
 use crate::limits::IDLE_AGAIN_AFTER;
 use crate::time::{Duration, EventTime, Time, WallTime};
+
+use history::Outlook;
+pub(crate) use history::Probe;
 
 /// The last time that a clock can pass: only the end of the stream is later. An operator that waits
 /// until its clock has passed a record takes later records for records of this time.
@@ -46,6 +51,10 @@ pub struct PartitionClocks {
     /// One for each partition if the strategy is custom; otherwise empty.
     generators: Vec<Custom>,
     activity: Vec<Activity>,
+    /// What the probes of each partition have shown.
+    outlooks: Vec<Outlook>,
+    /// A seeded bug.
+    ignores_unread: bool,
     /// True for those that were idle before a restart, until they have a record.
     were_idle: Vec<bool>,
     /// The source has read everything that came before it was opened.
@@ -93,6 +102,8 @@ impl PartitionClocks {
             maxima: Vec::new(),
             generators: Vec::new(),
             activity: Vec::new(),
+            outlooks: Vec::new(),
+            ignores_unread: false,
             were_idle: Vec::new(),
             is_caught_up: false,
             current: EventTime::MIN,
@@ -110,6 +121,7 @@ impl PartitionClocks {
         self.maxima.push(EventTime::MIN);
         self.jumps.add(now);
         self.activity.push(Activity::Since(now));
+        self.outlooks.push(Outlook::UNKNOWN);
         self.were_idle.push(false);
         if let Strategy::Custom(generator) = &self.watermarks.strategy {
             self.generators.push(generator.clone());
@@ -122,6 +134,7 @@ impl PartitionClocks {
         let place = partition as usize;
         self.silence.forgotten = self.silence.forgotten.max(self.watermark_of(partition));
         self.maxima[place] = EventTime::MIN;
+        self.outlooks[place] = Outlook::UNKNOWN;
         self.jumps.restart(place, now);
         self.activity[place] = Activity::Since(now);
         self.were_idle[place] = false;
@@ -527,17 +540,20 @@ impl PartitionClocks {
         (0..)
             .zip(&self.activity)
             .filter(|(_, activity)| matches!(activity, Activity::Since(_)))
+            .filter(|(it, _)| !self.ignores_unread || self.maxima[*it as usize] > EventTime::MIN)
             .map(|(partition, _)| (partition, self.watermark_of(partition)))
     }
 
     fn watermark_of(&self, partition: u32) -> EventTime {
         let maximum = self.maxima[partition as usize];
-        match &self.watermarks.strategy {
+        let Outlook::From(least) = self.outlooks[partition as usize] else { return EventTime::MIN };
+        let read = match &self.watermarks.strategy {
             Strategy::None => EventTime::MIN,
             Strategy::Monotonic => maximum,
             Strategy::Bounded(lateness) => maximum - *lateness,
             Strategy::Custom(_) => self.generators[partition as usize].0.watermark(),
-        }
+        };
+        read.max(least)
     }
 }
 

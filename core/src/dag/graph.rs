@@ -140,6 +140,16 @@ pub(crate) fn add_connected(edges: &[Edge], found: &mut BTreeSet<ProcessorId>) {
     }
 }
 
+/// The processors whose records can reach a processor.
+pub(crate) fn upstream(edges: &[Edge], processor: ProcessorId) -> BTreeSet<ProcessorId> {
+    let (mut found, mut next) = (BTreeSet::new(), Vec::from([processor]));
+    while let Some(processor) = next.pop() {
+        let readable = edges.iter().filter(|edge| edge.to == processor).map(|edge| edge.from);
+        next.extend(readable.filter(|from| found.insert(*from)));
+    }
+    found
+}
+
 /// How a stream chooses the task that gets a record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Partitioner {

@@ -183,9 +183,10 @@ where
     }
 }
 
-stage! {
+chain! {
     /// A chain, then a filter.
-    Filtered<> => Filter
+    Filtered<C, F> { before: C, name: Arc<str>, f: F, only_inspects: bool }
+    types (C, F)
 }
 
 impl<C, F> Flow for Filtered<C, F>
@@ -197,7 +198,8 @@ where
 
     fn build<P: Push<C::Out> + 'static>(&self, task: &TaskInfo, next: P) -> Box<dyn Logic> {
         let (name, f) = (Arc::clone(&self.name), self.f.clone());
-        self.before.build(task, Filter { name, f, next, types: PhantomData })
+        let only_inspects = self.only_inspects;
+        self.before.build(task, Filter { only_inspects, name, f, next, types: PhantomData })
     }
 }
 

@@ -161,7 +161,13 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
                 emit(0, at, encoded::<T>(&view));
             }
         });
-        self.then(name, op, |before, name| Filtered { before, name, f, types: PhantomData })
+        self.then(name, op, |before, name| Filtered {
+            before,
+            name,
+            f,
+            only_inspects: false,
+            types: PhantomData,
+        })
     }
 
     /// Emits one record or none for each record.
@@ -226,6 +232,7 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
                 f(view);
                 true
             },
+            only_inspects: true,
             types: PhantomData,
         })
     }

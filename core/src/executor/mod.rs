@@ -7,6 +7,7 @@ mod endless;
 mod ends;
 mod inherited;
 mod prepared;
+mod pressure;
 mod scaled;
 mod states;
 mod turns;
@@ -39,6 +40,7 @@ pub use watch::{SlowTurn, TurnWatch};
 use ends::Ends;
 use inherited::{Heritage, Shape};
 use prepared::Prepared;
+use pressure::Pacing;
 use scaled::Parallelism;
 use wiring::{inputs, parts};
 
@@ -143,7 +145,10 @@ pub struct Executor<F: Faults = NoFaults> {
     stopped: bool,
     /// The bytes that all tasks together can hold; 0 for no limit.
     memory: usize,
+    /// It stops if they hold more.
+    enforces_memory: bool,
     rounds: u32,
+    pacing: Pacing,
 }
 
 /// The result of a round over the tasks.
@@ -185,8 +190,18 @@ impl<F: Faults> Executor<F> {
             early: Vec::new(),
             stopped: false,
             memory,
+            enforces_memory: true,
             rounds: 0,
+            pacing: Pacing::new(memory),
         }
+    }
+
+    /// The budget sizes the channels and makes sources wait, but to exceed it stops nothing. For a
+    /// simulator, whose budgets are smaller than the buffers of the tasks.
+    #[must_use]
+    pub const fn with_soft_budget(mut self) -> Self {
+        self.enforces_memory = false;
+        self
     }
 
     /// Gives it state that was read before its first deployment.
@@ -325,6 +340,7 @@ impl<F: Faults> Executor<F> {
             }
             Message::TakeOver { term } => {
                 self.tasks.iter_mut().for_each(|there| there.task.forget_replays());
+                self.pacing.report_again();
                 self.tell_heritage(term, fx);
                 let tasks = self.tasks.iter().filter(|_| !self.pauses());
                 let tasks = tasks.map(|there| there.task.report(there.term)).collect();
@@ -334,6 +350,7 @@ impl<F: Faults> Executor<F> {
             Message::Successor { .. } => {
                 self.tasks.iter_mut().for_each(|there| there.task.expect_successor(world.now));
             }
+            Message::Pace { order, .. } => self.follow_pace(order),
             Message::Shutdown { .. } => self.stopped = true,
             Message::Item { channel, attempt, item } => self.item(channel, attempt, item, fx),
             Message::Credit { channel, attempt, bytes, buffer } => {
@@ -454,6 +471,7 @@ impl<F: Faults> Executor<F> {
         });
         self.connect();
         self.set_windows(deployment.addresses.is_empty());
+        self.restart_pace();
         for (attempt, channel, item) in core::mem::take(&mut self.early) {
             self.item(channel, attempt, item, fx);
         }
@@ -495,10 +513,13 @@ impl<F: Faults> Executor<F> {
         self.placement.get(&task).expect("every task of a region is placed").0
     }
 
-    /// Checks the memory in use from time to time. For a driver that gives the turns itself.
+    /// Checks the memory in use from time to time, and reports if it is short. For a driver that
+    /// gives the turns itself.
     pub fn end_round(&mut self, fx: &mut Vec<Effect>) {
         self.rounds = self.rounds.wrapping_add(1);
-        if self.rounds.is_multiple_of(MEMORY_ROUNDS) {
+        let checks = self.rounds.is_multiple_of(MEMORY_ROUNDS);
+        self.keep_pace(checks, fx);
+        if checks {
             self.check_memory(fx);
         }
     }
@@ -520,7 +541,7 @@ impl<F: Faults> Executor<F> {
     }
 
     fn check_memory(&mut self, fx: &mut Vec<Effect>) {
-        if self.memory == 0 || self.stopped {
+        if self.memory == 0 || !self.enforces_memory || self.stopped {
             return;
         }
         let held: Vec<usize> = self.tasks.iter_mut().map(|there| there.task.allocated()).collect();
@@ -529,12 +550,13 @@ impl<F: Faults> Executor<F> {
             return;
         }
         let largest = (0..held.len()).max_by_key(|place| held[*place]).unwrap_or(0);
+        let advice = self.advice_on_order();
         let info = self.tasks[largest].task.info();
         let reason = format!(
             "the memory budget of this executor, {} MiB, is used up: {} holds {} MiB; give the job \
              more with --memory, and start it again: it continues with its state. On a cluster, \
              `gear-node submit --continue` does this, and `gear-node scale` spreads the state over \
-             more executors and tasks",
+             more executors and tasks{advice}",
             self.memory >> 20,
             info.uid,
             held[largest] >> 20,
@@ -566,6 +588,7 @@ fn term_of(message: &Message) -> Option<AppTerm> {
         | Message::Replay { term, .. }
         | Message::ReplayGroup { term, .. }
         | Message::Successor { term }
+        | Message::Pace { term, .. }
         | Message::TakeOver { term }
         | Message::Shutdown { term } => Some(*term),
         Message::Ready { .. }
@@ -580,6 +603,7 @@ fn term_of(message: &Message) -> Option<AppTerm> {
         | Message::PeerLost { .. }
         | Message::Pulses { .. }
         | Message::Figures(_)
+        | Message::Progress(_)
         | Message::Credit { .. }
         | Message::Item { .. } => None,
     }

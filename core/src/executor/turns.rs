@@ -74,6 +74,7 @@ impl<F: Faults> Executor<F> {
     /// The batches of such a task are small, and hundreds of other tasks have their turns between
     /// two of its own. So it goes on while its state and its buffers are in the processor's cache.
     pub fn turn(&mut self, place: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
+        self.pacing.now = world.now;
         let steps = self.tasks[place].task.most_channels().div_ceil(CHANNELS_PER_STEP);
         if steps <= 1 {
             return self.step(place, world, fx).turn;

@@ -348,6 +348,10 @@ where
     type Side = ();
     type Saved = Table<K, A::Value>;
 
+    fn waits_for_clock(&self) -> bool {
+        false
+    }
+
     fn saved(&self) -> &Self::Saved {
         &self.table
     }
@@ -450,6 +454,10 @@ impl<T: Record, K: Key, KF: KeyFn<T, K>> Step for Firsts<T, K, KF> {
     type Out = T;
     type Side = ();
     type Saved = Table<K, bool>;
+
+    fn waits_for_clock(&self) -> bool {
+        false
+    }
 
     fn saved(&self) -> &Self::Saved {
         &self.table

@@ -13,6 +13,7 @@ use crate::flow::outputs::Outputs;
 use crate::flow::push::{Guard, Quarantined, ReplayOutcome, guarded, view_of};
 use crate::flow::state::{SnapshotReader, SnapshotWriter};
 use crate::id::{Attempt, Epoch, TaskId, Token};
+use crate::pace::{Limit, Standing};
 use crate::request::IoError;
 use crate::time::{EventTime, Time, WallTime};
 
@@ -176,6 +177,33 @@ pub trait Logic: Send {
     fn poll(&mut self, cx: &mut Cx<'_>) -> Result<Polled, String> {
         let _ = cx;
         Err("only a source is polled".into())
+    }
+
+    /// Lets a source find out where its partitions begin in event time. Called before the first
+    /// [`Self::poll`] until it returns none.
+    fn probe(&mut self, guard: &mut dyn Guard, cx: &mut Cx<'_>) -> Option<Polled> {
+        let _ = (guard, cx);
+        None
+    }
+
+    /// How far a source may be ahead of the others from now on; none if it reads freely.
+    fn set_limit(&mut self, limit: Option<Limit>) {
+        let _ = limit;
+    }
+
+    /// How far a source is in event time.
+    fn standing(&mut self) -> Standing {
+        Standing::default()
+    }
+
+    /// True, once, if other sources may wait for what [`Self::standing`] says now.
+    fn take_news(&mut self) -> bool {
+        false
+    }
+
+    /// True if its state gets smaller when event time advances.
+    fn waits_for_clock(&self) -> bool {
+        false
     }
 
     /// True if a source may have more to read as soon as an epoch has committed.
@@ -362,6 +390,8 @@ pub struct Assignment {
     pub follows_any_jump: bool,
     /// A seeded bug of a source: it begins without the event times that it had reached.
     pub forgets_event_time: bool,
+    /// A seeded bug of a source: a partition holds nothing back before its first record.
+    pub ignores_unread: bool,
     /// A seeded bug of an operator that asks a service: it does not ask again.
     pub forgets_questions: bool,
     /// A seeded bug that spoils what the operator has restored: one of [`Fault::OF_RESTORED`].

@@ -78,6 +78,10 @@ impl<R: Operator> Step for OperatorStep<R> {
     type Side = ();
     type Saved = Self;
 
+    fn waits_for_clock(&self) -> bool {
+        false
+    }
+
     fn saved(&self) -> &Self {
         self
     }

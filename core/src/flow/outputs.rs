@@ -1,5 +1,6 @@
 //! The outputs of a task: lanes that gather records, channels with credit, and items to send.
 
+mod emitted;
 mod rewired;
 #[cfg(test)]
 mod tests;

@@ -174,6 +174,10 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> Step for ProcessStep<R, KF> {
     type Side = R::Side;
     type Saved = Self;
 
+    fn waits_for_clock(&self) -> bool {
+        self.tables.next_due(EventTime::MAX, WallTime(i64::MIN)).is_some()
+    }
+
     fn saved(&self) -> &Self {
         self
     }

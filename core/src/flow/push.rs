@@ -23,6 +23,13 @@ pub trait Push<T: Record>: Send {
     /// without guards.
     fn push_guarded(&mut self, meta: Meta, view: T::View<'_>, guard: &mut dyn Guard);
 
+    /// Takes a sample record, and gives `times` the event time of each record that would reach the
+    /// watermarks of this chain. Nothing is emitted, counted or quarantined. Each stage that can
+    /// come before the watermarks passes its results on to this method of the next one.
+    fn probe(&mut self, meta: Meta, view: T::View<'_>, times: &mut dyn FnMut(EventTime)) {
+        let _ = (meta, view, times);
+    }
+
     /// Gives a record from the quarantine to its operator, if that is this one or behind it.
     fn enter(&mut self, entry: &Quarantined, guard: &mut dyn Guard) -> ReplayOutcome;
 

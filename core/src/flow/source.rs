@@ -1,7 +1,12 @@
 //! The logic of a source's task: one loop reads each record and runs it through the chain.
 
+mod lead;
+mod pacer;
 mod places;
 mod positions;
+mod probes;
+mod ranking;
+mod standing;
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -9,8 +14,7 @@ use alloc::vec::Vec;
 
 use crate::api::record::{Meta, type_name};
 use crate::api::source::{
-    Advance, ConnectorFigure, IDLE_PARTITIONS, Partition, SILENT_SINCE, Source, SourceConnector,
-    SourceContext,
+    Advance, ConnectorFigure, Partition, Source, SourceConnector, SourceContext,
 };
 use crate::clock::Emit;
 use crate::flow::at_most_once::{ReadClaims, put_claim, take_claim};
@@ -19,15 +23,18 @@ use crate::flow::outputs::Outputs;
 use crate::flow::push::{Guard, Push, Quarantined, REPLAYED, ReplayOutcome};
 use crate::id::Epoch;
 use crate::limits::{
-    RECORDS_PER_READER, RECORDS_PER_SLICE, SLICES_PER_TURN, WATERMARK_INTERVAL,
+    PACE_REPEAT, RECORDS_PER_READER, RECORDS_PER_SLICE, SLICES_PER_TURN, WATERMARK_INTERVAL,
     WATERMARK_INTERVAL_MAX, WATERMARK_READERS_MAX,
 };
+use crate::pace::{Limit, Standing};
 use crate::time::{Duration, EventTime, Time, WallTime};
 
+use pacer::{Pacer, Patience};
 use places::Places;
 pub(crate) use positions::change_as_given;
 use positions::{Times, put_times, take_times};
 pub use positions::{as_given, claim_of};
+use probes::Probes;
 
 /// A source and the chain behind it.
 pub(crate) struct SourceLogic<S, P> {
@@ -54,16 +61,21 @@ pub(crate) struct SourceLogic<S, P> {
     rewinds: bool,
     /// What it may read, if the job runs at most once.
     claims: Option<ReadClaims>,
+    probes: Probes,
+    /// The partitions whose probes were not in the order of their time.
+    unsorted: Vec<u32>,
+    pacer: Pacer,
 }
 
 /// A pause between two turns of a busy source counts as back-pressure if it is longer than this.
 const BACK_PRESSURE_MIN: Duration = Duration::from_millis(10);
 
 impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
-    pub(crate) fn new<C>(name: Arc<str>, connector: &C, next: P) -> Self
+    pub(crate) fn new<C>(name: Arc<str>, connector: &C, mut next: P) -> Self
     where
         C: SourceConnector<Source = S>,
     {
+        let follows_records = next.clocks().is_some_and(|clocks| clocks.follows_records());
         Self {
             name,
             source: connector.source(),
@@ -80,6 +92,9 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             discovers: connector.discovers(),
             rewinds: connector.rewinds(),
             claims: None,
+            probes: Probes::default(),
+            unsorted: Vec::new(),
+            pacer: Pacer::new(connector.time_order(), follows_records),
         }
     }
 
@@ -108,6 +123,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             if meta.partition != partition {
                 partition = meta.partition;
                 self.places.enter(partition, self.records - 1);
+                self.pacer.touch(partition);
                 self.next.outputs().stir();
                 if let Some(clocks) = self.next.clocks() {
                     clocks.on_batch(partition, now);
@@ -159,6 +175,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                         }
                     }
                 }
+                self.pacer.touch(number as u32);
                 self.next.outputs().name_partition(number, name);
                 Ok(None)
             }
@@ -166,6 +183,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                 if let Some(clocks) = self.next.clocks() {
                     clocks.done(partition);
                 }
+                self.pacer.touch(partition);
                 Ok(None)
             }
             Advance::Malformed { partition, position, bytes, reason } => {
@@ -199,29 +217,14 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             if !self.next.outputs().has_room() {
                 return Ok(Polled::More);
             }
+            if self.pacer.is_active() && !self.keep_pace(cx.now) {
+                // Its partitions are not silent meanwhile. A new limit wakes the task.
+                self.busy = Some((cx.now, Duration::ZERO));
+                return Ok(Polled::Wait(cx.now + PACE_REPEAT));
+            }
             match self.slice(cx)? {
                 None => {}
-                Some(Polled::Wait(until)) => {
-                    let is_busy = until <= cx.now || self.waits_for_epoch();
-                    if is_busy {
-                        // It can be busy for long in many short turns, so each pause counts.
-                        self.busy = Some((cx.now, Duration::ZERO));
-                    }
-                    if let Some(clocks) = self.next.clocks() {
-                        if is_busy {
-                            clocks.on_busy();
-                        } else if self.source.is_caught_up() {
-                            clocks.on_caught_up();
-                        }
-                        clocks.settle(cx.now, !is_busy);
-                    }
-                    self.watermark(cx.now, true);
-                    let Some(clocks) = self.next.clocks() else { return Ok(Polled::Wait(until)) };
-                    let (step, settle) = (clocks.next_step(cx.now), clocks.next_settle(cx.now));
-                    let due = [clocks.next_idle(), settle, step].into_iter().flatten();
-                    let due = due.fold(until, Time::min);
-                    return Ok(Polled::Wait(due));
-                }
+                Some(Polled::Wait(until)) => return Ok(self.rest(until, cx.now)),
                 Some(polled) => return Ok(polled),
             }
             // A full batch is sent at once: its reader processes it while the next one fills.
@@ -230,8 +233,71 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                 break;
             }
         }
+        self.pacer.end_turn(false);
         self.watermark(cx.now, false);
         Ok(Polled::More)
+    }
+
+    /// Tells the source which partitions to read in the next slice. False if it has to wait.
+    #[inline(never)]
+    fn keep_pace(&mut self, now: Time) -> bool {
+        let is_due = self.note_slice();
+        let reads = self.pacer.decide(now, |order| self.source.set_order(order));
+        // The others must know how far a task is that waits for them.
+        if is_due || !reads {
+            if let Some(clocks) = self.next.clocks() {
+                clocks.on_busy();
+            }
+            let before = self.next.outputs().clock();
+            self.watermark(now, true);
+            self.pacer.has_news |= self.next.outputs().clock() != before;
+        }
+        reads
+    }
+
+    /// Tells the pacer what the last slice has read. True if a watermark is due because of that.
+    fn note_slice(&mut self) -> bool {
+        let sent = if self.pacer.is_limited() { self.next.outputs().emitted() } else { 0 };
+        self.next.clocks().is_some_and(|clocks| self.pacer.note(clocks, sent))
+    }
+
+    /// The source has no record now, and wants to be asked again at `until`.
+    fn rest(&mut self, until: Time, now: Time) -> Polled {
+        let is_busy = until <= now || self.waits_for_epoch();
+        if is_busy {
+            // It can be busy for long in many short turns, so each pause counts.
+            self.busy = Some((now, Duration::ZERO));
+        }
+        self.note_slice();
+        let reads_others = self.pacer.end_turn(!is_busy);
+        let Some(clocks) = self.next.clocks() else {
+            self.watermark(now, true);
+            return Polled::Wait(until);
+        };
+        let has_read_all = !is_busy && self.pacer.waits_since().is_none();
+        if is_busy {
+            clocks.on_busy();
+        } else if self.source.is_caught_up() {
+            if has_read_all {
+                clocks.on_caught_up();
+            }
+            if self.discovers && !self.unsorted.is_empty() {
+                clocks
+                    .release_unsorted(|it| !self.pacer.is_paused(it) && !self.source.is_unread(it));
+            }
+        }
+        self.pacer.pass_over(now, clocks, |partition| self.source.is_unread(partition));
+        clocks.settle(now, has_read_all);
+        let lowest = self.pacer.lowest();
+        self.watermark(now, true);
+        // If the lowest partition has become idle, another one may be read now.
+        if reads_others || (self.pacer.waits_since().is_some() && self.pacer.lowest() != lowest) {
+            return Polled::Wait(now);
+        }
+        let due = self.next.clocks().into_iter().flat_map(|clocks| {
+            [clocks.next_idle(), clocks.next_settle(now), clocks.next_step(now)]
+        });
+        Polled::Wait(due.flatten().fold(until, Time::min))
     }
 
     /// Sends the stream's watermark if it has advanced and the last one is old enough.
@@ -247,12 +313,15 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         if !force {
             clocks.on_busy();
         }
+        self.pacer.pass_over(now, clocks, |partition| self.source.is_unread(partition));
         clocks.settle(now, false);
         clocks.keep_unread(now, |partition| self.source.is_unread(partition));
         // The end of the stream follows. An idle source would let other inputs advance the clock
         // downstream, and the results of windows that are still open there would come late.
         let is_over = clocks.all_done() && !self.discovers;
-        match clocks.watermark(now) {
+        let emit = clocks.watermark(now);
+        self.pacer.refresh(clocks);
+        match emit {
             Emit::Advance(at) => {
                 self.idle = false;
                 self.next.outputs().watermark(at);
@@ -295,6 +364,9 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
             if assignment.follows_any_jump {
                 clocks.follow_any_jump();
             }
+            if assignment.ignores_unread {
+                clocks.ignore_unread();
+            }
         }
         for (number, partition) in assignment.partitions.iter().enumerate() {
             let Partition { name, position: first, .. } = Partition::new(&partition.name);
@@ -308,11 +380,14 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
             if let Some(clocks) = self.next.clocks() {
                 let opened = clocks.add(cx.now);
                 assert_eq!(opened, number as u32, "partitions are numbered as they are assigned");
-                if let Some(Times { maximum, waiting, is_idle }) = times {
+                if let Some(Times { maximum, waiting, is_idle, is_unsorted }) = times {
                     clocks.set_maximum(opened, maximum);
                     clocks.set_waiting(opened, &waiting);
                     if is_idle {
                         clocks.set_idle(opened);
+                    }
+                    if is_unsorted && self.pacer.is_sorted() {
+                        clocks.set_unsorted(opened);
                     }
                 }
                 if partition.done {
@@ -331,7 +406,56 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
         if let Some(claims) = &mut self.claims {
             claims.skip(&mut self.source);
         }
+        if let Some(clocks) = self.next.clocks() {
+            // Partitions that have not been probed yet hold the other sources back, too.
+            self.pacer.refresh(clocks);
+        }
+        if self.pacer.patience != Patience::Never {
+            let mut numbers = 0..partitions.len() as u32;
+            if !self.rewinds && numbers.any(|partition| self.source.is_read_once(partition)) {
+                self.pacer.patience = Patience::Pipe;
+            } else if self.claims.is_some() {
+                // It drops records until the source has no more. A paused partition would look as
+                // if it had none.
+                self.pacer.patience = Patience::AsWhole;
+            }
+        }
         Ok(())
+    }
+
+    fn probe(&mut self, guard: &mut dyn Guard, cx: &mut Cx<'_>) -> Option<Polled> {
+        if !self.pacer.is_sorted() {
+            return None;
+        }
+        // The partitions are not silent meanwhile.
+        self.busy.get_or_insert((cx.now, Duration::ZERO));
+        if let Some(until) = cx.files.pauses_until() {
+            return Some(Polled::Wait(until));
+        }
+        let mut context = SourceContext { now: cx.now, wall: cx.wall, files: cx.files };
+        let polled = self.probes.turn(&mut self.source, &mut self.next, guard, &mut context);
+        let clocks = self.next.clocks().filter(|_| polled.is_none());
+        let Some(clocks) = clocks else { return polled };
+        let is_open = |partition: &u32| clocks.rank(*partition).is_some();
+        let unsorted = (0..clocks.count()).filter(|partition| clocks.is_unsorted(*partition));
+        self.unsorted = unsorted.filter(is_open).collect();
+        self.pacer.refresh(clocks);
+        None
+    }
+
+    fn set_limit(&mut self, limit: Option<Limit>) {
+        let sent = self.next.outputs().emitted();
+        if let Some(clocks) = self.next.clocks().filter(|clocks| clocks.follows_records()) {
+            self.pacer.set_limit(limit, sent, clocks);
+        }
+    }
+
+    fn standing(&mut self) -> Standing {
+        self.own_standing()
+    }
+
+    fn take_news(&mut self) -> bool {
+        core::mem::take(&mut self.pacer.has_news)
     }
 
     fn poll(&mut self, cx: &mut Cx<'_>) -> Result<Polled, String> {
@@ -422,7 +546,8 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
             let times = self.next.clocks().filter(|_| is_known).and_then(|clocks| {
                 let number = number as u32;
                 let (maximum, is_idle) = (clocks.latest(number)?, clocks.was_idle(number));
-                Some(Times { maximum, waiting: clocks.waiting(number).collect(), is_idle })
+                let (waiting, is_unsorted) = (clocks.waiting(number), clocks.is_unsorted(number));
+                Some(Times { maximum, waiting: waiting.collect(), is_idle, is_unsorted })
             });
             put_times(partition, times);
         }
@@ -462,19 +587,7 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
     }
 
     fn clock_figures(&mut self) -> Vec<ConnectorFigure> {
-        let Some(clocks) = self.next.clocks() else { return Vec::new() };
-        if !clocks.has_watermarks() {
-            return Vec::new();
-        }
-        let idle = clocks.idle() as u64;
-        let idle = ConnectorFigure { name: IDLE_PARTITIONS.into(), of: String::new(), value: idle };
-        let Some((partition, since)) = clocks.holder_since() else { return alloc::vec![idle] };
-        // A partition that the source has not reached yet is not silent.
-        let since = if self.source.is_unread(partition) { self.watermark_at } else { since };
-        let since = self.wall_at_zero.0.saturating_add(micros(since)) / 1_000_000;
-        let of = self.partitions.get(partition as usize).cloned().unwrap_or_default();
-        let value = u64::try_from(since).unwrap_or(0);
-        alloc::vec![ConnectorFigure { name: SILENT_SINCE.into(), of, value }, idle]
+        self.partition_figures()
     }
 }
 

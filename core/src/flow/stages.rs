@@ -59,6 +59,10 @@ impl<T: Record, U: Owned, F: FnMut(T::View<'_>) -> U + Send, P: Push<U>> Push<T>
         }
     }
 
+    fn probe(&mut self, meta: Meta, view: T::View<'_>, times: &mut dyn FnMut(EventTime)) {
+        self.next.probe(meta, (self.f)(view), times);
+    }
+
     pass!();
 }
 
@@ -111,6 +115,10 @@ impl<T: Record, S: Tag<T>, P: Push<S::Out>> Push<T> for Tagging<T, S, P> {
         self.next.push_guarded(meta, S::tag(view), guard);
     }
 
+    fn probe(&mut self, meta: Meta, view: T::View<'_>, times: &mut dyn FnMut(EventTime)) {
+        self.next.probe(meta, S::tag(view), times);
+    }
+
     fn enter(&mut self, entry: &Quarantined, guard: &mut dyn Guard) -> ReplayOutcome {
         self.next.enter(entry, guard)
     }
@@ -160,11 +168,19 @@ where
         self.next.outputs().quarantine::<T>(&self.name, meta, &view, error);
     }
 
+    fn probe(&mut self, meta: Meta, view: T::View<'_>, times: &mut dyn FnMut(EventTime)) {
+        if let Ok(out) = (self.f)(&view) {
+            self.next.probe(meta, out, times);
+        }
+    }
+
     pass!();
 }
 
 /// One record in, the same out or nothing.
 pub(crate) struct Filter<T, F, P> {
+    /// The function keeps each record, and is called for its side effect. Samples do not get to it.
+    pub(crate) only_inspects: bool,
     pub(crate) name: Arc<str>,
     pub(crate) f: F,
     pub(crate) next: P,
@@ -184,6 +200,12 @@ impl<T: Record, F: FnMut(&T::View<'_>) -> bool + Send, P: Push<T>> Push<T> for F
             Ok(true) => self.next.push_guarded(meta, view, guard),
             Ok(false) => {}
             Err(panic) => self.next.outputs().quarantine::<T>(&self.name, meta, &view, panic),
+        }
+    }
+
+    fn probe(&mut self, meta: Meta, view: T::View<'_>, times: &mut dyn FnMut(EventTime)) {
+        if self.only_inspects || (self.f)(&view) {
+            self.next.probe(meta, view, times);
         }
     }
 
@@ -213,6 +235,12 @@ impl<T: Record, U: Owned, F: FnMut(T::View<'_>) -> Option<U> + Send, P: Push<U>>
             Ok(Some(out)) => self.next.push_guarded(meta, out, guard),
             Ok(None) => {}
             Err(panic) => self.next.outputs().quarantine::<T>(&self.name, meta, &view, panic),
+        }
+    }
+
+    fn probe(&mut self, meta: Meta, view: T::View<'_>, times: &mut dyn FnMut(EventTime)) {
+        if let Some(out) = (self.f)(view) {
+            self.next.probe(meta, out, times);
         }
     }
 
@@ -299,6 +327,25 @@ impl<U: Record, P: Push<U>> Sink<U> for Onward<'_, P> {
     }
 }
 
+/// The next operator, for what a sample record turns into.
+struct Probing<'p, P> {
+    meta: Meta,
+    next: &'p mut P,
+    times: &'p mut dyn FnMut(EventTime),
+}
+
+impl<U: Record, P: Push<U>> Sink<U> for Probing<'_, P> {
+    fn take(&mut self, view: U::View<'_>) {
+        self.next.probe(self.meta, view, self.times);
+    }
+
+    fn take_all(&mut self, views: &mut ArrayVec<U::View<'_>, EMITTER_VIEWS>) {
+        for view in views.drain(..) {
+            self.next.probe(self.meta, view, self.times);
+        }
+    }
+}
+
 /// Keeps what an operator emits until its call has returned without a panic.
 struct HeldOutput {
     at: EventTime,
@@ -357,6 +404,13 @@ where
         }
     }
 
+    fn probe(&mut self, meta: Meta, view: T::View<'_>, times: &mut dyn FnMut(EventTime)) {
+        let mut onward = Probing { meta, next: &mut self.next, times };
+        let mut emitter = Emitter::new(&mut onward);
+        (self.f)(view, &mut emitter);
+        emitter.finish();
+    }
+
     pass!();
 }
 
@@ -382,6 +436,11 @@ impl<T: Record, F: FnMut(&T::View<'_>) -> EventTime + Send, P: Push<T>> Push<T>
             Ok(at) => self.next.push_guarded(Meta { at, ..meta }, view, guard),
             Err(panic) => self.next.outputs().quarantine::<T>(&self.name, meta, &view, panic),
         }
+    }
+
+    fn probe(&mut self, meta: Meta, view: T::View<'_>, times: &mut dyn FnMut(EventTime)) {
+        let at = (self.f)(&view);
+        self.next.probe(Meta { at, ..meta }, view, times);
     }
 
     pass!();
@@ -420,6 +479,12 @@ impl<T: Record, P: Push<T>> Push<T> for Watermarked<T, P> {
         }
         self.next.push_guarded(meta, view, guard);
         self.clocks.on_record(meta.partition, meta.at);
+    }
+
+    fn probe(&mut self, meta: Meta, _: T::View<'_>, times: &mut dyn FnMut(EventTime)) {
+        if self.clocks.refusal(meta.partition, meta.at).is_none() {
+            times(meta.at);
+        }
     }
 
     fn enter(&mut self, entry: &Quarantined, guard: &mut dyn Guard) -> ReplayOutcome {

@@ -148,6 +148,11 @@ pub(crate) trait Step: Send {
         self.saved_mut().advance(at);
     }
 
+    /// As [`Logic::waits_for_clock`].
+    fn waits_for_clock(&self) -> bool {
+        true
+    }
+
     /// As [`Logic::notice`].
     fn notice(&mut self) -> Option<String> {
         None
@@ -556,6 +561,10 @@ impl<S: Step, P: Push<S::Out>> Logic for Stateful<S, P> {
         }
         self.step.saved_mut().committed(epoch);
         Ok(())
+    }
+
+    fn waits_for_clock(&self) -> bool {
+        self.step.waits_for_clock()
     }
 
     fn state_bytes(&self) -> usize {

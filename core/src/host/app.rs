@@ -27,6 +27,7 @@ use crate::limits::{GRACE, PROGRESS_EPOCHS, SUCCESSOR_INTERVAL};
 use crate::link::handshake::{Purpose, Refusal};
 use crate::link::{Link, LinkEvent};
 use crate::message::{Input, Message};
+use crate::pace::PACE_SINCE;
 use crate::request::{Level, Notice, Place};
 use crate::task::World;
 use crate::time::Time;
@@ -336,6 +337,11 @@ impl<F: Faults> AppProcess<F> {
                     self.control.dialed(now, connection, to, &self.sockets, out);
                 }
                 Heard::Up { connection, to, .. } => {
+                    if let Peer::Executor(_, executor) = to
+                        && self.sockets.version(connection).is_some_and(|it| it < PACE_SINCE)
+                    {
+                        self.app_master.exempt_from_pace(executor);
+                    }
                     self.links.connected(now, connection, to, &mut self.sockets, out);
                 }
                 Heard::Bytes { connection, bytes } => {

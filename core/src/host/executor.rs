@@ -21,6 +21,7 @@ use crate::limits::FIGURES_INTERVAL;
 use crate::link::handshake::{Door, Hello, Purpose, Refusal, Standing, VERSIONS, Welcome};
 use crate::link::{Link, LinkEvent};
 use crate::message::{Input, Message};
+use crate::pace::PACE_SINCE;
 use crate::request::{Level, Notice, Place};
 use crate::task::World;
 use crate::time::Time;
@@ -196,6 +197,7 @@ impl<F: Faults> ExecutorProcess<F> {
             }
             self.door.term = self.door.term.max(term);
             self.app_master = Some(peer);
+            self.executor.set_pace_heard(welcome.version >= PACE_SINCE);
         }
         self.links.open(now, peer, None);
         // The answer must be written before anything else from the link.

@@ -29,7 +29,8 @@ use crate::id::AppTerm;
 ///
 /// Version 6 adds [`ProgressReport`](crate::control::ControlMessage::ProgressReport). With
 /// version 10, an executor can let a task go on whose senders are replaced. Version 11 adds
-/// [`OriginReport`](crate::control::ControlMessage::OriginReport).
+/// [`OriginReport`](crate::control::ControlMessage::OriginReport). With version 12, sources
+/// [wait for each other](crate::pace).
 ///
 /// [`Request::CallOff`]: crate::control::Request::CallOff
 /// [`Request::Forget`]: crate::control::Request::Forget
@@ -40,7 +41,7 @@ use crate::id::AppTerm;
 /// [`Command::ReplayGroup`]: crate::host::command::Command::ReplayGroup
 /// [`ControlMessage::Successor`]: crate::control::ControlMessage::Successor
 /// [`ControlMessage::TroubledReport`]: crate::control::ControlMessage::TroubledReport
-pub const VERSIONS: Versions = Versions { lowest: 2, highest: 11 };
+pub const VERSIONS: Versions = Versions { lowest: 2, highest: 12 };
 
 /// A range of protocol versions, including both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

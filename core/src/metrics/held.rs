@@ -5,16 +5,17 @@
 //! window that gives nothing to the cause leads over the graph to one partition. The same is true
 //! for joins and `.in_order`, which have results for each time.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
 use super::TaskFigures;
-use crate::api::source::{IDLE_PARTITIONS, SILENT_SINCE};
+use crate::api::source::{IDLE_PARTITIONS, SILENT_SINCE, UNSORTED_PARTITIONS};
 use crate::api::window::{NEXT_RESULT, WINDOW_END, WINDOW_KEYS};
 use crate::dag::Edge;
+use crate::dag::graph::upstream;
 use crate::id::{ProcessorId, TaskId};
 use crate::time::{Duration, EventTime, WallTime};
 
@@ -135,7 +136,7 @@ pub fn held_windows(edges: &[Edge], tasks: &BTreeMap<TaskId, TaskFigures>) -> Ve
     }
     let held = first.into_values().filter_map(|(end, task)| {
         let end = EventTime(moment(end).0);
-        let before = before(edges, task.processor);
+        let before = upstream(edges, task.processor);
         let sources = tasks
             .iter()
             .filter(|(task, it)| it.is_source && !it.ended && before.contains(&task.processor));
@@ -163,6 +164,20 @@ pub fn held_windows(edges: &[Edge], tasks: &BTreeMap<TaskId, TaskFigures>) -> Ve
     held.collect()
 }
 
+/// The name of a source that assumes its partitions to be in the order of time, if records were late
+/// downstream of it.
+#[must_use]
+pub fn late_from_sorted<'a>(
+    edges: &[Edge],
+    tasks: &'a BTreeMap<TaskId, TaskFigures>,
+) -> Option<&'a str> {
+    let late = tasks.iter().filter(|(_, it)| it.late > 0).map(|(task, _)| task.processor);
+    let before: Vec<_> = late.flat_map(|processor| upstream(edges, processor)).collect();
+    let mut sources = tasks.iter().filter(|(task, _)| before.contains(&task.processor));
+    let (_, sorted) = sources.find(|(_, it)| figure(it, UNSORTED_PARTITIONS).is_some())?;
+    Some(&sorted.uid)
+}
+
 /// How a source holds event time back, the event time that it has reached, and since when it is
 /// silent. Of several sources, the one with the lowest rank keeps the window open.
 fn rank(source: &TaskFigures) -> (HeldBy, EventTime, u64) {
@@ -182,16 +197,6 @@ fn figure<'a>(of: &'a TaskFigures, name: &str) -> Option<(&'a str, u64)> {
 
 fn moment(seconds: u64) -> WallTime {
     WallTime(i64::try_from(seconds).unwrap_or(i64::MAX).saturating_mul(1_000_000))
-}
-
-/// The processors whose records can reach a processor.
-fn before(edges: &[Edge], processor: ProcessorId) -> BTreeSet<ProcessorId> {
-    let (mut found, mut next) = (BTreeSet::new(), Vec::from([processor]));
-    while let Some(processor) = next.pop() {
-        let readable = edges.iter().filter(|edge| edge.to == processor).map(|edge| edge.from);
-        next.extend(readable.filter(|from| found.insert(*from)));
-    }
-    found
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use core::ops::AddAssign;
 
 use serde::{Deserialize, Serialize};
 
-pub use held::{HeldBy, HeldWindow, held_windows};
+pub use held::{HeldBy, HeldWindow, held_windows, late_from_sorted};
 pub use latency::{LATENCY_BOUNDS, Latency};
 
 use crate::api::ConnectorFigure;

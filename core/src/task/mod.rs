@@ -11,6 +11,7 @@ mod figures;
 mod going_on;
 mod input;
 mod objects;
+mod pace;
 mod quarantine;
 mod reads;
 mod replay;
@@ -41,6 +42,7 @@ use blocked::Blocked;
 use error::TaskError;
 use input::{Input, Queued};
 use objects::Objects;
+use pace::Pace;
 pub use quarantine::{
     QuarantineGroup, QuarantinePolicy, decode as decode_quarantine, encode as encode_quarantine,
 };
@@ -130,6 +132,7 @@ pub struct Task<F: Faults = NoFaults> {
     /// True if it has taken anything else than barriers since its last snapshot began.
     has_read_on: bool,
     waits_until: Option<Time>,
+    pace: Pace,
     credits: Vec<(ChannelId, u64, Vec<u8>)>,
     idle_sent: bool,
     /// True if it has to say that it is idle, after the output of the logic was emitted.
@@ -206,6 +209,7 @@ impl<F: Faults> Task<F> {
                 records: deployment.records,
                 follows_any_jump: F::has(Fault::FollowAnyJump),
                 forgets_event_time: F::has(Fault::ForgetEventTime),
+                ignores_unread: F::has(Fault::UnreadDoesNotCount),
                 forgets_questions: F::has(Fault::ForgetQuestions),
                 spoilt: Fault::OF_RESTORED.into_iter().find(|fault| F::has(*fault)),
             },
@@ -217,6 +221,7 @@ impl<F: Faults> Task<F> {
             stopped: false,
             has_read_on: false,
             waits_until: None,
+            pace: Pace::default(),
             credits: Vec::new(),
             idle_sent: false,
             forward_idle: false,
@@ -293,6 +298,7 @@ impl<F: Faults> Task<F> {
                     self.objects.next_retry(),
                     self.io.next_due(),
                 ];
+                let turn = self.paced(turn);
                 match (turn, due.into_iter().flatten().min()) {
                     (Turn::Waits(until), Some(due)) => {
                         Turn::Waits(Some(until.map_or(due, |until| until.min(due))))
@@ -439,12 +445,11 @@ impl<F: Faults> Task<F> {
             return Ok(Turn::Waits(Some(until)));
         }
         self.waits_until = None;
-        let mut polled = Polled::More;
-        self.call(world, |logic, _, cx| {
-            polled = logic.poll(cx)?;
-            Ok(())
-        })?;
-        match polled {
+        let mut polled = self.prepare_poll(world);
+        if polled.is_none() {
+            self.call(world, |logic, _, cx| logic.poll(cx).map(|it| polled = Some(it)))?;
+        }
+        match polled.unwrap_or(Polled::More) {
             Polled::More => Ok(Turn::Busy),
             Polled::Wait(until) => {
                 self.logic.outputs().flush();
@@ -659,6 +664,7 @@ impl<F: Faults> Task<F> {
         self.snapshots.begin_last(replayed, self.logic.as_mut(), &mut cx)?;
         self.logic.outputs().end();
         self.phase = Phase::Ended;
+        self.note_end();
         self.submit(world.now, fx);
         self.snapshots.collect(world.now, &self.io, fx);
         Ok(())

@@ -8,7 +8,7 @@ use gear_core::link::handshake::VERSIONS;
 use gear_tests::{repository_files, root};
 
 /// The version, and the digest of the definitions that belong to it.
-const DIGESTED: (u16, u64) = (11, 0xeb1a_4591_5341_3dd2);
+const DIGESTED: (u16, u64) = (12, 0x9789_1c7b_4b4b_2d03);
 
 /// Types outside of `core` that a node and the processes of jobs exchange.
 const OF_CHILDREN: [&str; 2] = ["node/src/child/protocol.rs", "node/src/transport.rs"];

@@ -16,6 +16,8 @@ pub(super) struct Times {
     pub(super) waiting: Vec<EventTime>,
     /// The partition was idle. Not saved if records wait.
     pub(super) is_idle: bool,
+    /// Its probes were not in the order of time. Saved in place of `waiting` and `is_idle`.
+    pub(super) is_unsorted: bool,
 }
 
 /// The last byte of a position says what stands before it.
@@ -27,12 +29,19 @@ const WITH_WAITING: u8 = 2;
 /// The largest event time of a partition that was idle. Earlier builds read it as [`WITH_MAXIMUM`],
 /// and 3 stands for a claim.
 const WHILE_IDLE: u8 = 4;
+/// The largest event time of a partition that holds the watermark back until it has been read.
+/// Earlier builds read it as [`WITH_MAXIMUM`].
+const WHILE_UNSORTED: u8 = 5;
 
 pub(super) fn put_times(partition: &mut Partition, times: Option<Times>) {
     let Some(position) = &mut partition.position else { return };
-    let Some(Times { maximum, waiting, is_idle }) = times else {
+    let Some(Times { maximum, waiting, is_idle, is_unsorted }) = times else {
         return position.push(WITHOUT_TIMES);
     };
+    if is_unsorted {
+        position.extend_from_slice(&maximum.0.to_le_bytes());
+        return position.push(WHILE_UNSORTED);
+    }
     let all = waiting.iter().chain([&maximum]);
     all.for_each(|at| position.extend_from_slice(&at.0.to_le_bytes()));
     if waiting.is_empty() {
@@ -94,7 +103,8 @@ pub(super) fn take_times(position: &mut Vec<u8>) -> Option<Times> {
     let (times, _) = position[rest..].as_chunks();
     let mut times: Vec<_> = times.iter().map(|at| EventTime(i64::from_le_bytes(*at))).collect();
     position.truncate(rest);
-    Some(Times { maximum: times.pop()?, waiting: times, is_idle: last == WHILE_IDLE })
+    let (is_idle, is_unsorted) = (last == WHILE_IDLE, last == WHILE_UNSORTED);
+    Some(Times { maximum: times.pop()?, waiting: times, is_idle, is_unsorted })
 }
 
 const _: () = assert!(JUMP_RECORDS <= u16::MAX as usize, "their number is stored as u16");
@@ -110,9 +120,11 @@ mod tests {
     fn what_is_added_to_a_position_is_taken_away() {
         let given = Partition { name: "p".into(), position: Some(vec![7, 8, 9]), done: false };
         let waiting = [vec![], vec![EventTime(4)], vec![EventTime(4); JUMP_RECORDS]];
-        let new = |waiting| Times { maximum: EventTime(-5), waiting, is_idle: false };
+        let new =
+            |waiting| Times { maximum: EventTime(-5), waiting, is_idle: false, is_unsorted: false };
         let idle = Times { is_idle: true, ..new(vec![]) };
-        for times in waiting.map(new).into_iter().chain([idle]).map(Some).chain([None]) {
+        let unsorted = Times { is_unsorted: true, ..new(vec![]) };
+        for times in waiting.map(new).into_iter().chain([idle, unsorted]).map(Some).chain([None]) {
             let mut partition = given.clone();
             put_times(&mut partition, times.clone());
             assert_ne!(partition, given);
@@ -127,7 +139,7 @@ mod tests {
     fn a_source_changes_a_position_without_what_was_added_to_it() {
         let times = || {
             let waiting = vec![EventTime(4)];
-            Some(Times { maximum: EventTime(-5), waiting, is_idle: false })
+            Some(Times { maximum: EventTime(-5), waiting, is_idle: false, is_unsorted: false })
         };
         for claim in [0, 3] {
             let saved = |position| {
@@ -149,7 +161,8 @@ mod tests {
     #[test]
     fn positions_of_earlier_versions_are_read() {
         let mut position = vec![7, 8, 9, 2, 1, 0, 0, 0, 0, 0, 0, 1];
-        let times = Times { maximum: EventTime(258), waiting: vec![], is_idle: false };
+        let times =
+            Times { maximum: EventTime(258), waiting: vec![], is_idle: false, is_unsorted: false };
         assert_eq!((take_times(&mut position), position), (Some(times), vec![7, 8, 9]));
         let mut position = vec![7, 0];
         assert_eq!((take_times(&mut position), position), (None, vec![7]));

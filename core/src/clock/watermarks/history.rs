@@ -1,0 +1,189 @@
+//! What the clocks of partitions know when a source reads history in the order of its time: where a
+//! partition begins, and that it is not silent while others are read.
+
+use super::{Activity, Custom, LAST, PartitionClocks, Strategy};
+use crate::time::{Duration, EventTime, Time};
+
+/// What is known about a partition besides the records that were read from it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outlook {
+    /// Its watermark is at least this one.
+    From(EventTime),
+    /// Its probes break the declared bound, so any time may follow until it has been read.
+    Unsorted,
+}
+
+impl Outlook {
+    pub(super) const UNKNOWN: Self = Self::From(EventTime::MIN);
+}
+
+/// The event times of the sample records of one partition.
+#[derive(Clone, Debug)]
+pub(crate) struct Probe {
+    /// The strategy, with the state that the samples have given a custom generator.
+    strategy: Strategy,
+    /// The earliest time among the records at the partition's position.
+    first: Option<EventTime>,
+    latest: EventTime,
+    is_unsorted: bool,
+}
+
+impl Probe {
+    /// Takes the time of the next sample. `is_first` says that no record was left out before it.
+    pub(crate) fn take(&mut self, at: EventTime, is_first: bool) {
+        self.is_unsorted |= at < watermark(&self.strategy, self.latest);
+        self.latest = self.latest.max(at);
+        if let Strategy::Custom(Custom(generator)) = &mut self.strategy {
+            generator.on_record(at);
+        }
+        if is_first {
+            self.first = Some(self.first.map_or(at, |first| first.min(at)));
+        }
+    }
+}
+
+fn watermark(strategy: &Strategy, latest: EventTime) -> EventTime {
+    match strategy {
+        Strategy::None => EventTime::MIN,
+        Strategy::Monotonic => latest,
+        Strategy::Bounded(lateness) => latest - *lateness,
+        Strategy::Custom(Custom(generator)) => generator.watermark(),
+    }
+}
+
+impl PartitionClocks {
+    /// True if watermarks follow from the event times of the records.
+    pub(crate) const fn follows_records(&self) -> bool {
+        self.watermarks.follows_records()
+    }
+
+    /// The number of partitions.
+    pub(crate) const fn count(&self) -> u32 {
+        self.maxima.len() as u32
+    }
+
+    /// True if nothing is known about the event time of a partition that has not ended.
+    pub(crate) fn needs_probe(&self, partition: u32) -> bool {
+        let place = partition as usize;
+        self.activity[place] != Activity::Done
+            && self.maxima[place] == EventTime::MIN
+            && self.outlooks[place] == Outlook::UNKNOWN
+    }
+
+    /// A probe without samples.
+    pub(crate) fn probe(&self) -> Probe {
+        let strategy = self.watermarks.strategy.clone();
+        Probe { strategy, first: None, latest: EventTime::MIN, is_unsorted: false }
+    }
+
+    /// Takes what the samples of a partition have shown. A record that keeps the declared bound is
+    /// not earlier than the watermark behind the first record, so the partition begins with that.
+    pub(crate) fn learn(&mut self, partition: u32, probe: &Probe) {
+        if probe.is_unsorted {
+            return self.set_unsorted(partition);
+        }
+        let Some(first) = probe.first else { return };
+        let mut alone = self.probe();
+        alone.take(first, true);
+        self.outlooks[partition as usize] = Outlook::From(watermark(&alone.strategy, first));
+    }
+
+    /// The partition holds the watermark back until it has been read.
+    pub(crate) fn set_unsorted(&mut self, partition: u32) {
+        self.outlooks[partition as usize] = Outlook::Unsorted;
+    }
+
+    pub(crate) fn is_unsorted(&self, partition: u32) -> bool {
+        self.outlooks[partition as usize] == Outlook::Unsorted
+    }
+
+    /// A partition that never ends has been read as far as it goes. From here on, its watermark
+    /// follows its records as in any stream.
+    pub(crate) fn release_unsorted(&mut self, is_read: impl Fn(u32) -> bool) {
+        for (partition, outlook) in (0..).zip(&mut self.outlooks) {
+            if *outlook == Outlook::Unsorted && is_read(partition) {
+                *outlook = Outlook::UNKNOWN;
+            }
+        }
+    }
+
+    /// A partition holds nothing back before its first record: a seeded bug.
+    pub(crate) const fn ignore_unread(&mut self) {
+        self.ignores_unread = true;
+    }
+
+    /// The watermark of a partition; none if it is idle or done.
+    pub(crate) fn rank(&self, partition: u32) -> Option<EventTime> {
+        let takes_part = matches!(self.activity.get(partition as usize)?, Activity::Since(_));
+        takes_part.then(|| self.reached(partition))
+    }
+
+    /// The watermark of a partition, even if it does not take part.
+    pub(crate) fn reached(&self, partition: u32) -> EventTime {
+        self.watermark_of(partition).min(LAST)
+    }
+
+    /// The source has not looked at these partitions for this time, because it had to read others.
+    /// So they were not silent, and their event time has not stood still for lack of records.
+    pub(crate) fn pass_over(&mut self, now: Time, span: Duration, is_passed: impl Fn(u32) -> bool) {
+        for (partition, activity) in (0..).zip(&mut self.activity) {
+            if let Activity::Since(time) = activity
+                && is_passed(partition)
+            {
+                *time = (*time + span).min(now);
+                self.jumps.pass_over(partition as usize, now, span);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::{Emit, Watermarks};
+    use crate::time::seconds;
+
+    fn clocks(watermarks: Watermarks, samples: &[&[i64]]) -> PartitionClocks {
+        let mut clocks = PartitionClocks::new(watermarks, samples.len() as u32, Time::ZERO);
+        for (partition, times) in (0..).zip(samples) {
+            let mut probe = clocks.probe();
+            for (place, at) in times.iter().enumerate() {
+                probe.take(EventTime::from_seconds(*at), place < 2);
+            }
+            clocks.learn(partition, &probe);
+        }
+        clocks
+    }
+
+    fn advance(second: i64) -> Emit {
+        Emit::Advance(EventTime::from_seconds(second))
+    }
+
+    #[test]
+    fn an_unread_partition_begins_at_its_first_time_less_the_bound() {
+        let mut clocks = clocks(Watermarks::bounded(seconds(5)), &[&[103, 100, 150], &[200, 201]]);
+        assert_eq!(clocks.watermark(Time::ZERO), advance(95));
+        clocks.done(0);
+        assert_eq!(clocks.watermark(Time::ZERO), advance(195));
+    }
+
+    #[test]
+    fn a_partition_whose_probes_break_the_bound_holds_the_watermark_until_it_is_read() {
+        let watermarks = Watermarks::bounded(seconds(5)).any_jump();
+        let mut clocks = clocks(watermarks, &[&[100, 101, 150, 144], &[200, 201]]);
+        clocks.on_batch(0, Time::ZERO);
+        clocks.on_record(0, EventTime::from_seconds(150));
+        assert_eq!(clocks.watermark(Time::ZERO), Emit::Unchanged);
+        clocks.release_unsorted(|_| true);
+        assert_eq!(clocks.watermark(Time::ZERO), advance(145));
+    }
+
+    #[test]
+    fn a_partition_that_is_passed_over_does_not_become_idle() {
+        let mut clocks = clocks(Watermarks::monotonic().idle_after(seconds(3)), &[&[1], &[2]]);
+        let now = Time::ZERO + seconds(4);
+        clocks.pass_over(now, seconds(4), |partition| partition == 1);
+        assert_eq!(clocks.watermark(now), advance(2));
+        assert!(clocks.is_idle(0) && !clocks.is_idle(1));
+    }
+}

@@ -1,0 +1,98 @@
+//! A task's part in making sources wait for each other: see [`crate::pace`].
+
+use super::{Phase, Task, Turn, World};
+use crate::fault::{Fault, Faults};
+use crate::flow::logic::Polled;
+use crate::limits::PACE_INTERVAL;
+use crate::pace::{Limit, Standing};
+
+/// What a source task keeps for that.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    /// Its partitions were probed, or need no probes.
+    is_probed: bool,
+    limit: Option<Limit>,
+    /// The logic does not have this limit yet.
+    is_new: bool,
+    has_news: bool,
+}
+
+impl<F: Faults> Task<F> {
+    /// What a source does before it reads; none if it can read now.
+    pub(super) fn prepare_poll(&mut self, world: &mut World<'_>) -> Option<Polled> {
+        if !self.pace.is_probed {
+            let (mut cx, guard) = world.cx_and_guard(&mut self.io);
+            if let Some(polled) = self.logic.probe(guard, &mut cx) {
+                return Some(polled);
+            }
+            (self.pace.is_probed, self.pace.has_news) = (true, true);
+        }
+        if core::mem::take(&mut self.pace.is_new) {
+            self.logic.set_limit(self.pace.limit.clone());
+        }
+        None
+    }
+
+    /// Under pressure, the executor has to wake up even if its sources have nothing to read: other
+    /// tasks may wait for its next report.
+    pub(super) fn paced(&self, turn: Turn) -> Turn {
+        match turn {
+            Turn::Waits(Some(until)) if self.pace.limit.is_some() => {
+                Turn::Waits(Some(until.min(self.now + PACE_INTERVAL)))
+            }
+            turn => turn,
+        }
+    }
+
+    pub(super) const fn note_end(&mut self) {
+        self.pace.has_news = self.is_source;
+    }
+
+    pub(crate) const fn is_source(&self) -> bool {
+        self.is_source
+    }
+
+    /// How far this source may be ahead of the others; none if it reads freely.
+    pub(crate) const fn limit(&self) -> Option<&Limit> {
+        self.pace.limit.as_ref()
+    }
+
+    pub(crate) fn set_limit(&mut self, limit: Option<Limit>) {
+        if self.pace.limit != limit {
+            (self.pace.limit, self.pace.is_new, self.waits_until) = (limit, true, None);
+        }
+    }
+
+    /// True if the app master should hear at once how far this source is.
+    pub(crate) fn take_news(&mut self) -> bool {
+        let has_read = self.pace.limit.is_some() && self.logic.take_news();
+        core::mem::take(&mut self.pace.has_news) || has_read
+    }
+
+    /// How far this source is in event time.
+    pub(crate) fn standing(&mut self) -> Standing {
+        match self.phase {
+            Phase::Restoring(_) | Phase::Failed => Standing::UNKNOWN,
+            Phase::Ready | Phase::Running => self.logic.standing(),
+            Phase::Ending | Phase::Ended => {
+                let last = self.logic.outputs().clock();
+                let watermark = F::has(Fault::EndedTaskCounts).then_some(last);
+                Standing {
+                    watermark,
+                    unsorted: self.logic.standing().unsorted,
+                    ..Standing::UNKNOWN
+                }
+            }
+        }
+    }
+
+    /// Bytes of the state that waits for event time.
+    pub(crate) fn waiting_state(&self) -> usize {
+        if self.logic.waits_for_clock() { self.logic.state_bytes() } else { 0 }
+    }
+
+    /// Bytes that it has taken from its inputs since it started.
+    pub(crate) const fn bytes_in(&self) -> u64 {
+        self.bytes_in
+    }
+}
