@@ -1,9 +1,12 @@
 //! Which windows of an app give no result yet, and what they wait for.
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use gear_core::api::source::{PAUSED_PARTITIONS, WAITS_SINCE};
 use gear_core::dag::Edge;
-use gear_core::host::figures::{AppFigures, HeldBy, HeldWindow, Stage, held_windows};
+use gear_core::host::figures::{AppFigures, HeldBy, HeldWindow, Stage, TaskFigures, held_windows};
+use gear_core::id::TaskId;
 use gear_core::time::{Duration, WallTime};
 use serde::{Deserialize, Serialize};
 
@@ -82,13 +85,35 @@ impl AppWhy {
         }
         let tasks = current_tasks(of).map(|(_, task, figures)| (task, figures.clone())).collect();
         let held = held_windows(edges, &tasks);
-        let text = match held.iter().min_by_key(|window| window.end) {
+        let mut text = match held.iter().min_by_key(|window| window.end) {
             Some(first) => about(first, WallTime(since_epoch(now) as i64 * 1_000_000)),
             None => without_windows(clock_holder(of, now)),
         };
+        text.extend(paused(&tasks));
         let windows = held.iter().filter(|held| held.is_window);
         Self { text, windows: windows.map(OpenWindow::from).collect() }
     }
+}
+
+/// Which partition waits for which, if any is paused: a sentence that begins with a full stop. It
+/// names the one that has waited longest.
+fn paused(tasks: &BTreeMap<TaskId, TaskFigures>) -> Option<String> {
+    let waits = tasks.values().filter_map(|task| {
+        let figure = |name| task.connector.iter().find(|figure| figure.name == name);
+        Some((&task.uid, figure(PAUSED_PARTITIONS)?, figure(WAITS_SINCE)?))
+    });
+    let all: u64 = waits.clone().map(|(_, paused, _)| paused.value).sum();
+    let (source, paused, since) = waits.min_by_key(|(_, _, since)| since.value)?;
+    let others = match all.saturating_sub(1) {
+        0 => String::new(),
+        1 => "; one more partition is paused".into(),
+        more => format!("; {more} more partitions are paused"),
+    };
+    Some(format!(
+        ". Memory is short, so the partition {} of {source}, which is ahead in event time, waits \
+         for {}{others}",
+        paused.of, since.of
+    ))
 }
 
 /// What the result waits for that is due first.
@@ -131,8 +156,8 @@ mod tests {
     use gear_core::api::source::SILENT_SINCE;
     use gear_core::api::window::{NEXT_RESULT, WINDOW_END, WINDOW_KEYS};
     use gear_core::dag::Partitioner;
-    use gear_core::host::figures::{ProcessFigures, TaskFigures};
-    use gear_core::id::{ExecutorId, ProcessorId, TaskId};
+    use gear_core::host::figures::ProcessFigures;
+    use gear_core::id::{ExecutorId, ProcessorId};
     use gear_core::time::EventTime;
 
     use super::*;
@@ -206,6 +231,16 @@ mod tests {
         let expected = "join: results of 1970-01-01T00:00:52Z wait for the partition events#3 of \
                         lines, which is being read: its last record came at 1970-01-01T00:00:55Z";
         assert_eq!(join(60), AppWhy::text(expected.into()));
+    }
+
+    #[test]
+    fn the_answer_says_which_partition_waits_for_which() {
+        let holder = "the partition events#3 of lines";
+        let views = task("views", &[(PAUSED_PARTITIONS, "b.log", 3), (WAITS_SINCE, holder, 58)]);
+        let expected = "no window waits for event time. Memory is short, so the partition b.log of \
+                        views, which is ahead in event time, waits for the partition events#3 of \
+                        lines; 2 more partitions are paused";
+        assert_eq!(answer(views, 60), AppWhy::text(expected.into()));
     }
 
     #[test]

@@ -125,6 +125,7 @@ pub(crate) fn run(
         rest(inbox, since, until);
     }
     show(&mut executor, status);
+    *status.all_figures.lock().unwrap_or_else(PoisonError::into_inner) = executor.task_figures();
     let letters = executor.dead_letters();
     *status.dead_letters.lock().unwrap_or_else(PoisonError::into_inner) = letters;
 }
