@@ -44,6 +44,12 @@ pub static SCENARIOS: &[Scenario] = &[
         shrinks: false,
     },
     Scenario {
+        name: direct::BACKFILL_NAME,
+        about: "one process that reads history in the order of its time, with little memory",
+        run: |seed, _, options| direct::run_backfill(seed, options),
+        shrinks: false,
+    },
+    Scenario {
         name: cluster::NAME,
         about: "masters, workers and apps on machines, with all kinds of faults",
         run: cluster::run,

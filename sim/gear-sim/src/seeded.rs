@@ -82,6 +82,30 @@ const NAMED_LAST: &[u64] =
 /// Later seeds that tests named before the simulators got the additions of [`is_kept`].
 const NAMED_NEWEST: &[u64] = &[10_998, 888_000_602, 888_000_871];
 
+/// Later seeds that tests named before the simulators got the additions of [`is_unpaced`].
+const NAMED_UNPACED: &[u64] = &[
+    10_024,
+    10_039,
+    10_202,
+    7_100_010_871,
+    7_100_016_533,
+    7_100_019_887,
+    7_100_023_824,
+    7_200_001_523,
+    7_200_041_186,
+    7_200_046_689,
+    7_300_015_874,
+    7_300_036_504,
+    7_300_037_958,
+    7_300_044_925,
+    7_500_036_404,
+    7_600_019_799,
+    7_700_024_639,
+    7_700_029_751,
+    7_800_010_389,
+    7_800_021_373,
+];
+
 /// True for a seed that means what it has always meant.
 pub(crate) const fn is_known(seed: u64) -> bool {
     seed < KNOWN
@@ -115,6 +139,12 @@ pub(crate) fn is_fixed(seed: u64) -> bool {
 /// and all later additions do not happen with such a seed.
 pub(crate) fn is_kept(seed: u64) -> bool {
     is_fixed(seed) || NAMED_NEWEST.contains(&seed)
+}
+
+/// True for a seed that a test named before sources waited for each other. This and all later
+/// additions do not happen with such a seed.
+fn is_unpaced(seed: u64) -> bool {
+    is_kept(seed) || NAMED_UNPACED.contains(&seed)
 }
 
 /// Of 1,000 runs, those in which the engine makes other choices than usual.
@@ -202,6 +232,8 @@ pub(crate) fn choosing(seed: u64, run: impl FnOnce() -> Report) -> Report {
         host::Rare::LargeState as u64
     } else if is_kept(seed) {
         host::Rare::DiskPause as u64
+    } else if is_unpaced(seed) {
+        host::Rare::ChannelMemory as u64
     } else {
         u64::MAX
     };
@@ -244,6 +276,7 @@ pub const PLACES: &[(host::Rare, &str)] = &[
     (host::Rare::LargeState, "a task treated a small state as a large one"),
     (host::Rare::DiskPause, "a master soon tried its disk again"),
     (host::Rare::ChannelMemory, "the channels within a process shared little memory"),
+    (host::Rare::Pressure, "little state was enough for sources to wait for each other"),
 ];
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use gear_connectors::faults;
 use gear_core::host::Fault;
-use gear_sim::direct::{Options, run, run_logs};
+use gear_sim::direct::{Options, run, run_backfill, run_logs};
 use gear_sim::seeded::Bug;
 
 use crate::bug;
@@ -57,6 +57,16 @@ bugs! {
     forget_tombstones: ForgetTombstones, 10_039;
     forget_slides: ForgetSlides, 10_039;
     lose_small_credits: LoseSmallCredits, 10_024;
+}
+
+fn in_backfills(bug: Bug, known: u64) {
+    bug::found(bug, known, 0..SEEDS, |seed| run_backfill(seed, &Options::default()));
+}
+
+bugs! {
+    Fault, in_backfills;
+    unread_does_not_count: UnreadDoesNotCount, 0;
+    ended_task_counts: EndedTaskCounts, 0;
 }
 
 fn in_logs(bug: Bug, known: u64) {

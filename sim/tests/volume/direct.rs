@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use gear_core::host::Rare;
-use gear_sim::direct::{Options, Report, run, run_logs};
+use gear_sim::direct::{Options, Report, run, run_backfill, run_logs};
 use gear_sim::seeded::PLACES;
 use gear_sim::steps::CommitStep;
 
@@ -13,9 +13,11 @@ use crate::seeds::{all_seeds, run_seeds, share};
 const SEEDS: u64 = 6_000;
 /// How many seeds of jobs that follow logs are checked. Each takes many times as long.
 const LOG_SEEDS: u64 = 100;
+/// The same for jobs that read history.
+const BACKFILL_SEEDS: u64 = 120;
 
 /// Where the engine has a choice in one process. The other places are only on clusters.
-const CHOICES: [Rare; 9] = [
+const CHOICES: [Rare; 10] = [
     Rare::OpenEpochs,
     Rare::EpochAfterCommit,
     Rare::SnapshotChain,
@@ -25,6 +27,7 @@ const CHOICES: [Rare; 9] = [
     Rare::LastEpochWait,
     Rare::LargeState,
     Rare::ChannelMemory,
+    Rare::Pressure,
 ];
 
 fn check(report: &Report) {
@@ -90,6 +93,17 @@ fn jobs_that_follow_logs_are_right() {
         "stop",
     ] {
         assert!(all.fired.contains_key(what), "{what} never happened: {:?}", all.fired);
+    }
+}
+
+#[test]
+fn jobs_that_read_history_are_right_and_keep_little_state() {
+    let all = run_seeds(BACKFILL_SEEDS, |seed| run_backfill(seed, &Options::default()));
+    if !all_seeds() {
+        return;
+    }
+    for what in ["a source waited for another one", "epochs committed while a source waited"] {
+        assert!(all.rare.contains_key(what), "`{what}` was never reached: {:?}", all.rare);
     }
 }
 

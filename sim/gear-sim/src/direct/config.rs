@@ -8,6 +8,7 @@ use gear_core::app::Guarantee;
 use gear_core::clock::Watermarks;
 use gear_core::time::{Duration, Time};
 
+use super::backfill::Backfill;
 use crate::random::{Random, mix};
 use crate::seeded::{is_earlier, is_fixed, is_kept, is_known, is_older, is_settled};
 use crate::workload::logs::Logs;
@@ -49,6 +50,8 @@ pub struct Config {
     pub topics: Option<Topics>,
     /// The logs, if the job follows some.
     pub logs: Option<Logs>,
+    /// The budget and the manners of the sources, if the job reads history.
+    pub backfill: Option<Backfill>,
     /// Faults.
     pub faults: FaultPlan,
     /// How long things take.
@@ -179,6 +182,7 @@ impl Config {
             changes: !is_earlier(seed) && Random::for_part(seed, 27).permille(CHANGING),
             topics: None,
             logs: None,
+            backfill: None,
             plan,
             faults,
             slow,
@@ -251,6 +255,9 @@ impl Config {
     /// How many records a source may read in this step of the run.
     #[must_use]
     pub fn records_per_turn(&self, step: u64) -> usize {
+        if let Some(backfill) = &self.backfill {
+            return backfill.records_per_turn;
+        }
         let pace = self.topics.map_or(Pace::ALL, |topics| topics.pace);
         pace.records(step, self.slow.turn)
     }

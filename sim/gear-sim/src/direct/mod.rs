@@ -1,6 +1,7 @@
 //! The direct simulator: one app master and its executors in one process, driven by a seeded queue
 //! of events. The process can crash between any two effects.
 
+mod backfill;
 mod config;
 mod crashes;
 mod disk;
@@ -31,6 +32,7 @@ use crate::workload::build::Judged;
 use crate::workload::source::Entry;
 use crate::workload::stamps::read_at;
 use crate::workload::{folders, sink, sum, topics};
+pub use backfill::Backfill;
 pub use config::{Config, FaultPlan};
 pub use disk::{Disk, Lost};
 pub use guard::{Catch, catch};
@@ -76,6 +78,15 @@ pub const LOGS_NAME: &str = "logs";
 #[must_use]
 pub fn run_logs(seed: u64, options: &Options) -> Report {
     run_config::<Seeded>(LOGS_NAME, &Config::draw_logs::<Seeded>(seed), options)
+}
+
+/// The scenario of one process that reads history with little memory.
+pub const BACKFILL_NAME: &str = "backfill";
+
+/// Runs a seed of a job whose input is much larger than its memory budget.
+#[must_use]
+pub fn run_backfill(seed: u64, options: &Options) -> Report {
+    run_config::<Seeded>(BACKFILL_NAME, &Config::draw_backfill(seed), options)
 }
 
 fn run_config<F: Faults>(scenario: &'static str, config: &Config, options: &Options) -> Report {

@@ -59,6 +59,7 @@ pub(crate) fn built(config: &Config, process: u64) -> Built {
             topics: config.topics,
             folders: None,
             logs: config.logs,
+            manners: config.backfill.as_ref().map(|it| it.manners.clone()).unwrap_or_default(),
             version: if config.changes { 1 + u32::from(process > 0) } else { 0 },
             mark: None,
         },
@@ -81,7 +82,9 @@ impl<F: Faults> Process<F> {
         let options = TaskOptions { align, quarantine: QuarantinePolicy::Keep };
         let program = Program { graph: job.graph, factories: job.factories, options };
         let program = Arc::new(program);
-        let executor = |id| Executor::new(ExecutorId(id), Arc::clone(&program), 0);
+        let budget = config.backfill.as_ref().map_or(0, |backfill| backfill.budget);
+        let executor =
+            |id| Executor::new(ExecutorId(id), Arc::clone(&program), budget).with_soft_budget();
         Self {
             master: AppMaster::new(plan),
             executors: (0..executors).map(executor).collect(),

@@ -102,6 +102,8 @@ pub(crate) struct World<'c, F: Faults> {
     pub(super) crashes: u64,
     stops: u64,
     disk_failures: u64,
+    /// How many epochs had committed when the sources that wait now began to.
+    pub(super) waits_since: Option<u64>,
     /// The time of the last fault.
     pub(crate) last_fault: Time,
     pub(crate) fired: BTreeMap<&'static str, u64>,
@@ -155,6 +157,7 @@ impl<'c, F: Faults> World<'c, F> {
             crashes: config.faults.crashes,
             stops: config.faults.stops,
             disk_failures: config.faults.disk_failures,
+            waits_since: None,
             last_fault: Time::ZERO,
             fired: BTreeMap::new(),
             rare: BTreeMap::new(),
@@ -389,6 +392,7 @@ impl<'c, F: Faults> World<'c, F> {
         if !self.processes[number as usize].alive {
             return;
         }
+        self.watch_backfill();
         match activity {
             Activity::Busy => self.settle_turn(number, executor, None),
             Activity::Idle(Some(until)) => self.settle_turn(number, executor, Some(until)),

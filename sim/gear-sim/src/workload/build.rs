@@ -15,6 +15,7 @@ use gear_core::time::Duration;
 
 use super::alarms::Alarms;
 use super::folders::Folders;
+use super::history::{History, Manner};
 use super::logs::Logs;
 use super::marks;
 use super::order::ByTime;
@@ -57,6 +58,8 @@ pub struct Build {
     pub folders: Option<Folders>,
     /// The logs, if the job follows some.
     pub logs: Option<Logs>,
+    /// How each source reads, if the job reads history; otherwise empty.
+    pub manners: Vec<Manner>,
     /// The version of the job: the types of its sums. 0 if they never change.
     pub version: u32,
     /// The version with which the job marks each row, if it does so.
@@ -162,6 +165,12 @@ pub fn build(plan: &Plan, build: &Build) -> Built {
         }
         if let Some(logs) = &build.logs {
             builder.pool.push(Some(logs.read(&mut app, number, watermarks)));
+            continue;
+        }
+        if let Some(&manner) = build.manners.get(number) {
+            let history = History { rows: rows.clone(), manner };
+            let source = app.source(&format!("source-{number}"), history);
+            builder.pool.push(Some(source.watermarks(watermarks).fork()));
             continue;
         }
         let Some(topics) = &build.topics else {

@@ -3,6 +3,7 @@
 pub mod alarms;
 pub mod build;
 pub mod folders;
+pub mod history;
 pub mod logs;
 pub mod marks;
 pub mod order;

@@ -57,11 +57,11 @@ impl Gate {
     }
 
     /// How many of these entries are available.
-    fn of(&self, entries: usize) -> usize {
+    pub(crate) fn of(&self, entries: usize) -> usize {
         entries * self.0.load(Ordering::Relaxed) as usize / 1_000
     }
 
-    fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.0.load(Ordering::Relaxed) >= 1_000
     }
 }
