@@ -4,6 +4,7 @@ pub mod chaos;
 pub mod cluster;
 pub mod documents;
 pub mod gaps;
+pub mod history;
 #[cfg(feature = "services")]
 pub mod kafka;
 pub mod kills;

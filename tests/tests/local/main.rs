@@ -1,6 +1,7 @@
 //! The source's own rules, and jobs that run in one process.
 
 mod architecture;
+mod backfill;
 mod command_line;
 mod core_modules;
 mod dashboard;

@@ -1,0 +1,117 @@
+//! History of any length is read in bounded memory, and files in another order lose no record.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::io::Write as _;
+use std::path::Path;
+use std::process::Stdio;
+
+use gear_tests::history::{BEGIN, daily_logs, rows};
+use gear_tests::process::{Ended, Room};
+
+const BACKFILL: &str = env!("CARGO_BIN_EXE_job_backfill");
+
+/// The bytes of the files below a folder. Some of them are removed while it is listed.
+fn size(folder: &Path) -> u64 {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let of = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(metadata) if metadata.is_file() => metadata.len(),
+        _ => size(&entry.path()),
+    };
+    entries.map(of).sum()
+}
+
+/// Runs a job to its end, and returns the most bytes that its state folder has had.
+fn run(room: &Room, arguments: &str) -> (Ended, u64) {
+    let mut running = room.start(&arguments.split(' ').collect::<Vec<_>>());
+    let mut stored = 0;
+    running.wait_until(|| {
+        stored = stored.max(size(&room.path("gear-state")));
+        false
+    });
+    (running.wait(), stored)
+}
+
+#[test]
+fn sessions_over_300_daily_logs_need_little_memory_if_they_are_read_in_time_order() {
+    let room = Room::new(BACKFILL);
+    let sessions = daily_logs(&room.path("in"), 300, 1_500);
+    let arguments = "in/*.log --parallelism 2 --memory 64M";
+    let (ended, _) = run(&room, arguments);
+    ended.refused(&["the memory budget", "`left` reads its files", "`.in_time_order()`"]);
+    room.forget_runs();
+    let (ended, _) = run(&room, &format!("{arguments} --sorted"));
+    assert!(!ended.clone().ok().err.contains("in_any_order"), "{ended:?}");
+    let lines = room.lines("out");
+    assert_eq!(lines.len() as u64, sessions);
+    assert!(lines.iter().all(|line| line.ends_with(" 2")), "each session has both of its records");
+}
+
+#[test]
+fn a_join_of_sorted_files_stores_no_more_for_ten_times_the_input() {
+    let stored = [60_000, 600_000].map(|views| {
+        let room = Room::new(BACKFILL);
+        room.write("views", rows(0..views, 1));
+        room.write("clicks", rows(0..views, 10));
+        let arguments = "clicks views --sorted --split 8000000 --parallelism 2 --memory 16M";
+        let (ended, stored) = run(&room, arguments);
+        let _ = ended.ok();
+        assert_eq!(room.lines("out").len() as u64, views / 10);
+        stored
+    });
+    // The longer run has more epochs, so it comes closer to the most that such a job stores.
+    assert!(stored.iter().all(|bytes| *bytes < 12 << 20), "{stored:?} bytes for 6 and 60 MB");
+}
+
+#[test]
+fn a_file_waits_for_a_pipe_that_stalls() {
+    const ROWS: u64 = 200_000;
+    let room = Room::new(BACKFILL);
+    room.write("rows", rows(0..ROWS, 1));
+    let arguments = ["/dev/stdin", "rows", "--sorted", "--parallelism", "1", "--memory", "32M"];
+    let mut command = room.command(&arguments);
+    let (reader, mut pipe) = std::io::pipe().unwrap();
+    command.stdin(Stdio::from(reader));
+    let running = room.start_command(command);
+    pipe.write_all(rows(0..1_000, 1).as_bytes()).unwrap();
+    let warning = "of left has nothing to read and holds the watermark back";
+    let mut running = running;
+    let errors = room.path(".process-1.err");
+    let is_warned = || fs::read_to_string(&errors).unwrap().contains(warning);
+    assert!(running.wait_until(is_warned), "{}", running.err());
+    pipe.write_all(rows(1_000..ROWS, 1).as_bytes()).unwrap();
+    drop(pipe);
+    let _ = running.wait().ok();
+    assert_eq!(room.lines("out").len() as u64, ROWS);
+}
+
+/// Lines of keys that each have a record in every hour, sorted by key.
+fn by_key(keys: std::ops::Range<u64>, hours: u64) -> String {
+    let mut text = String::new();
+    for key in keys {
+        (0..hours).for_each(|hour| writeln!(text, "{}\tk{key}", BEGIN + hour * 3_600).unwrap());
+    }
+    text
+}
+
+#[test]
+fn files_that_are_sorted_by_key_lose_no_record_and_are_named_once() {
+    let room = Room::new(BACKFILL);
+    (0..4).for_each(|it| room.write(&format!("in/{it}.log"), by_key(it * 9..it * 9 + 9, 1_000)));
+    // A probe meets these lines first: one is refused, and the other one panics.
+    room.write("in/bad.log", format!("none\n5\n{}", by_key(36..37, 1_000)));
+    let ended = run(&room, "in/*.log --sorted --parallelism 2").0.ok();
+    assert_eq!(room.lines("out").len(), 37_000);
+    assert_eq!(ended.summary("quarantined"), 2, "{ended:?}");
+    assert_eq!(ended.err.matches("is not in the order of its time").count(), 1, "{ended:?}");
+}
+
+#[test]
+fn late_records_of_a_file_that_seemed_sorted_name_the_option() {
+    let room = Room::new(BACKFILL);
+    let early = format!("{}\tearly\n", BEGIN - 100_000);
+    room.write("log", [rows(0..90_000, 1), early, rows(90_000..100_000, 1)].concat());
+    let ended = run(&room, "log --sorted --parallelism 1").0.ok();
+    assert_eq!(ended.summary("late"), 1);
+    let _ = ended.says(&["records were late, and `left` reads", "`.in_any_order()`"]);
+}
