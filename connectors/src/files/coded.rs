@@ -53,6 +53,8 @@ pub(crate) struct Coded {
     /// How many fields the first row has.
     columns: Option<usize>,
     uneven: Option<Uneven>,
+    /// About how much text is decoded at a time.
+    pub(crate) piece_bytes: usize,
     /// Set if the partition has only some rows of a file that needs no decoding.
     window: Option<Window>,
 }
@@ -117,6 +119,7 @@ impl Coded {
             records: Vec::new(),
             columns: None,
             uneven: None,
+            piece_bytes: CHUNK_BYTES,
             window: None,
         }
     }
@@ -537,6 +540,7 @@ impl Coded {
         };
         // A followed file may go on in the middle of a character, so it is never decoded to an end.
         let (before, is_whole) = (self.text.len(), self.ended && !is_followed);
+        decoder.set_piece_bytes(self.piece_bytes);
         let more = decoder.decode(is_whole, &mut self.text);
         let more = more.map_err(|error| CodedError::Content(error.with_advice()))?;
         self.finished = !more;

@@ -11,9 +11,9 @@ use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 use super::CHUNK_BYTES;
 use super::kind::{CONTENT_HEAD_BYTES, Compression, Encoding, marked, unsupported};
 
-/// Bytes of gzip data that are expanded at a time. They become at most 1,032 times as many, which
-/// bounds the memory.
-const GZIP_BYTES: usize = 4 * 1_024;
+/// The bytes of gzip data that are expanded at a time are this part of a piece of text: 4 KiB of a
+/// chunk. They become at most 1,032 times as many, which bounds the memory.
+const GZIP_STEPS: usize = 64;
 /// A block of zstd, with its header and a checksum, has at most this many bytes.
 const ZSTD_BLOCK_BYTES: usize = 128 * 1_024 + 64;
 /// Characters of Windows-1252 from 0x80 to 0x9f; five bytes have no character.
@@ -64,6 +64,8 @@ pub(crate) struct Decoder {
     encoding: Encoding,
     /// True once the first expanded bytes have been looked at.
     begun: bool,
+    /// About how many bytes it expands at a time.
+    piece_bytes: usize,
 }
 
 enum Expander {
@@ -83,7 +85,8 @@ impl Decoder {
             Some(Compression::Zstd) => Expander::Zstd(Box::new(FrameDecoder::new()), 0),
             Some(Compression::Bzip2) => Expander::Bzip2(Decompress::new(false), false),
         };
-        Self { expander, input: Vec::new(), expanded: Vec::new(), encoding, begun: false }
+        let (input, expanded) = (Vec::new(), Vec::new());
+        Self { expander, input, expanded, encoding, begun: false, piece_bytes: CHUNK_BYTES }
     }
 
     /// True if more bytes of the file are needed for the next piece of text.
@@ -97,6 +100,11 @@ impl Decoder {
     /// True if it has no bytes that wait to be expanded or converted.
     pub(crate) const fn is_drained(&self) -> bool {
         self.input.is_empty() && self.expanded.is_empty()
+    }
+
+    /// Expands about this many bytes at a time, and not a chunk.
+    pub(crate) const fn set_piece_bytes(&mut self, bytes: usize) {
+        self.piece_bytes = bytes;
     }
 
     /// Frees the unused room of its buffers.
@@ -146,13 +154,14 @@ impl Decoder {
 
     /// Expands some of the input.
     fn expand(&mut self, ended: bool) -> Result<(), String> {
+        let most = self.piece_bytes;
         let Self { expander, input, expanded, .. } = self;
         match expander {
             Expander::None => expanded.append(input),
             Expander::Gzip(decoder) => {
                 let mut used = 0;
-                while used < input.len() && expanded.len() < CHUNK_BYTES {
-                    let piece = &input[used..input.len().min(used + GZIP_BYTES)];
+                while used < input.len() && expanded.len() < most {
+                    let piece = &input[used..input.len().min(used + most.div_ceil(GZIP_STEPS))];
                     decoder.write_all(piece).map_err(|error| damaged("gzip", &error))?;
                     used += piece.len();
                     expanded.append(decoder.get_mut());
@@ -164,7 +173,7 @@ impl Decoder {
                 }
             }
             Expander::Zstd(decoder, skip) => {
-                while expanded.len() < CHUNK_BYTES
+                while expanded.len() < most
                     && (input.len() >= ZSTD_BLOCK_BYTES || ended && !input.is_empty())
                 {
                     let used = expand_zstd(decoder, skip, input, expanded)?;
@@ -176,8 +185,8 @@ impl Decoder {
             }
             Expander::Bzip2(decoder, begun) => {
                 let mut used = 0;
-                while expanded.len() < CHUNK_BYTES && (used < input.len() || *begun) {
-                    expanded.reserve(CHUNK_BYTES);
+                while expanded.len() < most && (used < input.len() || *begun) {
+                    expanded.reserve(most);
                     let (read, had) = (decoder.total_in(), expanded.len());
                     let status = decoder.decompress_vec(&input[used..], expanded);
                     let status = status.map_err(|error| damaged("bzip2", &error))?;

@@ -129,6 +129,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             (part.may_grow(), part.cursor().at.clone(), part.cursor().offset);
         let is_draining = part.tail().is_some_and(|tail| tail.state.next().is_some());
         let Some(coded) = &mut part.cursor_mut().coded else { return Ok(Fill::Nothing) };
+        coded.piece_bytes = self.piece_bytes;
         let before = coded.bytes_read();
         let max = self.line_bytes_max;
         let mut piece = coded.fill(&path, from, is_followed, max, buffer, cx.files);

@@ -14,11 +14,11 @@ use super::kind::{Compression, Form};
 use super::partition::Part;
 use crate::hdfs::is_hdfs;
 
-/// Each half-read file is up to one read ahead of its time, and its records wait in the job's
-/// state. Reads get shorter so that they are this many bytes together.
-const AHEAD_BYTES: usize = 4 * 1_024 * 1_024;
-/// The shortest read. Below it, the change of the file would cost more than its records.
-const READ_BYTES_MIN: usize = 16 * 1_024;
+/// Each half-read file is up to one piece of text ahead of its time, and its records wait in the
+/// job's state. Pieces get shorter than a chunk so that they are this many bytes together.
+const AHEAD_BYTES: usize = 2 * 1_024 * 1_024;
+/// The shortest piece. Below it, the change of the file would cost more than its records.
+const PIECE_BYTES_MIN: usize = 16 * 1_024;
 /// The memory for the decoders of a task's half-read splits. The unit tests have fewer files.
 const DECODER_BYTES_MAX: usize = if cfg!(test) { 8 } else { 1_024 } * GZIP_DECODER_BYTES;
 /// What a decoder of gzip needs while its file waits: its window, its tables, and a short read.
@@ -33,14 +33,21 @@ pub(super) struct Order {
     pauses_others: bool,
     /// The partition with which the reader goes on if those of the list have no lines.
     resume: usize,
-    /// The partitions that had lines at the last look, with the memory of their decoders.
-    half_read: BTreeMap<usize, usize>,
-    /// The sum of that memory.
+    /// The partitions that had lines at the last look, by their numbers.
+    half_read: BTreeMap<usize, HalfRead>,
+    /// The memory of all their decoders.
     decoder_bytes: usize,
     /// When the reader last looked for lines.
     looked_at: Time,
     /// True if the user knows that there are too many decoders.
     is_told: bool,
+}
+
+#[derive(Debug)]
+struct HalfRead {
+    decoder_bytes: usize,
+    /// The size of its last piece.
+    piece_bytes: usize,
 }
 
 impl Order {
@@ -71,7 +78,7 @@ impl Order {
         if !is_new || self.decoder_bytes < DECODER_BYTES_MAX {
             return number;
         }
-        let mut decoded = self.half_read.iter().filter(|(_, bytes)| **bytes > 0);
+        let mut decoded = self.half_read.iter().filter(|(_, file)| file.decoder_bytes > 0);
         if !std::mem::replace(&mut self.is_told, true) {
             notices.push(format!(
                 "{} compressed files of one task overlap in event time, and it cannot decompress \
@@ -83,28 +90,25 @@ impl Order {
         decoded.next().map_or(number, |(number, _)| *number)
     }
 
-    /// The most bytes to read from a partition at a time.
-    pub(super) fn read_bytes(&self, number: usize, part: &Part) -> usize {
+    /// How much text to take from a partition next. The pieces of a file begin short and double,
+    /// because it is not known at first how many files overlap, or how far ahead a new one is.
+    pub(super) fn piece_bytes(&self, number: usize, part: &Part) -> usize {
         if is_hdfs(&part.cursor().path) {
             // Its client reads ahead anyway, and each change of the file can cost a connection.
-            CHUNK_BYTES
-        } else if part.tail().is_some() && !self.half_read.contains_key(&number) {
-            // A file that has appeared was not probed, so its lines may be far ahead.
-            READ_BYTES_MIN
-        } else {
-            (AHEAD_BYTES / self.half_read.len().max(1)).clamp(READ_BYTES_MIN, CHUNK_BYTES)
+            return CHUNK_BYTES;
         }
+        let share =
+            |file: &HalfRead| (AHEAD_BYTES / self.half_read.len()).min(2 * file.piece_bytes);
+        self.half_read.get(&number).map_or(0, share).clamp(PIECE_BYTES_MIN, CHUNK_BYTES)
     }
 
-    /// Notes whether a partition that was just read `has_more`.
-    pub(super) fn note(&mut self, number: usize, part: &mut Part, has_more: bool) {
-        self.decoder_bytes -= self.half_read.remove(&number).unwrap_or(0);
-        if !has_more {
-            return;
-        }
-        let bytes = decoder_bytes(part);
-        self.half_read.insert(number, bytes);
-        self.decoder_bytes += bytes;
+    /// Notes that a piece of this size was taken from a partition, or that it had no lines.
+    pub(super) fn note(&mut self, number: usize, part: &mut Part, piece_bytes: Option<usize>) {
+        self.decoder_bytes -= self.half_read.remove(&number).map_or(0, |file| file.decoder_bytes);
+        let Some(piece_bytes) = piece_bytes else { return };
+        let decoder_bytes = decoder_bytes(part);
+        self.half_read.insert(number, HalfRead { decoder_bytes, piece_bytes });
+        self.decoder_bytes += decoder_bytes;
         if self.half_read.len() > AHEAD_BYTES / CHUNK_BYTES
             && let Some(coded) = &mut part.cursor_mut().coded
         {

@@ -12,7 +12,7 @@ use super::partition::parse;
 use super::probe_tests::{Counted, probe};
 use super::rotation_tests::start;
 use super::source_tests::{ComesAndGoes, cx, new, saved};
-use super::{CHUNK_BYTES, FilesReader, source};
+use super::{FilesReader, source};
 use crate::model::ModelDisk;
 use crate::random::SplitMix;
 
@@ -63,7 +63,7 @@ fn merge(reader: &mut FilesReader, count: usize, files: &mut dyn Files) -> (usiz
 }
 
 #[test]
-fn the_file_changes_at_the_next_chunk_and_paused_ones_wait() {
+fn the_file_changes_at_the_next_piece_and_paused_ones_wait() {
     let mut disk = ModelDisk::new(0);
     (0..3).for_each(|file| disk.put(&format!("in/{file}"), long_lines(file, 600)));
     let mut reader = start(&source(["in"]).in_time_order(), &[], &mut disk);
@@ -72,12 +72,13 @@ fn the_file_changes_at_the_next_chunk_and_paused_ones_wait() {
     let before = (reader.current().1.to_owned(), saved(&reader));
     reader.set_order(ReadOrder::only(&[1]));
     assert_eq!((reader.current().1.to_owned(), saved(&reader)), before);
-    let chunk = CHUNK_BYTES / 1_024;
-    assert_eq!(runs(&mut reader, &mut disk), [(2, chunk - 1), (1, 600)]);
+    // The first piece of a file has 16 KiB.
+    let piece = 16;
+    assert_eq!(runs(&mut reader, &mut disk), [(2, piece - 1), (1, 600)]);
     assert!(matches!(reader.advance(&mut cx(&mut disk)), Ok(Advance::Wait(_))));
     assert!(reader.is_unread(0) && !reader.is_unread(1) && reader.is_unread(2));
     reader.set_order(ReadOrder::first(&[1, 0]));
-    assert_eq!(runs(&mut reader, &mut disk), [(0, 600), (2, 600 - chunk)]);
+    assert_eq!(runs(&mut reader, &mut disk), [(0, 600), (2, 600 - piece)]);
     assert_eq!(reader.advance(&mut cx(&mut disk)), Ok(Advance::End));
 }
 
@@ -130,19 +131,17 @@ fn a_reader_with_too_many_decoders_finishes_one_before_it_begins_another() {
 }
 
 #[test]
-fn reads_get_shorter_if_many_files_are_half_read() {
-    let (mut disk, content) = (ModelDisk::new(0), long_lines(0, 280));
-    (0..64).for_each(|file| disk.put(&format!("in/{file:02}"), content.clone()));
-    let mut reader = start(&source(["in"]).in_time_order(), &[], &mut disk);
-    // A new order takes effect at the next read, so each file gets one.
-    let mut read = [0; 64];
-    for file in 0..64 {
-        reader.set_order(ReadOrder::only(&[file]));
-        while read[file as usize] == 0 {
-            read[next(&mut reader, &mut disk).unwrap() as usize] += 1;
-        }
+fn files_that_are_read_side_by_side_are_little_ahead_however_well_they_are_compressed() {
+    let text = format!("{}\n", "x".repeat(1_023)).repeat(300);
+    let noise = long_lines(0, 20).replace('\n', &format!("\n{}", &text[..15 * 1_024]));
+    // Unit tests have room for eight decoders.
+    for (count, content, most) in [(64, text.into_bytes(), 32), (7, gzip(noise.as_bytes()), 200)] {
+        let mut disk = ModelDisk::new(0);
+        (0..count).for_each(|file| disk.put(&format!("in/{file:02}"), content.clone()));
+        let mut reader = start(&source(["in"]).in_time_order(), &[], &mut disk);
+        let (ahead, total) = merge(&mut reader, count, &mut disk);
+        assert!(ahead <= most && total >= 300 * count, "{ahead} of {total}");
     }
-    assert_eq!((read[0], read[32], read[62]), (256, 128, 66));
 }
 
 #[test]
@@ -199,6 +198,9 @@ fn splits_in_time_order_are_small_and_not_too_many_and_their_names_are_in_order(
     assert_eq!(splits(".log", 1, 0), (1, 0));
 }
 
+/// More calls than all files of a case need.
+const CALLS_AT_END: usize = 2_000;
+
 /// What happens between two records.
 #[derive(Clone, Debug)]
 enum Event {
@@ -252,7 +254,7 @@ proptest! {
         let mut positions = new(connector.partitions(&mut disk.0).unwrap());
         let mut reader = connector.source();
         let (mut found, mut samples) = (Vec::new(), BTreeMap::new());
-        let end = [Event::Order(Vec::new(), false), Event::Advance(20_000)];
+        let end = [Event::Order(Vec::new(), false), Event::Advance(CALLS_AT_END)];
         for event in [Event::Restart(2)].into_iter().chain(events).chain(end) {
             match event {
                 Event::Order(first, true) => drop(reader.set_order(ReadOrder::only(&first))),
@@ -270,11 +272,14 @@ proptest! {
                     }
                 }
                 Event::Advance(calls) => {
+                    // A followed file needs many answers in a row, so the outages end at last.
+                    let files: &mut dyn Files =
+                        if calls == CALLS_AT_END { &mut disk.0 } else { &mut disk };
                     let mut left = calls;
                     // A followed source never ends, so it gets some calls after its last line.
                     while left > 0 {
                         left = if found.len() < expected.len() { left } else { left.min(30) } - 1;
-                        if reader.advance(&mut cx(&mut disk)).unwrap() != Advance::Record {
+                        if reader.advance(&mut cx(files)).unwrap() != Advance::Record {
                             continue;
                         }
                         let (meta, record) = reader.current();

@@ -93,7 +93,8 @@ impl Probe {
 
 impl<L: Line + ?Sized, F: Faults> Prober<L, F> {
     /// `reader` has the options of the source, and no partitions.
-    pub(super) const fn new(reader: FilesReader<L, F>) -> Self {
+    pub(super) const fn new(mut reader: FilesReader<L, F>) -> Self {
+        reader.piece_bytes = READ_BYTES;
         Self { reader, waiting: None }
     }
 

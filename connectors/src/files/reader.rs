@@ -78,6 +78,8 @@ pub struct FilesReader<L: Line + ?Sized = str, F: Faults = NoFaults> {
     pub(super) turn: Turn,
     /// Which partitions come first; `None` unless the engine has said so.
     pub(super) order: Option<Order>,
+    /// About how much text the buffer gets at a time.
+    pub(super) piece_bytes: usize,
     /// Takes samples until the first record is read.
     pub(super) prober: Option<Box<Prober<L, F>>>,
     /// True for the reader of a prober: its messages are dropped, and it may miss records.
@@ -121,6 +123,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             notice_at: None,
             turn: Turn::default(),
             order: None,
+            piece_bytes: CHUNK_BYTES,
             prober: None,
             takes_samples: false,
             is_lost: false,

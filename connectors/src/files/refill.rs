@@ -115,7 +115,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         }
         if let Some(order) = &mut self.order {
             let has_more = !matches!(filled, Fill::Nothing | Fill::Again);
-            order.note(number, &mut self.parts[number], has_more);
+            order.note(number, &mut self.parts[number], has_more.then_some(self.piece_bytes));
         }
         Ok(match filled {
             Fill::Lines => Tried::Lines,
@@ -177,12 +177,13 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         buffer: &mut Vec<u8>,
         cx: &mut SourceContext<'_>,
     ) -> Result<Fill, ReadError> {
-        let order = self.order.as_ref();
-        let most = order.map(|order| order.read_bytes(self.part, &self.parts[self.part]));
-        let Some(most) = most.filter(|most| *most < CHUNK_BYTES) else {
+        if let Some(order) = &self.order {
+            self.piece_bytes = order.piece_bytes(self.part, &self.parts[self.part]);
+        }
+        if self.piece_bytes == CHUNK_BYTES {
             return self.fill_from_files(buffer, cx);
-        };
-        let files = &mut ShortReads::new(cx.files, most);
+        }
+        let files = &mut ShortReads::new(cx.files, self.piece_bytes);
         self.fill_from_files(buffer, &mut SourceContext { now: cx.now, wall: cx.wall, files })
     }
 
