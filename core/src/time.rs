@@ -132,10 +132,63 @@ impl FromStr for EventTime {
 
     /// Reads a time as in RFC 3339, such as `2026-11-20T08:00:00Z` or `2026-11-20 09:00+01:00`.
     fn from_str(text: &str) -> Result<Self, WrongTime> {
+        if let Some(time) = usual_time(text.as_bytes()) {
+            return Ok(time);
+        }
         let time = text.parse::<jiff::Timestamp>();
         time.map(|time| Self(time.as_microsecond()))
             .map_err(|error| WrongTime::new(text, "such as 2026-11-20T08:00:00Z", &error))
     }
+}
+
+/// Reads the form that nearly all programs write, `2026-11-20T08:00:00.123Z` or with an offset such
+/// as `+01:00`, several times as fast as jiff. `None` leaves the text to jiff, which also says what
+/// is wrong with it.
+#[inline]
+fn usual_time(text: &[u8]) -> Option<EventTime> {
+    let digit = |byte: u8| byte.is_ascii_digit().then(|| i64::from(byte - b'0'));
+    let two = |tens: u8, ones: u8| Some(10 * digit(tens)? + digit(ones)?);
+    let ([c, d, y, z, b'-', m, n, b'-', e, f, b'T' | b' '], rest) = text.split_first_chunk()?
+    else {
+        return None;
+    };
+    let (year, month, day) = (100 * two(*c, *d)? + two(*y, *z)?, two(*m, *n)?, two(*e, *f)?);
+    let ([h, i, b':', m, n, b':', s, t], rest) = rest.split_first_chunk()? else { return None };
+    let (hour, minute, second) = (two(*h, *i)?, two(*m, *n)?, two(*s, *t)?);
+    let (fraction, offset) = match rest {
+        [fraction @ .., b'Z'] => (fraction, 0),
+        [fraction @ .., sign @ (b'+' | b'-'), h, i, b':', m @ b'0'..=b'5', n] => {
+            let minutes = 60 * two(*h, *i).filter(|hours| *hours < 24)? + two(*m, *n)?;
+            (fraction, if *sign == b'+' { minutes } else { -minutes })
+        }
+        _ => return None,
+    };
+    let micros = match fraction {
+        [] => 0,
+        [b'.', digits @ ..] if (1..=6).contains(&digits.len()) => {
+            let value =
+                digits.iter().try_fold(0, |value, byte| Some(10 * value + digit(*byte)?))?;
+            value * [100_000, 10_000, 1_000, 100, 10, 1][digits.len() - 1]
+        }
+        _ => return None,
+    };
+    let is_usual = (1..9_999).contains(&year) && hour < 24 && minute < 60 && second < 60;
+    let seconds = 60 * (60 * hour + minute - offset) + second;
+    is_usual.then_some(EventTime(days(year, month, day)? * DAY + seconds * SECOND + micros))
+}
+
+/// The days from 1970 to a date of the common era; `None` if there is no such date.
+#[inline]
+fn days(year: i64, month: i64, day: i64) -> Option<i64> {
+    const BEFORE: [i64; 13] = [0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334, 365];
+    let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+    let after = |months: i64| {
+        Some(BEFORE.get(usize::try_from(months).ok()?)? + i64::from(is_leap && months >= 2))
+    };
+    let in_year = after(month - 1)? + day - 1;
+    let years = year - 1;
+    let before_year = 365 * years + years / 4 - years / 100 + years / 400 - 719_162;
+    (day >= 1 && in_year < after(month)?).then_some(before_year + in_year)
 }
 
 impl<'de> Deserialize<'de> for EventTime {
@@ -167,7 +220,11 @@ impl Visitor<'_> for AsWritten {
         time.map_err(|_| E::invalid_value(Unexpected::Unsigned(micros), &self))
     }
 
+    #[inline]
     fn visit_str<E: Error>(self, text: &str) -> Result<EventTime, E> {
+        if let Some(time) = usual_time(text.as_bytes()) {
+            return Ok(time);
+        }
         // The keys of a JSON object are text, and so is everything in the query of a URL.
         let micros = text.parse::<i64>().map(EventTime);
         micros.or_else(|_| text.parse()).map_err(E::custom)
@@ -308,6 +365,30 @@ mod tests {
         assert!(refused("08:00").starts_with("`08:00` is not a time such as 2026-11-20T08:00:00Z"));
         let wrong = EventTime::parse("%Y-%m-%d %z", "2026-02-30 +0000").expect_err("no such day");
         assert!(wrong.to_string().contains("`%Y-%m-%d %z`"), "{wrong}");
+    }
+
+    #[test]
+    fn the_usual_form_is_read_as_jiff_reads_it() {
+        let check = |text: &str| {
+            let Some(time) = usual_time(text.as_bytes()) else { return false };
+            let expected = text.parse::<jiff::Timestamp>().map(|time| time.as_microsecond());
+            assert_eq!(Some(time.0), expected.ok(), "{text}");
+            true
+        };
+        for (year, length) in [(1, 365), (1900, 365), (1968, 366), (2000, 366), (2026, 365)] {
+            let dates = (0..14).flat_map(|month| (0..33).map(move |day| (month, day)));
+            let texts =
+                dates.map(|(month, day)| format!("{year:04}-{month:02}-{day:02}T23:59:59Z"));
+            assert_eq!(texts.filter(|text| check(text)).count(), length);
+        }
+        for text in ["1969-12-31 19:50:50.123456-03:30", "9998-12-31T20:00:00.5Z"] {
+            assert!(check(text), "{text}");
+            for at in 0..text.len() {
+                for other in ["", "0", "4", "6", "9", "00", ":", "-", "+", ".", "Z", " "] {
+                    check(&[&text[..at], other, &text[at + 1..]].concat());
+                }
+            }
+        }
     }
 
     #[test]
