@@ -14,6 +14,7 @@ pub mod record;
 pub mod sink;
 pub mod source;
 pub mod state;
+mod text;
 pub mod window;
 
 pub use dead_letter::DeadLetter;

@@ -7,6 +7,7 @@ use core::fmt::{Debug, Write as _};
 use core::marker::PhantomData;
 
 use crate::api::conversion::{Conversion, StoredType, skip};
+use crate::api::text::text_of;
 use crate::time::{EventTime, WallTime};
 
 /// A type whose values flow between operators. Derive it: `#[derive(Clone, Debug, Record)]`.
@@ -334,7 +335,7 @@ impl Record for Ref<str> {
     #[inline(always)]
     fn decode<'a>(input: &mut &'a [u8]) -> Result<&'a str, Malformed> {
         let bytes = Ref::<[u8]>::decode(input)?;
-        core::str::from_utf8(bytes).map_err(|_| Malformed::new("str"))
+        text_of(bytes).ok_or(Malformed::new("str"))
     }
 
     fn type_name(out: &mut String) {

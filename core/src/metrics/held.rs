@@ -164,8 +164,8 @@ pub fn held_windows(edges: &[Edge], tasks: &BTreeMap<TaskId, TaskFigures>) -> Ve
     held.collect()
 }
 
-/// The name of a source that assumes its partitions to be in the order of time, if records were late
-/// downstream of it.
+/// The name of a source that assumes its partitions to be in the order of time, if records were
+/// late downstream of it.
 #[must_use]
 pub fn late_from_sorted<'a>(
     edges: &[Edge],

@@ -17,12 +17,13 @@ const LOOK_UP_PAGES: &[&str] = &["docs/troubleshooting.md"];
 ///
 /// A counting allocator is an unsafe trait, a thread's processor time is a call of libc, the
 /// processor's hints are instructions, memory that processes share has to be mapped, only in C does
-/// librdkafka take records by their topic's handle and give many at once, and a text that a library
-/// has checked need not be checked again.
+/// librdkafka take records by their topic's handle and give many at once, and a text that has been
+/// checked need not be checked again.
 const UNSAFE_FILES: &[&str] = &[
     "connectors/src/files/utf8.rs",
     "connectors/src/kafka/driver/fetched.rs",
     "connectors/src/kafka/driver/outlet.rs",
+    "core/src/api/text.rs",
     "core/src/batch/prefetch.rs",
     "net/src/shared/memory.rs",
     "tests/benches/figures/allocations.rs",
