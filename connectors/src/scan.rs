@@ -15,6 +15,34 @@ pub(crate) fn any_of(bytes: &[u8], from: usize, [one, two, three]: [u8; 3]) -> u
     first(bytes, from, |block| is(block, one) | is(block, two) | is(block, three))
 }
 
+/// Calls `found` with the place of each `delimiter` from `from` on, while it returns true. Ends at
+/// the first of the `stops`, or up to 15 bytes before the end.
+#[cfg(feature = "csv")]
+#[inline(always)]
+pub(crate) fn delimiters(
+    bytes: &[u8],
+    from: usize,
+    delimiter: u8,
+    [one, two, three]: [u8; 3],
+    mut found: impl FnMut(usize) -> bool,
+) {
+    let is = |block: u8x16, byte| block.simd_eq(u8x16::splat(byte));
+    let (blocks, _) = bytes.get(from..).unwrap_or_default().as_chunks::<LANES>();
+    for (number, block) in blocks.iter().map(|block| u8x16::from_array(*block)).enumerate() {
+        let stops = (is(block, one) | is(block, two) | is(block, three)).to_bitmask();
+        let mut bits = is(block, delimiter).to_bitmask() & stops.wrapping_sub(1) & !stops;
+        while bits != 0 {
+            if !found(from + number * LANES + bits.trailing_zeros() as usize) {
+                return;
+            }
+            bits &= bits - 1;
+        }
+        if stops != 0 {
+            return;
+        }
+    }
+}
+
 /// The place of the first quote, backslash or control character from `from` on: a string of JSON
 /// cannot have them as they are. The length of `bytes` without one.
 #[cfg(feature = "json")]
@@ -44,10 +72,18 @@ fn first(bytes: &[u8], mut from: usize, marks: impl Fn(u8x16) -> u8x16) -> usize
     bytes.len().min(from + bits.trailing_zeros() as usize)
 }
 
+/// A block that begins with these bytes, of which there are fewer than 16. Words that overlap need
+/// no call of `memcpy`, and no loop.
+#[inline(always)]
 fn padded(rest: &[u8]) -> [u8; LANES] {
-    let mut block = [0; LANES];
-    block[..rest.len()].copy_from_slice(rest);
-    block
+    fn joined<const N: usize>(rest: &[u8], word: impl Fn([u8; N]) -> u128) -> Option<u128> {
+        Some(word(*rest.first_chunk()?) | (word(*rest.last_chunk()?) << (8 * (rest.len() - N))))
+    }
+    joined(rest, |word| u64::from_le_bytes(word).into())
+        .or_else(|| joined(rest, |word| u32::from_le_bytes(word).into()))
+        .or_else(|| joined(rest, |word| u16::from_le_bytes(word).into()))
+        .unwrap_or_else(|| rest.first().map_or(0, |byte| u128::from(*byte)))
+        .to_le_bytes()
 }
 
 #[cfg(test)]

@@ -182,7 +182,7 @@ impl<L: Line + ?Sized, F: Faults> Prober<L, F> {
             place.read += files.read;
             match advance {
                 Ok(Advance::Record) => {
-                    let meta = Meta { partition: probe.partition, ..self.reader.current().0 };
+                    let meta = Meta { partition: probe.partition, ..self.reader.meta() };
                     probe.has_sample = true;
                     if !take(place.number, meta, &self.reader) {
                         break;

@@ -199,7 +199,7 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
     fn current(&self) -> (Meta, <L::Out as Record>::View<'_>) {
         let lines =
             if self.has_header && self.detect.is_none() { &self.named } else { &self.lines };
-        (Meta { at: EventTime::MIN, partition: self.part as u32 }, L::view(lines))
+        (self.meta(), L::view(lines))
     }
 
     fn positions(&self) -> Vec<Partition> {
@@ -365,6 +365,12 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             "{line} is not UTF-8; if the file has another encoding, name it with `.encoding(..)` \
              of the source, or convert the file with `iconv`"
         )
+    }
+
+    /// Where the current line comes from.
+    #[inline]
+    pub(super) const fn meta(&self) -> Meta {
+        Meta { at: EventTime::MIN, partition: self.part as u32 }
     }
 
     /// Where the current line begins in the text of its file.

@@ -274,7 +274,7 @@ impl<T: Owned + DeserializeOwned, F: RecordFormat> Source for RecordsReader<T, F
         let record = self.record.take().unwrap_or_else(|| {
             decode(&self.lines, &mut self.format.clone()).expect("the line was decoded before")
         });
-        (self.lines.current().0, record)
+        (self.lines.meta(), record)
     }
 
     fn decode_again(&self, bytes: &[u8]) -> Option<Result<T, String>> {

@@ -15,6 +15,7 @@ use super::Style;
 use super::numbers::{self, Guess, Marks, Numbers, advice_for_null};
 use super::row::Row;
 use crate::formats::reason;
+use crate::scan::any_of;
 
 /// The fields that a type has not taken yet.
 pub(super) struct RowFields<'r> {
@@ -84,6 +85,7 @@ impl<'r> RowFields<'r> {
     }
 
     /// True if the type has taken each field of the row.
+    #[inline]
     pub(super) fn has_taken_all(&self) -> bool {
         self.taken >= self.row.len()
     }
@@ -182,7 +184,7 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
     fn deserialize_any<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
         let text = self.take()?;
         // A time would otherwise be tried as five kinds of numbers.
-        if text.bytes().any(|byte| byte == b':') {
+        if any_of(text.as_bytes(), 0, [b':'; 3]) < text.len() {
             return visitor.visit_str(text);
         }
         let plain = self.style.numbers.plain(text).unwrap_or(Cow::Borrowed(""));
@@ -323,7 +325,10 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
     /// Skips the field of a column that the type does not have.
     #[inline]
     fn deserialize_ignored_any<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        self.take()?;
+        if self.has_taken_all() {
+            self.take()?;
+        }
+        self.taken += 1;
         visitor.visit_unit()
     }
 }

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use super::FIELDS_MAX;
-use crate::scan::any_of;
+use crate::scan::{any_of, delimiters};
 
 /// The bytes that give a row its structure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,6 +14,23 @@ pub(super) struct Dialect {
     pub(super) delimiter: u8,
     pub(super) quote: Option<u8>,
     pub(super) escape: Option<u8>,
+}
+
+/// The bytes of a row, which may be known to be text.
+pub(super) trait Written: AsRef<[u8]> {
+    fn text(&self) -> Option<&str>;
+}
+
+impl Written for [u8] {
+    fn text(&self) -> Option<&str> {
+        simdutf8::basic::from_utf8(self).ok()
+    }
+}
+
+impl Written for str {
+    fn text(&self) -> Option<&str> {
+        Some(self)
+    }
 }
 
 /// Texts, one for each column. Its buffers serve one row after the other.
@@ -74,6 +91,16 @@ impl Row {
 
     /// Takes the fields of the first row in `bytes`.
     pub(super) fn split(&mut self, bytes: &[u8], dialect: Dialect) -> Result<Split, NoRow> {
+        self.split_text(bytes, bytes.text(), dialect)
+    }
+
+    /// As [`Self::split`]. `text` has the same bytes if they are UTF-8.
+    pub(super) fn split_text(
+        &mut self,
+        bytes: &[u8],
+        text: Option<&str>,
+        dialect: Dialect,
+    ) -> Result<Split, NoRow> {
         self.text.clear();
         self.fields.clear();
         let mark = if bytes.starts_with("\u{feff}".as_bytes()) { 3 } else { 0 };
@@ -81,12 +108,20 @@ impl Row {
         let mut at = mark + first.ok_or(NoRow::Empty)?;
         // Another byte than ASCII could stand inside of a character.
         let is_ascii = dialect.delimiter.is_ascii() && dialect.quote.is_none_or(|it| it.is_ascii());
-        let whole = simdutf8::basic::from_utf8(bytes).ok().filter(|_| is_ascii);
+        let whole = text.filter(|_| is_ascii);
         self.text.push_str(whole.unwrap_or_default());
         let ends = [dialect.delimiter, b'\n', b'\r'];
         let mut split = Split::default();
         loop {
-            if self.fields.len() == FIELDS_MAX {
+            // Up to the next quote, each delimiter ends a field.
+            let stops = [dialect.quote.unwrap_or(b'\n'), b'\n', b'\r'];
+            if whole.is_some() && bytes.get(at) != Some(&stops[0]) {
+                delimiters(bytes, at, dialect.delimiter, stops, |end| {
+                    self.fields.push(std::mem::replace(&mut at, end + 1)..end);
+                    self.fields.len() < FIELDS_MAX
+                });
+            }
+            if self.fields.len() >= FIELDS_MAX {
                 return Err(NoRow::TooWide);
             }
             let (piece, end) = match dialect.quote.filter(|quote| bytes.get(at) == Some(quote)) {
@@ -156,7 +191,8 @@ impl Row {
 impl PartialEq for Row {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
-        self.len() == other.len() && self.iter().eq(other.iter())
+        let lengths = self.fields.iter().map(Range::len);
+        lengths.eq(other.fields.iter().map(Range::len)) && self.iter().eq(other.iter())
     }
 }
 

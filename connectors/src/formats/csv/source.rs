@@ -149,7 +149,7 @@ impl RecordFormat for Csv {
     #[inline]
     fn decode<T: DeserializeOwned>(&mut self, text: &str, layout: &Layout) -> Result<T, NoRecord> {
         let plan: &Plan = layout.plan.downcast_ref().expect("this format has made the layout");
-        plan.table().decode(text.as_bytes(), &mut self.row).map_err(|wrong| match wrong.cause {
+        plan.table().decode(text, &mut self.row).map_err(|wrong| match wrong.cause {
             Cause::NoValues => NoRecord::Blank,
             _ if text.trim().is_empty() => NoRecord::Blank,
             Cause::Ambiguous => NoRecord::WholeFile(wrong.error.to_string()),

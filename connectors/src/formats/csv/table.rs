@@ -1,12 +1,10 @@
 //! Decodes one row, given how rows are written and what their columns are called.
 
-use std::borrow::Cow;
-
 use serde::de::DeserializeOwned;
 
 use super::fields::{Cause, Refused, RowFields};
 use super::names::{self, Shape};
-use super::row::{NoRow, Row, Split};
+use super::row::{NoRow, Row, Split, Written};
 use super::{FIELDS_MAX, Style, quotes};
 use crate::formats::{Error, OTHER_ENCODING, SEPARATORS, bounded, reason};
 
@@ -77,7 +75,7 @@ impl<'t> Table<'t> {
     #[inline]
     pub(super) fn decode<V: DeserializeOwned>(
         self,
-        bytes: &[u8],
+        bytes: &(impl Written + ?Sized),
         row: &mut Row,
     ) -> Result<V, Wrong> {
         let names = self.checked(bytes, row, Shape::of::<V>())?;
@@ -96,7 +94,7 @@ impl<'t> Table<'t> {
     /// Splits a row, and makes sure that it has values for the columns. Returns their names.
     pub(super) fn checked(
         self,
-        bytes: &[u8],
+        bytes: &(impl Written + ?Sized),
         row: &mut Row,
         shape: Shape,
     ) -> Result<Option<&'t Row>, Wrong> {
@@ -104,7 +102,7 @@ impl<'t> Table<'t> {
         let names = names.map_err(|wrong| Error::Whole(wrong.clone()))?;
         self.split(bytes, row)?;
         if let Some(columns) = self.written().filter(|columns| columns.len() != row.len()) {
-            return Err(self.other_columns(row, columns, bytes).into());
+            return Err(self.other_columns(row, columns, bytes.as_ref()).into());
         }
         if self.has_header() && has_no_values(row) {
             return Err(no_values());
@@ -116,17 +114,23 @@ impl<'t> Table<'t> {
     }
 
     /// Splits bytes that have to be one row of text.
-    pub(super) fn split(self, bytes: &[u8], row: &mut Row) -> Result<(), Wrong> {
-        let bytes = match bounded(bytes)? {
-            bytes if self.style.is_trimmed => Cow::Owned(self.style.trimmed(bytes)),
-            bytes => Cow::Borrowed(bytes),
+    #[inline]
+    pub(super) fn split(self, bytes: &(impl Written + ?Sized), row: &mut Row) -> Result<(), Wrong> {
+        let trimmed;
+        let (bytes, text) = match bounded(bytes.as_ref())? {
+            whole if self.style.is_trimmed => {
+                trimmed = self.style.trimmed(whole);
+                (&trimmed[..], trimmed.text())
+            }
+            whole => (whole, bytes.text()),
         };
-        let split = row.split(&bytes, self.style.dialect);
+        let split = row.split_text(bytes, text, self.style.dialect);
+        // A source of lines keeps the `\r` of a line break, and the row includes that.
         if split.is_ok_and(|it| it.len == bytes.len() && !it.is_irregular && it.not_utf8.is_none())
         {
             return Ok(());
         }
-        self.check_unusual(&bytes, split)
+        self.check_unusual(bytes, split)
     }
 
     #[cold]
@@ -242,7 +246,10 @@ fn refused(error: Refused, columns: Option<&Row>) -> Wrong {
 /// True if all fields are empty.
 #[inline]
 fn has_no_values(row: &Row) -> bool {
-    row.len() > 1 && row.iter().all(|text| text.trim_start().is_empty())
+    let is_blank = |text: &str| {
+        !text.as_bytes().first().is_some_and(u8::is_ascii_graphic) && text.trim().is_empty()
+    };
+    row.len() > 1 && row.iter().all(is_blank)
 }
 
 #[cold]
