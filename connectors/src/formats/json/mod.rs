@@ -1,7 +1,7 @@
 //! JSON. [`source`] reads files, and [`decode`] single values, such as the messages of a topic.
 //!
-//! serde_json decides what is valid, gives the reasons, and writes. A faster parser takes the
-//! values for which it is certain of the same result.
+//! serde_json decides what is valid, how a value is written, and gives the reasons. A faster parser
+//! and a faster writer take the values for which they are certain of the same result.
 
 use gear_core::api::Record;
 use serde::{Deserialize, Serialize};
@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{Error, OTHER_ENCODING, bounded, confluent, reason};
 use parser::Parser;
 pub use source::{Json, source};
+use writer::Writer;
 
 mod parser;
 #[cfg(test)]
@@ -17,9 +18,12 @@ mod source;
 #[cfg(test)]
 mod source_tests;
 mod tokens;
+mod writer;
 
 /// How deeply arrays and objects may be nested; this is serde_json's own limit.
 pub const DEPTH_MAX: usize = 128;
+/// Types of serde_json with such a name, like `RawValue`, only work with serde_json itself.
+const PRIVATE: &str = "$serde_json";
 
 /// Decodes a JSON value.
 ///
@@ -113,6 +117,11 @@ fn is_piece(bytes: &[u8]) -> bool {
 /// If the value cannot be written as JSON, such as a map whose keys are not text. The record is
 /// then quarantined.
 pub fn encode(value: impl Serialize, out: &mut Vec<u8>) {
+    let begin = out.len();
+    if value.serialize(Writer(out)).is_ok() {
+        return;
+    }
+    out.truncate(begin);
     if let Err(error) = serde_json::to_writer(&mut *out, &value) {
         panic!("the record cannot be written as JSON: {error}");
     }
@@ -199,6 +208,7 @@ mod tests {
             lines::<Event>()(event.clone(), &mut out);
             let line = out.strip_prefix(b"before").unwrap().strip_suffix(b"\n").unwrap();
             prop_assert!(!line.contains(&b'\n'));
+            prop_assert_eq!(line, serde_json::to_vec(&event).unwrap());
             prop_assert_eq!(decode::<Event>(line), Ok(event));
         }
 
@@ -240,6 +250,31 @@ mod tests {
         }
         let latin = refused_text(b"{\"name\": \"\xff\"}");
         assert!(latin.contains("not UTF-8") && latin.ends_with("`.encoding(..)` of the source"));
+    }
+
+    #[test]
+    fn every_kind_of_value_is_written_as_serde_json_does() {
+        #[derive(Serialize)]
+        enum All {
+            Text(String),
+            Pair(u128, char),
+            Nothing {},
+            #[serde(rename = "\"")]
+            Quote(()),
+        }
+        fn check(value: impl Serialize) {
+            let mut out = b"before".to_vec();
+            encode(&value, &mut out);
+            assert_eq!(out, [b"before", &serde_json::to_vec(&value).unwrap()[..]].concat());
+        }
+        for byte in 0..0x80 {
+            check(All::Text(format!("a text of more than 16 bytes {}", char::from(byte))));
+        }
+        check((All::Pair(u128::MAX, '\n'), All::Nothing {}, Deep(vec![]), f32::NAN, 0.1_f32));
+        check(All::Quote(()));
+        check(BTreeMap::from([("a\n", BTreeMap::<String, u8>::new()), ("b", BTreeMap::new())]));
+        check(BTreeMap::from([(1, 2), (3, 4)]));
+        check([decode::<&serde_json::value::RawValue>("[1,  2]").unwrap()]);
     }
 
     #[test]

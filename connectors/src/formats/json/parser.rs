@@ -14,12 +14,11 @@ use serde::de::{
 use serde::forward_to_deserialize_any;
 use serde_json::Error;
 
+use super::PRIVATE;
 use super::tokens::{Number, Text, Tokens};
 
 /// Deeper values are left to serde_json, which has the limit that counts.
 const DEPTH_MAX: u8 = 64;
-/// Types of serde_json with such a name, like `RawValue`, only work with its own parser.
-const PRIVATE: &str = "$serde_json";
 
 /// True if a job has turned on serde_json's feature `arbitrary_precision`.
 static KEEPS_DIGITS: LazyLock<bool> = LazyLock::new(|| {

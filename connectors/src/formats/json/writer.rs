@@ -1,0 +1,272 @@
+//! Writes ordinary values as serde_json does, and leaves everything else to it.
+//!
+//! serde_json looks at each byte of a text by itself, and appends each quote with a call of its own.
+//! That takes longer than to read the record.
+
+use serde::ser::{
+    Error as _, Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant,
+    SerializeTuple, SerializeTupleStruct, SerializeTupleVariant, Serializer,
+};
+use serde_json::Error;
+
+use super::PRIVATE;
+use crate::scan::special_in_json;
+
+/// Appends a value. After an error, serde_json has to write the value, or to explain why it cannot.
+pub(super) struct Writer<'o>(pub(super) &'o mut Vec<u8>);
+
+/// An array or an object that has begun.
+pub(super) struct Members<'o> {
+    out: &'o mut Vec<u8>,
+    /// The brackets behind the last member.
+    end: &'static [u8],
+    is_first: bool,
+}
+
+#[cold]
+fn give_up<T>() -> Result<T, Error> {
+    Err(Error::custom(""))
+}
+
+impl<'o> Writer<'o> {
+    #[inline(always)]
+    fn begin(self, bracket: u8, end: &'static [u8]) -> Result<Members<'o>, Error> {
+        self.0.push(bracket);
+        Ok(Members { out: self.0, end, is_first: true })
+    }
+
+    /// Begins the object that has the value of an enum's variant.
+    fn variant(self, name: &str) -> Result<Self, Error> {
+        let mut members = self.begin(b'{', b"")?;
+        members.name(name)?;
+        Ok(Self(members.out))
+    }
+}
+
+/// Values that serde_json writes without a detour.
+macro_rules! by_serde_json {
+    ($($method:ident($type:ty))*) => {$(
+        #[inline]
+        fn $method(self, value: $type) -> Result<(), Error> {
+            serde_json::to_writer(self.0, &value)
+        }
+    )*};
+}
+
+impl<'o> Serializer for Writer<'o> {
+    type Ok = ();
+    type Error = Error;
+    type SerializeSeq = Members<'o>;
+    type SerializeTuple = Members<'o>;
+    type SerializeTupleStruct = Members<'o>;
+    type SerializeTupleVariant = Members<'o>;
+    type SerializeMap = Members<'o>;
+    type SerializeStruct = Members<'o>;
+    type SerializeStructVariant = Members<'o>;
+
+    by_serde_json! {
+        serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64)
+        serialize_u8(u8) serialize_u16(u16) serialize_u32(u32) serialize_u64(u64)
+        serialize_i128(i128) serialize_u128(u128) serialize_f32(f32) serialize_f64(f64)
+        serialize_bool(bool) serialize_char(char) serialize_bytes(&[u8])
+    }
+
+    #[inline]
+    fn serialize_str(self, text: &str) -> Result<(), Error> {
+        if special_in_json(text.as_bytes(), 0) < text.len() {
+            return serde_json::to_writer(self.0, text);
+        }
+        self.0.push(b'"');
+        self.0.extend_from_slice(text.as_bytes());
+        self.0.push(b'"');
+        Ok(())
+    }
+
+    #[inline]
+    fn serialize_none(self) -> Result<(), Error> {
+        self.serialize_unit()
+    }
+
+    #[inline]
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Error> {
+        value.serialize(self)
+    }
+
+    #[inline]
+    fn serialize_unit(self) -> Result<(), Error> {
+        self.0.extend_from_slice(b"null");
+        Ok(())
+    }
+
+    fn serialize_unit_struct(self, _: &'static str) -> Result<(), Error> {
+        self.serialize_unit()
+    }
+
+    fn serialize_unit_variant(
+        self,
+        _: &'static str,
+        _: u32,
+        name: &'static str,
+    ) -> Result<(), Error> {
+        self.serialize_str(name)
+    }
+
+    #[inline]
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(
+        self,
+        _: &'static str,
+        value: &T,
+    ) -> Result<(), Error> {
+        value.serialize(self)
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        _: &'static str,
+        _: u32,
+        name: &'static str,
+        value: &T,
+    ) -> Result<(), Error> {
+        let mut members = self.begin(b'{', b"}")?;
+        members.field(name, value)?;
+        members.finish()
+    }
+
+    #[inline]
+    fn serialize_seq(self, _: Option<usize>) -> Result<Members<'o>, Error> {
+        self.begin(b'[', b"]")
+    }
+
+    #[inline]
+    fn serialize_tuple(self, _: usize) -> Result<Members<'o>, Error> {
+        self.begin(b'[', b"]")
+    }
+
+    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Members<'o>, Error> {
+        self.begin(b'[', b"]")
+    }
+
+    fn serialize_tuple_variant(
+        self,
+        _: &'static str,
+        _: u32,
+        name: &'static str,
+        _: usize,
+    ) -> Result<Members<'o>, Error> {
+        self.variant(name)?.begin(b'[', b"]}")
+    }
+
+    #[inline]
+    fn serialize_map(self, _: Option<usize>) -> Result<Members<'o>, Error> {
+        self.begin(b'{', b"}")
+    }
+
+    #[inline]
+    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Members<'o>, Error> {
+        if name.starts_with(PRIVATE) { give_up() } else { self.begin(b'{', b"}") }
+    }
+
+    fn serialize_struct_variant(
+        self,
+        _: &'static str,
+        _: u32,
+        name: &'static str,
+        _: usize,
+    ) -> Result<Members<'o>, Error> {
+        self.variant(name)?.begin(b'{', b"}}")
+    }
+}
+
+impl Members<'_> {
+    #[inline(always)]
+    fn comma(&mut self) {
+        if !std::mem::take(&mut self.is_first) {
+            self.out.push(b',');
+        }
+    }
+
+    /// Begins a field. Its name is a constant, so the compiler checks it.
+    #[inline(always)]
+    fn name(&mut self, name: &str) -> Result<(), Error> {
+        if name.bytes().any(|byte| matches!(byte, ..b' ' | b'"' | b'\\')) {
+            return give_up();
+        }
+        self.comma();
+        self.out.push(b'"');
+        self.out.extend_from_slice(name.as_bytes());
+        self.out.extend_from_slice(b"\":");
+        Ok(())
+    }
+
+    #[inline(always)]
+    fn field<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> Result<(), Error> {
+        self.name(name)?;
+        value.serialize(Writer(self.out))
+    }
+
+    #[inline(always)]
+    fn element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
+        self.comma();
+        value.serialize(Writer(self.out))
+    }
+
+    #[inline(always)]
+    fn finish(self) -> Result<(), Error> {
+        self.out.extend_from_slice(self.end);
+        Ok(())
+    }
+}
+
+macro_rules! members {
+    ($($part:ident $method:ident => $write:ident($($name:ident)?))*) => {$(
+        impl $part for Members<'_> {
+            type Ok = ();
+            type Error = Error;
+
+            #[inline(always)]
+            fn $method<T: Serialize + ?Sized>(
+                &mut self,
+                $($name: &'static str,)?
+                value: &T,
+            ) -> Result<(), Error> {
+                self.$write($($name,)? value)
+            }
+
+            #[inline(always)]
+            fn end(self) -> Result<(), Error> {
+                self.finish()
+            }
+        }
+    )*};
+}
+
+members! {
+    SerializeSeq serialize_element => element()
+    SerializeTuple serialize_element => element()
+    SerializeTupleStruct serialize_field => element()
+    SerializeTupleVariant serialize_field => element()
+    SerializeStruct serialize_field => field(name)
+    SerializeStructVariant serialize_field => field(name)
+}
+
+impl SerializeMap for Members<'_> {
+    type Ok = ();
+    type Error = Error;
+
+    /// serde_json knows which other keys than texts can be written, and how.
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
+        self.comma();
+        let begin = self.out.len();
+        key.serialize(Writer(self.out))?;
+        self.out.push(b':');
+        if self.out[begin] == b'"' { Ok(()) } else { give_up() }
+    }
+
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
+        value.serialize(Writer(self.out))
+    }
+
+    fn end(self) -> Result<(), Error> {
+        self.finish()
+    }
+}
