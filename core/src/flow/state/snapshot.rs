@@ -285,11 +285,16 @@ impl SnapshotWriter {
     }
 
     /// Writes all entries of a key group, which [`put_entry`] has encoded.
-    pub(super) fn copy_run(&mut self, group: u32, entries: u32, bytes: &[u8]) {
+    pub(super) fn copy_run<'a>(
+        &mut self,
+        group: u32,
+        entries: u32,
+        parts: impl Iterator<Item = &'a [u8]>,
+    ) {
         if entries > 0 {
             self.run = Some(Run { group, entries, at: self.bytes.len() });
             self.bytes.extend_from_slice(&[0; RUN_HEADER]);
-            self.bytes.extend_from_slice(bytes);
+            parts.for_each(|part| self.bytes.extend_from_slice(part));
             self.end_run();
         }
     }

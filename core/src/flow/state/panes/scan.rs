@@ -12,6 +12,7 @@ use super::sheet::{Entry, Use};
 use crate::api::key::{Key, KeyArena, Scoped};
 use crate::api::record::Record;
 use crate::api::state::State;
+use crate::batch::prefetch;
 use crate::flow::state::group::{CHUNK, Change, Stamp, Wanted};
 use crate::flow::state::scan::ENTRY_BYTES;
 use crate::flow::state::snapshot::{SectionHead, SnapshotWriter, put_entry};
@@ -19,9 +20,11 @@ use crate::flow::state::table::EntryId;
 use crate::id::Epoch;
 use crate::time::EventTime;
 
-/// A buffer grows before an entry if it has less room than this. It grows by a quarter, because the
-/// buffers count for the memory budget.
+/// A block is full if it has less room than this: most entries are shorter.
 const ROOM_MIN: usize = 128;
+/// Each block of a key group has twice the bytes of the one before, up to this number. One buffer
+/// that grows would be copied several times, or be half empty.
+const BLOCK_BYTES_MAX: usize = 4 * 1_024;
 
 /// The epochs, counted as in a [`Table`](crate::flow::state::Table).
 pub(super) struct Epochs {
@@ -56,6 +59,8 @@ impl Epochs {
 #[derive(Clone, Default)]
 struct Run {
     entries: u32,
+    full: Vec<Vec<u8>>,
+    /// The block that is being filled.
     bytes: Vec<u8>,
 }
 
@@ -88,16 +93,21 @@ impl Scan {
         arena: &KeyArena,
         change: Change<&V>,
     ) -> usize {
-        let Run { entries, bytes } = &mut self.runs[usize::from(entry.group)];
-        let (len, capacity) = (bytes.len(), bytes.capacity());
-        if capacity - len < ROOM_MIN {
-            bytes.reserve_exact((len / 4).max(2 * ROOM_MIN));
+        let Run { entries, full, bytes } = &mut self.runs[usize::from(entry.group)];
+        if bytes.capacity() - bytes.len() < ROOM_MIN {
+            let room = (2 * bytes.capacity()).clamp(2 * ROOM_MIN, BLOCK_BYTES_MAX);
+            let block = mem::replace(bytes, Vec::with_capacity(room));
+            full.extend(Some(block).filter(|block| !block.is_empty()));
+            self.bytes += bytes.capacity();
         }
+        let (len, capacity) = (bytes.len(), bytes.capacity());
         self.has_growth |= matches!(change, Change::Growth(_));
         put_entry(change, bytes, |bytes| {
             EventTime::encode(&start, bytes);
             K::encode_stored(&entry.key, arena, bytes);
         });
+        // It arrives before the next entry of this group does.
+        prefetch::for_reading(bytes.as_ptr_range().end.wrapping_add(ROOM_MIN / 2));
         *entries += 1;
         self.bytes += bytes.capacity() - capacity;
         bytes.len() - len
@@ -181,10 +191,11 @@ impl<K: Key, V: State> Panes<K, V> {
             left = left.saturating_sub(self.scan_chunk(&mut scan));
         }
         while left > 0 && copied < scan.runs.len() {
-            let Run { entries, bytes } = mem::take(&mut scan.runs[copied]);
-            out.copy_run(self.groups.start + copied as u32, entries, &bytes);
-            scan.bytes -= bytes.capacity();
-            left = left.saturating_sub(1 + bytes.len() / ENTRY_BYTES);
+            let Run { entries, full, bytes } = mem::take(&mut scan.runs[copied]);
+            let (blocks, before) = (full.iter().chain([&bytes]), out.len());
+            scan.bytes -= blocks.clone().map(Vec::capacity).sum::<usize>();
+            out.copy_run(self.groups.start + copied as u32, entries, blocks.map(Vec::as_slice));
+            left = left.saturating_sub(1 + (out.len() - before) / ENTRY_BYTES);
             copied += 1;
         }
         out.has_growth |= scan.has_growth;
