@@ -76,9 +76,16 @@ impl Batch {
     }
 
     /// The encoded records.
+    #[inline(always)]
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
+    }
+
+    /// The encoded records, to change one without changing its length.
+    #[inline(always)]
+    pub(crate) fn bytes_mut(&mut self) -> &mut [u8] {
+        &mut self.bytes
     }
 
     /// The buffer, for the pool.

@@ -532,6 +532,13 @@ impl Builder {
         self.slots[id.0 as usize] = Some((processor, factory));
     }
 
+    /// Gives the first output of a complete processor another name.
+    pub(crate) fn name_output(&mut self, id: ProcessorId, name: String) {
+        if let Some((processor, _)) = &mut self.slots[id.0 as usize] {
+            processor.outputs[0].name = name;
+        }
+    }
+
     /// The graph, and what creates its tasks. Leaves out processors that were begun but have no
     /// reader.
     pub(crate) fn graph(self, name: &str, key_groups: u32) -> (Graph, Vec<Factory>) {

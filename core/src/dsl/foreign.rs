@@ -163,8 +163,13 @@ where
         let moves = Moves::<P, T, F, G>::new(foreign, time_to_live);
         let nothing = step::<T, _>(|_, _, _| {});
         let changes = rows.processed(&[name, ".rows"].concat(), moves, nothing, "side");
-        let changes: KeyedStream<F, Change<F, P, T>, _, _> =
-            KeyedStream { stream: changes, key: ForeignKey, more: None, types: PhantomData };
+        let changes: KeyedStream<F, Change<F, P, T>, _, _> = KeyedStream {
+            stream: changes,
+            key: ForeignKey,
+            more: None,
+            exchange: None,
+            types: PhantomData,
+        };
         let EitherStream { keyed, .. } = changes.either(others);
         let joined = keyed.processed(name, Lookup::new(time_to_live), op, LATE_OUTPUT);
         builder.borrow_mut().model.nodes[joined.draft.node.0].inputs = inputs;

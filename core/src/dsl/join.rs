@@ -218,7 +218,8 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
         }
         stream.draft.timed = timed[0] || timed[1];
         stream.draft.has_times = has_times;
-        let keyed = KeyedStream { stream, key, more: Some(upstream), types: PhantomData };
+        let keyed =
+            KeyedStream { stream, key, more: Some(upstream), exchange: None, types: PhantomData };
         EitherStream { keyed, types: PhantomData }
     }
 

@@ -1,5 +1,6 @@
 //! Keyed streams: aggregates, distinct, windows, and operators written by hand.
 
+use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -31,12 +32,17 @@ use crate::flow::tail::{ByKey, KeyFn};
 use crate::flow::window::{LATE_PORT, Spans, Window};
 use crate::time::Duration;
 
+/// As [`Stream::finish`], with a route.
+type Exchange<T, C> = Box<dyn FnOnce(Stream<T, C>) -> (Shared, Upstream, Draft)>;
+
 /// A stream whose records belong to keys. The next call is an operator with state for each key.
 pub struct KeyedStream<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> {
     pub(crate) stream: Stream<T, C>,
     pub(crate) key: KF,
     /// A second input, whose records come to the same operator.
     pub(crate) more: Option<Upstream>,
+    /// Completes the sending processor, if that does more than to send each record by its key.
+    pub(crate) exchange: Option<Exchange<T, C>>,
     pub(crate) types: PhantomData<fn() -> K>,
 }
 
@@ -50,13 +56,16 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
         extra: Vec<Port>,
         flow: D,
     ) -> Stream<U, D> {
-        let (builder, upstream, before) = self.stream.finish_keyed::<K, KF>(self.key);
+        let (builder, upstream, before) = match self.exchange {
+            Some(exchange) => exchange(self.stream),
+            None => self.stream.finish_keyed::<K, KF>(self.key),
+        };
         let upstream = core::iter::once(upstream).chain(self.more).collect();
         let draft = builder.borrow_mut().operator::<T>(name, op, upstream, &before);
         Stream { builder, flow, draft: Draft { extra, ..draft } }
     }
 
-    fn aggregate<A>(
+    pub(crate) fn aggregate<A>(
         self,
         name: &str,
         aggregator: A,

@@ -35,6 +35,7 @@ mod app;
 mod ask;
 mod builder;
 mod chain;
+mod combined;
 mod early;
 mod expiring;
 mod foreign;

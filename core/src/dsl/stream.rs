@@ -588,7 +588,7 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
     }
 
     fn keyed<K: Key, KF: KeyFn<T, K>>(self, key: KF) -> KeyedStream<K, T, C, KF> {
-        KeyedStream { stream: self, key, more: None, types: PhantomData }
+        KeyedStream { stream: self, key, more: None, exchange: None, types: PhantomData }
     }
 
     /// Writes the records to a sink. What the sink has written and not yet made visible is stored

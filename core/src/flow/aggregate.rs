@@ -64,6 +64,12 @@ pub trait Aggregator<T: Record>: Clone + Send + Sync + 'static {
     fn combine(&self, value: &mut Self::Value, others: &Self::Value) {
         let _ = (value, others);
     }
+
+    /// For how many records of the job this one stands, if it comes too late.
+    fn records(&self, view: &T::View<'_>) -> u64 {
+        let _ = view;
+        1
+    }
 }
 
 /// Counts records.

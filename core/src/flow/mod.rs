@@ -5,6 +5,7 @@ pub(crate) mod as_of;
 pub(crate) mod ask;
 mod at_most_once;
 mod clocks;
+pub mod combined;
 mod copies;
 pub(crate) mod different;
 pub mod early;

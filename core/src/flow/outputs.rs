@@ -1,5 +1,6 @@
 //! The outputs of a task: lanes that gather records, channels with credit, and items to send.
 
+mod counts;
 mod emitted;
 mod rewired;
 #[cfg(test)]
@@ -10,6 +11,7 @@ use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use self::counts::Counts;
 use crate::api::dead_letter::DeadLetter;
 use crate::api::operator::Quarantine;
 use crate::api::record::{Meta, Record, Ref, encoded, type_name};
@@ -54,6 +56,7 @@ pub struct Outputs {
     /// The operators whose dead letters are read, with the ports of these.
     dead_letters: Vec<(String, usize)>,
     letters: DeadLetterLog,
+    counts: Counts,
     watermark: Option<EventTime>,
     /// The readers have been told not to wait for the watermark of this task.
     idle: bool,
@@ -88,6 +91,8 @@ struct Lane {
     full_bytes: usize,
     /// Bytes for which the next batch gets room.
     room: usize,
+    /// Changes when records leave the batch, so that their places are void; 0 if none are known.
+    version: u64,
 }
 
 /// A batch gets at least this part of the room of a full one.
@@ -116,6 +121,7 @@ impl Lane {
             full_bytes,
             // A guess: nothing was sent yet.
             room: room_after(full_bytes / 4, full_bytes),
+            version: 0,
         }
     }
 
@@ -243,6 +249,7 @@ impl Outputs {
         let place = &mut self.ports[port].lanes[lane];
         let full = core::mem::replace(&mut place.batch, empty);
         place.full.push((record, full));
+        place.version = 0;
     }
 
     fn empty_batch(&mut self, port: usize, lane: usize) -> Batch {
@@ -267,7 +274,7 @@ impl Outputs {
             return;
         }
         let last = core::mem::replace(&mut place.batch, Batch::new(Vec::new(), timed));
-        place.mark = Mark::default();
+        (place.mark, place.version) = (Mark::default(), 0);
         place.room = room_after(last.len(), place.full_bytes);
         for (_, full) in core::mem::take(&mut place.full) {
             self.distribute(port, lane, full);
@@ -440,8 +447,10 @@ impl Outputs {
                     lane.full.truncate(first);
                 }
                 lane.batch.cut(lane.mark);
+                lane.version = 0;
             }
         }
+        self.lower_counts();
         self.quarantined.retain(|(of, _)| *of != record);
         self.letters.cut(record);
     }
@@ -626,6 +635,7 @@ impl Outputs {
         let lanes = self.ports.iter().flat_map(|port| &port.lanes);
         self.pool.iter().map(Vec::capacity).sum::<usize>()
             + lanes.map(Lane::allocated).sum::<usize>()
+            + self.counts.allocated()
     }
 }
 

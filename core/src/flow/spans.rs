@@ -171,6 +171,25 @@ impl Spans {
         window
     }
 
+    /// Times around this one that are all in the same windows.
+    pub(crate) fn alike(&self, at: EventTime) -> Window {
+        let alike = match self {
+            Self::Even { windows, offset } => {
+                // Windows begin and end only at multiples of the greatest common divisor.
+                let (mut step, mut rest) = (micros(windows.size), micros(windows.slide));
+                while rest > 0 {
+                    (step, rest) = (rest, step % rest);
+                }
+                let phase = (at.0.rem_euclid(step) - micros(*offset) % step).rem_euclid(step);
+                let (start, end) = (at.0.checked_sub(phase), at.0.checked_add(step - phase));
+                let window = |(start, end)| Window { start: EventTime(start), end: EventTime(end) };
+                start.zip(end).map(window)
+            }
+            Self::Calendar { .. } => self.holding(at).latest(),
+        };
+        alike.unwrap_or(Window { start: at, end: at + MICRO })
+    }
+
     /// The window that begins at a time.
     #[inline]
     pub(crate) fn starting(&self, start: EventTime) -> Window {

@@ -15,6 +15,13 @@ use crate::flow::push::{Guard, Push, Quarantined, ReplayOutcome, enter_here, gua
 pub trait Route<T: Record>: Send {
     /// The lane, below `lanes`.
     fn lane(&mut self, view: &T::View<'_>, lanes: usize) -> usize;
+
+    /// Puts a record into its lane of the first port.
+    #[inline(always)]
+    fn send(&mut self, meta: Meta, view: T::View<'_>, outputs: &mut Outputs) {
+        let lane = self.lane(&view, outputs.lanes(0));
+        outputs.push::<T>(0, lane, meta, &view);
+    }
 }
 
 /// All records into the one lane.
@@ -132,8 +139,7 @@ pub(crate) struct Emit<T, R> {
 impl<T: Record, R: Route<T>> Push<T> for Emit<T, R> {
     #[inline(always)]
     fn push(&mut self, meta: Meta, view: T::View<'_>) {
-        let lane = self.route.lane(&view, self.outputs.lanes(0));
-        self.outputs.push::<T>(0, lane, meta, &view);
+        self.route.send(meta, view, &mut self.outputs);
     }
 
     fn push_guarded(&mut self, meta: Meta, view: T::View<'_>, guard: &mut dyn Guard) {

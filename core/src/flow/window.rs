@@ -332,7 +332,7 @@ where
             if bounds.end + lateness <= clock {
                 // Earlier windows are over as well. What lies between two windows is not late.
                 if number == 0 {
-                    self.late += 1;
+                    self.late += self.aggregator.records(view);
                     out.push_side(meta.at, view);
                 }
                 break;

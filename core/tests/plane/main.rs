@@ -10,6 +10,7 @@ mod asks;
 mod at_most_once;
 mod beginnings;
 mod chains;
+mod combined;
 mod dead_letters;
 mod early;
 mod expiring;
