@@ -25,7 +25,7 @@ use crate::api::state::State;
 use crate::limits::KEY_GROUPS_MAX;
 use crate::time::EventTime;
 
-/// So many windows are found without a search, if they were used last: a power of two.
+/// This many windows are found without a search, if they were used last: a power of two.
 const RECENT: usize = 64;
 
 const _: () = assert!(KEY_GROUPS_MAX <= 1 << u16::BITS, "an entry has 16 bits for its group");

@@ -22,7 +22,7 @@ enum Step {
     Undo(i64, u16),
     /// Takes some values of the earliest window, between two parts of the snapshot.
     Close(usize),
-    /// The base is so many epochs before the last one; none for a snapshot of everything.
+    /// The base is this many epochs before the last one; none for a snapshot of everything.
     Barrier(Option<usize>),
     Write(usize),
     Commit,
