@@ -11,7 +11,7 @@
 //!    When the lead exceeds its *allowance*, it pauses the partitions that are ahead.
 //!
 //! The lead is measured in bytes and not in time, so a gap of years in the input costs nothing.
-//! Sources are compared with sources, so an operator that delays watermarks makes nobody wait.
+//! Sources are compared with sources, so an operator that delays watermarks stops no source.
 //!
 //! Nothing deadlocks. A task sends its watermark and reports it before it waits, and the task with
 //! the lowest watermark never waits. A task waits at its source and not for credit, so its barriers

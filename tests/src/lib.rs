@@ -140,6 +140,8 @@ pub mod pages {
     pub struct Recipes;
     #[doc = include_str!("../../docs/event-time.md")]
     pub struct EventTime;
+    #[doc = include_str!("../../docs/backfill.md")]
+    pub struct Backfill;
     #[doc = include_str!("../../docs/windows.md")]
     pub struct Windows;
     #[doc = include_str!("../../docs/results.md")]

@@ -39,7 +39,7 @@ fn sessions_over_300_daily_logs_need_little_memory_if_they_are_read_in_time_orde
     let arguments = "in/*.log --parallelism 2 --memory 64M";
     let (ended, _) = run(&room, arguments);
     ended.refused(&["the memory budget", "`left` reads its files", "`.in_time_order()`"]);
-    room.forget_runs();
+    fs::remove_dir_all(room.path("gear-state")).unwrap();
     let (ended, _) = run(&room, &format!("{arguments} --sorted"));
     assert!(!ended.clone().ok().err.contains("in_any_order"), "{ended:?}");
     let lines = room.lines("out");
@@ -48,7 +48,7 @@ fn sessions_over_300_daily_logs_need_little_memory_if_they_are_read_in_time_orde
 }
 
 #[test]
-fn a_join_of_sorted_files_stores_no_more_for_ten_times_the_input() {
+fn a_join_of_sorted_files_stores_little_even_for_ten_times_the_input() {
     let stored = [60_000, 600_000].map(|views| {
         let room = Room::new(BACKFILL);
         room.write("views", rows(0..views, 1));
@@ -72,10 +72,9 @@ fn a_file_waits_for_a_pipe_that_stalls() {
     let mut command = room.command(&arguments);
     let (reader, mut pipe) = std::io::pipe().unwrap();
     command.stdin(Stdio::from(reader));
-    let running = room.start_command(command);
+    let mut running = room.start_command(command);
     pipe.write_all(rows(0..1_000, 1).as_bytes()).unwrap();
     let warning = "of left has nothing to read and holds the watermark back";
-    let mut running = running;
     let errors = room.path(".process-1.err");
     let is_warned = || fs::read_to_string(&errors).unwrap().contains(warning);
     assert!(running.wait_until(is_warned), "{}", running.err());

@@ -232,7 +232,7 @@ impl Pacer {
             self.waits_since = None;
         }
         if !self.is_sorted {
-            // A stream reads them side by side, so their order is no news.
+            // A stream reads them side by side, so their order does not matter.
             self.next.partitions.sort_unstable();
         }
         if self.next != self.told || (pauses && self.with_idle.1) {

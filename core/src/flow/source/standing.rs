@@ -23,7 +23,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         let (is_idle, sent) = (self.next.outputs().is_idle(), self.next.outputs().clock());
         let is_starved = self.pacer.is_starved();
         let Some(clocks) = self.next.clocks().filter(|clocks| clocks.has_watermarks()) else {
-            // Event time waits for the end of a table. To wait for an endless source is no use.
+            // Event time waits for the end of a table. An endless source never gets there.
             let is_table = !self.discovers && self.rewinds && !is_idle;
             return Standing {
                 watermark: is_table.then_some(EventTime::MIN),

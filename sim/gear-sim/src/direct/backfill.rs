@@ -27,7 +27,7 @@ const AMPLE: usize = 1 << 30;
 const SPAN: u64 = 400_000;
 /// A gap in the event times: a year.
 const GAP: i64 = 31_556_952_000_000;
-/// So many rows at the beginning of a file are always among its samples.
+/// This many rows at the beginning of a file are always among its samples.
 const SAMPLED: usize = 32;
 /// Of 1,000 turns, those after which the job is judged. That takes longer than a turn.
 const LOOKS: u64 = 100;

@@ -13,7 +13,7 @@ use super::{Row, event_time};
 
 /// The further places at which a partition is probed. The last one is at its end.
 const PLACES: usize = 4;
-/// So many entries are left at the last place.
+/// This many entries are left at the last place.
 const LAST_ENTRIES: usize = 4;
 
 /// How a source reads its rows.
