@@ -1,0 +1,55 @@
+"""Builds or installs each program when it is first needed, and returns how to start it."""
+
+import os
+import shutil
+import sys
+from functools import cache
+from pathlib import Path
+
+from processes import CACHE, PEERS, output_of
+
+DUCKDB_VERSION = "2.0.1"
+HERE = PEERS / "everyday"
+
+
+def built(package: str, *options: str) -> Path:
+    """Builds a package of this folder with `--release`, and returns its program."""
+    target = Path(os.environ.get("CARGO_TARGET_DIR", CACHE / "target")).resolve()
+    manifest = HERE / package / "Cargo.toml"
+    output_of(
+        ["cargo", "build", "--quiet", "--release", "--manifest-path", manifest, *options],
+        # An empty value also overrides the flags in Cargo's configuration.
+        {"CARGO_TARGET_DIR": str(target), "CARGO_ENCODED_RUSTFLAGS": ""},
+    )
+    return target / "release" / f"everyday-{package}"
+
+
+@cache
+def plain() -> Path:
+    """The plain program, which also makes the input and checks the answers."""
+    return built("plain", "--locked")
+
+
+@cache
+def gear() -> Path:
+    """Gear's job, with the versions of the libraries that Gear is tested with."""
+    shutil.copy(PEERS / "../../Cargo.lock", HERE / "job")
+    return built("job")
+
+
+@cache
+def duckdb() -> list[str | Path]:
+    """The script for DuckDB, in a virtual environment of its own."""
+    folder = CACHE / f"duckdb-{DUCKDB_VERSION}"
+    python = folder / "bin/python"
+    if not (folder / "ready").exists():
+        output_of([sys.executable, "-m", "venv", "--clear", folder])
+        output_of([python, "-m", "pip", "install", "--quiet", f"duckdb=={DUCKDB_VERSION}"])
+        (folder / "ready").touch()
+    return [python, HERE / "duck.py"]
+
+
+@cache
+def java() -> list[str]:
+    """The JVM with Flink, Kafka's clients, and the classes of `flink/everyday`."""
+    return output_of([PEERS / "flink/everyday/build"]).splitlines()

@@ -1,0 +1,14 @@
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>gear</groupId>
+  <artifactId>peer-flink-everyday</artifactId>
+  <version>1</version>
+  <dependencies>
+    <!-- It brings Kafka's client and Jackson. The second number is the version of Flink. -->
+    <dependency>
+      <groupId>org.apache.flink</groupId>
+      <artifactId>flink-connector-kafka</artifactId>
+      <version>5.0.0-2.1</version>
+    </dependency>
+  </dependencies>
+</project>
