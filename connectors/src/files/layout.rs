@@ -2,6 +2,7 @@
 //! the beginning of its text.
 
 use std::any::Any;
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
 use gear_core::api::source::SourceContext;
@@ -27,7 +28,7 @@ pub(crate) struct Layout {
     pub(crate) header: Option<Header>,
     /// What the format needs to decode the records.
     #[cfg_attr(not(feature = "csv"), expect(dead_code, reason = "only CSV needs a plan"))]
-    pub(crate) plan: Box<dyn Any + Send + Sync>,
+    pub(crate) plan: Box<dyn Any + Send + Sync + RefUnwindSafe>,
 }
 
 /// What follows the text that a format gets to see.
@@ -43,7 +44,7 @@ pub(crate) enum Rest {
 
 /// Finds the layout of a file; `None` if it needs more text. The error is for the user.
 pub(crate) type Detect =
-    Arc<dyn Fn(&[u8], Rest) -> Result<Option<Layout>, String> + Send + Sync + 'static>;
+    Arc<dyn Fn(&[u8], Rest) -> Result<Option<Layout>, String> + Send + Sync + RefUnwindSafe>;
 
 impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// What a record of the current file is.

@@ -1,5 +1,8 @@
 //! A reusable buffer of whole lines, and an iterator over them.
 
+use std::cell::RefCell;
+use std::ops::Range;
+
 use gear_core::api::Ref;
 use gear_core::api::record::Record;
 
@@ -7,6 +10,37 @@ use super::utf8::text_of;
 
 /// The byte with which `copy` of Windows ends a file that it has made of several ones.
 pub(crate) const END_MARK: u8 = 0x1a;
+
+thread_local! {
+    /// The addresses of the buffers whose lines the sources of this thread are giving.
+    static BUFFERS: RefCell<Vec<Range<usize>>> = const { RefCell::new(Vec::new()) };
+}
+
+/// True if these bytes are a line that a source is giving, and not for example a message. A decoder
+/// gets nothing but the bytes, so it asks by their address. This costs a line nothing.
+#[cfg(feature = "csv")]
+pub(crate) fn is_in_a_buffer(bytes: &[u8]) -> bool {
+    BUFFERS.with_borrow(|buffers| buffers.iter().any(|it| it.contains(&bytes.as_ptr().addr())))
+}
+
+/// The entry of a buffer in [`BUFFERS`], which goes with it.
+#[derive(Debug)]
+struct Listed(Range<usize>);
+
+impl Listed {
+    fn new(bytes: &[u8]) -> Self {
+        let addresses = bytes.as_ptr().addr()..bytes.as_ptr().addr() + bytes.len();
+        BUFFERS.with_borrow_mut(|buffers| buffers.push(addresses.clone()));
+        Self(addresses)
+    }
+}
+
+impl Drop for Listed {
+    fn drop(&mut self) {
+        // The list is gone already if the thread ends.
+        let _ = BUFFERS.try_with(|buffers| buffers.borrow_mut().retain(|it| *it != self.0));
+    }
+}
 
 /// The type of lines: `str` if they have to be UTF-8, `[u8]` if not.
 pub trait Line: sealed::Sealed + 'static {
@@ -70,6 +104,8 @@ pub struct Lines {
     records: (Vec<(usize, usize)>, usize),
     /// A place in the buffer, and how many line breaks are before it.
     breaks: (usize, u64),
+    /// Set while the buffer has lines to give.
+    listed: Option<Listed>,
 }
 
 /// UTF-8 is checked for a whole chunk, which is several times as fast as checking line by line.
@@ -98,6 +134,7 @@ impl Lines {
             len: 0,
             records: (Vec::new(), 0),
             breaks: (0, 0),
+            listed: None,
         }
     }
 
@@ -173,7 +210,7 @@ impl Lines {
     pub(crate) fn take(&mut self) -> Vec<u8> {
         let content = std::mem::replace(&mut self.content, Content::Raw(Vec::new()));
         (self.line, self.next, self.owned, self.len) = ((0, 0), 0, 0, 0);
-        (self.records, self.breaks) = ((Vec::new(), 0), (0, 0));
+        (self.records, self.breaks, self.listed) = ((Vec::new(), 0), (0, 0), None);
         let mut bytes = match content {
             Content::Text(text) => text.into_bytes(),
             Content::Raw(bytes) => bytes,
@@ -190,6 +227,7 @@ impl Lines {
             bytes.push(b'\n');
         }
         self.owned = usize::try_from(owned).unwrap_or(usize::MAX).min(self.len);
+        self.listed = (self.owned > 0).then(|| Listed::new(&bytes));
         self.content = if L::IS_TEXT {
             text_of(bytes).map_or_else(Content::Raw, Content::Text)
         } else {

@@ -24,6 +24,8 @@ pub(crate) enum Framing {
         delimiter: u8,
         quote: Option<u8>,
         escape: Option<u8>,
+        /// A quote may begin a field behind spaces.
+        skips_spaces: bool,
     },
 }
 
@@ -57,8 +59,9 @@ impl Cutter {
         match framing {
             Framing::Lines => None,
             Framing::Json => Some(Self::Json(Json::default())),
-            Framing::Csv { delimiter, quote, escape } => {
-                Some(Self::Csv(Csv { delimiter, quote, escape, state: Row::Start, fields: 0 }))
+            Framing::Csv { delimiter, quote, escape, skips_spaces } => {
+                let (state, skips_spaces) = (Row::Start, skips_spaces && delimiter != b' ');
+                Some(Self::Csv(Csv { delimiter, quote, escape, skips_spaces, state, fields: 0 }))
             }
         }
     }
@@ -161,6 +164,7 @@ pub(crate) struct Csv {
     delimiter: u8,
     quote: Option<u8>,
     escape: Option<u8>,
+    skips_spaces: bool,
     state: Row,
     /// How many fields of the present row have begun.
     fields: usize,
@@ -174,7 +178,8 @@ impl Csv {
             Row::Quoted => any_of(text, 0, [quote, self.escape.unwrap_or(quote), b'\n']),
             Row::Field => {
                 let len = memchr::memchr3(quote, b'\n', b'\r', text).unwrap_or(text.len());
-                if text[..len].last() == Some(&self.delimiter) {
+                let last = text[..len].iter().rfind(|byte| **byte != b' ' || !self.skips_spaces);
+                if last == Some(&self.delimiter) {
                     self.state = Row::FieldStart;
                 }
                 if counts_fields {
@@ -202,6 +207,7 @@ impl Csv {
             (_, b'\n' | b'\r') => Row::Start,
             (_, byte) if byte == self.delimiter => Row::FieldStart,
             (Row::Start | Row::FieldStart, _) if is_quote => Row::Quoted,
+            (Row::Start | Row::FieldStart, b' ') if self.skips_spaces => Row::FieldStart,
             _ => Row::Field,
         };
         let fields = if before == Row::Start { 1 } else { self.fields };
@@ -503,7 +509,7 @@ mod tests {
     use super::*;
 
     fn csv(delimiter: u8, escape: Option<u8>) -> Framing {
-        Framing::Csv { delimiter, quote: Some(b'"'), escape }
+        Framing::Csv { delimiter, quote: Some(b'"'), escape, skips_spaces: false }
     }
 
     fn cut(framing: Framing, text: &str) -> Result<Vec<&str>, &'static str> {

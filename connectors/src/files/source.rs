@@ -155,7 +155,8 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     /// file. The fields are separated by `delimiter`, such as `b','`. Empty rows are skipped.
     #[must_use]
     pub const fn csv(mut self, delimiter: u8) -> Self {
-        self.framing = Framing::Csv { delimiter, quote: Some(b'"'), escape: None };
+        self.framing =
+            Framing::Csv { delimiter, quote: Some(b'"'), escape: None, skips_spaces: false };
         self
     }
 
@@ -335,8 +336,8 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
     fn source(&self) -> FilesReader<L, F> {
         let (max, encoding) = (self.line_bytes_max, self.encoding);
         let framing = match self.framing {
-            Framing::Csv { delimiter, quote, .. } => {
-                Framing::Csv { delimiter, quote, escape: self.escape }
+            Framing::Csv { delimiter, quote, skips_spaces, .. } => {
+                Framing::Csv { delimiter, quote, escape: self.escape, skips_spaces }
             }
             framing => framing,
         };

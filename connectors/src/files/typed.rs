@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::fmt;
 use std::marker::PhantomData;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, RefUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use gear_core::api::source::{
@@ -30,7 +30,7 @@ const SKIPPED_PER_TURN: usize = 10_000;
 const NUMBERED_BYTES_MAX: u64 = 4 * 1_024 * 1_024;
 
 /// A format of files, with the options of the job. Each task has a copy.
-pub(crate) trait RecordFormat: Clone + Send + Sync + 'static {
+pub(crate) trait RecordFormat: Clone + Send + Sync + RefUnwindSafe + 'static {
     /// True if a file cannot be decoded without its beginning.
     const HAS_HEADER: bool;
 

@@ -47,6 +47,8 @@ pub mod protobuf;
 #[cfg(test)]
 #[cfg(any(feature = "csv", feature = "json"))]
 mod read_all;
+#[cfg(any(feature = "csv", feature = "json"))]
+mod shape;
 
 #[cfg(any(feature = "avro", feature = "csv", feature = "json", feature = "protobuf"))]
 use bounds::{bounded, reason};

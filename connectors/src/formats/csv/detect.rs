@@ -4,55 +4,75 @@
 //! the one with which it does. Without such a row, the file has no header if its first row decodes.
 //! Nothing is guessed if a wrong guess would give wrong records in silence.
 
+use std::cmp::Reverse;
 use std::ops::Range;
 
 use serde::de::DeserializeOwned;
 
 use super::Style;
-use super::fields::{Cause, RowFields};
-use super::names::{self, Shape};
-use super::numbers::{Marks, Numbers};
+use super::fields::RowFields;
+use super::names;
+use super::numbers::{Marks, Numbers, advice_for_null};
 use super::row::{Dialect, Row};
 use super::source::Csv;
-use super::table::{Columns, Table, list};
+use super::table::{Columns, Table, Wrong, list};
 use crate::files::header::{Header, names_in};
 use crate::files::layout::{Layout, Rest};
 use crate::files::records::{Framing, whole_records};
 use crate::files::typed::guarded;
-use crate::formats::{HINT, SEPARATORS, reason};
+use crate::formats::shape::Shape;
+use crate::formats::{Error, HINT, SEPARATORS, reason};
 
 /// How many rows are looked at. More would cost time in each of many small files.
 const ROWS_MAX: usize = 100;
 
 /// How the rows of one file are decoded.
 pub(super) struct Plan {
-    pub(super) style: Style,
+    style: Style,
     columns: Option<Columns>,
     /// The row above the records, and its offset. It is empty if the file has no header.
-    pub(super) header: Vec<u8>,
+    header: Vec<u8>,
     header_at: usize,
+    /// The most fields of a row without names. Further ones would shift values in silence.
+    fields_max: usize,
 }
 
 impl Plan {
     #[inline]
-    pub(super) const fn table(&self) -> Table<'_> {
+    const fn table(&self) -> Table<'_> {
         Table { style: &self.style, columns: self.columns.as_ref() }
+    }
+
+    /// Decodes a row. `row` is a buffer.
+    #[inline]
+    pub(super) fn decode<T: DeserializeOwned>(
+        &self,
+        text: &str,
+        row: &mut Row,
+    ) -> Result<T, Wrong> {
+        let value = self.table().decode(text, row)?;
+        if row.len() > self.fields_max {
+            let what = format!("the row has {} fields, not {}", row.len(), self.fields_max);
+            return Err(Error::Whole(what).into());
+        }
+        Ok(value)
     }
 
     pub(super) fn into_layout(self) -> Layout {
         let header = Some(Header::new(&self.header, self.header_at as u64));
-        Layout { framing: framing(self.style.dialect), header, plan: Box::new(self) }
+        Layout { framing: framing(&self.style), header, plan: Box::new(self) }
     }
 }
 
-const fn framing(Dialect { delimiter, quote, escape }: Dialect) -> Framing {
-    Framing::Csv { delimiter, quote, escape }
+const fn framing(style: &Style) -> Framing {
+    let Dialect { delimiter, quote, escape } = style.dialect;
+    Framing::Csv { delimiter, quote, escape, skips_spaces: style.is_trimmed }
 }
 
 /// What the job's type makes of one row.
 #[derive(Clone, Copy, Default)]
 struct Trial {
-    /// It has taken all fields; or it would, if it knew the decimal mark.
+    /// It has taken all fields.
     fits: bool,
     marks: Marks,
 }
@@ -65,11 +85,9 @@ fn trial<T: DeserializeOwned>(table: Table<'_>, bytes: &[u8]) -> Trial {
     };
     let row = row.trimmed();
     let mut fields = RowFields::new(&row, names, table.style);
-    let fits = match guarded(|| T::deserialize(&mut fields)) {
-        Ok(Ok(_)) => fields.has_taken_all(),
-        Ok(Err(refused)) => refused.cause == Cause::Ambiguous,
-        Err(_) => false,
-    };
+    fields.is_trial = true;
+    let fits =
+        matches!(guarded(|| T::deserialize(&mut fields)), Ok(Ok(_))) && fields.has_taken_all();
     Trial { fits, marks: fields.marks }
 }
 
@@ -89,6 +107,11 @@ impl Reading {
         let count = |width| self.rows.iter().filter(|(_, row)| row.len() == width).count();
         let widths = self.rows.iter().map(|(_, row)| (count(row.len()), row.len()));
         widths.max().map_or((0, 0), |(count, width)| (width, count))
+    }
+
+    /// True if the first row is `0,1,2`, as pandas calls columns that have no names.
+    fn is_numbered(&self) -> bool {
+        self.rows.first().is_some_and(|(_, row)| row.len() > 1 && names::is_numbered(row))
     }
 
     /// True if no field of the row is a number.
@@ -125,13 +148,35 @@ impl<'s> Sample<'s> {
         let found = match (self.options.has_header, &self.options.style.columns, self.shape) {
             (Some(false), ..) => Some((self.with_values().map_or(likeliest, |it| it.0), None)),
             (has_header, Some(columns), _) => Some(self.for_columns(&columns.written, has_header)),
-            (_, None, Shape::Map) | (Some(true), None, Shape::Sequence) => {
-                Some((likeliest, Some(above_the_table(likeliest))))
-            }
             (_, None, Shape::Struct(fields)) => self.for_struct(fields)?,
-            (None, None, Shape::Sequence) => self.for_sequence()?,
+            (_, None, Shape::Map) | (Some(true), ..) => {
+                // One row could be a title.
+                let is_known = self.rest != Rest::Unwritten || likeliest.usual_width().1 > 1;
+                is_known.then(|| (likeliest, Some(above_the_table(likeliest))))
+            }
+            (None, None, _) => self.for_sequence()?,
         };
         found.map(|(reading, header)| self.plan_of(reading, header)).transpose()
+    }
+
+    /// The plan and the place of a row that the quarantine has kept, behind its header if it had
+    /// one.
+    pub(super) fn last_row(&self) -> Result<(Plan, Range<usize>), String> {
+        let rank = |reading: &&Reading| {
+            let first = reading.rows.first().map(|(_, row)| row);
+            first.map(|row| (names::count_named(row, self.shape.fields()), row.len()))
+        };
+        let with_header = self.readings.iter().filter(|it| it.rows.len() == 2).max_by_key(rank);
+        let found = match (with_header, &self.options.style.columns) {
+            (Some(reading), _) => Some((reading, Some(0))),
+            (None, Some(columns)) => Some(self.for_columns(&columns.written, None)),
+            (None, None) => self.with_values().map(|(reading, _)| (reading, None)),
+        };
+        let (reading, header) = found.ok_or("the fields of the row do not fit the type")?;
+        let mut plan = self.plan_of(reading, header)?;
+        // One row does not show the decimal mark as its file did.
+        plan.style.numbers = reading.style.numbers;
+        Ok((plan, reading.rows.last().ok_or("the bytes are not a row")?.0.clone()))
     }
 
     fn bytes(&self, reading: &Reading, row: usize) -> &'s [u8] {
@@ -139,17 +184,19 @@ impl<'s> Sample<'s> {
     }
 
     /// The first row that the type takes in the order of its fields.
+    fn first_fitting(&self, reading: &Reading) -> Option<usize> {
+        let table = Table { style: &reading.style, columns: None };
+        (0..reading.rows.len()).find(|row| (self.trial)(table, self.bytes(reading, *row)).fits)
+    }
+
+    /// The likeliest reading that has such a row, and that row.
     fn with_values(&self) -> Option<(&Reading, usize)> {
-        let first = |reading: &Reading| {
-            let table = Table { style: &reading.style, columns: None };
-            (0..reading.rows.len()).find(|row| (self.trial)(table, self.bytes(reading, *row)).fits)
-        };
-        self.readings.iter().find_map(|reading| Some((reading, first(reading)?)))
+        self.readings.iter().find_map(|reading| Some((reading, self.first_fitting(reading)?)))
     }
 
     /// True if the type would also take a header for a record.
-    fn takes_words(&self, reading: &Reading) -> bool {
-        let words = vec!["word"; reading.width(0)].join(",");
+    fn takes_words(&self, reading: &Reading, row: usize) -> bool {
+        let words = vec!["word"; reading.width(row)].join(",");
         let dialect = Dialect { delimiter: b',', ..reading.style.dialect };
         let style = Style { dialect, ..reading.style.clone() };
         (self.trial)(Table { style: &style, columns: None }, words.as_bytes()).fits
@@ -170,7 +217,8 @@ impl<'s> Sample<'s> {
             let rows = self.readings.iter().filter_map(|reading| {
                 let counts = reading.rows.iter().map(|(_, row)| names::count_named(row, fields));
                 let (row, count) = counts.enumerate().find(|(_, count)| *count >= least)?;
-                Some(((reading.rows[row].0.start, usize::MAX - count), (reading, Some(row))))
+                let is_uneven = reading.width(row) != reading.usual_width().0;
+                Some(((reading.rows[row].0.start, Reverse(count), is_uneven), (reading, Some(row))))
             });
             rows.min_by_key(|(rank, _)| *rank).map(|(_, found)| found)
         };
@@ -188,7 +236,8 @@ impl<'s> Sample<'s> {
         }
         let values = self.with_values().filter(|(reading, row)| {
             let has_names = (0..*row).any(|above| reading.has_only_words(above));
-            self.options.has_header.is_none() && !has_names && !self.takes_words(reading)
+            let has_names = has_names || reading.is_numbered();
+            self.options.has_header.is_none() && !has_names && !self.takes_words(reading, *row)
         });
         match values.map(|(reading, _)| (reading, None)).or(named_once) {
             Some((reading, None)) => Ok(Some((reading, None))),
@@ -207,17 +256,29 @@ impl<'s> Sample<'s> {
 
     fn for_sequence(&self) -> Result<Option<(&Reading, Option<usize>)>, String> {
         let Some((reading, row)) = self.with_values() else {
-            return Ok((self.rest != Rest::Unwritten).then_some((&self.readings[0], None)));
+            if self.rest == Rest::Unwritten {
+                return Ok(None);
+            }
+            return Err(format!(
+                "no row at its beginning has just the fields of the type; the first row is: {}; to \
+                 leave out further columns, call `.header()` or `.no_header()` of the source",
+                self.first_row()
+            ));
         };
-        if self.takes_words(reading) && reading.has_only_words(row) {
+        if reading.is_numbered() || self.takes_words(reading, row) && reading.has_only_words(row) {
             return Err(format!(
                 "its first row can be a header or a record: {}; call `.header()` or `.no_header()` \
                  of the source",
                 self.first_row()
             ));
         }
-        let is_header = row > 0 && (0..row).all(|above| reading.has_only_words(above));
-        Ok(Some((reading, is_header.then(|| above_the_table(reading).min(row - 1)))))
+        // Rows that lack a value are no header. They are quarantined, so nothing is lost.
+        let header = above_the_table(reading);
+        let is_name = |text: &str| !text.is_empty() && advice_for_null(text).is_empty();
+        let is_header = header < row
+            && reading.rows[header].1.iter().skip(1).all(is_name)
+            && (0..=header).all(|above| reading.has_only_words(above));
+        Ok(Some((reading, is_header.then_some(header))))
     }
 
     /// The first row for a message, without what a terminal would carry out.
@@ -243,7 +304,14 @@ impl<'s> Sample<'s> {
             (None, None) => None,
         };
         let header_at = header.map_or(0, |header| reading.rows[header].0.start);
-        let mut plan = Plan { style, columns, header: text.to_vec(), header_at };
+        let fields_max = match (&columns, self.shape) {
+            (Some(_), _) | (_, Shape::List) => usize::MAX,
+            (None, _) => {
+                let fitting = self.first_fitting(reading).map(|row| reading.width(row));
+                fitting.unwrap_or_else(|| reading.usual_width().0)
+            }
+        };
+        let mut plan = Plan { style, columns, header: text.to_vec(), header_at, fields_max };
         if self.options.style.numbers == Numbers::Plain {
             let rows = header.map_or(0, |header| header + 1)..reading.rows.len();
             let trials = rows.map(|row| (self.trial)(plan.table(), self.bytes(reading, row)).marks);
@@ -259,7 +327,10 @@ impl<'s> Sample<'s> {
 fn above_the_table(reading: &Reading) -> usize {
     let (width, _) = reading.usual_width();
     let is_header = |(_, row): &(_, Row)| {
-        row.len() == width && 2 * row.iter().filter(|name| !name.is_empty()).count() > width
+        let names = row.iter().filter(|name| !name.is_empty()).count();
+        // pandas and R leave out the name of the first column, which numbers the rows.
+        let has_index = names + 1 == width && (row.get(0) == Some("") || row.len() == names);
+        row.len() == width && 2 * names > width || has_index && row.len() > 1
     };
     reading.rows.iter().position(is_header).unwrap_or(0)
 }
@@ -271,7 +342,7 @@ fn readings(options: &Csv, text: &[u8], rest: Rest) -> Vec<Reading> {
         _ => None,
     };
     let given = options.delimiter.or(hinted);
-    let is_possible = |delimiter: &u8| *delimiter == b',' || text.contains(delimiter);
+    let is_possible = |delimiter: &u8| b",;".contains(delimiter) || text.contains(delimiter);
     let delimiters =
         given.map_or_else(|| SEPARATORS.into_iter().filter(is_possible).collect(), |it| vec![it]);
     let read = |delimiter| {
@@ -280,10 +351,12 @@ fn readings(options: &Csv, text: &[u8], rest: Rest) -> Vec<Reading> {
         if style.numbers == Numbers::Plain {
             style.numbers = Numbers::Unknown { is_point_likely: false };
         }
-        let framing = framing(style.dialect);
+        let framing = framing(&style);
         let rows = whole_records(text, framing, rest == Rest::Nothing).filter_map(|place| {
             let mut row = Row::default();
-            row.split(names_in(&text[place.clone()], framing)?, style.dialect).ok()?;
+            // A row of separators is blank, whichever of them the file has.
+            let bytes = names_in(&text[place.clone()], Framing::Lines)?;
+            row.split(names_in(bytes, framing)?, style.dialect).ok()?;
             Some((place, row))
         });
         let rows = rows.take(ROWS_MAX).collect();
@@ -293,7 +366,7 @@ fn readings(options: &Csv, text: &[u8], rest: Rest) -> Vec<Reading> {
     // The right delimiter gives all rows the same number of fields. A comma may be a decimal mark.
     readings.sort_by_cached_key(|reading| {
         let (width, count) = reading.usual_width();
-        std::cmp::Reverse((width > 1, count, reading.style.dialect.delimiter != b',', width))
+        Reverse((width > 1, count, reading.style.dialect.delimiter != b',', width))
     });
     readings
 }

@@ -24,6 +24,8 @@ pub(super) struct RowFields<'r> {
     style: &'r Style,
     /// The decimal marks that the numbers have shown, if the style does not know them.
     pub(super) marks: Marks,
+    /// Nobody gets the value, so any number can stand for an ambiguous one.
+    pub(super) is_trial: bool,
     /// How many fields were taken.
     taken: usize,
     /// How many names of columns were given.
@@ -81,7 +83,7 @@ impl<'r> RowFields<'r> {
     /// Without the names of the columns, a struct takes the fields in their order.
     #[inline]
     pub(super) fn new(row: &'r Row, columns: Option<&'r Row>, style: &'r Style) -> Self {
-        Self { row, columns, style, marks: Marks::default(), taken: 0, named: 0 }
+        Self { row, columns, style, marks: Marks::default(), is_trial: false, taken: 0, named: 0 }
     }
 
     /// True if the type has taken each field of the row.
@@ -129,6 +131,7 @@ impl<'r> RowFields<'r> {
     ) -> Result<(Cow<'r, str>, Numbers), Refused> {
         let numbers = match self.style.numbers.guess(text, is_integer, &mut self.marks) {
             Guess::Read(numbers) => numbers,
+            Guess::Ambiguous if self.is_trial => return Ok((Cow::Borrowed("0"), Numbers::Plain)),
             Guess::Ambiguous => {
                 let what = self.wrong(format_args!("`{text}`"), numbers::AMBIGUOUS);
                 return Err(Refused { cause: Cause::Ambiguous, ..what });
@@ -187,7 +190,10 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
         if any_of(text.as_bytes(), 0, [b':'; 3]) < text.len() {
             return visitor.visit_str(text);
         }
-        let plain = self.style.numbers.plain(text).unwrap_or(Cow::Borrowed(""));
+        let plain = match self.style.numbers {
+            Numbers::Unknown { is_point_likely: false } => self.plain(text, false)?.0,
+            numbers => numbers.plain(text).unwrap_or(Cow::Borrowed("")),
+        };
         if let Ok(value) = text.parse() {
             visitor.visit_bool(value)
         } else if let Ok(number) = plain.parse() {

@@ -10,10 +10,11 @@ use gear_core::api::Record;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::shape::Shape;
 use super::{Error, HINT, bounded};
+use crate::files::lines::is_in_a_buffer;
 use comma::WithComma;
 use fields::Cause;
-use names::Shape;
 use numbers::Numbers;
 use open_text::OpenText;
 use row::{Dialect, Row};
@@ -85,8 +86,6 @@ struct Style {
     /// Each row comes behind the header of its file.
     has_header: bool,
     numbers: Numbers,
-    /// A record is never a piece of a row.
-    are_messages: bool,
     /// These are the options of [`source`], which reads `1.0` as an integer.
     is_source: bool,
 }
@@ -100,7 +99,6 @@ impl Style {
             columns: None,
             has_header: false,
             numbers: Numbers::Plain,
-            are_messages: false,
             is_source: false,
         }
     }
@@ -243,13 +241,6 @@ impl Rows {
         Self::new(Style { numbers: Numbers::Point, ..self.style })
     }
 
-    /// Each record is a whole row, like a message of a topic. Otherwise records count as the lines
-    /// of a file: after a quote that is not closed, they are refused until it is.
-    #[must_use]
-    pub fn messages(self) -> Self {
-        Self::new(Style { are_messages: true, ..self.style })
-    }
-
     /// Decodes a row. Spaces around a field belong to it if it is text; around a number they do not
     /// matter.
     ///
@@ -257,8 +248,8 @@ impl Rows {
     /// The message has the number and the name of the field. The row may have an unclosed quote,
     /// more than [`FIELDS_MAX`] fields, another number of fields than there are columns, text that
     /// is not UTF-8, or a field of another type; it may lack a column that the type needs, or have
-    /// the names of the columns; there may be more than one row; or the row may be a piece of a
-    /// quoted text that an earlier one has begun: see [`Self::messages`].
+    /// the names of the columns; or there may be more than one row. A line that a source has just
+    /// read is also refused if it is inside of a quoted text that an earlier line has begun.
     pub fn decode<V: DeserializeOwned>(
         &self,
         row: &(impl AsRef<[u8]> + ?Sized),
@@ -275,12 +266,15 @@ impl Rows {
             };
             let value = Table { style: &self.style, columns }.decode(bytes, &mut memory.row);
             let text = &mut memory.open_text;
-            let is_piece = text.is_open() && text.takes(bytes, value.is_ok(), self.style.dialect);
+            // A message is a whole row, whatever is wrong with the one before it.
+            let is_line = || self.style.has_header || is_in_a_buffer(bytes);
+            let is_piece =
+                text.is_open() && is_line() && text.takes(bytes, value.is_ok(), self.style.dialect);
             match value {
                 Ok(_) if is_piece => Err(open_text::piece_of_text()),
                 Ok(value) => Ok(value),
                 Err(wrong) => {
-                    if wrong.cause == Cause::OpenQuote && !is_piece && !self.style.are_messages {
+                    if wrong.cause == Cause::OpenQuote && !is_piece && is_line() {
                         text.open();
                     }
                     Err(wrong.error)

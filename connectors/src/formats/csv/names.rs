@@ -1,53 +1,11 @@
 //! The names of columns, and the fields of a struct to which they belong.
 
-use std::fmt;
-
-use serde::de::{DeserializeOwned, Deserializer, Error, Visitor};
-use serde::forward_to_deserialize_any;
-
 use super::row::Row;
 use super::table::list;
 use crate::formats::{self, SEPARATORS, reason};
 
 /// What begins a unit in the name of a column, such as `weight (kg)`.
 const BRACKETS: [char; 3] = ['(', '[', '\u{ff08}'];
-
-/// How a type takes the fields of a row.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Shape {
-    /// By these names, which include aliases.
-    Struct(&'static [&'static str]),
-    /// By names that it does not tell: a map, or a struct with `#[serde(flatten)]`.
-    Map,
-    /// In their order, like a tuple.
-    Sequence,
-}
-
-impl Shape {
-    #[inline]
-    pub(super) fn of<V: DeserializeOwned>() -> Self {
-        let mut shape = Self::Sequence;
-        // This always ends with an error, because there is nothing to decode.
-        let _ = V::deserialize(&mut shape);
-        shape
-    }
-
-    #[inline]
-    pub(super) const fn fields(self) -> &'static [&'static str] {
-        match self {
-            Self::Struct(fields) => fields,
-            Self::Map | Self::Sequence => &[],
-        }
-    }
-}
-
-/// Two shapes are equal if the same columns are for the same fields.
-impl PartialEq for Shape {
-    #[inline]
-    fn eq(&self, other: &Self) -> bool {
-        std::ptr::eq(self.fields(), other.fields()) || self.fields() == other.fields()
-    }
-}
 
 /// How many of the fields have a column in this row, also one with a unit behind its name.
 pub(super) fn count_named(row: &Row, fields: &[&str]) -> usize {
@@ -157,51 +115,4 @@ fn letters(name: &str, marks: &str) -> impl Iterator<Item = char> {
 fn without_unit(column: &str) -> Option<&str> {
     let name = column.strip_suffix([')', ']', '\u{ff09}'])?;
     Some(&name[..name.rfind(BRACKETS)?])
-}
-
-/// There is no value.
-#[derive(Debug)]
-pub(super) struct Stop;
-
-impl fmt::Display for Stop {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("there is no value")
-    }
-}
-
-impl std::error::Error for Stop {}
-
-impl Error for Stop {
-    fn custom<T: fmt::Display>(_: T) -> Self {
-        Self
-    }
-}
-
-/// Gets the shape from the code that serde derives.
-impl<'de> Deserializer<'de> for &mut Shape {
-    type Error = Stop;
-
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
-        Err(Stop)
-    }
-
-    fn deserialize_struct<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        fields: &'static [&'static str],
-        _: V,
-    ) -> Result<V::Value, Stop> {
-        *self = Shape::Struct(fields);
-        Err(Stop)
-    }
-
-    fn deserialize_map<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
-        *self = Shape::Map;
-        Err(Stop)
-    }
-
-    forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option
-        unit unit_struct newtype_struct seq tuple tuple_struct enum identifier ignored_any
-    }
 }

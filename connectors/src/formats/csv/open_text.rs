@@ -4,6 +4,7 @@
 //! for its open quote. A later one can look like a row: somebody has pasted an order into a note.
 
 use super::row::Dialect;
+use crate::files::LINE_BYTES_MAX_DEFAULT;
 use crate::formats::Error;
 
 /// After this many bytes of nothing but valid rows, the quote is taken for a stray one, or for that
@@ -15,6 +16,8 @@ const ROWS_BYTES_MAX: usize = 64 * 1_024;
 pub(super) struct OpenText {
     /// How many bytes of valid rows have come since the last line that was not one.
     rows_bytes: Option<usize>,
+    /// How many bytes the text has so far.
+    bytes: usize,
 }
 
 impl OpenText {
@@ -24,7 +27,7 @@ impl OpenText {
     }
 
     pub(super) const fn open(&mut self) {
-        self.rows_bytes = Some(0);
+        (self.rows_bytes, self.bytes) = (Some(0), 0);
     }
 
     /// Looks at the next line while a text is open. True if the line is a piece of the text's row.
@@ -51,7 +54,9 @@ impl OpenText {
             }
         }
         let rows_bytes = if is_row { before + line.len() + 1 } else { 0 };
-        self.rows_bytes = (is_quoted && rows_bytes < ROWS_BYTES_MAX).then_some(rows_bytes);
+        self.bytes += line.len() + 1;
+        let is_text = rows_bytes < ROWS_BYTES_MAX && self.bytes < LINE_BYTES_MAX_DEFAULT;
+        self.rows_bytes = (is_quoted && is_text).then_some(rows_bytes);
         true
     }
 }
@@ -60,7 +65,6 @@ impl OpenText {
 #[cold]
 pub(super) fn piece_of_text() -> Error {
     let what = "the line follows a quote that was not closed, so it may be a piece of that text; \
-                `csv::source` reads fields with line breaks; if each record is a whole row, call \
-                `.messages()` of the rows";
+                `csv::source` reads fields with line breaks";
     Error::Whole(what.to_owned())
 }

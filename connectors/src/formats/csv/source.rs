@@ -1,5 +1,6 @@
 //! Files of CSV as a source of typed records.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use gear_core::api::Owned;
@@ -8,12 +9,12 @@ use serde::de::DeserializeOwned;
 use super::Style;
 use super::detect::{Plan, Sample};
 use super::fields::Cause;
-use super::names::Shape;
 use super::numbers::Numbers;
 use super::row::Row;
 use super::table::Columns;
 use crate::files::layout::{Layout, Rest};
 use crate::files::typed::{NoRecord, RecordFormat, RecordsSource};
+use crate::formats::shape::Shape;
 
 /// The format of [`source`].
 #[derive(Clone, Debug)]
@@ -148,8 +149,9 @@ impl RecordFormat for Csv {
 
     #[inline]
     fn decode<T: DeserializeOwned>(&mut self, text: &str, layout: &Layout) -> Result<T, NoRecord> {
-        let plan: &Plan = layout.plan.downcast_ref().expect("this format has made the layout");
-        plan.table().decode(text, &mut self.row).map_err(|wrong| match wrong.cause {
+        let plan: &dyn Any = &*layout.plan;
+        let plan: &Plan = plan.downcast_ref().expect("this format has made the layout");
+        plan.decode(text, &mut self.row).map_err(|wrong| match wrong.cause {
             Cause::NoValues => NoRecord::Blank,
             _ if text.trim().is_empty() => NoRecord::Blank,
             Cause::Ambiguous => NoRecord::WholeFile(wrong.error.to_string()),
@@ -166,13 +168,7 @@ impl RecordFormat for Csv {
     }
 
     fn decode_kept<T: DeserializeOwned>(&self, text: &str) -> Result<T, String> {
-        let plan = Sample::new::<T>(self, text.as_bytes(), Rest::Nothing).plan()?;
-        let mut plan = plan.ok_or("the bytes are not a row")?;
-        let row = text.as_bytes().get(plan.header.len()..).unwrap_or_default();
-        // One row does not show the decimal mark as its file did.
-        if self.style.numbers == Numbers::Plain {
-            plan.style.numbers = Numbers::Unknown { is_point_likely: false };
-        }
-        plan.table().decode(row, &mut Row::default()).map_err(|wrong| wrong.error.to_string())
+        let (plan, row) = Sample::new::<T>(self, text.as_bytes(), Rest::Nothing).last_row()?;
+        plan.decode(&text[row], &mut Row::default()).map_err(|wrong| wrong.error.to_string())
     }
 }

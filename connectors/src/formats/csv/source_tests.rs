@@ -37,6 +37,8 @@ fn files_as_people_and_programs_write_them_give_the_same_records() {
         "Sales, May;;\nshop;Ulm;\n;;\nshop;units;unit price\na;1;2,5\n;;\n\nb;1.200;1.234\n;;",
         "sep=;\nshop;units;unit_price\na;1;2.5\n  \nb;1200;1234\n",
         "shop,units,unit_price\na,1,2.5\nb,\"1,200\",\"1,234\"\n",
+        "shop;units;unit_price\na;1;2,5\nb;1.200;1.234",
+        "shop, note, units, unit_price\na, \"x\n7, y, 1, 2\nz\", 1, 2.5\nb, , 1200, 1234\n",
         // pandas, `cat`, and a database.
         ",shop,units,unit_price\n0,a,1.0,2.5\n1,b,1200.0,1234.0\n",
         "shop,units,unit_price\na,1,2.5\n\u{feff}shop,units,unit_price\nb,1200,1234\n",
@@ -79,6 +81,7 @@ fn an_ambiguous_file_gets_one_message_and_the_option_in_it_helps() {
     for (content, says) in [
         ("store,count,price\na,1,2\n", "in/a: no row at its beginning names the fields shop, un"),
         ("shop units unit_price\na 1 2\n", "call `.delimiter(..)`"),
+        ("0,1,2\na,1,2\n", "call `.columns([..])` or `.no_header()`"),
         ("shop,units\na,1\n", "`in/a`: missing field `unit_price`; the columns are: shop, units"),
         ("shop,units,unit price (EUR)\na,1,2", "`#[serde(rename = \"unit price (EUR)\")]`"),
         ("shop,units,unit_price\na,1,2\nunits,shop,unit_price\n", "in another order"),
@@ -117,10 +120,21 @@ fn tuples_and_maps_find_their_header_too() {
         let expected = [("a".to_owned(), 1_u8), ("b".to_owned(), 2)];
         assert_eq!(read(&source([PATH]), content), Ok(expected.map(Ok).to_vec()), "{content}");
     }
-    let (texts, content) = (|| source::<(String, String)>([PATH]), "name,town\nAda,London");
+    let counts = || source::<(String, u8)>([PATH]);
+    assert_eq!(read(&counts().header(), ",count\na,1\n"), Ok(vec![Ok(("a".into(), 1))]));
+    for (content, refused) in [("a,\nb,\nc,2", 2), ("a,NA\nc,2", 1), ("c,2\na,1,200", 1)] {
+        let found = read(&counts(), content).unwrap();
+        assert_eq!((found.len(), found.iter().flatten().count()), (refused + 1, 1), "{content}");
+    }
+    assert!(read(&counts(), "0,1\na,1").unwrap_err().contains("a header or a record"));
+    assert!(read(&counts(), "a,1,2\n").unwrap_err().contains("to leave out further columns"));
+    assert_eq!(read(&source([PATH]), "2,5\n3,75\n"), Ok(vec![Ok(2.5), Ok(3.75)]));
+    let (texts, content) = (|| source::<(String, String)>([PATH]), "Report\nname,town\nAda,London");
     assert!(read(&texts(), content).unwrap_err().contains("`.header()` or `.no_header()`"));
     assert_eq!(read(&texts().header(), content), Ok(vec![Ok(("Ada".into(), "London".into()))]));
-    assert_eq!(read(&texts().no_header(), content).unwrap().len(), 2);
+    assert_eq!(read(&texts().no_header(), content).unwrap().len(), 3);
+    let wide = replayed(&texts().header(), &texts().header(), "name,town\na,b\nAda,London,UK");
+    assert!(matches!(wide[..], [Some(Err(_))]), "{wide:?}");
     let row = BTreeMap::from([("a".to_owned(), 1_u8), ("b".to_owned(), 2), ("c".to_owned(), 3)]);
     assert_eq!(read(&source([PATH]), "Title;;\na;b;c\n1;2;3\n"), Ok(vec![Ok(row)]));
 }
@@ -148,6 +162,19 @@ fn a_wrong_row_is_quarantined_alone_and_can_be_replayed() {
     let found = replayed(&source::<Sale>([PATH]), &source::<Fixed>([PATH]), content);
     assert_eq!(found[..2], [fixed("c", Some(1.5)), fixed("d", None)]);
     assert!(matches!(found[2..], [Some(Err(_))]));
+}
+
+#[test]
+fn any_number_of_the_first_rows_shows_the_decimal_mark() {
+    #[derive(Clone, Debug, PartialEq, Deserialize, Record)]
+    struct Flat {
+        #[serde(flatten)]
+        sale: Sale,
+    }
+    let content = "shop;units;unit_price\na;1.200;2,5\n";
+    let expected = sale("a", 1_200, 2.5);
+    assert_eq!(read(&source([PATH]), content), Ok(vec![Ok(expected.clone())]));
+    assert_eq!(read(&source([PATH]), content), Ok(vec![Ok(Flat { sale: expected })]));
 }
 
 #[test]

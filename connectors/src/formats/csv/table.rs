@@ -3,9 +3,10 @@
 use serde::de::DeserializeOwned;
 
 use super::fields::{Cause, Refused, RowFields};
-use super::names::{self, Shape};
+use super::names;
 use super::row::{NoRow, Row, Split, Written};
 use super::{FIELDS_MAX, Style, quotes};
+use crate::formats::shape::Shape;
 use crate::formats::{Error, OTHER_ENCODING, SEPARATORS, bounded, reason};
 
 /// What is wrong with a field that has a quote at its beginning only.
@@ -125,7 +126,6 @@ impl<'t> Table<'t> {
             whole => (whole, bytes.text()),
         };
         let split = row.split_text(bytes, text, self.style.dialect);
-        // A source of lines keeps the `\r` of a line break, and the row includes that.
         if split.is_ok_and(|it| it.len == bytes.len() && !it.is_irregular && it.not_utf8.is_none())
         {
             return Ok(());

@@ -5,6 +5,7 @@ use serde::Deserialize;
 
 use super::super::{DECODED_BYTES_MAX, REASON_BYTES_MAX};
 use super::*;
+use crate::files::lines::{Lines, NextLine};
 
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize, Record)]
 struct Row {
@@ -334,8 +335,12 @@ fn what_is_no_row_panics_for_the_guard() {
 #[test]
 fn no_line_of_a_quoted_text_becomes_a_record() {
     let ids = |rows: &Rows, text: &str| -> Vec<u32> {
-        let decoded = text.lines().map(|line| rows.decode::<(u32, String, String)>(line));
-        decoded.filter_map(|row| Some(row.ok()?.0)).collect()
+        let (mut lines, mut ids) = (Lines::new(), Vec::new());
+        lines.put::<[u8]>(text.into(), u64::MAX);
+        while lines.advance::<[u8]>(usize::MAX) == NextLine::Line {
+            ids.extend(rows.decode::<(u32, String, String)>(lines.line()).map(|row| row.0));
+        }
+        ids
     };
     for (text, expected) in [
         ("1,a,\"as agreed:\n7,Eve,pasted\nthank you\"\n2,b,c", &[2][..]),
@@ -350,7 +355,11 @@ fn no_line_of_a_quoted_text_becomes_a_record() {
     }
     let cut = format!("1,a,\"cu\n{}", format!("2,b,{}\n", "c".repeat(1_019)).repeat(100));
     assert_eq!(ids(&rows(), &cut).len(), 100 - 64, "a stray quote does not refuse all rows");
-    assert_eq!(ids(&rows().messages(), &cut).len(), 100);
+    let wrong = cut.replace("1,a,\"cu", "wrong").replace("c\n2", "c\nwrong\n2").repeat(20);
+    assert!(ids(&rows(), &format!("1,a,\"cu\n{wrong}")).len() > 900, "nor one among wrong rows");
+    let messages = rows();
+    let decoded = cut.lines().filter(|it| messages.decode::<(u32, String, String)>(it).is_ok());
+    assert_eq!(decoded.count(), 100, "each message is a whole row");
     let named = rows().header();
     assert!(named.decode::<Person>("name,town\nAda,\"Lon").is_err());
     let reason = named.decode::<Person>("name,town\nEve,Paris").unwrap_err().to_string();

@@ -273,7 +273,7 @@ mod tests {
         check((All::Pair(u128::MAX, '\n'), All::Nothing {}, Deep(vec![]), f32::NAN, 0.1_f32));
         check(All::Quote(()));
         check(BTreeMap::from([("a\n", BTreeMap::<String, u8>::new()), ("b", BTreeMap::new())]));
-        check(BTreeMap::from([(1, 2), (3, 4)]));
+        check((BTreeMap::from([(-1, 2), (3, 4)]), BTreeMap::from([(true, 1), (false, 0)])));
         check([decode::<&serde_json::value::RawValue>("[1,  2]").unwrap()]);
     }
 

@@ -8,7 +8,8 @@ use super::{Error, bounded, refused};
 use crate::files::layout::{Layout, Rest};
 use crate::files::lines::is_end_mark;
 use crate::files::records::{Framing, framing_of_json};
-use crate::files::typed::{NoRecord, RecordFormat, RecordsSource};
+use crate::files::typed::{NoRecord, RecordFormat, RecordsSource, guarded};
+use crate::formats::shape::Shape;
 
 /// The format of [`source`].
 #[derive(Clone, Copy, Debug)]
@@ -58,9 +59,20 @@ impl<T> RecordsSource<T, Json> {
 impl RecordFormat for Json {
     const HAS_HEADER: bool = false;
 
-    fn detect<T>(&self, text: &[u8], rest: Rest) -> Result<Option<Layout>, String> {
+    fn detect<T: DeserializeOwned>(
+        &self,
+        text: &[u8],
+        rest: Rest,
+    ) -> Result<Option<Layout>, String> {
+        // Only the type shows whether an array is a record, or stands around records.
+        let takes_arrays = matches!(Shape::of::<T>(), Shape::Tuple | Shape::List);
+        let mut lines = text.trim_ascii_start().split(|byte| *byte == b'\n');
+        let first = lines.next().filter(|_| takes_arrays);
+        let is_record = |line| matches!(guarded(|| super::decode::<T>(line)), Ok(Ok(_)));
         let framing = match framing_of_json(text) {
             _ if self.is_multiline => Some(Framing::Json),
+            _ if takes_arrays && rest == Rest::Unwritten && lines.next().is_none() => None,
+            _ if first.is_some_and(is_record) => Some(Framing::Lines),
             // Lines also fit a first value that is too long, which is then quarantined.
             None if rest != Rest::Unwritten => Some(Framing::Lines),
             framing => framing,

@@ -41,6 +41,9 @@ fn lines_arrays_and_values_over_several_lines_are_told_apart() {
     }
     assert_eq!(read(&source::<Click>([PATH]), ""), Ok(vec![]));
     assert_eq!(read(&source([PATH]), "[1, 2]\n[3, 4]"), Ok(vec![Ok((1_u8, 2_u8)), Ok((3, 4))]));
+    assert_eq!(read(&source([PATH]), "[[1, 2], [3, 4]]"), Ok(vec![Ok((1_u8, 2_u8)), Ok((3, 4))]));
+    assert_eq!(read(&source([PATH]), "[[1, 2], 3]\n"), Ok(vec![Ok(((1_u8, 2_u8), 3_u8))]));
+    assert_eq!(read(&source([PATH]), "[]\n[1]\n"), Ok(vec![Ok(vec![]), Ok(vec![1_u8])]));
     let mixed = format!("{one}\n{wide}");
     let reason = read(&source::<Click>([PATH]), &mixed).unwrap().remove(1).unwrap_err();
     assert!(reason.contains("`.multiline()` of the source"), "{reason}");

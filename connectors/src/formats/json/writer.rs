@@ -1,7 +1,7 @@
 //! Writes ordinary values as serde_json does, and leaves everything else to it.
 //!
-//! serde_json looks at each byte of a text by itself, and appends each quote with a call of its own.
-//! That takes longer than to read the record.
+//! serde_json looks at each byte of a text by itself, and appends each quote with a call of its
+//! own. That takes longer than to read the record.
 
 use serde::ser::{
     Error as _, Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant,
@@ -188,10 +188,10 @@ impl Members<'_> {
     /// Begins a field. Its name is a constant, so the compiler checks it.
     #[inline(always)]
     fn name(&mut self, name: &str) -> Result<(), Error> {
-        if name.bytes().any(|byte| matches!(byte, ..b' ' | b'"' | b'\\')) {
-            return give_up();
-        }
         self.comma();
+        if name.bytes().any(|byte| matches!(byte, ..b' ' | b'"' | b'\\')) {
+            return serde_json::to_writer(&mut *self.out, name).map(|()| self.out.push(b':'));
+        }
         self.out.push(b'"');
         self.out.extend_from_slice(name.as_bytes());
         self.out.extend_from_slice(b"\":");
@@ -253,13 +253,19 @@ impl SerializeMap for Members<'_> {
     type Ok = ();
     type Error = Error;
 
-    /// serde_json knows which other keys than texts can be written, and how.
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
         self.comma();
         let begin = self.out.len();
         key.serialize(Writer(self.out))?;
-        self.out.push(b':');
-        if self.out[begin] == b'"' { Ok(()) } else { give_up() }
+        match self.out[begin] {
+            b'"' => self.out.push(b':'),
+            b'-' | b'0'..=b'9' | b't' | b'f' => {
+                self.out.insert(begin, b'"');
+                self.out.extend_from_slice(b"\":");
+            }
+            _ => return give_up(),
+        }
+        Ok(())
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
