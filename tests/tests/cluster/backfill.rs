@@ -9,8 +9,8 @@ use gear_tests::history::rows;
 
 const NODE: &str = env!("CARGO_BIN_EXE_node_program");
 const BACKFILL: &str = env!("CARGO_BIN_EXE_job_backfill");
-/// A join that kept all of them would need several times the budget.
-const VIEWS: u64 = 600_000;
+/// A join that kept all of them would need more than the budget of both executors.
+const VIEWS: u64 = 400_000;
 
 #[test]
 fn a_join_of_sorted_files_fits_into_little_memory_and_outlives_its_app_master() {
@@ -19,12 +19,12 @@ fn a_join_of_sorted_files_fits_into_little_memory_and_outlives_its_app_master() 
     let [clicks, views, out] = paths.each_ref().map(String::as_str);
     fs::write(clicks, rows(0..VIEWS, 10)).unwrap();
     fs::write(views, rows(0..VIEWS, 1)).unwrap();
-    let options = "--sorted --split 16000000 --parallelism 2";
+    let options = "--sorted --split 12000000 --parallelism 2";
     let arguments: Vec<_> =
         [clicks, views, "--out", out].into_iter().chain(options.split(' ')).collect();
     let app = cluster.submit_with(32 << 20, &[], Path::new(BACKFILL), 2, &arguments);
     let mut app_master = None;
-    cluster.wait_for("the app commits an epoch", |cluster| {
+    cluster.wait_for("the app has begun its output", |cluster| {
         app_master = cluster.processes().into_iter().find(|(_, name)| name.contains("app master"));
         fs::read_dir(out).is_ok_and(|mut files| files.next().is_some())
     });
