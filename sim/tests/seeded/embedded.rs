@@ -65,8 +65,8 @@ fn in_backfills(bug: Bug, known: u64) {
 
 bugs! {
     Fault, in_backfills;
-    unread_does_not_count: UnreadDoesNotCount, 0;
-    ended_task_counts: EndedTaskCounts, 0;
+    unread_does_not_count: UnreadDoesNotCount, 3;
+    ended_task_counts: EndedTaskCounts, 1;
 }
 
 fn in_logs(bug: Bug, known: u64) {

@@ -211,6 +211,13 @@ impl<F: Faults> World<'_, F> {
         }
         self.waits_since = waits.then(|| self.waits_since.unwrap_or(epochs));
         let stalled = self.config.sources.iter().find(|rows| !rows.gate.is_open());
+        let read = tasks.iter().filter(|task| task.is_source).map(|task| task.records_in).sum();
+        let (before, at_epoch, at) = self.last_read;
+        if read != before || !waits || stalled.is_some() {
+            self.last_read = (read, epochs, self.now);
+        } else if epochs >= at_epoch + 10 && self.now > at + Duration::from_secs(1) {
+            self.violations.push("backfill: sources wait, and none of them reads".into());
+        }
         let Some(stalled) = stalled else { return };
         // If a source that waits held up its barriers, the stall would never end.
         let has_committed = self.waits_since.is_some_and(|since| epochs >= since + 5);

@@ -104,6 +104,8 @@ pub(crate) struct World<'c, F: Faults> {
     disk_failures: u64,
     /// How many epochs had committed when the sources that wait now began to.
     pub(super) waits_since: Option<u64>,
+    /// How many records the sources had read when that last changed, the epochs, and the time.
+    pub(super) last_read: (u64, u64, Time),
     /// The time of the last fault.
     pub(crate) last_fault: Time,
     pub(crate) fired: BTreeMap<&'static str, u64>,
@@ -158,6 +160,7 @@ impl<'c, F: Faults> World<'c, F> {
             stops: config.faults.stops,
             disk_failures: config.faults.disk_failures,
             waits_since: None,
+            last_read: (0, 0, Time::ZERO),
             last_fault: Time::ZERO,
             fired: BTreeMap::new(),
             rare: BTreeMap::new(),
