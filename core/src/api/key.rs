@@ -77,51 +77,6 @@ pub trait Key: Record {
     }
 }
 
-/// Text or bytes in a record, which [`key_by_ref`](crate::dsl::Stream::key_by_ref) can borrow as a
-/// key: `str`, `String`, `[u8]` and `Vec<u8>`.
-#[diagnostic::on_unimplemented(
-    message = "`key_by_ref` cannot borrow a `{Self}` as a key",
-    label = "neither text nor bytes",
-    note = "return a `&str`, a `&String` or a `&[u8]`; for other keys, call `key_by`"
-)]
-pub trait Borrowable: 'static {
-    /// What the key is: `str` or `[u8]`.
-    type Borrowed: ?Sized + 'static;
-
-    /// The key.
-    fn borrowed(&self) -> &Self::Borrowed;
-}
-
-impl<Q: ?Sized + 'static> Borrowable for Q
-where
-    Ref<Q>: Key,
-{
-    type Borrowed = Q;
-
-    #[inline(always)]
-    fn borrowed(&self) -> &Q {
-        self
-    }
-}
-
-impl Borrowable for alloc::string::String {
-    type Borrowed = str;
-
-    #[inline(always)]
-    fn borrowed(&self) -> &str {
-        self
-    }
-}
-
-impl Borrowable for Vec<u8> {
-    type Borrowed = [u8];
-
-    #[inline(always)]
-    fn borrowed(&self) -> &[u8] {
-        self
-    }
-}
-
 /// The group of a key: fixed for the life of an app, whatever its parallelism.
 #[inline(always)]
 #[must_use]

@@ -8,7 +8,7 @@ use core::fmt::Display;
 use core::marker::PhantomData;
 
 use crate::api::dead_letter::DeadLetter;
-use crate::api::key::{Borrowable, Key};
+use crate::api::key::Key;
 use crate::api::record::{Meta, Owned, Record, Ref, encoded, type_name};
 use crate::api::sink::{Sink, SinkConnector, SinkTask};
 use crate::clock::{Strategy, Watermarks};
@@ -576,15 +576,24 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
     }
 
     /// Like [`Self::key_by`], for a key that is text or bytes in the record:
-    /// `key_by_ref(|click| &click.page)`, or `key_by_ref(|word| *word)` in a stream of text. The
-    /// key is copied only when it is new, and results have it as a `&str` or a `&[u8]`.
-    pub fn key_by_ref<Q, F>(self, f: F) -> KeyedStream<Ref<Q::Borrowed>, T, C, BorrowedKey<F>>
+    /// `key_by_ref(|word| *word)`. The key is copied only when it is new.
+    pub fn key_by_ref<Q, F>(self, f: F) -> KeyedStream<Ref<Q>, T, C, BorrowedKey<F>>
     where
-        Q: Borrowable + ?Sized,
-        Ref<Q::Borrowed>: Key + for<'r> Record<View<'r> = &'r Q::Borrowed>,
+        Q: ?Sized + 'static,
+        Ref<Q>: Key + for<'r> Record<View<'r> = &'r Q>,
         F: for<'r> Fn(&'r T::View<'_>) -> &'r Q + Clone + Send + Sync + 'static,
     {
         self.keyed(BorrowedKey(f))
+    }
+
+    /// Like [`Self::key_by`], for a key that is a text in the record:
+    /// `key_by_str(|click| &click.page)`. The key is copied only when it is new, and results have
+    /// it as a `&str`.
+    pub fn key_by_str<F>(self, f: F) -> KeyedStream<Ref<str>, T, C, BorrowedKey<F>>
+    where
+        F: for<'r> Fn(&'r T::View<'_>) -> &'r str + Clone + Send + Sync + 'static,
+    {
+        self.key_by_ref(f)
     }
 
     fn keyed<K: Key, KF: KeyFn<T, K>>(self, key: KF) -> KeyedStream<K, T, C, KF> {

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use core::marker::PhantomData;
 
 use crate::api::either::Either;
-use crate::api::key::{Borrowable, Key, key_group, task_of_group};
+use crate::api::key::{Key, key_group, task_of_group};
 use crate::api::record::{Meta, Owned, Record, Ref};
 use crate::clock::PartitionClocks;
 use crate::flow::outputs::Outputs;
@@ -79,17 +79,16 @@ where
 #[derive(Clone, Copy, Debug)]
 pub struct BorrowedKey<F>(pub F);
 
-impl<T, Q, B, F> KeyFn<T, Ref<Q>> for BorrowedKey<F>
+impl<T, Q, F> KeyFn<T, Ref<Q>> for BorrowedKey<F>
 where
     T: Record,
     Q: ?Sized + 'static,
-    B: Borrowable<Borrowed = Q> + ?Sized,
     Ref<Q>: Key + for<'r> Record<View<'r> = &'r Q>,
-    F: for<'r> Fn(&'r T::View<'_>) -> &'r B + Clone + Send + Sync + 'static,
+    F: for<'r> Fn(&'r T::View<'_>) -> &'r Q + Clone + Send + Sync + 'static,
 {
     #[inline(always)]
     fn key<'r>(&self, view: &'r T::View<'_>) -> &'r Q {
-        (self.0)(view).borrowed()
+        (self.0)(view)
     }
 }
 
