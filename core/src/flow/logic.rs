@@ -390,11 +390,10 @@ pub struct Assignment {
     pub follows_any_jump: bool,
     /// A seeded bug of a source: it begins without the event times that it had reached.
     pub forgets_event_time: bool,
-    /// A seeded bug of a source: a partition holds nothing back before its first record.
-    pub ignores_unread: bool,
     /// A seeded bug of an operator that asks a service: it does not ask again.
     pub forgets_questions: bool,
     /// A seeded bug that spoils what the operator has restored: one of [`Fault::OF_RESTORED`].
+    /// For a source, it is [`Fault::UnreadDoesNotCount`].
     pub spoilt: Option<Fault>,
 }
 

@@ -17,6 +17,7 @@ use crate::api::source::{
     Advance, ConnectorFigure, Partition, Source, SourceConnector, SourceContext,
 };
 use crate::clock::Emit;
+use crate::fault::Fault;
 use crate::flow::at_most_once::{ReadClaims, put_claim, take_claim};
 use crate::flow::logic::{Assignment, Captured, Cx, Logic, Polled, SnapshotOrder, Work};
 use crate::flow::outputs::Outputs;
@@ -364,7 +365,7 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
             if assignment.follows_any_jump {
                 clocks.follow_any_jump();
             }
-            if assignment.ignores_unread {
+            if assignment.spoilt == Some(Fault::UnreadDoesNotCount) {
                 clocks.ignore_unread();
             }
         }

@@ -418,7 +418,7 @@ impl<S: Step, P: Push<S::Out>> Logic for Stateful<S, P> {
     }
 
     fn start(&mut self, assignment: &Assignment, cx: &mut Cx<'_>) -> Result<(), String> {
-        if let Some(fault) = assignment.spoilt {
+        if let Some(fault) = assignment.spoilt.filter(|it| Fault::OF_RESTORED.contains(it)) {
             self.step.spoil(fault);
         }
         self.step.start(&mut self.emitted, cx);

@@ -209,9 +209,11 @@ impl<F: Faults> Task<F> {
                 records: deployment.records,
                 follows_any_jump: F::has(Fault::FollowAnyJump),
                 forgets_event_time: F::has(Fault::ForgetEventTime),
-                ignores_unread: F::has(Fault::UnreadDoesNotCount),
                 forgets_questions: F::has(Fault::ForgetQuestions),
-                spoilt: Fault::OF_RESTORED.into_iter().find(|fault| F::has(*fault)),
+                spoilt: Fault::OF_RESTORED
+                    .into_iter()
+                    .chain([Fault::UnreadDoesNotCount])
+                    .find(|fault| F::has(*fault)),
             },
             restored: epoch,
             finished_before: deployment.finished,
