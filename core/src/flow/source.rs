@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 
 use crate::api::record::{Meta, type_name};
 use crate::api::source::{
-    Advance, ConnectorFigure, Partition, Source, SourceConnector, SourceContext,
+    Advance, ConnectorFigure, Partition, Source, SourceConnector, SourceContext, TimeOrder,
 };
 use crate::clock::Emit;
 use crate::fault::Fault;
@@ -58,6 +58,8 @@ pub(crate) struct SourceLogic<S, P> {
     busy: Option<(Time, Duration)>,
     /// There may be more partitions later.
     discovers: bool,
+    /// It is known to end. A connector that says nothing about itself may be endless.
+    is_bounded: bool,
     /// It can return to a position.
     rewinds: bool,
     /// What it may read, if the job runs at most once.
@@ -92,6 +94,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             busy: None,
             discovers: connector.discovers(),
             rewinds: connector.rewinds(),
+            is_bounded: !connector.discovers() && connector.time_order() != TimeOrder::Stream,
             claims: None,
             probes: Probes::default(),
             unsorted: Vec::new(),

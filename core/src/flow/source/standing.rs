@@ -24,7 +24,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         let is_starved = self.pacer.is_starved();
         let Some(clocks) = self.next.clocks().filter(|clocks| clocks.has_watermarks()) else {
             // Event time waits for the end of a table. An endless source never gets there.
-            let is_table = !self.discovers && self.rewinds && !is_idle;
+            let is_table = self.is_bounded && self.rewinds && !is_idle;
             return Standing {
                 watermark: is_table.then_some(EventTime::MIN),
                 is_starved,
