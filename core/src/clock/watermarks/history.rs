@@ -2,6 +2,7 @@
 //! partition begins, and that it is not silent while others are read.
 
 use super::{Activity, Custom, LAST, PartitionClocks, Strategy};
+use crate::limits::JUMP_RECORDS_FIRST;
 use crate::time::{Duration, EventTime, Time};
 
 /// What is known about a partition besides the records that were read from it.
@@ -25,6 +26,7 @@ pub(crate) struct Probe {
     /// The earliest time among the records at the partition's position.
     first: Option<EventTime>,
     latest: EventTime,
+    samples: usize,
     is_unsorted: bool,
 }
 
@@ -32,7 +34,7 @@ impl Probe {
     /// Takes the time of the next sample. `is_first` says that no record was left out before it.
     pub(crate) fn take(&mut self, at: EventTime, is_first: bool) {
         self.is_unsorted |= at < watermark(&self.strategy, self.latest);
-        self.latest = self.latest.max(at);
+        (self.latest, self.samples) = (self.latest.max(at), self.samples + 1);
         if let Strategy::Custom(Custom(generator)) = &mut self.strategy {
             generator.on_record(at);
         }
@@ -73,7 +75,7 @@ impl PartitionClocks {
     /// A probe without samples.
     pub(crate) fn probe(&self) -> Probe {
         let strategy = self.watermarks.strategy.clone();
-        Probe { strategy, first: None, latest: EventTime::MIN, is_unsorted: false }
+        Probe { strategy, first: None, latest: EventTime::MIN, samples: 0, is_unsorted: false }
     }
 
     /// Takes what the samples of a partition have shown. A record that keeps the declared bound is
@@ -82,7 +84,10 @@ impl PartitionClocks {
         if probe.is_unsorted {
             return self.set_unsorted(partition);
         }
-        let Some(first) = probe.first else { return };
+        // As in reading, one or two records from the future may have a wrong time.
+        let is_sure =
+            |first: &EventTime| probe.samples >= JUMP_RECORDS_FIRST || *first <= self.clock();
+        let Some(first) = probe.first.filter(is_sure) else { return };
         let mut alone = self.probe();
         alone.take(first, true);
         self.outlooks[partition as usize] = Outlook::From(watermark(&alone.strategy, first));
@@ -141,7 +146,7 @@ impl PartitionClocks {
 mod tests {
     use super::*;
     use crate::clock::{Emit, Watermarks};
-    use crate::time::seconds;
+    use crate::time::{WallTime, seconds};
 
     fn clocks(watermarks: Watermarks, samples: &[&[i64]]) -> PartitionClocks {
         let mut clocks = PartitionClocks::new(watermarks, samples.len() as u32, Time::ZERO);
@@ -176,6 +181,19 @@ mod tests {
         assert_eq!(clocks.watermark(Time::ZERO), Emit::Unchanged);
         clocks.release_unsorted(|_| true);
         assert_eq!(clocks.watermark(Time::ZERO), advance(145));
+    }
+
+    #[test]
+    fn a_single_sample_from_the_future_does_not_move_the_watermark() {
+        const NOW: i64 = 1_795_161_600;
+        for (samples, expected) in [(1, Emit::Unchanged), (3, advance(2 * NOW))] {
+            let mut clocks = PartitionClocks::new(Watermarks::monotonic(), 1, Time::ZERO);
+            clocks.set_clock(WallTime(NOW * 1_000_000));
+            let mut probe = clocks.probe();
+            (0..samples).for_each(|_| probe.take(EventTime::from_seconds(2 * NOW), true));
+            clocks.learn(0, &probe);
+            assert_eq!(clocks.watermark(Time::ZERO), expected);
+        }
     }
 
     #[test]
