@@ -156,8 +156,8 @@ pub enum Probed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReadOrder<'a> {
-    /// Numbers of partitions, the one with the lowest watermark first. Usually these are only a few
-    /// of the task's partitions. The list can be empty.
+    /// Numbers of partitions, the one with the lowest watermark first, behind those that are idle.
+    /// Usually these are only a few of the task's partitions. The list can be empty.
     pub partitions: &'a [u32],
     /// True if all other partitions are paused. If false, the source reads them as it likes
     /// whenever those of the list have no record ready.

@@ -54,7 +54,8 @@ pub(super) struct Pacer {
     reported: u64,
     told: Told,
     next: Told,
-    /// The list with the idle partitions behind it, and whether these have changed since.
+    /// The list behind the idle partitions, and whether these have changed since. They come first:
+    /// a record that waited behind the backlog of another partition would be late.
     with_idle: (Vec<u32>, bool),
     /// Since when partitions are paused.
     waits_since: Option<Time>,
@@ -235,7 +236,7 @@ impl Pacer {
             // A stream reads them side by side, so their order does not matter.
             self.next.partitions.sort_unstable();
         }
-        if self.next != self.told || (pauses && self.with_idle.1) {
+        if self.next != self.told || ((pauses || self.is_sorted) && self.with_idle.1) {
             core::mem::swap(&mut self.next, &mut self.told);
             if !tell(self.order()) && self.patience == Patience::ByPartition {
                 (self.patience, self.waits_since) = (Patience::AsWhole, None);
@@ -246,14 +247,15 @@ impl Pacer {
     }
 
     fn order(&mut self) -> ReadOrder<'_> {
-        if !self.told.pauses_others {
-            return ReadOrder::first(&self.told.partitions);
-        }
+        let Told { partitions, pauses_others } = &self.told;
         let (list, is_stale) = &mut self.with_idle;
-        *is_stale = false;
-        list.clone_from(&self.told.partitions);
-        list.extend(self.idle.iter().filter(|idle| !self.told.partitions.contains(idle)));
-        ReadOrder::only(list)
+        list.clear();
+        if *pauses_others || self.is_sorted {
+            *is_stale = false;
+            list.extend(self.idle.iter().filter(|idle| !partitions.contains(idle)));
+        }
+        list.extend(partitions);
+        if *pauses_others { ReadOrder::only(list) } else { ReadOrder::first(list) }
     }
 
     fn wait(&mut self, now: Time, pauses_all: bool) {

@@ -66,12 +66,23 @@ fn a_stream_pauses_the_partition_that_is_ahead_but_not_an_idle_one() {
     task.limit(i64::MAX, false, false);
     task.read(1, 600);
     assert!(task.decide());
-    assert_eq!(task.told, (Vec::from([0, 2, 3]), true));
+    assert_eq!(task.told, (Vec::from([3, 0, 2]), true));
     assert!(task.pacer.paused().eq([1]));
     task.pacer.set_limit(None, task.sent, &task.clocks);
     assert!(task.pacer.is_active() && task.decide());
     assert_eq!(task.told, (Vec::new(), false));
     assert!(!task.pacer.is_active());
+}
+
+#[test]
+fn an_idle_file_is_looked_at_although_another_has_a_backlog() {
+    let mut task = Reading::new(TimeOrder::Sorted, &[10, 20]);
+    let later = Time::ZERO + seconds(11);
+    task.clocks.on_batch(0, later);
+    task.clocks.watermark(later);
+    task.pacer.refresh(&task.clocks);
+    assert!(task.decide());
+    assert_eq!(task.told, (Vec::from([1, 0]), false));
 }
 
 #[test]
