@@ -17,6 +17,10 @@ struct Options {
     #[arg(long)]
     sorted: bool,
 
+    /// Follows the files. They are idle after a minute
+    #[arg(long)]
+    follow: bool,
+
     /// Most bytes of a part of a file
     #[arg(long, default_value_t = 32 << 20)]
     split: u64,
@@ -41,17 +45,21 @@ fn main() -> ExitCode {
 }
 
 fn job(app: &mut App<Options>) -> Result<()> {
-    let Options { left, right, sorted, split, out } = app.options().clone();
+    let Options { left, right, sorted, follow, split, out } = app.options().clone();
     let mut read = |name: &str, pattern: String| {
         let files = files::source([pattern]).split_bytes(split);
+        let (files, watermarks) = if follow {
+            (files.follow(), Watermarks::monotonic().idle_after(minutes(1)))
+        } else {
+            (files, Watermarks::monotonic())
+        };
         app.source(name, if sorted { files.in_time_order() } else { files })
             .parse(&format!("parse-{name}"), |line| row(line))
-            .timed(&format!("{name}-time"), Watermarks::monotonic(), |row| {
-                EventTime::from_seconds(row.0)
-            })
+            .timed(&format!("{name}-time"), watermarks, |row| EventTime::from_seconds(row.0))
             .key_by(|row| row.1.clone())
     };
-    let (left, sink) = (read("left", left), files::lines_sink::<String>(out));
+    let (left, sink) =
+        (read("left", left), files::lines_sink::<String>(out).roll_after(seconds(1)));
     match right {
         Some(right) => left
             .join(read("right", right), Within::of(seconds(1)))

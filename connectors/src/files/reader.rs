@@ -9,7 +9,7 @@ use gear_core::api::Record;
 use gear_core::api::source::{Advance, Probed, ReadOrder, Samples, Source, SourceContext};
 use gear_core::flow::push::Meta;
 use gear_core::message::Partition;
-use gear_core::time::{EventTime, Time};
+use gear_core::time::{EventTime, Time, WallTime};
 
 use super::coded::Coded;
 use super::discovery::Lister;
@@ -218,6 +218,10 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
             // Without an order, all followed files are looked at again and again.
             part => self.order.as_ref().is_some_and(|order| order.has_passed_over(part)),
         })
+    }
+
+    fn silent_since(&self, partition: u32) -> Option<WallTime> {
+        self.parts.get(partition as usize)?.tail()?.silent_since
     }
 
     fn taken_number(&self) -> Option<u32> {

@@ -112,6 +112,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         (self.unavailable_since, self.notice_at) = (None, None);
         if let Some(tail) = self.parts[number].tail_mut() {
             tail.missed = None;
+            tail.silent_since.take_if(|_| !matches!(filled, Fill::Nothing));
         }
         if let Some(order) = &mut self.order {
             let has_more = !matches!(filled, Fill::Nothing | Fill::Again);
@@ -121,7 +122,8 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             Fill::Lines => Tried::Lines,
             Fill::Passed(advance) => Tried::Report(advance),
             Fill::Later => Tried::Report(Advance::Wait(cx.now)),
-            Fill::Nothing | Fill::Again => self.without_lines(was_gone, cx),
+            Fill::Nothing => self.without_lines(was_gone, true, cx),
+            Fill::Again => self.without_lines(was_gone, false, cx),
         })
     }
 
@@ -131,12 +133,20 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     }
 
     /// Lets the current partition rest, or ends it. `was_gone` is about its log before this try.
-    fn without_lines(&mut self, was_gone: bool, cx: &SourceContext<'_>) -> Tried {
+    fn without_lines(
+        &mut self,
+        was_gone: bool,
+        is_at_end: bool,
+        cx: &mut SourceContext<'_>,
+    ) -> Tried {
         let (slowest, pause) = (self.slowest_poll(), self.turn.pause(self.parts.len(), cx));
         let part = &mut self.parts[self.part];
         if let Some(tail) = part.tail_mut().filter(|tail| !tail.cursor.done) {
             if tail.state.is_gone() && !was_gone {
                 tail.last_data_at = cx.now;
+            }
+            if is_at_end && self.order.is_some() && tail.silent_since.is_none() {
+                tail.silent_since = cx.files.times(&tail.cursor.at).map(|times| times.written);
             }
             tail.rest(cx.now, slowest);
             tail.look_at = tail.look_at.max(cx.now + pause);

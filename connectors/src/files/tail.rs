@@ -184,6 +184,8 @@ pub(crate) struct Tail {
     pub(crate) missed: Option<Asked>,
     /// When the file had its last text, or when the task began to follow it.
     pub(crate) last_data_at: Time,
+    /// When the file was last written to, if all of its lines have been given.
+    pub(crate) silent_since: Option<WallTime>,
     /// When to look for new lines.
     pub(crate) look_at: Time,
 }
@@ -210,6 +212,7 @@ impl Tail {
             search: None,
             missed: None,
             last_data_at: Time::ZERO,
+            silent_since: None,
             look_at: Time::ZERO,
         }
     }

@@ -316,6 +316,10 @@ impl<T: Owned + DeserializeOwned, F: RecordFormat> Source for RecordsReader<T, F
         self.lines.is_unread(partition)
     }
 
+    fn silent_since(&self, partition: u32) -> Option<WallTime> {
+        self.lines.silent_since(partition)
+    }
+
     fn taken_number(&self) -> Option<u32> {
         self.lines.taken_number()
     }

@@ -340,6 +340,14 @@ pub trait Source: Send + 'static {
         false
     }
 
+    /// When the last record of this partition was written, if the source has read all of them and
+    /// knows that. Asked while memory is short: a log of last month is then idle at once, and the
+    /// other partitions do not wait a whole idle time for it.
+    fn silent_since(&self, partition: u32) -> Option<WallTime> {
+        let _ = partition;
+        None
+    }
+
     /// The number that the last [`Advance::NewPartition`] has taken from a forgotten partition;
     /// `None` if it has the next free number.
     fn taken_number(&self) -> Option<u32> {

@@ -245,7 +245,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
     /// Tells the source which partitions to read in the next slice. False if it has to wait.
     #[inline(never)]
     fn keep_pace(&mut self, now: Time) -> bool {
-        let is_due = self.note_slice();
+        let is_due = self.note_slice() | self.leave_finished(now);
         let reads = self.pacer.decide(now, |order| self.source.set_order(order));
         // The others must know how far a task is that waits for them.
         if is_due || !reads {
@@ -257,6 +257,22 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             self.pacer.has_news |= self.next.outputs().clock() != before;
         }
         reads
+    }
+
+    /// Makes the lowest partition idle if nothing has been written to it for that long. True if it
+    /// has done so.
+    fn leave_finished(&mut self, now: Time) -> bool {
+        let lowest = self.pacer.lowest().filter(|_| self.pacer.is_limited());
+        let found = lowest.and_then(|lowest| Some((lowest, self.source.silent_since(lowest)?)));
+        let (Some((lowest, since)), Some(clocks)) = (found, self.next.clocks()) else {
+            return false;
+        };
+        let wall = self.wall_at_zero.0.saturating_add(micros(now));
+        let is_idle = clocks.on_silence(lowest, EventTime(wall).since(EventTime(since.0)));
+        if is_idle {
+            self.pacer.refresh(clocks);
+        }
+        is_idle
     }
 
     /// Tells the pacer what the last slice has read. True if a watermark is due because of that.
@@ -293,6 +309,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         self.pacer.pass_over(now, clocks, |partition| self.source.is_unread(partition));
         clocks.settle(now, has_read_all);
         let lowest = self.pacer.lowest();
+        self.leave_finished(now);
         self.watermark(now, true);
         // If the lowest partition has become idle, another one may be read now.
         if reads_others || (self.pacer.waits_since().is_some() && self.pacer.lowest() != lowest) {

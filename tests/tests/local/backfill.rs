@@ -5,6 +5,7 @@ use std::fs;
 use std::io::Write as _;
 use std::path::Path;
 use std::process::Stdio;
+use std::time::{Duration, SystemTime};
 
 use gear_tests::history::{BEGIN, daily_logs, rows};
 use gear_tests::process::{Ended, Room};
@@ -45,6 +46,22 @@ fn sessions_over_300_daily_logs_need_little_memory_if_they_are_read_in_time_orde
     let lines = room.lines("out");
     assert_eq!(lines.len() as u64, sessions);
     assert!(lines.iter().all(|line| line.ends_with(" 2")), "each session has both of its records");
+}
+
+#[test]
+fn followed_logs_of_past_days_do_not_each_take_the_idle_time() {
+    let room = Room::new(BACKFILL);
+    let sessions = daily_logs(&room.path("in"), 100, 1_500);
+    for log in fs::read_dir(room.path("in")).unwrap() {
+        let log = fs::File::options().append(true).open(log.unwrap().path()).unwrap();
+        log.set_modified(SystemTime::now() - Duration::from_secs(3_600)).unwrap();
+    }
+    let arguments = ["in/*.log", "--sorted", "--follow", "--parallelism", "2", "--memory", "16M"];
+    let mut running = room.start(&arguments);
+    // The last days fit into the memory, so they wait for the idle time.
+    let is_far = || room.path("out").exists() && room.lines("out").len() as u64 > sessions / 2;
+    assert!(running.wait_until(is_far), "{}", running.err());
+    assert!(room.lines("out").iter().all(|line| line.ends_with(" 2")), "no record was late");
 }
 
 #[test]

@@ -128,6 +128,17 @@ impl PartitionClocks {
         self.watermark_of(partition).min(LAST)
     }
 
+    /// A partition has had no record for this time, which began before it was read. True if that
+    /// makes it idle.
+    pub(crate) fn on_silence(&mut self, partition: u32, silence: Duration) -> bool {
+        let is_idle = self.watermarks.idleness().is_some_and(|idleness| silence >= idleness);
+        let falls_idle = is_idle && self.rank(partition).is_some();
+        if falls_idle {
+            self.leave(partition, Activity::Idle);
+        }
+        falls_idle
+    }
+
     /// The source has not looked at these partitions for this time, because it had to read others.
     /// So they were not silent, and their event time has not stood still for lack of records.
     pub(crate) fn pass_over(&mut self, now: Time, span: Duration, is_passed: impl Fn(u32) -> bool) {
