@@ -12,7 +12,7 @@ mod model;
 mod scan;
 mod sheet;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::ops::Range;
 
@@ -59,7 +59,8 @@ pub(crate) struct Panes<K: Key, V: State> {
     recent: [u32; RECENT],
     /// The sheets that hold tombstones, the oldest first.
     removed: VecDeque<(Stamp, u32)>,
-    free: Vec<u32>,
+    /// The lowest is used first, so that the list of sheets can shrink.
+    free: BTreeSet<u32>,
     epochs: Epochs,
     scan: Option<Scan>,
     /// Bytes of memory of the sheets and their values.
@@ -87,7 +88,7 @@ impl<K: Key, V: State> Panes<K, V> {
             open: BTreeMap::new(),
             recent: [0; RECENT],
             removed: VecDeque::new(),
-            free: Vec::new(),
+            free: BTreeSet::new(),
             epochs: Epochs::default(),
             scan: None,
             bytes: 0,
@@ -138,7 +139,7 @@ impl<K: Key, V: State> Panes<K, V> {
             + self.sheets.capacity() * size_of::<Sheet<K, V>>()
             + self.open.len() * size_of::<(EventTime, WindowId)>()
             + self.removed.capacity() * size_of::<(Stamp, u32)>()
-            + self.free.capacity() * size_of::<u32>()
+            + self.free.len() * size_of::<u32>()
             + self.scan.as_ref().map_or(0, Scan::allocated)
             + self.restoring.as_ref().map_or(0, Table::allocated)
     }
@@ -168,7 +169,7 @@ impl<K: Key, V: State> Panes<K, V> {
     #[cold]
     fn add_window(&mut self, start: EventTime) -> WindowId {
         let sheet = Sheet::new(start, Use::Open);
-        let number = self.free.pop().unwrap_or(self.sheets.len() as u32);
+        let number = self.free.pop_first().unwrap_or(self.sheets.len() as u32);
         match self.sheets.get_mut(number as usize) {
             Some(free) => *free = sheet,
             None => self.sheets.push(sheet),
@@ -342,7 +343,20 @@ impl<K: Key, V: State> Panes<K, V> {
         let sheet = &mut self.sheets[number as usize];
         self.bytes -= sheet.allocated();
         *sheet = Sheet::new(sheet.start, Use::Free);
-        self.free.push(number);
+        self.free.insert(number);
+    }
+
+    /// Returns the memory of a time in which many windows were open, such as a backfill. No
+    /// snapshot may be active.
+    fn shrink(&mut self) {
+        while self.free.last().is_some_and(|last| *last as usize + 1 == self.sheets.len()) {
+            self.free.pop_last();
+            self.sheets.pop();
+        }
+        if self.sheets.len() < self.sheets.capacity() / 4 {
+            self.sheets.shrink_to(2 * self.sheets.len());
+            self.removed.shrink_to(2 * self.removed.len());
+        }
     }
 
     /// Changes every value.

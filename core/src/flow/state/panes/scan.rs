@@ -147,8 +147,9 @@ impl<K: Key, V: State> Panes<K, V> {
 
     /// As [`Table::begin_snapshot`](crate::flow::state::Table::begin_snapshot).
     pub(crate) fn begin_snapshot(&mut self, epoch: Epoch, base: Option<Epoch>) {
-        let epochs = &mut self.epochs;
         assert!(self.scan.is_none(), "one snapshot at a time");
+        self.shrink();
+        let epochs = &mut self.epochs;
         assert!(epoch >= epochs.epoch(epochs.open), "{epoch} has ended before");
         assert!(base.is_none_or(|base| base < epoch), "a snapshot's base is an earlier epoch");
         let known = base.filter(|base| *base >= epochs.epoch(epochs.forgotten));
