@@ -272,7 +272,7 @@ impl<'s> Sample<'s> {
                 self.first_row()
             ));
         }
-        // Rows that lack a value are no header. They are quarantined, so nothing is lost.
+        // A row that lacks a value is not a header. It is quarantined, so nothing is lost.
         let header = above_the_table(reading);
         let is_name = |text: &str| !text.is_empty() && advice_for_null(text).is_empty();
         let is_header = header < row

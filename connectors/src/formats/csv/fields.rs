@@ -24,7 +24,7 @@ pub(super) struct RowFields<'r> {
     style: &'r Style,
     /// The decimal marks that the numbers have shown, if the style does not know them.
     pub(super) marks: Marks,
-    /// Nobody gets the value, so any number can stand for an ambiguous one.
+    /// The value is dropped, so any number can stand for an ambiguous one.
     pub(super) is_trial: bool,
     /// How many fields were taken.
     taken: usize,

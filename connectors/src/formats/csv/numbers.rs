@@ -80,7 +80,7 @@ impl Numbers {
     pub(super) fn guess(self, text: &str, is_integer: bool, marks: &mut Marks) -> Guess {
         let Self::Unknown { is_point_likely } = self else { return Guess::Read(self) };
         let value = |numbers: Self| numbers.plain(text)?.parse::<f64>().ok();
-        // Nobody writes 234 as `0.234`.
+        // People do not write 234 as `0.234`.
         let digits = text.trim_start_matches(['-', '+']);
         let point = value(Self::Point).filter(|_| !digits.starts_with("0,"));
         let comma = value(Self::Comma).filter(|_| !digits.starts_with("0."));
