@@ -37,7 +37,7 @@ fn sums(borrows: bool) -> Plane {
     Plane::of(true, |views: Stream<View>| {
         let windows = Tumbling::of(micros(10));
         if borrows {
-            let sums = views.key_by_ref(|view| page(view)).window(windows).fold("w", 0, add);
+            let sums = views.key_by_str(|view| page(view)).window(windows).fold("w", 0, add);
             sums.map("own", |(page, window, sum)| (page.to_owned(), window, sum))
                 .sink("out", drain());
         } else {
