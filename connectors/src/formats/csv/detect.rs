@@ -366,7 +366,7 @@ fn readings(options: &Csv, text: &[u8], rest: Rest) -> Vec<Reading> {
     // The right delimiter gives all rows the same number of fields. A comma may be a decimal mark.
     readings.sort_by_cached_key(|reading| {
         let (width, count) = reading.usual_width();
-        Reverse((width > 1, count, reading.style.dialect.delimiter != b',', width))
+        Reverse((width > 1, count, width > 1 && reading.style.dialect.delimiter != b',', width))
     });
     readings
 }
