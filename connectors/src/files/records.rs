@@ -171,23 +171,42 @@ pub(crate) struct Csv {
 }
 
 impl Csv {
+    /// Passes whole fields, up to a line break. Escapes and spaces are left to [`Self::step`].
     #[inline]
     fn skip(&mut self, text: &[u8], counts_fields: bool) -> usize {
-        let quote = self.quote.unwrap_or(b'\n');
-        match self.state {
-            Row::Quoted => any_of(text, 0, [quote, self.escape.unwrap_or(quote), b'\n']),
-            Row::Field => {
-                let len = memchr::memchr3(quote, b'\n', b'\r', text).unwrap_or(text.len());
-                let last = text[..len].iter().rfind(|byte| **byte != b' ' || !self.skips_spaces);
-                if last == Some(&self.delimiter) {
-                    self.state = Row::FieldStart;
-                }
-                if counts_fields {
-                    self.fields += memchr::memchr_iter(self.delimiter, &text[..len]).count();
-                }
-                len
+        let (quote, mut at) = (self.quote.unwrap_or(b'\n'), 0);
+        loop {
+            if self.state == Row::Quoted {
+                at = any_of(text, at, [quote, self.escape.unwrap_or(quote), b'\n']);
+            } else if self.state == Row::Field
+                || self.state == Row::FieldStart && !self.skips_spaces
+            {
+                let from = at;
+                at = any_of(text, from, [quote, b'\n', b'\r']);
+                self.pass_unquoted(&text[from..at], counts_fields);
             }
-            _ => 0,
+            self.state = match (self.state, text.get(at)) {
+                (_, None | Some(b'\n' | b'\r')) => return at,
+                (Row::Quoted, Some(byte)) if *byte == quote => Row::Quote,
+                (Row::Quote | Row::FieldStart, Some(byte)) if *byte == quote => Row::Quoted,
+                (Row::Quote, Some(byte)) if *byte == self.delimiter => {
+                    self.fields += 1;
+                    Row::FieldStart
+                }
+                _ => return at,
+            };
+            at += 1;
+        }
+    }
+
+    /// Passes a piece of a row that has neither a quote nor a line break.
+    #[inline]
+    fn pass_unquoted(&mut self, text: &[u8], counts_fields: bool) {
+        if let Some(last) = text.iter().rfind(|byte| **byte != b' ' || !self.skips_spaces) {
+            self.state = if *last == self.delimiter { Row::FieldStart } else { Row::Field };
+        }
+        if counts_fields {
+            self.fields += memchr::memchr_iter(self.delimiter, text).count();
         }
     }
 

@@ -83,7 +83,9 @@ fn trial<T: DeserializeOwned>(table: Table<'_>, bytes: &[u8]) -> Trial {
     let Ok(names) = table.checked(bytes, &mut row, Shape::of::<T>()) else {
         return Trial::default();
     };
-    let row = row.trimmed();
+    if row.iter().any(|text| text.trim().len() < text.len()) {
+        row = row.trimmed();
+    }
     let mut fields = RowFields::new(&row, names, table.style);
     fields.is_trial = true;
     let fits =
@@ -134,7 +136,7 @@ pub(super) struct Sample<'s> {
 
 impl<'s> Sample<'s> {
     pub(super) fn new<T: DeserializeOwned>(options: &'s Csv, text: &'s [u8], rest: Rest) -> Self {
-        let readings = readings(options, text, rest);
+        let readings = readings(options, text, rest, Shape::of::<T>());
         Self { options, text, rest, shape: Shape::of::<T>(), trial: trial::<T>, readings }
     }
 
@@ -336,16 +338,16 @@ fn above_the_table(reading: &Reading) -> usize {
 }
 
 /// The first rows with each delimiter that the file may have, the likeliest first.
-fn readings(options: &Csv, text: &[u8], rest: Rest) -> Vec<Reading> {
+fn readings(options: &Csv, text: &[u8], rest: Rest, shape: Shape) -> Vec<Reading> {
     let hinted = match text.strip_prefix(HINT) {
         Some([delimiter, b'\r' | b'\n', ..]) => Some(*delimiter),
         _ => None,
     };
     let given = options.delimiter.or(hinted);
     let is_possible = |delimiter: &u8| b",;".contains(delimiter) || text.contains(delimiter);
-    let delimiters =
+    let delimiters: Vec<u8> =
         given.map_or_else(|| SEPARATORS.into_iter().filter(is_possible).collect(), |it| vec![it]);
-    let read = |delimiter| {
+    let read = |delimiter, most| {
         let mut style = options.style.clone();
         style.dialect.delimiter = delimiter;
         if style.numbers == Numbers::Plain {
@@ -359,10 +361,16 @@ fn readings(options: &Csv, text: &[u8], rest: Rest) -> Vec<Reading> {
             row.split(names_in(bytes, framing)?, style.dialect).ok()?;
             Some((place, row))
         });
-        let rows = rows.take(ROWS_MAX).collect();
+        let rows = rows.take(most).collect();
         Reading { style, rows }
     };
-    let mut readings: Vec<Reading> = delimiters.into_iter().map(read).collect();
+    // Most files begin with their header, and there can be very many of them.
+    let has_header = |delimiter: &u8| {
+        let (first, fields) = (read(*delimiter, 1).rows.pop(), shape.fields());
+        first.is_some_and(|(_, row)| names::count_named(&row, fields) >= fields.len().max(2))
+    };
+    let delimiters = delimiters.iter().copied().find(has_header).map_or(delimiters, |it| vec![it]);
+    let mut readings: Vec<Reading> = delimiters.into_iter().map(|it| read(it, ROWS_MAX)).collect();
     // The right delimiter gives all rows the same number of fields. A comma may be a decimal mark.
     readings.sort_by_cached_key(|reading| {
         let (width, count) = reading.usual_width();

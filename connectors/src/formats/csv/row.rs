@@ -8,6 +8,9 @@ use std::ops::Range;
 use super::FIELDS_MAX;
 use crate::scan::{any_of, delimiters};
 
+/// Room for this many fields spares a new row most of its growth.
+const FIELDS_USUAL: usize = 16;
+
 /// The bytes that give a row its structure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Dialect {
@@ -103,6 +106,7 @@ impl Row {
     ) -> Result<Split, NoRow> {
         self.text.clear();
         self.fields.clear();
+        self.fields.reserve(FIELDS_USUAL);
         let mark = if bytes.starts_with("\u{feff}".as_bytes()) { 3 } else { 0 };
         let first = bytes[mark..].iter().position(|byte| !matches!(byte, b'\r' | b'\n'));
         let mut at = mark + first.ok_or(NoRow::Empty)?;
@@ -125,7 +129,10 @@ impl Row {
                 return Err(NoRow::TooWide);
             }
             let (piece, end) = match dialect.quote.filter(|quote| bytes.get(at) == Some(quote)) {
-                Some(quote) => self.quoted(bytes, at + 1, quote, dialect, &mut split)?,
+                Some(quote) => match whole.and_then(|it| self.usual_quoted(it, at + 1, dialect)) {
+                    Some((piece, end)) => (Some(piece), end),
+                    None => self.quoted(bytes, at + 1, quote, dialect, &mut split)?,
+                },
                 None => {
                     let end = any_of(bytes, at, ends);
                     (Some(at..end), end)
@@ -139,6 +146,33 @@ impl Row {
             if bytes.get(end) != Some(&dialect.delimiter) {
                 return Ok(Split { len: at.min(bytes.len()), ..split });
             }
+        }
+    }
+
+    /// Reads a field of a text as [`Self::quoted`] does, if it has no escape and ends with its
+    /// closing quote. The place is one in `text`, where a field with quotes in it is appended.
+    #[inline]
+    fn usual_quoted(
+        &mut self,
+        row: &str,
+        from: usize,
+        dialect: Dialect,
+    ) -> Option<(Range<usize>, usize)> {
+        let quote = dialect.quote.filter(|_| dialect.escape.is_none())?;
+        let (bytes, begin, mut at) = (row.as_bytes(), self.text.len(), from);
+        loop {
+            let found = any_of(bytes, at, [quote; 3]);
+            match *bytes.get(found..)? {
+                [_, next, ..] if next == quote => self.text.push_str(row.get(at..=found)?),
+                [_, next, ..] if ![dialect.delimiter, b'\n', b'\r'].contains(&next) => return None,
+                [] => return None,
+                _ if at == from => return Some((from..found, found + 1)),
+                _ => {
+                    self.text.push_str(row.get(at..found)?);
+                    return Some((begin..self.text.len(), found + 1));
+                }
+            }
+            at = found + 2;
         }
     }
 
@@ -179,7 +213,7 @@ impl Row {
     /// Adds these bytes as a field, or else those in `unquoted`.
     fn copy(&mut self, bytes: Option<&[u8]>, split: &mut Split) {
         let unquoted = std::mem::take(&mut self.unquoted);
-        let text = simdutf8::basic::from_utf8(bytes.unwrap_or(&unquoted));
+        let text = str::from_utf8(bytes.unwrap_or(&unquoted));
         if text.is_err() {
             split.not_utf8.get_or_insert(self.len());
         }
