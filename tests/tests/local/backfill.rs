@@ -105,7 +105,9 @@ fn a_file_waits_for_a_pipe_that_stalls() {
 fn by_key(keys: std::ops::Range<u64>, hours: u64) -> String {
     let mut text = String::new();
     for key in keys {
-        (0..hours).for_each(|hour| writeln!(text, "{}\tk{key}", BEGIN + hour * 3_600).unwrap());
+        for hour in 0..hours {
+            writeln!(text, "{}\tk{key}", BEGIN + hour * 3_600).expect("a text takes any line");
+        }
     }
     text
 }
