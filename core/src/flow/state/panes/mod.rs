@@ -289,10 +289,10 @@ impl<K: Key, V: State> Panes<K, V> {
         self.groups.start + u32::from(entry.group)
     }
 
-    /// The value of a pane, for reading; none if it was removed.
+    /// The value of a pane, for reading; none if it was removed, even long ago with its window.
     #[inline(always)]
     pub(crate) fn value(&self, id: EntryId) -> Option<&V> {
-        self.sheet(WindowId::of(id)).entries.get(id.index as usize)?.value.as_ref()
+        self.sheets.get(id.group as usize)?.entries.get(id.index as usize)?.value.as_ref()
     }
 
     /// The value of a pane, for writing; none if it was removed.
