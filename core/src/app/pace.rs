@@ -164,7 +164,9 @@ impl<F: Faults> AppMaster<F> {
     }
 
     /// An executor whose sources read gets the watermarks of the others when it reports its own. So
-    /// the number of messages does not grow with the square of the executors.
+    /// the number of messages does not grow with the square of the executors. High pressure is told
+    /// at once: a task whose lowest partition has nothing to read has nothing new to report, and
+    /// would go on reading its other partitions.
     fn send_pace(
         &mut self,
         from: ExecutorId,
@@ -174,15 +176,15 @@ impl<F: Faults> AppMaster<F> {
     ) {
         let (term, given) = (self.log.term(), &mut self.paces.orders);
         let all: BTreeSet<_> = orders.keys().chain(given.keys()).chain([&from]).copied().collect();
-        let tasks = |order: &PaceOrder| -> Vec<_> {
-            order.limits.iter().map(|(task, attempt, _)| (*task, *attempt)).collect()
+        let urgent = |order: &PaceOrder| -> Vec<_> {
+            order.limits.iter().map(|(task, attempt, it)| (*task, *attempt, it.is_high)).collect()
         };
         for executor in all {
             let order = orders.remove(&executor).unwrap_or_default();
             let before = given.remove(&executor).unwrap_or_default();
             let mut sources = reports.get(&executor).into_iter().flat_map(|it| &it.sources);
             let waits = sources.any(|(_, _, standing)| standing.is_waiting);
-            let is_due = executor == from || tasks(&order) != tasks(&before);
+            let is_due = executor == from || urgent(&order) != urgent(&before);
             let sends = is_due || (waits && order != before);
             if sends {
                 out.push(send(executor, Message::Pace { term, order: order.clone() }));

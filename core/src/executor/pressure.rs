@@ -96,10 +96,16 @@ impl<F: Faults> Executor<F> {
             self.pacing.report_again();
         }
         self.pacing.unordered = unordered;
+        // The order may answer a report from before the pressure here became high.
+        let is_high = self.pacing.pressure.as_ref().is_some_and(|pressure| pressure.is_high);
+        let pressed = if is_high { self.pressed_by() } else { BTreeSet::new() };
         for there in self.tasks.iter_mut().filter(|there| there.task.is_source()) {
             let key = (there.task.id(), there.attempt);
             let limit = limits.iter().find(|(task, attempt, _)| (*task, *attempt) == key);
-            there.task.set_limit(limit.map(|(_, _, limit)| limit.clone()));
+            there.task.set_limit(limit.map(|(task, _, limit)| Limit {
+                is_high: limit.is_high || pressed.contains(&task.processor),
+                ..limit.clone()
+            }));
         }
     }
 

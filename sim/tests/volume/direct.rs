@@ -108,6 +108,15 @@ fn jobs_that_read_history_are_right_and_keep_little_state() {
 }
 
 #[test]
+fn high_pressure_stops_sources_that_wait_for_a_partition_without_records() {
+    // In the first seed, a late answer of the app master says that the pressure is low. In the
+    // second, the source is on another executor, and has nothing new to report.
+    for seed in [17_205_488_700_038, 9_100_000_123] {
+        check(&run_backfill(seed, &Options::default()));
+    }
+}
+
+#[test]
 fn seeds_that_failed_stay_right() {
     let seeds = include_str!("../../regressions.txt");
     for line in seeds.lines().filter(|line| !line.starts_with('#')) {
