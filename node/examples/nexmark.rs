@@ -221,7 +221,7 @@ fn hot_items(app: &mut App<Options>, answers: Answers) {
         .timed("time", Watermarks::monotonic(), |bid| bid.at)
         .key_by(|bid| bid.auction)
         .window(Sliding::of(seconds(10), seconds(2)))
-        .count("bids-of-auction")
+        .combined_count("bids-of-auction")
         .key_by(|(_, window, _)| *window)
         // The counts of a window have the time of its end, so these two seconds have no others.
         .window(Tumbling::of(seconds(2)))
