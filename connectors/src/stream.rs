@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use gear_core::api::Ref;
 use gear_core::api::source::{Advance, Source, SourceContext};
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::message::Partition;
 use gear_core::time::EventTime;
 

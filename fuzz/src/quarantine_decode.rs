@@ -1,6 +1,6 @@
 //! Decodes objects of the checkpoint store as quarantined records.
 
-use gear_core::flow::push::Quarantined;
+use gear_core::flow::chain::push::Quarantined;
 use gear_core::task::decode_quarantine;
 
 /// The first bytes of an object of this version.

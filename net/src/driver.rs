@@ -10,7 +10,7 @@ use std::time::Duration;
 use gear_core::api::Files;
 use gear_core::control::{Address, LaunchOrder, ProcessId};
 use gear_core::effect::{IoError, IoRequest, Notice, StoreReply, StoreRequest};
-use gear_core::flow::push::Guard;
+use gear_core::flow::chain::push::Guard;
 use gear_core::host::process::{DiskReply, DiskRequest};
 use gear_core::id::TaskId;
 use gear_core::time::{Time, WallTime};

@@ -108,7 +108,7 @@ pub mod prelude {
         AsOf, Days, Flow, GraphBuilder, LocalTime, Months, Records, Session, Sliding, Stream,
         TimeWindows, Tumbling, Weeks, Within,
     };
-    pub use gear_core::flow::window::Window;
+    pub use gear_core::flow::operators::window::Window;
     pub use gear_core::time::{Duration, EventTime, WallTime, hours, millis, minutes, seconds};
 
     pub use crate::{NoOptions, Result, now};

@@ -8,7 +8,7 @@ use gear_core::checkpoint::QuarantineIndex;
 use gear_core::checkpoint::history::settle;
 use gear_core::checkpoint::retention::QUARANTINE;
 use gear_core::effect::{StoreReply, StoreRequest};
-use gear_core::flow::push::Quarantined;
+use gear_core::flow::chain::push::Quarantined;
 use gear_core::task::decode_quarantine;
 use object_store::ObjectStore;
 use serde_json::json;

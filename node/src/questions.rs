@@ -13,7 +13,7 @@ use std::task::Poll;
 
 use gear_connectors::services::Answer;
 use gear_core::effect::{Answering, IoError, Question};
-use gear_core::flow::push::guarded;
+use gear_core::flow::chain::push::guarded;
 use gear_core::request::{BlockingCall, Kept};
 use tokio::runtime::Builder;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};

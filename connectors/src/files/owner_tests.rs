@@ -3,7 +3,7 @@
 use gear_core::api::sink::{IoQueue, Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::IoError;
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch};
 use gear_core::message::Pending;
 use gear_core::time::{EventTime, Time, WallTime};

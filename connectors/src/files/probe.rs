@@ -7,7 +7,7 @@
 
 use gear_core::api::source::{Advance, Probed, Source as _, SourceContext};
 use gear_core::effect::{IoError, IoErrorKind};
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::message::Partition;
 
 use super::UNAVAILABLE_POLL;

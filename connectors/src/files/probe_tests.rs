@@ -3,7 +3,7 @@
 use gear_core::api::source::{Probed, Samples, Source as _, SourceConnector as _, TimeOrder};
 use gear_core::api::{FileInfo, Files, Ref};
 use gear_core::effect::IoError;
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 
 use super::coded_tests::{bzip2, gzip, zstd};
 use super::rotation_tests::{LOG, Rotation, lines, more, start};

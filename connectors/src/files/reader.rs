@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use gear_core::api::Record;
 use gear_core::api::source::{Advance, Probed, ReadOrder, Samples, Source, SourceContext};
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::message::Partition;
 use gear_core::time::{EventTime, Time, WallTime};
 

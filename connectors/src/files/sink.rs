@@ -15,7 +15,7 @@ use std::time::Duration;
 use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::{Files, Record};
 use gear_core::effect::IoRequest;
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch};
 use gear_core::message::Pending;
 use gear_core::time::WallTime;

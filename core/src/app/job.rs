@@ -10,7 +10,7 @@ use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
 use crate::checkpoint::record::Identity;
 use crate::dag::Kind;
 use crate::dsl::Job;
-use crate::flow::source::change_as_given;
+use crate::flow::logic::source::change_as_given;
 use crate::request::IoError;
 
 /// The partitions of a source could not be listed.

@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use core::marker::PhantomData;
 
 use super::fleet::{EXECUTORS_WAIT, Fleet, REPLACEMENT_WAIT};
-use super::inherited::Inheritance;
+use super::handover::Inheritance;
 use super::outcome::{Failure, Outcome};
 use super::pace::Paces;
 use super::plan::{AppPlan, Guarantee, Placement};

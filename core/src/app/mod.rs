@@ -2,23 +2,23 @@
 //!
 //! [`master`] takes the inputs and decides what concerns the whole app. `deploy` rolls regions of
 //! tasks back and brings them up again. `takeover` finds out which tasks of an earlier app master
-//! still run. `scale` changes the number of tasks while the app runs, and `inherited` goes on with
+//! still run. `scale` changes the number of tasks while the app runs, and `handover` goes on with
 //! executors of the version before. `fleet` and `regions` hold the state of executors and regions.
 //! `pace` makes sources wait for each other.
-//! `status` tells how far the app is. `earlier` decides what a run has to do before its app master
-//! starts.
+//! `status` tells how far the app is. `previous_runs` decides what a run has to do before its app
+//! master starts.
 
 mod deploy;
-mod earlier;
 mod epochs;
 mod figures;
 mod fleet;
-mod inherited;
+mod handover;
 mod job;
 pub mod master;
 mod notices;
 pub mod outcome;
 mod pace;
+mod previous_runs;
 mod regions;
 mod replays;
 pub mod reports;
@@ -29,11 +29,11 @@ mod takeover;
 #[cfg(test)]
 mod tests;
 
-pub use earlier::{EarlierRuns, FindOutput, NextRun, Refused};
 pub use fleet::{EXECUTORS_WAIT, REPLACEMENT_WAIT, seat_of};
 pub use job::{SourceError, plan_job};
 pub use master::{AppMaster, Timer};
 pub use outcome::{Failure, OpenEpoch, Outcome, Status};
+pub use previous_runs::{EarlierRuns, FindOutput, NextRun, Refused};
 #[allow(deprecated)]
 pub use regions::HEALTHY_AFTER;
 pub use regions::{

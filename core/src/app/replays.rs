@@ -15,13 +15,13 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::master::{AppMaster, send};
-use crate::checkpoint::aside::QuarantineIndex;
 use crate::checkpoint::plan::Guarantee;
+use crate::checkpoint::quarantine::QuarantineIndex;
 use crate::checkpoint::requests::{Patience, Requests};
 use crate::checkpoint::retention::QUARANTINE;
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
-use crate::flow::push::Quarantined;
+use crate::flow::chain::push::Quarantined;
 use crate::id::{Attempt, Epoch, TaskId, Token};
 use crate::limits::{REPLAY_DEADLINE, REPLAY_OBJECTS_MAX};
 use crate::message::{Message, ReplayCounts};

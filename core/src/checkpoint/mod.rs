@@ -1,12 +1,11 @@
 #![doc = include_str!("ALGORITHM.md")]
 
-pub mod aside;
 pub mod coordinator;
-pub mod ended;
 pub mod history;
 pub mod log;
 mod pace;
 pub mod plan;
+pub mod quarantine;
 pub(crate) mod read_out;
 pub mod record;
 pub mod recovery;
@@ -15,13 +14,17 @@ pub mod retention;
 pub mod savepoint;
 mod unread;
 
-pub use aside::QuarantineIndex;
 pub use coordinator::Coordinator;
 pub use log::{Log, LogError, LogEvent};
+pub use quarantine::QuarantineIndex;
 pub use record::{EpochRecord, Identity, Record, TaskKey};
 pub use recovery::RecoveryError;
 pub(crate) use requests::LANES;
 pub use retention::Retention;
+
+// The paths that these modules had in earlier releases.
+#[doc(hidden)]
+pub use self::{quarantine as aside, savepoint::of_ended_app as ended};
 
 /// The older name of [`QuarantineIndex`].
 #[deprecated(note = "renamed to `QuarantineIndex`")]

@@ -11,7 +11,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::aside::QuarantineIndex;
+use super::quarantine::QuarantineIndex;
 use crate::api::sink::ObjectRef;
 use crate::id::{AppTerm, Attempt, Epoch, LogNumber};
 use crate::limits::LOG_NUMBER_MAX;

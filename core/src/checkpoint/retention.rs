@@ -8,8 +8,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::aside::QuarantineIndex;
 use super::history::History;
+use super::quarantine::QuarantineIndex;
 use super::record::{EpochRecord, object_name};
 use super::requests::{Patience, Requests};
 use crate::api::sink::ObjectRef;

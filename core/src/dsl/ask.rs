@@ -11,9 +11,9 @@ use crate::api::record::{Owned, Record, encoded};
 use crate::dsl::chain::{Flow, groups};
 use crate::dsl::model::{ModelOp, ModelStep};
 use crate::dsl::stream::Stream;
-use crate::flow::ask::{Ask, AskLogic, Subject};
+use crate::flow::chain::push::Push;
+use crate::flow::logic::ask::{Ask, AskLogic, Subject};
 use crate::flow::logic::{Logic, TaskInfo};
-use crate::flow::push::Push;
 use crate::request::{Answering, Blob, Kept, Service};
 use crate::time::Duration;
 

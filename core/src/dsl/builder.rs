@@ -15,8 +15,8 @@ use crate::dsl::app::{RecordType, SinkInfo, SourceInfo};
 use crate::dsl::model::{Model, ModelNode, ModelOp};
 use crate::dsl::stream::port;
 use crate::flow::logic::Factory;
-use crate::flow::session::Bounds;
-use crate::flow::window::Spans;
+use crate::flow::operators::window::Spans;
+use crate::flow::operators::window::gaps::Bounds;
 use crate::id::ProcessorId;
 use crate::time::Duration;
 

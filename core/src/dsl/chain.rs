@@ -14,24 +14,24 @@ use crate::api::process::Process;
 use crate::api::record::{Owned, Record};
 use crate::api::source::{Source, SourceConnector};
 use crate::clock::{PartitionClocks, Watermarks};
-use crate::flow::aggregate::{AggregateLogic, Aggregator, DistinctLogic, EmitWhen};
-use crate::flow::as_of::AsOfLogic;
-use crate::flow::early::{Plain, Results};
-use crate::flow::join::{JoinLogic, Matching, Partners};
-use crate::flow::logic::{Logic, TaskInfo};
-use crate::flow::merging::{Merging, Shown};
-use crate::flow::operator::OperatorLogic;
-use crate::flow::process::{ProcessLogic, SIDE_PORT};
-use crate::flow::push::Push;
-use crate::flow::segment::{Segment, Stateless};
-use crate::flow::session::{Bounds, SessionLogic};
-use crate::flow::sorted::OrderLogic;
-use crate::flow::source::SourceLogic;
-use crate::flow::stages::{
+use crate::flow::chain::push::Push;
+use crate::flow::chain::segment::{Segment, Stateless};
+use crate::flow::chain::stages::{
     Emitter, Filter, FilterMap, FlatMap, Map, Tag, Tagging, Timestamp, TryMap, Watermarked,
 };
-use crate::flow::tail::KeyFn;
-use crate::flow::window::{LATE_PORT, Spans, WindowLogic};
+use crate::flow::chain::tail::KeyFn;
+use crate::flow::logic::source::SourceLogic;
+use crate::flow::logic::{Logic, TaskInfo};
+use crate::flow::operators::aggregate::mergeable::{Merging, Shown};
+use crate::flow::operators::aggregate::{AggregateLogic, Aggregator, DistinctLogic, EmitWhen};
+use crate::flow::operators::join::as_of::AsOfLogic;
+use crate::flow::operators::join::interval::{JoinLogic, Matching, Partners};
+use crate::flow::operators::low_level::OperatorLogic;
+use crate::flow::operators::process::{ProcessLogic, SIDE_PORT};
+use crate::flow::operators::sorted::OrderLogic;
+use crate::flow::operators::window::gaps::{Bounds, SessionLogic};
+use crate::flow::operators::window::triggers::{Plain, Results};
+use crate::flow::operators::window::{LATE_PORT, Spans, WindowLogic};
 use crate::time::{EventTime, Time};
 
 /// A chain of operators that ends in records of one type.

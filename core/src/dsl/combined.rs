@@ -14,10 +14,10 @@ use crate::dsl::chain::{Aggregated, Flow, Windowed};
 use crate::dsl::keyed::KeyedStream;
 use crate::dsl::stream::Stream;
 use crate::dsl::window::WindowedStream;
-use crate::flow::combined::{Combine, KeyOfCount, SumOfCounts};
+use crate::flow::chain::tail::KeyFn;
 use crate::flow::logic::TaskInfo;
-use crate::flow::tail::KeyFn;
-use crate::flow::window::Spans;
+use crate::flow::operators::aggregate::combined::{Combine, KeyOfCount, SumOfCounts};
+use crate::flow::operators::window::Spans;
 
 impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, KF>
 where

@@ -9,10 +9,10 @@ use crate::dsl::builder::JobError;
 use crate::dsl::chain::{FromInput, Sessions, Windowed};
 use crate::dsl::model::ModelOp;
 use crate::dsl::stream::{Stream, side};
-use crate::flow::early::{Early, Results};
-use crate::flow::merging::{Merging, Shown};
-use crate::flow::tail::KeyFn;
-use crate::flow::window::LATE_PORT;
+use crate::flow::chain::tail::KeyFn;
+use crate::flow::operators::aggregate::mergeable::{Merging, Shown};
+use crate::flow::operators::window::LATE_PORT;
+use crate::flow::operators::window::triggers::{Early, Results};
 use crate::time::Duration;
 
 /// Both kinds of windows: `$bounds` is the field that says which windows there are.

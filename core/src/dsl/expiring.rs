@@ -9,11 +9,11 @@ use crate::api::state::State;
 use crate::dsl::chain::{Flow, Processed};
 use crate::dsl::keyed::KeyedStream;
 use crate::dsl::stream::Stream;
-use crate::flow::aggregate::{Aggregator, Count, Fold, Reduce};
-use crate::flow::different::Different;
-use crate::flow::expiry::{Expiring, ExpiringDistinct, ExpiringUpdates};
-use crate::flow::scan::{Highest, Scan};
-use crate::flow::tail::KeyFn;
+use crate::flow::chain::tail::KeyFn;
+use crate::flow::operators::aggregate::distinct_count::Different;
+use crate::flow::operators::aggregate::scan::{Highest, Scan};
+use crate::flow::operators::aggregate::ttl::{Expiring, ExpiringDistinct, ExpiringUpdates};
+use crate::flow::operators::aggregate::{Aggregator, Count, Fold, Reduce};
 use crate::time::Duration;
 
 /// A keyed stream whose state has a time to live.

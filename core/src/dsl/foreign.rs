@@ -14,11 +14,11 @@ use crate::dsl::join::{EitherStream, tagging};
 use crate::dsl::keyed::{KeyedStream, key_bytes};
 use crate::dsl::model::{ModelKey, ModelOp};
 use crate::dsl::stream::{Stream, side, step};
-use crate::flow::foreign::{Change, ForeignKey, Lookup, Moves};
-use crate::flow::join::{Inner, Left, Matching};
-use crate::flow::process::SIDE_PORT;
-use crate::flow::stages::{ToLeft, ToRight};
-use crate::flow::tail::{EitherKey, KeyFn};
+use crate::flow::chain::stages::{ToLeft, ToRight};
+use crate::flow::chain::tail::{EitherKey, KeyFn};
+use crate::flow::operators::join::foreign_key::{Change, ForeignKey, Lookup, Moves};
+use crate::flow::operators::join::interval::{Inner, Left, Matching};
+use crate::flow::operators::process::SIDE_PORT;
 use crate::time::Duration;
 
 /// Two tables that are joined by a foreign key; made by [`KeyedStream::join_foreign`]. The next

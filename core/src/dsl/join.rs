@@ -17,11 +17,11 @@ use crate::dsl::keyed::{KeyedStream, key_bytes};
 use crate::dsl::model::ModelOp;
 use crate::dsl::stream::{Stream, port, side, step};
 use crate::dsl::window::{TimeWindows, Tumbling, WindowKind};
-use crate::flow::join::{Inner, JoinKind, Left, Matching, Outer, Partners};
-use crate::flow::scan::Scan;
-use crate::flow::stages::{Tag, ToLeft, ToRight};
-use crate::flow::tail::{EitherKey, KeyFn};
-use crate::flow::window::{LATE_PORT, Windows};
+use crate::flow::chain::stages::{Tag, ToLeft, ToRight};
+use crate::flow::chain::tail::{EitherKey, KeyFn};
+use crate::flow::operators::aggregate::scan::Scan;
+use crate::flow::operators::join::interval::{Inner, JoinKind, Left, Matching, Outer, Partners};
+use crate::flow::operators::window::{LATE_PORT, Windows};
 use crate::time::Duration;
 
 /// Partners whose event times are near each other, for [`KeyedStream::join`].

@@ -20,16 +20,16 @@ use crate::dsl::expiring::ExpiringStream;
 use crate::dsl::model::{ModelAggregate, ModelOp, ModelScan};
 use crate::dsl::stream::{Stream, port, side};
 use crate::dsl::window::WindowKind;
-use crate::flow::aggregate::{Aggregator, Count, EmitWhen, Fold, Reduce};
-use crate::flow::early::Plain;
+use crate::flow::chain::tail::{ByKey, KeyFn};
 use crate::flow::logic::TaskInfo;
-use crate::flow::merging::{Merging, Shown};
-use crate::flow::paced::Pacing;
-use crate::flow::process::SIDE_PORT;
-use crate::flow::scan::{Highest, Scan};
-use crate::flow::session::Bounds;
-use crate::flow::tail::{ByKey, KeyFn};
-use crate::flow::window::{LATE_PORT, Spans, Window};
+use crate::flow::operators::aggregate::mergeable::{Merging, Shown};
+use crate::flow::operators::aggregate::periodic::Pacing;
+use crate::flow::operators::aggregate::scan::{Highest, Scan};
+use crate::flow::operators::aggregate::{Aggregator, Count, EmitWhen, Fold, Reduce};
+use crate::flow::operators::process::SIDE_PORT;
+use crate::flow::operators::window::gaps::Bounds;
+use crate::flow::operators::window::triggers::Plain;
+use crate::flow::operators::window::{LATE_PORT, Spans, Window};
 use crate::time::Duration;
 
 /// As [`Stream::finish`], with a route.

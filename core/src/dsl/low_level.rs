@@ -11,7 +11,7 @@ use crate::dsl::builder::{Connect, Shared};
 use crate::dsl::chain::{Flow, Operated};
 use crate::dsl::model::ModelOp;
 use crate::dsl::stream::Stream;
-use crate::flow::tail::OneLane;
+use crate::flow::chain::tail::OneLane;
 
 /// Puts operators of your own into an app's graph, each with the partitioner of its input.
 pub struct GraphBuilder {

@@ -5,9 +5,9 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::flow::join::{JoinKind, Partners};
-use crate::flow::session::Bounds;
-use crate::flow::window::Spans;
+use crate::flow::operators::join::interval::{JoinKind, Partners};
+use crate::flow::operators::window::Spans;
+use crate::flow::operators::window::gaps::Bounds;
 use crate::time::{Duration, EventTime};
 
 /// Processes one record: gets its event time and its bytes, and emits to ports, or returns why the

@@ -10,10 +10,10 @@ use crate::dsl::chain::{Flow, Sessions};
 use crate::dsl::keyed::KeyedStream;
 use crate::dsl::stream::Stream;
 use crate::dsl::window::WindowKind;
-use crate::flow::aggregate::{Count, Fold, Reduce};
-use crate::flow::merging::{DistinctCount, FoldMerge, Gather, Top};
-use crate::flow::session::Bounds;
-use crate::flow::tail::KeyFn;
+use crate::flow::chain::tail::KeyFn;
+use crate::flow::operators::aggregate::mergeable::{DistinctCount, FoldMerge, Gather, Top};
+use crate::flow::operators::aggregate::{Count, Fold, Reduce};
+use crate::flow::operators::window::gaps::Bounds;
 use crate::time::Duration;
 
 /// Sessions: records of a key that are less than a gap apart belong together.

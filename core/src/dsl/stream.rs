@@ -20,12 +20,12 @@ use crate::dsl::chain::{
 };
 use crate::dsl::keyed::KeyedStream;
 use crate::dsl::model::{ModelOp, ModelStep};
-use crate::flow::logic::TaskInfo;
-use crate::flow::sink::SinkLogic;
-use crate::flow::stages::Emitter;
-use crate::flow::tail::{
+use crate::flow::chain::stages::Emitter;
+use crate::flow::chain::tail::{
     BorrowedKey, ByFunction, Emit, KeyFn, OneLane, OwnedKey, Route, Split, no_branch,
 };
+use crate::flow::logic::TaskInfo;
+use crate::flow::logic::sink::SinkLogic;
 use crate::id::ProcessorId;
 use crate::time::EventTime;
 

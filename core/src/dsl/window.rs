@@ -9,10 +9,10 @@ use crate::api::window::{Calendar, Window};
 use crate::dsl::chain::{Flow, Windowed};
 use crate::dsl::keyed::KeyedStream;
 use crate::dsl::stream::Stream;
-use crate::flow::aggregate::{Count, Fold, Reduce};
-use crate::flow::merging::{DistinctCount, Gather, Top};
-use crate::flow::tail::KeyFn;
-use crate::flow::window::{Spans, Windows};
+use crate::flow::chain::tail::KeyFn;
+use crate::flow::operators::aggregate::mergeable::{DistinctCount, Gather, Top};
+use crate::flow::operators::aggregate::{Count, Fold, Reduce};
+use crate::flow::operators::window::{Spans, Windows};
 use crate::time::{Duration, hours};
 
 /// A kind of windows, for [`KeyedStream::window`].

@@ -2,9 +2,9 @@
 
 use alloc::string::String;
 
+use crate::flow::chain::push::{Guard, Quarantined, ReplayOutcome};
 use crate::flow::logic::{Assignment, Captured, Cx, Logic, Polled, SnapshotOrder, Work};
 use crate::flow::outputs::Outputs;
-use crate::flow::push::{Guard, Quarantined, ReplayOutcome};
 
 /// A source that always has more to read.
 pub(super) struct Endless<T> {

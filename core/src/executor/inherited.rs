@@ -137,7 +137,7 @@ mod tests {
     use crate::api::files::NoFiles;
     use crate::executor::Activity;
     use crate::executor::endless::Endless;
-    use crate::flow::push::Unguarded;
+    use crate::flow::chain::push::Unguarded;
     use crate::id::{Epoch, ExecutorId, ProcessorId};
     use crate::message::{Deployment, Input, TaskDeployment};
     use crate::task::{QuarantinePolicy, TaskOptions, World};

@@ -128,8 +128,8 @@ mod tests {
     use crate::dag::Graph;
     use crate::executor::Executor;
     use crate::executor::endless::Endless;
+    use crate::flow::chain::push::Guard;
     use crate::flow::outputs::Outputs;
-    use crate::flow::push::Guard;
     use crate::id::{ExecutorId, ProcessorId};
     use crate::message::{Deployment, Input, Message};
     use crate::request::Place;

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::{Activity, Executor, Route};
 use crate::effect::Effect;
 use crate::fault::Faults;
-use crate::flow::push::Pause;
+use crate::flow::chain::push::Pause;
 use crate::id::{ExecutorId, TaskId};
 use crate::limits::{BATCH_BYTES, CHANNELS_PER_STEP, RECORD_BYTES_MAX};
 use crate::message::{Item, Message};

@@ -1,41 +1,24 @@
 //! The data plane: closed loops over batches of records.
+//!
+//! A task drives one [`logic`]: a source, a sink, or one of the [`operators`], which keep their
+//! keys in [`state`]. Its records run through a [`chain`] into the task's [`outputs`].
 
-pub mod aggregate;
-pub(crate) mod as_of;
-pub(crate) mod ask;
-mod at_most_once;
-mod clocks;
-pub mod combined;
-mod copies;
-pub(crate) mod different;
-pub mod early;
-pub(crate) mod expiry;
-pub(crate) mod foreign;
-mod growth;
-pub mod join;
-mod keyed_states;
-pub mod letters;
+pub mod chain;
 pub mod logic;
-pub mod merging;
-pub mod operator;
+pub mod operators;
 pub mod outputs;
-pub(crate) mod paced;
-pub mod process;
-pub mod push;
-mod rows;
-mod saved;
-pub(crate) mod scan;
-pub mod segment;
-pub mod session;
-pub mod sink;
-pub(crate) mod sorted;
-pub mod source;
-mod spans;
-pub mod stages;
 pub mod state;
-mod stateful;
-pub mod tail;
-mod waiting;
-pub mod window;
 
 pub use crate::batch;
+
+// The paths that these modules had in earlier releases.
+#[doc(hidden)]
+pub use self::{
+    chain::{push, segment, stages, tail},
+    logic::{sink, source},
+    operators::aggregate::{self, combined, mergeable as merging},
+    operators::join::interval as join,
+    operators::window::{self, gaps as session, triggers as early},
+    operators::{low_level as operator, process},
+    outputs::dead_letters as letters,
+};

@@ -1,6 +1,7 @@
 //! The outputs of a task: lanes that gather records, channels with credit, and items to send.
 
 mod counts;
+pub mod dead_letters;
 mod emitted;
 mod rewired;
 #[cfg(test)]
@@ -17,9 +18,9 @@ use crate::api::operator::Quarantine;
 use crate::api::record::{Meta, Record, Ref, encoded, type_name};
 use crate::batch::{Batch, Mark};
 use crate::dag::Partitioner;
-use crate::flow::letters::{DeadLetterLog, DeadLetters};
+use crate::flow::chain::push::{Pause, Quarantined};
 use crate::flow::logic::CHANNEL;
-use crate::flow::push::{Pause, Quarantined};
+use crate::flow::outputs::dead_letters::{DeadLetterLog, DeadLetters};
 use crate::id::ChannelId;
 use crate::limits::{
     BATCH_BYTES, BATCH_BYTES_MIN, CHANNEL_WINDOW_BYTES, CHANNEL_WINDOW_BYTES_MAX,

@@ -17,8 +17,8 @@ use crate::link::handshake::{Door, Hello, Purpose, Refusal, Standing, VERSIONS, 
 use crate::task::World;
 use crate::time::Time;
 
-/// The pulse of an executor. [`Guard::current_turn`](crate::flow::push::Guard::current_turn) tells
-/// it what the executor's thread does.
+/// The pulse of an executor. [`Guard::current_turn`](crate::flow::chain::push::Guard::current_turn)
+/// tells it what the executor's thread does.
 pub struct PulseProcess {
     sockets: Sockets,
     control: Control,

@@ -22,7 +22,7 @@ use crate::control::{
     Role, WorkerOrders,
 };
 use crate::fault::NoFaults;
-use crate::flow::push::Unguarded;
+use crate::flow::chain::push::Unguarded;
 use crate::id::{
     AppId, AppTerm, Attempt, ConnectionId, Epoch, ExecutorId, Incarnation, MasterTerm, NodeId,
     ProcessorId, RequestId, TaskId,

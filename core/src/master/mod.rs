@@ -19,7 +19,7 @@ use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
-use duties::{AppNews, Hearing, Leader, Said};
+use duties::{AppNews, Hearing, Leader, LeaderEffect};
 pub use quorum::QuorumMessage;
 use quorum::{
     Formation, Quorum, QuorumConfig, QuorumEffect, QuorumInput, QuorumRole, UpdateNumber,
@@ -283,21 +283,21 @@ impl<F: Faults> Master<F> {
         let mut voters = None;
         let mut voters = || voters.get_or_insert_with(|| self.voters()).clone();
         out.extend(said.into_iter().map(|said| match said {
-            Said::Send { to, message: ControlMessage::WorkerOrders(orders) } => {
+            LeaderEffect::Send { to, message: ControlMessage::WorkerOrders(orders) } => {
                 let orders = WorkerOrders { voters: voters(), ..orders };
                 MasterEffect::Send { to, message: ControlMessage::WorkerOrders(orders) }
             }
-            Said::Send { to, message: ControlMessage::AppOrders(orders) } => {
+            LeaderEffect::Send { to, message: ControlMessage::AppOrders(orders) } => {
                 let orders = AppOrders { voters: voters(), ..orders };
                 MasterEffect::Send { to, message: ControlMessage::AppOrders(orders) }
             }
-            Said::Send { to, message } => MasterEffect::Send { to, message },
-            Said::Notice(notice) => MasterEffect::Notice(notice),
+            LeaderEffect::Send { to, message } => MasterEffect::Send { to, message },
+            LeaderEffect::Notice(notice) => MasterEffect::Notice(notice),
         }));
     }
 
     /// Starts or stops the duties of the leader, as the quorum has decided.
-    fn start_or_stop_leading(&mut self, now: Time, said: &mut Vec<Said>) {
+    fn start_or_stop_leading(&mut self, now: Time, said: &mut Vec<LeaderEffect>) {
         let serves = self.quorum.may_serve(now);
         let term = self.quorum.term();
         let leads = self.quorum.role() == QuorumRole::Leader;
@@ -334,7 +334,7 @@ impl<F: Faults> Master<F> {
         from: Peer,
         message: ControlMessage,
         asked: &mut Vec<QuorumEffect>,
-        said: &mut Vec<Said>,
+        said: &mut Vec<LeaderEffect>,
     ) {
         match message {
             ControlMessage::WorkerReport(report) if from == Peer::Node(report.worker) => {
@@ -372,7 +372,13 @@ impl<F: Faults> Master<F> {
     }
 
     /// Passes on what an app master reports, if it is the sender and this master leads.
-    fn on_app_report(&mut self, now: Time, from: Peer, news: AppNews, said: &mut Vec<Said>) {
+    fn on_app_report(
+        &mut self,
+        now: Time,
+        from: Peer,
+        news: AppNews,
+        said: &mut Vec<LeaderEffect>,
+    ) {
         if from != Peer::AppMaster(news.report.app, news.report.term) {
             return;
         }
@@ -399,7 +405,7 @@ impl<F: Faults> Master<F> {
         id: RequestId,
         request: Request,
         asked: &mut Vec<QuorumEffect>,
-        said: &mut Vec<Said>,
+        said: &mut Vec<LeaderEffect>,
     ) {
         let hint = self.hint(now);
         let voter = match &request {
@@ -504,7 +510,7 @@ impl<F: Faults> Master<F> {
     }
 
     /// If this master leads, decides the next change of the state and sends what is due.
-    fn lead(&mut self, now: Time, asked: &mut Vec<QuorumEffect>, said: &mut Vec<Said>) {
+    fn lead(&mut self, now: Time, asked: &mut Vec<QuorumEffect>, said: &mut Vec<LeaderEffect>) {
         if self.active_leader().is_none() {
             return;
         }
@@ -549,7 +555,7 @@ impl<F: Faults> Master<F> {
     /// while the voters changed only reports to the voters that it knows, so a new voter would
     /// never hear from it. And if the process of a worker has ended, its host refuses the
     /// connection, which tells the leader so.
-    fn send_voters_to_silent(&mut self, now: Time, said: &mut Vec<Said>) {
+    fn send_voters_to_silent(&mut self, now: Time, said: &mut Vec<LeaderEffect>) {
         if now < self.send_voters_at {
             return;
         }
@@ -563,7 +569,7 @@ impl<F: Faults> Master<F> {
 
     /// The connection with a worker broke. The leader dials it to learn whether its process has
     /// ended.
-    fn dial_worker(&mut self, now: Time, node: NodeId, said: &mut Vec<Said>) {
+    fn dial_worker(&mut self, now: Time, node: NodeId, said: &mut Vec<LeaderEffect>) {
         let heard = |leader: &Leader<F>, state: &State| {
             state.worker(node).is_some() && !leader.is_worker_silent(now, node)
         };
@@ -573,21 +579,21 @@ impl<F: Faults> Master<F> {
     }
 
     /// Sends the list of voters to these peers.
-    fn send_voters(&self, to: impl IntoIterator<Item = Peer>, said: &mut Vec<Said>) {
+    fn send_voters(&self, to: impl IntoIterator<Item = Peer>, said: &mut Vec<LeaderEffect>) {
         let mut to = to.into_iter().peekable();
         if to.peek().is_some() {
             let message = ControlMessage::Voters { voters: self.voters() };
-            said.extend(to.map(|to| Said::Send { to, message: message.clone() }));
+            said.extend(to.map(|to| LeaderEffect::Send { to, message: message.clone() }));
         }
     }
 
-    fn acknowledge(&mut self, now: Time, number: UpdateNumber, said: &mut Vec<Said>) {
+    fn acknowledge(&mut self, now: Time, number: UpdateNumber, said: &mut Vec<LeaderEffect>) {
         if let Some((leader, state)) = self.active_leader() {
             leader.acknowledged(now, number, state, said);
         }
     }
 }
 
-fn reply(to: Peer, id: RequestId, reply: Reply, said: &mut Vec<Said>) {
-    said.push(Said::Send { to, message: ControlMessage::Reply { id, reply } });
+fn reply(to: Peer, id: RequestId, reply: Reply, said: &mut Vec<LeaderEffect>) {
+    said.push(LeaderEffect::Send { to, message: ControlMessage::Reply { id, reply } });
 }

@@ -8,7 +8,7 @@ use crate::api::ConnectorFigure;
 use crate::api::source::IDLE;
 use crate::effect::Effect;
 use crate::fault::Faults;
-use crate::flow::letters::DeadLetters;
+use crate::flow::outputs::dead_letters::DeadLetters;
 use crate::metrics::Figures;
 use crate::request::{Level, Notice};
 use crate::time::Duration;

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::flow::push::Quarantined;
+use crate::flow::chain::push::Quarantined;
 pub use crate::id::QuarantineGroup;
 
 /// What happens to a record if an operator panics or the record cannot be decoded.

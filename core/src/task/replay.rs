@@ -12,7 +12,7 @@ use super::snapshot::{Snapshots, retry_wait};
 use super::{Phase, QuarantineGroup, Task, World, decode_quarantine};
 use crate::effect::Effect;
 use crate::fault::Faults;
-use crate::flow::push::{Quarantined, ReplayOutcome};
+use crate::flow::chain::push::{Quarantined, ReplayOutcome};
 use crate::id::{Epoch, Token};
 use crate::limits::STORE_RETRIES_MAX;
 use crate::message::{Message, ReplayCounts, Replayed};

@@ -11,8 +11,8 @@ use super::error::TaskError;
 use crate::api::sink::{IoQueue, ObjectRef};
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults, Rare};
+use crate::flow::chain::push::Quarantined;
 use crate::flow::logic::{Cx, Logic, SnapshotOrder, TaskInfo};
-use crate::flow::push::Quarantined;
 use crate::flow::state::{LastObjects, SnapshotWriter};
 use crate::id::{Attempt, Epoch, TaskId, Token};
 use crate::limits::{

@@ -2,8 +2,8 @@
 
 use crate::api::files::Files;
 use crate::api::sink::IoQueue;
+use crate::flow::chain::push::Guard;
 use crate::flow::logic::Cx;
-use crate::flow::push::Guard;
 use crate::time::{Time, WallTime};
 
 /// What a task can use during a step.

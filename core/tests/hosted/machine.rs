@@ -13,7 +13,7 @@ use gear_core::control::{Address, LaunchOrder, ProcessId, Reply, Request, Resour
 use gear_core::dsl::Job;
 use gear_core::effect::{IoError, IoErrorKind, IoRequest, StoreReply, StoreRequest};
 use gear_core::executor::{Activity, PreparedState, Program};
-use gear_core::flow::push::{CurrentTurn, Guard};
+use gear_core::flow::chain::push::{CurrentTurn, Guard};
 use gear_core::host::process::{
     ACCEPTED, Answer, Command, DiskReply, DiskRequest, Process, ProcessEffect, ProcessInput,
 };

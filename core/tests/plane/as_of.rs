@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use gear_core::api::Either;
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, AsOf, JobError, Settings, Within};
-use gear_core::flow::join::Partners;
+use gear_core::flow::operators::join::interval::Partners;
 use gear_core::message::Item;
 use gear_core::time::Duration;
 use proptest::prelude::*;

@@ -9,7 +9,7 @@ use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext, be
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, Content, Settings};
 use gear_core::effect::IoError;
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
 use gear_core::message::{EpochStart, Item, Partition, Pending};
 use gear_core::time::{Duration, EventTime, hours};

@@ -2,7 +2,7 @@
 
 use gear_core::api::Firing::{self, Early, Last, Late};
 use gear_core::dsl::{Session, Stream, Tumbling};
-use gear_core::flow::window::Window;
+use gear_core::flow::operators::window::Window;
 use gear_core::task::Turn;
 use gear_core::time::{Duration, Time, WallTime};
 

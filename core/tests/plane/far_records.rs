@@ -8,7 +8,7 @@ use gear_core::api::source::{
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, Settings};
 use gear_core::effect::IoError;
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
 use gear_core::limits::{JUMP_RECORDS, JUMP_SILENCE};
 use gear_core::message::{EpochStart, Item, Partition, TaskSnapshot};

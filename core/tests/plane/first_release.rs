@@ -3,7 +3,7 @@
 use gear_core::api::Ref;
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, Flow, Settings, Sliding, Stream, Tumbling};
-use gear_core::flow::window::{Window, Windows};
+use gear_core::flow::operators::window::{Window, Windows};
 use gear_core::time::{Duration, EventTime};
 
 use crate::rig::{drain, nothing};

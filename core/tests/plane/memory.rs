@@ -13,7 +13,7 @@ use gear_core::dsl::{App, Job, Settings, Stream};
 use gear_core::effect::{Effect, IoError, Place};
 use gear_core::executor::{Activity, Executor, Program};
 use gear_core::flow::batch::Batch;
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::id::{AppTerm, Attempt, Epoch, ExecutorId, TaskId};
 use gear_core::limits::{
     BATCH_BYTES, CHANNEL_WINDOW_BYTES, KEY_GROUPS_DEFAULT, WAITING_ROOM_BYTES,

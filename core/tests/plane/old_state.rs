@@ -2,7 +2,7 @@
 
 use gear_core::api::sink::ObjectRef;
 use gear_core::dsl::{Stream, Tumbling};
-use gear_core::flow::window::Window;
+use gear_core::flow::operators::window::Window;
 use gear_core::message::TaskSnapshot;
 use gear_core::time::{Duration, EventTime, WallTime, minutes};
 

@@ -7,7 +7,7 @@ use gear_core::api::sink::{
     Answered, Request, Sink, SinkConnector, SinkContext, SinkTask, Waiting,
 };
 use gear_core::effect::{Blob, IoError, IoErrorKind, IoRequest};
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Epoch, Token};
 use gear_core::message::{ObjectRef, Pending};
 use gear_core::task::Turn;

@@ -2,7 +2,7 @@
 
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{Stream, Tumbling};
-use gear_core::flow::window::Window;
+use gear_core::flow::operators::window::Window;
 use gear_core::limits::IDLE_AGAIN_AFTER;
 use gear_core::message::Item;
 use gear_core::time::{Duration, minutes, seconds};

@@ -16,9 +16,9 @@ use gear_core::dag::Kind;
 use gear_core::dsl::{App, Job, Settings, Stream};
 use gear_core::effect::{Effect, IoError, IoRequest, StoreReply, StoreRequest};
 use gear_core::flow::batch::Batch;
+use gear_core::flow::chain::push::{Guard, Meta, Quarantined};
 use gear_core::flow::logic::TaskInfo;
 use gear_core::flow::outputs::{OutputEdge, Outputs};
-use gear_core::flow::push::{Guard, Meta, Quarantined};
 use gear_core::id::{Attempt, ChannelId, Epoch, TaskId, Token};
 use gear_core::limits::KEY_GROUPS_DEFAULT;
 use gear_core::message::{

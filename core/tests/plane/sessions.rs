@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use gear_core::api::{Malformed, Record};
 use gear_core::dsl::{Records, Session, Stream, Tumbling};
-use gear_core::flow::window::Window;
+use gear_core::flow::operators::window::Window;
 use gear_core::limits::RECORDS_PER_SLICE;
 use gear_core::message::Item;
 use gear_core::time::{Duration, EventTime};

@@ -6,7 +6,7 @@ use gear_core::api::{Either, ListState, MapState, Owned, Process, ProcessContext
 use gear_core::api::{States, ValueState, Window};
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, AsOf, Session, Settings, Stream, Tumbling, Within};
-use gear_core::flow::join::Partners;
+use gear_core::flow::operators::join::interval::Partners;
 use gear_core::time::Duration;
 
 use crate::rig::{Plane, Rig, drain, nothing, restore};

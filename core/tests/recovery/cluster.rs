@@ -12,7 +12,7 @@ use gear_core::checkpoint::Identity;
 use gear_core::control::Address;
 use gear_core::effect::{Effect, IoError, IoErrorKind, IoRequest, Place, StoreRequest};
 use gear_core::executor::{Activity, Executor, Program};
-use gear_core::flow::push::Unguarded;
+use gear_core::flow::chain::push::Unguarded;
 use gear_core::host::Faults;
 use gear_core::id::{AppTerm, ExecutorId, TaskId, Token};
 use gear_core::message::{Input, Message};

@@ -13,7 +13,7 @@ use gear_core::dsl::{App, GraphBuilder, Job, Settings};
 use gear_core::effect::{Effect, Place, StoreReply, StoreRequest};
 use gear_core::executor::{Activity, Executor, Program};
 use gear_core::flow::batch::Batch;
-use gear_core::flow::push::{Guard, Pause};
+use gear_core::flow::chain::push::{Guard, Pause};
 use gear_core::host::NoFaults;
 use gear_core::id::{AppTerm, Attempt, ChannelId, Epoch, ExecutorId, ProcessorId, TaskId, Token};
 use gear_core::message::{

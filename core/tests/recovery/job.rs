@@ -8,7 +8,7 @@ use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
 use gear_core::api::{Owned, Record};
 use gear_core::dsl::{App, Job, Settings};
 use gear_core::effect::{IoError, IoRequest};
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
 use gear_core::message::{Partition, Pending};
 use gear_core::time::{Duration, EventTime};

@@ -11,7 +11,7 @@ use gear_core::checkpoint::QuarantineIndex;
 use gear_core::checkpoint::history::{Records, settle};
 use gear_core::checkpoint::record::{self, Record as LogRecord, number_of};
 use gear_core::dsl::{App, Job, Settings};
-use gear_core::flow::push::Quarantined;
+use gear_core::flow::chain::push::Quarantined;
 use gear_core::host::{Faults, NoFaults};
 use gear_core::task::{QuarantineGroup, decode_quarantine};
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use gear_core::app::QuarantineResult;
 use gear_core::checkpoint::retention::QUARANTINE;
-use gear_core::flow::push::Quarantined;
+use gear_core::flow::chain::push::Quarantined;
 use gear_core::task::{ReplayCounts, decode_quarantine};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};

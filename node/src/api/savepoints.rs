@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use gear_core::app::ENDED_MEANWHILE;
-use gear_core::checkpoint::ended::LastEpoch;
+use gear_core::checkpoint::savepoint::of_ended_app::LastEpoch;
 use gear_core::control::{AppOutcome, AppStatus};
 use gear_core::effect::Effect;
 use gear_core::host::process::{Answer, Command};

@@ -11,7 +11,7 @@ use gear_connectors::schemes::AnyFiles;
 use gear_core::api::files::{FileInfo, FileTimes, Files};
 use gear_core::effect::IoError;
 use gear_core::executor::{Program, TurnWatch};
-use gear_core::flow::push::{self, Guard, Pause};
+use gear_core::flow::chain::push::{self, Guard, Pause};
 use gear_core::id::{ProcessorId, TaskId};
 use gear_core::time::Time;
 use tokio::time::{MissedTickBehavior, interval};

@@ -9,7 +9,7 @@ use std::time::Duration;
 use gear_connectors::schemes::AnyFiles;
 use gear_core::effect::{Effect, Notice, Place};
 use gear_core::executor::Executor;
-use gear_core::flow::letters::DeadLetters;
+use gear_core::flow::outputs::dead_letters::DeadLetters;
 use gear_core::id::TaskId;
 use gear_core::message::Input;
 use gear_core::metrics::TaskFigures;

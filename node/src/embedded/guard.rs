@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind};
 use std::sync::{Mutex, Once, PoisonError};
 
 use gear_core::effect::Level;
-use gear_core::flow::push::Guard;
+use gear_core::flow::chain::push::Guard;
 
 use super::notice;
 

@@ -9,7 +9,7 @@ use gear_core::checkpoint::record::{EpochRecord, Record};
 use gear_core::dsl::{App, Job, Settings};
 use gear_core::effect::{Effect, IoRequest, Notice, Place};
 use gear_core::executor::{Activity, Executor};
-use gear_core::flow::push::Quarantined;
+use gear_core::flow::chain::push::Quarantined;
 use gear_core::id::{Epoch, ExecutorId};
 use gear_core::limits::EPOCH_INTERVAL_DEFAULT;
 use gear_core::message::Input;

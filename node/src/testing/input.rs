@@ -8,7 +8,7 @@ use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
 use gear_core::api::{Files, Record};
 use gear_core::clock::{WatermarkGenerator, Watermarks};
 use gear_core::effect::IoError;
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::message::Partition;
 use gear_core::time::{Duration, EventTime};
 

@@ -6,7 +6,7 @@ use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
 use gear_core::api::{Files, Ref};
 use gear_core::effect::IoError;
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
 use gear_core::message::{Partition, Pending};
 use gear_core::time::EventTime;

@@ -53,7 +53,7 @@ const DEFECTS: &[&str] = &["panic", "unreachable", "assert", "assert_eq", "asser
 /// authors of drivers.
 const DEBUG_FILES: &[&str] = &[
     "connectors/src/kafka/driver/producer.rs",
-    "core/src/flow/spans.rs",
+    "core/src/flow/operators/window/spans.rs",
     "net/src/conformance.rs",
     "node/src/command.rs",
 ];

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::{Files, Record};
 use gear_core::effect::IoRequest;
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
 use gear_core::message::Pending;
 

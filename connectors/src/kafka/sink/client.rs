@@ -7,7 +7,7 @@ use std::time::Duration;
 use gear_core::api::Record;
 use gear_core::api::sink::SinkContext;
 use gear_core::effect::{Blob, IoError, IoErrorKind, IoRequest};
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::time::Time;
 
 use super::command::{Command, Reply, SERVICE, Values, encode};

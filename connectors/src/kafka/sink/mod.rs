@@ -22,7 +22,7 @@ use std::sync::Arc;
 use gear_core::api::Record;
 use gear_core::api::sink::{Answered, Sink, SinkConnector, SinkContext, SinkTask, Waiting};
 use gear_core::effect::IoError;
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Epoch, Token};
 use gear_core::message::{ObjectRef, Pending};
 

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use gear_core::api::Record;
 use gear_core::api::sink::{Answered, SinkContext, Waiting};
 use gear_core::effect::{Blob, IoError};
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Token};
 use gear_core::limits::SINK_BYTES_OUTSTANDING_MAX;
 

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use super::scale::{ALONE, COUNT, Led, joined};
 use crate::api::sink::ObjectRef;
 use crate::app::{QuarantineRequest, QuarantineResult};
-use crate::flow::push::Quarantined;
+use crate::flow::chain::push::Quarantined;
 use crate::id::{AppTerm, Epoch, TaskId};
 use crate::limits::REPLAY_DEADLINE;
 use crate::message::{Input, Message, ReplayCounts, Replayed, TaskSnapshot};

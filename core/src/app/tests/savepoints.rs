@@ -7,9 +7,9 @@ use alloc::vec::Vec;
 
 use super::world::{World, plan};
 use crate::app::Outcome;
-use crate::checkpoint::ended;
 use crate::checkpoint::record::{Record, object_name};
 use crate::checkpoint::savepoint::SavepointError;
+use crate::checkpoint::savepoint::of_ended_app;
 use crate::id::{AppTerm, Epoch, LogNumber};
 use crate::limits::SAVEPOINT_DEADLINE;
 use crate::metrics::Stage;
@@ -136,8 +136,9 @@ fn a_savepoint_of_a_stopped_app_keeps_the_epoch_at_which_it_stopped() {
     world.hear(node, crate::message::Input::Stop);
     let Outcome::Stopped { epoch: Some(stopped) } = world.finish(node) else { panic!("a stop") };
     assert_eq!(world.history().closed, Some(stopped), "all output is visible");
-    assert_eq!(ended::tests::run(&mut world.store, "last"), Ok(stopped));
-    let exists = ended::tests::run(&mut world.store, "before").expect_err("the name is taken");
+    assert_eq!(of_ended_app::tests::run(&mut world.store, "last"), Ok(stopped));
+    let exists =
+        of_ended_app::tests::run(&mut world.store, "before").expect_err("the name is taken");
     assert!(exists.to_string().contains("exists already"), "{exists}");
     // It can be used as often as one likes.
     for seed in 1..4 {
@@ -154,7 +155,7 @@ fn a_savepoint_of_a_stopped_app_keeps_the_epoch_at_which_it_stopped() {
 #[test]
 fn an_app_without_an_epoch_has_nothing_to_keep() {
     let mut world = World::new(7, 0);
-    assert_eq!(ended::tests::run(&mut world.store, "none"), Err(SavepointError::Empty));
+    assert_eq!(of_ended_app::tests::run(&mut world.store, "none"), Err(SavepointError::Empty));
     assert!(world.store.is_empty());
 }
 

@@ -4,19 +4,21 @@
 //! write, so that a snapshot finds what has changed since an earlier one. The first write to an
 //! entry after a barrier keeps the old value until the snapshot's scan has written it.
 
+pub(super) mod clocks;
+pub(super) mod copies;
 mod group;
+pub(super) mod growth;
 mod index;
 mod merge;
 mod panes;
 mod restore;
+pub(super) mod rows;
+pub(super) mod saved;
 mod scan;
 mod snapshot;
 mod table;
-
 #[cfg(test)]
-mod hostile;
-#[cfg(test)]
-mod model;
+mod tests;
 
 pub(crate) use merge::LastObjects;
 #[cfg(test)]

@@ -5,8 +5,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::attribution::Origin;
-use super::{COMMITTED_INTERVAL, Change, Leader, Said};
+use super::versions::attribution::Origin;
+use super::{COMMITTED_INTERVAL, Change, Leader, LeaderEffect};
 use crate::control::{AppOutcome, AppReport, FoundEpoch, ProcessId, Role};
 use crate::crdt::{Max, Register};
 use crate::fault::Faults;
@@ -36,7 +36,7 @@ impl From<AppReport> for AppNews {
 
 /// The last report that this leader got from an app master.
 #[derive(Clone, Debug)]
-pub(super) struct Heard {
+pub(super) struct LastReport {
     pub(super) at: Time,
     pub(super) term: AppTerm,
     number: u64,
@@ -57,7 +57,7 @@ impl<F: Faults> Leader<F> {
         now: Time,
         news: AppNews,
         state: &State,
-        out: &mut Vec<Said>,
+        out: &mut Vec<LeaderEffect>,
     ) {
         let AppNews { report, records, trouble, found } = news;
         let AppReport { app: id, term, number, lost, committed, outcome } = report;
@@ -85,7 +85,7 @@ impl<F: Faults> Leader<F> {
                 app.spec().name,
                 app.committed.0
             );
-            out.push(Said::Notice(Notice { level: Level::Warning, text }));
+            out.push(LeaderEffect::Notice(Notice { level: Level::Warning, text }));
         }
         let misses_none = match last {
             Some(heard) => heard.term == term && heard.number + 1 == number,
@@ -102,14 +102,23 @@ impl<F: Faults> Leader<F> {
             .filter(owned)
             .map(|executor| (executor, since(&executor).unwrap_or(now)))
             .collect();
-        self.stirred |= !lost.is_empty() || outcome.is_some();
-        let heard =
-            Heard { at: now, term, number, lost, origin, committed, records, outcome, trouble };
+        self.needs_decision |= !lost.is_empty() || outcome.is_some();
+        let heard = LastReport {
+            at: now,
+            term,
+            number,
+            lost,
+            origin,
+            committed,
+            records,
+            outcome,
+            trouble,
+        };
         self.apps.insert(id, heard);
     }
 
     /// The last report of the app master with this term, if there is one.
-    pub(super) fn heard_master(&self, id: AppId, term: AppTerm) -> Option<&Heard> {
+    pub(super) fn heard_master(&self, id: AppId, term: AppTerm) -> Option<&LastReport> {
         self.apps.get(&id).filter(|heard| heard.term == term)
     }
 

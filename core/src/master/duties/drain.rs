@@ -10,8 +10,8 @@
 
 use alloc::format;
 
-use super::prepare::{early, runs_on};
 use super::supervision::Fate;
+use super::versions::prepare::{early, runs_on};
 use super::{Change, Leader};
 use crate::control::{ProcessId, ProcessState, Role, Wish};
 use crate::fault::Faults;

@@ -9,37 +9,27 @@
 //! |---|---|
 //! | `requests` | requests of clients |
 //! | `status` | the status of apps and workers, for users |
-//! | `restart` | apps that continue from the state of another app |
-//! | `handover` | executors that go on in the next version of their app |
-//! | `update` | apps that replace another version of their job, and the return to that version |
-//! | `prepare` | executors of a new version that start while the old one runs on |
+//! | `versions/` | updates and restarts: how one version of an app takes the place of another |
 //! | `workers` | reports of workers, and workers that are silent |
 //! | `hearing` | when a master that does not lead last heard each worker |
 //! | `apps` | reports of app masters: outcomes, commits, executors that were given up |
-//! | `attribution` | which version of an app has committed an epoch |
 //! | `supervision` | lost and failed processes: when they are replaced, and when their app fails |
 //! | `placement` | finds places for processes that have none |
 //! | `inputs` | which nodes have the input of a job |
-//! | `room` | the room on the workers, and what of it is reserved for apps that are replaced |
 //! | `drain` | moves processes away from drained workers |
 //! | `orders` | orders to workers and app masters |
 
 mod apps;
-mod attribution;
 mod drain;
-mod handover;
 mod hearing;
 mod inputs;
 mod orders;
 mod placement;
-mod prepare;
 mod requests;
-mod restart;
-mod room;
-mod status;
+pub(super) mod status;
 mod supervision;
-mod update;
-mod workers;
+mod versions;
+pub(super) mod workers;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
@@ -65,13 +55,15 @@ pub use requests::{
     APPS_RUNNING_MAX, EXECUTORS_PER_APP_MAX, FOLDER_BYTES_MAX, NAME_BYTES_MAX, REQUESTS_REMEMBERED,
     REQUESTS_WAITING_MAX, SPEC_BYTES_MAX,
 };
-pub use restart::{EXIT_PATIENCE, RESTART_PATIENCE, TERMS_PER_APP, lowest_inherited_term};
 pub(super) use status::{status, workers};
 pub use supervision::{
     EXIT_REPORT_WAIT, FAILURES_TOGETHER, HEALTHY_AFTER, INPUT_WAIT, OUTAGE_BACKOFF,
     RESTART_BACKOFF_MAX, RESTART_BACKOFF_MIN, START_PATIENCE, UNREADY_FOR,
 };
-pub use update::UPDATE_FAILURES_MAX;
+pub use versions::restart::{
+    EXIT_PATIENCE, RESTART_PATIENCE, TERMS_PER_APP, lowest_inherited_term,
+};
+pub use versions::update::UPDATE_FAILURES_MAX;
 pub use workers::{WORKER_FORGOTTEN_AFTER, WORKERS_MAX};
 
 pub use crate::limits::RESTARTS_MAX;
@@ -84,7 +76,7 @@ pub const COMMITTED_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a leader sends: messages, and notices for the user.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Said {
+pub(super) enum LeaderEffect {
     Send { to: Peer, message: ControlMessage },
     Notice(Notice),
 }
@@ -148,10 +140,10 @@ pub(super) struct Leader<F> {
     /// When it last ran. A long gap means that the process was held up.
     ran: Time,
     tick_at: Time,
-    workers: BTreeMap<NodeId, workers::Heard>,
+    workers: BTreeMap<NodeId, workers::LastReport>,
     /// Workers whose hosts refuse connections, so their processes have ended.
     gone: BTreeSet<NodeId>,
-    apps: BTreeMap<AppId, apps::Heard>,
+    apps: BTreeMap<AppId, apps::LastReport>,
     /// The last failure of each app, until it makes progress.
     failing: BTreeMap<AppId, supervision::LastFailure>,
     /// When each worker last was unable to run any process.
@@ -171,7 +163,7 @@ pub(super) struct Leader<F> {
     orders: Orders,
     committed_noted: Time,
     /// True if something has changed, so that there may be something to decide.
-    stirred: bool,
+    needs_decision: bool,
     /// True once the user was warned that there are too many workers.
     crowded: bool,
     faults: PhantomData<F>,
@@ -216,7 +208,7 @@ impl<F: Faults> Leader<F> {
             versions: BTreeMap::new(),
             orders: Orders::new(state),
             committed_noted: now,
-            stirred: true,
+            needs_decision: true,
             crowded: false,
             faults: PhantomData,
         }
@@ -248,7 +240,7 @@ impl<F: Faults> Leader<F> {
         self.ran = now;
         if now >= self.tick_at {
             self.tick_at = now + HEARTBEAT_INTERVAL;
-            self.stirred = true;
+            self.needs_decision = true;
         }
     }
 
@@ -260,11 +252,11 @@ impl<F: Faults> Leader<F> {
         state: &State,
         scheduler: &Scheduler,
     ) -> Option<Change> {
-        if self.outstanding.is_some() || !self.stirred {
+        if self.outstanding.is_some() || !self.needs_decision {
             return None;
         }
-        self.stirred = false;
-        self.versions = update::versions(state);
+        self.needs_decision = false;
+        self.versions = versions::update::versions(state);
         let stamp = Stamp { term: self.term, counter: self.changes + 1 };
         let (delta, replies, notices) = (State::default(), Vec::new(), Vec::new());
         let mut change = Change { stamp, delta, replies, notices };
@@ -291,8 +283,8 @@ impl<F: Faults> Leader<F> {
     }
 
     /// The quorum has not accepted a change. Its clients have to repeat their requests.
-    pub(super) fn withdraw(&mut self, change: Change, out: &mut Vec<Said>) {
-        self.stirred = true;
+    pub(super) fn withdraw(&mut self, change: Change, out: &mut Vec<LeaderEffect>) {
+        self.needs_decision = true;
         refer(change.replies.into_iter().map(|(to, id, _)| (to, id)), None, out);
     }
 
@@ -302,14 +294,14 @@ impl<F: Faults> Leader<F> {
         now: Time,
         number: UpdateNumber,
         state: &State,
-        out: &mut Vec<Said>,
+        out: &mut Vec<LeaderEffect>,
     ) {
         let Some(done) = self.outstanding.take_if(|it| it.number <= number) else { return };
-        self.stirred = true;
+        self.needs_decision = true;
         let Change { delta, replies, notices, .. } = done.change;
-        out.extend(notices.into_iter().map(Said::Notice));
+        out.extend(notices.into_iter().map(LeaderEffect::Notice));
         for (to, id, reply) in replies {
-            out.push(Said::Send { to, message: ControlMessage::Reply { id, reply } });
+            out.push(LeaderEffect::Send { to, message: ControlMessage::Reply { id, reply } });
         }
         self.date_assignments(now, &delta);
         self.forget_strangers(state);
@@ -317,7 +309,7 @@ impl<F: Faults> Leader<F> {
     }
 
     /// Stops leading. Clients that still wait for an answer are referred to the new leader.
-    pub(super) fn resign(self, leader: Option<NodeId>, out: &mut Vec<Said>) {
+    pub(super) fn resign(self, leader: Option<NodeId>, out: &mut Vec<LeaderEffect>) {
         let waiting = self.requests.into_iter().map(|asked| (asked.from, asked.id));
         let outstanding = self.outstanding.into_iter().flat_map(|it| it.change.replies);
         let outstanding = outstanding.map(|(to, id, _)| (to, id));
@@ -375,7 +367,7 @@ impl<F: Faults> Leader<F> {
         now: Time,
         report: WorkerReport,
         state: &State,
-        out: &mut Vec<Said>,
+        out: &mut Vec<LeaderEffect>,
     ) {
         let worker = report.worker;
         let Some(changed) = self.take_worker_report(now, report, out) else { return };
@@ -390,7 +382,7 @@ impl<F: Faults> Leader<F> {
         now: Time,
         news: AppNews,
         state: &State,
-        out: &mut Vec<Said>,
+        out: &mut Vec<LeaderEffect>,
     ) {
         let (app, term) = (news.report.app, news.report.term);
         self.take_app_report(now, news, state, out);
@@ -402,10 +394,10 @@ impl<F: Faults> Leader<F> {
 fn refer(
     asked: impl Iterator<Item = (Peer, RequestId)>,
     leader: Option<NodeId>,
-    out: &mut Vec<Said>,
+    out: &mut Vec<LeaderEffect>,
 ) {
     for (to, id) in asked {
         let reply = Reply::NotLeader { leader };
-        out.push(Said::Send { to, message: ControlMessage::Reply { id, reply } });
+        out.push(LeaderEffect::Send { to, message: ControlMessage::Reply { id, reply } });
     }
 }

@@ -5,8 +5,8 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::placement::UNPLACED;
-use super::prepare::runs_on;
-use super::{Leader, Said};
+use super::versions::prepare::runs_on;
+use super::{Leader, LeaderEffect};
 use crate::control::{
     AppOrders, ControlMessage, Grant, LaunchOrder, Peer, ProcessId, ProcessState, Role, Wish,
     WorkerOrders,
@@ -88,7 +88,7 @@ impl<F: Faults> Leader<F> {
     }
 
     /// Sends new orders to the workers and app masters that a change of the state affects.
-    pub(super) fn order_everybody(&mut self, state: &State, out: &mut Vec<Said>) {
+    pub(super) fn order_everybody(&mut self, state: &State, out: &mut Vec<LeaderEffect>) {
         self.orders.plan = plan(state);
         self.orders.followed = followed(state);
         let running: BTreeSet<AppId> = state.running().map(|(id, _)| id).collect();
@@ -110,7 +110,12 @@ impl<F: Faults> Leader<F> {
     }
 
     /// Sends a worker the full list of processes that it has to run.
-    pub(super) fn order_worker(&mut self, worker: NodeId, state: &State, out: &mut Vec<Said>) {
+    pub(super) fn order_worker(
+        &mut self,
+        worker: NodeId,
+        state: &State,
+        out: &mut Vec<LeaderEffect>,
+    ) {
         let Some(heard) = self.workers.get(&worker) else { return };
         let incarnation = heard.record.incarnation;
         let place = Place { worker, incarnation };
@@ -125,13 +130,18 @@ impl<F: Faults> Leader<F> {
         let orders =
             WorkerOrders { term: self.term, number, incarnation, launch, voters: BTreeMap::new() };
         let message = ControlMessage::WorkerOrders(orders);
-        out.push(Said::Send { to: Peer::Node(worker), message });
+        out.push(LeaderEffect::Send { to: Peer::Node(worker), message });
         self.orders.workers.insert(place, processes);
     }
 
     /// Tells app masters if their executors on this worker have changed. This looks at all
     /// executors of these apps, so it must not be done at each report.
-    pub(super) fn tell_apps_of(&mut self, worker: NodeId, state: &State, out: &mut Vec<Said>) {
+    pub(super) fn tell_apps_of(
+        &mut self,
+        worker: NodeId,
+        state: &State,
+        out: &mut Vec<LeaderEffect>,
+    ) {
         let Some(heard) = self.workers.get(&worker) else { return };
         let apps: BTreeSet<AppId> = heard.processes.keys().map(|process| process.app).collect();
         for id in apps {
@@ -145,14 +155,14 @@ impl<F: Faults> Leader<F> {
         id: AppId,
         term: AppTerm,
         state: &State,
-        out: &mut Vec<Said>,
+        out: &mut Vec<LeaderEffect>,
     ) {
         match state.app(id) {
             Some(app) if app.outcome.is_none() && app.term() == term => {
                 self.order_app(id, state, true, out);
                 if self.orders.followed.contains(&id) {
                     let to = Peer::AppMaster(id, term);
-                    out.push(Said::Send { to, message: ControlMessage::Successor });
+                    out.push(LeaderEffect::Send { to, message: ControlMessage::Successor });
                 }
             }
             app => {
@@ -170,13 +180,13 @@ impl<F: Faults> Leader<F> {
                     voters: BTreeMap::new(),
                 };
                 let message = ControlMessage::AppOrders(orders);
-                out.push(Said::Send { to: Peer::AppMaster(id, term), message });
+                out.push(LeaderEffect::Send { to: Peer::AppMaster(id, term), message });
             }
         }
     }
 
     /// Sends the app master of an app its orders, if they have changed or `repeat` is set.
-    fn order_app(&mut self, id: AppId, state: &State, repeat: bool, out: &mut Vec<Said>) {
+    fn order_app(&mut self, id: AppId, state: &State, repeat: bool, out: &mut Vec<LeaderEffect>) {
         let Some(app) = state.app(id).filter(|app| app.outcome.is_none()) else { return };
         let app_term = app.term();
         if self.heard_master(id, app_term).is_none() {
@@ -202,7 +212,7 @@ impl<F: Faults> Leader<F> {
         self.orders.apps.insert(id, orders.clone());
         let orders = AppOrders { number: self.orders.next_number(), ..orders };
         let message = ControlMessage::AppOrders(orders);
-        out.push(Said::Send { to: Peer::AppMaster(id, app_term), message });
+        out.push(LeaderEffect::Send { to: Peer::AppMaster(id, app_term), message });
     }
 
     /// Why an app has fewer executors than it wants; empty if it has all.

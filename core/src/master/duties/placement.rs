@@ -5,8 +5,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::prepare::{early, runs_on};
 use super::supervision::backoff;
+use super::versions::prepare::{early, runs_on};
 use super::{Change, Leader};
 use crate::control::{ProcessId, Role};
 use crate::fault::Faults;

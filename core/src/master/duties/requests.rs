@@ -7,11 +7,11 @@ use alloc::vec::Vec;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::handover::numbers;
-use super::restart::outranking;
-use super::update::NewVersion;
+use super::versions::handover::numbers;
+use super::versions::restart::outranking;
+use super::versions::update::NewVersion;
 use super::workers::forget_drain;
-use super::{Change, Leader, Said};
+use super::{Change, Leader, LeaderEffect};
 use crate::control::{AppOutcome, AppSpec, ControlMessage, Peer, Reply, Request, Wish};
 use crate::crdt::{Lattice, Max, Register};
 use crate::fault::{Fault, Faults};
@@ -57,7 +57,7 @@ impl<F: Faults> Leader<F> {
         from: Peer,
         id: RequestId,
         request: Request,
-        out: &mut Vec<Said>,
+        out: &mut Vec<LeaderEffect>,
     ) {
         let repeated = |asked: &Asked| asked.from == from && asked.id == id;
         if self.requests.iter().any(repeated) {
@@ -66,11 +66,11 @@ impl<F: Faults> Leader<F> {
         if self.requests.len() >= REQUESTS_WAITING_MAX {
             let reason = format!("{REQUESTS_WAITING_MAX} requests are waiting: try again later");
             let message = ControlMessage::Reply { id, reply: Reply::Refused { reason } };
-            out.push(Said::Send { to: from, message });
+            out.push(LeaderEffect::Send { to: from, message });
             return;
         }
         self.requests.push_back(Asked { from, id, request });
-        self.stirred = true;
+        self.needs_decision = true;
     }
 
     pub(super) fn answer_requests(

@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::{Change, Leader, Said};
+use super::{Change, Leader, LeaderEffect};
 use crate::control::{ProcessId, ProcessState, WorkerReport};
 use crate::crdt::{Lattice, Register, Removable};
 use crate::fault::Faults;
@@ -30,7 +30,7 @@ const FORMER_LIVES_MAX: usize = 8;
 
 /// The last report that this leader got from a worker.
 #[derive(Clone, Debug)]
-pub(super) struct Heard {
+pub(super) struct LastReport {
     pub(super) at: Time,
     number: u64,
     pub(super) record: WorkerRecord,
@@ -48,7 +48,7 @@ pub(super) struct Seen {
     pub(super) since: Time,
 }
 
-impl Heard {
+impl LastReport {
     /// The processes of the worker that have not exited.
     pub(super) fn running(&self) -> impl Iterator<Item = ProcessId> {
         let processes = self.processes.iter();
@@ -65,7 +65,7 @@ impl<F: Faults> Leader<F> {
         &mut self,
         now: Time,
         report: WorkerReport,
-        out: &mut Vec<Said>,
+        out: &mut Vec<LeaderEffect>,
     ) -> Option<bool> {
         if report.processes.len() > PROCESSES_PER_WORKER_MAX as usize {
             return None;
@@ -86,7 +86,7 @@ impl<F: Faults> Leader<F> {
                 let text = format!(
                     "{worker} is ignored: a cluster can have {WORKERS_MAX} workers at most"
                 );
-                out.push(Said::Notice(Notice { level: Level::Warning, text }));
+                out.push(LeaderEffect::Notice(Notice { level: Level::Warning, text }));
             }
             return None;
         }
@@ -118,8 +118,8 @@ impl<F: Faults> Leader<F> {
         let record = WorkerRecord { incarnation, address, capacity, labels };
         let (processes, changed) = compare(now, &mut seen, processes);
         let changed = changed || known.as_ref() != Some(&record);
-        self.stirred |= changed;
-        let heard = Heard { at: now, number, record, processes, former, lost: false };
+        self.needs_decision |= changed;
+        let heard = LastReport { at: now, number, record, processes, former, lost: false };
         self.gone.remove(&worker);
         self.workers.insert(worker, heard);
         Some(changed)
@@ -150,7 +150,7 @@ impl<F: Faults> Leader<F> {
     /// process has ended. This is ignored if the worker has reported after that.
     pub(in crate::master) fn worker_gone(&mut self, worker: NodeId, since: Time) {
         if self.last_heard(worker) <= since && self.gone.insert(worker) {
-            self.stirred = true;
+            self.needs_decision = true;
         }
     }
 
@@ -167,7 +167,7 @@ impl<F: Faults> Leader<F> {
     }
 
     /// The last report of a worker; none if the worker is silent.
-    pub(super) fn living(&self, now: Time, worker: NodeId) -> Option<&Heard> {
+    pub(super) fn living(&self, now: Time, worker: NodeId) -> Option<&LastReport> {
         self.workers.get(&worker).filter(|_| !self.is_worker_silent(now, worker))
     }
 

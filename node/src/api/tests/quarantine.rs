@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use gear_core::checkpoint::QuarantineIndex;
 use gear_core::checkpoint::record::{EpochRecord, Record, TaskKey, object_name};
 use gear_core::control::{AppOutcome, AppStatus};
-use gear_core::flow::push::Quarantined;
+use gear_core::flow::chain::push::Quarantined;
 use gear_core::id::{AppId, AppTerm, Epoch, LogNumber, NodeId};
 use gear_core::message::{ObjectRef, TaskSnapshot};
 use gear_core::task::encode_quarantine;

@@ -2,8 +2,8 @@
 //! once more. The new app writes to a place of its own if the other one runs on. If that one has
 //! stopped or was killed, the new app goes on in the same place.
 
-use gear_core::checkpoint::ended::LastEpoch;
 use gear_core::checkpoint::savepoint::SavepointError;
+use gear_core::checkpoint::savepoint::of_ended_app::LastEpoch;
 use gear_core::control::{AppOutcome, AppSpec};
 use gear_core::effect::{Effect, StoreRequest};
 use gear_core::id::{AppId, Epoch};

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Once;
 
-use gear_core::flow::push::Guard;
+use gear_core::flow::chain::push::Guard;
 
 thread_local! {
     static SILENT: Cell<u32> = const { Cell::new(0) };

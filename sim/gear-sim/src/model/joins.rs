@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::flow::join::{JoinKind, Partners};
+use gear_core::flow::operators::join::interval::{JoinKind, Partners};
 use gear_core::time::EventTime;
 
 use super::{Key, LAST, Record, starts};
@@ -93,7 +93,7 @@ pub(super) fn join(
 
 #[cfg(test)]
 mod tests {
-    use gear_core::flow::window::Windows;
+    use gear_core::flow::operators::window::Windows;
     use gear_core::time::Duration;
 
     use super::*;

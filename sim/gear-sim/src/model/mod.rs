@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::api::{DeadLetter, Record as _, Ref};
 use gear_core::dsl::{Content, Model, ModelAggregate, ModelNode, ModelOp, ModelScan};
-use gear_core::flow::window::Spans;
+use gear_core::flow::operators::window::Spans;
 use gear_core::time::EventTime;
 
 use crate::direct::catch;

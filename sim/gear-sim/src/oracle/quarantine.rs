@@ -1,7 +1,7 @@
 //! The quarantine holds exactly the records that fail, each once, except those that an operator has
 //! deleted.
 
-use gear_core::flow::push::Quarantined;
+use gear_core::flow::chain::push::Quarantined;
 use gear_core::message::ReplayCounts;
 use gear_core::task::QuarantineGroup;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use gear_core::checkpoint::savepoint::FOLDER;
 use gear_core::checkpoint::{EpochRecord, Record};
-use gear_core::flow::source::as_given;
+use gear_core::flow::logic::source::as_given;
 use gear_core::id::Epoch;
 
 use crate::direct::Store;

@@ -5,7 +5,7 @@ use gear_core::api::source::{
     Advance, Probed, ReadOrder, Samples, Source, SourceConnector, SourceContext, TimeOrder,
 };
 use gear_core::effect::IoError;
-use gear_core::flow::push::Meta;
+use gear_core::flow::chain::push::Meta;
 use gear_core::message::Partition;
 
 use super::source::{Entry, Rows};

@@ -7,10 +7,10 @@
 //! A snapshot has the same bytes as that of a [`Table`] whose keys are `(start, key)`. Such a table
 //! reads it, too.
 
-#[cfg(test)]
-mod model;
 mod scan;
 mod sheet;
+#[cfg(test)]
+mod tests;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;

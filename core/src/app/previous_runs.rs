@@ -1,0 +1,143 @@
+//! What the earlier runs of a job mean for the run that starts now.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::job::SourceError;
+use crate::api::files::Files;
+use crate::api::source::Partition;
+use crate::checkpoint::history::{Records, settle};
+use crate::checkpoint::record::{EpochRecord, Identity, Record};
+use crate::dsl::Job;
+use crate::flow::logic::source::as_given;
+use crate::id::LogNumber;
+use crate::request::IoError;
+use crate::time::WallTime;
+
+/// What the commit log says about the earlier runs of a job.
+#[derive(Clone, Debug, Default)]
+pub struct EarlierRuns {
+    /// The job to which the log belongs.
+    pub identity: Option<Identity>,
+    finished: Option<Finished>,
+}
+
+/// The last epoch of a job that has finished.
+#[derive(Clone, Debug)]
+struct Finished {
+    number: LogNumber,
+    record: EpochRecord,
+    /// True if all output is visible.
+    is_closed: bool,
+}
+
+/// What a run has to do before its app master starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NextRun {
+    /// Nothing: the job had not finished, or its input is the same.
+    Continue,
+    /// Its input is new at each start, so it starts without state.
+    StartOver,
+    /// As [`Self::StartOver`], but the output of the earlier run has to become visible first.
+    CloseThenStartOver,
+}
+
+/// Why a job that had finished cannot run again: only the user can decide what happens to the
+/// earlier output.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refused {
+    /// The input has changed since then: the end of a sentence.
+    #[error("the input has changed since the job finished: {0}")]
+    InputChanged(String),
+    /// This run would read new input, and this file of the earlier output is still there.
+    #[error("the output of the earlier run is still there, for example {0}")]
+    OutputExists(String),
+    /// The files of a source cannot be compared.
+    #[error(transparent)]
+    Source(#[from] SourceError),
+    /// The earlier output cannot be listed.
+    #[error("the output of earlier runs cannot be listed: {0}")]
+    Output(IoError),
+}
+
+/// Returns a visible output file of the sinks with these accounts, if there is one.
+pub type FindOutput<'a> =
+    &'a mut dyn FnMut(&[&[u8]], &mut dyn Files) -> Result<Option<String>, IoError>;
+
+impl EarlierRuns {
+    /// Draws the conclusions from all records of the log.
+    #[must_use]
+    pub fn of(records: &Records) -> Self {
+        let last = records.values().rev().find_map(|record| record.as_ref().ok());
+        let identity = last.map(Record::identity).cloned();
+        let mut history = settle(records);
+        let last = history.epochs.pop().filter(|(_, record)| record.finished);
+        let finished = last.map(|(number, record)| {
+            let visible = record.sinks_committed.max(history.closed.unwrap_or_default());
+            Finished { number, is_closed: visible >= record.epoch, record }
+        });
+        Self { identity, finished }
+    }
+
+    /// The record with which the job has finished. The time at which it was written is the one that
+    /// [`Self::next`] needs.
+    #[must_use]
+    pub fn finished(&self) -> Option<LogNumber> {
+        self.finished.as_ref().map(|finished| finished.number)
+    }
+
+    /// What the job has to do now. `at` is when it had finished.
+    ///
+    /// # Errors
+    /// [`Refused`], for the user.
+    pub fn next(
+        &self,
+        job: &Job,
+        at: WallTime,
+        files: &mut dyn Files,
+        find_output: FindOutput<'_>,
+    ) -> Result<NextRun, Refused> {
+        let Some(finished) = &self.finished else { return Ok(NextRun::Continue) };
+        if job.sources.iter().all(|source| source.connector.rewinds()) {
+            return match finished.changes(job, at, files)? {
+                Some(changes) => Err(Refused::InputChanged(changes)),
+                None => Ok(NextRun::Continue),
+            };
+        }
+        let accounts = finished.record.tasks.values().map(|task| task.pending.as_slice());
+        let accounts: Vec<&[u8]> = accounts.filter(|account| !account.is_empty()).collect();
+        match find_output(&accounts, files).map_err(Refused::Output)? {
+            Some(path) => Err(Refused::OutputExists(path)),
+            None if finished.is_closed => Ok(NextRun::StartOver),
+            None => Ok(NextRun::CloseThenStartOver),
+        }
+    }
+}
+
+impl Finished {
+    /// How the input has changed since then: the end of a sentence.
+    fn changes(
+        &self,
+        job: &Job,
+        at: WallTime,
+        files: &mut dyn Files,
+    ) -> Result<Option<String>, SourceError> {
+        for source in &job.sources {
+            let Some(processor) = job.graph.processor(source.processor) else { continue };
+            let tasks = self.record.tasks.iter().filter(|(key, _)| key.uid == processor.uid);
+            let mut tasks = tasks.map(|(_, task)| task).peekable();
+            if tasks.peek().is_none() {
+                return Ok(Some(alloc::format!("the source `{}` is new", source.name)));
+            }
+            let partitions = tasks.flat_map(|task| task.partitions.iter().cloned());
+            let read: Vec<Partition> = partitions.map(as_given).collect();
+            let changes = source.connector.changed(&read, at, files);
+            let changes =
+                changes.map_err(|error| SourceError { name: source.name.clone(), error })?;
+            if changes.is_some() {
+                return Ok(changes);
+            }
+        }
+        Ok(None)
+    }
+}

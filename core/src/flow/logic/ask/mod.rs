@@ -1,0 +1,344 @@
+//! An operator that asks a service about each record.
+//!
+//! What it has asked is not part of an epoch, so no epoch waits for an answer. Its snapshot holds
+//! the records without an answer, and after a restore it asks again. So a service is asked at least
+//! once about each record, and each record goes on once.
+
+mod questions;
+mod remembered;
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use crate::api::record::{Meta, Record, encoded};
+use crate::api::sink::Answered;
+use crate::api::source::ConnectorFigure;
+use crate::batch::Batch;
+use crate::flow::chain::push::{Guard, Push, Quarantined, ReplayOutcome};
+use crate::flow::chain::segment::Segment;
+use crate::flow::logic::{Assignment, Captured, Cx, Logic, SnapshotOrder, Work, run_alone};
+use crate::flow::outputs::Outputs;
+use crate::flow::state::{SnapshotReader, SnapshotWriter};
+use crate::id::{Epoch, Token};
+use crate::limits::{
+    BATCH_BYTES, QUESTION_RETRIES_DEFAULT, QUESTION_TIMEOUT_DEFAULT, QUESTIONS_AT_ONCE_DEFAULT,
+};
+use crate::request::{Blob, IoError, Service, answer_now};
+use crate::time::{Duration, EventTime};
+use questions::{Done, Questions};
+
+/// Makes the encoded question about an encoded record.
+pub(crate) type Subject = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
+
+/// What an operator asks, whom, and how.
+#[derive(Clone)]
+pub(crate) struct Ask {
+    pub(crate) service: Arc<dyn Service>,
+    /// What the service is asked about a record, and the output is the record with the answer. If
+    /// there is no such function, the record is the question, and the output is the answer.
+    pub(crate) subject: Option<Subject>,
+    /// The most questions that a task has under way.
+    pub(crate) at_once: usize,
+    /// True if records go on in the order in which they came.
+    pub(crate) in_order: bool,
+    /// How long the service has to answer.
+    pub(crate) timeout: Duration,
+    /// How often a question is repeated that has failed.
+    pub(crate) retries: u32,
+    /// How many answers are remembered, and for how long.
+    pub(crate) remembered: Option<(usize, Duration)>,
+}
+
+impl Ask {
+    pub(crate) fn new(service: Arc<dyn Service>, subject: Option<Subject>) -> Self {
+        Self {
+            service,
+            subject,
+            at_once: QUESTIONS_AT_ONCE_DEFAULT,
+            in_order: true,
+            timeout: QUESTION_TIMEOUT_DEFAULT,
+            retries: QUESTION_RETRIES_DEFAULT,
+            remembered: None,
+        }
+    }
+
+    /// The encoded question about a record.
+    fn question(&self, record: &Blob) -> Blob {
+        self.subject.as_ref().map_or_else(|| record.clone(), |subject| subject(record).into())
+    }
+
+    /// The encoded output for a record.
+    fn output(&self, record: &[u8], answer: Blob) -> Blob {
+        match self.subject {
+            // A pair is encoded as its parts, one behind the other.
+            Some(_) => [record, &*answer].concat().into(),
+            None => answer,
+        }
+    }
+
+    /// The output for a record if the service answers at once, for the reference model.
+    pub(crate) fn model(&self, record: &[u8]) -> Result<Vec<u8>, String> {
+        let answer = answer_now(&*self.service, &self.question(&record.to_vec().into()))?;
+        Ok(self.output(record, answer.into()).to_vec())
+    }
+}
+
+/// What a panic interrupts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Running {
+    /// Nothing that can be left out.
+    Other,
+    /// The function that makes the question about this record.
+    Question(u64),
+    /// The chain behind the operator.
+    Chain,
+}
+
+/// An operator that asks a service, and the chain behind it.
+pub(crate) struct AskLogic<T: Record, O, P> {
+    name: Arc<str>,
+    questions: Questions<T>,
+    /// Output that the chain has not taken yet.
+    output: Batch,
+    /// Bytes of it that the chain has taken.
+    taken: usize,
+    chain: Segment<O, P>,
+    running: Running,
+    /// The inputs have ended.
+    has_ended: bool,
+    /// The app has been stopped. What comes now comes again when it goes on.
+    is_stopped: bool,
+}
+
+impl<T: Record, O: Record, P: Push<O>> AskLogic<T, O, P> {
+    /// The operator `name` in front of the chain `next`. `groups` are the key groups of its task,
+    /// and the number of those of the app.
+    pub(crate) fn new(name: Arc<str>, ask: Ask, groups: (Range<u32>, u32), next: P) -> Self {
+        Self {
+            questions: Questions::new(Arc::clone(&name), ask, groups),
+            name,
+            output: Batch::new(Vec::new(), true),
+            taken: 0,
+            chain: Segment::new(next),
+            running: Running::Other,
+            has_ended: false,
+            is_stopped: false,
+        }
+    }
+
+    /// Runs the output through the chain; true if all of it went and there is room for more.
+    fn pass_on(&mut self) -> Result<bool, String> {
+        self.running = Running::Chain;
+        let has_room = self.chain.pass_on(&mut self.output, &mut self.taken)?;
+        self.running = Running::Other;
+        Ok(has_room)
+    }
+
+    /// Sends the questions for which there is room.
+    fn ask(&mut self, cx: &mut Cx<'_>) {
+        while let Some(number) = self.questions.next_to_ask() {
+            self.running = Running::Question(number);
+            let question = self.questions.question(number);
+            self.running = Running::Other;
+            self.questions.send(number, question, cx.now, cx.io);
+        }
+    }
+
+    /// Collects the output for records with an answer, and quarantines those that will never have
+    /// one. False if it has found neither.
+    fn collect(&mut self) -> Result<bool, String> {
+        let mut is_found = false;
+        while self.output.len() < BATCH_BYTES
+            && let Some(Done { at, channel, record, output }) = self.questions.next_done()
+        {
+            is_found = true;
+            match output {
+                Ok(output) => {
+                    let mut bytes: &[u8] = &output;
+                    let view = O::decode(&mut bytes).map_err(|malformed| malformed.to_string())?;
+                    self.output.push::<O>(at, &view);
+                }
+                Err(reason) => {
+                    let mut bytes: &[u8] = &record;
+                    let view = T::decode(&mut bytes).map_err(|malformed| malformed.to_string())?;
+                    let outputs = self.chain.next.outputs();
+                    outputs.begin_record();
+                    let meta = Meta { at, partition: channel };
+                    outputs.quarantine::<T>(&self.name, meta, &view, reason);
+                }
+            }
+        }
+        Ok(is_found)
+    }
+}
+
+impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
+    fn outputs(&mut self) -> &mut Outputs {
+        self.chain.next.outputs()
+    }
+
+    fn run_at_most_once(&mut self) {
+        self.questions.run_at_most_once();
+    }
+
+    /// The task itself passes no watermark on: [`Self::drain`] does, behind the records that are
+    /// held.
+    fn advance_to(&mut self, at: EventTime) -> Option<EventTime> {
+        self.questions.advance(at);
+        None
+    }
+
+    fn reached(&self, at: EventTime) -> EventTime {
+        self.questions.reached(at)
+    }
+
+    fn is_held_back(&self) -> bool {
+        !self.questions.is_empty()
+    }
+
+    fn goes_on(&self) -> bool {
+        // After a stop, answers are dropped. The next task asks again.
+        false
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.questions.held_bytes()
+    }
+
+    fn start(&mut self, assignment: &Assignment, _: &mut Cx<'_>) -> Result<(), String> {
+        if !self.questions.has_key_groups() {
+            return Err(format!(
+                "{} has more tasks than the app has key groups, whose number is fixed with the \
+                 first epoch: lower its parallelism, or start over with --fresh",
+                self.name
+            ));
+        }
+        if self.chain.next.outputs().has_dead_letters(&self.name) {
+            self.questions.refuse_at_once();
+        }
+        if !assignment.forgets_questions {
+            self.questions.resume();
+        }
+        Ok(())
+    }
+
+    fn drain(&mut self, cx: &mut Cx<'_>) -> Result<bool, String> {
+        if self.is_stopped {
+            return Ok(true);
+        }
+        loop {
+            if !self.pass_on()? {
+                return Ok(false);
+            }
+            self.ask(cx);
+            if !self.collect()? {
+                break;
+            }
+        }
+        let watermark = self.questions.next_watermark();
+        let outputs = self.chain.next.outputs();
+        if let Some(at) = watermark {
+            outputs.watermark(at);
+        }
+        let is_complete = !self.has_ended || self.questions.is_empty();
+        if !is_complete {
+            outputs.flush();
+        }
+        Ok(is_complete)
+    }
+
+    /// Takes the whole batch. The questions follow when the task looks for more to do.
+    fn work(&mut self, work: &mut Work, _: &mut Cx<'_>) -> Result<(), String> {
+        let mut reader = work.batch.reader(work.cursor);
+        while let Some((at, view)) =
+            reader.next::<T>().map_err(|malformed| malformed.to_string())?
+        {
+            self.questions.take(at, work.channel, encoded::<T>(&view));
+        }
+        work.cursor = work.batch.len();
+        Ok(())
+    }
+
+    fn rerun(
+        &mut self,
+        _: Option<&mut Work>,
+        panic: String,
+        guard: &mut dyn Guard,
+        _: &mut Cx<'_>,
+    ) -> Result<(), String> {
+        match core::mem::replace(&mut self.running, Running::Other) {
+            Running::Other => Err(panic),
+            Running::Chain => self.chain.rerun(&self.output, &mut self.taken, 0, guard),
+            Running::Question(number) => {
+                self.questions.finish(number, Err(panic));
+                Ok(())
+            }
+        }
+    }
+
+    fn replay(
+        &mut self,
+        entry: &Quarantined,
+        guard: &mut dyn Guard,
+        cx: &mut Cx<'_>,
+    ) -> Result<ReplayOutcome, String> {
+        if *self.name != *entry.operator {
+            return Ok(self.chain.next.enter(entry, guard));
+        }
+        run_alone::<T, _>(self, entry, guard, cx, |_, _| true)
+    }
+
+    fn on_end(&mut self, cx: &mut Cx<'_>) -> Result<(), String> {
+        self.has_ended = true;
+        self.questions.end(cx.now);
+        Ok(())
+    }
+
+    fn restore(&mut self, object: &SnapshotReader<'_>, epoch: Epoch) -> Result<(), String> {
+        self.questions.restore(object, epoch)
+    }
+
+    fn begin_snapshot(
+        &mut self,
+        snapshot: SnapshotOrder,
+        _: &mut Cx<'_>,
+    ) -> Result<Captured, String> {
+        self.is_stopped |= snapshot.stop;
+        Ok(self.questions.begin_snapshot(snapshot))
+    }
+
+    fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {
+        self.questions.write_snapshot(entries, out)
+    }
+
+    fn committed(&mut self, epoch: Epoch, _: &mut Cx<'_>) -> Result<(), String> {
+        self.questions.committed(epoch);
+        Ok(())
+    }
+
+    fn answered(
+        &mut self,
+        token: Token,
+        result: Result<Vec<u8>, IoError>,
+        cx: &mut Cx<'_>,
+    ) -> Result<Answered, String> {
+        Ok(self.questions.answered(token, result, cx.now, cx.io))
+    }
+
+    fn state_bytes(&self) -> usize {
+        self.questions.allocated() + self.output.allocated()
+    }
+
+    fn figures(&self) -> Vec<ConnectorFigure> {
+        let (records, questions) = self.questions.counts();
+        let figure = |name: &str, value: usize| ConnectorFigure {
+            name: name.to_string(),
+            of: self.name.to_string(),
+            value: value as u64,
+        };
+        [figure("waiting_records", records), figure("open_questions", questions)].into()
+    }
+}

@@ -1,0 +1,527 @@
+//! What an operator decides about its questions: when it asks, what it does if no answer comes, and
+//! in which order the answers go on.
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::format;
+use alloc::string::{String, ToString as _};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::marker::PhantomData;
+use core::ops::Range;
+
+use super::Ask;
+use super::remembered::Remembered;
+use crate::api::conversion::{Conversion, StoredType};
+use crate::api::key::Key as _;
+use crate::api::record::{Malformed, Record};
+use crate::api::sink::{Answered, IoQueue};
+use crate::api::state::State;
+use crate::flow::logic::{Captured, SnapshotOrder};
+use crate::flow::state::saved::{begin, restore};
+use crate::flow::state::{EntryId, SnapshotReader, SnapshotWriter, Table};
+use crate::id::{Epoch, Token};
+use crate::limits::{
+    ASKED_BYTES_BEFORE_BARRIER_MAX, QUESTION_BACKOFF_MAX, QUESTION_BACKOFF_MIN, SERVICE_SILENT_MAX,
+    SERVICE_SILENT_MAX_AT_END,
+};
+use crate::request::{Blob, IoError, IoRequest, Question};
+use crate::time::{Duration, EventTime, Time};
+
+/// The name of the records in a snapshot.
+const SECTION: &str = "asked";
+/// Bytes that the engine needs for a record that it holds, besides its encoding.
+const OVERHEAD: usize = 256;
+/// Watermarks that wait for answers. Beyond that, those in the middle are left out.
+const WATERMARKS_MAX: usize = 64;
+/// When this many questions in a row have failed, the service may be down, and the user is told.
+const FAILED_IN_A_ROW: u32 = 20;
+
+/// A record about which a service is asked.
+pub(super) struct AskedRecord<T> {
+    at: EventTime,
+    bytes: Blob,
+    types: PhantomData<fn() -> T>,
+}
+
+impl<T> Clone for AskedRecord<T> {
+    fn clone(&self) -> Self {
+        Self { at: self.at, bytes: self.bytes.clone(), types: PhantomData }
+    }
+}
+
+// Its bytes are shared with the held record, and counted there.
+impl<T: Record> State for AskedRecord<T> {
+    fn save(&self, out: &mut Vec<u8>) {
+        EventTime::encode(&self.at, out);
+        out.extend_from_slice(&self.bytes);
+    }
+
+    fn load(input: &mut &[u8]) -> Result<Self, Malformed> {
+        let at = EventTime::decode(input)?;
+        let before = *input;
+        T::decode(input)?;
+        let bytes = before[..before.len() - input.len()].to_vec();
+        Ok(Self { at, bytes: bytes.into(), types: PhantomData })
+    }
+
+    fn state_name(out: &mut String) {
+        <(EventTime, T)>::type_name(out);
+    }
+
+    fn state_fields(out: &mut String) {
+        <(EventTime, T)>::type_fields(out);
+    }
+
+    fn stored_state(stored: &mut StoredType<'_>) -> Option<Conversion> {
+        <(EventTime, T)>::stored_type(stored)
+    }
+}
+
+/// A record that has not gone on yet.
+struct Held<T> {
+    record: AskedRecord<T>,
+    /// Its place in the table, if a snapshot has it.
+    saved: Option<EntryId>,
+    /// The watermark must not pass this time before the record goes on.
+    floor: EventTime,
+    /// The input channel from which it came; 0 after a restart.
+    channel: u32,
+    /// The answer, or why the last question has failed.
+    answer: Option<Result<Blob, String>>,
+    /// When its tries were used up for the first time while the service was silent.
+    put_off: Option<Time>,
+}
+
+/// A question under way.
+struct Open {
+    /// The number of its record.
+    number: u64,
+    question: Question,
+    /// When it was asked, or will be.
+    asked_at: Time,
+    /// How many answers the service had given when this question failed for the first time.
+    answers: u64,
+    /// True if it began again, after a pause, because the service was silent.
+    is_put_off: bool,
+}
+
+/// A record that goes on.
+pub(super) struct Done {
+    /// Its event time.
+    pub(super) at: EventTime,
+    /// The input channel from which it came.
+    pub(super) channel: u32,
+    /// Its encoding.
+    pub(super) record: Blob,
+    /// The encoded output, or why there is no answer.
+    pub(super) output: Result<Blob, String>,
+}
+
+/// The records of a task that wait for answers, and its questions.
+pub(super) struct Questions<T: Record> {
+    operator: Arc<str>,
+    ask: Ask,
+    /// All records, with numbers that rise in the order in which they came.
+    held: BTreeMap<u64, Held<T>>,
+    /// The last of these numbers.
+    last: u64,
+    /// Those that a snapshot has. Most records go on before their epoch ends, and never get here.
+    /// Each has a number of its own, whose key group belongs to the task: so the records go to
+    /// other tasks with their groups if the parallelism changes.
+    records: Table<u64, AskedRecord<T>>,
+    /// The last number in the table.
+    last_saved: u64,
+    /// Those about which no question was sent yet.
+    waiting: VecDeque<u64>,
+    asked: BTreeMap<Token, Open>,
+    /// Records with an answer, in the order of the answers; empty if the records keep their order.
+    done: VecDeque<u64>,
+    floors: BTreeSet<(EventTime, u64)>,
+    remembered: Remembered,
+    /// Bytes of the records and their answers.
+    bytes: usize,
+    /// The watermark of the task.
+    clock: EventTime,
+    /// Watermarks that were not passed on yet, the lowest first.
+    watermarks: VecDeque<EventTime>,
+    /// How many questions the service has answered.
+    answers: u64,
+    /// How many have failed since the last answer.
+    failed_in_a_row: u32,
+    /// When the first of these failed.
+    failing_since: Time,
+    /// When the service answered again after it had been silent.
+    works_since: Time,
+    /// When the input ended.
+    ended_at: Option<Time>,
+    /// How long a record waits for a service that answers nothing.
+    patience: Duration,
+    /// When a question with a known answer was last asked, to find out whether the service works.
+    checked: Time,
+    /// True if the job runs at most once: then nothing is asked again.
+    at_most_once: bool,
+}
+
+/// The wait before a question is repeated that has failed this many times before.
+fn pause(failures: u32) -> Duration {
+    QUESTION_BACKOFF_MAX.min(QUESTION_BACKOFF_MIN * (1 << failures.min(16)))
+}
+
+impl<T: Record> Questions<T> {
+    pub(super) fn new(operator: Arc<str>, ask: Ask, groups: (Range<u32>, u32)) -> Self {
+        Self {
+            operator,
+            held: BTreeMap::new(),
+            last: 0,
+            records: Table::new(groups.0, groups.1),
+            last_saved: 0,
+            waiting: VecDeque::new(),
+            asked: BTreeMap::new(),
+            done: VecDeque::new(),
+            floors: BTreeSet::new(),
+            remembered: Remembered::new(ask.remembered),
+            ask,
+            bytes: 0,
+            clock: EventTime::MIN,
+            watermarks: VecDeque::new(),
+            answers: 0,
+            failed_in_a_row: 0,
+            failing_since: Time::ZERO,
+            works_since: Time::ZERO,
+            ended_at: None,
+            patience: SERVICE_SILENT_MAX,
+            checked: Time::ZERO,
+            at_most_once: false,
+        }
+    }
+
+    pub(super) const fn run_at_most_once(&mut self) {
+        self.at_most_once = true;
+    }
+
+    /// The job reads the records that are refused. For some jobs, an error is the answer that there
+    /// is nothing to find, so a record does not wait after its last try.
+    pub(super) const fn refuse_at_once(&mut self) {
+        self.patience = Duration::ZERO;
+    }
+
+    /// The input has ended. No further record can show that the service works.
+    pub(super) fn end(&mut self, now: Time) {
+        self.patience = self.patience.min(SERVICE_SILENT_MAX_AT_END);
+        self.ended_at = Some(now);
+    }
+
+    /// True if no record is held.
+    pub(super) fn is_empty(&self) -> bool {
+        self.held.is_empty()
+    }
+
+    /// How many records are held, and how many questions are under way.
+    pub(super) fn counts(&self) -> (usize, usize) {
+        (self.held.len(), self.asked.len())
+    }
+
+    /// Bytes of the records that are held, and of their answers.
+    pub(super) const fn held_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Bytes of memory in use.
+    pub(super) const fn allocated(&self) -> usize {
+        self.records.allocated() + self.bytes + self.remembered.allocated()
+    }
+
+    /// Takes a record.
+    pub(super) fn take(&mut self, at: EventTime, channel: u32, bytes: Vec<u8>) {
+        let record = AskedRecord { at, bytes: bytes.into(), types: PhantomData };
+        // A record that is late already holds nothing back.
+        self.hold(record, None, channel, at.max(self.clock));
+    }
+
+    fn hold(
+        &mut self,
+        record: AskedRecord<T>,
+        saved: Option<EntryId>,
+        channel: u32,
+        floor: EventTime,
+    ) {
+        self.last += 1;
+        self.bytes += record.bytes.len() + OVERHEAD;
+        let held = Held { record, saved, floor, channel, answer: None, put_off: None };
+        self.held.insert(self.last, held);
+        self.floors.insert((floor, self.last));
+        self.waiting.push_back(self.last);
+    }
+
+    /// True if the task has key groups, under which its records can be saved.
+    pub(super) fn has_key_groups(&self) -> bool {
+        !self.records.groups().is_empty()
+    }
+
+    /// After a restore: asks again about the records that had no answer.
+    pub(super) fn resume(&mut self) {
+        let mut found = Vec::new();
+        self.records.for_each(|id, number, record| found.push((number, id, record.clone())));
+        found.sort_unstable_by_key(|(number, ..)| *number);
+        for (number, id, record) in found {
+            self.last_saved = number;
+            let at = record.at;
+            self.hold(record, Some(id), 0, at);
+        }
+    }
+
+    /// Puts the records into the table that are not there.
+    fn save_held(&mut self) {
+        for held in self.held.values_mut().filter(|held| held.saved.is_none()) {
+            let hash = loop {
+                self.last_saved += 1;
+                let hash = u64::hash(&self.last_saved, 0);
+                if self.records.owns(hash) {
+                    break hash;
+                }
+            };
+            let record = || held.record.clone();
+            let (id, ..) = self.records.get_or_insert_with(hash, &self.last_saved, record);
+            held.saved = Some(id);
+        }
+    }
+
+    /// The next record about which the service can be asked now.
+    pub(super) fn next_to_ask(&mut self) -> Option<u64> {
+        if self.asked.len() >= self.ask.at_once {
+            return None;
+        }
+        self.waiting.pop_front()
+    }
+
+    /// The question about a record. This may call a function of the job.
+    pub(super) fn question(&self, number: u64) -> Blob {
+        let held = self.held.get(&number).expect("a record is held until it goes on");
+        self.ask.question(&held.record.bytes)
+    }
+
+    /// Asks, unless the answer is known.
+    pub(super) fn send(&mut self, number: u64, content: Blob, now: Time, io: &mut IoQueue) {
+        if let Some(answer) = self.remembered.find(&content, now)
+            && !self.has_to_check(now)
+        {
+            return self.finish(number, Ok(answer));
+        }
+        let question = Question {
+            operator: Arc::clone(&self.operator),
+            content,
+            timeout: self.ask.timeout,
+            failures: 0,
+            is_last: self.ask.retries == 0,
+            service: Arc::clone(&self.ask.service),
+        };
+        let token = io.ask(question.clone());
+        let open = Open { number, question, asked_at: now, answers: 0, is_put_off: false };
+        self.asked.insert(token, open);
+    }
+
+    /// True if the service may be down, and records wait for it.
+    const fn is_silent(&self) -> bool {
+        self.failed_in_a_row >= FAILED_IN_A_ROW && !self.patience.is_zero()
+    }
+
+    /// True if a question with a known answer should be asked all the same. It may be the only one
+    /// that can show that the service works, and that the others fail because of their records.
+    fn has_to_check(&mut self, now: Time) -> bool {
+        let is_due = self.is_silent() && now.since(self.checked) >= QUESTION_BACKOFF_MIN;
+        if is_due {
+            self.checked = now;
+        }
+        is_due
+    }
+
+    /// An answer has come, or a question has failed. If it is repeated, it stays under way.
+    pub(super) fn answered(
+        &mut self,
+        token: Token,
+        result: Result<Vec<u8>, IoError>,
+        now: Time,
+        io: &mut IoQueue,
+    ) -> Answered {
+        let Some(mut open) = self.asked.remove(&token) else { return Answered::Done };
+        let reason = match result {
+            Ok(answer) => {
+                let answer = Blob::from(answer);
+                if self.is_silent() {
+                    self.works_since = now;
+                }
+                self.answers += 1;
+                self.failed_in_a_row = 0;
+                self.remembered.add(&open.question.content, &answer, now);
+                self.finish(open.number, Ok(answer));
+                return Answered::Done;
+            }
+            Err(error) => error.reason,
+        };
+        self.note_failure(&reason, now, io);
+        if let Some(answer) = self.remembered.find(&open.question.content, now) {
+            self.finish(open.number, Ok(answer));
+            return Answered::Done;
+        }
+        if open.question.failures == 0 {
+            open.answers = self.answers;
+        }
+        if !open.question.is_last {
+            let (at, failures) = (now + pause(open.question.failures), open.question.failures + 1);
+            return self.repeat(token, open, failures, at);
+        }
+        if !self.waits_for_service(&open, now) {
+            self.finish(open.number, Err(reason));
+            return Answered::Done;
+        }
+        if open.is_put_off && !self.waiting.is_empty() {
+            // The service may refuse only this record, and have an answer for another one.
+            self.waiting.push_back(open.number);
+            return Answered::Done;
+        }
+        open.is_put_off = true;
+        self.repeat(token, open, 0, now + QUESTION_BACKOFF_MAX)
+    }
+
+    /// Asks again at this time. `failures` is how often the question has failed before.
+    fn repeat(&mut self, token: Token, mut open: Open, failures: u32, at: Time) -> Answered {
+        open.asked_at = at;
+        open.question.failures = failures;
+        open.question.is_last = failures >= self.ask.retries;
+        let request = IoRequest::Ask(open.question.clone()).into();
+        self.asked.insert(token, open);
+        Answered::Again { request, at }
+    }
+
+    /// True if a record whose tries are used up is not to blame, because the service has answered
+    /// nothing since the first of them failed, or only after the last one had begun. It waits, but
+    /// not for ever.
+    fn waits_for_service(&mut self, open: &Open, now: Time) -> bool {
+        let is_silent = self.is_silent() && self.answers == open.answers;
+        if !is_silent && open.asked_at >= self.works_since {
+            return false;
+        }
+        let Some(held) = self.held.get_mut(&open.number) else { return false };
+        let put_off = *held.put_off.get_or_insert(now);
+        // At the end all records wait at the same time, because the job waits for the last one.
+        let since = self.ended_at.map_or(put_off, |ended| ended.max(self.failing_since));
+        now.since(since) < self.patience
+    }
+
+    /// Counts a failure, and tells the user if there are many.
+    fn note_failure(&mut self, reason: &str, now: Time, io: &mut IoQueue) {
+        if self.failed_in_a_row == 0 {
+            self.failing_since = now;
+        }
+        self.failed_in_a_row = self.failed_in_a_row.saturating_add(1);
+        if self.failed_in_a_row != FAILED_IN_A_ROW {
+            return;
+        }
+        let then = if self.patience.is_zero() {
+            "a record becomes a dead letter after its last try".to_string()
+        } else {
+            format!(
+                "records wait here until the service answers, each for about {} minutes at most, \
+                 or {} seconds at the end of the input, and epochs wait if a task holds {} MiB of \
+                 them. If this error says that the service knows nothing of a record, let the \
+                 function return `Ok(None)` instead",
+                SERVICE_SILENT_MAX.as_secs() / 60,
+                SERVICE_SILENT_MAX_AT_END.as_secs(),
+                ASKED_BYTES_BEFORE_BARRIER_MAX >> 20,
+            )
+        };
+        io.warn(format!(
+            "{FAILED_IN_A_ROW} questions to its service have failed in a row, the last one with: \
+             {reason}; {then}"
+        ));
+    }
+
+    /// The record has an answer, or will never have one.
+    pub(super) fn finish(&mut self, number: u64, answer: Result<Blob, String>) {
+        let Some(held) = self.held.get_mut(&number) else { return };
+        self.bytes += answer.as_ref().map_or(0, |answer| answer.len());
+        held.answer = Some(answer);
+        if !self.ask.in_order {
+            self.done.push_back(number);
+        }
+    }
+
+    /// The next record that goes on.
+    pub(super) fn next_done(&mut self) -> Option<Done> {
+        let number = if self.ask.in_order {
+            let (number, first) = self.held.first_key_value()?;
+            first.answer.is_some().then_some(*number)?
+        } else {
+            self.done.pop_front()?
+        };
+        let Held { record, saved, floor, channel, answer, .. } = self.held.remove(&number)?;
+        self.floors.remove(&(floor, number));
+        if let Some(id) = saved {
+            self.records.remove_id(id);
+        }
+        let AskedRecord { at, bytes: record, .. } = record;
+        let answer = answer?;
+        let answered = answer.as_ref().map_or(0, |answer| answer.len());
+        self.bytes -= record.len() + OVERHEAD + answered;
+        let output = answer.map(|answer| self.ask.output(&record, answer));
+        Some(Done { at, channel, record, output })
+    }
+
+    /// The watermark of the task has advanced.
+    pub(super) fn advance(&mut self, at: EventTime) {
+        if at <= self.clock {
+            return;
+        }
+        self.clock = at;
+        if self.watermarks.len() == WATERMARKS_MAX {
+            self.watermarks.pop_back();
+        }
+        self.watermarks.push_back(at);
+    }
+
+    /// The event time that no record that is held goes below.
+    fn floor(&self) -> EventTime {
+        self.floors.first().map_or(EventTime::MAX, |(at, _)| *at)
+    }
+
+    /// The latest watermark that can be passed on now, so that no answer makes its record late.
+    pub(super) fn next_watermark(&mut self) -> Option<EventTime> {
+        let floor = self.floor();
+        let mut passed = None;
+        while self.watermarks.front().is_some_and(|at| *at <= floor) {
+            passed = self.watermarks.pop_front();
+        }
+        passed
+    }
+
+    /// The event time that the operator has reached if the task's watermark is `at`.
+    pub(super) fn reached(&self, at: EventTime) -> EventTime {
+        at.min(self.floor())
+    }
+
+    pub(super) fn restore(
+        &mut self,
+        object: &SnapshotReader<'_>,
+        epoch: Epoch,
+    ) -> Result<(), String> {
+        restore(&mut self.records, object, SECTION, epoch)
+            .map_err(|error| format!("{}: {error}", self.operator))
+    }
+
+    pub(super) fn begin_snapshot(&mut self, snapshot: SnapshotOrder) -> Captured {
+        // A job that runs at most once goes on with these records only if nothing has failed.
+        if self.at_most_once && !snapshot.stop {
+            return Captured::default();
+        }
+        self.save_held();
+        begin(&mut self.records, snapshot)
+    }
+
+    pub(super) fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {
+        self.records.write_snapshot(SECTION, entries, out)
+    }
+
+    pub(super) fn committed(&mut self, epoch: Epoch) {
+        self.records.committed(epoch);
+    }
+}

@@ -1,0 +1,454 @@
+//! What a task drives: the operators of one processor, behind one virtual call for each batch.
+
+pub(crate) mod ask;
+mod at_most_once;
+pub mod sink;
+pub mod source;
+pub(super) mod stateful;
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::api::files::Files;
+use crate::api::record::Record;
+use crate::api::sink::{Answered, IoQueue, ObjectRef, Pending, Waiting, describe};
+use crate::api::source::{ConnectorFigure, Partition};
+use crate::batch::Batch;
+use crate::fault::Fault;
+use crate::flow::chain::push::{Guard, Quarantined, ReplayOutcome, guarded, view_of};
+use crate::flow::outputs::Outputs;
+use crate::flow::state::{SnapshotReader, SnapshotWriter};
+use crate::id::{Attempt, Epoch, TaskId, Token};
+use crate::pace::{Limit, Standing};
+use crate::request::IoError;
+use crate::time::{EventTime, Time, WallTime};
+
+/// What an operator can use while it runs.
+pub struct Cx<'a> {
+    /// The monotonic time.
+    pub now: Time,
+    /// The wall-clock time.
+    pub wall: WallTime,
+    /// Files to read.
+    pub files: &'a mut dyn Files,
+    /// I/O of the sink.
+    pub io: &'a mut IoQueue,
+}
+
+/// A batch that is being processed.
+#[derive(Debug)]
+pub struct Work {
+    /// The records.
+    pub batch: Batch,
+    /// Bytes of the batch that are done. While a record is processed, this is where it begins.
+    pub cursor: usize,
+    /// The input port.
+    pub port: u32,
+    /// The number of the input channel.
+    pub channel: u32,
+}
+
+impl Work {
+    /// True if every record is done.
+    #[must_use]
+    pub fn is_done(&self) -> bool {
+        self.cursor >= self.batch.len()
+    }
+}
+
+/// Gives the record of a quarantine entry to an operator, as if it had come over its first channel
+/// again. `owns` says whether its key belongs to this task.
+///
+/// # Errors
+/// What went wrong, for the user: the task fails with it.
+pub(crate) fn run_alone<T: Record, L: Logic>(
+    logic: &mut L,
+    entry: &Quarantined,
+    guard: &mut dyn Guard,
+    cx: &mut Cx<'_>,
+    owns: impl Fn(&L, &T::View<'_>) -> bool,
+) -> Result<ReplayOutcome, String> {
+    let Some(view) = view_of::<T>(entry) else { return Ok(ReplayOutcome::Changed) };
+    // If the key function panics, the operator gets the record, and quarantines it again.
+    if guarded(guard, || owns(logic, &view)).is_ok_and(|owned| !owned) {
+        return Ok(ReplayOutcome::Elsewhere);
+    }
+    let mut batch = Batch::new(Vec::new(), true);
+    batch.push::<T>(entry.at, &view);
+    let channel = entry.partition.strip_prefix(CHANNEL).and_then(|number| number.parse().ok());
+    let mut work = Work { batch, cursor: 0, port: 0, channel: channel.unwrap_or(0) };
+    match guarded(guard, || logic.work(&mut work, cx)) {
+        Ok(result) => result?,
+        Err(panic) => logic.rerun(Some(&mut work), panic, guard, cx)?,
+    }
+    if !work.is_done() {
+        return Err("a record from the quarantine was replayed while the outputs had no room; \
+                    this is a defect of Gear: please report it"
+            .into());
+    }
+    Ok(ReplayOutcome::Taken)
+}
+
+/// The name of an input channel in the quarantine; its number follows.
+pub(crate) const CHANNEL: &str = "input ";
+
+/// The result of one turn of a source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Polled {
+    /// It has more to read.
+    More,
+    /// It has nothing to read until this time, unless it is woken earlier.
+    Wait(Time),
+    /// It has ended.
+    End,
+}
+
+/// The operators of one processor in one task.
+///
+/// After a call that panicked, [`Self::rerun`] makes the state consistent again and repeats the
+/// record that was being processed, with a guard around every operator. A call that finds no room
+/// in the outputs leaves the rest to [`Self::drain`].
+pub trait Logic: Send {
+    /// The task's outputs.
+    fn outputs(&mut self) -> &mut Outputs;
+
+    /// The job runs at most once. Called before any other method.
+    fn run_at_most_once(&mut self) {}
+
+    /// The event time to which the operators advance now if the task's watermark is `at`; none if
+    /// they have to wait for an epoch, or for a service that they ask.
+    fn advance_to(&mut self, at: EventTime) -> Option<EventTime> {
+        Some(at)
+    }
+
+    /// The event time that the operators have reached if the task's watermark is `at`.
+    fn reached(&self, at: EventTime) -> EventTime {
+        at
+    }
+
+    /// True if the operators hold back the watermark, because they wait as in [`Self::advance_to`].
+    /// Then the task is not idle.
+    fn is_held_back(&self) -> bool {
+        false
+    }
+
+    /// True if it can go on after a snapshot with [`SnapshotOrder::stop`].
+    fn goes_on(&self) -> bool {
+        true
+    }
+
+    /// Bytes of the records that it holds until a service has answered. The task takes no further
+    /// records while these are too many.
+    fn held_bytes(&self) -> usize {
+        0
+    }
+
+    /// Called before [`Self::start`] until it is true.
+    ///
+    /// # Errors
+    /// What went wrong, for the user: the task fails with it.
+    fn may_start(&mut self, assignment: &Assignment, cx: &mut Cx<'_>) -> Result<bool, String> {
+        let _ = (assignment, cx);
+        Ok(true)
+    }
+
+    /// Starts the operators. All calls of [`Self::restore`] come before.
+    ///
+    /// # Errors
+    /// What went wrong, for the user: the task fails with it.
+    fn start(&mut self, assignment: &Assignment, cx: &mut Cx<'_>) -> Result<(), String>;
+
+    /// Continues what earlier calls left unfinished; true if nothing is left.
+    ///
+    /// # Errors
+    /// What went wrong, for the user: the task fails with it.
+    fn drain(&mut self, cx: &mut Cx<'_>) -> Result<bool, String> {
+        let _ = cx;
+        Ok(true)
+    }
+
+    /// Processes a batch, or as much of it as the outputs have room for.
+    ///
+    /// # Errors
+    /// What went wrong, for the user: the task fails with it.
+    fn work(&mut self, work: &mut Work, cx: &mut Cx<'_>) -> Result<(), String> {
+        let _ = (work, cx);
+        Err("a source has no input".into())
+    }
+
+    /// Lets a source read.
+    ///
+    /// # Errors
+    /// What went wrong, for the user: the task fails with it.
+    fn poll(&mut self, cx: &mut Cx<'_>) -> Result<Polled, String> {
+        let _ = cx;
+        Err("only a source is polled".into())
+    }
+
+    /// Lets a source find out where its partitions begin in event time. Called before the first
+    /// [`Self::poll`] until it returns none.
+    fn probe(&mut self, guard: &mut dyn Guard, cx: &mut Cx<'_>) -> Option<Polled> {
+        let _ = (guard, cx);
+        None
+    }
+
+    /// How far a source may be ahead of the others from now on; none if it reads freely.
+    fn set_limit(&mut self, limit: Option<Limit>) {
+        let _ = limit;
+    }
+
+    /// How far a source is in event time.
+    fn standing(&mut self) -> Standing {
+        Standing::default()
+    }
+
+    /// True, once, if other sources may wait for what [`Self::standing`] says now.
+    fn take_news(&mut self) -> bool {
+        false
+    }
+
+    /// True if its state gets smaller when event time advances.
+    fn waits_for_clock(&self) -> bool {
+        false
+    }
+
+    /// True if a source may have more to read as soon as an epoch has committed.
+    fn waits_for_epoch(&self) -> bool {
+        false
+    }
+
+    /// After a call panicked: repeats the record that was being processed, under the guard.
+    ///
+    /// # Errors
+    /// `panic`, if no record was being processed.
+    fn rerun(
+        &mut self,
+        work: Option<&mut Work>,
+        panic: String,
+        guard: &mut dyn Guard,
+        cx: &mut Cx<'_>,
+    ) -> Result<(), String>;
+
+    /// Gives a record from the quarantine to the operator that refused it. If that quarantines it
+    /// again, it is in the outputs. It is called only when nothing is left to drain.
+    ///
+    /// # Errors
+    /// What went wrong, for the user: the task fails with it.
+    fn replay(
+        &mut self,
+        entry: &Quarantined,
+        guard: &mut dyn Guard,
+        cx: &mut Cx<'_>,
+    ) -> Result<ReplayOutcome, String>;
+
+    /// The task's watermark has advanced.
+    ///
+    /// # Errors
+    /// What went wrong, for the user: the task fails with it.
+    fn on_watermark(&mut self, at: EventTime, cx: &mut Cx<'_>) -> Result<(), String> {
+        let _ = (at, cx);
+        Ok(())
+    }
+
+    /// The wall-clock time of the next processing-time timer.
+    fn next_timer(&self) -> Option<WallTime> {
+        None
+    }
+
+    /// A processing-time timer is due.
+    ///
+    /// # Errors
+    /// What went wrong, for the user: the task fails with it.
+    fn on_timer(&mut self, cx: &mut Cx<'_>) -> Result<(), String> {
+        let _ = cx;
+        Ok(())
+    }
+
+    /// All inputs are empty: send partly filled buffers now.
+    fn idle(&mut self, cx: &mut Cx<'_>) {
+        let _ = cx;
+    }
+
+    /// The inputs have ended.
+    ///
+    /// # Errors
+    /// What went wrong, for the user: the task fails with it.
+    fn on_end(&mut self, cx: &mut Cx<'_>) -> Result<(), String> {
+        let _ = cx;
+        Ok(())
+    }
+
+    /// Asked after a call has failed: true if each further try fails too.
+    fn has_failed_for_good(&self) -> bool {
+        false
+    }
+
+    /// Reads state from an object of the restored epoch. The objects of a chain come in their
+    /// order. Only an operator with state has any.
+    ///
+    /// # Errors
+    /// What went wrong, for the user: the task fails with it.
+    fn restore(&mut self, object: &SnapshotReader<'_>, epoch: Epoch) -> Result<(), String> {
+        let _ = (object, epoch);
+        Err("the operator has saved state, and its new version keeps no state; take the earlier \
+             one again, or give the operator another name and start with --drop-state"
+            .into())
+    }
+
+    /// Asked after the last call of [`Self::restore`]: true if the next snapshot can hold only what
+    /// has changed since, and add to the objects that were read.
+    fn continues_chain(&self) -> bool {
+        false
+    }
+
+    /// What was read is the state of this epoch, and not of the one that [`Self::restore`] got.
+    /// Only called if [`Self::continues_chain`].
+    fn restored(&mut self, epoch: Epoch) {
+        let _ = epoch;
+    }
+
+    /// The barrier has arrived: what is written from here on belongs to the next epoch.
+    ///
+    /// # Errors
+    /// What went wrong, for the user: the task fails with it.
+    fn begin_snapshot(
+        &mut self,
+        snapshot: SnapshotOrder,
+        cx: &mut Cx<'_>,
+    ) -> Result<Captured, String>;
+
+    /// Writes a part of the snapshot; true when it is complete.
+    fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {
+        let _ = (entries, out);
+        true
+    }
+
+    /// This epoch has committed.
+    ///
+    /// # Errors
+    /// What went wrong, for the user: the task fails with it.
+    fn committed(&mut self, epoch: Epoch, cx: &mut Cx<'_>) -> Result<(), String> {
+        let _ = (epoch, cx);
+        Ok(())
+    }
+
+    /// An I/O request of the operator was performed, or it failed.
+    ///
+    /// # Errors
+    /// What went wrong, for the user: the task fails with it.
+    fn answered(
+        &mut self,
+        token: Token,
+        result: Result<Vec<u8>, IoError>,
+        cx: &mut Cx<'_>,
+    ) -> Result<Answered, String> {
+        let _ = (token, cx);
+        result.map(|_| Answered::Done).map_err(|error| describe(&error))
+    }
+
+    /// Output that is not yet visible.
+    fn waiting(&self) -> Waiting {
+        Waiting::default()
+    }
+
+    /// Bytes of state, for the memory budget.
+    fn state_bytes(&self) -> usize {
+        0
+    }
+
+    /// Records and bytes that a source has read.
+    fn read(&self) -> (u64, u64) {
+        (0, 0)
+    }
+
+    /// Records that arrived after their windows had closed.
+    fn late(&self) -> u64 {
+        0
+    }
+
+    /// A notice for the user about something that does not stop the job. Each is given once.
+    fn notice(&mut self) -> Option<String> {
+        None
+    }
+
+    /// Metrics of its connector.
+    fn figures(&self) -> Vec<ConnectorFigure> {
+        Vec::new()
+    }
+
+    /// Metrics of event time: that of a source's partitions, or the window or result that waits for
+    /// it.
+    fn clock_figures(&mut self) -> Vec<ConnectorFigure> {
+        Vec::new()
+    }
+}
+
+/// What a task starts with.
+#[derive(Clone, Debug, Default)]
+pub struct Assignment {
+    /// A source's partitions.
+    pub partitions: Vec<Partition>,
+    /// A sink's accounts of the restored epoch.
+    pub pending: Vec<Pending>,
+    /// Records that were read up to the restored epoch.
+    pub records: u64,
+    /// A seeded bug of a source: its watermark follows each record.
+    pub follows_any_jump: bool,
+    /// A seeded bug of a source: it begins without the event times that it had reached.
+    pub forgets_event_time: bool,
+    /// A seeded bug of an operator that asks a service: it does not ask again.
+    pub forgets_questions: bool,
+    /// A seeded bug that spoils what the operator has restored: one of [`Fault::OF_RESTORED`].
+    /// For a source, it is [`Fault::UnreadDoesNotCount`].
+    pub spoilt: Option<Fault>,
+}
+
+/// Which snapshot is to be taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SnapshotOrder {
+    /// The epoch that ends here.
+    pub epoch: Epoch,
+    /// What has changed since this epoch is written; everything if there is none.
+    pub base: Option<Epoch>,
+    /// The stream ends here, so that the state is not needed any more.
+    pub last: bool,
+    /// The user stops the app with this epoch. The state is needed when the app goes on, but no
+    /// record follows before that.
+    pub stop: bool,
+}
+
+/// What is known about a snapshot at its barrier.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Captured {
+    /// True if [`Logic::write_snapshot`] has something to write.
+    pub state: bool,
+    /// True if a restore needs this object only, and not those of earlier epochs.
+    pub whole: bool,
+    /// A source's partitions.
+    pub partitions: Vec<Partition>,
+    /// A sink's account.
+    pub pending: Vec<u8>,
+    /// The objects that it needs.
+    pub objects: Vec<ObjectRef>,
+}
+
+/// Which task a logic is made for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskInfo {
+    /// The app's name.
+    pub app: String,
+    /// The task.
+    pub task: TaskId,
+    /// The processor's stable name.
+    pub uid: String,
+    /// The processor's parallelism.
+    pub parallelism: u32,
+    /// The app's key groups.
+    pub key_groups: u32,
+    /// Which attempt of the task this is.
+    pub attempt: Attempt,
+}
+
+/// Makes the logic of one task.
+pub type Factory =
+    alloc::sync::Arc<dyn Fn(&TaskInfo, Outputs) -> alloc::boxed::Box<dyn Logic> + Send + Sync>;

@@ -1,0 +1,169 @@
+//! The logic of a sink's task: it gives each record to the connector and requests its I/O.
+
+use alloc::boxed::Box;
+use alloc::string::{String, ToString};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crate::api::record::Meta;
+use crate::api::sink::{Answered, Sink, SinkConnector, SinkContext, SinkTask, Waiting};
+use crate::flow::chain::push::{Guard, Quarantined, ReplayOutcome, guarded};
+use crate::flow::logic::{Assignment, Captured, Cx, Logic, SnapshotOrder, Work, run_alone};
+use crate::flow::outputs::Outputs;
+use crate::id::{Epoch, Token};
+use crate::limits::{RECORDS_PER_SLICE, SINK_BYTES_OUTSTANDING_MAX};
+use crate::request::IoError;
+
+/// A sink behind its input.
+pub(crate) struct SinkLogic<S> {
+    name: Arc<str>,
+    sink: S,
+    /// Creates the sink that takes the place of this one if the job runs at most once.
+    at_most_once: Box<dyn Fn() -> S + Send>,
+    outputs: Outputs,
+}
+
+impl<S: Sink> SinkLogic<S> {
+    pub(crate) fn new<C>(
+        name: Arc<str>,
+        connector: &Arc<C>,
+        task: SinkTask,
+        outputs: Outputs,
+    ) -> Self
+    where
+        C: SinkConnector<Sink = S>,
+    {
+        let (sink, connector) = (connector.sink(&task), Arc::clone(connector));
+        let at_most_once = Box::new(move || connector.sink_at_most_once(&task));
+        Self { name, sink, at_most_once, outputs }
+    }
+
+    fn context<'c>(cx: &'c mut Cx<'_>) -> SinkContext<'c> {
+        SinkContext { now: cx.now, wall: cx.wall, io: cx.io }
+    }
+
+    fn takes(&self, cx: &Cx<'_>) -> bool {
+        self.sink.has_room() && cx.io.bytes_outstanding() <= SINK_BYTES_OUTSTANDING_MAX
+    }
+
+    fn slice(&mut self, work: &mut Work, cx: &mut Cx<'_>) -> Result<(), String> {
+        let mut context = Self::context(cx);
+        let mut reader = work.batch.reader(work.cursor);
+        for _ in 0..RECORDS_PER_SLICE {
+            match reader.next::<S::In>() {
+                Ok(Some((at, view))) => {
+                    self.outputs.begin_record();
+                    let meta = Meta { at, partition: work.channel };
+                    self.sink.write(meta, view, &mut context)?;
+                    if let Some(reason) = context.io.take_refused() {
+                        let (_, view, _) = work.batch.record_at::<S::In>(work.cursor)?;
+                        self.outputs.quarantine::<S::In>(&self.name, meta, &view, reason);
+                    }
+                    work.cursor = work.batch.len() - reader.remaining();
+                }
+                Ok(None) => break,
+                Err(malformed) => return Err(malformed.to_string()),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<S: Sink> Logic for SinkLogic<S> {
+    fn outputs(&mut self) -> &mut Outputs {
+        &mut self.outputs
+    }
+
+    fn run_at_most_once(&mut self) {
+        self.sink = (self.at_most_once)();
+    }
+
+    fn may_start(&mut self, assignment: &Assignment, cx: &mut Cx<'_>) -> Result<bool, String> {
+        self.sink.check(&assignment.pending, cx.io.passed(), cx.files)
+    }
+
+    fn start(&mut self, assignment: &Assignment, cx: &mut Cx<'_>) -> Result<(), String> {
+        self.sink.open(&assignment.pending, &mut Self::context(cx))
+    }
+
+    fn drain(&mut self, cx: &mut Cx<'_>) -> Result<bool, String> {
+        Ok(self.sink.is_open() && self.takes(cx))
+    }
+
+    fn work(&mut self, work: &mut Work, cx: &mut Cx<'_>) -> Result<(), String> {
+        while !work.is_done() && self.takes(cx) && self.outputs.has_room() {
+            self.slice(work, cx)?;
+        }
+        Ok(())
+    }
+
+    fn rerun(
+        &mut self,
+        work: Option<&mut Work>,
+        panic: String,
+        guard: &mut dyn Guard,
+        cx: &mut Cx<'_>,
+    ) -> Result<(), String> {
+        let work = work.ok_or(panic)?;
+        let (at, view, behind) = work.batch.record_at::<S::In>(work.cursor)?;
+        let meta = Meta { at, partition: work.channel };
+        self.outputs.cut();
+        let mut context = Self::context(cx);
+        match guarded(guard, || self.sink.write(meta, view.clone(), &mut context)) {
+            Ok(written) => {
+                written?;
+                if let Some(reason) = context.io.take_refused() {
+                    self.outputs.quarantine::<S::In>(&self.name, meta, &view, reason);
+                }
+            }
+            Err(panic) => self.outputs.quarantine::<S::In>(&self.name, meta, &view, panic),
+        }
+        work.cursor = behind;
+        Ok(())
+    }
+
+    fn replay(
+        &mut self,
+        entry: &Quarantined,
+        guard: &mut dyn Guard,
+        cx: &mut Cx<'_>,
+    ) -> Result<ReplayOutcome, String> {
+        if *self.name != *entry.operator {
+            return Ok(ReplayOutcome::Missing);
+        }
+        run_alone::<S::In, _>(self, entry, guard, cx, |_, _| true)
+    }
+
+    fn idle(&mut self, cx: &mut Cx<'_>) {
+        self.sink.idle(&mut Self::context(cx));
+    }
+
+    fn begin_snapshot(
+        &mut self,
+        snapshot: SnapshotOrder,
+        cx: &mut Cx<'_>,
+    ) -> Result<Captured, String> {
+        let last = snapshot.last || snapshot.stop;
+        let mut context = Self::context(cx);
+        context.io.set_stopping(snapshot.stop);
+        let pending = self.sink.prepare(snapshot.epoch, last, &mut context)?;
+        Ok(Captured { pending, objects: self.sink.objects(), ..Captured::default() })
+    }
+
+    fn answered(
+        &mut self,
+        token: Token,
+        result: Result<Vec<u8>, IoError>,
+        cx: &mut Cx<'_>,
+    ) -> Result<Answered, String> {
+        self.sink.answered(token, result, &mut Self::context(cx))
+    }
+
+    fn waiting(&self) -> Waiting {
+        self.sink.waiting()
+    }
+
+    fn committed(&mut self, epoch: Epoch, cx: &mut Cx<'_>) -> Result<(), String> {
+        self.sink.commit(epoch, &mut Self::context(cx))
+    }
+}

@@ -1,0 +1,642 @@
+//! The logic of a source's task: one loop reads each record and runs it through the chain.
+
+mod lead;
+mod pacer;
+mod places;
+mod positions;
+mod probes;
+mod ranking;
+mod standing;
+
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crate::api::record::{Meta, type_name};
+use crate::api::source::{
+    Advance, ConnectorFigure, Partition, Source, SourceConnector, SourceContext, TimeOrder,
+};
+use crate::clock::Emit;
+use crate::fault::Fault;
+use crate::flow::chain::push::{Guard, Push, Quarantined, REPLAYED, ReplayOutcome};
+use crate::flow::logic::at_most_once::{ReadClaims, put_claim, take_claim};
+use crate::flow::logic::{Assignment, Captured, Cx, Logic, Polled, SnapshotOrder, Work};
+use crate::flow::outputs::Outputs;
+use crate::id::Epoch;
+use crate::limits::{
+    PACE_REPEAT, RECORDS_PER_READER, RECORDS_PER_SLICE, SLICES_PER_TURN, WATERMARK_INTERVAL,
+    WATERMARK_INTERVAL_MAX, WATERMARK_READERS_MAX,
+};
+use crate::pace::{Limit, Standing};
+use crate::time::{Duration, EventTime, Time, WallTime};
+
+use pacer::{Pacer, Patience};
+use places::Places;
+pub(crate) use positions::change_as_given;
+use positions::{Times, put_times, take_times};
+pub use positions::{as_given, claim_of};
+use probes::Probes;
+
+/// A source and the chain behind it.
+pub(crate) struct SourceLogic<S, P> {
+    name: Arc<str>,
+    source: S,
+    next: P,
+    partitions: Vec<String>,
+    places: Places,
+    /// The chain is processing a record, which has to run again if it panics.
+    pushing: bool,
+    records: u64,
+    watermark_at: Time,
+    /// How many records had been read then.
+    watermark_records: u64,
+    /// What the clock on the wall showed at [`Time::ZERO`].
+    wall_at_zero: WallTime,
+    idle: bool,
+    /// When the last turn was, if the source had more to read then, and how long the pause after it
+    /// has to be to count. The partitions were not silent in this pause.
+    busy: Option<(Time, Duration)>,
+    /// There may be more partitions later.
+    discovers: bool,
+    /// It is known to end. A connector that says nothing about itself may be endless.
+    is_bounded: bool,
+    /// It can return to a position.
+    rewinds: bool,
+    /// What it may read, if the job runs at most once.
+    claims: Option<ReadClaims>,
+    probes: Probes,
+    /// The partitions whose probes were not in the order of their time.
+    unsorted: Vec<u32>,
+    pacer: Pacer,
+}
+
+/// A pause between two turns of a busy source counts as back-pressure if it is longer than this.
+const BACK_PRESSURE_MIN: Duration = Duration::from_millis(10);
+
+impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
+    pub(crate) fn new<C>(name: Arc<str>, connector: &C, mut next: P) -> Self
+    where
+        C: SourceConnector<Source = S>,
+    {
+        let follows_records = next.clocks().is_some_and(|clocks| clocks.follows_records());
+        Self {
+            name,
+            source: connector.source(),
+            next,
+            partitions: Vec::new(),
+            places: Places::default(),
+            pushing: false,
+            records: 0,
+            watermark_at: Time::ZERO,
+            watermark_records: 0,
+            wall_at_zero: WallTime(0),
+            idle: false,
+            busy: None,
+            discovers: connector.discovers(),
+            rewinds: connector.rewinds(),
+            is_bounded: !connector.discovers() && connector.time_order() != TimeOrder::Stream,
+            claims: None,
+            probes: Probes::default(),
+            unsorted: Vec::new(),
+            pacer: Pacer::new(connector.time_order(), follows_records),
+        }
+    }
+
+    /// Reads the records of one slice; `None` if the source may have more.
+    #[inline]
+    fn slice(&mut self, cx: &mut Cx<'_>) -> Result<Option<Polled>, String> {
+        let mut context = SourceContext { now: cx.now, wall: cx.wall, files: cx.files };
+        let (mut partition, now) = (u32::MAX, cx.now);
+        let most = context.files.records_per_turn();
+        let has_claims = self.claims.is_some();
+        for _ in 0..RECORDS_PER_SLICE.min(most) {
+            // Each branch looks at its own result: a common one would be copied for each record.
+            if has_claims {
+                match self.advance_within_claims(&mut context)? {
+                    Advance::Record => {}
+                    other => return self.without_record(other, now),
+                }
+            } else {
+                match self.source.advance(&mut context)? {
+                    Advance::Record => {}
+                    other => return self.without_record(other, now),
+                }
+            }
+            self.records += 1;
+            let (meta, view) = self.source.current();
+            if meta.partition != partition {
+                partition = meta.partition;
+                self.places.enter(partition, self.records - 1);
+                self.pacer.touch(partition);
+                self.next.outputs().stir();
+                if let Some(clocks) = self.next.clocks() {
+                    clocks.on_batch(partition, now);
+                }
+            }
+            self.next.outputs().begin_record();
+            self.pushing = true;
+            self.next.push(meta, view);
+            self.pushing = false;
+            if let Some(clocks) = self.next.clocks()
+                && clocks.wants_number()
+            {
+                clocks.number(self.places.number(self.records));
+            }
+        }
+        Ok(None)
+    }
+
+    #[inline(never)]
+    fn advance_within_claims(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
+        match &mut self.claims {
+            Some(claims) => claims.advance(&mut self.source, cx),
+            None => self.source.advance(cx),
+        }
+    }
+
+    #[cold]
+    fn without_record(&mut self, advance: Advance, now: Time) -> Result<Option<Polled>, String> {
+        match advance {
+            Advance::Record => Ok(None),
+            Advance::Wait(until) => Ok(Some(Polled::Wait(until))),
+            Advance::End => Ok(Some(Polled::End)),
+            Advance::NewPartition(name) => {
+                let taken = self.source.taken_number().map(|number| number as usize);
+                let number = taken.unwrap_or(self.partitions.len());
+                match self.partitions.get_mut(number) {
+                    Some(forgotten) => {
+                        forgotten.clone_from(&name);
+                        self.places.restart(number);
+                        if let Some(clocks) = self.next.clocks() {
+                            clocks.restart(number as u32, now);
+                        }
+                    }
+                    None => {
+                        self.partitions.push(name.clone());
+                        self.places.add(true);
+                        if let Some(clocks) = self.next.clocks() {
+                            clocks.add(now);
+                        }
+                    }
+                }
+                self.pacer.touch(number as u32);
+                self.next.outputs().name_partition(number, name);
+                Ok(None)
+            }
+            Advance::PartitionEnd(partition) => {
+                if let Some(clocks) = self.next.clocks() {
+                    clocks.done(partition);
+                }
+                self.pacer.touch(partition);
+                Ok(None)
+            }
+            Advance::Malformed { partition, position, bytes, reason } => {
+                self.places.enter(partition, self.records);
+                self.records += 1;
+                let partition =
+                    self.partitions.get(partition as usize).cloned().unwrap_or_default();
+                let record = type_name::<S::Out>();
+                let outputs = self.next.outputs();
+                outputs.begin_record();
+                let at = EventTime::MIN;
+                outputs
+                    .quarantine_bytes(&self.name, partition, position, at, record, bytes, reason);
+                Ok(None)
+            }
+        }
+    }
+
+    /// Reads several slices.
+    fn turn(&mut self, cx: &mut Cx<'_>) -> Result<Polled, String> {
+        if let Some(until) = cx.files.pauses_until() {
+            // As without room for its records, its partitions are not silent meanwhile.
+            self.busy = Some((cx.now, Duration::ZERO));
+            return Ok(Polled::Wait(until));
+        }
+        self.wall_at_zero = WallTime(cx.wall.0.saturating_sub(micros(cx.now)));
+        if let Some(clocks) = self.next.clocks() {
+            clocks.tick(cx.now, cx.wall);
+        }
+        for _ in 0..SLICES_PER_TURN {
+            if !self.next.outputs().has_room() {
+                return Ok(Polled::More);
+            }
+            if self.pacer.is_active() && !self.keep_pace(cx.now) {
+                // Its partitions are not silent meanwhile. A new limit wakes the task.
+                self.busy = Some((cx.now, Duration::ZERO));
+                return Ok(Polled::Wait(cx.now + PACE_REPEAT));
+            }
+            match self.slice(cx)? {
+                None => {}
+                Some(Polled::Wait(until)) => return Ok(self.rest(until, cx.now)),
+                Some(polled) => return Ok(polled),
+            }
+            // A full batch is sent at once: its reader processes it while the next one fills.
+            let few = cx.files.records_per_turn() <= RECORDS_PER_SLICE;
+            if few || self.next.outputs().has_ready() {
+                break;
+            }
+        }
+        self.pacer.end_turn(false);
+        self.watermark(cx.now, false);
+        Ok(Polled::More)
+    }
+
+    /// Tells the source which partitions to read in the next slice. False if it has to wait.
+    #[inline(never)]
+    fn keep_pace(&mut self, now: Time) -> bool {
+        let is_due = self.note_slice() | self.leave_finished(now);
+        let reads = self.pacer.decide(now, |order| self.source.set_order(order));
+        // The others must know how far a task is that waits for them.
+        if is_due || !reads {
+            if let Some(clocks) = self.next.clocks() {
+                clocks.on_busy();
+            }
+            let before = self.next.outputs().clock();
+            self.watermark(now, true);
+            self.pacer.has_news |= self.next.outputs().clock() != before;
+        }
+        reads
+    }
+
+    /// Makes the lowest partition idle if nothing has been written to it for that long. True if it
+    /// has done so.
+    fn leave_finished(&mut self, now: Time) -> bool {
+        let lowest = self.pacer.lowest().filter(|_| self.pacer.is_limited());
+        let found = lowest.and_then(|lowest| Some((lowest, self.source.silent_since(lowest)?)));
+        let (Some((lowest, since)), Some(clocks)) = (found, self.next.clocks()) else {
+            return false;
+        };
+        let wall = self.wall_at_zero.0.saturating_add(micros(now));
+        let is_idle = clocks.on_silence(lowest, EventTime(wall).since(EventTime(since.0)));
+        if is_idle {
+            self.pacer.refresh(clocks);
+        }
+        is_idle
+    }
+
+    /// Tells the pacer what the last slice has read. True if a watermark is due because of that.
+    fn note_slice(&mut self) -> bool {
+        let sent = if self.pacer.is_limited() { self.next.outputs().emitted() } else { 0 };
+        self.next.clocks().is_some_and(|clocks| self.pacer.note(clocks, sent))
+    }
+
+    /// The source has no record now, and wants to be asked again at `until`.
+    fn rest(&mut self, until: Time, now: Time) -> Polled {
+        let is_busy = until <= now || self.waits_for_epoch();
+        if is_busy {
+            // It can be busy for long in many short turns, so each pause counts.
+            self.busy = Some((now, Duration::ZERO));
+        }
+        self.note_slice();
+        let reads_others = self.pacer.end_turn(!is_busy);
+        let Some(clocks) = self.next.clocks() else {
+            self.watermark(now, true);
+            return Polled::Wait(until);
+        };
+        let has_read_all = !is_busy && self.pacer.waits_since().is_none();
+        if is_busy {
+            clocks.on_busy();
+        } else if self.source.is_caught_up() {
+            if has_read_all {
+                clocks.on_caught_up();
+            }
+            if self.discovers && !self.unsorted.is_empty() {
+                clocks
+                    .release_unsorted(|it| !self.pacer.is_paused(it) && !self.source.is_unread(it));
+            }
+        }
+        self.pacer.pass_over(now, clocks, |partition| self.source.is_unread(partition));
+        clocks.settle(now, has_read_all);
+        let lowest = self.pacer.lowest();
+        self.leave_finished(now);
+        self.watermark(now, true);
+        // If the lowest partition has become idle, another one may be read now.
+        if reads_others || (self.pacer.waits_since().is_some() && self.pacer.lowest() != lowest) {
+            return Polled::Wait(now);
+        }
+        let due = self.next.clocks().into_iter().flat_map(|clocks| {
+            [clocks.next_idle(), clocks.next_settle(now), clocks.next_step(now)]
+        });
+        Polled::Wait(due.flatten().fold(until, Time::min))
+    }
+
+    /// Sends the stream's watermark if it has advanced and the last one is old enough.
+    fn watermark(&mut self, now: Time, force: bool) {
+        let records = self.records.saturating_sub(self.watermark_records);
+        let readers = self.next.outputs().most_lanes();
+        if !force && !is_watermark_due(now.since(self.watermark_at), records, readers) {
+            return;
+        }
+        self.watermark_at = now;
+        self.watermark_records = self.records;
+        let Some(clocks) = self.next.clocks() else { return };
+        if !force {
+            clocks.on_busy();
+        }
+        self.pacer.pass_over(now, clocks, |partition| self.source.is_unread(partition));
+        clocks.settle(now, false);
+        clocks.keep_unread(now, |partition| self.source.is_unread(partition));
+        // The end of the stream follows. An idle source would let other inputs advance the clock
+        // downstream, and the results of windows that are still open there would come late.
+        let is_over = clocks.all_done() && !self.discovers;
+        let emit = clocks.watermark(now);
+        self.pacer.refresh(clocks);
+        match emit {
+            Emit::Advance(at) => {
+                self.idle = false;
+                self.next.outputs().watermark(at);
+            }
+            Emit::Idle => self.idle |= !is_over,
+            Emit::Unchanged => {}
+        }
+        // A batch of records that do not move event time has woken the readers.
+        if self.idle && !is_over && !self.next.outputs().is_idle() {
+            self.next.outputs().idle();
+        }
+        if self.idle
+            && let Some(clocks) = self.next.clocks()
+            && let Some(at) = clocks.advance_in_silence(now)
+        {
+            let outputs = self.next.outputs();
+            outputs.watermark(at);
+            outputs.idle();
+        }
+    }
+}
+
+impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
+    fn outputs(&mut self) -> &mut Outputs {
+        self.next.outputs()
+    }
+
+    fn run_at_most_once(&mut self) {
+        // A source that follows files beside a pipe cannot tell which lines of them are old.
+        let has_claims = self.rewinds || !self.discovers;
+        self.claims = has_claims.then(|| ReadClaims::new(self.discovers, self.rewinds));
+    }
+
+    fn start(&mut self, assignment: &Assignment, cx: &mut Cx<'_>) -> Result<(), String> {
+        self.records = assignment.records;
+        let mut partitions = Vec::with_capacity(assignment.partitions.len());
+        let mut claimed = Vec::with_capacity(assignment.partitions.len());
+        if let Some(clocks) = self.next.clocks() {
+            clocks.tick(cx.now, cx.wall);
+            if assignment.follows_any_jump {
+                clocks.follow_any_jump();
+            }
+            if assignment.spoilt == Some(Fault::UnreadDoesNotCount) {
+                clocks.ignore_unread();
+            }
+        }
+        for (number, partition) in assignment.partitions.iter().enumerate() {
+            let Partition { name, position: first, .. } = Partition::new(&partition.name);
+            self.partitions.push(name.clone());
+            let mut partition = Partition { name, ..partition.clone() };
+            let claim = take_claim(&mut partition);
+            claimed.push(claim);
+            self.places.add(partition.position.is_none() && claim == 0);
+            let times = partition.position.as_mut().and_then(take_times);
+            let times = times.filter(|_| !assignment.forgets_event_time);
+            if let Some(clocks) = self.next.clocks() {
+                let opened = clocks.add(cx.now);
+                assert_eq!(opened, number as u32, "partitions are numbered as they are assigned");
+                if let Some(Times { maximum, waiting, is_idle, is_unsorted }) = times {
+                    clocks.set_maximum(opened, maximum);
+                    clocks.set_waiting(opened, &waiting);
+                    if is_idle {
+                        clocks.set_idle(opened);
+                    }
+                    if is_unsorted && self.pacer.is_sorted() {
+                        clocks.set_unsorted(opened);
+                    }
+                }
+                if partition.done {
+                    clocks.done(opened);
+                }
+            }
+            partition.position = partition.position.or(first);
+            partitions.push(partition);
+        }
+        self.next.outputs().name_partitions(self.partitions.clone());
+        if let Some(claims) = &mut self.claims {
+            claims.open(&partitions, &claimed, &mut self.source);
+        }
+        let mut context = SourceContext { now: cx.now, wall: cx.wall, files: cx.files };
+        self.source.open(&partitions, &mut context)?;
+        if let Some(claims) = &mut self.claims {
+            claims.skip(&mut self.source);
+        }
+        if let Some(clocks) = self.next.clocks() {
+            // Partitions that have not been probed yet hold the other sources back, too.
+            self.pacer.refresh(clocks);
+        }
+        if self.pacer.patience != Patience::Never {
+            let mut numbers = 0..partitions.len() as u32;
+            if !self.rewinds && numbers.any(|partition| self.source.is_read_once(partition)) {
+                self.pacer.patience = Patience::Pipe;
+            } else if self.claims.is_some() {
+                // It drops records until the source has no more. A paused partition would look as
+                // if it had none.
+                self.pacer.patience = Patience::AsWhole;
+            }
+        }
+        Ok(())
+    }
+
+    fn probe(&mut self, guard: &mut dyn Guard, cx: &mut Cx<'_>) -> Option<Polled> {
+        if !self.pacer.is_sorted() {
+            return None;
+        }
+        // The partitions are not silent meanwhile.
+        self.busy.get_or_insert((cx.now, Duration::ZERO));
+        if let Some(until) = cx.files.pauses_until() {
+            return Some(Polled::Wait(until));
+        }
+        let mut context = SourceContext { now: cx.now, wall: cx.wall, files: cx.files };
+        let polled = self.probes.turn(&mut self.source, &mut self.next, guard, &mut context);
+        let clocks = self.next.clocks().filter(|_| polled.is_none());
+        let Some(clocks) = clocks else { return polled };
+        let is_open = |partition: &u32| clocks.rank(*partition).is_some();
+        let unsorted = (0..clocks.count()).filter(|partition| clocks.is_unsorted(*partition));
+        self.unsorted = unsorted.filter(is_open).collect();
+        self.pacer.refresh(clocks);
+        None
+    }
+
+    fn set_limit(&mut self, limit: Option<Limit>) {
+        let sent = self.next.outputs().emitted();
+        if let Some(clocks) = self.next.clocks().filter(|clocks| clocks.follows_records()) {
+            self.pacer.set_limit(limit, sent, clocks);
+        }
+    }
+
+    fn standing(&mut self) -> Standing {
+        self.own_standing()
+    }
+
+    fn take_news(&mut self) -> bool {
+        core::mem::take(&mut self.pacer.has_news)
+    }
+
+    fn poll(&mut self, cx: &mut Cx<'_>) -> Result<Polled, String> {
+        if let Some((since, least)) = self.busy.take()
+            && cx.now.since(since) > least
+            && let Some(clocks) = self.next.clocks()
+        {
+            clocks.on_back_pressure(cx.now.since(since));
+        }
+        let polled = self.turn(cx)?;
+        if polled == Polled::More {
+            self.busy = Some((cx.now, BACK_PRESSURE_MIN));
+        }
+        Ok(polled)
+    }
+
+    fn waits_for_epoch(&self) -> bool {
+        self.claims.as_ref().is_some_and(ReadClaims::is_waiting)
+    }
+
+    fn has_failed_for_good(&self) -> bool {
+        self.source.has_failed_for_good()
+    }
+
+    fn rerun(
+        &mut self,
+        _: Option<&mut Work>,
+        panic: String,
+        guard: &mut dyn Guard,
+        _: &mut Cx<'_>,
+    ) -> Result<(), String> {
+        if !core::mem::take(&mut self.pushing) {
+            return Err(panic);
+        }
+        let (meta, view) = self.source.current();
+        self.next.outputs().cut();
+        self.next.push_guarded(meta, view, guard);
+        if let Some(clocks) = self.next.clocks() {
+            clocks.number(self.places.number(self.records));
+        }
+        Ok(())
+    }
+
+    fn replay(
+        &mut self,
+        entry: &Quarantined,
+        guard: &mut dyn Guard,
+        _: &mut Cx<'_>,
+    ) -> Result<ReplayOutcome, String> {
+        // Only bytes that a source could not read have a position.
+        if *self.name == *entry.operator && !entry.position.is_empty() {
+            let Some(decoded) = self.source.decode_again(&entry.bytes) else {
+                return Ok(ReplayOutcome::Unread);
+            };
+            self.next.outputs().begin_record();
+            let Quarantined { partition, position, at, record, bytes, .. } = entry.clone();
+            match decoded {
+                Ok(view) => self.next.push_guarded(Meta { at, partition: REPLAYED }, view, guard),
+                Err(why) => {
+                    let outputs = self.next.outputs();
+                    outputs
+                        .quarantine_bytes(&self.name, partition, position, at, record, bytes, why);
+                }
+            }
+            return Ok(ReplayOutcome::Taken);
+        }
+        Ok(self.next.enter(entry, guard))
+    }
+
+    fn begin_snapshot(
+        &mut self,
+        order: SnapshotOrder,
+        cx: &mut Cx<'_>,
+    ) -> Result<Captured, String> {
+        // Only a turn finds out whether a partition is silent: there may have been no room for its
+        // records since the last one.
+        self.watermark(self.watermark_at, true);
+        if order.stop {
+            // If the task goes on later, its partitions were not silent in the meantime.
+            self.busy.get_or_insert((cx.now, Duration::ZERO));
+        }
+        let mut partitions = self.source.positions();
+        let claims = self.claims.as_mut();
+        let claims = claims.map(|it| it.claim(order, cx.now, &mut partitions, &self.source));
+        for (number, partition) in partitions.iter_mut().enumerate() {
+            // The engine may not have heard yet that another partition has this number.
+            let is_known = self.partitions.get(number) == Some(&partition.name);
+            let times = self.next.clocks().filter(|_| is_known).and_then(|clocks| {
+                let number = number as u32;
+                let (maximum, is_idle) = (clocks.latest(number)?, clocks.was_idle(number));
+                let (waiting, is_unsorted) = (clocks.waiting(number), clocks.is_unsorted(number));
+                Some(Times { maximum, waiting: waiting.collect(), is_idle, is_unsorted })
+            });
+            put_times(partition, times);
+        }
+        for (partition, claim) in partitions.iter_mut().zip(claims.into_iter().flatten()) {
+            put_claim(partition, claim);
+        }
+        partitions.retain(|partition| !partition.name.is_empty());
+        Ok(Captured { partitions, ..Captured::default() })
+    }
+
+    fn committed(&mut self, epoch: Epoch, _: &mut Cx<'_>) -> Result<(), String> {
+        if let Some(claims) = &mut self.claims {
+            claims.committed(epoch);
+        }
+        Ok(())
+    }
+
+    fn read(&self) -> (u64, u64) {
+        (self.records, self.source.bytes_read())
+    }
+
+    fn notice(&mut self) -> Option<String> {
+        if let Some(clocks) = self.next.clocks()
+            && let Some(far) = clocks.take_far()
+        {
+            let partition = self.partitions.get(far.partition as usize);
+            return Some(far.describe(partition.map_or("", String::as_str), clocks.clock()));
+        }
+        if let Some(notice) = self.claims.as_mut().and_then(|claims| claims.notice(&self.name)) {
+            return Some(notice);
+        }
+        self.source.notice()
+    }
+
+    fn figures(&self) -> Vec<ConnectorFigure> {
+        self.source.figures()
+    }
+
+    fn clock_figures(&mut self) -> Vec<ConnectorFigure> {
+        self.partition_figures()
+    }
+}
+
+/// True if a busy source sends its next watermark, after this time and this number of records.
+/// Batches that would be nearly empty take longer than their records, so they wait.
+fn is_watermark_due(passed: Duration, records: u64, readers: usize) -> bool {
+    let is_worth = readers <= WATERMARK_READERS_MAX
+        || records >= (readers * RECORDS_PER_READER) as u64
+        || passed >= WATERMARK_INTERVAL_MAX;
+    passed >= WATERMARK_INTERVAL && is_worth
+}
+
+/// A monotonic time in microseconds.
+const fn micros(time: Time) -> i64 {
+    (time.0 / 1_000) as i64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_watermark_for_many_readers_waits_until_their_batches_have_something() {
+        let due = |millis, records, readers| {
+            is_watermark_due(Duration::from_millis(millis), records, readers)
+        };
+        assert!(!due(19, 1_000_000, 1) && due(20, 1, 1) && due(20, 1, 64));
+        assert!(!due(19, 1_000_000, 100) && !due(20, 6_399, 100) && due(20, 6_400, 100));
+        assert!(!due(999, 1, 100) && due(1_000, 1, 100));
+    }
+}

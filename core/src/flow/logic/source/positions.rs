@@ -1,0 +1,170 @@
+//! What the engine adds to the position of a partition: its event times.
+
+use alloc::vec::Vec;
+
+use crate::api::source::Partition;
+use crate::flow::logic::at_most_once::take_claim;
+use crate::limits::JUMP_RECORDS;
+use crate::time::EventTime;
+
+/// The event times of a partition, which its position contains behind what the source gave. So the
+/// watermark does not go back after a recovery, and a far record moves it no sooner.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Times {
+    pub(super) maximum: EventTime,
+    /// The records that are too far ahead to move it.
+    pub(super) waiting: Vec<EventTime>,
+    /// The partition was idle. Not saved if records wait.
+    pub(super) is_idle: bool,
+    /// Its probes were not in the order of time. Saved in place of `waiting` and `is_idle`.
+    pub(super) is_unsorted: bool,
+}
+
+/// The last byte of a position says what stands before it.
+const WITHOUT_TIMES: u8 = 0;
+/// The largest event time.
+const WITH_MAXIMUM: u8 = 1;
+/// The event times that wait, the largest event time, and the number of those that wait as `u16`.
+const WITH_WAITING: u8 = 2;
+/// The largest event time of a partition that was idle. Earlier builds read it as [`WITH_MAXIMUM`],
+/// and 3 stands for a claim.
+const WHILE_IDLE: u8 = 4;
+/// The largest event time of a partition that holds the watermark back until it has been read.
+/// Earlier builds read it as [`WITH_MAXIMUM`].
+const WHILE_UNSORTED: u8 = 5;
+
+pub(super) fn put_times(partition: &mut Partition, times: Option<Times>) {
+    let Some(position) = &mut partition.position else { return };
+    let Some(Times { maximum, waiting, is_idle, is_unsorted }) = times else {
+        return position.push(WITHOUT_TIMES);
+    };
+    if is_unsorted {
+        position.extend_from_slice(&maximum.0.to_le_bytes());
+        return position.push(WHILE_UNSORTED);
+    }
+    let all = waiting.iter().chain([&maximum]);
+    all.for_each(|at| position.extend_from_slice(&at.0.to_le_bytes()));
+    if waiting.is_empty() {
+        return position.push(if is_idle { WHILE_IDLE } else { WITH_MAXIMUM });
+    }
+    position.extend_from_slice(&(waiting.len() as u16).to_le_bytes());
+    position.push(WITH_WAITING);
+}
+
+/// A partition of an epoch's record, with its position as the source gave it.
+#[must_use]
+pub fn as_given(mut partition: Partition) -> Partition {
+    take_claim(&mut partition);
+    if let Some(position) = &mut partition.position {
+        take_times(position);
+    }
+    partition
+}
+
+/// Lets a source change the positions of these partitions, which it gets as it gave them. What the
+/// engine has added to the positions stays.
+pub(crate) fn change_as_given(
+    partitions: Vec<&mut Partition>,
+    change: impl FnOnce(&mut [Partition]),
+) {
+    let mut given: Vec<Partition> = partitions.iter().map(|it| as_given((**it).clone())).collect();
+    let len = |partition: &Partition| partition.position.as_ref().map_or(0, Vec::len);
+    let lens: Vec<usize> = given.iter().map(len).collect();
+    change(&mut given);
+    for ((partition, given), len) in partitions.into_iter().zip(given).zip(lens) {
+        if let Some(position) = &mut partition.position
+            && let Some(changed) = given.position
+        {
+            position.splice(..len, changed);
+        }
+    }
+}
+
+/// How many records of this partition an epoch of a job that runs at most once claims: if the job
+/// continues from this epoch after a failure, it skips them.
+#[must_use]
+pub fn claim_of(partition: &Partition) -> u64 {
+    take_claim(&mut partition.clone())
+}
+
+pub(super) fn take_times(position: &mut Vec<u8>) -> Option<Times> {
+    let last = position.pop()?;
+    let waiting = match last {
+        WITHOUT_TIMES => return None,
+        WITH_WAITING => {
+            let (rest, count) = position.split_last_chunk::<2>()?;
+            let (rest, count) = (rest.len(), u16::from_le_bytes(*count));
+            position.truncate(rest);
+            usize::from(count)
+        }
+        _ => 0,
+    };
+    let rest = position.len().checked_sub((waiting + 1) * size_of::<i64>())?;
+    let (times, _) = position[rest..].as_chunks();
+    let mut times: Vec<_> = times.iter().map(|at| EventTime(i64::from_le_bytes(*at))).collect();
+    position.truncate(rest);
+    let (is_idle, is_unsorted) = (last == WHILE_IDLE, last == WHILE_UNSORTED);
+    Some(Times { maximum: times.pop()?, waiting: times, is_idle, is_unsorted })
+}
+
+const _: () = assert!(JUMP_RECORDS <= u16::MAX as usize, "their number is stored as u16");
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use super::*;
+    use crate::flow::logic::at_most_once::put_claim;
+
+    #[test]
+    fn what_is_added_to_a_position_is_taken_away() {
+        let given = Partition { name: "p".into(), position: Some(vec![7, 8, 9]), done: false };
+        let waiting = [vec![], vec![EventTime(4)], vec![EventTime(4); JUMP_RECORDS]];
+        let new =
+            |waiting| Times { maximum: EventTime(-5), waiting, is_idle: false, is_unsorted: false };
+        let idle = Times { is_idle: true, ..new(vec![]) };
+        let unsorted = Times { is_unsorted: true, ..new(vec![]) };
+        for times in waiting.map(new).into_iter().chain([idle, unsorted]).map(Some).chain([None]) {
+            let mut partition = given.clone();
+            put_times(&mut partition, times.clone());
+            assert_ne!(partition, given);
+            assert_eq!(as_given(partition.clone()), given);
+            assert_eq!(partition.position.as_mut().and_then(take_times), times);
+        }
+        let fresh = Partition { position: None, ..given };
+        assert_eq!(as_given(fresh.clone()), fresh);
+    }
+
+    #[test]
+    fn a_source_changes_a_position_without_what_was_added_to_it() {
+        let times = || {
+            let waiting = vec![EventTime(4)];
+            Some(Times { maximum: EventTime(-5), waiting, is_idle: false, is_unsorted: false })
+        };
+        for claim in [0, 3] {
+            let saved = |position| {
+                let mut partition = Partition { name: "p".into(), position, done: false };
+                put_times(&mut partition, times());
+                put_claim(&mut partition, claim);
+                partition
+            };
+            let [mut one, mut unread] = [saved(Some(vec![7, 8, 9])), saved(None)];
+            change_as_given(vec![&mut one, &mut unread], |partitions| {
+                let positions = partitions.iter().map(|partition| partition.position.clone());
+                assert_eq!(positions.collect::<Vec<_>>(), [Some(vec![7, 8, 9]), None]);
+                partitions[0].position = Some(vec![1]);
+            });
+            assert_eq!([one, unread], [saved(Some(vec![1])), saved(None)]);
+        }
+    }
+
+    #[test]
+    fn positions_of_earlier_versions_are_read() {
+        let mut position = vec![7, 8, 9, 2, 1, 0, 0, 0, 0, 0, 0, 1];
+        let times =
+            Times { maximum: EventTime(258), waiting: vec![], is_idle: false, is_unsorted: false };
+        assert_eq!((take_times(&mut position), position), (Some(times), vec![7, 8, 9]));
+        let mut position = vec![7, 0];
+        assert_eq!((take_times(&mut position), position), (None, vec![7]));
+    }
+}

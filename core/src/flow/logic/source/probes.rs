@@ -1,0 +1,81 @@
+//! Finds out where the partitions of a source begin in event time, before any of them is read.
+
+use crate::api::record::{Meta, Record};
+use crate::api::source::{Probed, Samples, Source, SourceContext};
+use crate::clock::Probe;
+use crate::flow::chain::push::{Guard, Push, guarded};
+use crate::flow::logic::Polled;
+use crate::limits::{PROBED_PER_TURN, SAMPLES_FIRST, SAMPLES_FURTHER};
+
+/// How far the probes of a task are.
+#[derive(Debug, Default)]
+pub(super) struct Probes {
+    /// The first partition that has not been probed.
+    next: u32,
+    /// Its samples so far, if the source had to wait for more.
+    begun: Option<Sampled>,
+}
+
+#[derive(Debug)]
+struct Sampled {
+    probe: Probe,
+    /// The place of the last sample, and how many samples of this place had an event time.
+    place: (u32, usize),
+}
+
+/// Runs samples through the chain up to its watermarks.
+struct Sampler<'a, P> {
+    chain: &'a mut P,
+    guard: &'a mut dyn Guard,
+    sampled: &'a mut Sampled,
+}
+
+impl<T: Record, P: Push<T>> Samples<T> for Sampler<'_, P> {
+    fn take(&mut self, place: u32, meta: Meta, record: T::View<'_>) -> bool {
+        let Sampled { probe, place: (last, timed) } = &mut *self.sampled;
+        if core::mem::replace(last, place) != place {
+            *timed = 0;
+        }
+        let mut take = |at| {
+            probe.take(at, place == 0);
+            *timed += 1;
+        };
+        // A record that panics says nothing. It is quarantined when the source reads it.
+        let _ = guarded(self.guard, || self.chain.probe(meta, record, &mut take));
+        *timed < if place == 0 { SAMPLES_FIRST } else { SAMPLES_FURTHER }
+    }
+}
+
+impl Probes {
+    /// Probes some partitions. Returns none when all have been probed.
+    pub(super) fn turn<S: Source, P: Push<S::Out>>(
+        &mut self,
+        source: &mut S,
+        chain: &mut P,
+        guard: &mut dyn Guard,
+        cx: &mut SourceContext<'_>,
+    ) -> Option<Polled> {
+        let waited = cx.files.waited();
+        for _ in 0..PROBED_PER_TURN {
+            let clocks = chain.clocks()?;
+            let partition = (self.next..clocks.count()).find(|it| clocks.needs_probe(*it))?;
+            let new = || Sampled { probe: clocks.probe(), place: (0, 0) };
+            let mut sampled = self.begun.take().unwrap_or_else(new);
+            let mut sampler = Sampler { chain, guard, sampled: &mut sampled };
+            match source.probe(partition, &mut sampler, cx) {
+                Probed::Done => chain.clocks()?.learn(partition, &sampled.probe),
+                Probed::Unknown => {}
+                Probed::Later(until) => {
+                    (self.next, self.begun) = (partition, Some(sampled));
+                    return Some(Polled::Wait(until));
+                }
+            }
+            self.next = partition + 1;
+            // Waits for a server must not add up in one turn.
+            if cx.files.waited() != waited || !chain.outputs().has_room() {
+                break;
+            }
+        }
+        Some(Polled::More)
+    }
+}

@@ -1,0 +1,79 @@
+//! What a source task says about its event time: to the other tasks, and in its metrics.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::pacer::Patience;
+use super::{SourceLogic, micros};
+use crate::api::source::{
+    ConnectorFigure, IDLE_PARTITIONS, PAUSED_PARTITIONS, SILENT_SINCE, Source, UNSORTED_PARTITIONS,
+    WAITS_SINCE,
+};
+use crate::flow::chain::push::Push;
+use crate::pace::Standing;
+use crate::time::{EventTime, Time};
+
+impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
+    fn partition_name(&self, partition: u32) -> String {
+        self.partitions.get(partition as usize).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn own_standing(&mut self) -> Standing {
+        let (is_idle, sent) = (self.next.outputs().is_idle(), self.next.outputs().clock());
+        let is_starved = self.pacer.is_starved();
+        let Some(clocks) = self.next.clocks().filter(|clocks| clocks.has_watermarks()) else {
+            // Event time waits for the end of a table. An endless source never gets there.
+            let is_table = self.is_bounded && self.rewinds && !is_idle;
+            return Standing {
+                watermark: is_table.then_some(EventTime::MIN),
+                is_starved,
+                ..Standing::UNKNOWN
+            };
+        };
+        let never_waits = clocks.follows_records() && self.pacer.patience == Patience::Never;
+        let lowest = if self.pacer.is_active() { self.pacer.lowest() } else { clocks.holder() };
+        // Without a partition that takes part, only the machine's clock moves the watermark.
+        let counts = !is_idle && (lowest.is_some() || !clocks.follows_records());
+        Standing {
+            watermark: counts.then_some(sent),
+            partition: lowest.map(|lowest| self.partition_name(lowest)).unwrap_or_default(),
+            is_starved,
+            is_waiting: self.pacer.waits_since().is_some(),
+            is_unordered: never_waits && self.rewinds,
+            unsorted: self.unsorted.first().map(|first| self.partition_name(*first)),
+        }
+    }
+
+    /// A monotonic time in seconds since 1970.
+    fn second(&self, time: Time) -> u64 {
+        u64::try_from(self.wall_at_zero.0.saturating_add(micros(time)) / 1_000_000).unwrap_or(0)
+    }
+
+    pub(super) fn partition_figures(&mut self) -> Vec<ConnectorFigure> {
+        let Some(clocks) = self.next.clocks().filter(|clocks| clocks.has_watermarks()) else {
+            return Vec::new();
+        };
+        let figure = |name: &str, of, value| ConnectorFigure { name: name.into(), of, value };
+        let (idle, holder) = (clocks.idle() as u64, clocks.holder_since());
+        let mut figures = Vec::new();
+        if let Some((partition, since)) = holder {
+            // A partition that the source has not reached yet is not silent.
+            let since = if self.source.is_unread(partition) { self.watermark_at } else { since };
+            figures.push(figure(SILENT_SINCE, self.partition_name(partition), self.second(since)));
+        }
+        figures.push(figure(IDLE_PARTITIONS, String::new(), idle));
+        if self.pacer.is_sorted() {
+            figures.push(figure(UNSORTED_PARTITIONS, String::new(), self.unsorted.len() as u64));
+        }
+        let (since, first) = (self.pacer.waits_since(), self.pacer.paused().next());
+        if let (Some(since), Some(first), Some(lowest)) = (since, first, self.pacer.lowest()) {
+            let own = || format!("the partition {} of {}", self.partition_name(lowest), self.name);
+            let holder = self.pacer.holder().map_or_else(own, String::from);
+            let count = self.pacer.paused().count() as u64;
+            figures.push(figure(PAUSED_PARTITIONS, self.partition_name(first), count));
+            figures.push(figure(WAITS_SINCE, holder, self.second(since)));
+        }
+        figures
+    }
+}

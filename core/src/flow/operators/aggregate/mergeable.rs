@@ -1,0 +1,426 @@
+//! Aggregators for windows: how a value becomes a result, and how two values become one.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cmp::Ordering;
+
+use crate::api::conversion::{Conversion, StoredType, skip_state};
+use crate::api::record::{Malformed, Owned, Record, encoded, put_len, take_len};
+use crate::api::state::State;
+use crate::flow::operators::aggregate::{Aggregator, Count, Fold, Reduce};
+use crate::flow::state::growth::Lengths;
+
+/// An aggregator for windows, whose value becomes a result when its window is over.
+pub trait Shown<T: Record>: Aggregator<T> {
+    /// The result.
+    type Out: Owned;
+
+    /// The result of a value.
+    fn show(&self, value: Self::Value) -> Self::Out;
+
+    /// Looks at the result that a value would have.
+    fn peek(&self, value: &Self::Value, look: &dyn Fn(&Self::Out) -> bool) -> bool {
+        look(&self.show(value.clone()))
+    }
+}
+
+/// An aggregator whose values can be added up, as sessions need it when a record joins two of them.
+pub trait Merging<T: Record>: Shown<T> {
+    /// Adds the value of later records.
+    fn merge(&self, value: &mut Self::Value, later: Self::Value);
+}
+
+/// The value is the result.
+macro_rules! shown {
+    ($name:ident<$($param:ident),*>, $value:ty, $($bounds:tt)*) => {
+        impl<T, $($param),*> Shown<T> for $name<$($param),*>
+        where
+            Self: Aggregator<T, Value = $value>,
+            $($bounds)*
+        {
+            type Out = $value;
+
+            #[inline(always)]
+            fn show(&self, value: $value) -> $value {
+                value
+            }
+
+            fn peek(&self, value: &$value, look: &dyn Fn(&$value) -> bool) -> bool {
+                look(value)
+            }
+        }
+    };
+}
+shown!(Count<>, u64, T: Record);
+shown!(Fold<A, F>, A, T: Record, A: Owned);
+shown!(Reduce<F>, T, T: Owned);
+shown!(FoldMerge<A, F, M>, A, T: Record, A: Owned);
+shown!(Top<F>, Vec<T>, T: Owned);
+
+impl<T: Record> Merging<T> for Count {
+    fn merge(&self, value: &mut u64, later: u64) {
+        *value += later;
+    }
+}
+
+impl<T: Owned, F: Fn(T, T) -> T + Clone + Send + Sync + 'static> Merging<T> for Reduce<F> {
+    fn merge(&self, value: &mut T, later: T) {
+        *value = (self.f)(value.clone(), later);
+    }
+}
+
+/// A fold, and how two of its values become one.
+#[derive(Clone, Copy, Debug)]
+pub struct FoldMerge<A, F, M> {
+    /// How the records become a value.
+    pub fold: Fold<A, F>,
+    /// Adds the second value to the first one.
+    pub merge: M,
+}
+
+impl<T, A, F, M> Aggregator<T> for FoldMerge<A, F, M>
+where
+    T: Record,
+    A: State + Sync,
+    F: Fn(&mut A, T::View<'_>) + Clone + Send + Sync + 'static,
+    M: Clone + Send + Sync + 'static,
+{
+    type Value = A;
+
+    const ADDS_IN_PLACE: bool = <Fold<A, F> as Aggregator<T>>::ADDS_IN_PLACE;
+
+    #[inline(always)]
+    fn first(&self, view: T::View<'_>) -> A {
+        self.fold.first(view)
+    }
+
+    #[inline(always)]
+    fn add(&self, value: &mut A, view: T::View<'_>) {
+        Aggregator::<T>::add(&self.fold, value, view);
+    }
+}
+
+impl<T, A, F, M> Merging<T> for FoldMerge<A, F, M>
+where
+    T: Record,
+    A: State + Owned + Sync,
+    F: Fn(&mut A, T::View<'_>) + Clone + Send + Sync + 'static,
+    M: Fn(&mut A, A) + Clone + Send + Sync + 'static,
+{
+    fn merge(&self, value: &mut A, later: A) {
+        (self.merge)(value, later);
+    }
+}
+
+/// Keeps all records, in the order in which they came.
+#[derive(Clone, Copy, Debug)]
+pub struct Gather;
+
+/// The records that [`Gather`] keeps, saved as a list of them. There can be very many.
+#[derive(Clone, Debug)]
+pub struct Gathered<T> {
+    records: Vec<T>,
+    /// Bytes that the records hold on the heap: to count them takes longer with each record.
+    held: usize,
+    lengths: Lengths,
+}
+
+/// Bytes that records hold on the heap.
+fn held<T: Owned>(records: &[T]) -> usize {
+    // Most records are plain data, and need not be read for this.
+    if !core::mem::needs_drop::<T>() {
+        return 0;
+    }
+    records.iter().map(|record| T::bytes_on_heap(record)).sum()
+}
+
+impl<T: Owned> Gathered<T> {
+    fn new(records: Vec<T>) -> Self {
+        Self { held: held(&records), records, lengths: Lengths::NONE }
+    }
+
+    fn append(&mut self, later: Self) {
+        self.held += later.held;
+        self.records.extend(later.records);
+    }
+}
+
+impl<T: Owned> State for Gathered<T> {
+    fn save(&self, out: &mut Vec<u8>) {
+        Vec::<T>::encode(&self.records, out);
+    }
+
+    fn load(input: &mut &[u8]) -> Result<Self, Malformed> {
+        Vec::<T>::decode(input).map(Self::new)
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.records.capacity() * size_of::<T>() + self.held
+    }
+
+    fn state_name(out: &mut String) {
+        Vec::<T>::type_name(out);
+    }
+
+    fn state_fields(out: &mut String) {
+        Vec::<T>::type_fields(out);
+    }
+
+    fn stored_state(stored: &mut StoredType<'_>) -> Option<Conversion> {
+        Vec::<T>::stored_type(stored)
+    }
+
+    fn note_epoch(&mut self, epoch: u32) {
+        self.lengths.note(epoch, self.records.len(), self.heap_bytes());
+    }
+
+    fn growth_since(&self, epoch: u32) -> Option<Self> {
+        let added = self.records.get(self.lengths.at_end_of(epoch)?..)?;
+        Some(Self::new(added.to_vec()))
+    }
+
+    fn grow(&mut self, growth: Self) -> Result<(), Malformed> {
+        self.append(growth);
+        Ok(())
+    }
+}
+
+impl<T: Owned> Aggregator<T> for Gather {
+    type Value = Gathered<T>;
+
+    const ADDS_IN_PLACE: bool = true;
+
+    fn first(&self, view: T) -> Gathered<T> {
+        Gathered::new(Vec::from([view]))
+    }
+
+    #[inline(always)]
+    fn add(&self, value: &mut Gathered<T>, view: T) {
+        value.held += held(core::slice::from_ref(&view));
+        value.records.push(view);
+    }
+
+    #[inline(always)]
+    fn mark(&self, value: &Gathered<T>) -> Option<usize> {
+        Some(value.records.len())
+    }
+
+    fn cut(&self, value: &mut Gathered<T>, mark: usize) {
+        let gone = held(value.records.get(mark..).unwrap_or_default());
+        value.held = value.held.saturating_sub(gone);
+        value.records.truncate(mark);
+        value.lengths.cut(mark);
+    }
+}
+
+impl<T: Owned> Shown<T> for Gather {
+    type Out = Vec<T>;
+
+    fn show(&self, value: Gathered<T>) -> Vec<T> {
+        value.records
+    }
+
+    fn peek(&self, value: &Gathered<T>, look: &dyn Fn(&Vec<T>) -> bool) -> bool {
+        look(&value.records)
+    }
+}
+
+impl<T: Owned> Merging<T> for Gather {
+    fn merge(&self, value: &mut Gathered<T>, later: Gathered<T>) {
+        value.append(later);
+    }
+}
+
+/// Keeps the records of the highest ranks, the highest one first.
+#[derive(Clone, Copy, Debug)]
+pub struct Top<F> {
+    /// How many it keeps.
+    pub most: usize,
+    /// The rank of a record.
+    pub rank: F,
+}
+
+impl<F> Top<F> {
+    fn put<T: Owned, R: Ord>(&self, value: &mut Vec<T>, record: T)
+    where
+        F: Fn(&T) -> R,
+    {
+        // Records of one rank are in the order of their bytes, so that the order in which they come
+        // does not matter.
+        let rank = (self.rank)(&record);
+        let place = value.partition_point(|other| {
+            let by_rank = rank.cmp(&(self.rank)(other));
+            by_rank.then_with(|| encoded::<T>(other).cmp(&encoded::<T>(&record)))
+                != Ordering::Greater
+        });
+        if place < self.most {
+            value.insert(place, record);
+            value.truncate(self.most);
+        }
+    }
+}
+
+impl<T, R, F> Aggregator<T> for Top<F>
+where
+    T: Owned,
+    R: Ord,
+    F: Fn(&T) -> R + Clone + Send + Sync + 'static,
+{
+    type Value = Vec<T>;
+
+    const ADDS_IN_PLACE: bool = true;
+
+    fn first(&self, view: T) -> Vec<T> {
+        let mut value = Vec::new();
+        self.put(&mut value, view);
+        value
+    }
+
+    fn add(&self, value: &mut Vec<T>, view: T) {
+        self.put(value, view);
+    }
+}
+
+impl<T, R, F> Merging<T> for Top<F>
+where
+    T: Owned,
+    R: Ord,
+    F: Fn(&T) -> R + Clone + Send + Sync + 'static,
+{
+    fn merge(&self, value: &mut Vec<T>, later: Vec<T>) {
+        later.into_iter().for_each(|record| self.put(value, record));
+    }
+}
+
+/// Different values, each with a number in the order in which they came first.
+#[derive(Clone, Debug)]
+pub struct ValueSet<V>(BTreeMap<V, usize>);
+
+impl<V: Owned + Ord> ValueSet<V> {
+    fn put(&mut self, value: V) {
+        let number = self.0.len();
+        self.0.entry(value).or_insert(number);
+    }
+}
+
+impl<V: Owned + Ord> State for ValueSet<V> {
+    fn save(&self, out: &mut Vec<u8>) {
+        put_len(self.0.len(), out);
+        self.0.keys().for_each(|value| V::encode(value, out));
+    }
+
+    fn load(input: &mut &[u8]) -> Result<Self, Malformed> {
+        let mut values = Self(BTreeMap::new());
+        // Values of an earlier type can have become equal.
+        for _ in 0..take_len(input, "set")? {
+            values.put(V::decode(input)?);
+        }
+        Ok(values)
+    }
+
+    fn heap_bytes(&self) -> usize {
+        let own = self.0.len() * size_of::<(V, usize)>();
+        if !core::mem::needs_drop::<V>() {
+            return own;
+        }
+        own + self.0.keys().map(|value| V::bytes_on_heap(value)).sum::<usize>()
+    }
+
+    fn state_name(out: &mut String) {
+        out.push_str("set ");
+        V::type_name(out);
+    }
+
+    fn state_fields(out: &mut String) {
+        out.push_str("set ");
+        V::type_fields(out);
+    }
+
+    fn stored_state(stored: &mut StoredType<'_>) -> Option<Conversion> {
+        stored.take("set ")?;
+        Some(V::stored_type(stored)?.list(skip_state::<Self>))
+    }
+}
+
+/// Counts the different values of a function.
+#[derive(Clone, Copy, Debug)]
+pub struct DistinctCount<F> {
+    /// Gives the value of a record.
+    pub of: F,
+}
+
+impl<T, V, F> Aggregator<T> for DistinctCount<F>
+where
+    T: Record,
+    V: Owned + Ord,
+    F: Fn(&T::View<'_>) -> V + Clone + Send + Sync + 'static,
+{
+    type Value = ValueSet<V>;
+
+    const ADDS_IN_PLACE: bool = true;
+
+    fn first(&self, view: T::View<'_>) -> ValueSet<V> {
+        let mut values = ValueSet(BTreeMap::new());
+        values.put((self.of)(&view));
+        values
+    }
+
+    fn add(&self, values: &mut ValueSet<V>, view: T::View<'_>) {
+        values.put((self.of)(&view));
+    }
+
+    #[inline(always)]
+    fn mark(&self, values: &ValueSet<V>) -> Option<usize> {
+        Some(values.0.len())
+    }
+
+    fn cut(&self, values: &mut ValueSet<V>, mark: usize) {
+        if values.0.len() > mark {
+            values.0.retain(|_, number| *number < mark);
+        }
+    }
+}
+
+impl<T, V, F> Shown<T> for DistinctCount<F>
+where
+    T: Record,
+    V: Owned + Ord,
+    F: Fn(&T::View<'_>) -> V + Clone + Send + Sync + 'static,
+{
+    type Out = u64;
+
+    fn show(&self, values: ValueSet<V>) -> u64 {
+        values.0.len() as u64
+    }
+
+    fn peek(&self, values: &ValueSet<V>, look: &dyn Fn(&u64) -> bool) -> bool {
+        look(&(values.0.len() as u64))
+    }
+}
+
+impl<T, V, F> Merging<T> for DistinctCount<F>
+where
+    T: Record,
+    V: Owned + Ord,
+    F: Fn(&T::View<'_>) -> V + Clone + Send + Sync + 'static,
+{
+    fn merge(&self, values: &mut ValueSet<V>, later: ValueSet<V>) {
+        later.0.into_keys().for_each(|value| values.put(value));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_that_have_become_equal_count_once_and_a_panic_takes_back_only_its_own() {
+        let mut values = ValueSet::<u8>::load(&mut &[3, 5, 5, 7][..]).expect("it is a set");
+        let distinct = DistinctCount { of: |value: &u8| *value };
+        let mark = Aggregator::<u8>::mark(&distinct, &values).expect("it can be cut");
+        Aggregator::<u8>::add(&distinct, &mut values, 9);
+        Aggregator::<u8>::cut(&distinct, &mut values, mark);
+        assert_eq!(values.0.into_keys().collect::<Vec<_>>(), [5, 7]);
+    }
+}

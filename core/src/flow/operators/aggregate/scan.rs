@@ -1,0 +1,196 @@
+//! Operators that remember a value for each key and emit any number of records for each.
+
+use alloc::vec::Vec;
+use core::marker::PhantomData;
+
+use crate::api::key::Key;
+use crate::api::process::{Process, ProcessContext, States, ValueState};
+use crate::api::record::{Owned, Record};
+use crate::flow::operators::aggregate::ttl::{Values, on_any_timer};
+use crate::time::Duration;
+
+/// Changes a state with each record, and emits what `f` returns.
+pub struct Scan<K, T, S, U, F> {
+    initial: S,
+    f: F,
+    memory: Memory<S>,
+    types: PhantomData<fn() -> (K, T, U)>,
+}
+
+/// The state of a key.
+enum Memory<S> {
+    /// It is kept for ever.
+    Lasting(ValueState<S>),
+    /// It is forgotten when no record has come for a time.
+    Expiring(Values<S>),
+}
+
+impl<S> Clone for Memory<S> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<S> Copy for Memory<S> {}
+
+impl<S: Owned> Memory<S> {
+    /// A state that is forgotten when no record has come for this time.
+    fn expiring(time_to_live: Duration, timed: bool) -> Self {
+        Self::Expiring(Values::new(time_to_live, timed))
+    }
+
+    /// Declares the state. One that is kept for ever has this name.
+    fn open(&mut self, name: &str, states: &mut States) {
+        match self {
+            Self::Lasting(state) => *state = states.value(name),
+            Self::Expiring(values) => values.open(true, states),
+        }
+    }
+
+    /// A timer of the time `at` is due.
+    fn expire<O: Record, T: Record>(&self, at: i64, cx: &mut ProcessContext<'_, O, T>) {
+        if let Self::Expiring(values) = self {
+            values.expire(at, cx);
+        }
+    }
+}
+
+impl<K, T, S: Owned, U, F> Scan<K, T, S, U, F> {
+    pub(crate) fn new(initial: S, f: F) -> Self {
+        Self { initial, f, memory: Memory::Lasting(ValueState::default()), types: PhantomData }
+    }
+
+    /// A scan that forgets the state of a key when no record has come for a time.
+    pub(crate) fn expiring(initial: S, f: F, time_to_live: Duration, timed: bool) -> Self {
+        Self { initial, f, memory: Memory::expiring(time_to_live, timed), types: PhantomData }
+    }
+}
+
+impl<K, T, S: Clone, U, F: Clone> Clone for Scan<K, T, S, U, F> {
+    fn clone(&self) -> Self {
+        let (initial, f) = (self.initial.clone(), self.f.clone());
+        Self { initial, f, memory: self.memory, types: PhantomData }
+    }
+}
+
+impl<K, T, S, U, I, F> Process for Scan<K, T, S, U, F>
+where
+    K: Key,
+    T: Record,
+    S: Owned + Sync,
+    U: Owned,
+    I: IntoIterator<Item = U>,
+    F: Fn(&mut S, T::View<'_>) -> I + Clone + Send + Sync + 'static,
+{
+    type Key = K;
+    type In = T;
+    type Out = U;
+    type Side = ();
+
+    fn open(&mut self, states: &mut States) {
+        self.memory.open("state", states);
+    }
+
+    fn on_record(&mut self, record: T::View<'_>, cx: &mut ProcessContext<'_, U, ()>) {
+        let mut out = None;
+        let change = |state: Option<S>| {
+            let mut state = state.unwrap_or_else(|| self.initial.clone());
+            out = Some((self.f)(&mut state, record));
+            state
+        };
+        match &self.memory {
+            Memory::Lasting(kept) => {
+                let state = change(cx.get(*kept));
+                cx.set(*kept, &state);
+            }
+            Memory::Expiring(values) => _ = values.record(cx, change),
+        }
+        out.into_iter().flatten().for_each(|record| cx.emit(record));
+    }
+
+    on_any_timer!(at, _, cx => memory.expire(at, cx));
+}
+
+/// Passes on the records that are among the highest of their key when they come.
+pub struct Highest<K, T, R, F> {
+    most: usize,
+    rank: F,
+    /// The highest ranks, the lowest of them first.
+    ranks: Memory<Vec<R>>,
+    types: PhantomData<fn() -> (K, T)>,
+}
+
+impl<K, T, R: Owned, F> Highest<K, T, R, F> {
+    pub(crate) fn new(most: usize, rank: F) -> Self {
+        Self { most, rank, ranks: Memory::Lasting(ValueState::default()), types: PhantomData }
+    }
+
+    /// Forgets the ranks of a key when no record has come for a time.
+    pub(crate) fn expiring(most: usize, rank: F, time_to_live: Duration, timed: bool) -> Self {
+        Self { most, rank, ranks: Memory::expiring(time_to_live, timed), types: PhantomData }
+    }
+}
+
+impl<K, T, R, F: Clone> Clone for Highest<K, T, R, F> {
+    fn clone(&self) -> Self {
+        let Self { most, ranks, .. } = *self;
+        Self { most, rank: self.rank.clone(), ranks, types: PhantomData }
+    }
+}
+
+/// Adds a rank to the `most` highest ones; false if it is not one of them.
+fn add<R: Ord>(ranks: &mut Vec<R>, rank: R, most: usize) -> bool {
+    let place = ranks.partition_point(|other| *other < rank);
+    if ranks.len() < most {
+        ranks.insert(place, rank);
+    } else if place > 0 {
+        ranks[..place].rotate_left(1);
+        ranks[place - 1] = rank;
+    } else {
+        return false;
+    }
+    true
+}
+
+impl<K, T, R, F> Process for Highest<K, T, R, F>
+where
+    K: Key,
+    T: Record,
+    R: Owned + Ord,
+    F: Fn(&T::View<'_>) -> R + Clone + Send + Sync + 'static,
+{
+    type Key = K;
+    type In = T;
+    type Out = T;
+    type Side = ();
+
+    fn open(&mut self, states: &mut States) {
+        self.ranks.open("ranks", states);
+    }
+
+    fn on_record(&mut self, record: T::View<'_>, cx: &mut ProcessContext<'_, T, ()>) {
+        let rank = (self.rank)(&record);
+        let mut is_high = false;
+        match &self.ranks {
+            Memory::Lasting(kept) => {
+                let mut ranks = cx.get(*kept).unwrap_or_default();
+                is_high = add(&mut ranks, rank, self.most);
+                if is_high {
+                    cx.set(*kept, &ranks);
+                }
+            }
+            Memory::Expiring(values) => {
+                values.record(cx, |ranks| {
+                    let mut ranks = ranks.unwrap_or_default();
+                    is_high = add(&mut ranks, rank, self.most);
+                    ranks
+                });
+            }
+        }
+        if is_high {
+            cx.emit(record);
+        }
+    }
+
+    on_any_timer!(at, _, cx => ranks.expire(at, cx));
+}

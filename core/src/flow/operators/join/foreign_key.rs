@@ -1,0 +1,296 @@
+//! Joins by a foreign key: two tables, of which the rows of the left one name a row of the right
+//! one.
+//!
+//! [`Moves`] has the left rows by their own key. It tells the tasks of the foreign keys what has
+//! changed: also that a row is gone, because it names another row now. [`Lookup`] has the rows of
+//! both tables by the foreign key, and emits those that have changed.
+//!
+//! Both wait until the clock has passed a time, and then apply all changes of this time. So the
+//! result does not depend on which table is ahead. The order in which records come counts only for
+//! those of one key and time.
+
+use alloc::vec::Vec;
+use core::marker::PhantomData;
+
+use crate::api::either::Either;
+use crate::api::key::Key;
+use crate::api::process::{MapState, Process, ProcessContext, States, ValueState};
+use crate::api::record::{Owned, Record, encoded};
+use crate::flow::chain::tail::KeyFn;
+use crate::flow::operators::join::interval::Matching;
+use crate::flow::state::clocks::LAST;
+use crate::limits::RECORDS_PER_SLICE;
+use crate::time::{Duration, EventTime, MICRO};
+
+/// What has become of a left row: the foreign key, the row's own key, and the row. Without the row,
+/// it does not have this foreign key any more. Without its own key, it came too late.
+pub(crate) type Change<F, P, T> = (F, Option<P>, Option<T>);
+
+/// The foreign key of a [`Change`].
+#[derive(Clone, Copy, Debug)]
+pub struct ForeignKey;
+
+impl<F: Key + Owned, P: Owned, T: Owned> KeyFn<Change<F, P, T>, F> for ForeignKey {
+    fn key<'r>(&self, view: &'r <Change<F, P, T> as Record>::View<'_>) -> F::View<'r> {
+        view.0.clone()
+    }
+}
+
+/// For how long a row counts if no newer one comes.
+#[derive(Clone, Copy, Debug)]
+struct Expiry {
+    after: Option<Duration>,
+    /// When the key is woken to look whether its row is over.
+    next: ValueState<EventTime>,
+}
+
+impl Expiry {
+    fn new(after: Option<Duration>) -> Self {
+        Self { after: after.map(|after| after.max(MICRO)), next: ValueState::default() }
+    }
+
+    /// True if a row of the time `since` does not count any more.
+    fn is_over(self, since: EventTime, at: EventTime) -> bool {
+        self.after.is_some_and(|after| since + after <= at)
+    }
+
+    /// Wakes the key when its row of the time `since` is over, unless that happens before. There is
+    /// at most one such timer for each key.
+    fn watch<O: Record, S: Record>(
+        self,
+        since: Option<EventTime>,
+        at: EventTime,
+        cx: &mut ProcessContext<'_, O, S>,
+    ) {
+        let Some(after) = self.after else { return };
+        let Some(since) = since else { return cx.clear(self.next) };
+        if cx.get(self.next).is_none_or(|next| next <= at) {
+            let next = since + after;
+            cx.set(self.next, &next);
+            cx.set_event_timer(next + MICRO);
+        }
+    }
+}
+
+/// The left rows by their own key.
+pub(crate) struct Moves<P, T, F, G> {
+    foreign: G,
+    expiry: Expiry,
+    /// The rows that the clock has not passed, with their foreign keys, by time.
+    waiting: MapState<EventTime, (F, T)>,
+    /// The time and the foreign key of the newest row that it has passed.
+    last: ValueState<(EventTime, F)>,
+    types: PhantomData<fn() -> P>,
+}
+
+impl<P, T, F, G> Moves<P, T, F, G> {
+    pub(crate) fn new(foreign: G, time_to_live: Option<Duration>) -> Self {
+        let (waiting, last) = (MapState::default(), ValueState::default());
+        Self { foreign, expiry: Expiry::new(time_to_live), waiting, last, types: PhantomData }
+    }
+}
+
+impl<P, T, F, G: Clone> Clone for Moves<P, T, F, G> {
+    fn clone(&self) -> Self {
+        let Self { expiry, waiting, last, .. } = *self;
+        Self { foreign: self.foreign.clone(), expiry, waiting, last, types: PhantomData }
+    }
+}
+
+impl<P, T, F, G> Process for Moves<P, T, F, G>
+where
+    P: Key + Owned,
+    T: Owned,
+    F: Key + Owned,
+    G: Fn(&T) -> F + Clone + Send + Sync + 'static,
+{
+    type Key = P;
+    type In = T;
+    type Out = Change<F, P, T>;
+    type Side = ();
+
+    fn open(&mut self, states: &mut States) {
+        self.waiting = states.map("waiting");
+        self.last = states.value("last");
+        self.expiry.next = states.value("expiry");
+    }
+
+    fn on_record(&mut self, row: T, cx: &mut ProcessContext<'_, Self::Out, ()>) {
+        let foreign = (self.foreign)(&row);
+        if cx.at < cx.watermark {
+            return cx.emit((foreign, None, Some(row)));
+        }
+        let at = cx.at.min(LAST);
+        cx.push_at(self.waiting, &at, &(foreign, row));
+        cx.set_event_timer(at + MICRO);
+    }
+
+    fn on_event_timer(
+        &mut self,
+        now: EventTime,
+        key: P,
+        cx: &mut ProcessContext<'_, Self::Out, ()>,
+    ) {
+        let at = now - MICRO;
+        let last = cx.get(self.last);
+        // Of several rows at one time, the one that came last counts.
+        let Some((foreign, row)) = cx.take_at(self.waiting, &at).pop() else {
+            let over = last.clone().filter(|(since, _)| self.expiry.is_over(*since, at));
+            let since = last.filter(|_| over.is_none()).map(|(since, _)| since);
+            if let Some((_, foreign)) = over {
+                cx.clear(self.last);
+                cx.emit_at(at, (foreign, Some(key), None));
+            }
+            return self.expiry.watch(since, at, cx);
+        };
+        let moved = last.filter(|(_, before)| encoded::<F>(before) != encoded::<F>(&foreign));
+        if let Some((_, before)) = moved {
+            cx.emit_at(at, (before, Some(key.clone()), None));
+        }
+        cx.set(self.last, &(at, foreign.clone()));
+        cx.emit_at(at, (foreign, Some(key), Some(row)));
+        self.expiry.watch(Some(at), at, cx);
+    }
+}
+
+/// What [`Lookup`] has not applied yet: a left row, or that it is gone; or a right row.
+type Waiting<P, T, U> = Either<(P, Option<T>), U>;
+
+/// The rows of both tables by the foreign key.
+pub struct Lookup<F, P, T, U, M> {
+    expiry: Expiry,
+    /// The changes that the clock has not passed, by time.
+    waiting: MapState<EventTime, Waiting<P, T, U>>,
+    /// The left rows with this foreign key, by their own key.
+    rows: MapState<P, T>,
+    /// The newest right row, and its time.
+    other: ValueState<(EventTime, U)>,
+    /// The keys of the left rows that the timer at hand emits, encoded, and where to go on.
+    changed: (Vec<u8>, usize),
+    types: PhantomData<fn() -> (F, M)>,
+}
+
+impl<F, P, T, U, M> Lookup<F, P, T, U, M> {
+    pub(crate) fn new(time_to_live: Option<Duration>) -> Self {
+        Self {
+            expiry: Expiry::new(time_to_live),
+            waiting: MapState::default(),
+            rows: MapState::default(),
+            other: ValueState::default(),
+            changed: (Vec::new(), 0),
+            types: PhantomData,
+        }
+    }
+}
+
+impl<F, P: Owned, T: Owned, U: Owned, M> Lookup<F, P, T, U, M> {
+    /// Applies all changes of a time, and notes the left rows that have new results.
+    fn apply<O: Record, S: Record>(&mut self, at: EventTime, cx: &mut ProcessContext<'_, O, S>) {
+        let before = cx.get(self.other);
+        let mut other = before.filter(|(since, _)| !self.expiry.is_over(*since, at));
+        let (mut is_new, mut changed) = (false, Vec::new());
+        for change in cx.take_at(self.waiting, &at) {
+            match change {
+                Either::Left((key, None)) => cx.map_remove(self.rows, &key),
+                Either::Left((key, Some(row))) => {
+                    cx.map_set(self.rows, &key, &row);
+                    P::encode(&key, &mut changed);
+                }
+                // Of several right rows, the one that came last counts.
+                Either::Right(row) => {
+                    other = Some((at, row));
+                    is_new = true;
+                }
+            }
+        }
+        match &other {
+            None => cx.clear(self.other),
+            Some(other) if is_new => cx.set(self.other, other),
+            Some(_) => {}
+        }
+        self.expiry.watch(other.as_ref().map(|(since, _)| *since), at, cx);
+        if is_new {
+            changed.clear();
+            cx.map_keys(self.rows).iter().for_each(|key| P::encode(key, &mut changed));
+        }
+        self.changed = (changed, 0);
+    }
+}
+
+impl<F, P, T, U, M> Clone for Lookup<F, P, T, U, M> {
+    fn clone(&self) -> Self {
+        Self { changed: (Vec::new(), 0), ..*self }
+    }
+}
+
+impl<F, P, T, U, M> Process for Lookup<F, P, T, U, M>
+where
+    F: Key + Owned,
+    P: Key + Owned,
+    T: Owned,
+    U: Owned,
+    M: Matching<T, U>,
+{
+    type Key = F;
+    type In = Either<Change<F, P, T>, U>;
+    type Out = M::Out;
+    type Side = Either<T, U>;
+
+    fn open(&mut self, states: &mut States) {
+        self.waiting = states.map("waiting");
+        self.rows = states.map("rows");
+        self.other = states.value("other");
+        self.expiry.next = states.value("expiry");
+    }
+
+    fn on_record(
+        &mut self,
+        record: <Self::In as Record>::View<'_>,
+        cx: &mut ProcessContext<'_, M::Out, Either<T, U>>,
+    ) {
+        let change: Waiting<P, T, U> = match record {
+            Either::Left((_, Some(key), row)) => Either::Left((key, row)),
+            Either::Left((_, None, row)) => {
+                cx.count_late();
+                return row.into_iter().for_each(|row| cx.side(Either::Left(row)));
+            }
+            Either::Right(row) if cx.at < cx.watermark => {
+                cx.count_late();
+                return cx.side(Either::Right(row));
+            }
+            Either::Right(row) => Either::Right(row),
+        };
+        let at = cx.at.min(LAST);
+        cx.push_at(self.waiting, &at, &change);
+        cx.set_event_timer(at + MICRO);
+    }
+
+    fn on_event_timer(
+        &mut self,
+        now: EventTime,
+        _: F,
+        cx: &mut ProcessContext<'_, M::Out, Either<T, U>>,
+    ) {
+        let at = now - MICRO;
+        // Any number of left rows can name the same right one, so their results come in slices.
+        if !core::mem::take(cx.more) {
+            self.apply(at, cx);
+        }
+        let other = cx.get(self.other);
+        let (changed, next) = &mut self.changed;
+        let mut rest = &changed[*next..];
+        for _ in 0..RECORDS_PER_SLICE {
+            if rest.is_empty() {
+                break;
+            }
+            let key = P::decode(&mut rest).expect("the join encoded it");
+            let Some(row) = cx.map_get(self.rows, &key) else { continue };
+            match &other {
+                Some((_, other)) => cx.emit_at(at, M::pair(row, other.clone())),
+                None => M::left(row).into_iter().for_each(|alone| cx.emit_at(at, alone)),
+            }
+        }
+        *next = changed.len() - rest.len();
+        *cx.more = !rest.is_empty();
+    }
+}

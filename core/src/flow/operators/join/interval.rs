@@ -1,0 +1,517 @@
+//! Joins of two keyed streams. A pair is emitted when its second record comes, and a record without
+//! a partner when none can follow any more. In a window, both have the last time of the window.
+//!
+//! The records of a key lie in rows: one for each side and slice of time. A slice is an eighth of
+//! the span in which partners lie, so a look-up reads ten rows at most, and a row is removed as a
+//! whole when its last partner is over.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::marker::PhantomData;
+use core::ops::Range;
+
+use crate::api::conversion::Conversion;
+use crate::api::either::Either;
+use crate::api::key::{Key, Scoped};
+use crate::api::record::{Malformed, Meta, Owned, Record};
+use crate::fault::Fault;
+use crate::flow::chain::push::Push;
+use crate::flow::chain::tail::KeyFn;
+use crate::flow::logic::stateful::{Emitted, Stateful, StatefulOperator};
+use crate::flow::logic::{Cx, Work};
+use crate::flow::operators::join::buffer::{Position, Waiter, Waiting};
+use crate::flow::operators::window::Spans;
+use crate::flow::operators::window::spans::saved_span;
+use crate::flow::state::EntryId;
+use crate::flow::state::rows::{Row, RowValue, Rows};
+use crate::limits::RECORDS_PER_SLICE;
+use crate::time::{Duration, EventTime, MICRO};
+
+/// Slices of the span in which the partners of a record lie.
+const SLICES: u64 = 8;
+
+/// The last time in a window with this end. The end of time is in the last window.
+const fn last_before(end: EventTime) -> EventTime {
+    if end.0 == i64::MAX { end } else { EventTime(end.0 - 1) }
+}
+
+/// Which records of one key are partners.
+#[derive(Clone, Debug)]
+pub enum Partners {
+    /// The right record is at most so much earlier or later than the left one.
+    Within {
+        /// How much earlier it may be.
+        before: Duration,
+        /// How much later it may be.
+        after: Duration,
+    },
+    /// Both are in one window.
+    Window(Spans),
+    /// The right record is the newest one that is not later than the left one.
+    AsOf {
+        /// How much earlier it may be; none if that does not matter.
+        within: Option<Duration>,
+    },
+}
+
+impl Partners {
+    pub(crate) fn describe(&self) -> String {
+        match self {
+            Self::Within { before, after } => {
+                format!(
+                    "partners from {} before to {} after",
+                    saved_span(*before),
+                    saved_span(*after)
+                )
+            }
+            Self::Window(spans) => format!("partners in {}", spans.describe()),
+            Self::AsOf { .. } => String::from("partners as of a time"),
+        }
+    }
+
+    /// The first and the last time of the partners of a record; none if it can have none.
+    #[inline]
+    fn of(&self, is_right: bool, at: EventTime) -> Option<(EventTime, EventTime)> {
+        match self {
+            Self::Within { before, after } if is_right => Some((at - *after, at + *before)),
+            Self::Within { before, after } => Some((at - *before, at + *after)),
+            Self::Window(spans) => {
+                let window = spans.holding(at).next()?;
+                Some((window.start, last_before(window.end)))
+            }
+            // An operator of its own finds them.
+            Self::AsOf { .. } => None,
+        }
+    }
+
+    /// The length of a slice; none if a window is one.
+    fn width(&self) -> Option<i64> {
+        let Self::Within { before, after } = self else { return None };
+        let span = before.saturating_add(*after).as_micros() / u128::from(SLICES);
+        Some(i64::try_from(span).unwrap_or(i64::MAX).max(1))
+    }
+
+    /// The slice of a time, by its first time.
+    #[inline]
+    fn slice(&self, at: EventTime) -> EventTime {
+        match (self, self.width()) {
+            (Self::Window(spans), _) => spans.holding(at).next().map_or(at, |window| window.start),
+            (_, Some(width)) => EventTime(at.0.saturating_sub(at.0.rem_euclid(width))),
+            _ => at,
+        }
+    }
+
+    /// The last time of a slice.
+    fn end(&self, slice: EventTime) -> EventTime {
+        match (self, self.width()) {
+            (Self::Window(spans), _) => last_before(spans.starting(slice).end),
+            (_, Some(width)) => EventTime(slice.0.saturating_add(width - 1)),
+            _ => slice,
+        }
+    }
+
+    /// The last time at which a record of a side can have a partner.
+    fn last(&self, is_right: bool, at: EventTime) -> EventTime {
+        self.of(is_right, at).map_or(at, |(_, last)| last)
+    }
+}
+
+/// Which results a join has, and what they look like.
+pub trait Matching<T: Record, U: Record>: Send + Sync + 'static {
+    /// A result.
+    type Out: Record;
+
+    /// Two partners.
+    fn pair<'a>(left: T::View<'a>, right: U::View<'a>) -> <Self::Out as Record>::View<'a>;
+
+    /// A left record without a partner; none if it has no result.
+    fn left(left: T::View<'_>) -> Option<<Self::Out as Record>::View<'_>> {
+        let _ = left;
+        None
+    }
+
+    /// A right record without a partner; none if it has no result.
+    fn right(right: U::View<'_>) -> Option<<Self::Out as Record>::View<'_>> {
+        let _ = right;
+        None
+    }
+
+    /// Which results it has.
+    const KIND: JoinKind;
+}
+
+/// Which results a join has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JoinKind {
+    /// Pairs.
+    Inner,
+    /// Pairs, and left records without a partner.
+    Left,
+    /// Pairs, and records of both sides without a partner.
+    Outer,
+}
+
+impl JoinKind {
+    /// True if records of this side have a result without a partner.
+    #[must_use]
+    pub const fn alone(self, is_right: bool) -> bool {
+        match self {
+            Self::Inner => false,
+            Self::Left => !is_right,
+            Self::Outer => true,
+        }
+    }
+}
+
+/// Only pairs.
+#[derive(Clone, Copy, Debug)]
+pub struct Inner;
+
+/// Pairs, and left records without a partner.
+#[derive(Clone, Copy, Debug)]
+pub struct Left;
+
+/// Pairs, and records of both sides without a partner.
+#[derive(Clone, Copy, Debug)]
+pub struct Outer;
+
+impl<T: Record, U: Record> Matching<T, U> for Inner {
+    type Out = (T, U);
+
+    fn pair<'a>(left: T::View<'a>, right: U::View<'a>) -> (T::View<'a>, U::View<'a>) {
+        (left, right)
+    }
+
+    const KIND: JoinKind = JoinKind::Inner;
+}
+
+impl<T: Record, U: Owned> Matching<T, U> for Left {
+    type Out = (T, Option<U>);
+
+    fn pair<'a>(left: T::View<'a>, right: U::View<'a>) -> (T::View<'a>, Option<U>) {
+        (left, Some(right))
+    }
+
+    fn left(left: T::View<'_>) -> Option<(T::View<'_>, Option<U>)> {
+        Some((left, None))
+    }
+
+    const KIND: JoinKind = JoinKind::Left;
+}
+
+impl<T: Owned, U: Owned> Matching<T, U> for Outer {
+    type Out = (Option<T>, Option<U>);
+
+    fn pair<'a>(left: T::View<'a>, right: U::View<'a>) -> <Self::Out as Record>::View<'a> {
+        (Some(left), Some(right))
+    }
+
+    fn left(left: T::View<'_>) -> Option<<Self::Out as Record>::View<'_>> {
+        Some((Some(left), None))
+    }
+
+    fn right(right: U::View<'_>) -> Option<<Self::Out as Record>::View<'_>> {
+        Some((None, Some(right)))
+    }
+
+    const KIND: JoinKind = JoinKind::Outer;
+}
+
+/// Appends the encoding of a record without its side. True if it is a right one.
+#[inline]
+pub(crate) fn encode<T: Record, U: Record>(
+    record: &Either<T::View<'_>, U::View<'_>>,
+    out: &mut Vec<u8>,
+) -> bool {
+    match record {
+        Either::Left(left) => {
+            T::encode(left, out);
+            false
+        }
+        Either::Right(right) => {
+            U::encode(right, out);
+            true
+        }
+    }
+}
+
+pub(crate) fn decode<T: Record>(mut bytes: &[u8]) -> T::View<'_> {
+    T::decode(&mut bytes).expect("the join encoded it")
+}
+
+/// Converts what [`encode`] has written for a record of one side. `records` is the conversion of
+/// the [`Either`].
+pub(crate) fn convert(
+    is_right: bool,
+    record: &[u8],
+    records: &Conversion,
+) -> Result<Vec<u8>, Malformed> {
+    let with_side = [&[u8::from(is_right)][..], record].concat();
+    let mut converted = Vec::new();
+    records.apply(&mut with_side.as_slice(), &mut converted)?;
+    Ok(converted.split_off(1))
+}
+
+type Place<K> = Scoped<(bool, EventTime), K>;
+
+impl<K: Key> RowValue<Place<K>> for Waiting {
+    fn convert(
+        self,
+        key: &<Place<K> as Record>::View<'_>,
+        records: &Conversion,
+    ) -> Result<Self, Malformed> {
+        let ((is_right, _), _) = key;
+        self.converted(|record| convert(*is_right, record, records))
+    }
+}
+
+/// A join at the head of a task.
+pub(crate) struct JoinStep<T, U, K: Key, KF, M> {
+    key: KF,
+    partners: Partners,
+    rows: Rows<Place<K>, Waiting>,
+    /// The record at hand, encoded.
+    encoded: Vec<u8>,
+    /// Records that need no result of their own any more: the row, and the position in it.
+    met: Vec<(EntryId, Position)>,
+    /// A row of which only a part has been looked at: where to go on, and when it is due next.
+    looking: Option<(EntryId, Position, EventTime)>,
+    types: PhantomData<fn(T, U) -> M>,
+}
+
+/// A join, and the chain behind it.
+pub(crate) type JoinLogic<T, U, K, KF, M, P> = Stateful<JoinStep<T, U, K, KF, M>, P>;
+
+impl<T, U, K, KF, M, P> JoinLogic<T, U, K, KF, M, P>
+where
+    T: Record,
+    U: Record,
+    K: Key,
+    KF: KeyFn<Either<T, U>, K>,
+    M: Matching<T, U>,
+    P: Push<M::Out>,
+{
+    pub(crate) fn new(
+        name: Arc<str>,
+        key: KF,
+        partners: Partners,
+        late_port: bool,
+        groups: (Range<u32>, u32),
+        next: P,
+    ) -> Self {
+        let step = JoinStep {
+            key,
+            rows: Rows::new(groups, partners.describe()).holding::<Either<T, U>>(),
+            partners,
+            encoded: Vec::new(),
+            met: Vec::new(),
+            looking: None,
+            types: PhantomData,
+        };
+        Self::drive(name, step, late_port, next)
+    }
+}
+
+impl<T, U, K, KF, M> JoinStep<T, U, K, KF, M>
+where
+    T: Record,
+    U: Record,
+    K: Key,
+    M: Matching<T, U>,
+{
+    /// When a record without a partner is emitted, or else when its row is removed.
+    fn due_of(partners: &Partners, is_right: bool, waiter: &Waiter<'_>) -> EventTime {
+        if waiter.met || !M::KIND.alone(is_right) {
+            return EventTime::MAX;
+        }
+        partners.last(is_right, waiter.at) + MICRO
+    }
+
+    /// When no record of a row can have a partner any more.
+    fn over(partners: &Partners, is_right: bool, slice: EventTime) -> EventTime {
+        partners.last(is_right, partners.end(slice)) + MICRO
+    }
+}
+
+impl<T, U, K, KF, M> StatefulOperator for JoinStep<T, U, K, KF, M>
+where
+    T: Record,
+    U: Record,
+    K: Key,
+    KF: KeyFn<Either<T, U>, K>,
+    M: Matching<T, U>,
+{
+    type In = Either<T, U>;
+    type Out = M::Out;
+    type Side = Either<T, U>;
+    type Saved = Rows<Place<K>, Waiting>;
+
+    fn saved(&self) -> &Self::Saved {
+        &self.rows
+    }
+
+    fn saved_mut(&mut self) -> &mut Self::Saved {
+        &mut self.rows
+    }
+
+    fn record(
+        &mut self,
+        meta: Meta,
+        _: usize,
+        view: &<Self::In as Record>::View<'_>,
+        out: &mut Emitted<M::Out, Self::Side>,
+        _: &Cx<'_>,
+    ) {
+        let Self { partners, rows, encoded, met, .. } = self;
+        let key = self.key.key(view);
+        let span = partners.of(matches!(view, Either::Right(_)), meta.at);
+        let hash = K::hash(&key, 0);
+        // A window keeps its records until it is over. So one that is behind the clock still finds
+        // all of its partners, and all results get the last time of the window: they are the same
+        // however far the clock is.
+        let is_window = matches!(partners, Partners::Window(_));
+        let window_last = span.filter(|_| is_window).map(|(_, last)| last);
+        if window_last.unwrap_or(meta.at) < rows.clocks.of(hash) {
+            rows.late += 1;
+            out.push_side(meta.at, view);
+            return;
+        }
+        encoded.clear();
+        let is_right = encode::<T, U>(view, encoded);
+        met.clear();
+        let mut found = false;
+        let mut slice = span.map(|(first, _)| partners.slice(first));
+        while let (Some(start), Some((first, last))) = (slice, span) {
+            let place = ((!is_right, start), key.clone());
+            if let Some((id, row)) = rows.table.get(hash, &place) {
+                for waiter in row.value.iter().filter(|it| first <= it.at && it.at <= last) {
+                    found = true;
+                    if !waiter.met {
+                        met.push((id, waiter.position));
+                    }
+                    let (left, right) = match is_right {
+                        false => (encoded.as_slice(), waiter.bytes),
+                        true => (waiter.bytes, encoded.as_slice()),
+                    };
+                    let pair = M::pair(decode::<T>(left), decode::<U>(right));
+                    out.push(window_last.unwrap_or(meta.at.max(waiter.at)), &pair);
+                }
+            }
+            let end = partners.end(start);
+            slice = (end < last).then(|| partners.slice(end + MICRO));
+        }
+        if M::KIND.alone(!is_right) {
+            for (id, position) in met.drain(..) {
+                if let Some(row) = rows.table.value_mut(id) {
+                    row.value.meet(position);
+                }
+            }
+        }
+        let start = partners.slice(meta.at);
+        let make = || Row::new(Waiting::default());
+        let place = ((is_right, start), key);
+        let (id, row, inserted) = rows.table.get_or_insert_with(hash, &place, make);
+        row.value.push(meta.at, found, encoded);
+        let alone = !found && M::KIND.alone(is_right);
+        if inserted || alone {
+            let due = match alone {
+                true => partners.last(is_right, meta.at) + MICRO,
+                false => Self::over(partners, is_right, start),
+            };
+            rows.wake(id, due);
+        }
+    }
+
+    /// Nothing: only the key function and a calendar are the job's, and they come before all else.
+    fn take_back(&mut self, _: Option<&Work>) {}
+
+    /// Looks at some records of a row.
+    fn due(&mut self, out: &mut Emitted<M::Out, Self::Side>, _: &Cx<'_>) -> Result<bool, String> {
+        let begun = self.looking.take();
+        let start = || Some((self.rows.next_due()?, Position::default(), EventTime::MAX));
+        let next = begun.or_else(start);
+        let Some((id, mut from, mut wake)) = next else { return Ok(false) };
+        let clock = self.rows.clocks.of_group(id.group);
+        let is_due = |at: EventTime| at <= clock;
+        let ((is_right, slice), _) = self.rows.table.key(id);
+        let Some(row) = self.rows.table.value(id) else { return Ok(true) };
+        self.met.clear();
+        let mut is_whole = false;
+        for _ in 0..RECORDS_PER_SLICE {
+            let Some(waiter) = row.value.read(from) else {
+                is_whole = true;
+                break;
+            };
+            from = waiter.behind;
+            let due = Self::due_of(&self.partners, is_right, &waiter);
+            if !is_due(due) || waiter.met || !M::KIND.alone(is_right) {
+                wake = wake.min(due);
+                continue;
+            }
+            let lone = match is_right {
+                false => M::left(decode::<T>(waiter.bytes)),
+                true => M::right(decode::<U>(waiter.bytes)),
+            };
+            if let Some(lone) = lone {
+                out.push(self.partners.last(is_right, waiter.at), &lone);
+            }
+            self.met.push((id, waiter.position));
+        }
+        let over = Self::over(&self.partners, is_right, slice);
+        if is_whole && is_due(over) {
+            self.rows.remove(id);
+            return Ok(true);
+        }
+        for (id, position) in self.met.drain(..) {
+            if let Some(row) = self.rows.table.value_mut(id) {
+                row.value.meet(position);
+            }
+        }
+        if is_whole {
+            self.rows.wake(id, wake.min(over));
+        } else {
+            self.looking = Some((id, from, wake));
+        }
+        Ok(true)
+    }
+
+    fn owns(&self, view: &<Self::In as Record>::View<'_>) -> bool {
+        self.rows.table.owns(K::hash(&self.key.key(view), 0))
+    }
+
+    fn spoil(&mut self, fault: Fault) {
+        if fault == Fault::ConfusePartners {
+            self.rows.table.change_all(|row| row.value.confuse());
+        }
+    }
+
+    fn start(&mut self, _: &mut Emitted<M::Out, Self::Side>, _: &Cx<'_>) {
+        if M::KIND != JoinKind::Inner {
+            // A partner may have come since, and the pair may have been emitted.
+            self.rows.after_gap(|waiting| {
+                waiting.meet_all();
+                true
+            });
+        }
+        let partners = &self.partners;
+        self.rows.start(|((is_right, slice), _), waiting| {
+            let due = waiting.iter().map(|it| Self::due_of(partners, is_right, &it)).min();
+            due.unwrap_or(EventTime::MAX).min(Self::over(partners, is_right, slice))
+        });
+    }
+
+    /// Only records without a partner wait for event time.
+    fn next_result(&self) -> Option<EventTime> {
+        self.rows.next_result(|((is_right, _), _), waiting| {
+            if !M::KIND.alone(is_right) {
+                return None;
+            }
+            // A row can have very many records, and this is only for the metrics.
+            let records = waiting.iter().take(RECORDS_PER_SLICE);
+            let due = records.map(|it| Self::due_of(&self.partners, is_right, &it)).min();
+            due.filter(|due| *due < EventTime::MAX)
+        })
+    }
+}

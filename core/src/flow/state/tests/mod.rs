@@ -1,0 +1,4 @@
+//! Tests of tables and their snapshots.
+
+mod hostile;
+mod model;

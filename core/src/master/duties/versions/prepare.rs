@@ -1,0 +1,92 @@
+//! Executors of a new version that start while the old one runs on.
+//!
+//! A process takes time to start, most of all if its worker has to fetch the binary first. So the
+//! executors of a new version start where there is room, and the old version is told to stop only
+//! when they listen. Without room, it is told so at once. The app master of the new version starts
+//! when the old one has stopped, because only one version at a time may write to the commit log. If
+//! all executors of the new version listen, it does not wait for the old processes to exit.
+//!
+//! Before the old version is told to stop, a user can call the change off by ending the new one.
+//!
+//! All of this follows from the state: the new version has no app master yet, and the old one has
+//! neither ended nor been told to. So the next leader goes on with it. One of an earlier release
+//! waits for the end of the old version, and kills it after `RESTART_PATIENCE`.
+
+use alloc::format;
+
+use super::handover::takes_over;
+use super::restart::EXIT_PATIENCE;
+use crate::control::{ProcessId, ProcessState, Role, Wish};
+use crate::fault::Faults;
+use crate::id::AppId;
+use crate::master::duties::requests::on_wish;
+use crate::master::duties::{Change, Leader};
+use crate::master::state::{App, Assignment, State};
+use crate::time::Time;
+
+/// The app whose place this one is to take, as long as that app runs on.
+pub(in crate::master::duties) fn runs_on<'a>(
+    app: &App,
+    state: &'a State,
+) -> Option<(AppId, &'a App)> {
+    let old = app.submission().after.filter(|_| app.master.is_none())?;
+    let before = state.app(old)?;
+    (before.outcome.is_none() && before.wish.0 == Wish::Run).then_some((old, before))
+}
+
+/// The executors of an app that can start while the app before it runs on. If it replaces only a
+/// part of that app, it takes over the others.
+pub(in crate::master::duties) fn early<'a>(
+    id: AppId,
+    app: &'a App,
+    before: &App,
+) -> impl Iterator<Item = (ProcessId, &'a Assignment)> {
+    let own = if takes_over(app, before) { before.executors.next() } else { 0 };
+    app.processes(id).filter(move |(process, _)| match process.role {
+        Role::AppMaster(_) => false,
+        Role::Executor(executor) => u64::from(executor.0) >= own,
+    })
+}
+
+impl<F: Faults> Leader<F> {
+    /// Tells the app before this one to stop when the executors of this one have started. Returns
+    /// false if that app does not run on.
+    pub(in crate::master::duties) fn prepare(
+        &mut self,
+        now: Time,
+        id: AppId,
+        app: &App,
+        state: &State,
+        change: &mut Change,
+    ) -> bool {
+        let Some((old, before)) = runs_on(app, state).filter(|(old, _)| !change.ends(*old)) else {
+            return false;
+        };
+        if self.is_prepared(now, id, app, before, state, change) {
+            on_wish(old, Wish::Stop, state, change);
+        }
+        let text = || format!("its executors start while {old} runs on");
+        self.waiting.entry(id).or_insert_with(text);
+        true
+    }
+
+    /// Whether all executors listen that can start before the old app has ended.
+    fn is_prepared(
+        &self,
+        now: Time,
+        id: AppId,
+        app: &App,
+        before: &App,
+        state: &State,
+        change: &Change,
+    ) -> bool {
+        let changes = change.delta.app(id).is_some_and(|it| it.executors().next().is_some());
+        let is_ready = |(process, assignment): (ProcessId, &Assignment)| match assignment.place {
+            Some(place) => matches!(self.seen(process, place), Some(ProcessState::Running { .. })),
+            // There is no room for it yet. If one has failed, its replacement gets time to find
+            // some, because a version that cannot start should not end the one that runs.
+            None => assignment.failures == 0 || now.since(self.since(process)) >= EXIT_PATIENCE,
+        };
+        !changes && self.knows_workers(now, state) && early(id, app, before).all(is_ready)
+    }
+}

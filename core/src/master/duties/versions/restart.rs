@@ -1,0 +1,164 @@
+//! Apps that continue from the state of another app. They begin when that app has ended.
+
+use alloc::format;
+
+use super::update::takeover;
+use crate::control::{AppOutcome, AppSpec, ProcessId, ProcessState, Reply, Role, Wish};
+use crate::fault::{Fault, Faults};
+use crate::id::{AppId, AppTerm, ExecutorId, RequestId};
+use crate::master::duties::requests::{done, on_wish, own_folder};
+use crate::master::duties::{Change, Leader};
+use crate::master::state::{App, AppMasterRecord, Assignment, State};
+use crate::time::{Duration, Time};
+
+/// How long an app may take to stop when it is restarted. It should stop with one last epoch, so
+/// that nothing is processed twice. After this time it is killed, because the user wants the new
+/// app to run. The new app then processes again what was not committed.
+pub const RESTART_PATIENCE: Duration = Duration::from_secs(30);
+/// How much longer an app waits for the processes of the app before it. A process that hangs in a
+/// system call, for example on a dead mount, cannot be killed. The commit log does not accept its
+/// epochs any more, as with a process on a lost worker.
+pub const EXIT_PATIENCE: Duration = Duration::from_secs(10);
+/// If an app continues from the state of another one, its first term is its id times this number.
+/// Ids rise, so this term is higher than that of every app master that wrote to the folder's commit
+/// log before, even if the masters have forgotten its app. The attempts of the two apps differ as
+/// well, which matters because sinks use them in the names of what they write. An app never has
+/// nearly this many app masters.
+pub const TERMS_PER_APP: u64 = 4_096;
+
+/// The first term of an app that continues from the state of an earlier one.
+pub(in crate::master::duties) fn outranking(id: AppId) -> AppTerm {
+    AppTerm(id.0.saturating_mul(TERMS_PER_APP))
+}
+
+/// The lowest term that an app can have if it continues from the state of another one. All terms
+/// below are those of earlier apps. None if its state folder is its own.
+#[must_use]
+pub fn lowest_inherited_term(id: AppId, spec: &AppSpec) -> Option<AppTerm> {
+    let is_own = spec.state == own_folder(id) && spec.from.is_none();
+    (!is_own).then(|| outranking(id))
+}
+
+impl<F: Faults> Leader<F> {
+    /// Accepts an app that replaces another one, and stops the old app.
+    pub(in crate::master::duties) fn restart(
+        &mut self,
+        request: RequestId,
+        old: AppId,
+        state: &State,
+        change: &mut Change,
+    ) -> Reply {
+        if let Some(app) = Self::answered(request, state, change) {
+            return Reply::Submitted { app };
+        }
+        let Some(app) = state.app(old) else {
+            let reason = format!(
+                "there is no {old}, or it ended long ago; to continue from its state, submit its \
+                 job with `gear-node submit --continue {} PATH`",
+                old.0
+            );
+            return Reply::Refused { reason };
+        };
+        let is_on_trial = self.is_on_trial(old, app, state, change);
+        // If the old app has not committed an epoch, the new one begins from the same savepoint.
+        let reply = self.admit(request, app.spec().whole(), Some(old), state, change);
+        if matches!(reply, Reply::Submitted { .. }) && app.outcome.is_none() {
+            if is_on_trial {
+                // It is the same version, so the masters may return from it as well.
+                done(request, state, change);
+            }
+            on_wish(old, Wish::Stop, state, change);
+        }
+        if matches!(reply, Reply::Refused { .. })
+            && let Some(reason) = takeover(old, app, state, change)
+        {
+            // The name is not in use by another app, but by another version of this one.
+            return Reply::Refused { reason };
+        }
+        reply
+    }
+
+    /// Starts each app that has no app master yet, unless the app whose state it continues still
+    /// runs.
+    pub(in crate::master::duties) fn begin_restarted(
+        &mut self,
+        now: Time,
+        state: &State,
+        change: &mut Change,
+    ) {
+        for (id, app) in state.running().filter(|(_, app)| app.master.is_none()) {
+            if change.ends(id) {
+                continue;
+            }
+            if let Some(old) = app.submission().after
+                && !self.hand_over(id, app, state, change)
+                && !self.may_follow(id, app, old, state, change)
+                && (self.prepare(now, id, app, state, change)
+                    || !F::has(Fault::BeginBeforeEnd) && self.hinders(now, id, old, state, change))
+            {
+                continue;
+            }
+            let term = first_term(id, app, state);
+            let assignment = Assignment::default();
+            change.master(id, AppMasterRecord { term, first: term, assignment });
+        }
+    }
+
+    /// True if an app can begin although processes of the old one may still run. If the old app has
+    /// stopped, all of its output is visible, and its tasks do nothing more. But its processes take
+    /// a while to exit if they hold much state. An app that lacks executors waits for that, because
+    /// they may need the room of these processes.
+    fn may_follow(&self, id: AppId, app: &App, old: AppId, state: &State, change: &Change) -> bool {
+        let is_done =
+            |app: &App| matches!(app.outcome(), Some(AppOutcome::Stopped | AppOutcome::Finished));
+        let listens = |(executor, assignment): (ExecutorId, &Assignment)| {
+            let process = ProcessId { app: id, role: Role::Executor(executor) };
+            let seen = assignment.place.and_then(|place| self.seen(process, place));
+            matches!(seen, Some(ProcessState::Running { .. }))
+        };
+        let changes = change.delta.app(id).is_some_and(|it| it.executors().next().is_some());
+        !changes
+            && (state.app(old).is_some_and(is_done) || change.delta.app(old).is_some_and(is_done))
+            && app.executors().all(listens)
+    }
+
+    /// Whether the old app still runs, or one of its processes. If the old app does not stop in
+    /// time, it is killed. Processes that do not end after that hinder no longer.
+    fn hinders(
+        &mut self,
+        now: Time,
+        id: AppId,
+        old: AppId,
+        state: &State,
+        change: &mut Change,
+    ) -> bool {
+        let since = *self.stopping.entry(id).or_insert(now);
+        if state.app(old).is_some_and(|app| app.outcome.is_none()) {
+            if now.since(since) >= RESTART_PATIENCE && !change.ends(old) {
+                on_wish(old, Wish::Kill, state, change);
+            }
+            self.waiting.insert(id, format!("waiting for {old} to stop"));
+            return true;
+        }
+        if now.since(since) >= RESTART_PATIENCE + EXIT_PATIENCE {
+            return false;
+        }
+        let mut living = self.workers.iter().filter(|(node, _)| self.living(now, **node).is_some());
+        let last = living.find_map(|(node, heard)| {
+            let process = heard.running().find(|process| process.app == old)?;
+            Some(format!("waiting for {process} to exit on {node}"))
+        });
+        let Some(why) = last else { return false };
+        self.waiting.insert(id, why);
+        true
+    }
+}
+
+/// The first term of an app. It is higher than the terms of all apps that wrote to the same commit
+/// log before.
+fn first_term(id: AppId, app: &App, state: &State) -> AppTerm {
+    let folder = &app.spec().state;
+    let others = state.apps().filter(|(other, it)| *other != id && it.spec().state == *folder);
+    let highest = others.map(|(_, it)| it.term()).max().unwrap_or_default();
+    highest.next().max(lowest_inherited_term(id, app.spec()).unwrap_or(AppTerm(1)))
+}

@@ -1,0 +1,389 @@
+//! The room on the workers, and what of it is reserved for apps that are replaced.
+//!
+//! While one version of an app takes over from another, the version that starts next may need more
+//! room than the processes that run. It is the new version, or the one to which the masters return
+//! if the new one fails. The leader reserves this room, so that other apps do not get it in the
+//! meantime.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::{mem, slice};
+
+use super::handover::{is_renamed, takes_over};
+use crate::control::{ProcessId, Resources, Wish};
+use crate::fault::Faults;
+use crate::id::{AppId, NodeId};
+use crate::master::duties::requests::known;
+use crate::master::duties::supervision::BINARY_NODES_MAX;
+use crate::master::duties::{Change, Leader};
+use crate::master::state::{App, Place, State};
+use crate::scheduler::{Answer, Candidate, Request, Scheduler, covers, difference, sum};
+use crate::time::Time;
+
+/// The room on the workers, for the decisions of one change.
+pub(in crate::master::duties) struct Room {
+    /// In the order of their nodes. What is reserved counts as used.
+    workers: Vec<Candidate>,
+    takeovers: Vec<Takeover>,
+}
+
+/// An app of which one version takes over from another.
+#[derive(Default)]
+struct Takeover {
+    /// The versions that run, or wait for the end of another one.
+    versions: BTreeSet<AppId>,
+    /// What the processes of each version need that may start next.
+    next: Vec<[Request; 2]>,
+    /// What the processes of all versions take on each worker.
+    taken: BTreeMap<NodeId, Resources>,
+    /// What is reserved on each worker, in addition to what is taken.
+    reserved: BTreeMap<NodeId, Resources>,
+}
+
+impl<F: Faults> Leader<F> {
+    /// The room on all workers that are not silent. The processes of the app `without` do not
+    /// count, and nothing is reserved for it.
+    pub(in crate::master::duties) fn room(
+        &self,
+        now: Time,
+        state: &State,
+        change: &Change,
+        without: Option<AppId>,
+    ) -> Room {
+        let mut takeovers = self.takeovers(state, change);
+        takeovers.retain(|_, it| without.is_none_or(|app| !it.versions.contains(&app)));
+        let mut workers = self.candidates(now, state);
+        for (node, process) in self.occupants(state) {
+            let at = workers.binary_search_by_key(&node, |worker| worker.node);
+            let (Ok(at), true) = (at, Some(process.app) != without) else { continue };
+            let app = state.app(process.app);
+            let resources = app.map(|app| app.resources(process.role)).unwrap_or_default();
+            workers[at].occupy(process.app, resources);
+            let folder = app.map_or("", |app| app.spec().state.as_str());
+            if let Some(takeover) = takeovers.get_mut(folder) {
+                let taken = takeover.taken.entry(node).or_default();
+                *taken = sum(*taken, resources);
+            }
+        }
+        let mut room = Room { workers, takeovers: takeovers.into_values().collect() };
+        (0..room.takeovers.len()).for_each(|at| room.reserve(at));
+        room
+    }
+
+    /// The apps of which one version takes over from another, by the state folder that all versions
+    /// of an app use.
+    fn takeovers<'a>(&self, state: &'a State, change: &'a Change) -> BTreeMap<&'a str, Takeover> {
+        let mut takeovers: BTreeMap<&str, Takeover> = BTreeMap::new();
+        for (id, app) in known(state, change).filter(|(_, app)| app.outcome.is_none()) {
+            let takeover = takeovers.entry(&app.spec().state).or_default();
+            takeover.versions.insert(id);
+            if self.is_heir(id, app, state, change) {
+                takeover.next.push(self.needs(id, app));
+            }
+            // If its user ends the app, the masters do not return to another version.
+            let runs_on = app.wish.0 == Wish::Run;
+            let fallback = self.fallback(id, app, state, change).filter(|_| runs_on);
+            if let Some((id, app)) = fallback.and_then(|id| Some((id, state.app(id)?))) {
+                takeover.next.push(self.needs(id, app));
+            }
+        }
+        takeovers.retain(|_, it| !it.next.is_empty());
+        takeovers
+    }
+
+    /// True if an app takes the place of another one that ran when it was accepted, and has not had
+    /// its places yet. If it has as many as its predecessor, or has committed an epoch, it waits
+    /// for the rest like any other app.
+    fn is_heir(&self, id: AppId, app: &App, state: &State, change: &Change) -> bool {
+        let before = app.submission().after.and_then(|before| state.app(before));
+        let Some(before) = before.filter(|_| !self.has_worked(id, app, state, change)) else {
+            return false;
+        };
+        if takes_over(app, before) {
+            // It has most of its places from the beginning, and needs the others as well.
+            return app.master.is_none() || app.processes(id).any(|(_, it)| it.place.is_none());
+        }
+        let placed = |app: &App| app.executors().filter(|(_, it)| it.place.is_some()).count();
+        let master = app.master.as_ref().and_then(|master| master.get().assignment.place);
+        if master.is_none() && placed(app) > 0 {
+            // Some of its executors have started early, and its app master needs a place as well.
+            return true;
+        }
+        let unplaced = app.executors.iter().filter(|(_, it)| it.get().place.is_none());
+        // Executors without a place have the stamp with which the app was accepted, unless they
+        // have replaced others.
+        let accepted = unplaced.map(|(_, it)| it.stamp()).min();
+        let ended = before.outcome.as_ref().map(|outcome| outcome.stamp());
+        if accepted.is_none_or(|accepted| ended.is_some_and(|ended| accepted > ended)) {
+            return false;
+        }
+        // The processes of a version that has failed may have had no place in the end.
+        let worked = self.earlier(id, app, state, change).worked.and_then(|it| state.app(it));
+        placed(app) < placed(before).max(worked.map_or(0, placed))
+    }
+
+    /// The workers that are not silent, without their processes, in the order of their nodes.
+    fn candidates(&self, now: Time, state: &State) -> Vec<Candidate> {
+        let mut held: BTreeMap<NodeId, BTreeSet<Vec<u8>>> = BTreeMap::new();
+        for (binary, nodes) in state.binaries() {
+            for node in nodes {
+                held.entry(node).or_default().insert(binary.to_vec());
+            }
+        }
+        let mut candidates = Vec::new();
+        for node in self.workers.keys() {
+            let Some(heard) = self.living(now, *node) else { continue };
+            // The state does not name all nodes of an app that has run on many.
+            let mut binaries = held.remove(node).unwrap_or_default();
+            let apps = heard.running().filter_map(|process| state.app(process.app));
+            let unnamed = apps.filter(|app| app.fetched.len() >= BINARY_NODES_MAX);
+            binaries.extend(unnamed.map(|app| app.spec().binary.clone()));
+            candidates.push(Candidate {
+                node: *node,
+                capacity: heard.record.capacity,
+                labels: heard.record.labels.clone(),
+                binaries,
+                drains: state.drains.contains(node),
+                ..Candidate::default()
+            });
+        }
+        candidates
+    }
+
+    /// Every process that takes room, and its worker: the processes that are assigned to the
+    /// worker, and others that still run there.
+    fn occupants(&self, state: &State) -> BTreeSet<(NodeId, ProcessId)> {
+        let mut occupants = BTreeSet::new();
+        for (id, app) in state.running() {
+            let placed = app.processes(id).filter_map(|(process, it)| Some((it.place?, process)));
+            let current = placed.filter(|(place, _)| self.is_current(*place));
+            occupants.extend(current.map(|(place, process)| (place.worker, process)));
+        }
+        for (node, heard) in &self.workers {
+            let others = heard.running().filter(|process| !is_renamed(*node, *process, state));
+            occupants.extend(others.map(|process| (*node, process)));
+        }
+        occupants
+    }
+
+    /// True if the worker has not been restarted since the place was assigned.
+    fn is_current(&self, place: Place) -> bool {
+        let heard = self.workers.get(&place.worker);
+        heard.is_some_and(|heard| heard.record.incarnation == place.incarnation)
+    }
+}
+
+impl Room {
+    /// True if a worker that the request does not avoid has room for one of its processes.
+    pub(in crate::master::duties) fn has_other(&self, request: &Request) -> bool {
+        let mut others = self.workers.iter().filter(|it| !request.avoid.contains(&it.node));
+        others.any(|it| it.could_ever_run(request) && covers(it.free(), request.resources))
+    }
+
+    /// Places processes, like [`Scheduler::place`]. Only the versions of an app get what is
+    /// reserved for it. They come first, because the others may use what they leave.
+    pub(in crate::master::duties) fn place(
+        &mut self,
+        requests: &[Request],
+        scheduler: &Scheduler,
+    ) -> Vec<Answer> {
+        let mut answers = vec![Answer::default(); requests.len()];
+        let mut others = Vec::new();
+        for (at, request) in requests.iter().enumerate() {
+            let mut takeovers = self.takeovers.iter();
+            match takeovers.position(|it| it.versions.contains(&request.app)) {
+                Some(takeover) => answers[at] = self.place_version(takeover, request, scheduler),
+                None => others.push(at),
+            }
+        }
+        let asked: Vec<Request> = others.iter().map(|at| requests[*at].clone()).collect();
+        for (at, answer) in others.into_iter().zip(scheduler.fill(&mut self.workers, &asked)) {
+            answers[at] = answer;
+        }
+        for (request, answer) in requests.iter().zip(&mut answers) {
+            if let Some(why) = &mut answer.waiting
+                && let Some(app) = self.holder(request)
+            {
+                let holder = format!("{app}, which takes over from another app");
+                *why = format!("{why}; more is free, but kept for {holder}");
+            }
+        }
+        answers
+    }
+
+    /// Places processes of an app for which room is reserved.
+    fn place_version(&mut self, at: usize, request: &Request, scheduler: &Scheduler) -> Answer {
+        self.release(at);
+        let answers = scheduler.fill(&mut self.workers, slice::from_ref(request));
+        let answer = answers.into_iter().next().unwrap_or_default();
+        for node in &answer.placed {
+            let taken = self.takeovers[at].taken.entry(*node).or_default();
+            *taken = sum(*taken, request.resources);
+        }
+        self.reserve(at);
+        answer
+    }
+
+    /// Reserves room for each version of an app that may start next. Only one of them will, so they
+    /// share it.
+    fn reserve(&mut self, at: usize) {
+        let Takeover { next, taken, reserved, .. } = &mut self.takeovers[at];
+        for requests in next.iter() {
+            for (node, more) in missing(&self.workers, taken, requests) {
+                let room = reserved.entry(node).or_default();
+                room.slots = room.slots.max(more.slots);
+                room.memory = room.memory.max(more.memory);
+            }
+        }
+        for worker in &mut self.workers {
+            let room = reserved.get(&worker.node).copied().unwrap_or_default();
+            worker.used = sum(worker.used, room);
+        }
+    }
+
+    /// Takes back what [`Self::reserve`] has done.
+    fn release(&mut self, at: usize) {
+        let reserved = mem::take(&mut self.takeovers[at].reserved);
+        for worker in &mut self.workers {
+            let room = reserved.get(&worker.node).copied().unwrap_or_default();
+            worker.used = difference(worker.used, room);
+        }
+    }
+
+    /// The app for which room is reserved that the request could use.
+    fn holder(&self, request: &Request) -> Option<AppId> {
+        let holds = |takeover: &&Takeover| {
+            let mut workers = self.workers.iter().filter(|worker| worker.could_ever_run(request));
+            workers.any(|worker| {
+                let reserved = takeover.reserved.get(&worker.node);
+                reserved.is_some_and(|it| covers(sum(worker.free(), *it), request.resources))
+            })
+        };
+        self.takeovers.iter().find(holds)?.versions.last().copied()
+    }
+}
+
+/// The free room that processes need on each worker, if `taken` is free by then as well.
+fn missing(
+    workers: &[Candidate],
+    taken: &BTreeMap<NodeId, Resources>,
+    requests: &[Request],
+) -> BTreeMap<NodeId, Resources> {
+    let taken = |worker: &Candidate| taken.get(&worker.node).copied().unwrap_or_default();
+    let mut needed: BTreeMap<NodeId, Resources> = BTreeMap::new();
+    for request in requests {
+        let mut left = request.count;
+        // First without the free room, so that as little as possible of it is needed.
+        for uses_free in [false, true] {
+            for worker in workers.iter().filter(|worker| worker.could_ever_run(request)) {
+                let free = if uses_free { worker.free() } else { Resources::default() };
+                let needed = needed.entry(worker.node).or_default();
+                let room = difference(sum(taken(worker), free), *needed);
+                let count = left.min(fitting(room, request.resources));
+                *needed = sum(*needed, product(request.resources, count));
+                left -= count;
+            }
+        }
+    }
+    for worker in workers {
+        if let Some(needed) = needed.get_mut(&worker.node) {
+            *needed = difference(*needed, taken(worker));
+        }
+    }
+    needed.retain(|_, it| *it != Resources::default());
+    needed
+}
+
+/// How many such processes there is room for.
+fn fitting(room: Resources, process: Resources) -> u32 {
+    let slots = room.slots.checked_div(process.slots).unwrap_or(u32::MAX);
+    let memory = room.memory.checked_div(process.memory).unwrap_or(u64::MAX);
+    slots.min(u32::try_from(memory).unwrap_or(u32::MAX))
+}
+
+fn product(one: Resources, count: u32) -> Resources {
+    Resources {
+        slots: one.slots.saturating_mul(count),
+        memory: one.memory.saturating_mul(count.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::control::{Address, AppSpec, ProcessState, Role, WorkerReport};
+    use crate::crdt::{Max, Register, Stamp};
+    use crate::fault::NoFaults;
+    use crate::id::{ExecutorId, Incarnation, MasterTerm};
+    use crate::master::duties::Hearing;
+    use crate::master::state::{Assignment, Submission};
+
+    fn slots(slots: u32) -> Resources {
+        Resources { slots, memory: 0 }
+    }
+
+    /// Workers with these slots in all, of which one app takes some and another app one.
+    fn missing_slots(workers: &[(u32, u32)], count: u32, each: u32) -> Vec<(u64, u32)> {
+        let mut candidates = Vec::new();
+        let mut taken = BTreeMap::new();
+        for (node, (capacity, own)) in (1..).map(NodeId).zip(workers) {
+            let (capacity, used) = (slots(*capacity), slots(own + 1));
+            candidates.push(Candidate { node, capacity, used, ..Candidate::default() });
+            taken.insert(node, slots(*own));
+        }
+        let request = Request { count, resources: slots(each), ..Request::default() };
+        let missing = missing(&candidates, &taken, &[request]);
+        missing.into_iter().map(|(node, room)| (node.0, room.slots)).collect()
+    }
+
+    #[test]
+    fn as_little_as_possible_is_reserved() {
+        let workers = [(4, 2), (4, 1)];
+        assert!(missing_slots(&workers, 3, 1).is_empty(), "the app has this room");
+        assert_eq!(missing_slots(&workers, 5, 1), [(1, 1), (2, 1)]);
+        assert_eq!(missing_slots(&workers, 9, 1), [(1, 1), (2, 2)], "not more than is free");
+        // One process fits into the room of the app, and another one needs a free slot as well.
+        assert_eq!(missing_slots(&workers, 2, 2), [(2, 1)]);
+    }
+
+    #[test]
+    fn the_state_names_only_the_first_nodes_of_an_app_that_moves_on_and_on() {
+        let (now, id, node, incarnation) = (Time(1), AppId(1), NodeId(7), Incarnation(1));
+        let stamp = Stamp { term: MasterTerm(1), counter: 1 };
+        let hearing = Hearing::default();
+        let mut leader = Leader::<NoFaults>::new(now, stamp.term, 0, &State::default(), &hearing);
+        let process = ProcessId { app: id, role: Role::Executor(ExecutorId(1)) };
+        let running = ProcessState::Running { address: Address::default() };
+        let report = WorkerReport {
+            worker: node,
+            incarnation,
+            number: 1,
+            follows: stamp.term,
+            address: Address::default(),
+            capacity: slots(4),
+            labels: BTreeMap::new(),
+            processes: [(process, running)].into(),
+        };
+        assert_eq!(leader.take_worker_report(now, report, &mut Vec::new()), Some(true));
+        let place = Some(Place { worker: node, incarnation });
+        let executor = Register::new(stamp, Assignment { place, ..Assignment::default() });
+        let spec = AppSpec { binary: b"binary".to_vec(), executors: 1, ..AppSpec::default() };
+        let submission = Some(Max(Submission { spec, ..Submission::default() }));
+        for (earlier, noted) in [(BINARY_NODES_MAX - 1, 1), (BINARY_NODES_MAX, 0)] {
+            let fetched = (100..).map(|node| (NodeId(node), ())).take(earlier).collect();
+            let mut app = App { submission: submission.clone(), fetched, ..App::default() };
+            app.executors.put(1, &executor);
+            let mut state = State::default();
+            state.apps.put(id.0, &app);
+            let (delta, replies, notices) = (State::default(), Vec::new(), Vec::new());
+            let mut change = Change { stamp, delta, replies, notices };
+            leader.supervise(now, &state, &mut change);
+            assert_eq!(change.delta.app(id).map_or(0, |app| app.fetched.len()), noted);
+            let workers = leader.candidates(now, &state);
+            let has_binary = workers[0].binaries.contains(&b"binary"[..]);
+            assert_eq!(has_binary, noted == 0, "a node that the state cannot name runs the app");
+        }
+    }
+}
