@@ -32,58 +32,32 @@
 //! The feature `server` adds the parts of the program `gear-node`: REST, gossip, the command line
 //! and everything else that the nodes of a cluster need and its jobs do not.
 
-mod activity;
 #[cfg(feature = "server")]
-pub mod api;
-#[cfg(feature = "server")]
-pub mod binaries;
-pub mod child;
-#[cfg(feature = "server")]
-pub mod cli;
-#[cfg(feature = "server")]
-pub mod client;
-mod clock;
-mod command;
-#[cfg(feature = "server")]
-mod disk;
-mod drivers;
-mod embedded;
-#[cfg(feature = "server")]
-pub mod gossip;
-mod history;
-mod joined;
-#[cfg(feature = "server")]
-mod logs;
-#[cfg(feature = "server")]
-pub mod metrics;
-mod options;
-mod pages;
-mod print;
-mod progress;
-mod quarantine;
-mod questions;
-mod refused;
-mod report;
-#[cfg(feature = "server")]
-pub mod security;
-#[cfg(feature = "server")]
-pub mod server;
-pub mod store;
-pub mod testing;
-mod transport;
-#[cfg(feature = "server")]
-mod version;
+mod cluster;
+mod dashboard;
+mod job;
 
-pub use clock::now;
-pub use command::{JobMain, NoOptions, Result, build, main, main_with};
-pub use embedded::{CatchPanic, RunError, run};
+#[cfg(feature = "server")]
+pub use cluster::{api, binaries, cli, client, gossip, metrics, security, server};
 pub use gear_connectors as connectors;
 pub use gear_core as core;
-pub use options::{BadRecord, Explain, GuaranteeOption, RuntimeOptions};
-pub use refused::RefusedRecords;
-pub use report::Report;
+pub use job::clock::now;
+pub use job::command::{JobMain, NoOptions, Result, build, main, main_with};
+pub use job::drivers::store;
+pub use job::embedded::{CatchPanic, RunError, run};
+pub use job::options::{BadRecord, Explain, GuaranteeOption, RuntimeOptions};
+pub use job::report::Report;
+pub use job::report::refused::RefusedRecords;
+pub use job::testing;
 
-pub(crate) use embedded::notice as embedded_notice;
+pub(crate) use job::embedded::notice as embedded_notice;
+
+/// The processes of jobs: how a worker launches and watches them, and what such a process does.
+pub mod child {
+    #[cfg(feature = "server")]
+    pub use crate::cluster::supervisor::{ChildInfo, ChildState, ChildTable, DescribeError};
+    pub use crate::job::process::{Description, JobOption, Outline};
+}
 
 /// Everything that the author of a job needs, for one `use` line.
 pub mod prelude {

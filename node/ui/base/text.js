@@ -25,7 +25,7 @@ const CONTROLS = new RegExp(
  * belongs to no pair: so a single one does not take the first backquote of the next name.
  */
 const QUOTED = /(?<![\w`])`([^`\s](?:[^`\n]*[^`\s])?)`(?![\w`])/;
-/** After these words, the reason why a process has ended quotes its log (`child/children.rs`). */
+/** After these words, the reason why a process has ended quotes its log (see `children.rs`). */
 const LOG_FOLLOWS = "the end of its log: ";
 
 /** @param {string} text */

@@ -1,4 +1,4 @@
-/** Joins the modules of the dashboard into one script, as `node/src/joined.rs` does in a node. */
+/** Joins the modules of the dashboard into one script, as `node/src/dashboard/bundle.rs` does. */
 
 import { readFileSync } from "node:fs";
 import { posix } from "node:path";

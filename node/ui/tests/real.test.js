@@ -145,7 +145,7 @@ test(
 
       // The other tests run the script that is made here.
       const script = await (await fetch(`${url}ui/main.js`)).text();
-      assert(script === joined(), "node/src/joined.rs and joined.js make different scripts");
+      assert(script === joined(), "dashboard/bundle.rs and joined.js make different scripts");
 
       const dialog = page.locator("dialog");
       const log = readFileSync(`${folder}/node-0.log`, "utf8");

@@ -267,7 +267,7 @@ fn metrics() -> BTreeSet<String> {
         let is_plain = |it: &str| it.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
         name.is_some_and(is_plain)
     };
-    strings_below(&["node/src/activity", "node/src/metrics"])
+    strings_below(&["node/src/dashboard/activity", "node/src/cluster/metrics"])
         .into_iter()
         .filter(is_metric)
         .collect()
@@ -303,7 +303,7 @@ fn unlinked(cell: &str) -> String {
 fn the_metrics_of_tasks_are_described_as_in_the_program() {
     const PAGE: &str = "docs/metrics.md";
     let Some(page) = page(PAGE) else { return };
-    let strings = strings_below(&["node/src/activity/tasks.rs"]);
+    let strings = strings_below(&["node/src/dashboard/activity/tasks.rs"]);
     let descriptions: Vec<String> =
         strings.iter().filter(|it| it.contains(' ')).map(|it| it.to_lowercase()).collect();
     let mut breaches = Vec::new();

@@ -55,7 +55,7 @@ const DEBUG_FILES: &[&str] = &[
     "connectors/src/kafka/driver/producer.rs",
     "core/src/flow/operators/window/spans.rs",
     "net/src/conformance.rs",
-    "node/src/command.rs",
+    "node/src/job/command.rs",
 ];
 
 /// What runs inside a job's program.

@@ -11,7 +11,8 @@ use gear_tests::{repository_files, root};
 const DIGESTED: (u16, u64) = (12, 0x9789_1c7b_4b4b_2d03);
 
 /// Types outside of `core` that a node and the processes of jobs exchange.
-const OF_CHILDREN: [&str; 2] = ["node/src/child/protocol.rs", "node/src/transport.rs"];
+const OF_CHILDREN: [&str; 2] =
+    ["node/src/job/process/protocol.rs", "node/src/job/drivers/transport.rs"];
 
 /// The definitions of all types in `core` and in [`OF_CHILDREN`] that are decoded from bytes, by
 /// file and text. Comments and other parts that do not change the bytes are left out.

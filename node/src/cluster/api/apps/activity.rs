@@ -1,0 +1,208 @@
+//! Endpoints that show what apps do, whatever their size, what they did, and what they wait for.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant, SystemTime};
+
+use axum::Json;
+use axum::extract::{Path, State};
+use gear_core::control::AppStatus;
+use gear_core::id::NodeId;
+use serde::de::DeserializeOwned;
+
+use super::TAG;
+use super::dates::dated;
+use crate::cluster::api::Api;
+use crate::cluster::api::http::errors::{Code, Problem};
+use crate::cluster::api::http::extract::{Forwarded, Params};
+use crate::cluster::api::types::{
+    AppActivity, AppHistory, AppState, AppSummary, AppView, AppWhy, HistoryQuery, TaskInfo,
+    ViewQuery,
+};
+use crate::cluster::client::with_parameter;
+
+/// Time limit for a node that is asked what its apps do. People wait for the list.
+const NODE_TIME_MAX: Duration = Duration::from_secs(1);
+/// Within this time, what is known of the apps is used again. While somebody follows the events, it
+/// is needed once per second.
+const FRESH: Duration = Duration::from_millis(900);
+
+/// What all running apps do, as the nodes said it last.
+#[derive(Debug, Default)]
+pub(crate) struct KnownActivity {
+    asked: Option<Instant>,
+    apps: BTreeMap<u64, AppActivity>,
+}
+
+impl Api {
+    /// What the apps do whose app masters run on this node.
+    fn activity_here(&self) -> Vec<AppActivity> {
+        self.backend().recorder().map(|it| it.activity()).unwrap_or_default()
+    }
+
+    /// What these apps do, which are all apps. Nodes that do not answer are left out.
+    async fn activity(&self, apps: &[AppStatus]) -> BTreeMap<u64, AppActivity> {
+        // While one request asks the nodes, others wait for its result.
+        let mut known = self.0.activity.lock().await;
+        if known.asked.is_none_or(|asked| asked.elapsed() >= FRESH) {
+            let running = apps.iter().filter(|app| app.outcome.is_none());
+            let workers = running.filter_map(|app| Some(app.app_master.as_ref()?.worker));
+            let mut workers: BTreeSet<NodeId> = workers.collect();
+            workers.remove(&self.backend().here().node);
+            let mut nodes = self.backend().nodes();
+            nodes.retain(|it| workers.contains(&it.node) && !it.suspected && !it.http.is_empty());
+            let path = "/api/v1/activity";
+            let answers = self.ask_nodes::<Vec<AppActivity>>(nodes, path, NODE_TIME_MAX).await;
+            let theirs = answers.into_iter().filter_map(|(_, answer)| answer.ok()).flatten();
+            known.apps = theirs.chain(self.activity_here()).map(|it| (it.app, it)).collect();
+            known.asked = Some(Instant::now());
+        }
+        known.apps.clone()
+    }
+
+    /// The summaries of these apps, which are all apps, with their dates and what they do.
+    pub(crate) async fn summaries(&self, apps: &[AppStatus]) -> Vec<AppSummary> {
+        let (activity, dates) = tokio::join!(self.activity(apps), self.dates());
+        let summary = |app: &AppStatus| {
+            let summary = dated(AppSummary::from(app), &dates);
+            match activity.get(&app.app.0).filter(|_| app.outcome.is_none()) {
+                Some(known) => summary.with_activity(known),
+                None => summary,
+            }
+        };
+        apps.iter().map(summary).collect()
+    }
+
+    /// What the node of the app master answers to a GET request below the path of the app. None if
+    /// this is that node, or if another node has forwarded the request.
+    pub(super) async fn ask_node_of<T: DeserializeOwned>(
+        &self,
+        app: &AppStatus,
+        Forwarded(forwarded): Forwarded,
+        path: &str,
+    ) -> Result<Option<T>, Problem> {
+        let (_, elsewhere) = self.app_master(app)?;
+        let Some(node) = elsewhere.filter(|_| !forwarded) else { return Ok(None) };
+        let path = format!("/api/v1/apps/{}/{path}", app.app.0);
+        self.0.peers.get(&self.http_of(node)?, &path).await.map(Some)
+    }
+}
+
+/// The problem of a request that needs the report of an app master which is still starting.
+pub(super) fn not_reported(app: &AppStatus) -> Problem {
+    let what = format!(
+        "the app master of {} is still starting: try again in a second. If it takes long, \
+         `gear-node logs {}` may say why",
+        app.app, app.app.0
+    );
+    Problem::new(Code::Refused, what)
+}
+
+fn no_processor(app: &AppStatus, name: &str) -> Problem {
+    Problem::not_found(format!("{} has no processor `{name}`", app.app))
+}
+
+/// Lists what the running apps do. Between nodes, only what those do whose app masters run on the
+/// node that answers.
+#[utoipa::path(get, path = "/activity", operation_id = "list_activity", tag = TAG, responses(
+    (status = 200, body = Vec<AppActivity>), (status = "default", body = Problem)))]
+pub(crate) async fn list(
+    State(api): State<Api>,
+    Forwarded(forwarded): Forwarded,
+) -> Result<Json<Vec<AppActivity>>, Problem> {
+    if forwarded {
+        return Ok(Json(api.activity_here()));
+    }
+    let (apps, _) = api.apps().await?;
+    Ok(Json(api.activity(&apps).await.into_values().collect()))
+}
+
+/// Shows what an app does: its epochs, and the rates of its processors. The answer has the tasks of
+/// one processor if the request names it.
+#[utoipa::path(get, path = "/apps/{app}/view", operation_id = "view_app", tag = TAG,
+    params(("app" = String, Path), ViewQuery),
+    responses((status = 200, body = AppView), (status = "default", body = Problem)))]
+pub(crate) async fn view(
+    State(api): State<Api>,
+    Path(app): Path<String>,
+    Params(query): Params<ViewQuery>,
+    forwarded: Forwarded,
+) -> Result<Json<AppView>, Problem> {
+    let app = api.app(&app).await?;
+    let path = with_parameter("view", "tasks", query.tasks.as_deref());
+    if let Some(view) = api.ask_node_of(&app, forwarded, &path).await? {
+        return Ok(Json(view));
+    }
+    let view = api.backend().recorder().and_then(|recorder| recorder.view(app.app));
+    let mut view = view.ok_or_else(|| not_reported(&app))?;
+    if let Some(name) = &query.tasks {
+        if !view.processors.iter().any(|it| it.name == *name) {
+            return Err(no_processor(&app, name));
+        }
+        let figures = api.figures_here(&app).await?;
+        view.tasks = TaskInfo::of_processor(&figures, name);
+    }
+    Ok(Json(view))
+}
+
+/// Shows what an app or one of its processors did during the last two hours. The history begins
+/// when the app master starts on its node, and is kept for two hours after the end of the app.
+#[utoipa::path(get, path = "/apps/{app}/history", operation_id = "app_history", tag = TAG,
+    params(("app" = String, Path), HistoryQuery),
+    responses((status = 200, body = AppHistory), (status = "default", body = Problem)))]
+pub(crate) async fn history(
+    State(api): State<Api>,
+    Path(app): Path<String>,
+    Params(query): Params<HistoryQuery>,
+    forwarded: Forwarded,
+) -> Result<Json<AppHistory>, Problem> {
+    let app = api.app(&app).await?;
+    let processor = query.processor.as_deref();
+    let path = with_parameter("history", "processor", processor);
+    if let Some(history) = api.ask_node_of(&app, forwarded, &path).await? {
+        return Ok(Json(history));
+    }
+    let recorder = api.backend().recorder().ok_or_else(|| not_reported(&app))?;
+    let history = recorder.history(app.app, processor);
+    history.map(Json).ok_or_else(|| match processor {
+        Some(name) if recorder.view(app.app).is_some() => no_processor(&app, name),
+        _ => not_reported(&app),
+    })
+}
+
+/// Says which window of an app gives no result yet, and which partition it waits for.
+#[utoipa::path(get, path = "/apps/{app}/why", operation_id = "explain_app", tag = TAG,
+    params(("app" = String, Path)),
+    responses((status = 200, body = AppWhy), (status = "default", body = Problem)))]
+pub(crate) async fn why(
+    State(api): State<Api>,
+    Path(app): Path<String>,
+    forwarded: Forwarded,
+) -> Result<Json<AppWhy>, Problem> {
+    let app = api.app(&app).await?;
+    let state = AppState::of(&app);
+    if state.has_ended() {
+        return Ok(Json(AppWhy::text(format!("nothing waits: {} is {state}", app.app))));
+    }
+    if state == AppState::Waiting {
+        let what = match app.waiting.as_str() {
+            "" => "they are starting",
+            reason => reason,
+        };
+        return Ok(Json(AppWhy::text(format!("{} waits for its processes: {what}", app.app))));
+    }
+    if let Some(why) = api.ask_node_of(&app, forwarded, "why").await? {
+        return Ok(Json(why));
+    }
+    let figures = api.figures_here(&app).await?;
+    let description = api.describe_app(&app).await.ok();
+    let graph = description.as_ref().and_then(|it| it.graph.as_ref());
+    let graph = graph.ok_or_else(|| {
+        let what = format!(
+            "the program of {} does not show its graph: build it with this version of Gear; \
+             `gear-node app {}` names the partition that holds event time back",
+            app.app, app.app.0
+        );
+        Problem::new(Code::Refused, what)
+    })?;
+    Ok(Json(AppWhy::new(&figures, &graph.edges, SystemTime::now())))
+}

@@ -1,0 +1,404 @@
+//! The endpoint that submits a job as an app.
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use gear_core::control::{AppSpec, ClusterStatus, Reply, Request, Resources};
+use gear_core::id::{AppTerm, NodeId, RequestId};
+use gear_core::master::duties::{EXECUTORS_PER_APP_MAX, lowest_inherited_term};
+
+use super::TAG;
+use super::forgotten::UnknownApp;
+use crate::cluster::api::changes::versions::submitted;
+use crate::cluster::api::http::errors::{Code, Problem};
+use crate::cluster::api::http::extract::{Idempotency, Json as Body};
+use crate::cluster::api::types::{SubmitRequest, Submitted};
+use crate::cluster::api::{Api, Digest};
+use crate::job::process::Description;
+
+/// The default placement of processes.
+const STRATEGY_DEFAULT: &str = "spread";
+/// Memory of an app master, unless the nodes have less: it holds metrics and the records of epochs.
+/// If it had more, other apps would find free slots, but no memory for their executors.
+pub(crate) const APP_MASTER_MEMORY: u64 = 256 * 1024 * 1024;
+
+/// Submits a job whose binary was uploaded before. Repeated with the same `Idempotency-Key`, it
+/// returns the same app.
+#[utoipa::path(post, path = "/apps", tag = TAG, request_body = SubmitRequest,
+    params(("idempotency-key" = Option<String>, Header)),
+    responses((status = 201, body = Submitted), (status = "default", body = Problem)))]
+pub(crate) async fn submit(
+    State(api): State<Api>,
+    Idempotency(id): Idempotency,
+    Body(request): Body<SubmitRequest>,
+) -> Result<(StatusCode, Json<Submitted>), Problem> {
+    api.submit(id, request, None).await
+}
+
+/// Submits a job that continues from the state of an app that has ended, with another binary or
+/// other arguments. `app` is the number or name of that app.
+#[utoipa::path(post, path = "/apps/{app}/continue", tag = TAG, request_body = SubmitRequest,
+    operation_id = "continue_app",
+    params(("app" = String, Path), ("idempotency-key" = Option<String>, Header)),
+    responses((status = 201, body = Submitted), (status = "default", body = Problem)))]
+pub(crate) async fn resume(
+    State(api): State<Api>,
+    Path(app): Path<String>,
+    Idempotency(id): Idempotency,
+    Body(request): Body<SubmitRequest>,
+) -> Result<(StatusCode, Json<Submitted>), Problem> {
+    if request.from.is_some() {
+        let what = "an app starts from a savepoint or continues another app, but not both";
+        return Err(Problem::new(Code::BadRequest, what));
+    }
+    let before = ended(&api, &app).await;
+    if before.is_err() && api.find_submitted(id).await.is_some() {
+        // This request is repeated, and the app that it has started may have the name by now. The
+        // masters answer it as before.
+        return api.submit(id, request, None).await;
+    }
+    api.submit(id, request, Some(before?)).await
+}
+
+/// The spec of an app that has ended, as far as it is known: at least its state folder.
+async fn ended(api: &Api, name: &str) -> Result<AppSpec, Problem> {
+    let missing = match api.app(name).await {
+        Ok(app) if app.outcome.is_some() => {
+            api.check_state(&app).await?;
+            return Ok(app.spec);
+        }
+        Ok(app) => {
+            let (app, number) = (app.app, app.app.0);
+            let what = format!("{app} has not ended: run `gear-node stop {number}` first");
+            return Err(Problem::new(Code::Refused, what));
+        }
+        Err(problem) => problem,
+    };
+    // The masters forget apps that ended long ago, but the state stays.
+    if missing.code != Code::NotFound {
+        return Err(missing);
+    }
+    let Some(UnknownApp { state, log }) = api.unknown_app(name).await? else {
+        return Err(missing);
+    };
+    let spec = AppSpec { state, ..AppSpec::default() };
+    // The log takes only app masters with a higher term than it has seen. Masters that have lost
+    // their data grant lower ones.
+    let last = api.apps().await?.0.iter().map(|it| it.app).max().unwrap_or_default();
+    if log.term >= lowest_inherited_term(last.next(), &spec).unwrap_or(AppTerm(1)) {
+        let state = spec.state;
+        let what = format!(
+            "`{state}` belongs to an app of an earlier cluster: run `gear-node savepoint {state} \
+             NAME`, and start the job with `gear-node submit --from NAME`"
+        );
+        return Err(Problem::new(Code::Refused, what));
+    }
+    Ok(spec)
+}
+
+impl Api {
+    /// Submits a job. The app continues from the state of the one with the spec `before`, if there
+    /// is one.
+    async fn submit(
+        &self,
+        id: Option<RequestId>,
+        mut request: SubmitRequest,
+        before: Option<AppSpec>,
+    ) -> Result<(StatusCode, Json<Submitted>), Problem> {
+        let digest: Digest = request.binary.parse()?;
+        check(&request)?;
+        let mut note = String::new();
+        if let Some(from) = &request.from {
+            let from = self.find_savepoint(from).await?;
+            note = self.note_on(&from).await?;
+            request.from = Some(from);
+        }
+        let description = self.describe(digest, &request.arguments).await?;
+        if !description.problems.is_empty() {
+            return Err(Problem::new(Code::BadJob, description.problems.join("\n")));
+        }
+        let cluster = self.cluster().await?;
+        let mut spec = spec(&request, digest, &description, &cluster)?;
+        let name = spec.name.clone();
+        if let Some(before) = before {
+            spec.state = before.state;
+            // The app that has ended may not have committed an epoch.
+            spec.from = before.from;
+        }
+        let is_new = spec.state.is_empty() && spec.from.is_none();
+        let obstacle = if is_new && runs_here(&spec, &cluster, self.backend().here().node) {
+            self.output_obstacle(digest, &request.arguments).await
+        } else {
+            None
+        };
+        let reply = if let Some(obstacle) = obstacle {
+            self.find_submitted(id).await.ok_or_else(|| Problem::new(Code::Refused, obstacle))?
+        } else {
+            self.make_ready(digest, &spec).await?;
+            if spec.state.is_empty() {
+                let about_others = self.avoid_old_state(&mut spec).await?;
+                note = [note, about_others].join("\n").trim().to_owned();
+            }
+            let request = Request::Submit(Box::new(spec));
+            self.ask_once(id, request).await?
+        };
+        let Reply::Submitted { app } = reply else { return Err(Problem::of_reply(&reply)) };
+        let answer = Submitted { note, ..submitted(app.0, &name, &description) };
+        Ok((StatusCode::CREATED, Json(answer)))
+    }
+
+    /// Does what has to be done before the masters accept an app: checks the checkpoint store, and
+    /// gives them the binary. Meanwhile, this also looks for the app's input.
+    pub(crate) async fn make_ready(&self, digest: Digest, spec: &AppSpec) -> Result<(), Problem> {
+        let needed = async {
+            self.probe_store().await?;
+            self.spread(digest).await
+        };
+        let hint = async {
+            self.tell_input(spec).await;
+            Ok::<(), Problem>(())
+        };
+        tokio::try_join!(needed, hint).map(|_| ())
+    }
+
+    /// The answer to a submission that is repeated: what is in its way, such as output or a name,
+    /// may belong to the app which it has started.
+    pub(crate) async fn find_submitted(&self, id: Option<RequestId>) -> Option<Reply> {
+        // The masters answer a request that they know before they look at the app, and they refuse
+        // an app without a name.
+        let request = Request::Submit(Box::default());
+        self.ask_as(id?, request).await.ok()
+    }
+}
+
+/// Whether executors of an app could run on this node, so that they would see the same files.
+fn runs_here(spec: &AppSpec, cluster: &ClusterStatus, node: NodeId) -> bool {
+    // Just after a cluster has started, the masters know no worker, and this node may become one.
+    cluster.workers.is_empty()
+        || cluster.workers.get(&node).is_some_and(|worker| {
+            let has = |(key, value): (&String, &String)| worker.labels.get(key) == Some(value);
+            let has_room = !worker.drains && worker.capacity.slots >= spec.executor.slots;
+            has_room && spec.labels.iter().all(has)
+        })
+}
+
+/// Checks a request before anything is done.
+pub(crate) fn check(request: &SubmitRequest) -> Result<(), Problem> {
+    let bad = |what: String| Err(Problem::new(Code::BadRequest, what));
+    if request.executors == Some(0) || request.executors > Some(EXECUTORS_PER_APP_MAX) {
+        return bad(format!("an app has 1 to {EXECUTORS_PER_APP_MAX} executors"));
+    }
+    if request.slots == Some(0) {
+        return bad("an executor takes at least 1 slot".into());
+    }
+    if let Some(name) = &request.name {
+        check_name(name)?;
+    }
+    if let Some(from) = &request.from {
+        let is_folder = |part: &str| !part.is_empty() && part != "." && part != "..";
+        if !from.split('/').all(is_folder) {
+            let what = "is not a folder of the checkpoint store: take one from the list of an \
+                        app's savepoints";
+            return bad(format!("`{from}` {what}"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the name of an app. It becomes part of URLs and folders, and must differ from a number.
+fn check_name(name: &str) -> Result<(), Problem> {
+    let fits = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    let is_name = (1..=64).contains(&name.len()) && name.chars().all(fits);
+    if is_name && !name.starts_with('.') && name.parse::<u64>().is_err() {
+        return Ok(());
+    }
+    let what = "use 1 to 64 letters, digits and any of -_., not only digits, and no dot at the \
+                start";
+    Err(Problem::new(Code::BadRequest, format!("`{name}` cannot be the name of an app: {what}")))
+}
+
+/// The specification of the app, with defaults that fit the workers of the cluster.
+fn spec(
+    request: &SubmitRequest,
+    digest: Digest,
+    description: &Description,
+    cluster: &ClusterStatus,
+) -> Result<AppSpec, Problem> {
+    let name = request.name.clone().unwrap_or_else(|| description.name.clone());
+    check_name(&name)?;
+    let workers = || cluster.workers.values().filter(|it| !it.drains && it.capacity.slots > 0);
+    let slots: u64 = workers().map(|it| u64::from(it.capacity.slots)).sum();
+    let each = request.slots.unwrap_or(1);
+    let most = u32::try_from(slots / u64::from(each)).unwrap_or(u32::MAX).max(1);
+    let executors = request.executors.unwrap_or_else(|| description.parallelism.clamp(1, most));
+    // Each worker reserves the memory of one slot for app masters, which take no slot.
+    let share = workers().map(|it| it.capacity.memory / (u64::from(it.capacity.slots) + 1));
+    let share = share.min().unwrap_or(APP_MASTER_MEMORY);
+    let memory = request.memory_bytes.unwrap_or_else(|| share.saturating_mul(u64::from(each)));
+    Ok(AppSpec {
+        name,
+        binary: digest.to_bytes(),
+        arguments: description.arguments.clone(),
+        executors: executors.min(EXECUTORS_PER_APP_MAX),
+        executor: Resources { slots: each, memory },
+        app_master: Resources { slots: 0, memory: share.min(APP_MASTER_MEMORY) },
+        labels: request.labels.clone(),
+        strategy: request.strategy.clone().unwrap_or_else(|| STRATEGY_DEFAULT.into()),
+        priority: request.priority,
+        state: String::new(),
+        from: request.from.clone(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use gear_core::checkpoint::{EpochRecord, Record};
+    use gear_core::control::{Address, WorkerStatus};
+    use gear_core::id::{AppId, Epoch, Incarnation, MasterTerm, NodeId};
+
+    use super::*;
+    use crate::cluster::api::tests::double::{self, Double, api, description};
+    use crate::cluster::security::Access;
+
+    fn cluster(workers: &[(u32, u64)]) -> ClusterStatus {
+        let worker = |(node, &(slots, memory)): (usize, &(u32, u64))| {
+            let worker = WorkerStatus {
+                incarnation: Incarnation(1),
+                address: Address::default(),
+                capacity: Resources { slots, memory },
+                used: Resources::default(),
+                labels: Default::default(),
+                drains: false,
+                alive: true,
+                processes: Default::default(),
+            };
+            (NodeId(node as u64), worker)
+        };
+        ClusterStatus {
+            stale: false,
+            leader: None,
+            term: MasterTerm(1),
+            voters: Default::default(),
+            updates: 0,
+            workers: workers.iter().enumerate().map(worker).collect(),
+        }
+    }
+
+    fn made(request: &SubmitRequest, workers: &[(u32, u64)]) -> AppSpec {
+        let digest = Digest::from_bytes(&[7; 32]).expect("it has 32 bytes");
+        spec(request, digest, &description(), &cluster(workers)).expect("it is a job")
+    }
+
+    /// The request for a job that this node knows.
+    fn known_job(api: &Api) -> SubmitRequest {
+        let binary = double::known_job(api, &[]).to_string();
+        SubmitRequest { binary, ..SubmitRequest::default() }
+    }
+
+    #[test]
+    fn an_app_fits_the_workers_unless_told_otherwise() {
+        let spec = made(&SubmitRequest::default(), &[(1, 800), (2, 1_200)]);
+        assert_eq!((spec.name.as_str(), spec.executors), ("job", 3));
+        assert_eq!(spec.executor, Resources { slots: 1, memory: 400 });
+        assert_eq!(spec.app_master, Resources { slots: 0, memory: 400 });
+        assert_eq!(spec.arguments, ["--resolved"]);
+        // All of it has room: the smaller worker an executor and an app master, the larger two.
+        let told = SubmitRequest {
+            executors: Some(9),
+            slots: Some(2),
+            memory_bytes: Some(5),
+            name: Some("mine".into()),
+            strategy: Some("pack".into()),
+            ..SubmitRequest::default()
+        };
+        let spec = made(&told, &[(1, 800)]);
+        assert_eq!(
+            (spec.name.as_str(), spec.executors, spec.strategy.as_str()),
+            ("mine", 9, "pack")
+        );
+        assert_eq!(spec.executor, Resources { slots: 2, memory: 5 });
+        assert_eq!(made(&SubmitRequest::default(), &[]).executors, 1);
+        assert_eq!(made(&SubmitRequest::default(), &[(64, 1 << 40)]).executors, 4);
+    }
+
+    #[tokio::test]
+    async fn an_app_that_continues_another_begins_where_that_one_had_to_begin() {
+        let double = Arc::new(Double::new(1));
+        let savepoint = Some("app-1/savepoints/a".to_owned());
+        double.apps.lock().expect("not poisoned")[1].spec.from.clone_from(&savepoint);
+        double.write_log(AppId(2), Epoch(9));
+        let api = api(&double, Access::everybody(), None);
+        let request = known_job(&api);
+        let done = resume(State(api), Path("old".into()), Idempotency(None), Body(request)).await;
+        assert_eq!(done.map(|(_, submitted)| submitted.0.app), Ok(3));
+        let asked = double.asked.lock().expect("not poisoned");
+        let Some((_, Request::Submit(spec))) = asked.last() else { panic!("{asked:?}") };
+        assert_eq!((spec.state.as_str(), &spec.from), ("app-2", &savepoint));
+    }
+
+    #[tokio::test]
+    async fn masters_that_have_lost_their_data_continue_no_app_with_the_next_number() {
+        let double = Arc::new(Double::new(1));
+        let api = api(&double, Access::everybody(), None);
+        let record = EpochRecord { term: AppTerm(1), epoch: Epoch(9), ..EpochRecord::default() };
+        let log = Record::Epoch(record);
+        [3, 7].into_iter().for_each(|app| double.write_record(AppId(app), &log));
+        let known = async |app: &str| {
+            let spec = ended(&api, app).await;
+            spec.map(|it| it.state).map_err(|problem| problem.code)
+        };
+        // The folder would be the new app's own, so its first term would be 1 again.
+        assert_eq!(known("3").await, Err(Code::Refused));
+        assert_eq!(known("7").await, Ok("app-7".to_owned()), "the masters may have forgotten it");
+    }
+
+    #[tokio::test]
+    async fn a_repeated_request_finds_the_app_that_has_the_name_by_now() {
+        let double = Arc::new(Double::new(1));
+        let api = api(&double, Access::everybody(), None);
+        let request = known_job(&api);
+        let known = RequestId { client: 1, number: 1 };
+        double.asked.lock().expect("not poisoned").push((known, Request::Submit(Box::default())));
+        let ask = async |id| {
+            let (api, request) = (State(api.clone()), Body(request.clone()));
+            let done = resume(api, Path("words".into()), Idempotency(id), request).await;
+            done.map(|(_, submitted)| submitted.0.app).map_err(|problem| problem.code)
+        };
+        assert_eq!(ask(None).await, Err(Code::Refused), "the app runs");
+        let unknown = RequestId { client: 1, number: 2 };
+        assert_eq!(ask(Some(unknown)).await, Err(Code::Refused), "it is not repeated");
+        assert_eq!(ask(Some(known)).await, Ok(3));
+    }
+
+    #[test]
+    fn a_drained_node_does_not_judge_the_output() {
+        let spec = made(&SubmitRequest::default(), &[(1, 800)]);
+        let mut cluster = cluster(&[(1, 800)]);
+        assert!(runs_here(&spec, &cluster, NodeId(0)));
+        assert!(!runs_here(&spec, &cluster, NodeId(1)), "it is not a worker");
+        cluster.workers.values_mut().for_each(|worker| worker.drains = true);
+        assert!(!runs_here(&spec, &cluster, NodeId(0)));
+        cluster.workers.clear();
+        assert!(runs_here(&spec, &cluster, NodeId(0)), "no worker has registered yet");
+    }
+
+    #[test]
+    fn nonsense_is_refused_before_anything_runs() {
+        let is_bad = |change: fn(&mut SubmitRequest)| {
+            let mut request = SubmitRequest::default();
+            change(&mut request);
+            check(&request).is_err()
+        };
+        assert!(!is_bad(|_| ()));
+        assert!(is_bad(|it| it.executors = Some(0)));
+        assert!(is_bad(|it| it.executors = Some(EXECUTORS_PER_APP_MAX + 1)));
+        assert!(is_bad(|it| it.slots = Some(0)));
+        assert!(is_bad(|it| it.name = Some("12".into())));
+        assert!(is_bad(|it| it.name = Some("a/b".into())));
+        assert!(is_bad(|it| it.name = Some(String::new())));
+        assert!(is_bad(|it| it.from = Some("../../etc".into())));
+        assert!(!is_bad(|it| it.from = Some("app-1/savepoints/a".into())));
+    }
+}

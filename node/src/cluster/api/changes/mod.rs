@@ -1,0 +1,8 @@
+//! Endpoints that change an app while it runs: updates, rollbacks, and another parallelism.
+
+pub(super) mod part;
+mod pause;
+pub(super) mod preview;
+pub(super) mod rollback;
+mod scaling;
+pub(super) mod versions;

@@ -1,0 +1,243 @@
+//! Another parallelism for an app that runs, without another version of it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use gear_core::app::{ONLY_BY_RESTART, changed_parallelism};
+use gear_core::control::{AppStatus, Wish};
+use gear_core::host::process::{Answer, Command};
+use gear_core::id::AppId;
+
+use super::versions::{Version, submitted, with_parallelism};
+use crate::cluster::api::http::errors::{Code, Problem};
+use crate::cluster::api::http::extract::Forwarded;
+use crate::cluster::api::types::{ScaleRequest, Submitted};
+use crate::cluster::api::{Api, SAVEPOINT_TIME_MAX};
+use crate::job::process::Description;
+
+/// How long an answer waits for the numbers of tasks that were changed while an app ran.
+const NUMBERS_TIME_MAX: Duration = Duration::from_secs(2);
+
+impl Api {
+    /// The app with arguments that ask for the numbers of tasks that it has, also for those that
+    /// were changed while it ran.
+    pub(super) async fn as_scaled(&self, app: AppStatus) -> Result<AppStatus, Problem> {
+        let log = self.commit_log(&app.spec.state).await?;
+        let last = log.epochs.last().filter(|(_, record)| record.dag_version > 1);
+        let Some((_, record)) = last else { return Ok(app) };
+        // Without its binary, an app can still be replaced by another version.
+        let job = self.describe_app(&app).await.ok();
+        let Some(graph) = job.as_ref().and_then(|job| job.graph.as_ref()) else { return Ok(app) };
+        let changed = changed_parallelism(record, &app.spec, graph);
+        if changed.is_empty() {
+            return Ok(app);
+        }
+        let arguments = with_parallelism(app.spec.job_arguments(), &changed);
+        Ok(AppStatus { spec: app.spec.with_arguments(arguments), ..app })
+    }
+
+    /// The same for an answer that only shows the app. If the checkpoint store does not answer, the
+    /// numbers are those with which the app was started.
+    pub(crate) async fn shown_as_scaled(&self, app: AppStatus) -> AppStatus {
+        let scaled = tokio::time::timeout(NUMBERS_TIME_MAX, self.as_scaled(app.clone())).await;
+        scaled.ok().and_then(Result::ok).unwrap_or(app)
+    }
+
+    /// The later version of an app that runs, or prepares to take over.
+    pub(crate) async fn next_version(&self, app: &AppStatus) -> Result<Option<AppId>, Problem> {
+        let is_next = |it: &&AppStatus| {
+            let goes_on = it.outcome.is_none() && it.wish == Wish::Run;
+            it.app > app.app && goes_on && it.spec.state == app.spec.state
+        };
+        let (all, _) = self.apps().await?;
+        Ok(all.iter().find(is_next).map(|it| it.app))
+    }
+
+    /// The job with the new numbers of tasks, if the app master can change them while the app runs.
+    pub(super) async fn can_stay(
+        &self,
+        app: &AppStatus,
+        request: &ScaleRequest,
+        version: &Version,
+    ) -> Result<Option<Arc<Description>>, Problem> {
+        let job = self.describe(version.digest, &version.arguments).await?;
+        // The leader refuses the change while a next version prepares: that one would not have it.
+        let is_last = self.next_version(app).await?.is_none();
+        let runs = app.outcome.is_none() && app.app_master.is_some() && is_last;
+        let knows = job.wire.highest >= Command::SCALE_SINCE && job.graph.is_some();
+        // The app master refuses this guarantee, and a preview should know that.
+        let mut options = version.arguments.iter().take_while(|it| *it != "--");
+        let may_skip = options.any(|it| it.ends_with("at-most-once"));
+        Ok((runs && knows && !may_skip && request.executors.is_none()).then_some(job))
+    }
+
+    /// Lets the app master change the parallelism of a running app. `None` if only another version
+    /// of the app can have it.
+    pub(super) async fn scale_running(
+        &self,
+        app: &AppStatus,
+        request: &ScaleRequest,
+        version: &Version,
+        forwarded: Forwarded,
+    ) -> Result<Option<Submitted>, Problem> {
+        let scaled = match self.can_stay(app, request, version).await? {
+            Some(job) => self.ask_to_scale(app, request, &job, forwarded).await,
+            None => Err(Problem::new(Code::Refused, ONLY_BY_RESTART)),
+        };
+        match scaled {
+            // The node that got the request from the user restarts the app.
+            Err(problem) if problem.detail == ONLY_BY_RESTART && !forwarded.0 => Ok(None),
+            scaled => scaled.map(Some),
+        }
+    }
+
+    /// Sends the numbers of tasks to the app master, or forwards the request to its node.
+    async fn ask_to_scale(
+        &self,
+        app: &AppStatus,
+        request: &ScaleRequest,
+        job: &Description,
+        forwarded: Forwarded,
+    ) -> Result<Submitted, Problem> {
+        let (process, elsewhere) = self.app_master(app)?;
+        if let Some(node) = elsewhere {
+            let what = format!("the app master of {}", app.app);
+            let path = format!("/api/v1/apps/{}/scale", app.app.0);
+            return self.forward(node, &what, forwarded, &path, request, SAVEPOINT_TIME_MAX).await;
+        }
+        let processors = job.graph.iter().flat_map(|graph| &graph.processors);
+        let tasks = processors.map(|it| (it.uid.clone(), it.parallelism)).collect();
+        match self.backend().command(process, Command::Scale { tasks }).await {
+            Answer::Scaled { .. } => {
+                // Someone else may have updated the app before the new tasks had their first epoch.
+                let next = self.next_version(app).await.ok().flatten();
+                let note = next.map(|next| {
+                    format!(
+                        "{next} takes over with the numbers of tasks from before: repeat the \
+                         command when it runs"
+                    )
+                });
+                let note = note.unwrap_or_default();
+                Ok(Submitted { note, ..submitted(app.app.0, &app.name, job) })
+            }
+            other => Err(Problem::of_answer(&other)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::extract::{Path, State};
+    use gear_core::app::changed_version;
+    use gear_core::checkpoint::record::{EpochRecord, Record, TaskKey};
+    use gear_core::control::{AppOutcome, Request};
+    use gear_core::id::Epoch;
+    use gear_core::message::TaskSnapshot;
+
+    use super::*;
+    use crate::cluster::api::changes::{preview, rollback, versions};
+    use crate::cluster::api::http::extract::{Idempotency, Json as Body};
+    use crate::cluster::api::tests::double::{Double, api, keep_job, known_job};
+    use crate::cluster::api::types::RollbackRequest;
+    use crate::cluster::security::Access;
+
+    #[tokio::test]
+    async fn numbers_that_were_changed_while_an_app_ran_become_arguments() {
+        let double = Arc::new(Double::new(1));
+        let api = api(&double, Access::everybody(), None);
+        let binary = known_job(&api, &[]);
+        keep_job(&api, binary, &["--fast"], &[("count", 2), ("rank", 2)]);
+        let mut app = double.apps.lock().expect("not poisoned")[0].clone();
+        app.spec.binary = binary.to_bytes();
+        let job = api.describe_app(&app).await.expect("it is known");
+        let graph = job.graph.as_ref().expect("it is known");
+        let key = |uid: &str, parallelism| {
+            let key = TaskKey { uid: uid.into(), index: 0, parallelism };
+            (key, TaskSnapshot::default())
+        };
+        let mut record = EpochRecord {
+            epoch: Epoch(9),
+            tasks: [key("count", 3), key("rank", 2)].into(),
+            ..EpochRecord::default()
+        };
+        let arguments = async |record: &EpochRecord| {
+            double.write_record(AppId(1), &Record::Epoch(record.clone()));
+            api.as_scaled(app.clone()).await.expect("the log can be read").spec.arguments
+        };
+        record.dag_version = 7;
+        assert_eq!(arguments(&record).await, ["--fast"], "another program has changed them");
+        let asked = graph.processors.iter().map(|it| (&*it.uid, it.parallelism));
+        record.dag_version = changed_version(app.spec.job(), asked);
+        assert_eq!(arguments(&record).await, ["--parallelism-of=count=3", "--fast"]);
+    }
+
+    #[tokio::test]
+    async fn the_present_version_has_the_numbers_that_were_changed_while_it_ran() {
+        let double = Arc::new(Double::new(1));
+        let api = api(&double, Access::everybody(), None);
+        let binary = known_job(&api, &[]);
+        let scaled = ["--parallelism-of=count=3", "--fast"];
+        keep_job(&api, binary, &["--fast"], &[("count", 2)]);
+        keep_job(&api, binary, &scaled, &[("count", 3)]);
+        // App 1 was restarted as app 3, which then got another number of tasks.
+        let job = {
+            let mut apps = double.apps.lock().expect("not poisoned");
+            apps[0].spec.binary = binary.to_bytes();
+            let next = AppStatus { app: AppId(3), committed: Epoch(12), ..apps[0].clone() };
+            apps[0].outcome = Some(AppOutcome::Stopped);
+            apps.push(next);
+            apps[0].spec.job()
+        };
+        let key = TaskKey { uid: "count".into(), index: 0, parallelism: 3 };
+        let record = EpochRecord {
+            epoch: Epoch(12),
+            dag_version: changed_version(job, [("lines", 1), ("count", 2)].into_iter()),
+            tasks: [(key, TaskSnapshot::default())].into(),
+            ..EpochRecord::default()
+        };
+        double.write_record(AppId(1), &Record::Epoch(record));
+        let (state, app) = (|| State(api.clone()), || Path("words".to_owned()));
+        let listed = versions::versions(state(), app()).await.expect("the app is known").0;
+        let listed: Vec<_> =
+            listed.into_iter().map(|it| (it.app, it.arguments.join(" "))).collect();
+        assert_eq!(listed, [(1, "--fast".to_owned()), (3, scaled.join(" "))]);
+        let back = || Body(RollbackRequest::default());
+        let preview = preview::rollback(state(), app(), back()).await.map(|it| it.0.graph);
+        assert_eq!(preview, Ok(vec!["~ count: parallelism 3 -> 2".to_owned()]));
+        let (no, key) = (Forwarded(false), Idempotency(None));
+        let done = rollback::rollback(state(), app(), no, key, back()).await;
+        assert_eq!(done.map(|it| it.0.app), Ok(3));
+        let asked = double.asked.lock().expect("not poisoned");
+        let Some((_, Request::Update { spec, .. })) = asked.last() else { panic!("{asked:?}") };
+        assert_eq!(spec.arguments, ["--fast"]);
+    }
+
+    #[tokio::test]
+    async fn an_app_is_not_scaled_while_its_next_version_prepares() {
+        let double = Arc::new(Double::new(1));
+        let api = api(&double, Access::everybody(), None);
+        let digest = known_job(&api, &[]);
+        keep_job(&api, digest, &["--fast"], &[("count", 2)]);
+        let app = double.apps.lock().expect("not poisoned")[0].clone();
+        let arguments = app.spec.arguments.clone();
+        let version = Version { digest, arguments, executors: 1, part: None };
+        let request = ScaleRequest::default();
+        let stays = async || {
+            let job = api.can_stay(&app, &request, &version).await;
+            job.expect("the job is known").is_some()
+        };
+        assert!(stays().await);
+        let job = api.describe(digest, &version.arguments).await.expect("it is known");
+        let scale = async || {
+            let done = api.ask_to_scale(&app, &request, &job, Forwarded(false)).await;
+            done.expect("the app master does it").note
+        };
+        assert_eq!(scale().await, "");
+        let next = AppStatus { app: AppId(3), app_master: None, ..app.clone() };
+        double.apps.lock().expect("not poisoned").push(next);
+        assert!(!stays().await);
+        // The update may come while the app master changes the numbers.
+        let note = scale().await;
+        assert!(note.starts_with("app 3 takes over with the numbers of tasks from"), "{note}");
+    }
+}

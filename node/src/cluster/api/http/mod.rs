@@ -1,0 +1,11 @@
+//! What all endpoints share: sockets, access, errors, and requests to other nodes.
+
+pub(super) mod auth;
+pub mod bodies;
+pub mod errors;
+pub(super) mod extract;
+pub(super) mod origins;
+pub(super) mod peers;
+pub(crate) mod serve;
+pub(super) mod staleness;
+pub(super) mod ui;

@@ -1,0 +1,281 @@
+//! The REST API, for users, programs, and the other nodes.
+
+mod apps;
+pub mod backend;
+mod changes;
+pub(super) mod http;
+mod nodes;
+mod routes;
+#[cfg(test)]
+pub(crate) mod tests;
+pub mod types;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use gear_core::checkpoint::history::{History, settle};
+use gear_core::control::{AppStatus, ClusterStatus, ProcessId, Reply, Request, Role};
+use gear_core::host::process::Answer;
+use gear_core::id::{AppId, AppTerm, NodeId, RequestId};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::cluster::metrics::Metrics;
+use crate::cluster::security::{Access, NodeToken, random};
+use crate::job::commit_log;
+pub use apps::binaries::{Digest, PeerBinaries};
+pub use apps::dates::DateNotes;
+pub(crate) use apps::submit::APP_MASTER_MEMORY;
+pub use backend::{
+    Backend, KnownNode, LocalProcess, LogTail, NodeProperties, ProcessExit, TurnedAway,
+};
+pub(crate) use changes::versions::DROP_STATE;
+pub use http::errors::{Code, Problem};
+use http::extract::Forwarded;
+pub use http::origins::WebOrigins;
+pub use http::peers::{HOP_HEADER, Peers};
+pub use http::serve::{RestServer, ServeError, listen, serve};
+pub use http::staleness::STALE_HEADER;
+pub use http::{bodies, errors};
+pub use nodes::incidents::LedTerms;
+pub use routes::openapi;
+
+/// Maximum size of a JSON body in bytes: a submission has at most 16 KiB, a list of voters less.
+pub const BODY_BYTES_MAX: usize = 256 * 1024;
+/// Time limit of all requests except transfers, events and those that wait for an epoch. The leader
+/// answers within a second or two, even if it must be elected first.
+pub const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
+/// Time limit of requests that wait for an epoch: savepoints, which also copy the state, changes of
+/// the quarantine, and another parallelism.
+pub const SAVEPOINT_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// The former name of [`NodeProperties`].
+#[deprecated(note = "use `NodeProperties`")]
+pub type Here = NodeProperties;
+/// The former name of [`RestServer`].
+#[deprecated(note = "use `RestServer`")]
+pub type Served = RestServer;
+
+/// The state that all handlers share.
+#[derive(Clone)]
+pub struct Api(Arc<Inner>);
+
+struct Inner {
+    backend: Arc<dyn Backend>,
+    access: Access,
+    origins: WebOrigins,
+    peers: Peers,
+    metrics: Metrics,
+    events: nodes::events::Events,
+    actions: nodes::incidents::Actions,
+    activity: tokio::sync::Mutex<apps::activity::KnownActivity>,
+    other_notes: tokio::sync::Mutex<apps::dates::OtherNotes>,
+    describer: apps::describe::Describer,
+    uploads: tokio::sync::Semaphore,
+}
+
+impl std::fmt::Debug for Api {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Api").field("here", &self.backend().here()).finish_non_exhaustive()
+    }
+}
+
+impl Api {
+    /// The REST API of a node, which sends requests to the other nodes through `peers`.
+    #[must_use]
+    pub fn new(backend: Arc<dyn Backend>, access: Access, peers: Peers) -> Self {
+        Self::with_origins(backend, access, peers, WebOrigins::default())
+    }
+
+    /// The same, for a node that has names and serves pages of other origins.
+    #[must_use]
+    pub fn with_origins(
+        backend: Arc<dyn Backend>,
+        access: Access,
+        peers: Peers,
+        origins: WebOrigins,
+    ) -> Self {
+        let here = backend.here();
+        Self(Arc::new(Inner {
+            metrics: Metrics::new(here.node),
+            backend,
+            access,
+            origins,
+            peers,
+            events: nodes::events::Events::new(),
+            actions: nodes::incidents::Actions::default(),
+            activity: Default::default(),
+            other_notes: Default::default(),
+            describer: apps::describe::Describer::new(),
+            uploads: tokio::sync::Semaphore::new(apps::binaries::UPLOADS_AT_ONCE),
+        }))
+    }
+
+    pub(crate) fn backend(&self) -> &dyn Backend {
+        &*self.0.backend
+    }
+
+    pub(crate) fn access(&self) -> &Access {
+        &self.0.access
+    }
+
+    fn origins(&self) -> &WebOrigins {
+        &self.0.origins
+    }
+
+    /// Sends a request to the leader, with a new id.
+    async fn ask(&self, request: Request) -> Result<Reply, Problem> {
+        let bytes = random::<16>();
+        let (client, number) = bytes.split_at(8);
+        let part = |of: &[u8]| u64::from_le_bytes(of.try_into().expect("it has 8 bytes"));
+        self.ask_as(RequestId { client: part(client), number: part(number) }, request).await
+    }
+
+    /// Sends the request of a client to the leader. If the client has named it with an id, it takes
+    /// effect once, however often the client repeats it.
+    async fn ask_once(&self, id: Option<RequestId>, request: Request) -> Result<Reply, Problem> {
+        match id {
+            Some(id) => self.ask_as(id, request).await,
+            None => self.ask(request).await,
+        }
+    }
+
+    /// Sends a request to the leader, with this id.
+    async fn ask_as(&self, id: RequestId, request: Request) -> Result<Reply, Problem> {
+        match self.backend().request(id, request).await {
+            Answer::Reply(reply @ (Reply::Refused { .. } | Reply::NotLeader { .. })) => {
+                Err(Problem::of_reply(&reply))
+            }
+            Answer::Reply(reply) => {
+                if let Reply::Apps { stale: true, .. }
+                | Reply::Cluster(ClusterStatus { stale: true, .. }) = reply
+                {
+                    http::staleness::note();
+                }
+                Ok(reply)
+            }
+            // The node itself refuses a request only if it has found no leader.
+            Answer::Refused { reason } => Err(Problem::new(Code::NoLeader, reason)),
+            other => Err(Problem::of_answer(&other)),
+        }
+    }
+
+    /// Sends a request whose effect is complete when the leader acknowledges it.
+    async fn execute(&self, request: Request) -> Result<(), Problem> {
+        match self.ask(request).await? {
+            Reply::Done => Ok(()),
+            other => Err(Problem::of_reply(&other)),
+        }
+    }
+
+    /// All apps, and whether the answer may be out of date.
+    async fn apps(&self) -> Result<(Vec<AppStatus>, bool), Problem> {
+        match self.ask(Request::Apps).await? {
+            Reply::Apps { apps, stale } => Ok((apps, stale)),
+            other => Err(Problem::of_reply(&other)),
+        }
+    }
+
+    /// An app by its number, or the latest one of this name.
+    async fn app(&self, name: &str) -> Result<AppStatus, Problem> {
+        let (apps, _) = self.apps().await?;
+        let found = match name.parse().map(AppId) {
+            Ok(id) => apps.into_iter().find(|app| app.app == id),
+            Err(_) => apps.into_iter().filter(|app| app.name == name).max_by_key(precedence),
+        };
+        found.ok_or_else(|| {
+            Problem::not_found(format!(
+                "there is no app `{name}`: `gear-node apps --all` lists all apps"
+            ))
+        })
+    }
+
+    /// An app by its number, or the one of this name that works: while a new version prepares to
+    /// take over, this is the version before it.
+    async fn working_app(&self, name: &str) -> Result<AppStatus, Problem> {
+        let app = self.app(name).await?;
+        let is_number = name.parse::<u64>().is_ok();
+        if is_number || app.outcome.is_some() || app.app_master.is_some() {
+            return Ok(app);
+        }
+        let (all, _) = self.apps().await?;
+        Ok(changes::rollback::runs_on(&app, &all).cloned().unwrap_or(app))
+    }
+
+    /// The commit log of the apps that use this state folder.
+    async fn commit_log(&self, state: &str) -> Result<History, Problem> {
+        let records = commit_log::records(&*self.backend().checkpoints().app(state)).await;
+        Ok(settle(&records.map_err(|reason| Problem::new(Code::Internal, reason))?))
+    }
+
+    async fn cluster(&self) -> Result<ClusterStatus, Problem> {
+        match self.ask(Request::Cluster).await? {
+            Reply::Cluster(status) => Ok(status),
+            other => Err(Problem::of_reply(&other)),
+        }
+    }
+
+    /// The address of a node's REST API.
+    fn http_of(&self, node: NodeId) -> Result<String, Problem> {
+        let found = self.backend().nodes().into_iter().find(|it| it.node == node);
+        match found {
+            Some(known) if !known.http.is_empty() => Ok(known.http),
+            _ => Err(Problem::new(
+                Code::NodeUnreachable,
+                format!(
+                    "{node} cannot be reached: check with `gear-node nodes` whether it is running"
+                ),
+            )),
+        }
+    }
+
+    /// Forwards a request to the node that has to process it, with a time limit. A forwarded
+    /// request is not forwarded again: if `what` has moved in the meantime, the client has to
+    /// retry.
+    async fn forward<T: DeserializeOwned>(
+        &self,
+        node: NodeId,
+        what: &str,
+        Forwarded(forwarded): Forwarded,
+        path: &str,
+        body: &(impl Serialize + Sync),
+        within: Duration,
+    ) -> Result<T, Problem> {
+        if forwarded {
+            let text = format!("{what} has moved to {node}: try again");
+            return Err(Problem::new(Code::NodeUnreachable, text));
+        }
+        self.0.peers.post(&self.http_of(node)?, path, body, within).await
+    }
+
+    /// The process of an app's app master, and its node; none if that is this node.
+    fn app_master(&self, app: &AppStatus) -> Result<(ProcessId, Option<NodeId>), Problem> {
+        let Some(grant) = &app.app_master else {
+            let why = match &*app.waiting {
+                _ if app.outcome.is_some() => "the app has ended",
+                "" => "no worker has room for it yet",
+                why => why,
+            };
+            return Err(Problem::new(
+                Code::Refused,
+                format!("the app master of {} is not running: {why}", app.app),
+            ));
+        };
+        let process = ProcessId { app: app.app, role: Role::AppMaster(app.term) };
+        let here = grant.worker == self.backend().here().node;
+        Ok((process, (!here).then_some(grant.worker)))
+    }
+}
+
+/// Orders apps that share a name or a state: the greatest one is meant. It is the newest that has
+/// not ended, or else the newest, but not a version that was given up before it began.
+fn precedence(app: &AppStatus) -> (bool, bool, AppId) {
+    let runs = app.outcome.is_none();
+    (runs, runs || app.term > AppTerm(0), app.app)
+}
+
+/// The token by which this node identifies itself to other nodes.
+#[must_use]
+pub fn node_token(key: Option<&crate::cluster::security::ClusterKey>) -> Option<NodeToken> {
+    key.map(NodeToken::of)
+}

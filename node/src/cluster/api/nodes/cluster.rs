@@ -1,0 +1,177 @@
+//! Endpoints of the cluster, its nodes and its workers, and for draining a node.
+
+use axum::Json;
+use axum::extract::{Path, State};
+use gear_core::control::Request;
+use gear_core::id::NodeId;
+
+use crate::cluster::api::backend::KnownNode;
+use crate::cluster::api::http::errors::{Code, Problem};
+use crate::cluster::api::types::{
+    ClusterInfo, Done, NodeEntry, ResourcesInfo, WorkerInfo, node_number, node_text,
+};
+use crate::cluster::api::{Api, types};
+
+pub(crate) const TAG: &str = "cluster";
+
+impl Api {
+    /// A summary of the cluster.
+    pub(super) async fn cluster_info(&self) -> Result<ClusterInfo, Problem> {
+        let status = self.cluster().await?;
+        let here = self.backend().here();
+        let alive = || status.workers.values().filter(|it| it.alive || status.stale);
+        let sum = |of: fn(&gear_core::control::WorkerStatus) -> gear_core::control::Resources| {
+            alive().map(of).fold(ResourcesInfo::default(), |sum, it| ResourcesInfo {
+                slots: sum.slots.saturating_add(it.slots),
+                memory_bytes: sum.memory_bytes.saturating_add(it.memory),
+            })
+        };
+        Ok(ClusterInfo {
+            cluster: here.cluster.map(|it| format!("{it:016x}")).unwrap_or_default(),
+            version: crate::cluster::version::VERSION.clone(),
+            node: node_text(here.node),
+            leader: status.leader.map(node_text),
+            term: status.term.0,
+            stale: status.stale,
+            voters: types::cluster_voters(&status),
+            updates: status.updates,
+            nodes: NodeEntry::all(&self.backend().nodes(), &status).len(),
+            workers: alive().count(),
+            capacity: sum(|it| it.capacity),
+            used: sum(|it| it.used),
+            uptime_seconds: here.started.elapsed().unwrap_or_default().as_secs_f64(),
+            warning: here.warning.map(Into::into),
+        })
+    }
+
+    pub(super) async fn node_entries(&self) -> Result<Vec<NodeEntry>, Problem> {
+        let status = self.cluster().await?;
+        Ok(NodeEntry::all(&self.backend().nodes(), &status))
+    }
+
+    /// The nodes that gossip knows and the masters have not forgotten. Without the masters, all
+    /// that gossip knows.
+    pub(crate) async fn current_nodes(&self) -> Vec<KnownNode> {
+        let mut nodes = self.backend().nodes();
+        if let Ok(status) = self.cluster().await {
+            nodes.retain(|node| !types::is_forgotten(node, &status));
+        }
+        nodes
+    }
+
+    /// A node by its number or by one of its addresses. If a node that has lost its data folder is
+    /// back, an address means the new node and not the old one.
+    pub(super) async fn node_entry(&self, name: &str) -> Result<NodeEntry, Problem> {
+        self.find_node(name, false).await
+    }
+
+    /// A node by its number or by one of its addresses. If several nodes have had the address,
+    /// `suspected` says which one is meant.
+    async fn find_node(&self, name: &str, suspected: bool) -> Result<NodeEntry, Problem> {
+        let entries = self.node_entries().await?.into_iter();
+        let is_it = |it: &NodeEntry| it.node == name || it.listen == name || it.http == name;
+        entries.filter(is_it).min_by_key(|it| it.suspected != suspected).ok_or_else(|| {
+            Problem::not_found(format!(
+                "there is no node `{name}`: `gear-node nodes` lists all nodes"
+            ))
+        })
+    }
+}
+
+/// Shows the masters, and a summary of the cluster.
+#[utoipa::path(get, path = "/cluster", operation_id = "get_cluster", tag = TAG, responses(
+    (status = 200, body = ClusterInfo), (status = "default", body = Problem)))]
+pub(crate) async fn get(State(api): State<Api>) -> Result<Json<ClusterInfo>, Problem> {
+    api.cluster_info().await.map(Json)
+}
+
+/// Lists all nodes that gossip or the masters know.
+#[utoipa::path(get, path = "/nodes", tag = TAG, responses(
+    (status = 200, body = Vec<NodeEntry>), (status = "default", body = Problem)))]
+pub(crate) async fn nodes(State(api): State<Api>) -> Result<Json<Vec<NodeEntry>>, Problem> {
+    api.node_entries().await.map(Json)
+}
+
+/// Shows a node. `node` is its number or one of its addresses.
+#[utoipa::path(get, path = "/nodes/{node}", tag = TAG, params(("node" = String, Path)), responses(
+    (status = 200, body = NodeEntry), (status = "default", body = Problem)))]
+pub(crate) async fn node(
+    State(api): State<Api>,
+    Path(node): Path<String>,
+) -> Result<Json<NodeEntry>, Problem> {
+    api.node_entry(&node).await.map(Json)
+}
+
+/// Lists the workers that the masters know.
+#[utoipa::path(get, path = "/workers", tag = TAG, responses(
+    (status = 200, body = Vec<WorkerInfo>), (status = "default", body = Problem)))]
+pub(crate) async fn workers(State(api): State<Api>) -> Result<Json<Vec<WorkerInfo>>, Problem> {
+    let status = api.cluster().await?;
+    let worker = |(&node, worker)| WorkerInfo::new(node, worker);
+    Ok(Json(status.workers.iter().map(worker).collect()))
+}
+
+/// Shows the worker of a node.
+#[utoipa::path(get, path = "/workers/{node}", tag = TAG, params(("node" = String, Path)),
+    responses((status = 200, body = WorkerInfo), (status = "default", body = Problem)))]
+pub(crate) async fn worker(
+    State(api): State<Api>,
+    Path(node): Path<String>,
+) -> Result<Json<WorkerInfo>, Problem> {
+    let found = api.node_entry(&node).await?.worker;
+    found
+        .map(Json)
+        .ok_or_else(|| Problem::not_found(format!("the masters know of no worker on node {node}")))
+}
+
+async fn drains(api: &Api, node: &str, drains: bool) -> Result<NodeId, Problem> {
+    let entry = api.node_entry(node).await?;
+    let node = node_number(&entry.node).expect("an entry has a node's number");
+    api.execute(Request::Drain { node, drains }).await?;
+    Ok(node)
+}
+
+/// Moves all work away from a node, and gives it no new work.
+#[utoipa::path(post, path = "/nodes/{node}/drain", tag = TAG, params(("node" = String, Path)),
+    responses((status = 200, body = Done), (status = "default", body = Problem)))]
+pub(crate) async fn drain(
+    State(api): State<Api>,
+    Path(node): Path<String>,
+) -> Result<Json<Done>, Problem> {
+    let node = drains(&api, &node, true).await?;
+    let done =
+        format!("{node} is draining: its work moves to other nodes, and it gets no new work");
+    Ok(Json(Done { done }))
+}
+
+/// Lets a node accept work again.
+#[utoipa::path(post, path = "/nodes/{node}/undrain", tag = TAG, params(("node" = String, Path)),
+    responses((status = 200, body = Done), (status = "default", body = Problem)))]
+pub(crate) async fn undrain(
+    State(api): State<Api>,
+    Path(node): Path<String>,
+) -> Result<Json<Done>, Problem> {
+    let node = drains(&api, &node, false).await?;
+    Ok(Json(Done { done: format!("{node} accepts work again") }))
+}
+
+/// Forgets a node that will not return. The masters refuse while the node answers, and while it
+/// votes.
+#[utoipa::path(post, path = "/nodes/{node}/forget", operation_id = "forget_node", tag = TAG,
+    params(("node" = String, Path)),
+    responses((status = 200, body = Done), (status = "default", body = Problem)))]
+pub(crate) async fn forget(
+    State(api): State<Api>,
+    Path(node): Path<String>,
+) -> Result<Json<Done>, Problem> {
+    let entry = api.find_node(&node, true).await?;
+    let node = node_number(&entry.node).expect("an entry has a node's number");
+    if !entry.suspected {
+        let what = format!(
+            "{node} still answers: stop it first; only a node that will not return can be forgotten"
+        );
+        return Err(Problem::new(Code::Refused, what));
+    }
+    api.execute(Request::Forget { node }).await?;
+    Ok(Json(Done { done: format!("{node} is forgotten; if it returns, it counts as a new node") }))
+}

@@ -1,0 +1,272 @@
+//! What has happened lately: why processes have ended, when tasks were rolled back, which master
+//! became the leader, and who has changed what.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use axum::Json;
+use axum::body::{Body, to_bytes};
+use axum::extract::{MatchedPath, Request, State};
+use axum::http::Method;
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
+use gear_core::control::Role;
+use gear_core::id::MasterTerm;
+use serde::Deserialize;
+
+use super::cluster::TAG;
+use crate::cluster::api::http::errors::{Code, Problem};
+use crate::cluster::api::http::extract::{Forwarded, Params};
+use crate::cluster::api::http::peers::problem;
+use crate::cluster::api::types::{Incident, IncidentKind, Incidents, IncidentsQuery, node_text};
+use crate::cluster::api::{Api, HOP_HEADER, ProcessExit};
+use crate::cluster::metrics::{RollBack, since_epoch};
+use crate::cluster::security::{self, Principal};
+
+/// Incidents in one answer, and those of one kind that a node remembers.
+const INCIDENTS_MAX: usize = 1_000;
+/// Time limit for each node that is asked.
+const NODE_TIME_MAX: Duration = Duration::from_secs(5);
+/// The beginnings of the paths whose changes are incidents. Uploads of binaries are not.
+const NOTED: [&str; 3] = ["/api/v1/apps", "/api/v1/nodes", "/api/v1/voters"];
+/// The end of the paths that only say what a change would do.
+const PREVIEW: &str = "/preview";
+/// The end of the path after which an app may keep its number.
+const SCALE: &str = "/scale";
+
+/// What users have changed through this node, the oldest action first.
+#[derive(Debug, Default)]
+pub(crate) struct Actions(Mutex<VecDeque<Incident>>);
+
+impl Actions {
+    fn add(&self, action: Incident) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.push_back(action);
+        if all.len() > INCIDENTS_MAX {
+            all.pop_front();
+        }
+    }
+
+    fn all(&self) -> Vec<Incident> {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.iter().cloned().collect()
+    }
+}
+
+/// The terms in which the master of a node has led the others, the oldest first.
+#[derive(Debug, Default)]
+pub struct LedTerms(Mutex<VecDeque<(MasterTerm, SystemTime)>>);
+
+impl LedTerms {
+    /// Notes that the master leads in this term.
+    pub(crate) fn note(&self, term: MasterTerm, at: SystemTime) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if all.back().is_some_and(|(last, _)| *last >= term) {
+            return;
+        }
+        all.push_back((term, at));
+        if all.len() > INCIDENTS_MAX {
+            all.pop_front();
+        }
+    }
+
+    fn all(&self) -> Vec<(MasterTerm, SystemTime)> {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.iter().copied().collect()
+    }
+}
+
+/// The fields of answers that say what was done.
+#[derive(Debug, Deserialize)]
+struct Answered {
+    done: Option<String>,
+    app: Option<u64>,
+    name: Option<String>,
+    replayed: Option<u64>,
+    records: Option<u64>,
+}
+
+impl Answered {
+    /// The app that was started in place of this one. It has a higher number. A lower one belongs
+    /// to the version that runs on because a change was called off.
+    fn started(&self, of: Option<u64>) -> Option<u64> {
+        self.app.filter(|app| of.is_none_or(|of| *app > of))
+    }
+
+    /// What was done to this app, in a few words. `scales` is true if its parallelism was to
+    /// change.
+    fn text(&self, of: Option<u64>, scales: bool) -> Option<String> {
+        Some(match self {
+            // What follows is advice for the one who did it.
+            Self { done: Some(done), .. } => done.split([':', ';']).next()?.to_owned(),
+            Self { app, name: Some(name), .. } if scales && app.is_some() && *app == of => {
+                format!("`{name}` got another parallelism while it ran")
+            }
+            Self { app: Some(app), name: Some(name), .. } if of.is_some_and(|of| *app < of) => {
+                format!("a change of `{name}` was called off, and app {app} runs on")
+            }
+            Self { app: Some(app), name: Some(name), .. } => {
+                format!("`{name}` was started as app {app}")
+            }
+            Self { name: Some(name), .. } => format!("the savepoint `{name}` was taken"),
+            Self { replayed: Some(records), .. } => {
+                format!("{records} quarantined records were replayed")
+            }
+            Self { records: Some(records), .. } => {
+                format!("{records} quarantined records were deleted")
+            }
+            _ => return None,
+        })
+    }
+}
+
+/// True if another node has forwarded the request. A user with a token can set the header, too.
+fn is_forwarded(api: &Api, request: &Request) -> bool {
+    let by_node = |it: &Principal| it.role == security::Role::Node || !api.access().has_tokens();
+    request.headers().contains_key(HOP_HEADER)
+        && request.extensions().get::<Principal>().is_some_and(by_node)
+}
+
+/// Notes who has changed something, and what. A request that another node forwards is noted there.
+pub(crate) async fn note(State(api): State<Api>, request: Request, next: Next) -> Response {
+    let changes = [Method::POST, Method::PUT, Method::DELETE].contains(request.method());
+    let route = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str);
+    let is_noted = NOTED.iter().any(|begin| route.starts_with(begin)) && !route.ends_with(PREVIEW);
+    let scales = route.ends_with(SCALE);
+    if !changes || !is_noted || is_forwarded(&api, &request) {
+        return next.run(request).await;
+    }
+    // Without one, the request is refused.
+    let by = request.extensions().get::<Principal>().map(|it| it.name.clone());
+    let Some(by) = by else { return next.run(request).await };
+    let path = request.uri().path().to_owned();
+    // Later, the name can belong to another version of the app.
+    let of = api.app_in(&path).await;
+    let response = next.run(request).await;
+    if !response.status().is_success() {
+        return response;
+    }
+    let (parts, body) = response.into_parts();
+    // The answers to such requests are not streams, so they are in memory already.
+    let bytes = match to_bytes(body, usize::MAX).await {
+        Ok(bytes) => bytes,
+        Err(error) => return Problem::new(Code::Internal, error.to_string()).into_response(),
+    };
+    let answered: Option<Answered> = serde_json::from_slice(&bytes).ok();
+    if let Some(answered) = answered
+        && let Some(text) = answered.text(of, scales)
+    {
+        let (at, kind) = (since_epoch(SystemTime::now()), IncidentKind::Action);
+        if let (Some(new), Some(notes)) = (answered.started(of), api.backend().dates()) {
+            notes.submitted(new, at as u64, by.clone());
+        }
+        let node = node_text(api.backend().here().node);
+        let (app, by) = (answered.app.or(of), Some(by));
+        api.0.actions.add(Incident { at, kind, node, app, process: None, by, text });
+    }
+    Response::from_parts(parts, Body::from(bytes))
+}
+
+impl Api {
+    /// The number of the app that a path names.
+    async fn app_in(&self, path: &str) -> Option<u64> {
+        let name = path.strip_prefix("/api/v1/apps/")?.split('/').next()?;
+        match name.parse() {
+            Ok(number) => Some(number),
+            Err(_) => self.app(name).await.ok().map(|app| app.app.0),
+        }
+    }
+
+    /// What has happened on this node.
+    fn incidents_here(&self) -> Vec<Incident> {
+        let node = node_text(self.backend().here().node);
+        let exit = |exit: ProcessExit| Incident {
+            at: since_epoch(exit.at),
+            kind: IncidentKind::Exit,
+            node: node.clone(),
+            app: Some(exit.process.app.0),
+            process: Some(match exit.process.role {
+                Role::AppMaster(_) => "app master".into(),
+                Role::Executor(executor) => executor.to_string(),
+            }),
+            by: None,
+            text: exit.reason,
+        };
+        let roll_back = |it: RollBack| Incident {
+            at: it.at,
+            kind: IncidentKind::RollBack,
+            node: node.clone(),
+            app: Some(it.app.0),
+            process: None,
+            by: None,
+            text: match it.epoch.0 {
+                0 => "tasks have started over, because no epoch was committed".into(),
+                epoch => format!("tasks were rolled back to epoch {epoch}"),
+            },
+        };
+        let lead = |(term, at): (MasterTerm, SystemTime)| Incident {
+            at: since_epoch(at),
+            kind: IncidentKind::Leader,
+            node: node.clone(),
+            text: format!("its master became the leader in term {}", term.0),
+            ..Incident::default()
+        };
+        let led = self.backend().led_terms().map(LedTerms::all).unwrap_or_default();
+        let roll_backs = self.backend().recorder().map(|it| it.roll_backs()).unwrap_or_default();
+        let mut all = self.0.actions.all();
+        all.extend(self.backend().exits().into_iter().map(exit));
+        all.extend(roll_backs.into_iter().map(roll_back));
+        all.extend(led.into_iter().map(lead));
+        all
+    }
+}
+
+/// Lists what has happened on all nodes: why processes have ended, when tasks were rolled back,
+/// which master became the leader, and who has changed what.
+#[utoipa::path(get, path = "/incidents", operation_id = "list_incidents", tag = TAG,
+    params(IncidentsQuery),
+    responses((status = 200, body = Incidents), (status = "default", body = Problem)))]
+pub(crate) async fn list(
+    State(api): State<Api>,
+    Params(query): Params<IncidentsQuery>,
+    Forwarded(forwarded): Forwarded,
+) -> Result<Json<Incidents>, Problem> {
+    let app = match query.app.as_deref().map(|name| (name, name.parse::<u64>())) {
+        None => None,
+        // The masters may have forgotten the app.
+        Some((_, Ok(number))) => Some(number),
+        Some((name, Err(_))) => Some(api.app(name).await?.app.0),
+    };
+    let mut all = Incidents { incidents: api.incidents_here(), missing: Vec::new() };
+    if !forwarded {
+        let path = match app {
+            Some(app) => format!("/api/v1/incidents?app={app}"),
+            None => "/api/v1/incidents".to_owned(),
+        };
+        for (node, answer) in api.ask_others::<Incidents>(&path, NODE_TIME_MAX).await {
+            match answer {
+                Ok(theirs) => all.incidents.extend(theirs.incidents),
+                Err(error) => all.missing.push(format!("{node}: {}", problem(&error))),
+            }
+        }
+    }
+    all.incidents.retain(|it| app.is_none() || it.app == app);
+    all.incidents.sort_by(|a, b| b.at.total_cmp(&a.at));
+    all.incidents.truncate(INCIDENTS_MAX);
+    Ok(Json(all))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_app_that_keeps_its_number_was_not_started() {
+        let submitted = r#"{"app": 3, "name": "words", "arguments": []}"#;
+        let answered: Answered = serde_json::from_str(submitted).expect("it is one");
+        let text = |of| answered.text(of, of == Some(3)).expect("something was done");
+        assert_eq!(text(Some(1)), "`words` was started as app 3");
+        assert_eq!(text(Some(3)), "`words` got another parallelism while it ran");
+    }
+}

@@ -1,0 +1,143 @@
+//! Endpoints of the metrics: all of them for Prometheus, or a selection as JSON.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse as _, Response};
+use gear_core::control::{AppOutcome, AppStatus};
+use tokio::time::timeout;
+
+use super::health;
+use crate::cluster::api::http::errors::{Code, Problem};
+use crate::cluster::api::http::extract::Params;
+use crate::cluster::api::types::{AppSummary, MetricFamily, MetricsQuery};
+use crate::cluster::api::{Api, precedence};
+use crate::cluster::metrics::{CONTENT_TYPE, Scrape};
+
+/// Time limit for the masters. By default, Prometheus waits ten seconds for all metrics, and those
+/// of the processes do not depend on a master.
+const MASTERS_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The apps that have not ended, and those that have failed and were not replaced since: by an app
+/// of the same name, or by one that continues with the same state.
+fn current(all: &[AppStatus]) -> Vec<AppSummary> {
+    let is_replaced = |app: &AppStatus| {
+        let is_same = |it: &&AppStatus| it.name == app.name || it.spec.state == app.spec.state;
+        all.iter().filter(is_same).any(|it| precedence(it) > precedence(app))
+    };
+    let is_current = |app: &&AppStatus| match app.outcome {
+        None => true,
+        Some(AppOutcome::Failed { .. }) => !is_replaced(app),
+        Some(_) => false,
+    };
+    all.iter().filter(is_current).map(AppSummary::from).collect()
+}
+
+impl Api {
+    /// The current values of everything that this node measures.
+    async fn scrape(&self) -> Scrape {
+        self.scrape_within(MASTERS_TIME_MAX).await
+    }
+
+    /// The same, with this time limit for what the masters know.
+    async fn scrape_within(&self, most: Duration) -> Scrape {
+        let backend = self.backend();
+        let here = backend.here().node;
+        let known = async {
+            let cluster = self.cluster().await.ok();
+            let leads = cluster.as_ref().is_some_and(|it| it.leader == Some(here));
+            let apps = if leads { self.apps().await.ok() } else { None };
+            (cluster, apps)
+        };
+        let (cluster, apps) = timeout(most, known).await.unwrap_or_default();
+        let apps = apps.filter(|(_, is_stale)| !is_stale);
+        Scrape {
+            cluster,
+            apps: apps.map(|(all, _)| current(&all)).unwrap_or_default(),
+            nodes: backend.nodes(),
+            processes: backend.processes(),
+            turned_away: backend.turned_away(),
+            certificates: backend.certificates(),
+        }
+    }
+}
+
+/// Returns the metrics of this node in the text format of Prometheus.
+#[utoipa::path(get, path = "/metrics", tag = health::TAG, responses(
+    (status = 200, body = String, content_type = "text/plain"),
+    (status = "default", body = Problem)))]
+pub(crate) async fn text(State(api): State<Api>) -> Result<Response, Problem> {
+    let scrape = api.scrape().await;
+    let text = api.0.metrics.text(scrape).map_err(|error| {
+        Problem::new(Code::Internal, format!("the metrics cannot be written: {error}"))
+    })?;
+    Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response())
+}
+
+/// Returns selected metrics of this node as JSON, and can add up their samples.
+#[utoipa::path(get, path = "/metrics", tag = health::TAG, params(MetricsQuery), responses(
+    (status = 200, body = Vec<MetricFamily>), (status = "default", body = Problem)))]
+pub(crate) async fn query(
+    State(api): State<Api>,
+    Params(query): Params<MetricsQuery>,
+) -> Result<Json<Vec<MetricFamily>>, Problem> {
+    let scrape = api.scrape().await;
+    Ok(Json(api.0.metrics.query(scrape, &query)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::Ordering;
+
+    use gear_core::id::{AppId, AppTerm, NodeId};
+
+    use super::*;
+    use crate::cluster::api::tests::double::{Double, api, running};
+    use crate::cluster::security::Access;
+
+    #[test]
+    fn an_app_that_has_failed_is_current_until_another_one_replaces_it() {
+        let app = |number, name: &str, outcome| {
+            let mut app = AppStatus { app: AppId(number), outcome, ..running(NodeId(1)) };
+            (app.name, app.spec.state) = (name.into(), format!("app-{number}"));
+            app
+        };
+        let failed = || Some(AppOutcome::Failed { reason: "a panic".into() });
+        let mut all = vec![
+            app(1, "submitted-again", failed()),
+            app(2, "failed", failed()),
+            app(3, "stopped", Some(AppOutcome::Stopped)),
+            app(4, "submitted-again", None),
+            app(5, "old-name", failed()),
+            app(6, "new-name", None),
+            app(7, "new-name", failed()),
+        ];
+        all[5].spec.state = "app-5".into();
+        // It would have replaced app 6, which runs on.
+        all[6].term = AppTerm(0);
+        let current: Vec<u64> = current(&all).iter().map(|it| it.app).collect();
+        assert_eq!(current, [2, 4, 6]);
+    }
+
+    #[tokio::test]
+    async fn only_the_node_of_a_leader_reports_the_apps() {
+        for (node, is_stale, expected) in [(1, false, 1), (1, true, 0), (2, false, 0)] {
+            let double = Arc::new(Double::new(node));
+            double.is_stale.store(is_stale, Ordering::Relaxed);
+            let apps = api(&double, Access::everybody(), None).scrape().await.apps;
+            assert_eq!(apps.len(), expected, "node {node}, {is_stale}");
+        }
+    }
+
+    #[tokio::test]
+    async fn processes_have_metrics_although_no_master_answers() {
+        let double = Arc::new(Double::new(1));
+        *double.unanswered.lock().expect("not poisoned") = Some(0);
+        let api = api(&double, Access::everybody(), None);
+        let scrape = api.scrape_within(Duration::from_millis(1)).await;
+        assert_eq!((scrape.cluster, scrape.processes.len()), (None, 1));
+    }
+}

@@ -1,0 +1,10 @@
+//! Endpoints of the cluster and its nodes.
+
+pub(super) mod checkpoints;
+pub(super) mod cluster;
+pub(super) mod events;
+pub(super) mod health;
+pub(super) mod incidents;
+pub(super) mod metrics;
+pub(super) mod processes;
+pub(super) mod voters;

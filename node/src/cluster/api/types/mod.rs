@@ -1,0 +1,61 @@
+//! The JSON types of the REST API.
+//!
+//! The numbers of nodes have 64 bits, which not every JSON parser can represent, so they are text.
+//! Durations are in seconds, sizes in bytes, and event times in microseconds since 1970. All other
+//! times are in seconds since 1970.
+
+mod apps;
+mod cluster;
+mod incidents;
+mod input;
+mod jobs;
+mod processes;
+
+pub use apps::{
+    AppDates, AppDetail, AppErrors, AppFailure, ExecutorInfo, LogEnd, Logs, PlacedProcess,
+    SavepointInfo, Spec, VersionInfo,
+};
+pub use cluster::{
+    ClusterInfo, Done, NodeEntry, Ready, ResourcesInfo, Version, Voter, Voters, Whoami, WorkerInfo,
+};
+pub(crate) use cluster::{is_forgotten, voters as cluster_voters};
+pub use incidents::{Incident, IncidentKind, Incidents, IncidentsQuery};
+pub use input::{
+    ChangePreview, Event, HistoryQuery, LogsQuery, MetricFamily, MetricSample, MetricsQuery,
+    ProbeSeen, RecordsQuery, RollbackRequest, SavedState, SavepointRequest, SavepointTaken,
+    ScaleRequest, SubmitRequest, Submitted, UpdateRequest, ViewQuery, VotersRequest,
+};
+
+pub use jobs::{DescribeRequest, JobDescription, Uploaded};
+pub use processes::{NodeProcesses, ProcessUsage};
+
+use gear_core::control::{Address, ProcessState};
+use gear_core::id::NodeId;
+
+pub use crate::dashboard::activity::{
+    AppActivity, AppHistory, AppLive, AppState, AppSummary, AppView, AppWhy, Audit, ClockHolder,
+    ConnectorInfo, Dag, EdgeInfo, EpochInfo, LinkInfo, OpenEpoch, OpenWindow, ProcessorInfo,
+    ProcessorView, QuarantineDropped, QuarantineGroup, QuarantineReplayed, QuarantineSummary,
+    QuarantinedObject, RegionInfo, RegionView, TaskInfo,
+};
+
+/// The number of a node as text, as the REST API writes it.
+#[must_use]
+pub fn node_text(node: NodeId) -> String {
+    node.0.to_string()
+}
+
+/// The number of a node from text, as the REST API reads it.
+#[must_use]
+pub fn node_number(text: &str) -> Option<NodeId> {
+    text.parse().ok().map(NodeId)
+}
+
+/// The name of a process's state, and its detail.
+pub(crate) fn process_state(state: &ProcessState) -> (&'static str, Option<String>) {
+    match state {
+        ProcessState::Starting => ("starting", None),
+        ProcessState::Running { address: Address(address) } => ("running", Some(address.clone())),
+        ProcessState::Exited { reason } => ("exited", Some(reason.clone())),
+    }
+}

@@ -1,0 +1,298 @@
+//! The command line of `gear-node`.
+//!
+//! Exit codes: 0 success; 1 the request was refused or has failed; 2 the command line is wrong; 3
+//! no cluster is reachable; 4 not allowed; 5 not found.
+
+mod apps;
+mod cert;
+mod connection;
+mod incidents;
+mod nodes;
+mod output;
+mod savepoints;
+mod submit;
+#[cfg(test)]
+mod tests;
+mod token;
+mod top;
+mod versions;
+mod why;
+
+use std::io::Write;
+use std::pin::Pin;
+use std::process::ExitCode;
+
+use clap::{CommandFactory as _, Parser, Subcommand};
+use clap_complete::Shell;
+use gear_core::scheduler::Scheduler;
+
+use crate::cluster::api::Code;
+use crate::cluster::client::ClientError;
+use crate::cluster::security::certificates::CertificateError;
+use crate::cluster::security::tls::TlsError;
+use crate::cluster::security::tokens::TokenError;
+use crate::cluster::server::{self, StartOptions};
+use crate::cluster::version::VERSION;
+pub use connection::Connection;
+use output::Output;
+
+const EXIT_CODES: &str = "Exit codes: 0 done, 1 refused or failed, 2 wrong command line, 3 no \
+                          cluster reachable, 4 not allowed, 5 not found";
+
+/// Runs the nodes of a Gear cluster, and manages the cluster.
+#[derive(Debug, Parser)]
+#[command(name = "gear-node", version = VERSION.as_str(), after_help = EXIT_CODES)]
+pub struct Cli {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Start a node
+    ///
+    /// Every option can be given on the command line, in the environment (GEAR_NODE_ and its name)
+    /// or in the TOML file of --config. The command line takes precedence over the environment, the
+    /// environment over the file, and the file over the default.
+    ///
+    /// In the file, write `name = value`, and a list for an option that can be repeated. The
+    /// options from --ca to --tokens belong in its table `security`, and labels in its table
+    /// `label`.
+    Start(Box<StartOptions>),
+    /// Run a job's binary on the cluster
+    Submit(ClusterCommand<submit::Submit>),
+    /// List the apps that have not ended, and those that have failed
+    Apps(ClusterCommand<apps::Apps>),
+    /// Show everything about an app
+    App(ClusterCommand<apps::App>),
+    /// Say which window of an app gives no result yet, and what it waits for
+    Why(ClusterCommand<why::Why>),
+    /// Stop an app after one last epoch
+    Stop(ClusterCommand<apps::Stop>),
+    /// Kill an app at once, without a last epoch
+    Kill(ClusterCommand<apps::Kill>),
+    /// Restart an app from its last epoch, under a new number
+    Restart(ClusterCommand<apps::Restart>),
+    /// Continue an app with another binary or other arguments
+    Update(ClusterCommand<versions::Update>),
+    /// Change the parallelism of an app
+    Scale(ClusterCommand<versions::Scale>),
+    /// Return to an earlier version of an app, or call off a change that is being prepared
+    Rollback(ClusterCommand<versions::Rollback>),
+    /// List the versions of an app
+    Versions(ClusterCommand<versions::Versions>),
+    /// Take, list or delete savepoints of an app
+    Savepoint(ClusterCommand<savepoints::Savepoint>),
+    /// Delete the state of an app that has ended
+    ///
+    /// After that, the app cannot be restarted. If it was killed or has failed, committed output
+    /// that is not visible yet is lost.
+    Delete(ClusterCommand<savepoints::Delete>),
+    /// Show, replay or delete the quarantined records of an app
+    Quarantine(ClusterCommand<apps::Quarantine>),
+    /// Show the last lines that an app's processes have logged
+    Logs(ClusterCommand<apps::Logs>),
+    /// List what has happened to apps and nodes lately, and who has changed what
+    Incidents(ClusterCommand<incidents::Incidents>),
+    /// List the nodes
+    Nodes(ClusterCommand<nodes::Nodes>),
+    /// Show or change which masters vote
+    Voters(ClusterCommand<nodes::Voters>),
+    /// Move all work away from a node, and give it no new work
+    Drain(ClusterCommand<nodes::Drain>),
+    /// Let a node accept work again
+    Undrain(ClusterCommand<nodes::Undrain>),
+    /// Remove a lost node from the lists
+    Forget(ClusterCommand<nodes::Forget>),
+    /// Show nodes and apps again and again, until you press q
+    Top(ClusterCommand<top::Top>),
+    /// Create certificates for the nodes of a cluster
+    Cert(cert::Cert),
+    /// Create, list and revoke tokens for REST
+    Token(token::Token),
+    /// Print the completion script of a shell
+    Completions {
+        /// The shell
+        shell: Shell,
+    },
+}
+
+/// A command that sends requests to a cluster.
+#[derive(Debug, clap::Args)]
+struct ClusterCommand<C: clap::Args> {
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    what: C,
+    /// Print JSON instead of text
+    #[arg(long)]
+    json: bool,
+}
+
+/// Why a command has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum CliError {
+    /// The request to the cluster has failed.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The certificate of the authority cannot be used.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// A file with a token cannot be used.
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    /// A certificate could not be created.
+    #[error(transparent)]
+    Certificate(#[from] CertificateError),
+    /// The arguments are not valid.
+    #[error("{0}")]
+    Usage(String),
+    /// The command was carried out, but with an error.
+    #[error("{0}")]
+    Failed(String),
+    /// The output cannot be written.
+    #[error("the output cannot be written: {0}")]
+    Output(#[from] std::io::Error),
+}
+
+impl CliError {
+    /// The exit code of the process.
+    #[must_use]
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            Self::Usage(_) => 2,
+            Self::Client(ClientError::Unreachable { .. } | ClientError::Protocol { .. }) => 3,
+            Self::Client(ClientError::Problem(problem)) => match problem.code {
+                Code::NoToken | Code::NotAllowed | Code::ForeignOrigin | Code::UnknownHost => 4,
+                Code::NotFound => 5,
+                _ => 1,
+            },
+            _ => 1,
+        }
+    }
+}
+
+/// The complete `main` of `gear-node`.
+#[must_use]
+pub fn main() -> ExitCode {
+    main_with(Scheduler::default())
+}
+
+/// The complete `main` of a `gear-node` whose masters know other scheduling strategies. All nodes
+/// of a cluster that can become masters need the same ones.
+#[must_use]
+pub fn main_with(scheduler: Scheduler) -> ExitCode {
+    let cli = Cli::parse();
+    if let Command::Start(options) = cli.command {
+        return server::start_with(*options, scheduler);
+    }
+    output::fit_terminal();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let result = match runtime {
+        Ok(runtime) => {
+            let mut out = std::io::stdout().lock();
+            // Behind a pointer, because the runtime would contain all commands three times.
+            let running: Pin<Box<dyn Future<Output = _> + '_>> = Box::pin(run(cli, &mut out));
+            let result = runtime.block_on(running);
+            // A question to a name server may still be open, and the user waits for the error.
+            runtime.shutdown_background();
+            result
+        }
+        Err(error) => Err(CliError::Output(error)),
+    };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        // The reader of a pipe, such as `head`, may close it early.
+        Err(CliError::Output(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => {
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            crate::job::print::tell(format_args!("gear-node: {error}"));
+            ExitCode::from(error.exit_code())
+        }
+    }
+}
+
+/// Runs a command, except `start`, and prints the result to `to`.
+///
+/// # Errors
+/// [`CliError`], for the user.
+pub async fn run(cli: Cli, to: &mut dyn Write) -> Result<(), CliError> {
+    match cli.command {
+        Command::Start(_) => Err(CliError::Usage(
+            "a node cannot be started here: it needs a process of its own".into(),
+        )),
+        Command::Submit(it) => {
+            submit::run(&it.connection.client()?, it.what, Output::new(to, it.json)).await
+        }
+        Command::Apps(it) => {
+            apps::list(&it.connection.client()?, it.what, Output::new(to, it.json)).await
+        }
+        Command::App(it) => {
+            apps::show(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Why(it) => {
+            why::show(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Stop(it) => {
+            apps::stop(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Kill(it) => {
+            apps::kill(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Restart(it) => {
+            apps::restart(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Update(it) => {
+            versions::update(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Scale(it) => {
+            versions::scale(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Rollback(it) => {
+            versions::rollback(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Versions(it) => {
+            versions::list(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Savepoint(it) => {
+            savepoints::savepoint(&it.connection.client()?, &it.what, Output::new(to, it.json))
+                .await
+        }
+        Command::Delete(it) => {
+            savepoints::delete(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Quarantine(it) => {
+            apps::quarantine(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Logs(it) => {
+            apps::logs(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Incidents(it) => {
+            incidents::list(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Nodes(it) => nodes::list(&it.connection.client()?, Output::new(to, it.json)).await,
+        Command::Voters(it) => {
+            nodes::voters(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Drain(it) => {
+            nodes::drain(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Undrain(it) => {
+            nodes::undrain(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Forget(it) => {
+            nodes::forget(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Top(it) => {
+            top::run(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
+        }
+        Command::Cert(it) => cert::run(it, to),
+        Command::Token(it) => token::run(it, to),
+        Command::Completions { shell } => {
+            let mut text = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "gear-node", &mut text);
+            Ok(to.write_all(&text)?)
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! Commands about nodes.
+
+use clap::Args;
+use serde_json::json;
+
+use super::CliError;
+use super::output::{Output, bytes, staleness, table, warning};
+use crate::cluster::api::types::{Done, NodeEntry, Voter, Voters as Voting, VotersRequest};
+use crate::cluster::api::{Code, Problem};
+use crate::cluster::client::{Client, ClientError};
+
+/// Lists nodes.
+#[derive(Args, Debug)]
+pub(super) struct Nodes {}
+
+/// Shows or changes the voters.
+#[derive(Args, Debug)]
+pub(super) struct Voters {
+    /// Let the master of this node vote, too
+    #[arg(long, value_name = "NODE", conflicts_with_all = ["remove", "set", "readmit"])]
+    add: Option<String>,
+
+    /// Take the vote from the master of this node, for example because its disk is lost
+    #[arg(long, value_name = "NODE", conflicts_with_all = ["set", "readmit"])]
+    remove: Option<String>,
+
+    /// The new list of all voters, by the numbers of their nodes; add or remove one at a time
+    #[arg(long, value_name = "NODE[@HOST:PORT]", value_delimiter = ',')]
+    set: Vec<String>,
+
+    /// Let the master of this node vote again after its data was lost, either only its file
+    /// masters.redb or the whole data folder
+    #[arg(long, value_name = "NODE", conflicts_with = "set")]
+    readmit: Option<String>,
+}
+
+/// Drains a node.
+#[derive(Args, Debug)]
+pub(super) struct Drain {
+    /// Number of the node, or an address of it
+    node: String,
+}
+
+/// Ends the drain of a node.
+#[derive(Args, Debug)]
+pub(super) struct Undrain {
+    /// Number of the node, or an address of it
+    node: String,
+}
+
+/// Forgets a node.
+#[derive(Args, Debug)]
+pub(super) struct Forget {
+    /// Number of the node, or an address of it
+    node: String,
+}
+
+pub(super) async fn list(client: &Client, mut out: Output<'_>) -> Result<(), CliError> {
+    let nodes: Vec<NodeEntry> = client.get("/api/v1/nodes").await?;
+    let warning = if out.json { String::new() } else { warning(client).await };
+    let stale = staleness(client, out.json);
+    let is_stale = !stale.is_empty();
+    out.show(&nodes, || warning + &stale + &rows(&nodes, is_stale))
+}
+
+/// The table of nodes. A stale list cannot call a worker lost: only a leader hears the workers.
+pub(super) fn rows(nodes: &[NodeEntry], is_stale: bool) -> String {
+    let row = |node: &NodeEntry| {
+        let master = match (node.leads, node.votes) {
+            (true, _) => "leader",
+            (false, true) => "voter",
+            (false, false) => "",
+        };
+        let worker = match &node.worker {
+            None => "",
+            Some(it) if it.drains && it.processes.is_empty() => "drained",
+            Some(it) if it.drains => "draining",
+            Some(it) if it.alive => "alive",
+            Some(_) if is_stale => "unknown",
+            Some(_) => "lost",
+        };
+        let (slots, memory) = match &node.worker {
+            Some(it) => (
+                format!("{}/{}", it.used.slots, it.capacity.slots),
+                format!("{}/{}", bytes(it.used.memory_bytes), bytes(it.capacity.memory_bytes)),
+            ),
+            None => Default::default(),
+        };
+        vec![
+            node.node.clone(),
+            node.listen.clone(),
+            node.http.clone(),
+            if node.suspected { "suspected" } else { "alive" }.into(),
+            master.into(),
+            worker.into(),
+            slots,
+            memory,
+            node.load.map(|load| format!("{:.0} %", load * 100.0)).unwrap_or_default(),
+            node.version.clone(),
+        ]
+    };
+    let head = [
+        "NODE#", "LISTENS", "REST", "STATE", "MASTER", "WORKER", "SLOTS#", "MEMORY#", "LOAD#",
+        "VERSION",
+    ];
+    table(&head, nodes.iter().map(row))
+}
+
+/// The list of voters with which a node votes from then on, or does not. None if that is so
+/// already.
+///
+/// A node that has lost its data folder comes back with its old addresses, but as another node: the
+/// old one has the vote.
+fn change_one(
+    nodes: &[NodeEntry],
+    name: &str,
+    votes: bool,
+) -> Result<Option<VotersRequest>, CliError> {
+    let is_named = |it: &&NodeEntry| [&it.node, &it.listen, &it.http].iter().any(|at| *at == name);
+    let mut named: Vec<&NodeEntry> = nodes.iter().filter(is_named).collect();
+    if named.is_empty() {
+        let what = format!("there is no node `{name}`: `gear-node nodes` lists all nodes");
+        return Err(ClientError::Problem(Problem::new(Code::NotFound, what)).into());
+    }
+    named.retain(|it| it.votes != votes);
+    // One that is to vote has to run. One that loses its vote may be gone.
+    let Some(changed) = named.into_iter().min_by_key(|it| it.suspected == votes) else {
+        return Ok(None);
+    };
+    let voters = nodes.iter().filter(|it| if it.node == changed.node { votes } else { it.votes });
+    let voter =
+        |it: &NodeEntry| Voter { node: it.node.clone(), address: it.listen.clone(), leads: false };
+    Ok(Some(VotersRequest { voters: voters.map(voter).collect() }))
+}
+
+pub(super) async fn voters(
+    client: &Client,
+    what: &Voters,
+    mut out: Output<'_>,
+) -> Result<(), CliError> {
+    let added = what.add.iter().map(|name| (name, true));
+    if let Some((name, votes)) = added.chain(what.remove.iter().map(|name| (name, false))).next() {
+        let nodes: Vec<NodeEntry> = client.get("/api/v1/nodes").await?;
+        let done = match change_one(&nodes, name, votes)? {
+            Some(request) => client.put::<Done>("/api/v1/voters", &request).await?,
+            None if votes => Done { done: format!("the master of {name} votes already") },
+            None => Done { done: format!("the master of {name} has no vote") },
+        };
+        return out.show(&done, || done.done.clone());
+    }
+    if !what.set.is_empty() {
+        let voter = |text: &String| {
+            let (node, address) = text.split_once('@').unwrap_or((text, ""));
+            Voter { node: node.into(), address: address.into(), leads: false }
+        };
+        let request = VotersRequest { voters: what.set.iter().map(voter).collect() };
+        let done: Done = client.put("/api/v1/voters", &request).await?;
+        return out.show(&done, || done.done.clone());
+    }
+    if let Some(node) = &what.readmit {
+        let done: Done = client.post(&format!("/api/v1/nodes/{node}/readmit"), &json!({})).await?;
+        return out.show(&done, || done.done.clone());
+    }
+    let voting: Voting = client.get("/api/v1/voters").await?;
+    let row = |it: &Voter| {
+        let leads = if it.leads { "leader" } else { "" };
+        vec![it.node.clone(), it.address.clone(), leads.into()]
+    };
+    let stale = staleness(client, out.json);
+    let rows = voting.voters.iter().map(row);
+    out.show(&voting, || stale + &table(&["NODE#", "LISTENS", "MASTER"], rows))
+}
+
+pub(super) async fn drain(
+    client: &Client,
+    what: &Drain,
+    mut out: Output<'_>,
+) -> Result<(), CliError> {
+    let done: Done = client.post(&format!("/api/v1/nodes/{}/drain", what.node), &json!({})).await?;
+    out.show(&done, || format!("{}; `gear-node nodes` shows when it is drained", done.done))
+}
+
+pub(super) async fn undrain(
+    client: &Client,
+    what: &Undrain,
+    mut out: Output<'_>,
+) -> Result<(), CliError> {
+    let done: Done =
+        client.post(&format!("/api/v1/nodes/{}/undrain", what.node), &json!({})).await?;
+    out.show(&done, || done.done.clone())
+}
+
+pub(super) async fn forget(
+    client: &Client,
+    what: &Forget,
+    mut out: Output<'_>,
+) -> Result<(), CliError> {
+    let done: Done =
+        client.post(&format!("/api/v1/nodes/{}/forget", what.node), &json!({})).await?;
+    out.show(&done, || done.done.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A node that is suspected if it is the old one of a machine whose disk was lost.
+    fn node(number: &str, machine: u64, votes: bool, suspected: bool) -> NodeEntry {
+        NodeEntry {
+            node: number.into(),
+            listen: format!("gear-{machine}:7400"),
+            http: format!("gear-{machine}:7480"),
+            votes,
+            suspected,
+            ..NodeEntry::default()
+        }
+    }
+
+    #[test]
+    fn a_machine_with_a_new_disk_gives_its_vote_to_the_new_node() {
+        let voters = |nodes: &[NodeEntry], name: &str, votes| {
+            let changed = change_one(nodes, name, votes).expect("there is such a node");
+            changed.map(|it| it.voters.into_iter().map(|it| it.node).collect::<Vec<_>>())
+        };
+        let mut nodes = [
+            node("1", 1, true, false),
+            node("2", 2, true, false),
+            node("3", 3, true, true),
+            node("9", 3, false, false),
+        ];
+        for address in ["gear-3:7400", "gear-3:7480"] {
+            assert_eq!(voters(&nodes, address, false), Some(vec!["1".into(), "2".into()]));
+        }
+        nodes[2].votes = false;
+        assert_eq!(voters(&nodes, "gear-3:7400", false), None, "it may be repeated");
+        let all = Some(vec!["1".into(), "2".into(), "9".into()]);
+        assert_eq!(voters(&nodes, "gear-3:7400", true), all);
+        nodes[3].votes = true;
+        assert_eq!(voters(&nodes, "9", true), None);
+        assert_eq!(voters(&nodes, "1", false), Some(vec!["2".into(), "9".into()]));
+        let error = change_one(&nodes, "gear-4:7400", true).expect_err("there is no such node");
+        assert_eq!(error.exit_code(), 5, "{error}");
+    }
+}

@@ -1,0 +1,117 @@
+//! The metrics of a node, for Prometheus.
+//!
+//! No metrics are collected in advance: each request is answered from the last reports of the
+//! node's child processes and the current state of the node. The labels are numbers of apps and
+//! executors, names of processors, and indices of tasks, so the number of series grows with the
+//! tasks, not with the records.
+//!
+//! Only the [`Recorder`] remembers earlier reports, for REST and the charts of the dashboard.
+
+mod apps;
+mod families;
+mod node;
+mod proc;
+mod query;
+mod tasks;
+
+use std::time::SystemTime;
+
+use gear_core::control::ClusterStatus;
+use gear_core::id::NodeId;
+use prometheus::{Encoder as _, IntCounterVec, Opts, Registry, TextEncoder};
+
+use crate::cluster::api::types::{AppSummary, MetricFamily, MetricsQuery};
+use crate::cluster::api::{KnownNode, LocalProcess, TurnedAway};
+use crate::cluster::security::CertificateExpiry;
+pub use crate::dashboard::activity::Recorder;
+pub(crate) use crate::dashboard::activity::{RollBack, since_epoch};
+use families::Families;
+pub(crate) use proc::{Usage, usage};
+
+/// The content type of the text format.
+pub const CONTENT_TYPE: &str = prometheus::TEXT_FORMAT;
+/// Maximum number of series in one answer. Further ones are left out and counted, so that a job
+/// with very many tasks cannot overload the collector.
+pub const SERIES_MAX: usize = 100_000;
+
+/// The state of a node from which its metrics are computed.
+#[derive(Clone, Debug, Default)]
+pub struct Scrape {
+    /// The state of the cluster from the masters; none if they do not answer.
+    pub cluster: Option<ClusterStatus>,
+    /// The apps that have not ended, and those that have failed and were not started again. Only
+    /// the leader's node has them.
+    pub apps: Vec<AppSummary>,
+    /// The nodes that gossip knows.
+    pub nodes: Vec<KnownNode>,
+    /// The processes on this node.
+    pub processes: Vec<LocalProcess>,
+    /// The connections and datagrams that the node has rejected.
+    pub turned_away: TurnedAway,
+    /// When the node's certificates expire; none if it has none.
+    pub certificates: Option<CertificateExpiry>,
+}
+
+/// The metrics of a node.
+#[derive(Clone, Debug)]
+pub struct Metrics {
+    node: NodeId,
+    registry: Registry,
+    requests: IntCounterVec,
+}
+
+impl Metrics {
+    /// The metrics of this node, in a registry of their own.
+    #[must_use]
+    pub fn new(node: NodeId) -> Self {
+        let registry = Registry::new();
+        let requests =
+            Opts::new("gear_http_requests_total", "REST requests, by endpoint and status");
+        let requests = IntCounterVec::new(requests, &["endpoint", "status"])
+            .expect("its name and its labels are constants");
+        registry.register(Box::new(requests.clone())).expect("nothing else is registered");
+        Self { node, registry, requests }
+    }
+
+    /// Counts a REST request that was answered. `endpoint` is the pattern of its route, of which
+    /// there are few.
+    pub fn answered(&self, endpoint: &str, status: u16) {
+        self.requests.with_label_values(&[endpoint, &status.to_string()]).inc();
+    }
+
+    fn families(&self, scrape: &Scrape, now: SystemTime) -> Vec<prometheus::proto::MetricFamily> {
+        let mut all = Families::new(SERIES_MAX);
+        node::collect(&mut all, self.node, scrape);
+        for process in &scrape.processes {
+            proc::collect_child(&mut all, process);
+            if let Some(figures) = &process.app {
+                apps::collect(&mut all, figures, now);
+            }
+            if let Some(figures) = &process.figures {
+                tasks::collect(&mut all, &process.process, figures, now);
+            }
+        }
+        let mut families = all.finish();
+        families.extend(self.registry.gather());
+        families
+    }
+
+    /// All metrics, in the text format of Prometheus.
+    ///
+    /// # Errors
+    /// If the metrics cannot be encoded.
+    pub fn text(&self, scrape: Scrape) -> Result<Vec<u8>, prometheus::Error> {
+        let mut text = Vec::new();
+        TextEncoder::new().encode(&self.families(&scrape, SystemTime::now()), &mut text)?;
+        Ok(text)
+    }
+
+    /// The selected metrics.
+    #[must_use]
+    pub fn query(&self, scrape: Scrape, query: &MetricsQuery) -> Vec<MetricFamily> {
+        query::run(&self.families(&scrape, SystemTime::now()), query)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,64 @@
+//! Metrics of the node itself, and of the masters as it sees them.
+
+use gear_core::id::NodeId;
+
+use super::families::{Families, Label};
+use super::{Scrape, proc, since_epoch};
+use crate::cluster::api::TurnedAway;
+use crate::cluster::version::VERSION;
+
+pub(super) fn collect(all: &mut Families, node: NodeId, scrape: &Scrape) {
+    let help = "The version of this node, as a label";
+    all.gauge("gear_build_info", help, &[("version", VERSION.as_str())], 1.0);
+    proc::collect_self(all);
+    for suspected in [false, true] {
+        let count = scrape.nodes.iter().filter(|it| it.suspected == suspected).count();
+        let state = if suspected { "suspected" } else { "heard" };
+        let help = "Nodes that gossip knows, by whether they are heard or suspected to be down";
+        all.gauge("gear_nodes", help, &[("state", state)], count as f64);
+    }
+    let help = "Incoming connections that were closed before the peer was accepted";
+    let TurnedAway { connections, datagrams } = scrape.turned_away;
+    all.counter("gear_connections_turned_away_total", help, &[], connections as f64);
+    let help = "Gossip datagrams that were dropped: from outside the cluster, damaged, or \
+                duplicates";
+    all.counter("gear_gossip_datagrams_dropped_total", help, &[], datagrams as f64);
+    if let Some(ends) = &scrape.certificates {
+        let help = "When a certificate expires, in seconds since 1970: the node's own, or that of \
+                    its authority";
+        for (whose, end) in [("node", ends.node), ("authority", ends.authority)] {
+            let name = "gear_certificate_expiry_timestamp_seconds";
+            all.gauge(name, help, &[("certificate", whose)], since_epoch(end));
+        }
+    }
+    let Some(status) = &scrape.cluster else { return };
+    let leads = f64::from(status.leader == Some(node));
+    all.gauge("gear_master_leads", "1 if the master of this node is the leader", &[], leads);
+    let has_leader = f64::from(status.leader.is_some());
+    all.gauge("gear_master_has_leader", "1 if this node knows a leader", &[], has_leader);
+    let term = status.term.0 as f64;
+    all.gauge("gear_master_term", "The term of the masters, as this node knows it", &[], term);
+    let voters = status.voters.len() as f64;
+    all.gauge("gear_master_voters", "Masters that vote", &[], voters);
+    // Only the leader's node reports these: it has the latest values, and the sum over all nodes is
+    // then correct.
+    if status.leader == Some(node) {
+        let help = "Updates that a majority of the masters has stored in this term";
+        all.counter("gear_master_replicated_updates_total", help, &[], status.updates as f64);
+        let alive = status.workers.values().filter(|it| it.alive).count() as f64;
+        all.gauge("gear_workers_alive", "Workers that the leader considers alive", &[], alive);
+        let slots = |of: fn(&gear_core::control::WorkerStatus) -> u32| {
+            status.workers.values().filter(|it| it.alive).map(|it| f64::from(of(it))).sum()
+        };
+        let capacity = slots(|it| it.capacity.slots);
+        all.gauge("gear_workers_slots", "Slots of all live workers", &[], capacity);
+        let used = slots(|it| it.used.slots);
+        all.gauge("gear_workers_slots_used", "Slots that are in use", &[], used);
+        let help = "Always 1; the labels name an app and its state, also if it has no app master";
+        for app in &scrape.apps {
+            let (number, state) = (app.app.to_string(), app.state.to_string());
+            let app: &[Label<'_>] = &[("app", &number), ("name", &app.name), ("state", &state)];
+            all.gauge("gear_app_state", help, app, 1.0);
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! What the nodes of a cluster need and its jobs do not: all of the feature `server`.
+
+pub mod api;
+pub mod binaries;
+pub mod cli;
+pub mod client;
+mod disk;
+pub mod gossip;
+mod logs;
+pub mod metrics;
+pub mod security;
+pub mod server;
+pub(crate) mod supervisor;
+mod version;

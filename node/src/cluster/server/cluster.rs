@@ -1,0 +1,284 @@
+//! The cluster as seen from one of its nodes, for the REST API.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use gear_core::control::{Address, ProcessId, Reply, Request};
+use gear_core::host::process::{Answer, Command};
+use gear_core::id::{NodeId, RequestId};
+use gear_net::Handle;
+use tokio::time::timeout;
+
+use super::certificates::KnownExpiry;
+use super::config::Config;
+use super::folder::DataFolder;
+use crate::cluster::api::{DateNotes, LedTerms};
+use crate::cluster::binaries::Binaries;
+use crate::cluster::gossip::{Gossip, NodeInfo};
+use crate::cluster::supervisor::ChildTable;
+use crate::job::drivers::store::CheckpointStore;
+
+/// Time limit for a request. The node's own deadline is shorter, so this is a safeguard.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The answer of a node that knows its cluster, or soon will, and does not take part in it yet.
+const STARTING: &str = "this node is still starting: try again in a few seconds";
+
+pub(super) struct Parts {
+    pub(super) config: Config,
+    pub(super) folder: Arc<DataFolder>,
+    pub(super) node: NodeId,
+    pub(super) gossip: Gossip,
+    pub(super) table: ChildTable,
+    pub(super) binaries: Binaries,
+    pub(super) checkpoints: CheckpointStore,
+    pub(super) dates: DateNotes,
+}
+
+struct Shared {
+    parts: Parts,
+    started: SystemTime,
+    /// Set once the cluster is formed.
+    formed: OnceLock<(u64, Handle)>,
+    /// Identifies the requests of this node.
+    client: u64,
+    requests: AtomicU64,
+    /// Why this node cannot process requests yet, for the user.
+    waits: Mutex<String>,
+    led: LedTerms,
+    expiry: KnownExpiry,
+}
+
+/// The cluster as seen from one of its nodes.
+#[derive(Clone)]
+pub struct Cluster(Arc<Shared>);
+
+impl Cluster {
+    pub(super) fn new(parts: Parts) -> Self {
+        Self(Arc::new(Shared {
+            parts,
+            started: SystemTime::now(),
+            formed: OnceLock::new(),
+            client: crate::cluster::security::draw(),
+            requests: AtomicU64::new(0),
+            waits: Mutex::new(STARTING.into()),
+            led: LedTerms::default(),
+            expiry: KnownExpiry::default(),
+        }))
+    }
+
+    /// Records that the cluster is formed.
+    pub(super) fn formed(&self, cluster: u64, handle: Handle) {
+        // This cannot fail, because a process forms its cluster only once.
+        let _ = self.0.formed.set((cluster, handle));
+    }
+
+    /// Records why the cluster is not formed yet.
+    pub(super) fn waits(&self, reason: &str) {
+        self.refuse_with(format!("the cluster is not formed yet: {reason}"));
+    }
+
+    /// Records that this node knows its cluster, and is about to take part in it.
+    pub(super) fn joins(&self) {
+        self.refuse_with(STARTING.into());
+    }
+
+    fn refuse_with(&self, answer: String) {
+        *self.0.waits.lock().unwrap_or_else(PoisonError::into_inner) = answer;
+    }
+
+    /// Sends a request to the leader of the masters, and waits for the reply.
+    pub async fn request(&self, request: Request) -> Reply {
+        let number = self.0.requests.fetch_add(1, Ordering::Relaxed);
+        let id = RequestId { client: self.0.client, number };
+        self.request_as(id, request).await
+    }
+
+    /// Like [`Self::request`], with an id from the caller: repeated with the same id, the request
+    /// takes effect once.
+    pub async fn request_as(&self, id: RequestId, request: Request) -> Reply {
+        let refused = |reason: String| Reply::Refused { reason };
+        match self.ask(id, request).await {
+            Answer::Reply(reply) => reply,
+            Answer::Refused { reason } => refused(reason),
+            other => {
+                tracing::error!(target: "gear", ?other, "unexpected answer to a request");
+                refused(
+                    "the node received an unexpected answer; this is a defect of Gear: please \
+                     report it, with the node's log"
+                        .into(),
+                )
+            }
+        }
+    }
+
+    /// Like [`Self::request_as`], but also returns the answer of the node itself if no master has
+    /// replied.
+    pub async fn ask(&self, id: RequestId, request: Request) -> Answer {
+        self.command(Command::Request { id, request }, "no master has answered").await
+    }
+
+    /// Lets this node's master begin a new data folder after the old one was lost.
+    pub async fn readmit(&self) -> Answer {
+        self.command(Command::Readmit, "the node has not answered").await
+    }
+
+    /// Lets this node also report to these masters, until it has found the leader.
+    pub(super) async fn try_voters(&self, voters: BTreeMap<NodeId, Address>) {
+        self.command(Command::Voters { voters }, "the node has not answered").await;
+    }
+
+    /// Sends a command to this node. `silence` is the error message if it does not answer.
+    async fn command(&self, command: Command, silence: &str) -> Answer {
+        let refused = |reason: String| Answer::Refused { reason };
+        let Some((_, handle)) = self.0.formed.get() else {
+            return refused(self.0.waits.lock().unwrap_or_else(PoisonError::into_inner).clone());
+        };
+        match timeout(REQUEST_TIMEOUT, handle.command(command)).await {
+            Ok(answer) => answer,
+            Err(_) => refused(format!("{silence} within {} s", REQUEST_TIMEOUT.as_secs())),
+        }
+    }
+
+    /// Incoming connections that were closed because the peer was not accepted.
+    #[must_use]
+    pub fn turned_away(&self) -> u64 {
+        self.0.formed.get().map_or(0, |(_, handle)| handle.turned_away())
+    }
+
+    /// The id of the cluster; none until it is formed.
+    #[must_use]
+    pub fn id(&self) -> Option<u64> {
+        self.0.formed.get().map(|(cluster, _)| *cluster)
+    }
+
+    /// This node.
+    #[must_use]
+    pub fn node(&self) -> NodeId {
+        self.0.parts.node
+    }
+
+    /// When this process started.
+    #[must_use]
+    pub fn started(&self) -> SystemTime {
+        self.0.started
+    }
+
+    /// All nodes that gossip knows, including this one.
+    #[must_use]
+    pub fn nodes(&self) -> Vec<NodeInfo> {
+        self.0.parts.gossip.nodes()
+    }
+
+    /// Gossip datagrams that were dropped since the start.
+    #[must_use]
+    pub fn gossip_dropped(&self) -> u64 {
+        self.0.parts.gossip.dropped()
+    }
+
+    /// The jobs' processes on this node.
+    #[must_use]
+    pub fn children(&self) -> &ChildTable {
+        &self.0.parts.table
+    }
+
+    /// The jobs' binaries on this node.
+    #[must_use]
+    pub fn binaries(&self) -> &Binaries {
+        &self.0.parts.binaries
+    }
+
+    /// What this node has noted about the dates of apps.
+    pub(crate) fn dates(&self) -> &DateNotes {
+        &self.0.parts.dates
+    }
+
+    /// When this node's master has led the others.
+    pub(crate) fn led_terms(&self) -> &LedTerms {
+        &self.0.led
+    }
+
+    /// When the certificates of this node expire.
+    pub(crate) fn expiry(&self) -> &KnownExpiry {
+        &self.0.expiry
+    }
+
+    /// The checkpoint store.
+    #[must_use]
+    pub fn checkpoints(&self) -> &CheckpointStore {
+        &self.0.parts.checkpoints
+    }
+
+    /// The configuration of this node.
+    #[must_use]
+    pub fn config(&self) -> &Config {
+        &self.0.parts.config
+    }
+
+    /// The folder with the logs of processes.
+    #[must_use]
+    pub fn logs(&self) -> PathBuf {
+        self.0.parts.folder.logs()
+    }
+
+    /// The last lines that a process has printed on this node, at most this many bytes.
+    ///
+    /// # Errors
+    /// The error of the operating system: not found if the process has printed nothing on this
+    /// node.
+    pub fn log(&self, process: ProcessId, bytes: u64) -> io::Result<Vec<u8>> {
+        crate::cluster::logs::tail(&self.0.parts.folder.logs(), process, bytes)
+    }
+
+    /// The folder of keys and tokens.
+    #[must_use]
+    pub fn secrets(&self) -> PathBuf {
+        self.0.parts.folder.secrets()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gear_core::control::Address;
+    use tempfile::TempDir;
+
+    use super::*;
+    use crate::cluster::gossip::LocalNode;
+    use crate::cluster::server::StartOptions;
+
+    /// A node that has just begun to start, with its data in this folder.
+    async fn starting(folder: &TempDir) -> Cluster {
+        let (node, listen) = (NodeId(1), Address("127.0.0.1:0".into()));
+        let at = listen.0.parse().expect("it is an address");
+        let me = LocalNode { node, life: 1, listen, http: String::new(), cluster: None };
+        let gossip = Gossip::start(at, me, &[], [7; 32]).await.expect("it can begin");
+        let folder = Arc::new(DataFolder::open(folder.path()).expect("it is ours"));
+        let checkpoints = CheckpointStore::url_of(&folder.checkpoints());
+        Cluster::new(Parts {
+            config: Config::resolve(StartOptions::default()).expect("the defaults are valid"),
+            node,
+            gossip,
+            table: ChildTable::default(),
+            binaries: Binaries::open(folder.binaries()).expect("it is there"),
+            checkpoints: CheckpointStore::open(&checkpoints).expect("it is ours"),
+            dates: DateNotes::default(),
+            folder,
+        })
+    }
+
+    #[tokio::test]
+    async fn a_node_says_why_it_cannot_process_requests_yet() {
+        let folder = TempDir::new().expect("there is a folder");
+        let cluster = starting(&folder).await;
+        let refused = |reason: &str| Reply::Refused { reason: reason.into() };
+        assert_eq!(cluster.request(Request::Apps).await, refused(STARTING));
+        cluster.waits("1 of 3 masters are running");
+        let waits = refused("the cluster is not formed yet: 1 of 3 masters are running");
+        assert_eq!(cluster.request(Request::Apps).await, waits);
+        cluster.joins();
+        assert_eq!(cluster.request(Request::Apps).await, refused(STARTING));
+    }
+}

@@ -1,0 +1,122 @@
+//! The control thread of a node: it runs the node's process, with its sockets, disk and child
+//! processes.
+
+use std::io;
+use std::net::SocketAddr;
+use std::thread::JoinHandle;
+
+use gear_core::control::Address;
+use gear_core::host::{NoFaults, NodeConfig, NodeProcess};
+use gear_core::scheduler::Scheduler;
+use gear_net::runtime::spawned;
+use gear_net::{EventLoop, Handle, Limits, Listener, Transport as _};
+use tokio::sync::oneshot;
+
+use super::machine::of_node;
+use crate::cluster::disk::NodeDisk;
+use crate::cluster::supervisor::{ChildConfig, Children};
+use crate::job::drivers::transport::{ProcessTransport, TransportConfig, TransportError};
+
+/// What the thread needs to run the node, once the cluster is known.
+pub(super) struct Orders {
+    pub(super) config: NodeConfig,
+    pub(super) scheduler: Scheduler,
+    pub(super) disk: NodeDisk,
+    pub(super) children: ChildConfig,
+}
+
+/// The control thread while it listens but waits for its orders.
+pub(super) struct Control {
+    address: Address,
+    transport_config: TransportConfig,
+    orders: oneshot::Sender<Orders>,
+    handle: oneshot::Receiver<Handle>,
+    stop: oneshot::Sender<()>,
+    ended: oneshot::Receiver<String>,
+    thread: JoinHandle<()>,
+}
+
+/// The control thread while it runs the node.
+pub(super) struct Running {
+    stop: oneshot::Sender<()>,
+    /// The reason, if the thread ends without being stopped.
+    pub(super) ended: oneshot::Receiver<String>,
+    thread: JoinHandle<()>,
+}
+
+impl Control {
+    /// Starts the thread, which begins to listen on this address.
+    pub(super) fn listen(
+        at: SocketAddr,
+        transport_config: TransportConfig,
+    ) -> Result<Self, TransportError> {
+        let (bound, binding) = std::sync::mpsc::channel();
+        let (orders, ordered) = oneshot::channel();
+        let (handling, handle) = oneshot::channel();
+        let (stop, stopped) = oneshot::channel();
+        let (ending, ended) = oneshot::channel();
+        let connecting = transport_config.clone();
+        let thread = std::thread::Builder::new().name("gear-control".into()).spawn(move || {
+            let (runtime, transport) = match connecting.connect() {
+                Ok(connected) => connected,
+                Err(error) => {
+                    let _ = bound.send(Err(error));
+                    return;
+                }
+            };
+            runtime.block_on(async move {
+                let listener = match transport.listen(&Address(at.to_string())).await {
+                    Ok(listener) => listener,
+                    Err(error) => {
+                        let _ = bound.send(Err(TransportError::Listen(error)));
+                        return;
+                    }
+                };
+                let _ = bound.send(Ok(Listener::<ProcessTransport>::address(&listener)));
+                let Ok(orders) = ordered.await else { return };
+                let Orders { config, scheduler, disk, children } = orders;
+                let drivers = of_node(transport, disk, Children::new(children));
+                let process = NodeProcess::<NoFaults>::with_scheduler(config, scheduler);
+                let running = EventLoop::new(process, listener, drivers, Limits::default());
+                let _ = handling.send(running.handle());
+                tokio::select! {
+                    biased;
+                    _ = stopped => {}
+                    reason = spawned(running.run()) => {
+                        let _ = ending.send(reason);
+                    }
+                }
+            });
+        })?;
+        let gone = || io::Error::other("the control thread has ended");
+        let address = binding.recv().map_err(|_| gone())??;
+        Ok(Self { address, transport_config, orders, handle, stop, ended, thread })
+    }
+
+    /// The address at which others can reach it.
+    pub(super) fn address(&self) -> &Address {
+        &self.address
+    }
+
+    /// Its transport configuration.
+    pub(super) fn transport_config(&self) -> &TransportConfig {
+        &self.transport_config
+    }
+
+    /// Lets the thread run the node.
+    pub(super) async fn run(self, orders: Orders) -> Option<(Handle, Running)> {
+        let Self { orders: to, handle, stop, ended, thread, .. } = self;
+        to.send(orders).ok()?;
+        let handle = handle.await.ok()?;
+        Some((handle, Running { stop, ended, thread }))
+    }
+}
+
+impl Running {
+    /// Stops the node, and with it its connections and child processes.
+    pub(super) fn stop(self) {
+        let _ = self.stop.send(());
+        // If the thread has panicked, it has printed the panic.
+        let _ = self.thread.join();
+    }
+}

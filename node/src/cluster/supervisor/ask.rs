@@ -1,0 +1,232 @@
+//! Runs a job's binary at its submission, to let it describe its job.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
+
+use gear_core::link::handshake::VERSIONS;
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::Command;
+use tokio::time::timeout;
+
+use super::children::{ProcessGroup, environment};
+use crate::cluster::api::REQUEST_TIME_MAX;
+use crate::job::process::describe::{
+    DESCRIBE, Description, MARK, MISFITS, OBSTACLE, WITH_OUTPUT, WITH_STATE,
+};
+use crate::job::process::input::{INPUT, InputFile, WITH_INPUT};
+use crate::job::process::streams::{STREAMS, Streams, WITH_STREAMS};
+
+/// Time limit for a description: the binary only builds the job's graph. It ends before the request
+/// does, so that the client gets the reason.
+pub(crate) const DESCRIBE_TIMEOUT: Duration =
+    REQUEST_TIME_MAX.saturating_sub(Duration::from_secs(5));
+/// Time limit for a look at the job's output. The request that submits the job also waits for it.
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of bytes that are read of a binary's output: a graph has at most a thousand
+/// processors.
+const DESCRIPTION_BYTES_MAX: u64 = 4 * 1_024 * 1_024;
+/// If the machine runs out of memory, the kernel first ends the process with the highest score, and
+/// this is the highest one.
+const FIRST_TO_END: &str = "1000";
+
+/// Why a binary did not describe its job.
+#[derive(Debug, thiserror::Error)]
+pub enum DescribeError {
+    /// It could not be run.
+    #[error("the binary cannot be run: {}{}", .0, how_to_run(.0))]
+    Run(io::Error),
+    /// It took too long.
+    #[error(
+        "the binary did not describe its job within {} s: check that its main function calls \
+         gear_node::main", DESCRIBE_TIMEOUT.as_secs()
+    )]
+    Slow,
+    /// The job has rejected its arguments.
+    #[error("the job rejected its arguments:\n{said}")]
+    Refused {
+        /// What it printed on standard error.
+        said: String,
+    },
+    /// Its output is not a description.
+    #[error(
+        "the binary is not a Gear job, or its version of Gear does not fit this node ({reason}): \
+         build it with the library gear-node of the cluster's version, and call gear_node::main"
+    )]
+    NoJob {
+        /// What was wrong.
+        reason: String,
+    },
+}
+
+/// Advice for an operator whose machine does not run the binary of a job; empty if the error says
+/// enough. That the file exists and is a program for this machine was checked before.
+pub(super) fn how_to_run(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => {
+            "; the node's data folder may be on a file system that is mounted with `noexec`, or \
+             SELinux forbids to run programs from there: allow it, or start the node with another \
+             --data"
+        }
+        io::ErrorKind::NotFound => {
+            "; the binary needs a dynamic loader that this machine does not have: build the job on \
+             a system like that of the nodes, or link it statically"
+        }
+        _ => "",
+    }
+}
+
+impl Description {
+    /// Runs a binary with these arguments, to let it describe its job.
+    ///
+    /// # Errors
+    /// [`DescribeError`], for the user.
+    pub async fn of(binary: &Path, arguments: &[String]) -> Result<Self, DescribeError> {
+        let mut command = Command::new(binary);
+        command.args(arguments).env_clear().env(DESCRIBE, "1");
+        let (status, out, err) = answer(command, String::new(), DESCRIBE_TIMEOUT).await?;
+        let Some(line) = out.lines().find_map(|line| line.strip_prefix(MARK)) else {
+            if status.success() || err.trim().is_empty() {
+                let reason = format!("asked to describe its job, it ended with {status}");
+                return Err(DescribeError::NoJob { reason });
+            }
+            return Err(DescribeError::Refused { said: err.trim().into() });
+        };
+        let wrong = |error: serde_json::Error| DescribeError::NoJob { reason: error.to_string() };
+        let description: Self = serde_json::from_str(line).map_err(wrong)?;
+        if description.wire.common(VERSIONS).is_none() {
+            let reason = format!(
+                "it supports the protocol versions {}, and this node {VERSIONS}",
+                description.wire
+            );
+            return Err(DescribeError::NoJob { reason });
+        }
+        Ok(description)
+    }
+}
+
+/// Runs a binary, to find out whether the output of another job is in the way of its own. Returns
+/// what the user can do about it. None if the binary gives no answer: this can be the fault of this
+/// node.
+pub(crate) async fn output_obstacle(binary: &Path, arguments: &[String]) -> Option<String> {
+    let mut command = Command::new(binary);
+    // The processes of the app have these variables, too.
+    command.args(arguments).env_clear().envs(environment()).env(DESCRIBE, WITH_OUTPUT);
+    ask_json(command, String::new(), OBSTACLE, OUTPUT_TIMEOUT).await
+}
+
+/// Runs a binary, to find out which files on HDFS its job reads: the largest ones. Empty if the
+/// binary gives no answer.
+pub(crate) async fn input_files(binary: &Path, arguments: &[String]) -> Vec<InputFile> {
+    let mut command = Command::new(binary);
+    // The processes of the app have these variables, too.
+    command.args(arguments).env_clear().envs(environment()).env(DESCRIBE, WITH_INPUT);
+    ask_json(command, String::new(), INPUT, DESCRIBE_TIMEOUT).await.unwrap_or_default()
+}
+
+/// Runs a binary, to find out which state of another version its job cannot read, and why. `states`
+/// is what the binary of that version says of its state. Empty if the binary gives no answer: then
+/// the job finds out when it starts.
+pub(crate) async fn misfits(
+    binary: &Path,
+    arguments: &[String],
+    states: &BTreeMap<String, Vec<u8>>,
+) -> BTreeMap<String, String> {
+    let mut command = Command::new(binary);
+    command.args(arguments).env_clear().env(DESCRIBE, WITH_STATE);
+    let states = serde_json::to_string(states).expect("it is text");
+    ask_json(command, states, MISFITS, DESCRIBE_TIMEOUT).await.unwrap_or_default()
+}
+
+/// Runs a binary, to find out what the streams of its job carry. None if the binary gives no
+/// answer, as those of earlier versions.
+pub(crate) async fn streams(binary: &Path, arguments: &[String]) -> Option<Streams> {
+    let mut command = Command::new(binary);
+    command.args(arguments).env_clear().env(DESCRIBE, WITH_STREAMS);
+    ask_json(command, String::new(), STREAMS, DESCRIBE_TIMEOUT).await
+}
+
+/// What a program answers in one line of JSON behind this prefix. None if it has no such line:
+/// binaries of earlier versions do not know every question.
+pub(crate) async fn ask_json<T: DeserializeOwned>(
+    command: Command,
+    input: String,
+    prefix: &str,
+    most: Duration,
+) -> Option<T> {
+    let (_, out, _) = answer(command, input, most).await.ok()?;
+    let line = out.lines().find_map(|line| line.strip_prefix(prefix))?;
+    serde_json::from_str(line).ok()
+}
+
+/// How a program has ended, and what it has printed on standard output and standard error. It gets
+/// `input` on standard input. What it has started ends with it, except in other process groups.
+async fn answer(
+    mut command: Command,
+    input: String,
+    most: Duration,
+) -> Result<(ExitStatus, String, String), DescribeError> {
+    command.kill_on_drop(true).process_group(0);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let asked = async {
+        let mut child = command.spawn().map_err(DescribeError::Run)?;
+        let _group = ProcessGroup::of(&child);
+        if let Some(pid) = child.id() {
+            // A job may need much memory to build its graph, and apps run beside it.
+            let _ = std::fs::write(format!("/proc/{pid}/oom_score_adj"), FIRST_TO_END);
+        }
+        let (out, err) = (child.stdout.take(), child.stderr.take());
+        let stdin = child.stdin.take();
+        let tell = async {
+            if let Some(mut stdin) = stdin {
+                // If the program reads nothing, it needs none of it.
+                let _ = stdin.write_all(input.as_bytes()).await;
+            }
+        };
+        let (out, err, ()) = tokio::join!(text(out), text(err), tell);
+        let status = child.wait().await.map_err(DescribeError::Run)?;
+        Ok((status, out, err))
+    };
+    timeout(most, asked).await.map_err(|_| DescribeError::Slow)?
+}
+
+async fn text(from: Option<impl AsyncRead + Unpin>) -> String {
+    let mut bytes = Vec::new();
+    if let Some(from) = from {
+        // After an error, the part that was read before is still used.
+        let _ = from.take(DESCRIPTION_BYTES_MAX).read_to_end(&mut bytes).await;
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_program_that_answers_leaves_nothing_behind() {
+        let mut shell = Command::new("sh");
+        let script = "read line; cat /proc/self/oom_score_adj; sleep 600 >/dev/null 2>&1 & echo $!";
+        shell.args(["-c", script]);
+        let answer = answer(shell, "\n".into(), DESCRIBE_TIMEOUT).await;
+        let (_, out, _) = answer.expect("it answers");
+        let lines: Vec<&str> = out.lines().collect();
+        let [score, left] = lines[..] else { panic!("{out}") };
+        assert_eq!(score, FIRST_TO_END);
+        let stat = format!("/proc/{left}/stat");
+        // A process that has ended may still be listed as a zombie.
+        let runs = || std::fs::read_to_string(&stat).is_ok_and(|stat| !stat.contains(") Z "));
+        for _ in 0..500 {
+            if !runs() {
+                return;
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
+        panic!("process {left} still runs");
+    }
+}

@@ -1,0 +1,11 @@
+//! How a worker launches the processes of jobs, watches them, and ends them.
+
+pub(crate) mod ask;
+pub(super) mod cgroups;
+mod children;
+mod table;
+
+pub use ask::DescribeError;
+pub(crate) use ask::{input_files, misfits, output_obstacle, streams};
+pub(crate) use children::{ChildConfig, Children};
+pub use table::{ChildInfo, ChildState, ChildTable};

@@ -1,0 +1,5 @@
+//! What the dashboard of a job and that of a cluster share: the pages, and the figures they show.
+
+pub(crate) mod activity;
+mod bundle;
+pub(crate) mod pages;

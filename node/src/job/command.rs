@@ -1,0 +1,388 @@
+//! The command line of a job's binary.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::process::ExitCode;
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, ValueEnum as _};
+use gear_connectors::os::is_unread;
+use gear_connectors::schemes::AnyFiles;
+use gear_core::app::{AppPlan, Placement};
+use gear_core::dag::{explain_dot, explain_text, scale};
+use gear_core::dsl::{App, Job, Settings};
+use gear_core::executor::Program;
+use gear_core::request::ShellWord;
+use tracing_subscriber::EnvFilter;
+
+use crate::job::embedded::{self, Arguments, VaryingOption};
+use crate::job::options::{Explain, GuaranteeOption, RuntimeOptions};
+use crate::job::process::protocol::CHILD;
+use crate::job::process::{self, DESCRIBE};
+use crate::job::report::Report;
+use crate::job::{print, quarantine};
+
+/// What a job's function returns: an error is shown to the user, and the job does not run.
+pub type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
+
+/// The options type of a job without options of its own.
+#[derive(Args, Clone, Copy, Debug, Default)]
+pub struct NoOptions {}
+
+#[derive(Parser)]
+struct Cli<O: Args> {
+    #[command(flatten)]
+    job: O,
+    #[command(flatten)]
+    runtime: RuntimeOptions,
+}
+
+/// The complete `main` of a job's binary: parses the command line, then runs the job or explains
+/// it.
+pub fn main<O, F>(name: &'static str, job: F) -> ExitCode
+where
+    O: Args + Clone + Debug,
+    F: Fn(&mut App<O>) -> Result<()>,
+{
+    JobMain::new(name, job).run()
+}
+
+/// Like [`main`], but also calls `after` with the job's options when the job has finished, in this
+/// run or in an earlier one.
+pub fn main_with<O, F, A>(name: &'static str, job: F, after: A) -> ExitCode
+where
+    O: Args + Clone + Debug,
+    F: Fn(&mut App<O>) -> Result<()>,
+    A: FnOnce(&O, &Report) -> Result<()>,
+{
+    JobMain::new(name, job).after(after).run()
+}
+
+/// What the author adds to the end of a job.
+type AfterJob<'a, O> = dyn FnOnce(&O, &Report) -> Result<()> + 'a;
+
+/// The `main` of a job's binary, for a job that needs more than [`main`] offers.
+pub struct JobMain<'a, O, F> {
+    name: &'static str,
+    job: F,
+    after: Box<AfterJob<'a, O>>,
+    varying: Vec<VaryingOption>,
+}
+
+impl<O, F> Debug for JobMain<'_, O, F> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("JobMain").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+impl<'a, O, F> JobMain<'a, O, F>
+where
+    O: Args + Clone + Debug,
+    F: Fn(&mut App<O>) -> Result<()>,
+{
+    /// The binary of the job with this name.
+    pub fn new(name: &'static str, job: F) -> Self {
+        Self { name, job, after: Box::new(|_, _| Ok(())), varying: Vec::new() }
+    }
+
+    /// Calls `after` with the job's options when the job has finished, in this run or in an earlier
+    /// one. What it prints is the job's output. If it returns an error because the reader of
+    /// standard output has gone, as in `job | head`, the program ends without a message.
+    #[must_use]
+    pub fn after(mut self, after: impl FnOnce(&O, &Report) -> Result<()> + 'a) -> Self {
+        self.after = Box::new(after);
+        self
+    }
+
+    /// Names an option that only changes what [`Self::after`] prints, by its field. It may be
+    /// different each time: any other option belongs to the job, whose state cannot be used with
+    /// another value.
+    #[must_use]
+    pub fn display_option(mut self, field: &'static str) -> Self {
+        self.varying.push(VaryingOption::Display(field));
+        self
+    }
+
+    /// Names an option that only says how to reach a server, by its field: an address, a user, or a
+    /// file with a certificate or a password. It may be different each time the job is started.
+    ///
+    /// The job continues from its state with the new value. If the state belongs to another Kafka
+    /// cluster than the one that answers, the source and the sink notice it by the cluster's id.
+    #[must_use]
+    pub fn connection_option(mut self, field: &'static str) -> Self {
+        self.varying.push(VaryingOption::Connection(field));
+        self
+    }
+
+    /// Parses the command line, then runs the job or explains it.
+    pub fn run(self) -> ExitCode {
+        let Self { name, job, after, varying } = self;
+        if std::env::var_os(CHILD).is_some() {
+            return process::run(name, &|arguments| {
+                let words = std::iter::once(name).chain(arguments.iter().map(String::as_str));
+                let matches = command_of::<O>(name).try_get_matches_from(words)?;
+                let cli = Cli::from_arg_matches(&matches)?;
+                Ok(ParsedCommand::new(cli, matches, &varying, &job))
+            });
+        }
+        // Panics of the job's operators are handled first, so this comes before the next line.
+        let _ = embedded::CatchPanic::new();
+        print::forgive_failed_prints();
+        if process::wants_outline() {
+            return process::print_outline(name, &command_of::<O>(name));
+        }
+        let matches = command_of::<O>(name).get_matches();
+        let cli = match Cli::<O>::from_arg_matches(&matches) {
+            Ok(cli) => cli,
+            Err(error) => error.exit(),
+        };
+        let options = cli.job.clone();
+        let after = |report: &Report| after(&options, report);
+        ParsedCommand::new(cli, matches, &varying, &job).run(name, Box::new(after))
+    }
+}
+
+fn command_of<O: Args>(name: &'static str) -> clap::Command {
+    let about = format!("The job {name}, run by Gear in this process");
+    Cli::<O>::command().name(name).about(about)
+}
+
+/// A parsed command line. The types of the job are hidden behind functions, so that the code that
+/// runs a job is compiled once and not again for every job.
+pub(crate) struct ParsedCommand<'a> {
+    command: fn() -> clap::Command,
+    matches: ArgMatches,
+    /// The job's own options.
+    options: Arguments,
+    runtime: RuntimeOptions,
+    describe: Box<Describe<'a>>,
+}
+
+/// Describes the job of this name.
+type Describe<'a> = dyn Fn(&str, Settings) -> Result<Job> + 'a;
+/// What a job's binary does when the job has finished.
+type After<'a> = dyn FnOnce(&Report) -> Result<()> + 'a;
+
+impl<'a> ParsedCommand<'a> {
+    fn new<O, F>(
+        cli: Cli<O>,
+        matches: ArgMatches,
+        varying: &[VaryingOption],
+        describe: &'a F,
+    ) -> Self
+    where
+        O: Args + Clone + Debug + 'a,
+        F: Fn(&mut App<O>) -> Result<()>,
+    {
+        let Cli { job, runtime } = cli;
+        let options = Arguments::new(format!("{job:?}"), &command_of::<O>(""), &matches, varying);
+        Self {
+            command: || command_of::<O>(""),
+            matches,
+            options,
+            runtime,
+            describe: Box::new(move |name, settings| build(name, job.clone(), settings, describe)),
+        }
+    }
+
+    /// Runs the job in this process, explains it or describes it.
+    fn run(self, name: &str, after: Box<After<'_>>) -> ExitCode {
+        start_logging(&self.runtime.log);
+        if std::env::var_os(DESCRIBE).is_some() {
+            return process::describe(name, &self);
+        }
+        match self.start(name) {
+            Ok(None) => ExitCode::SUCCESS,
+            Ok(Some(report)) => self.finish(name, &report, after),
+            Err(error) => failed(name, error.as_ref()),
+        }
+    }
+
+    /// The arguments, with all options that were taken from the environment or from this machine,
+    /// so that they mean the same on another machine.
+    pub(crate) fn resolved(&self, given: impl Iterator<Item = String>) -> Vec<String> {
+        let mut resolved = Vec::new();
+        for argument in (self.command)().get_arguments() {
+            let id = argument.get_id().as_str();
+            let Some(long) = argument.get_long() else { continue };
+            if self.matches.value_source(id) != Some(ValueSource::EnvVariable) {
+                continue;
+            }
+            if argument.get_action().takes_values() {
+                for value in self.matches.get_raw(id).into_iter().flatten() {
+                    resolved.push(format!("--{long}={}", value.to_string_lossy()));
+                }
+            } else if self.matches.get_flag(id) {
+                resolved.push(format!("--{long}"));
+            }
+        }
+        if self.runtime.parallelism.is_none() {
+            resolved.push(format!("--parallelism={}", self.runtime.parallelism()));
+        }
+        resolved.extend(given);
+        resolved
+    }
+
+    /// Number of tasks of each processor that does not set its own.
+    pub(crate) fn parallelism(&self) -> u32 {
+        self.runtime.parallelism()
+    }
+
+    /// Builds the job.
+    pub(crate) fn build(&self, name: &str) -> Result<Job> {
+        let RuntimeOptions { key_groups, .. } = self.runtime;
+        let settings = Settings { parallelism: self.parallelism(), key_groups };
+        let mut job = (self.describe)(name, settings)?;
+        scale(&mut job.graph, &self.runtime.parallelism_of)?;
+        Ok(job)
+    }
+
+    /// The options that count for every task, each with its value in effect.
+    pub(crate) fn options_of_tasks(&self) -> BTreeMap<String, String> {
+        let RuntimeOptions { guarantee, on_bad_record, .. } = &self.runtime;
+        let guarantee = guarantee.unwrap_or(GuaranteeOption::ExactlyOnce);
+        let values = [
+            ("--guarantee", guarantee.to_possible_value()),
+            ("--on-bad-record", on_bad_record.to_possible_value()),
+        ];
+        let named = values.into_iter().filter_map(|(option, value)| Some((option, value?)));
+        named.map(|(option, value)| (option.to_owned(), value.get_name().to_owned())).collect()
+    }
+
+    /// How executors run the job.
+    pub(crate) fn program(&self, job: &Job) -> Program {
+        embedded::program(job, &self.runtime)
+    }
+
+    /// How an app master runs the job on a cluster.
+    pub(crate) fn plan(&self, job: &Job, executors: u32) -> Result<AppPlan, embedded::RunError> {
+        let mut files = AnyFiles::new(crate::job::drivers::notice);
+        let identity = self.options.identity(&job.graph.name);
+        let mut plan = embedded::plan(job, identity, &self.runtime, &mut files)?;
+        plan.placement = Placement::on_executors(&job.graph, executors);
+        Ok(plan)
+    }
+
+    fn start(&self, name: &str) -> Result<Option<Report>> {
+        if self.runtime.show_quarantine {
+            let store = embedded::open_store(
+                name,
+                &embedded::state_folder(name, &self.runtime),
+                &self.runtime,
+            )?;
+            quarantine::write(store.as_ref(), &mut std::io::stdout().lock())??;
+            return Ok(None);
+        }
+        if let Some(option) = self.options.unknown_option() {
+            return Err(format!("`{option}`: the job has no such option").into());
+        }
+        let job = self.build(name)?;
+        for warning in &job.warnings {
+            tracing::warn!(target: "gear", "{warning}");
+        }
+        match self.runtime.explain {
+            Some(Explain::Text) => print::show(explain_text(&job.graph))?,
+            Some(Explain::Dot) => print::show(explain_dot(&job.graph))?,
+            None => {
+                embedded::stop_on_interrupt();
+                return Ok(Some(embedded::run_with(&job, &self.options, &self.runtime)?));
+            }
+        }
+        Ok(None)
+    }
+
+    fn finish(&self, name: &str, report: &Report, after: Box<After<'_>>) -> ExitCode {
+        let stopped = matches!(report.outcome, gear_core::app::Outcome::Stopped { .. });
+        if !stopped && let Err(error) = after(report) {
+            return failed(name, error.as_ref());
+        }
+        if !self.runtime.quiet {
+            print::tell(report.summary());
+        }
+        // Records that are missing in the result are worth a message in any case.
+        report.refused_lines().iter().for_each(print::tell);
+        if report.refused.iter().any(|refused| !refused.are_dead_letters) {
+            match &report.quarantine_file {
+                Some(file) => {
+                    print::tell(format_args!("all quarantined records are in {}", file.display()));
+                }
+                None => print::tell(format_args!(
+                    "to see all quarantined records: {}",
+                    own_command("--show-quarantine")
+                )),
+            }
+        }
+        // The exit code by which a shell reports a process that an interrupt has ended.
+        if stopped { ExitCode::from(130) } else { ExitCode::SUCCESS }
+    }
+}
+
+/// Ends the program with an error. It says nothing if the reader of standard output has gone, as in
+/// `job | head` or when the terminal is closed.
+fn failed(name: &str, error: &(dyn std::error::Error + 'static)) -> ExitCode {
+    if error.downcast_ref::<std::io::Error>().is_some_and(is_unread) {
+        return ExitCode::from(print::BROKEN_PIPE);
+    }
+    print::tell(format_args!("{name}: {error}"));
+    ExitCode::FAILURE
+}
+
+/// Options that say how to run the job, and not which job it is.
+const RUN_OPTIONS: [&str; 6] =
+    ["--fresh", "--take-over", "--drop-state", "--fall-back", "--quiet", "--dashboard"];
+
+/// The command that started this program, with one more option.
+fn own_command(more: &str) -> String {
+    let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
+    let words = words.filter(|word| !RUN_OPTIONS.contains(&word.as_str()));
+    let words: Vec<String> = words.map(|word| ShellWord(&word).to_string()).collect();
+    format!("{} {more}", words.join(" "))
+}
+
+/// Describes a job and checks it.
+///
+/// # Errors
+/// The error that the function returned, or all mistakes in the job.
+pub fn build<O, F>(name: &str, options: O, settings: Settings, describe: F) -> Result<Job>
+where
+    F: Fn(&mut App<O>) -> Result<()>,
+{
+    let mut app = App::new(name, options, settings);
+    describe(&mut app)?;
+    app.finish().map_err(|errors| {
+        let lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
+        lines.join("\n").into()
+    })
+}
+
+/// What a log level or a filter shows; `otherwise` if it is invalid. To the crate `tracing`, a word
+/// that is not a level is the name of a module, so `warning` would hide all warnings without the
+/// first part.
+pub(crate) fn log_filter(level: &str, otherwise: &str) -> EnvFilter {
+    EnvFilter::try_new(format!("warn,{level}")).unwrap_or_else(|_| EnvFilter::new(otherwise))
+}
+
+pub(crate) fn start_logging(level: &str) {
+    // A program that has set up logging already keeps its own.
+    let _ = tracing_subscriber::fmt()
+        .with_env_filter(log_filter(level, "warn"))
+        .with_ansi(print::has_colours())
+        .with_writer(|| print::LogOutput)
+        .with_target(false)
+        .try_init();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_level_that_does_not_exist_hides_no_warning() {
+        for (level, has_warnings) in
+            [("warning", true), ("gear=debug", true), ("error", false), ("off", false)]
+        {
+            let filter = log_filter(level, "info").to_string();
+            assert_eq!(filter.split(',').any(|part| part == "warn"), has_warnings, "{filter}");
+        }
+    }
+}

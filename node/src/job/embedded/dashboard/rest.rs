@@ -1,0 +1,285 @@
+//! The answers to requests: the pages, and those of a node's REST API that they need for one app.
+
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use futures_util::StreamExt as _;
+use gear_core::app::{QuarantineRequest, QuarantineResult};
+use gear_core::host::figures::AppFigures;
+use gear_core::task::QuarantineGroup;
+use serde::Serialize;
+use serde_json::json;
+use tokio::io::AsyncWrite;
+use tokio::sync::{oneshot, watch};
+use tokio::time::timeout;
+
+use super::http::{Chunks, Request, Response};
+use super::{APP, Asked, Shared, lock};
+use crate::dashboard::activity::quarantine::{all_lines, group_of, objects};
+use crate::dashboard::activity::{
+    AppLive, AppSummary, AppWhy, QuarantineDropped, QuarantineReplayed, QuarantineSummary, TaskInfo,
+};
+use crate::dashboard::pages::{File, INDEX, POLICY};
+
+/// The prefix of the endpoints that require a token.
+const PREFIX: &str = "/api/v1/";
+/// Time between two events if nothing changes. A page takes its server for lost after 40 s.
+const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
+
+/// Why a request has failed: a code of the REST API, with its status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Code {
+    pub(super) status: u16,
+    pub(super) name: &'static str,
+}
+
+pub(super) const BAD_REQUEST: Code = Code { status: 400, name: "bad_request" };
+pub(super) const NO_TOKEN: Code = Code { status: 401, name: "no_token" };
+pub(super) const NOT_FOUND: Code = Code { status: 404, name: "not_found" };
+pub(super) const REFUSED: Code = Code { status: 409, name: "refused" };
+pub(super) const UNKNOWN_HOST: Code = Code { status: 421, name: "unknown_host" };
+pub(super) const INTERNAL: Code = Code { status: 500, name: "internal" };
+
+impl Code {
+    /// The answer with a sentence for the user.
+    pub(super) fn because(self, detail: impl Into<String>) -> Response {
+        let Self { status, name } = self;
+        let (kind, detail) = (format!("urn:gear:problem:{name}"), detail.into());
+        let body = json!({ "type": kind, "status": status, "code": name, "detail": detail });
+        let headers = vec![("content-type", "application/problem+json".into())];
+        Response::new(status, headers, body.to_string().into_bytes().into())
+    }
+}
+
+/// Answers the requests.
+#[derive(Clone)]
+pub(super) struct Server {
+    pub(super) shared: Arc<Shared>,
+    /// The app in short. The last value says how the job has ended.
+    pub(super) changes: watch::Receiver<AppSummary>,
+}
+
+/// What to send.
+enum Answer {
+    Whole(Response),
+    Events,
+    /// The records in these objects of the quarantine.
+    Records(Vec<(String, u64)>),
+}
+
+fn whole(value: &impl Serialize) -> Result<Answer, Response> {
+    Ok(Answer::Whole(Response::json(value)))
+}
+
+impl Server {
+    /// Answers a request.
+    ///
+    /// # Errors
+    /// An error of the connection, or of what the answer is made of: the client then knows that it
+    /// did not get all of it.
+    pub(super) async fn answer<W>(&self, request: &Request, to: &mut W) -> io::Result<()>
+    where
+        W: AsyncWrite + Unpin,
+    {
+        match self.find(request).await {
+            Ok(Answer::Whole(response)) | Err(response) if request.is_for_head() => {
+                response.send_head(to).await
+            }
+            Ok(Answer::Whole(response)) | Err(response) => response.send(to).await,
+            Ok(Answer::Events) => self.events(to).await,
+            Ok(Answer::Records(objects)) => self.records(request, objects, to).await,
+        }
+    }
+
+    async fn find(&self, request: &Request) -> Result<Answer, Response> {
+        if let Some(host) = request.foreign_host() {
+            return Err(UNKNOWN_HOST.because(format!(
+                "the dashboard of a job answers only under an IP address and `localhost`, and the \
+                 request was sent to `{host}`: open the address that the job has printed"
+            )));
+        }
+        match &*request.path {
+            "/api/v1/version" | "/health" if request.reads() => {
+                return whole(&json!({ "version": env!("CARGO_PKG_VERSION"), "kind": "job" }));
+            }
+            "/ready" if request.reads() => return whole(&json!({ "ready": true })),
+            _ => {}
+        }
+        let Some(path) = request.path.strip_prefix(PREFIX) else { return page(request) };
+        if !request.token().is_some_and(|token| self.shared.is_token(token)) {
+            return Err(NO_TOKEN.because(
+                "the dashboard of a job requires the token in the address that the job has \
+                 printed: open that address, or send `Authorization: Bearer TOKEN`",
+            ));
+        }
+        match (&*request.method, path) {
+            ("GET", "events") => Ok(Answer::Events),
+            ("GET", "whoami") => whole(&json!({ "name": "", "role": "operator" })),
+            ("GET", "apps") => whole(&[self.summary()]),
+            _ => match path.strip_prefix("apps/").and_then(|rest| rest.split_once('/')) {
+                Some((app, what)) => self.about_app(request, app, what).await,
+                None => Err(unknown(request)),
+            },
+        }
+    }
+
+    /// The answer to a request for `what` an app does or did.
+    async fn about_app(
+        &self,
+        request: &Request,
+        app: &str,
+        what: &str,
+    ) -> Result<Answer, Response> {
+        let Shared { name, graph, edges, objects: store, recorder, .. } = &*self.shared;
+        if app.parse::<u64>() != Ok(APP.0) && app != name {
+            let text = format!("there is no app `{app}`: the job is app {}, `{name}`", APP.0);
+            return Err(NOT_FOUND.because(text));
+        }
+        let missing = || NOT_FOUND.because("the job does not have this processor");
+        match (&*request.method, what) {
+            ("GET", "dag") => whole(graph),
+            ("GET", "view") => {
+                let figures = self.figures()?;
+                let mut view = recorder.view(APP).unwrap_or_default();
+                if let Some(name) = request.parameter("tasks") {
+                    if !view.processors.iter().any(|it| it.name == name) {
+                        return Err(missing());
+                    }
+                    view.tasks = TaskInfo::of_processor(&figures, &name);
+                }
+                whole(&view)
+            }
+            ("GET", "history") => {
+                self.figures()?;
+                let history = recorder.history(APP, request.parameter("processor").as_deref());
+                whole(&history.ok_or_else(missing)?)
+            }
+            ("GET", "live" | "stalling") => {
+                let mut live = AppLive::from(&*self.figures()?);
+                recorder.date(APP, &mut live.epochs);
+                if what == "live" { whole(&live) } else { whole(&live.min_clock.as_slice()) }
+            }
+            ("GET", "why") => {
+                let figures = self.figures()?;
+                whole(&AppWhy::new(&figures, edges, SystemTime::now()))
+            }
+            ("GET", "quarantine") => match QuarantineSummary::read(&**store, true).await {
+                Ok(summary) => whole(&summary),
+                Err(error) => Err(INTERNAL.because(error)),
+            },
+            ("GET", "quarantine/records") => match objects(&**store).await {
+                Ok((found, _)) => Ok(Answer::Records(found)),
+                Err(error) => Err(INTERNAL.because(error)),
+            },
+            ("POST", "stop") => {
+                self.shared.stop();
+                whole(&json!({ "done": "the job is stopping after one last epoch" }))
+            }
+            ("POST", what) => match what.strip_prefix("quarantine/") {
+                Some(what) => self.empty_quarantine(request, what).await,
+                None => Err(unknown(request)),
+            },
+            _ => Err(unknown(request)),
+        }
+    }
+
+    /// Replays or drops the quarantined records, or those of one group.
+    async fn empty_quarantine(&self, request: &Request, what: &str) -> Result<Answer, Response> {
+        let (group, what) = match what.strip_prefix("groups/").and_then(|it| it.split_once('/')) {
+            Some((id, what)) => (Some(group_of(id).ok_or_else(|| unknown(request))?), what),
+            None => (None, what),
+        };
+        match what {
+            "replay" => {
+                let left = self.ask(QuarantineRequest::Replay, group).await?;
+                whole(&QuarantineReplayed::from(left))
+            }
+            "drop" => {
+                let left = self.ask(QuarantineRequest::Drop, group).await?;
+                whole(&QuarantineDropped::from(left))
+            }
+            _ => Err(unknown(request)),
+        }
+    }
+
+    /// The app in short.
+    fn summary(&self) -> AppSummary {
+        self.changes.borrow().clone()
+    }
+
+    /// The last report of the app master.
+    fn figures(&self) -> Result<Arc<AppFigures>, Response> {
+        let figures = lock(&self.shared.figures).clone();
+        figures.ok_or_else(|| REFUSED.because("the job is starting: try again in a second"))
+    }
+
+    /// Lets the app master carry out a request about the quarantine.
+    async fn ask(
+        &self,
+        request: QuarantineRequest,
+        group: Option<QuarantineGroup>,
+    ) -> Result<QuarantineResult, Response> {
+        let (reply, answer) = oneshot::channel();
+        lock(&self.shared.asked).push(Asked { request, group, reply });
+        match answer.await {
+            Ok(result) => result.map_err(|reason| REFUSED.because(reason)),
+            Err(_) => Err(REFUSED.because("the job has ended")),
+        }
+    }
+
+    /// Sends the app in short each time it has changed, until the job has ended.
+    async fn events<W: AsyncWrite + Unpin>(&self, to: &mut W) -> io::Result<()> {
+        let mut changes = self.changes.clone();
+        let mut events = Chunks::begin(to, "text/event-stream").await?;
+        loop {
+            let app = changes.borrow_and_update().clone();
+            let event = format!("data: {}\n\n", json!({ "apps": [app] }));
+            events.send(event.as_bytes()).await?;
+            // If nothing changes, the same event is a sign of life.
+            if let Ok(Err(_)) = timeout(SIGN_OF_LIFE, changes.changed()).await {
+                return events.end().await;
+            }
+        }
+    }
+
+    /// Sends quarantined records, one line of JSON each.
+    async fn records<W: AsyncWrite + Unpin>(
+        &self,
+        request: &Request,
+        objects: Vec<(String, u64)>,
+        to: &mut W,
+    ) -> io::Result<()> {
+        let operator = request.parameter("operator");
+        let limit = request.parameter("limit").and_then(|limit| limit.parse().ok());
+        let mut lines = pin!(all_lines(self.shared.objects.clone(), objects, operator, limit));
+        let mut answer = Chunks::begin(to, "application/jsonl").await?;
+        while let Some(text) = lines.next().await {
+            answer.send(&text.map_err(io::Error::other)?).await?;
+        }
+        answer.end().await
+    }
+}
+
+/// A file of the dashboard.
+fn page(request: &Request) -> Result<Answer, Response> {
+    let path = match &*request.path {
+        "/" => INDEX,
+        path => path.strip_prefix("/ui/").unwrap_or_default(),
+    };
+    let file = File::find(path).filter(|_| request.reads());
+    let file = file.ok_or_else(|| unknown(request))?;
+    let body = file.content.as_bytes().into();
+    Ok(Answer::Whole(Response::new(200, file.headers(POLICY).into(), body)))
+}
+
+/// The answer for an endpoint that a job does not have. The name of the document tells the pages to
+/// leave out what they would show of it.
+fn unknown(request: &Request) -> Response {
+    let Request { method, path, .. } = request;
+    NOT_FOUND.because(format!(
+        "there is no endpoint {method} {path}: a job has only those of a node's \
+         /api/v1/openapi.json that its pages need"
+    ))
+}

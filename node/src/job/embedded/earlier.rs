@@ -1,0 +1,80 @@
+//! Reads what the earlier runs of a job have left, and asks the core what it means for this run.
+
+use gear_connectors::files;
+use gear_core::api::Files;
+use gear_core::app::{EarlierRuns, NextRun, Refused, SourceError};
+use gear_core::checkpoint::record::object_name;
+use gear_core::dsl::Job;
+use gear_core::time::WallTime;
+use object_store::ObjectStore;
+
+use super::{RunError, fresh};
+use crate::job::commit_log;
+
+/// The earlier runs, and when the last one has finished.
+#[derive(Debug)]
+pub(super) struct Earlier {
+    pub(super) runs: EarlierRuns,
+    finished: WallTime,
+}
+
+impl Earlier {
+    /// Reads the commit log.
+    ///
+    /// # Errors
+    /// [`RunError::HalfRemoved`] if the job cannot continue from it, or that of the store.
+    pub(super) fn read(store: &dyn ObjectStore) -> Result<Self, RunError> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        runtime.map_err(RunError::Thread)?.block_on(async {
+            let records = commit_log::records(store).await.map_err(RunError::Log)?;
+            if fresh::is_half_done(&records) {
+                return Err(RunError::HalfRemoved);
+            }
+            let runs = EarlierRuns::of(&records);
+            let written = match runs.finished() {
+                Some(number) => commit_log::written(store, &object_name(number)).await,
+                None => None,
+            };
+            // Without a time, only the lengths of files show that they have changed.
+            Ok(Self { runs, finished: written.unwrap_or(WallTime(i64::MAX)) })
+        })
+    }
+
+    /// What the job has to do before its app master starts.
+    ///
+    /// # Errors
+    /// [`RunError::InputChanged`] or [`RunError::OutputExists`]: only the user can decide what
+    /// happens to the earlier output.
+    pub(super) fn next(&self, job: &Job, files: &mut dyn Files) -> Result<NextRun, RunError> {
+        let next = self.runs.next(job, self.finished, files, &mut |accounts, files| {
+            let written = files::written(accounts.iter().copied(), files)?;
+            Ok(written.visible.into_iter().next())
+        });
+        next.map_err(|refused| match refused {
+            Refused::InputChanged(changes) => RunError::InputChanged(changes),
+            Refused::OutputExists(path) => RunError::OutputExists(path),
+            Refused::Source(SourceError { name, error }) => RunError::Source { name, error },
+            Refused::Output(error) => RunError::Log(error.to_string()),
+        })
+    }
+
+    /// How the input has changed while a job ran that has just finished: the end of a sentence.
+    /// Nothing in the result shows that a file has come too late, or was not complete.
+    pub(super) fn changes_meanwhile(
+        job: &Job,
+        store: &dyn ObjectStore,
+        files: &mut dyn Files,
+    ) -> Option<String> {
+        // What can be read only once cannot be compared.
+        if !job.sources.iter().all(|source| source.connector.rewinds()) {
+            return None;
+        }
+        // The store can have another clock than the files, and a short job may end right after they
+        // were written. So only their lengths count.
+        let earlier = Self { finished: WallTime(i64::MAX), ..Self::read(store).ok()? };
+        match earlier.next(job, files) {
+            Err(RunError::InputChanged(changes)) => Some(changes),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,564 @@
+//! Runs a job in one process: executors are threads, and the app master runs on the calling thread.
+
+mod arguments;
+mod clock;
+mod dashboard;
+mod debug_text;
+mod earlier;
+mod executor;
+mod fresh;
+mod guard;
+mod io;
+mod lock;
+mod mailbox;
+mod master;
+mod signals;
+mod store;
+#[cfg(test)]
+mod tests;
+mod threads;
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use gear_connectors::schemes::AnyFiles;
+use gear_core::api::files::Files;
+use gear_core::app::{AppPlan, Guarantee, NextRun, Outcome, Placement, SourceError, plan_job};
+use gear_core::checkpoint::record::Identity;
+use gear_core::dsl::Job;
+use gear_core::effect::{IoError, Level, Place};
+use gear_core::executor::{Executor, Program};
+use gear_core::id::{ExecutorId, TaskId};
+use gear_core::message::Input;
+use gear_core::task::{QuarantinePolicy, TaskOptions};
+use object_store::ObjectStore;
+use tokio::sync::mpsc::UnboundedSender;
+
+use crate::job::drivers::store::{CheckpointStore, StoreError};
+use crate::job::options::{BadRecord, GuaranteeOption, RuntimeOptions};
+use crate::job::print;
+use crate::job::report::progress::Progress;
+use crate::job::report::{Report, SHOWN_KINDS_MAX};
+
+pub(crate) use arguments::{Arguments, VaryingOption};
+pub(crate) use clock::{now, wall};
+use dashboard::Dashboard;
+use earlier::Earlier;
+pub use guard::CatchPanic;
+pub(crate) use guard::unwinds;
+use mailbox::Mailbox;
+pub(crate) use master::{TICK, warn_of_slow_call};
+pub(crate) use signals::stop_on_interrupt;
+use threads::Threads;
+
+type Inbox = Mailbox<Input>;
+
+/// How each thread sends messages to the others.
+#[derive(Clone)]
+struct ThreadChannels {
+    master: Arc<Inbox>,
+    executors: Vec<Arc<Inbox>>,
+    store: UnboundedSender<store::Request>,
+    io: io::IoSender,
+}
+
+impl ThreadChannels {
+    fn inbox(&self, place: Place) -> &Inbox {
+        match place {
+            Place::AppMaster => &self.master,
+            Place::Executor(id) => &self.executors[id.0 as usize],
+        }
+    }
+}
+
+/// Why a job could not run or failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RunError {
+    /// The program is built so that a panic ends the process.
+    #[error(
+        "this program was built with panic = \"abort\", so a panic over a bad record would end it: \
+         build it with panic = \"unwind\""
+    )]
+    PanicAborts,
+    /// The state folder is in use.
+    #[error(
+        "the state folder {} is in use by process {holder}: wait for it, stop it, or take it over \
+         with --take-over",
+        whole(folder)
+    )]
+    InUse {
+        /// The folder.
+        folder: PathBuf,
+        /// The process that holds it.
+        holder: String,
+    },
+    /// The state folder cannot be used.
+    #[error(
+        "the state folder {} cannot be used: {reason}; correct this, or choose another folder with \
+         `--state`",
+        whole(folder)
+    )]
+    StateFolder {
+        /// The folder.
+        folder: PathBuf,
+        /// What the operating system said.
+        reason: String,
+    },
+    /// A source has nothing to read.
+    #[error("the source `{name}` cannot be read: {error}")]
+    Source {
+        /// The source.
+        name: String,
+        /// What is wrong.
+        error: IoError,
+    },
+    /// A sink cannot write to its place.
+    #[error("the sink `{name}` cannot write: {reason}")]
+    Output {
+        /// The sink.
+        name: String,
+        /// What is in the way, and what to do.
+        reason: String,
+    },
+    /// The user asked for exactly-once, which a source does not allow.
+    #[error(
+        "the source `{0}` cannot be read a second time, so the job cannot process its records \
+         exactly once: run it with --guarantee at-least-once, and expect a crash to lose the \
+         records in flight"
+    )]
+    NotRewindable(String),
+    /// A thread could not be started.
+    #[error("a thread could not be started: {0}")]
+    Thread(std::io::Error),
+    /// The checkpoint store cannot be used.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The job failed.
+    #[error("{0}")]
+    Failed(gear_core::app::Failure),
+    /// The epochs and output of earlier runs could not be removed.
+    #[error("the epochs and output of earlier runs cannot be removed: {0}")]
+    Fresh(String),
+    /// A run with `--fresh` was ended before it had removed everything.
+    #[error(
+        "a run with `--fresh` was ended before it had removed all epochs and output of the runs \
+         before it, so the job cannot continue from what is left: add `--fresh` again, which \
+         removes the rest and starts over"
+    )]
+    HalfRemoved,
+    /// The commit log of the earlier runs cannot be read.
+    #[error("the epochs of earlier runs cannot be read: {0}")]
+    Log(String),
+    /// The state folder belongs to a job with another name.
+    #[error(
+        "the state folder {} belongs to the job `{found}`, and this is `{ours}`: choose another \
+         folder with `--state`",
+        whole(folder)
+    )]
+    OtherJob {
+        /// The folder.
+        folder: PathBuf,
+        /// The name of the job whose state it is.
+        found: String,
+        /// The name of this job.
+        ours: String,
+    },
+    /// The state folder belongs to this job, but with other options.
+    #[error(
+        "the state folder {} belongs to this job with other options{differences}. Start the job \
+         with the options that it had, or choose another folder with `--state` or another URL with \
+         `--checkpoints`, or discard the state and its output with `--fresh`",
+        whole(folder)
+    )]
+    OtherOptions {
+        /// The folder.
+        folder: PathBuf,
+        /// What differs: the end of a sentence.
+        differences: String,
+    },
+    /// The job had finished, and its input has changed since then.
+    #[error(
+        "the job has finished in an earlier run, and its input has changed since then: {0}. To \
+         read all input again, add `--fresh`: this replaces the output of the earlier run. To keep \
+         that output, choose another state folder with `--state` or another URL with \
+         `--checkpoints`, and another folder for the output"
+    )]
+    InputChanged(String),
+    /// The job had finished, and this run would read new input from a pipe or a connection.
+    #[error(
+        "the job has finished in an earlier run, and this run would read new input, but the output \
+         of the earlier run is still there, for example {0}. To replace that output, add \
+         `--fresh`. To keep it, choose another state folder with `--state` or another URL with \
+         `--checkpoints`, and another folder for the output"
+    )]
+    OutputExists(String),
+    /// The dashboard cannot be served.
+    #[error(
+        "the dashboard cannot be served at {address}: {error}. Choose another address with \
+         `--dashboard=127.0.0.1:PORT`, or start the job without `--dashboard`"
+    )]
+    Dashboard {
+        /// The address.
+        address: SocketAddr,
+        /// What is in the way.
+        error: std::io::Error,
+    },
+    /// The quarantined records could not be written to a file.
+    #[error("the quarantined records cannot be written to a file: {0}")]
+    Quarantine(String),
+}
+
+/// The whole path of a state folder: cron and systemd start jobs in other folders than their users.
+/// The URL of a folder in a checkpoint store stays as it is.
+fn whole(folder: &Path) -> String {
+    let is_url = folder.to_str().is_some_and(|folder| folder.contains("://"));
+    let path = if is_url { None } else { std::path::absolute(folder).ok() };
+    path.as_deref().unwrap_or(folder).display().to_string()
+}
+
+/// Runs a job on threads of this process until it ends. `arguments` are the job's own arguments as
+/// text: a state folder belongs to one job with one set of arguments.
+///
+/// # Errors
+/// [`RunError`], for the user.
+pub fn run(job: &Job, arguments: &str, options: &RuntimeOptions) -> Result<Report, RunError> {
+    run_with(job, &Arguments::whole(arguments), options)
+}
+
+/// As [`run`], with the arguments of a command line.
+pub(crate) fn run_with(
+    job: &Job,
+    arguments: &Arguments,
+    options: &RuntimeOptions,
+) -> Result<Report, RunError> {
+    if !unwinds() {
+        return Err(RunError::PanicAborts);
+    }
+    let name = &job.graph.name;
+    let folder = state_folder(name, options);
+    check_output(job, &folder, options)?;
+    let lock = lock::StateLock::take(&folder, options.take_over)?;
+    let objects = open_store(name, &folder, options)?;
+    // If its address is in use, the output of the earlier runs must still be there.
+    let start = |at| Dashboard::start(job, &objects, at, options.threads());
+    let dashboard = options.dashboard.map(start).transpose()?;
+    if !options.take_over && options.checkpoints.is_none() {
+        sweep(&folder);
+    }
+    check_guarantee(job, options)?;
+    if let Some(target) = &options.quarantine {
+        crate::job::quarantine::check(target).map_err(RunError::Quarantine)?;
+    }
+    let mut files = AnyFiles::new(crate::job::drivers::notice);
+    let start_over = |identity: &Identity, incarnation| {
+        fresh::remove(objects.as_ref(), &lock, identity, incarnation).map_err(RunError::Fresh)
+    };
+    if options.fresh {
+        let identity = arguments.identity(name);
+        // A mistake in the command must not cost the output of the earlier runs.
+        plan(job, identity.clone(), options, &mut files)?;
+        start_over(&identity, fresh::ASKED)?;
+    }
+    let mut earlier = Earlier::read(objects.as_ref())?;
+    let identity = match earlier.runs.identity.take() {
+        Some(found) => {
+            let store = options.checkpoints.as_ref();
+            let store = store.map(|url| format!("{}/jobs/{name}", url.trim_end_matches('/')));
+            arguments.adopt(found, name, &store.map_or_else(|| folder.clone(), PathBuf::from))?
+        }
+        None => arguments.identity(name),
+    };
+    let plan = plan(job, identity, options, &mut files)?;
+    match earlier.next(job, &mut files)? {
+        NextRun::Continue => {}
+        NextRun::StartOver => start_over(&plan.identity, incarnation())?,
+        NextRun::CloseThenStartOver => {
+            let closing = AppPlan { incarnation: incarnation(), ..plan.clone() };
+            execute(job, closing, None, &objects, options, None)?;
+            // If this output is in files, only the user can decide what happens to it.
+            Earlier::read(objects.as_ref())?.next(job, &mut files)?;
+            start_over(&plan.identity, incarnation())?;
+        }
+    }
+    let total = total_bytes(job, &mut files);
+    if let Some(dashboard) = &dashboard {
+        print::tell(format_args!("dashboard: {}", dashboard.url()));
+    }
+    let ended = execute(job, plan, total, &objects, options, dashboard.as_ref());
+    if let Some(dashboard) = dashboard {
+        dashboard.end(&ended);
+    }
+    let mut report = ended?;
+    report.state = folder;
+    if matches!(report.outcome, Outcome::Finished { .. })
+        && let Some(changes) = Earlier::changes_meanwhile(job, objects.as_ref(), &mut files)
+    {
+        let text = format!(
+            "the input has changed since the job first started: {changes}. The result has only \
+             what was there then; to read what is there now, start the job again with `--fresh`"
+        );
+        notice(Level::Warning, &text);
+    }
+    if report.quarantined > 0 {
+        match crate::job::quarantine::kinds(objects.as_ref()) {
+            Ok(kinds) => {
+                report.refused.splice(0..0, kinds);
+            }
+            // The job has ended well, and its report has the number of these records.
+            Err(error) => {
+                let text = format!("the quarantined records cannot be described: {error}");
+                notice(Level::Warning, &text);
+            }
+        }
+    }
+    for refused in report.refused.iter_mut().take(SHOWN_KINDS_MAX) {
+        refused.find_line(&mut files);
+    }
+    if let Some(target) = &options.quarantine {
+        let exported = crate::job::quarantine::export(objects.as_ref(), target);
+        report.quarantine_file = exported.map_err(|error| {
+            RunError::Quarantine(format!(
+                "{error}; only this file is missing, and the output of the job is not affected: \
+                 correct this, and start the job again without `--fresh`"
+            ))
+        })?;
+    }
+    Ok(report)
+}
+
+/// Opens the store with the epochs and the commit log of a job.
+pub(crate) fn open_store(
+    name: &str,
+    folder: &Path,
+    options: &RuntimeOptions,
+) -> Result<Arc<dyn ObjectStore>, RunError> {
+    if let Some(url) = &options.checkpoints {
+        return remote(url, name);
+    }
+    crate::job::drivers::store::local(folder).map_err(|error| {
+        // Only the start of a job makes it.
+        let reason = if folder.exists() { error.to_string() } else { "it does not exist".into() };
+        RunError::StateFolder { folder: folder.into(), reason }
+    })
+}
+
+/// Removes what interrupted writes have left in a state folder that only this process uses.
+fn sweep(folder: &Path) {
+    for part in ["log", "state", "quarantine", "output"].map(|part| folder.join(part)) {
+        // A leftover does no harm.
+        if let Err(error) = crate::job::drivers::store::sweep(&part, Duration::ZERO) {
+            let part = part.display();
+            tracing::debug!(target: "gear", "leftovers in {part} cannot be removed: {error}");
+        }
+    }
+}
+
+/// Runs the app master on this thread and the executors on others, until the app has ended.
+fn execute(
+    job: &Job,
+    plan: AppPlan,
+    total: Option<u64>,
+    objects: &Arc<dyn ObjectStore>,
+    options: &RuntimeOptions,
+    dashboard: Option<&Dashboard>,
+) -> Result<Report, RunError> {
+    let mut threads = Threads::start(objects, options.threads() as usize)?;
+    let program = Arc::new(program(job, options));
+    let count = threads.channels.executors.len();
+    let memory = usize::try_from(options.memory()).unwrap_or(usize::MAX) / count;
+    let mut shown = Vec::new();
+    for number in 0..count {
+        let show = Arc::new(executor::ExecutorStatus::default());
+        shown.push(Arc::clone(&show));
+        let thread = spawn(number, &program, memory, &threads.channels, show)?;
+        threads.executors.push(thread);
+    }
+    let progress = Progress::new(job, total, options);
+    let ended = master::run(plan, &threads.channels, &shown, progress, dashboard);
+    if ended.has_failed() {
+        // A function of the job may never return, and the user has to know the reason.
+        drop(threads);
+    } else {
+        threads.end();
+    }
+    master::report(ended, &shown, &job.graph)
+}
+
+fn spawn(
+    number: usize,
+    program: &Arc<Program>,
+    memory: usize,
+    channels: &ThreadChannels,
+    shown: Arc<executor::ExecutorStatus>,
+) -> Result<JoinHandle<()>, RunError> {
+    let id = ExecutorId(number as u32);
+    let program = Arc::clone(program);
+    let inbox = Arc::clone(&channels.executors[number]);
+    let channels = channels.clone();
+    std::thread::Builder::new()
+        .name(format!("gear-executor-{number}"))
+        .stack_size(EXECUTOR_STACK_BYTES)
+        .spawn(move || {
+            let executor = Executor::new(id, program, memory);
+            let task = std::panic::AssertUnwindSafe(|| {
+                executor::run(executor, &channels, &inbox, &shown);
+            });
+            if std::panic::catch_unwind(task).is_err() {
+                let reason = format!(
+                    "executor {number} panicked outside of a job's operator; this is a defect of \
+                     Gear: please report it"
+                );
+                let task = TaskId::default();
+                let attempt = gear_core::id::Attempt::default();
+                let message = gear_core::message::Message::Failed { task, attempt, reason };
+                let from = Place::Executor(id);
+                channels.master.send(Input::Message { from, message });
+            }
+        })
+        .map_err(RunError::Thread)
+}
+
+/// Opens a job's folder in a checkpoint store, and checks that the store does what a commit log
+/// needs.
+fn remote(url: &str, job: &str) -> Result<Arc<dyn ObjectStore>, RunError> {
+    let store = CheckpointStore::open(url)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(RunError::Thread)?;
+    runtime.block_on(store.probe(&format!("{:016x}", incarnation())))?;
+    Ok(store.job(job))
+}
+
+pub(crate) fn state_folder(name: &str, options: &RuntimeOptions) -> PathBuf {
+    options.state.clone().unwrap_or_else(|| Path::new("gear-state").join(name))
+}
+
+pub(crate) fn program(job: &Job, options: &RuntimeOptions) -> Program {
+    let quarantine = match options.on_bad_record {
+        BadRecord::Keep => QuarantinePolicy::Keep,
+        BadRecord::Fail => QuarantinePolicy::Fail,
+    };
+    let align = options.guarantee() == Guarantee::ExactlyOnce;
+    let program = Program {
+        graph: job.graph.clone(),
+        factories: job.factories.clone(),
+        options: TaskOptions { align, quarantine },
+    };
+    match options.guarantee() {
+        Guarantee::AtMostOnce => program.at_most_once(),
+        Guarantee::ExactlyOnce | Guarantee::AtLeastOnce => program,
+    }
+}
+
+/// As much as a program's first thread has, on which the executors of a cluster run. Deeply nested
+/// records need more than the usual 2 MiB when a job is built without optimization.
+const EXECUTOR_STACK_BYTES: usize = 8 * 1_024 * 1_024;
+
+/// How often a job asks whether a slow file system has listed its output folder.
+const OUTPUT_POLL: Duration = Duration::from_millis(20);
+
+/// Claims the output for this job. If it starts without state, this also makes sure that the job
+/// can write to its places, before it creates anything.
+fn check_output(job: &Job, state: &Path, options: &RuntimeOptions) -> Result<(), RunError> {
+    let owner = match &options.checkpoints {
+        Some(url) => format!("{url}, {}", job.graph.name),
+        None => std::path::absolute(state).unwrap_or_else(|_| state.into()).display().to_string(),
+    };
+    gear_connectors::files::set_owner(owner);
+    if options.checkpoints.is_some() || state.join("log").exists() {
+        return Ok(());
+    }
+    check_new_output(job, &mut AnyFiles::new(crate::job::drivers::notice), None)
+}
+
+/// Makes sure that a job without state can write to the places of its sinks. What a slow file
+/// system has not answered within `most` is left out.
+pub(crate) fn check_new_output(
+    job: &Job,
+    files: &mut AnyFiles,
+    most: Option<Duration>,
+) -> Result<(), RunError> {
+    let began = Instant::now();
+    let failed = |name: &str, reason| RunError::Output { name: name.into(), reason };
+    for sink in &job.sinks {
+        let mut check = || sink.connector.check(&sink.name, files);
+        while !check().map_err(|reason| failed(&sink.name, reason))? {
+            if most.is_some_and(|most| began.elapsed() >= most) {
+                return Ok(());
+            }
+            std::thread::sleep(OUTPUT_POLL);
+        }
+    }
+    Ok(())
+}
+
+/// A source that cannot be read a second time limits the guarantee, whatever the user asked for.
+fn check_guarantee(job: &Job, options: &RuntimeOptions) -> Result<(), RunError> {
+    for source in &job.sources {
+        if !source.connector.rewinds() {
+            if options.guarantee == Some(GuaranteeOption::ExactlyOnce) {
+                return Err(RunError::NotRewindable(source.name.clone()));
+            }
+            let text = format!(
+                "the source `{}` cannot be read a second time: a crash loses the records in flight",
+                source.name
+            );
+            notice(Level::Warning, &text);
+        }
+    }
+    for sink in &job.sinks {
+        if !sink.connector.transactional() && options.guarantee() != Guarantee::AtMostOnce {
+            let text = format!("the sink `{}` may repeat output after a crash", sink.name);
+            notice(Level::Info, &text);
+        }
+    }
+    Ok(())
+}
+
+/// The plan of a job whose executors are threads of this process.
+pub(crate) fn plan(
+    job: &Job,
+    identity: Identity,
+    options: &RuntimeOptions,
+    files: &mut dyn Files,
+) -> Result<AppPlan, RunError> {
+    let placement = Placement::on_threads(&job.graph, options.threads());
+    let planned = plan_job(job, identity, incarnation(), placement, files);
+    let mut plan =
+        planned.map_err(|SourceError { name, error }| RunError::Source { name, error })?;
+    let interval = options.epoch_interval;
+    plan.epoch_interval = (!interval.is_zero()).then_some(interval);
+    plan.guarantee = options.guarantee();
+    plan.drop_state = options.drop_state;
+    plan.fall_back = options.fall_back;
+    Ok(plan)
+}
+
+fn total_bytes(job: &Job, files: &mut dyn Files) -> Option<u64> {
+    let totals: Option<Vec<u64>> =
+        job.sources.iter().map(|source| source.connector.total_bytes(files)).collect();
+    totals.map(|totals| totals.iter().sum())
+}
+
+/// A number that no other run of this job has. It tells which app master wrote a record of the
+/// commit log.
+fn incarnation() -> u64 {
+    use std::hash::{BuildHasher as _, Hasher as _};
+    // The hasher is keyed with entropy of the operating system.
+    let mut hasher = std::collections::hash_map::RandomState::new().build_hasher();
+    hasher.write_u32(std::process::id());
+    hasher.write_i64(wall().0);
+    hasher.finish()
+}
+
+/// Logs a notice for the user.
+pub(crate) fn notice(level: Level, text: &str) {
+    match level {
+        Level::Info => tracing::info!(target: "gear", "{text}"),
+        Level::Warning => tracing::warn!(target: "gear", "{text}"),
+        Level::Error => tracing::error!(target: "gear", "{text}"),
+    }
+}

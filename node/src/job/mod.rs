@@ -1,0 +1,16 @@
+//! What runs in the program of a job: its command line, its drivers, and the ways to run it.
+//!
+//! `embedded` runs a job in one process, `process` as a process of a cluster, and `testing` step
+//! by step in a test.
+
+pub(crate) mod clock;
+pub(crate) mod command;
+pub(crate) mod commit_log;
+pub(crate) mod drivers;
+pub(crate) mod embedded;
+pub(crate) mod options;
+pub(crate) mod print;
+pub(crate) mod process;
+pub(crate) mod quarantine;
+pub(crate) mod report;
+pub mod testing;

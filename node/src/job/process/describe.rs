@@ -1,0 +1,204 @@
+//! How a job's binary describes its job.
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use gear_connectors::schemes::AnyFiles;
+use gear_core::dag::{Graph, explain_dot, explain_text};
+use gear_core::dsl::{SinkInfo, SourceInfo};
+use gear_core::executor::Program;
+use gear_core::link::handshake::{VERSIONS, Versions};
+use serde::{Deserialize, Serialize};
+
+use super::input::{WITH_INPUT, print_input};
+use super::streams::{WITH_STREAMS, print_streams};
+use crate::job::command::ParsedCommand;
+use crate::job::embedded::check_new_output;
+use crate::job::print;
+
+/// This environment variable tells a binary to describe its job.
+pub(crate) const DESCRIBE: &str = "GEAR_DESCRIBE";
+/// The value of [`DESCRIBE`] that also asks whether the job can write its output. Earlier versions
+/// only describe the job then.
+pub(crate) const WITH_OUTPUT: &str = "output";
+/// The value of [`DESCRIBE`] that asks which state of another version the job cannot read. Standard
+/// input has what that version says of its state. Earlier versions only describe the job then.
+pub(crate) const WITH_STATE: &str = "state";
+/// The prefix of the line with the answer.
+pub(crate) const MISFITS: &str = "gear-misfits: ";
+/// The prefix of the line that says why the job cannot write its output.
+pub(crate) const OBSTACLE: &str = "gear-obstacle: ";
+/// Time limit for this check. If a file system is slower, the app itself finds out.
+const OUTPUT_TIME_MAX: Duration = Duration::from_secs(5);
+/// Kinds of connectors that ignore what another one has saved, so they can take its place.
+const INDIFFERENT: [&str; 3] = ["blackhole", "socket", "stdin"];
+/// The prefix of a description, which distinguishes it from other lines that the job prints.
+pub(crate) const MARK: &str = "gear-description: ";
+
+/// The description of a job, from its binary.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Description {
+    /// The job's name.
+    pub name: String,
+    /// The protocol versions that its processes support.
+    pub wire: Versions,
+    /// The version of Gear that it was built with.
+    pub engine: String,
+    /// Its arguments, with the options that were taken from the environment.
+    pub arguments: Vec<String>,
+    /// Number of tasks of each processor that does not set its own.
+    pub parallelism: u32,
+    /// The graph as text.
+    pub text: String,
+    /// The graph, for Graphviz.
+    pub dot: String,
+    /// The graph itself. Binaries of earlier versions do not say it.
+    #[serde(default)]
+    pub graph: Option<Graph>,
+    /// What each operator with typed state saves while it holds nothing: it names the types.
+    /// Binaries of earlier versions do not say it.
+    #[serde(default)]
+    pub states: BTreeMap<String, Vec<u8>>,
+    /// Why the job cannot run on a cluster; empty if it can.
+    pub problems: Vec<String>,
+    /// The sources that cannot return to a position, such as sockets. Binaries of earlier versions
+    /// do not say it.
+    #[serde(default)]
+    pub fleeting: Vec<String>,
+    /// Where the output is, by sink, as far as people can find it. Binaries of earlier versions do
+    /// not say it.
+    #[serde(default)]
+    pub output: BTreeMap<String, String>,
+    /// The kind of connector of each source and sink, such as `kafka`. Those of the user's own are
+    /// left out, and so are kinds that ignore what was saved. Binaries of earlier versions do not
+    /// say it.
+    #[serde(default)]
+    pub connectors: BTreeMap<String, String>,
+}
+
+/// Prints the description of a job.
+pub(crate) fn describe(name: &str, called: &ParsedCommand<'_>) -> ExitCode {
+    let built = match called.build(name) {
+        Ok(built) => built,
+        Err(error) => {
+            print::tell(format_args!("{name}: {error}"));
+            return ExitCode::FAILURE;
+        }
+    };
+    if is_asked(WITH_OUTPUT) {
+        // If this node cannot write there, others may run the app.
+        let mut files = AnyFiles::new(crate::job::drivers::notice).only_look();
+        if let Err(obstacle) = check_new_output(&built, &mut files, Some(OUTPUT_TIME_MAX)) {
+            return print_answer(OBSTACLE, &obstacle.to_string());
+        }
+    }
+    if is_asked(WITH_INPUT) {
+        return print_input(&built);
+    }
+    if is_asked(WITH_STREAMS) {
+        return print_streams(&built, called.options_of_tasks());
+    }
+    let program = called.program(&built);
+    if is_asked(WITH_STATE) {
+        return print_answer(MISFITS, &misfits(&program));
+    }
+    let mut problems = Vec::new();
+    if !crate::job::embedded::unwinds() {
+        problems.push(crate::RunError::PanicAborts.to_string());
+    }
+    for source in &built.sources {
+        if source.connector.reads_stdin() {
+            problems.push(format!(
+                "the source {} reads standard input, which a process of a cluster does not have: \
+                 read files or a socket instead",
+                source.name
+            ));
+        }
+    }
+    let description = Description {
+        name: name.into(),
+        wire: VERSIONS,
+        engine: env!("CARGO_PKG_VERSION").into(),
+        arguments: called.resolved(std::env::args().skip(1)),
+        parallelism: called.parallelism(),
+        text: explain_text(&built.graph),
+        dot: explain_dot(&built.graph),
+        graph: Some(built.graph.clone()),
+        states: without_panic(|| program.empty_states()),
+        problems,
+        fleeting: built
+            .sources
+            .iter()
+            .filter(|source| !source.connector.rewinds())
+            .map(|source| source.name.clone())
+            .collect(),
+        output: built
+            .sinks
+            .iter()
+            .filter_map(|sink| Some((sink.name.clone(), sink.connector.place()?)))
+            .collect(),
+        connectors: connectors(&built.sources, &built.sinks),
+    };
+    print_answer(MARK, &description)
+}
+
+/// The kinds of these connectors, as far as they are Gear's own and read what was saved.
+fn connectors(sources: &[SourceInfo], sinks: &[SinkInfo]) -> BTreeMap<String, String> {
+    let sources = sources.iter().map(|it| (&it.name, it.connector.type_name()));
+    let sinks = sinks.iter().map(|it| (&it.name, it.connector.type_name()));
+    let kind = |(name, connector): (&String, &str)| {
+        let (kind, _) = connector.strip_prefix("gear_connectors::")?.split_once("::")?;
+        (!INDIFFERENT.contains(&kind)).then(|| (name.clone(), kind.to_owned()))
+    };
+    sources.chain(sinks).filter_map(kind).collect()
+}
+
+/// True if this process was started to answer this question, a value of [`DESCRIBE`].
+pub(super) fn is_asked(question: &str) -> bool {
+    std::env::var_os(DESCRIBE).is_some_and(|asked| asked == question)
+}
+
+/// Prints an answer as one line of JSON behind its prefix.
+pub(super) fn print_answer(prefix: &str, answer: &impl Serialize) -> ExitCode {
+    let line = serde_json::to_string(answer).expect("an answer is plain data");
+    match print::show(format_args!("{prefix}{line}\n")) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(_) => ExitCode::FAILURE,
+    }
+}
+
+/// Why operators cannot read the state of the version on standard input, by processor.
+fn misfits(program: &Program) -> BTreeMap<String, String> {
+    let said = std::io::read_to_string(std::io::stdin().lock()).unwrap_or_default();
+    let states = serde_json::from_str(&said).unwrap_or_default();
+    without_panic(|| program.misfits(&states))
+}
+
+/// Calls functions of the job. If they panic, nothing is known.
+fn without_panic<T: Default>(call: impl FnOnce() -> T) -> T {
+    if !crate::job::embedded::unwinds() {
+        return T::default();
+    }
+    catch_unwind(AssertUnwindSafe(call)).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use gear_connectors::{blackhole, stdout};
+
+    use super::*;
+
+    #[test]
+    fn a_sink_that_drops_its_records_can_take_the_place_of_every_other_one() {
+        let (name, dropped) = ("dropped".to_owned(), Arc::new(blackhole::sink::<u64>()));
+        let dropped = SinkInfo { name, connector: dropped };
+        let (name, printed) = ("printed".to_owned(), Arc::new(stdout::lines::<u64>()));
+        let printed = SinkInfo { name, connector: printed };
+        let kinds = connectors(&[], &[dropped, printed]);
+        assert_eq!(kinds, [("printed".to_owned(), "stdout".to_owned())].into());
+    }
+}

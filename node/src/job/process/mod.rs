@@ -1,0 +1,21 @@
+//! A job's program as a process of a cluster: it describes its job, or runs a part of it.
+
+pub(crate) mod describe;
+pub(crate) mod input;
+mod outline;
+pub(crate) mod protocol;
+mod pulse;
+mod run;
+pub(crate) mod streams;
+mod watch;
+
+pub use describe::Description;
+pub(crate) use describe::{DESCRIBE, describe};
+#[cfg(feature = "server")]
+pub(crate) use input::InputFile;
+pub use outline::{JobOption, Outline};
+pub(crate) use outline::{print_outline, wants_outline};
+pub(crate) use run::run;
+#[cfg(feature = "server")]
+pub(crate) use streams::Streams;
+pub(crate) use watch::{WatchedFiles, WatchedGuard};

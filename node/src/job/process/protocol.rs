@@ -1,0 +1,189 @@
+//! The protocol between a worker and a child process, over a socket that is the child's standard
+//! input.
+//!
+//! Each message is its length in four bytes, little endian, followed by its content in the postcard
+//! format. Both sides have the same version of Gear, or versions that the submission has found to
+//! be compatible.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use gear_core::control::{Address, LaunchOrder};
+use gear_core::host::process::{Answer, Command};
+use gear_core::id::{Incarnation, NodeId};
+use gear_core::limits::MESSAGE_BYTES_MAX;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+use crate::job::drivers::transport::TransportConfig;
+
+/// This environment variable tells a job's binary to run as a child process.
+pub(crate) const CHILD: &str = "GEAR_CHILD";
+
+/// Messages from a worker to its child.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum ToChild {
+    /// The first message, which comes once: what the process is to run.
+    Launch(Box<Launch>),
+    /// A command, which the child answers.
+    Command {
+        /// Identifies the command in the answer.
+        id: u64,
+        /// The command.
+        command: Command,
+    },
+}
+
+/// Messages from a child to its worker.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum FromChild {
+    /// The child has begun to listen.
+    Running {
+        /// Its address.
+        address: Address,
+    },
+    /// The answer to a command.
+    Answer {
+        /// The id of the command.
+        id: u64,
+        /// The answer.
+        answer: Box<Answer>,
+    },
+    /// The child ends, or cannot start.
+    Ended {
+        /// The reason, for the user.
+        reason: String,
+    },
+}
+
+/// Everything that a child needs to run.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Launch {
+    /// The order that its worker got.
+    pub(crate) order: LaunchOrder,
+    /// The cluster.
+    pub(crate) cluster: u64,
+    /// Identifies this start of the process.
+    pub(crate) incarnation: Incarnation,
+    /// The masters, with their addresses.
+    pub(crate) masters: BTreeMap<NodeId, Address>,
+    /// The URL of the checkpoint store.
+    pub(crate) checkpoints: String,
+    /// The host at which it listens.
+    pub(crate) bind: String,
+    /// Its transport configuration.
+    pub(crate) wiring: TransportConfig,
+    /// The filter for its log.
+    pub(crate) log: String,
+}
+
+/// Writes a message.
+pub(crate) async fn write<M: Serialize>(
+    to: &mut (impl AsyncWrite + Unpin),
+    message: &M,
+) -> io::Result<()> {
+    let mut bytes = vec![0; 4];
+    bytes = postcard::to_extend(message, bytes).map_err(io::Error::other)?;
+    let length = bytes.len() - 4;
+    if length > MESSAGE_BYTES_MAX {
+        let text = format!("a message of {length} bytes is longer than {MESSAGE_BYTES_MAX}");
+        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+    }
+    bytes[..4].copy_from_slice(&(length as u32).to_le_bytes());
+    to.write_all(&bytes).await
+}
+
+/// Reads a message; none if the connection was closed between two messages.
+pub(crate) async fn read<M: DeserializeOwned>(
+    from: &mut (impl AsyncRead + Unpin),
+) -> io::Result<Option<M>> {
+    let mut length = [0; 4];
+    match from.read_exact(&mut length).await {
+        Ok(_) => {}
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+        Err(error) => return Err(error),
+    }
+    let length = u32::from_le_bytes(length) as usize;
+    let invalid = |text: String| io::Error::new(io::ErrorKind::InvalidData, text);
+    if length > MESSAGE_BYTES_MAX {
+        let text = format!("a message of {length} bytes is longer than {MESSAGE_BYTES_MAX}");
+        return Err(invalid(text));
+    }
+    let mut bytes = vec![0; length];
+    from.read_exact(&mut bytes).await?;
+    let (message, rest) =
+        postcard::take_from_bytes(&bytes).map_err(|error| invalid(error.to_string()))?;
+    if rest.is_empty() {
+        Ok(Some(message))
+    } else {
+        Err(invalid("a message has unexpected bytes at its end".into()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn said() -> FromChild {
+        FromChild::Running { address: Address("127.0.0.1:1".into()) }
+    }
+
+    /// The first message of a node of the first release to a child, and its parts.
+    const LAUNCH: [&[u8]; 6] = [
+        // The launch of executor 2 of app 3.
+        b"\x00\x03\x01\x02",
+        // Name, binary, arguments, executors, slots and memory of an executor and of an app master.
+        b"\x01a\x01\x07\x01\x02-x\x02\x01d\x002",
+        // Labels, strategy, priority, state folder and savepoint.
+        b"\x00\x04pack\x01\x05app-3\x00",
+        // Token, cluster, incarnation and masters.
+        b"\x09\x05\x04\x01\x01\x03m:1",
+        // Checkpoints, host, transport, advertised host and certificates.
+        b"\x07file:/c\x01h\x04auto\x00\x01\x02ca\x04cert\x03key",
+        // The filter for the log.
+        b"\x04info",
+    ];
+
+    #[test]
+    fn the_first_release_launches_children_in_the_same_way() {
+        let bytes = LAUNCH.concat();
+        let message: ToChild = postcard::from_bytes(&bytes).expect("it is one");
+        let ToChild::Launch(launch) = &message else { panic!("{message:?}") };
+        let spec = &launch.order.spec;
+        assert_eq!((spec.strategy.as_str(), spec.priority, &spec.from), ("pack", -1, &None));
+        assert_eq!((spec.executor.memory, spec.app_master.memory), (100, 50));
+        assert_eq!((launch.checkpoints.as_str(), launch.log.as_str()), ("file:/c", "info"));
+        assert_eq!(postcard::to_allocvec(&message), Ok(bytes));
+    }
+
+    #[tokio::test]
+    async fn messages_come_whole_and_in_order() {
+        let (mut here, mut there) = tokio::io::duplex(7);
+        let writing = tokio::spawn(async move {
+            write(&mut here, &said()).await.expect("it is heard");
+            let ended = FromChild::Ended { reason: "x".repeat(10_000) };
+            write(&mut here, &ended).await.expect("it is heard");
+        });
+        let first: Option<FromChild> = read(&mut there).await.expect("it is sound");
+        assert!(matches!(first, Some(FromChild::Running { .. })));
+        let second: Option<FromChild> = read(&mut there).await.expect("it is sound");
+        assert!(matches!(second, Some(FromChild::Ended { reason }) if reason.len() == 10_000));
+        writing.await.expect("it has no reason to fail");
+        assert!(read::<FromChild>(&mut there).await.expect("it is over").is_none());
+    }
+
+    #[tokio::test]
+    async fn what_is_no_message_is_refused() {
+        let mut sound = Vec::new();
+        write(&mut sound, &said()).await.expect("a vector takes all");
+        let mut longer = sound.clone();
+        longer[0] += 1;
+        longer.push(0);
+        let cut = sound[..sound.len() - 1].to_vec();
+        let huge = u32::MAX.to_le_bytes().to_vec();
+        for bytes in [longer, cut, huge, vec![1, 0, 0, 0, 99]] {
+            read::<FromChild>(&mut bytes.as_slice()).await.expect_err("it is not a message");
+        }
+    }
+}

@@ -1,0 +1,363 @@
+//! A job's binary as a process of a cluster: an app master, or an executor.
+
+use std::os::fd::AsFd as _;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Instant;
+
+use gear_core::checkpoint::plan::AppPlan;
+use gear_core::checkpoint::record::{FOLDER, Identity};
+use gear_core::control::{Address, LaunchOrder, Role};
+use gear_core::effect::{IoErrorKind, StoreReply, StoreRequest};
+use gear_core::executor::{PreparedState, Program};
+use gear_core::host::process::Process;
+use gear_core::host::{
+    AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, NoFaults, PulseProcess, ReadAhead,
+};
+use gear_core::id::AppTerm;
+use gear_core::master::duties::TERMS_PER_APP;
+use gear_core::time::Time;
+use gear_core::worker::MAY_PASS;
+use gear_net::runtime::spawned;
+use gear_net::shared::Folder;
+use gear_net::{EventLoop, Handle, Limits, Listener, Transport as _};
+use object_store::ObjectStore;
+use tokio::net::UnixStream;
+use tokio::net::unix::OwnedReadHalf;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::protocol::{FromChild, Launch, ToChild, read, write};
+use super::pulse::run_pulse;
+use super::watch::WatchedGuard;
+use crate::job::command::{ParsedCommand, start_logging};
+use crate::job::drivers::store::{CheckpointStore, perform_for_job};
+use crate::job::drivers::transport::{ProcessTransport, TransportConfig, shared_folder};
+use crate::job::drivers::{IoThread, RemoteStore, of_job};
+use crate::job::embedded::RunError;
+use crate::job::print;
+
+/// The exit code of a process whose worker is gone.
+const ORPHAN: i32 = 3;
+
+/// Parses the arguments with which a job was submitted.
+type Parse<'a> = dyn Fn(&[String]) -> Result<ParsedCommand<'a>, clap::Error> + 'a;
+
+/// Runs this program as a child process, as the worker at the other end of standard input requests.
+pub(crate) fn run(name: &str, parse: &Parse<'_>) -> ExitCode {
+    let services = Builder::new_multi_thread()
+        .worker_threads(1)
+        .thread_name("gear-services")
+        .enable_all()
+        .build();
+    let services = match services {
+        Ok(services) => services,
+        Err(error) => return failed(name, &error.to_string()),
+    };
+    let mut worker = match Worker::connect(&services) {
+        Ok(worker) => worker,
+        Err(reason) => return failed(name, &reason),
+    };
+    let Some(launch) = worker.launch() else {
+        return failed(name, "the worker that started this process is gone");
+    };
+    start_logging(&launch.log);
+    let folder = std::env::current_dir().unwrap_or_default();
+    tracing::info!(target: "gear", "the working folder of this process is {}", folder.display());
+    let living = AssertUnwindSafe(|| run_role(name, *launch, parse, &services, &mut worker));
+    let reason = match catch_unwind(living) {
+        Ok(Ok(reason) | Err(reason)) => reason,
+        Err(_) => "it panicked outside of a job's operator; this is a defect of Gear: please \
+                   report it, with the process's log"
+            .into(),
+    };
+    tracing::info!(target: "gear", "this process is ending: {reason}");
+    worker.end(reason);
+    ExitCode::SUCCESS
+}
+
+fn failed(name: &str, reason: &str) -> ExitCode {
+    print::tell(format_args!("{name}: cannot run as a process of a cluster: {reason}"));
+    ExitCode::FAILURE
+}
+
+/// A message to the worker, and the channel that signals when it has been written.
+type OutgoingMessage = (FromChild, Option<oneshot::Sender<()>>);
+
+/// The connection to the worker.
+struct Worker {
+    say: UnboundedSender<OutgoingMessage>,
+    launched: Option<oneshot::Receiver<Box<Launch>>>,
+    handle: Option<oneshot::Sender<Handle>>,
+}
+
+impl Worker {
+    /// Connects to the worker on the threads of `services`, so that a job that blocks its own
+    /// thread cannot prevent this process from noticing that its worker is gone.
+    fn connect(services: &Runtime) -> Result<Self, String> {
+        let input = std::io::stdin().as_fd().try_clone_to_owned();
+        let stream = std::os::unix::net::UnixStream::from(input.map_err(|it| it.to_string())?);
+        let inside = services.enter();
+        let stream = stream.set_nonblocking(true).and_then(|()| UnixStream::from_std(stream));
+        drop(inside);
+        let stream = stream.map_err(|error| {
+            format!(
+                "GEAR_CHILD is set, but gear-node has not started this process: unset it ({error})"
+            )
+        })?;
+        let (reading, mut writing) = stream.into_split();
+        let (say, mut saying) = unbounded_channel::<OutgoingMessage>();
+        services.spawn(async move {
+            while let Some((message, written)) = saying.recv().await {
+                // If the worker is gone, the reading half notices it.
+                let _ = write(&mut writing, &message).await;
+                if let Some(written) = written {
+                    let _ = written.send(());
+                }
+            }
+        });
+        let (launch, launched) = oneshot::channel();
+        let (handle, handled) = oneshot::channel();
+        services.spawn(receive_messages(reading, launch, handled, say.clone()));
+        Ok(Self { say, launched: Some(launched), handle: Some(handle) })
+    }
+
+    /// Waits for the message that says what this process is to run.
+    fn launch(&mut self) -> Option<Box<Launch>> {
+        self.launched.take()?.blocking_recv().ok()
+    }
+
+    /// Reports that the process listens, and can be sent commands.
+    fn running(&mut self, address: Address, handle: Handle) {
+        if let Some(to) = self.handle.take() {
+            let _ = to.send(handle);
+        }
+        let _ = self.say.send((FromChild::Running { address }, None));
+    }
+
+    /// Reports why this process ends, and waits until the message is written.
+    fn end(self, reason: String) {
+        let (written, done) = oneshot::channel();
+        let _ = self.say.send((FromChild::Ended { reason }, Some(written)));
+        let _ = done.blocking_recv();
+    }
+}
+
+/// Receives messages from the worker. If the worker is gone, this ends the process, because it
+/// could no longer be controlled.
+async fn receive_messages(
+    mut reading: OwnedReadHalf,
+    launch: oneshot::Sender<Box<Launch>>,
+    handled: oneshot::Receiver<Handle>,
+    say: UnboundedSender<OutgoingMessage>,
+) {
+    let launched = match read(&mut reading).await {
+        Ok(Some(ToChild::Launch(launched))) => launched,
+        other => {
+            let why = match other {
+                Err(error) => error.to_string(),
+                Ok(None) => "it has closed the connection".into(),
+                Ok(Some(_)) => "it sent another message first".into(),
+            };
+            print::tell(format_args!("the worker did not send what this process is to run: {why}"));
+            std::process::exit(ORPHAN);
+        }
+    };
+    // If this fails, the receiver has already begun to end the process.
+    let _ = launch.send(launched);
+    let handle = tokio::select! {
+        biased;
+        handle = handled => handle,
+        // The worker sends nothing before the process listens, so this read returns only if the
+        // worker is gone.
+        _ = read::<ToChild>(&mut reading) => std::process::exit(ORPHAN),
+    };
+    let Ok(handle) = handle else { return };
+    while let Ok(Some(message)) = read(&mut reading).await {
+        let ToChild::Command { id, command } = message else { break };
+        let (handle, say) = (handle.clone(), say.clone());
+        tokio::spawn(async move {
+            let answer = Box::new(handle.command(command).await);
+            let _ = say.send((FromChild::Answer { id, answer }, None));
+        });
+    }
+    std::process::exit(ORPHAN);
+}
+
+/// Runs the app master or executor that the worker has requested, until it ends.
+fn run_role(
+    name: &str,
+    launch: Launch,
+    parse: &Parse<'_>,
+    services: &Runtime,
+    worker: &mut Worker,
+) -> Result<String, String> {
+    let spec = &launch.order.spec;
+    let called = parse(spec.job_arguments()).map_err(|error| error.to_string())?;
+    let job = called.build(name).map_err(|error| error.to_string())?;
+    let store = CheckpointStore::open(&launch.checkpoints).map_err(|error| error.to_string())?;
+    // All processes of an app write to its output, and an app that replaces it has the same state.
+    gear_connectors::files::set_owner(format!("{}, {}", launch.checkpoints, spec.state));
+    let objects = store.app(&spec.state);
+    let store = RemoteStore::new(services.handle().clone(), &store, &spec.state);
+    let io = IoThread::start().map_err(|error| format!("a thread cannot be started: {error}"))?;
+    let Launch { order, cluster, incarnation, masters, bind, wiring, .. } = launch;
+    let at = Address(format!("{bind}:0"));
+    let guard = WatchedGuard::new();
+    // An app master exchanges no records.
+    let is_executor = matches!(order.process.role, Role::Executor(_));
+    let folder = if is_executor { shared_folder() } else { None };
+    let run = ProcessDrivers { wiring, folder, at, store, io, guard };
+    match order.process.role {
+        Role::AppMaster(term) => {
+            let planned = called.plan(&job, order.spec.executors);
+            let (plan, refusal) = match planned {
+                Ok(plan) => (plan, None),
+                Err(error)
+                    if is_final(&error) && !is_first(term) && is_new(services, &*objects) =>
+                {
+                    (AppPlan::new(Identity::default(), 0), Some(error.to_string()))
+                }
+                Err(error) => return Err(reason(&error)),
+            };
+            let config = AppConfig { cluster, order, incarnation, masters, plan };
+            let process = match refusal {
+                None => AppProcess::<NoFaults>::new(config),
+                Some(reason) => AppProcess::refusing(config, reason),
+            };
+            run.run(process, worker)
+        }
+        Role::Executor(_) => {
+            let program = Arc::new(called.program(&job));
+            services.spawn(run.guard.watch(&program));
+            // If a function of the job panics here, it also does when its task starts, which says
+            // why.
+            let reads = AssertUnwindSafe(|| read_ahead(&order, &program, services, &objects));
+            let state = catch_unwind(reads).unwrap_or_default();
+            let memory = usize::try_from(order.spec.executor.memory).unwrap_or(usize::MAX);
+            let pulse = PulseProcess::new(cluster, &order);
+            let pulse = run_pulse(pulse, run.wiring.clone(), run.at.clone(), run.guard.for_pulse());
+            let config = ExecutorConfig { cluster, order, incarnation, program, memory };
+            let executor = ExecutorProcess::<NoFaults>::new(config).with_pulse(pulse?);
+            run.run(executor.with_state(state), worker)
+        }
+    }
+}
+
+/// Reads most of the state that an executor of a new version will get, while the version before
+/// runs on.
+fn read_ahead(
+    order: &LaunchOrder,
+    program: &Arc<Program>,
+    services: &Runtime,
+    objects: &Arc<dyn ObjectStore>,
+) -> Option<PreparedState> {
+    let began = Instant::now();
+    let now = || Time::ZERO + began.elapsed();
+    let mut ahead = ReadAhead::new(now(), order, program)?;
+    // Requests that are still open in the end are given up with this.
+    let mut open = JoinSet::new();
+    loop {
+        while let Some((token, request)) = ahead.request(now()) {
+            let objects = Arc::clone(objects);
+            let perform = async move { (token, perform_for_job(&*objects, request).await) };
+            open.spawn_on(perform, services.handle());
+        }
+        let Some(patience) = ahead.patience(now()) else { break };
+        match services.block_on(async { timeout(patience, open.join_next()).await }) {
+            Ok(Some(Ok((token, reply)))) => ahead.answer(now(), token, reply),
+            Err(_) => ahead.handle_timeout(now()),
+            // A request without an answer would hold the executor up.
+            Ok(_) => break,
+        }
+    }
+    Some(ahead.finish())
+}
+
+/// True for the first app master of an app. If it does not find the input, this may be due to its
+/// node. The next one runs on another node if possible, and looks again.
+const fn is_first(term: AppTerm) -> bool {
+    term.0 % TERMS_PER_APP <= 1
+}
+
+/// True if no app master of the app has found the input, because each then writes to the commit
+/// log. If one has, the node of this one may only have lost a mount.
+fn is_new(services: &Runtime, objects: &dyn ObjectStore) -> bool {
+    let list = StoreRequest::List { prefix: FOLDER.to_owned() };
+    let listed = services.block_on(crate::job::drivers::store::perform(objects, list));
+    matches!(listed, StoreReply::Names(names) if names.is_empty())
+}
+
+/// True if another try on this node ends the same way: the input does not exist, or may not be
+/// read.
+const fn is_final(error: &RunError) -> bool {
+    let RunError::Source { error, .. } = error else { return false };
+    matches!(error.kind, IoErrorKind::NotFound | IoErrorKind::Denied)
+}
+
+/// Why the app cannot start. The masters wait if a server refuses an app that has worked before,
+/// because a login or a right can come back.
+fn reason(error: &RunError) -> String {
+    match error {
+        RunError::Source { error: cause, .. } if cause.kind != IoErrorKind::NotFound => {
+            format!("{MAY_PASS}{error}")
+        }
+        _ => error.to_string(),
+    }
+}
+
+/// The drivers of a process.
+struct ProcessDrivers {
+    wiring: TransportConfig,
+    /// Where it finds processes with which it shares memory.
+    folder: Option<Folder>,
+    at: Address,
+    store: RemoteStore,
+    io: IoThread,
+    guard: WatchedGuard,
+}
+
+impl ProcessDrivers {
+    /// Runs a process on this thread until it ends, and returns the reason.
+    fn run<P: Process + 'static>(self, process: P, worker: &mut Worker) -> Result<String, String> {
+        let Self { wiring, folder, at, store, io, guard } = self;
+        let connected = match folder {
+            None => wiring.connect(),
+            Some(folder) => wiring.connect_sharing(folder),
+        };
+        let (runtime, transport) = connected.map_err(|error| error.to_string())?;
+        runtime.block_on(async {
+            let listener = transport.listen(&at).await.map_err(|error| error.to_string())?;
+            let address = Listener::<ProcessTransport>::address(&listener);
+            let drivers = of_job(transport, store, io, guard);
+            // Credit bounds what a link sends. A turn of a source may still emit 256 records that
+            // are larger than this limit together, and a new connection would have to carry them
+            // again.
+            let limits = Limits { outgoing_bytes: usize::MAX, ..Limits::default() };
+            let running = EventLoop::new(process, listener, drivers, limits);
+            worker.running(address, running.handle());
+            Ok(spawned(running.run()).await)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gear_core::effect::IoError;
+
+    use super::*;
+
+    #[test]
+    fn an_app_waits_for_a_server_that_refuses_it_and_not_for_a_missing_file() {
+        let failed = |kind| {
+            let error = IoError { path: "clicks".to_owned(), reason: "no".to_owned(), kind };
+            reason(&RunError::Source { name: "in".to_owned(), error }).starts_with(MAY_PASS)
+        };
+        assert!(failed(IoErrorKind::Denied) && failed(IoErrorKind::Other));
+        assert!(!failed(IoErrorKind::NotFound));
+    }
+}

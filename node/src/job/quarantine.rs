@@ -1,0 +1,141 @@
+//! Reads the quarantined records of a job, and writes them as one line of JSON each.
+
+use std::fs;
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+
+use gear_core::checkpoint::QuarantineIndex;
+use gear_core::checkpoint::history::settle;
+use gear_core::checkpoint::retention::QUARANTINE;
+use gear_core::effect::{StoreReply, StoreRequest};
+use gear_core::flow::chain::push::Quarantined;
+use gear_core::task::decode_quarantine;
+use object_store::ObjectStore;
+use serde_json::json;
+
+use crate::job::commit_log;
+use crate::job::drivers::store::perform;
+use crate::job::report::refused::{Kinds, RefusedRecords};
+
+/// The name of the file with the quarantined records.
+const FILE: &str = "quarantine.jsonl";
+
+/// Makes sure that [`export`] can write to this folder: a job can run for days before that.
+pub(crate) fn check(folder: &Path) -> Result<(), String> {
+    let target = folder.join(FILE);
+    let failed = |error: io::Error| {
+        let target = target.display();
+        format!("{target}: {error}; correct this, or choose another folder with `--quarantine`")
+    };
+    fs::create_dir_all(folder).map_err(failed)?;
+    let is_new = !target.exists();
+    // The file of an earlier run stays until there is a new one.
+    fs::File::options().append(true).create(true).open(&target).map_err(failed)?;
+    if is_new { fs::remove_file(&target).map_err(failed) } else { Ok(()) }
+}
+
+/// Writes the quarantined records of committed epochs to a file in `folder`, and returns its path.
+pub(crate) fn export(store: &dyn ObjectStore, folder: &Path) -> Result<Option<PathBuf>, String> {
+    let target = folder.join(FILE);
+    let failed = |error: io::Error| format!("{}: {error}", target.display());
+    fs::create_dir_all(folder).map_err(failed)?;
+    let mut file = BufWriter::new(fs::File::create(&target).map_err(failed)?);
+    write(store, &mut file)?.map_err(failed)?;
+    Ok(Some(target))
+}
+
+/// Writes the quarantined records of committed epochs. The inner error is that of the output.
+pub(crate) fn write(
+    store: &dyn ObjectStore,
+    to: &mut impl Write,
+) -> Result<io::Result<()>, String> {
+    let mut result = Ok(());
+    read(store, |entry| {
+        if result.is_ok() {
+            result = writeln!(to, "{}", line(&entry));
+        }
+    })?;
+    Ok(result.and_then(|()| to.flush()))
+}
+
+/// The quarantined records of committed epochs by operator and reason.
+pub(crate) fn kinds(store: &dyn ObjectStore) -> Result<Vec<RefusedRecords>, String> {
+    let mut kinds = Kinds::default();
+    read(store, |entry| kinds.add(entry))?;
+    Ok(kinds.take())
+}
+
+/// Reads one object after the other, because all records may not fit into memory.
+fn read(store: &dyn ObjectStore, mut each: impl FnMut(Quarantined)) -> Result<(), String> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| error.to_string())?;
+    runtime.block_on(async {
+        let names = match perform(store, StoreRequest::List { prefix: QUARANTINE.into() }).await {
+            StoreReply::Names(names) => names,
+            other => {
+                return Err(format!("the quarantine cannot be listed: {other}"));
+            }
+        };
+        let index = index(store).await?;
+        for name in names.into_iter().filter(|name| index.holds(name)) {
+            match perform(store, StoreRequest::Get { name: name.clone() }).await {
+                StoreReply::Bytes(bytes) => {
+                    let found = decode_quarantine(&bytes);
+                    found
+                        .map_err(|error| format!("{name} {error}"))?
+                        .into_iter()
+                        .for_each(&mut each);
+                }
+                other => return Err(format!("{name} cannot be read: {other}")),
+            }
+        }
+        Ok(())
+    })
+}
+
+/// The index of an app's quarantine, according to the last committed epoch in its folder.
+pub(crate) async fn index(store: &dyn ObjectStore) -> Result<QuarantineIndex, String> {
+    let records = commit_log::records(store).await?;
+    Ok(settle(&records).epochs.pop().map(|(_, last)| last.aside).unwrap_or_default())
+}
+
+/// A quarantined record as a JSON object.
+pub(crate) fn line(entry: &Quarantined) -> serde_json::Value {
+    json!({
+        "operator": entry.operator,
+        "partition": entry.partition,
+        "position": entry.position,
+        "error": entry.error,
+        "record_type": entry.record,
+        "event_time_us": entry.at.0,
+        "bytes": String::from_utf8_lossy(&entry.bytes),
+        "hex": hex(&entry.bytes),
+        "cut": entry.cut,
+    })
+}
+
+/// Bytes as hexadecimal digits.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_check_of_a_folder_changes_no_file() {
+        let room = tempfile::tempdir().unwrap();
+        let folder = room.path().join("new/aside");
+        let file = folder.join(FILE);
+        assert_eq!(check(&folder), Ok(()));
+        assert!(folder.exists() && !file.exists());
+        fs::write(&file, "earlier\n").unwrap();
+        assert_eq!(check(&folder), Ok(()));
+        assert_eq!(fs::read_to_string(&file).unwrap(), "earlier\n");
+        let error = check(&file).unwrap_err();
+        assert!(error.contains("--quarantine"), "{error}");
+    }
+}
