@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 
-use crate::files::hidden::{is_below_hidden, is_skipped};
-use crate::files::identity::identity;
+use crate::files::follow::identity::identity;
+use crate::files::source::hidden::{is_below_hidden, is_skipped};
 use crate::kafka::CONSUMERS;
 use crate::kafka::model::{ModelConsumers, ModelOffer};
 use crate::random::{SplitMix, mix};

@@ -15,8 +15,9 @@ use gear_core::time::WallTime;
 use rustix::fs::{CWD, RenameFlags, major, minor, renameat_with};
 use rustix::io::Errno;
 
-use crate::files::continued::Continued;
-use crate::files::{ONCE, identity};
+use crate::files::ONCE;
+use crate::files::follow::identity;
+use crate::files::sink::stale_copies::Continued;
 use crate::random::mix;
 
 mod claims;
@@ -225,7 +226,7 @@ impl Files for OsFiles {
 
     fn service(&mut self, kind: &str) -> Option<&mut dyn std::any::Any> {
         match kind {
-            crate::files::outputs::CLAIMS => Some(&mut self.claims),
+            crate::files::sink::own_folders::CLAIMS => Some(&mut self.claims),
             #[cfg(feature = "kafka")]
             crate::kafka::CONSUMERS => Some(self.kafka.consumers()),
             _ => None,

@@ -14,8 +14,8 @@ use gear_core::message::Partition;
 use gear_core::time::EventTime;
 
 use crate::files::Line;
-use crate::files::lines::{Lines, NextLine, is_end_mark, room};
-use crate::files::text::text_of;
+use crate::files::text::lines::{Lines, NextLine, is_end_mark, room};
+use crate::files::text::stream::text_of;
 use crate::files::{LINE_BYTES_MAX_DEFAULT, MALFORMED_BYTES_KEPT};
 
 /// Bytes per read.

@@ -1,98 +1,22 @@
 //! Files: a source for the lines of files, folders and globs, and a sink whose files become visible
 //! when their epoch commits.
 
-mod account;
-mod appeared;
-mod beside;
-mod changes;
-mod coded;
-#[cfg(test)]
-mod coded_tests;
-pub(crate) mod continued;
-mod copied;
-mod cursor;
-mod decode;
-mod direct;
-mod discovery;
-#[cfg(test)]
-mod early_tests;
-mod entry;
-mod fill;
-mod fingerprint;
-#[cfg(test)]
-mod fingerprint_tests;
-mod first_bytes;
-mod follow;
-pub(crate) mod header;
-#[cfg(test)]
-mod header_tests;
-pub(crate) mod hidden;
-mod hints;
-pub(crate) mod identity;
-#[cfg(test)]
-mod independent_tests;
-mod kind;
-pub(crate) mod layout;
-pub(crate) mod lines;
-#[cfg(test)]
-mod moment_tests;
-pub(crate) mod not_local;
-#[cfg(test)]
-mod numbered_tests;
-mod only_old;
-mod order;
-#[cfg(test)]
-mod order_tests;
-pub(crate) mod outputs;
-mod owner;
-#[cfg(test)]
-mod owner_tests;
-mod partition;
-mod patterns;
-mod position;
-mod probe;
-#[cfg(test)]
-mod probe_tests;
-mod reader;
-mod reconcile;
-pub(crate) mod records;
-#[cfg(test)]
-mod records_tests;
-mod refill;
-mod rotation;
-#[cfg(test)]
-mod rotation_tests;
-#[cfg(test)]
-mod scale_tests;
-mod short_reads;
-mod sink;
-#[cfg(test)]
-mod sink_tests;
-mod skip;
-mod source;
-#[cfg(test)]
-mod source_tests;
-mod split;
-mod start;
-mod tail;
+pub(crate) mod follow;
+pub(crate) mod sink;
+pub(crate) mod source;
 pub(crate) mod text;
-mod turn;
-#[cfg(any(feature = "csv", feature = "json"))]
-pub(crate) mod typed;
-mod unwritten;
-mod utf8;
 
 pub use crate::os::set_owner;
-pub use account::{Written, written};
-pub use kind::Encoding;
-pub use lines::Line;
-pub use reader::FilesReader;
+pub use sink::account::{Written, written};
 pub use sink::{FilesSink, FilesWriter, FoldersSink, FoldersWriter};
 pub use source::FilesSource;
+pub use source::reader::FilesReader;
 #[cfg(any(feature = "csv", feature = "json"))]
-pub use typed::{RecordsReader, RecordsSource};
+pub use source::typed::{RecordsReader, RecordsSource};
+pub use text::kind::Encoding;
+pub use text::lines::Line;
 
-pub(crate) use partition::ONCE;
+pub(crate) use source::partition::ONCE;
 
 use gear_core::api::Record;
 

@@ -20,17 +20,24 @@ use gear_core::id::{Attempt, Epoch};
 use gear_core::message::Pending;
 use gear_core::time::WallTime;
 
-use super::account::{Account, Closed, Names, Open};
-use super::direct::Direct;
-use super::not_local::not_local;
-use super::outputs::{CLAIMS, OutputFolder};
-use super::{ROLL_AFTER_DEFAULT, ROLL_BYTES_DEFAULT, WRITE_BYTES, owner};
+use super::source::not_local::not_local;
+use super::{ROLL_AFTER_DEFAULT, ROLL_BYTES_DEFAULT, WRITE_BYTES};
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::format::Format;
 use crate::hdfs::{self, Location, is_hdfs};
 use crate::os::{Claim, Claims};
+use account::{Account, Closed, Names, Open};
+use at_most_once::Direct;
+use own_folders::{CLAIMS, OutputFolder};
 
+pub(super) mod account;
+mod at_most_once;
 mod folders;
+pub(crate) mod own_folders;
+mod owner;
+pub(crate) mod stale_copies;
+#[cfg(test)]
+mod tests;
 
 pub use folders::{FoldersSink, FoldersWriter};
 

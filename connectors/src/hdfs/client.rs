@@ -20,11 +20,11 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::time::timeout;
 
 use super::configuration::{Configuration, Property};
+use super::error::{self, Fault};
 use super::leftovers;
 use super::location::Location;
 use super::new_files::NewFiles;
-use super::patience::{Backoff, Limits};
-use super::trouble::{self, Fault};
+use super::retry::{Backoff, Limits};
 
 /// How many threads the clients share: enough to send and receive for two tasks, which need a third
 /// of a core each.
@@ -158,7 +158,7 @@ impl Hdfs {
 
     /// Converts the result of a call. Some faults can only pass if the cluster has worked before.
     fn judge<T>(&self, result: hdfs_native::Result<T>) -> Result<T, Fault> {
-        match result.map_err(trouble::of) {
+        match result.map_err(error::of) {
             Ok(value) => {
                 self.has_worked.store(true, Ordering::Relaxed);
                 Ok(value)
@@ -529,7 +529,7 @@ impl Pieces {
     /// The next bytes; `None` at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
         match timeout(self.limit, self.stream.next()).await {
-            Ok(next) => next.transpose().map_err(trouble::of),
+            Ok(next) => next.transpose().map_err(error::of),
             Err(_) => Err(Fault::Late { what: "send more of the file", limit: self.limit }),
         }
     }

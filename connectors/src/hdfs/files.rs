@@ -11,11 +11,11 @@ use hdfs_native::client::FileStatus;
 use tokio::sync::Notify;
 
 use super::client::{Hdfs, Pending, Tell, retry};
+use super::error::Fault;
 use super::location::Location;
-use super::trouble::Fault;
 use super::{AHEAD_BYTES, BLOCK_MAX, OPEN_READS_MAX};
-use crate::files::hidden::{is_below_hidden, is_skipped};
-use crate::files::outputs;
+use crate::files::sink::own_folders;
+use crate::files::source::hidden::{is_below_hidden, is_skipped};
 use crate::os::LISTED_FILES_MAX;
 use crate::random::mix;
 
@@ -144,7 +144,7 @@ impl Files for HdfsFiles {
         let mut found: Vec<_> = found.iter().map(|file| info(&at.url(&file.path), file)).collect();
         // The job's own output is not input, unless the pattern names it.
         let named = at.url(&at.path);
-        for folder in outputs::folders().into_iter().map(|folder| format!("{folder}/")) {
+        for folder in own_folders::folders().into_iter().map(|folder| format!("{folder}/")) {
             if !format!("{named}/").starts_with(&folder) {
                 found.retain(|file| !file.path.starts_with(&folder));
             }

@@ -14,6 +14,7 @@
 mod client;
 #[cfg(feature = "hdfs")]
 mod configuration;
+mod error;
 #[cfg(feature = "hdfs")]
 mod files;
 #[cfg(test)]
@@ -27,12 +28,11 @@ mod new_files;
 #[cfg(feature = "hdfs")]
 mod objects;
 #[cfg(feature = "hdfs")]
-mod patience;
-#[cfg(feature = "hdfs")]
 mod performer;
 #[cfg(feature = "hdfs")]
 mod properties;
-mod trouble;
+#[cfg(feature = "hdfs")]
+mod retry;
 
 use std::time::Duration;
 
@@ -47,12 +47,12 @@ pub use files::HdfsFiles;
 #[cfg(feature = "hdfs")]
 pub use objects::{Created, Objects, Reading, Upload};
 #[cfg(feature = "hdfs")]
-pub use patience::{LimitError, Limits};
-#[cfg(feature = "hdfs")]
 pub use performer::HdfsPerformer;
+#[cfg(feature = "hdfs")]
+pub use retry::{LimitError, Limits};
 
+pub use error::Fault;
 pub use location::{Location, is_hdfs};
-pub use trouble::Fault;
 
 /// Default size of a partition, in bytes: one HDFS block, so that a task reads all of it from one
 /// server.

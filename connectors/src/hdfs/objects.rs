@@ -9,9 +9,9 @@ use bytes::Bytes;
 use gear_core::effect::{IoError, Notice};
 
 use super::client::{Hdfs, retry};
+use super::error::Fault;
 use super::location::Location;
 use super::performer::lost;
-use super::trouble::Fault;
 
 mod reading;
 mod upload;

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 
 use super::client::{Hdfs, Tell, Writer, retry};
+use super::error::Fault;
 use super::location::Location;
-use super::trouble::Fault;
 use super::{OPEN_FILES_MAX, leftovers};
-use crate::files::continued::Continued;
+use crate::files::sink::stale_copies::Continued;
 use crate::os::taken;
 
 /// How many complete files are remembered, in some hundred bytes each. Publishing another one takes

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 
 use super::{ModelDisk, error, missing};
-use crate::files::continued::Continued;
+use crate::files::sink::stale_copies::Continued;
 use crate::hdfs::leftovers;
 
 /// The open files and their writers.

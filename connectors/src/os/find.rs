@@ -11,9 +11,9 @@ use gear_core::effect::{IoError, IoErrorKind};
 
 use super::once::is_stdin;
 use super::{LISTED_FILES_MAX, cannot_read, failed};
-use crate::files::hidden::{is_hidden, is_skipped};
-use crate::files::not_local::not_local;
-use crate::files::outputs;
+use crate::files::sink::own_folders;
+use crate::files::source::hidden::{is_hidden, is_skipped};
+use crate::files::source::not_local::not_local;
 
 /// What is in a state folder of a job.
 const STATE_ENTRIES: [&str; 6] = ["lock", "log", "output", "probes", "quarantine", "state"];
@@ -180,7 +180,7 @@ impl<'a> Found<'a> {
                 |path, part| path.join(part.trim_start_matches('/')),
             );
         let named = fs::canonicalize(&literal).unwrap_or(literal.clone());
-        let outputs = outputs::folders().into_iter().filter_map(|it| fs::canonicalize(it).ok());
+        let outputs = own_folders::folders().into_iter().filter_map(|it| fs::canonicalize(it).ok());
         let outputs = outputs.filter(|folder| !named.starts_with(folder)).collect();
         // What the pattern names itself is read, whatever it is.
         let own = literal.ancestors().map(|folder| (folder.to_owned(), false)).collect();

@@ -20,7 +20,7 @@ const LOOK_UP_PAGES: &[&str] = &["docs/troubleshooting.md"];
 /// librdkafka take records by their topic's handle and give many at once, and a text that has been
 /// checked need not be checked again.
 const UNSAFE_FILES: &[&str] = &[
-    "connectors/src/files/utf8.rs",
+    "connectors/src/files/text/utf8.rs",
     "connectors/src/kafka/driver/fetched.rs",
     "connectors/src/kafka/driver/outlet.rs",
     "core/src/api/text.rs",

@@ -13,10 +13,10 @@ use gear_core::message::Pending;
 
 use super::{FilesSink, FilesWriter};
 use crate::faults::{Fault, Faults, NoFaults};
-use crate::files::account::{Account, Closed, Divided, Names, Open};
-use crate::files::direct::DirectFile;
-use crate::files::hidden::is_hidden;
-use crate::files::outputs::OutputFolder;
+use crate::files::sink::account::{Account, Closed, Divided, Names, Open};
+use crate::files::sink::at_most_once::DirectFile;
+use crate::files::sink::own_folders::OutputFolder;
+use crate::files::source::hidden::is_hidden;
 use crate::files::{FOLDERS_MAX, WRITE_BYTES};
 use crate::hdfs::{self, CONTINUED_FILES_MAX, is_hdfs};
 

@@ -16,10 +16,10 @@ use super::numbers::{Marks, Numbers, advice_for_null};
 use super::row::{Dialect, Row};
 use super::source::Csv;
 use super::table::{Columns, Table, Wrong, list};
-use crate::files::header::{Header, names_in};
-use crate::files::layout::{Layout, Rest};
-use crate::files::records::{Framing, whole_records};
-use crate::files::typed::guarded;
+use crate::files::source::typed::guarded;
+use crate::files::text::header::{Header, names_in};
+use crate::files::text::layout::{Layout, Rest};
+use crate::files::text::records::{Framing, whole_records};
 use crate::formats::shape::Shape;
 use crate::formats::{Error, HINT, SEPARATORS, reason};
 

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 
 use super::shape::Shape;
 use super::{Error, HINT, bounded};
-use crate::files::lines::is_in_a_buffer;
+use crate::files::text::lines::is_in_a_buffer;
 use comma::WithComma;
 use fields::Cause;
 use numbers::Numbers;

@@ -12,8 +12,8 @@ use super::fields::Cause;
 use super::numbers::Numbers;
 use super::row::Row;
 use super::table::Columns;
-use crate::files::layout::{Layout, Rest};
-use crate::files::typed::{NoRecord, RecordFormat, RecordsSource};
+use crate::files::source::typed::{NoRecord, RecordFormat, RecordsSource};
+use crate::files::text::layout::{Layout, Rest};
 use crate::formats::shape::Shape;
 
 /// The format of [`source`].

@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use super::super::{DECODED_BYTES_MAX, REASON_BYTES_MAX};
 use super::*;
-use crate::files::lines::{Lines, NextLine};
+use crate::files::text::lines::{Lines, NextLine};
 
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize, Record)]
 struct Row {

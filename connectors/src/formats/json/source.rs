@@ -5,10 +5,10 @@ use serde::de::DeserializeOwned;
 
 use super::parser::Parser;
 use super::{Error, bounded, refused};
-use crate::files::layout::{Layout, Rest};
-use crate::files::lines::is_end_mark;
-use crate::files::records::{Framing, framing_of_json};
-use crate::files::typed::{NoRecord, RecordFormat, RecordsSource, guarded};
+use crate::files::source::typed::{NoRecord, RecordFormat, RecordsSource, guarded};
+use crate::files::text::layout::{Layout, Rest};
+use crate::files::text::lines::is_end_mark;
+use crate::files::text::records::{Framing, framing_of_json};
 use crate::formats::shape::Shape;
 
 /// The format of [`source`].

@@ -8,7 +8,7 @@ use hdfs_native::file::FileReader;
 
 use super::{Objects, retry_briefly, start};
 use crate::hdfs::client::{Hdfs, Pieces};
-use crate::hdfs::trouble::Fault;
+use crate::hdfs::error::Fault;
 
 /// How much of an object is read at a time, in bytes: an object can have more than the memory of
 /// this process.

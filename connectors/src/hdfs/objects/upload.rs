@@ -7,8 +7,8 @@ use tokio::sync::oneshot::{Receiver, channel};
 
 use super::{Objects, retry_briefly, start};
 use crate::hdfs::client::Writer;
+use crate::hdfs::error::Fault;
 use crate::hdfs::performer::lost;
-use crate::hdfs::trouble::Fault;
 
 /// An object that is written in parts, and appears when it is complete. If it is dropped before,
 /// its parts are removed.

@@ -1,0 +1,258 @@
+//! The state that a file sink saves in an epoch's record, and the list of files that follows from
+//! it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use gear_core::api::Files;
+use gear_core::effect::{IoError, IoErrorKind};
+use gear_core::id::{Attempt, Epoch};
+use gear_core::time::WallTime;
+use serde::{Deserialize, Serialize};
+
+use super::at_most_once::DirectFile;
+use crate::files::source::hidden::is_hidden;
+use crate::versioned;
+
+const TAG: u8 = b'F';
+/// The tag of [`Divided`].
+const TAG_DIVIDED: u8 = b'D';
+const VERSION: u8 = 1;
+const WHAT: &str = "the saved state of a file sink";
+/// A task's index in a file name has at least this many digits, so that the names sort.
+const INDEX_DIGITS: usize = 5;
+/// An epoch in a file name has at least this many digits.
+const EPOCH_DIGITS: usize = 6;
+
+/// What a task's sink had staged at the barrier.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Account {
+    pub(crate) epoch: Epoch,
+    pub(crate) names: Names,
+    /// Increases with each start of the task, so that no two starts write to the same staged file.
+    pub(crate) generation: u64,
+    pub(crate) closed: Vec<Closed>,
+    pub(crate) open: Option<Open>,
+}
+
+/// The folder of the files and the parts of their names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Names {
+    pub(crate) folder: String,
+    pub(crate) prefix: String,
+    pub(crate) suffix: String,
+}
+
+/// A file that gets its visible name when `epoch` has committed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Closed {
+    pub(crate) epoch: Epoch,
+    pub(crate) staged: String,
+    pub(crate) visible: String,
+    pub(crate) len: u64,
+    pub(crate) crc: u32,
+}
+
+/// The file that is still being written, with the length and the checksum that belong to the epoch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Open {
+    pub(crate) staged: String,
+    pub(crate) len: u64,
+    pub(crate) crc: u32,
+    pub(crate) since: WallTime,
+}
+
+impl Account {
+    pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
+        versioned::encode(TAG, VERSION, self)
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
+        versioned::decode(TAG, VERSION, WHAT, bytes)
+    }
+}
+
+/// What a task's sink had staged at the barrier if its records choose their folders.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Divided {
+    /// The sink's own folder.
+    pub(crate) root: Account,
+    /// The folders below it that have files which may not be visible yet.
+    pub(crate) folders: BTreeMap<String, Account>,
+}
+
+impl Divided {
+    pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
+        versioned::encode(TAG_DIVIDED, VERSION, self)
+    }
+
+    /// Also decodes the account of a sink whose records did not choose yet.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
+        if bytes.first() == Some(&TAG) {
+            return Ok(Self { root: Account::decode(bytes)?, folders: BTreeMap::new() });
+        }
+        versioned::decode(TAG_DIVIDED, VERSION, WHAT, bytes)
+    }
+}
+
+impl Names {
+    /// The name of the file that the task with this index closes at the barrier of this epoch.
+    ///
+    /// There is at most one such file per epoch, and epochs only increase. So no name is used
+    /// twice, even if the parallelism changes in between.
+    pub(crate) fn visible(&self, index: u32, epoch: Epoch) -> String {
+        self.named(index, epoch, "")
+    }
+
+    /// The name of a file that is visible from its beginning, or that is closed before the barrier
+    /// of its epoch. An epoch can have several of them.
+    pub(crate) fn direct(&self, index: u32, committed: Epoch, file: DirectFile) -> String {
+        self.named(index, committed, &format!("-{file}"))
+    }
+
+    fn named(&self, index: u32, epoch: Epoch, more: &str) -> String {
+        let Self { folder, prefix, suffix } = self;
+        format!("{folder}/{prefix}-{index:0INDEX_DIGITS$}-{:0EPOCH_DIGITS$}{more}{suffix}", epoch.0)
+    }
+
+    pub(crate) fn staged(
+        &self,
+        index: u32,
+        generation: u64,
+        attempt: Attempt,
+        number: u64,
+    ) -> String {
+        let Self { folder, prefix, .. } = self;
+        format!("{folder}/.staged/{prefix}-{index}-{generation:x}-{:x}-{number}", attempt.0)
+    }
+
+    /// True if a sink with these names could have written this visible file in an epoch up to
+    /// `until`.
+    fn is_visible(&self, path: &str, until: Epoch) -> bool {
+        let numbers = path
+            .strip_prefix(&self.folder)
+            .and_then(|rest| rest.strip_prefix('/'))
+            .and_then(|rest| rest.strip_prefix(&self.prefix))
+            .and_then(|rest| rest.strip_prefix('-'))
+            .and_then(|rest| rest.strip_suffix(&self.suffix));
+        let Some((index, rest)) = numbers.and_then(|numbers| numbers.split_once('-')) else {
+            return false;
+        };
+        // Only names from `at_most_once` have more behind the epoch.
+        let (epoch, direct) = rest.split_at(rest.find('-').unwrap_or(rest.len()));
+        let (Ok(index), Ok(epoch)) = (index.parse(), epoch.parse()) else { return false };
+        // Formats the name again, because a number can be written in several ways (`7`, `007`) and
+        // the sink uses only one.
+        let name = match direct.strip_prefix('-') {
+            None => self.visible(index, Epoch(epoch)),
+            Some(direct) => match DirectFile::parse(direct) {
+                Some(file) => self.direct(index, Epoch(epoch), file),
+                None => return false,
+            },
+        };
+        epoch <= until.0 && name == path
+    }
+
+    /// The names of files in the folder of `path`, which a record has chosen below this one.
+    pub(crate) fn beside(&self, path: &str) -> Self {
+        let folder_of = |path: &str| path.rfind('/').map_or(0, |end| end + 1);
+        let below = path.strip_prefix(&self.folder).and_then(|rest| rest.strip_prefix('/'));
+        let below = below.unwrap_or_default();
+        // The prefix may itself have a folder.
+        let own = &self.prefix[..folder_of(&self.prefix)];
+        let chosen = below[..folder_of(below)].strip_suffix(own).unwrap_or_default();
+        Self { prefix: [chosen, &self.prefix].concat(), ..self.clone() }
+    }
+
+    /// True if the files of both can be told apart only by their epochs.
+    pub(crate) fn shares_files_with(&self, other: &Self) -> bool {
+        self.folder == other.folder && self.prefix == other.prefix
+    }
+
+    /// The epoch in the name of a visible file, if a sink with this folder and prefix has written
+    /// it. The suffix may be another one: two sinks that share a folder have different prefixes.
+    pub(crate) fn epoch_of(&self, path: &str) -> Option<Epoch> {
+        epoch_in(path.strip_prefix(&self.folder)?.strip_prefix('/')?, &self.prefix)
+    }
+
+    fn is_staged(&self, path: &str) -> bool {
+        let fields = path
+            .strip_prefix(&self.folder)
+            .and_then(|rest| rest.strip_prefix("/.staged/"))
+            .and_then(|rest| rest.strip_prefix(&self.prefix))
+            .and_then(|rest| rest.strip_prefix('-'));
+        fields.is_some_and(|fields| {
+            let fields: Vec<&str> = fields.split('-').collect();
+            let hex = |field: &&str| {
+                !field.is_empty() && field.bytes().all(|digit| digit.is_ascii_hexdigit())
+            };
+            (3..=4).contains(&fields.len()) && fields.iter().all(hex)
+        })
+    }
+}
+
+/// The epoch in the name of a visible file, if a sink with this prefix has written it.
+pub(crate) fn epoch_in(name: &str, prefix: &str) -> Option<Epoch> {
+    let (index, rest) = name.strip_prefix(prefix)?.strip_prefix('-')?.split_once('-')?;
+    let end = rest.find(|it: char| !it.is_ascii_digit()).unwrap_or(rest.len());
+    let is_number =
+        |text: &str, digits| text.len() >= digits && text.bytes().all(|byte| byte.is_ascii_digit());
+    let fits = is_number(index, INDEX_DIGITS) && is_number(&rest[..end], EPOCH_DIGITS);
+    if fits { rest[..end].parse().ok().map(Epoch) } else { None }
+}
+
+/// The files that a sink has written.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Written {
+    /// Files with their final names.
+    pub visible: Vec<String>,
+    /// Staged files, including those that crashes left behind.
+    pub staged: Vec<String>,
+}
+
+/// Lists the existing files of the sinks whose saved states are in an epoch's record: `--fresh` has
+/// to remove them. Saved states of other kinds of sinks are ignored.
+///
+/// # Errors
+/// [`IoError`] if a saved state is damaged, or if a folder cannot be listed.
+pub fn written<'a>(
+    accounts: impl IntoIterator<Item = &'a [u8]>,
+    files: &mut dyn Files,
+) -> Result<Written, IoError> {
+    let mut visible = BTreeSet::new();
+    let mut staged = BTreeSet::new();
+    for bytes in accounts {
+        let is_divided = bytes.first() == Some(&TAG_DIVIDED);
+        if !is_divided && bytes.first() != Some(&TAG) {
+            continue;
+        }
+        let account = Divided::decode(bytes).map_err(|reason| IoError {
+            path: "commit log".to_owned(),
+            reason,
+            kind: IoErrorKind::Damaged,
+        })?;
+        let account = account.root;
+        let names = &account.names;
+        let mut found = Vec::new();
+        // Folders are listed without hidden names, so `.staged` is listed separately, and so are
+        // the files of a sink with a hidden prefix.
+        let mut folders = vec![names.folder.clone(), format!("{}/.staged", names.folder)];
+        if is_hidden(&names.prefix) {
+            folders.push(format!("{}/{}*", names.folder, names.prefix));
+        }
+        for folder in folders {
+            match files.list(&folder) {
+                Err(error) if error.kind == IoErrorKind::NotFound => {}
+                listed => found.extend(listed?),
+            }
+        }
+        for file in found {
+            let beside = is_divided.then(|| names.beside(&file.path));
+            if beside.as_ref().unwrap_or(names).is_visible(&file.path, account.epoch) {
+                visible.insert(file.path);
+            } else if names.is_staged(&file.path) {
+                staged.insert(file.path);
+            }
+        }
+    }
+    Ok(Written { visible: visible.into_iter().collect(), staged: staged.into_iter().collect() })
+}

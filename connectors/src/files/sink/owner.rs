@@ -1,0 +1,78 @@
+//! Who may write to a folder: a sink does not add its files to the output of another run.
+
+use gear_core::api::Files;
+use gear_core::effect::IoErrorKind;
+use gear_core::id::Epoch;
+
+use super::account::{Account, Names};
+use crate::files::source::hidden::is_hidden;
+
+/// Up to which epoch the files in a sink's folder are its own.
+///
+/// `accounts` are those with which the task continues, and `restored` is the epoch of the app, 0
+/// without state. Returns none if only another task can tell.
+pub(crate) fn own_until(
+    names: &Names,
+    index: u32,
+    accounts: &[Account],
+    restored: Epoch,
+) -> Option<Epoch> {
+    if restored == Epoch(0) {
+        return Some(restored);
+    }
+    if accounts.iter().any(|account| account.names.shares_files_with(names)) {
+        // One task looks for all of them: the folder can hold very many files. A task that ended
+        // early has an older account, but the other tasks may have written until now.
+        return (index == 0).then_some(restored);
+    }
+    // A task that the sink did not have before has no account. The first task always has one,
+    // unless the sink is new, or writes to another folder than before.
+    (index == 0 || !accounts.is_empty()).then_some(Epoch(0))
+}
+
+/// Makes sure that the folder holds no output of a later epoch than `until`. With `is_divided`, the
+/// folders below it count as well. False if a slow file system has not listed the folder yet. With
+/// `only_looks`, a folder that this process may not read is not an error: its tasks run in other
+/// processes.
+///
+/// # Errors
+/// Which folder holds output of another run, and what to do.
+pub(crate) fn check(
+    names: &Names,
+    is_divided: bool,
+    until: Epoch,
+    only_looks: bool,
+    files: &mut dyn Files,
+) -> Result<bool, String> {
+    let Names { folder, prefix, .. } = names;
+    // Hidden names are only listed if the pattern names them.
+    let pattern = if is_hidden(prefix) { format!("{folder}/{prefix}*") } else { folder.clone() };
+    let found = match files.list_soon(&pattern) {
+        Ok(Some(found)) => found,
+        Ok(None) => return Ok(false),
+        // There is no output yet. If the folder cannot be read now, nothing is overwritten: a file
+        // gets its visible name only if there is none of this name.
+        Err(error) if only_looks || error.kind != IoErrorKind::Denied => return Ok(true),
+        Err(error) => return Err(gear_core::api::sink::describe(&error)),
+    };
+    let epoch_of = |path: &str| match is_divided {
+        true => names.beside(path).epoch_of(path),
+        false => names.epoch_of(path),
+    };
+    let foreign = found.iter().find(|file| epoch_of(&file.path).is_some_and(|it| it > until));
+    let Some(foreign) = foreign else { return Ok(true) };
+    let path = &foreign.path;
+    Err(if until == Epoch(0) {
+        format!(
+            "the folder `{folder}` holds the output of another run, such as `{path}`: move that \
+             output away, write to another folder, or restore the state of that run to continue it"
+        )
+    } else {
+        format!(
+            "the folder `{folder}` holds output of a later epoch than {}, from which this job \
+             continues, such as `{path}`: move the files of later epochs away, or write to another \
+             folder",
+            until.0
+        )
+    })
+}

@@ -1,0 +1,4 @@
+//! Tests of the file sink.
+
+mod crashes;
+mod owner;

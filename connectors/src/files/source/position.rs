@@ -1,0 +1,399 @@
+//! The bytes with which an epoch saves how far a partition of a file source has been read. No other
+//! file knows their flags, or the numbers that stand for facts about paths and files.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use gear_core::api::source::{WHOLE_SOURCE, growing, grows};
+use gear_core::api::{Key, Ref};
+use gear_core::message::Partition;
+
+use super::cursor::Cursor;
+use super::partition::Part;
+use super::split::Split;
+use crate::files::follow::discovery::{DiscoveredFiles, IDENTITY_MIN, UNKNOWN, WasRead};
+use crate::files::follow::fingerprint::{FINGERPRINT_BYTES, Fingerprint};
+use crate::files::follow::identity::{file_system, identity};
+use crate::files::follow::reconcile::Follower;
+use crate::files::follow::rotation::{MARKS, plain};
+use crate::files::follow::tail::{BEFORE_MAX, Scope, TAIL_BYTES, Tail};
+
+/// The format of a position: version, flags, identity and offset, little endian.
+const POSITION_VERSION: u8 = 3;
+/// The same with the identities of earlier versions of Gear. The first one wrote it for followed
+/// files too.
+const POSITION_VERSION_BEFORE: u8 = 1;
+const POSITION_BYTES: usize = 18;
+/// The format for followed files: the same, then the length of the tail, the tail, and the
+/// identities of the files before this one. If no task has looked for the file, the machine that
+/// has listed it follows.
+const POSITION_VERSION_FOLLOWED: u8 = 4;
+/// The same with a fingerprint behind the offset: the length of the byte-order mark, the number of
+/// bytes, and their checksum.
+const POSITION_VERSION_FINGERPRINT: u8 = 5;
+/// The format for followed files with earlier identities.
+const POSITION_VERSION_FOLLOWED_BEFORE: u8 = 2;
+/// The flag of a position after the line that belongs to the previous partition.
+const BEGUN: u8 = 1;
+/// The flag of an offset in decoded text instead of in the file.
+const CODED: u8 = 2;
+/// The flag of a position that lists the files before this one. The list can be empty.
+const BEFORE: u8 = 4;
+/// The flag of a position in a log whose old files get a number before their extension.
+const RENUMBERED: u8 = 8;
+/// The flag of a position in a file such as `app.1.log` beside `app.log`.
+const BESIDE_LOG: u8 = 16;
+/// From this bit on, the flags have the number of the mark before such numbers.
+const MARK_AT: u8 = 5;
+const FLAGS_MAX: u8 = (MARKS.len() as u8) << MARK_AT;
+/// The format for the files that appear later: version, how many facts about paths there are, these
+/// facts, and the identities.
+const KNOWN_VERSION: u8 = 3;
+/// The format if files are remembered that have no partition: version, the length of the first
+/// format, the same numbers, and these files with `postcard`. The followers of logs are among them.
+const KNOWN_VERSION_READ: u8 = 4;
+/// The same two formats with the identities of earlier versions of Gear.
+const KNOWN_VERSION_BEFORE: u8 = 1;
+const KNOWN_VERSION_READ_BEFORE: u8 = 2;
+/// Digits of a number in the name of the partition for the files that appear later.
+const DIGITS: usize = 16;
+
+/// The identity of the file in a saved position; `None` if the file had not been seen.
+pub(crate) fn identity_in(partition: &Partition) -> Option<u64> {
+    let identity = partition.position.as_ref()?.get(2..10)?;
+    let identity = u64::from_le_bytes(*identity.first_chunk()?);
+    (identity != 0).then_some(identity)
+}
+
+/// What the positions of splits and tails begin with.
+struct Head {
+    version: u8,
+    flags: u8,
+    identity: u64,
+    offset: u64,
+}
+
+impl Head {
+    /// The head of a position, and the bytes behind it.
+    fn parse(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let ([version, flags, fields @ ..], rest) = bytes.split_first_chunk::<POSITION_BYTES>()?;
+        let number = |at: usize| fields[at..].first_chunk().map(|it| u64::from_le_bytes(*it));
+        let (identity, offset) = (number(0)?, number(8)?);
+        Some((Self { version: *version, flags: *flags, identity, offset }, rest))
+    }
+
+    /// The head for the place after `read`, which follows the offset.
+    fn of(version: u8, flags: u8, cursor: &Cursor, read: &[u8]) -> Self {
+        let (identity, offset) = (cursor.identity.unwrap_or(0), cursor.offset + read.len() as u64);
+        Self { version, flags: flags | flag(cursor.is_coded, CODED), identity, offset }
+    }
+
+    fn bytes(&self) -> Vec<u8> {
+        [&[self.version, self.flags][..], &self.identity.to_le_bytes(), &self.offset.to_le_bytes()]
+            .concat()
+    }
+
+    /// True if this is a whole position without anything about a log.
+    const fn is_plain(&self, rest: &[u8]) -> bool {
+        rest.is_empty() && self.flags <= BEGUN | CODED
+    }
+
+    /// Moves the cursor of a partition that has not been read to this place.
+    fn restore(&self, cursor: &mut Cursor) {
+        // The position was written before the task had seen the file.
+        let unseen = self.offset == cursor.offset && self.identity == 0;
+        cursor.identity = (!unseen).then_some(self.identity);
+        (cursor.offset, cursor.is_coded) = (self.offset, self.flags & CODED != 0);
+    }
+}
+
+const fn flag(is_set: bool, flag: u8) -> u8 {
+    if is_set { flag } else { 0 }
+}
+
+impl Part {
+    /// False if these bytes are not a position in this partition.
+    pub(super) fn set_position(&mut self, bytes: &[u8]) -> bool {
+        match self {
+            Self::Split(split) => split.set_position(bytes),
+            Self::Tail(tail) => tail.set_position(bytes),
+            Self::Discovery(discovery) => discovery.known.set_position(bytes),
+            Self::Free => false,
+        }
+    }
+}
+
+impl Split {
+    fn set_position(&mut self, bytes: &[u8]) -> bool {
+        let Some((head, rest)) = Head::parse(bytes) else { return false };
+        let is_known = matches!(head.version, POSITION_VERSION | POSITION_VERSION_BEFORE);
+        if !is_known || !head.is_plain(rest) || head.offset < self.start {
+            return false;
+        }
+        head.restore(&mut self.cursor);
+        self.begun = head.flags & BEGUN != 0;
+        if self.is_once() {
+            // What was read is gone, and the next bytes are the ones that follow.
+            (self.begun, self.cursor.offset, self.cursor.is_coded) = (true, 0, false);
+        }
+        true
+    }
+
+    /// The position after `read`, which follows the offset.
+    pub(crate) fn position(&self, read: &[u8]) -> Vec<u8> {
+        Head::of(POSITION_VERSION, flag(self.begun, BEGUN), &self.cursor, read).bytes()
+    }
+}
+
+impl Tail {
+    fn set_position(&mut self, bytes: &[u8]) -> bool {
+        let Some((head, rest)) = Head::parse(bytes) else { return false };
+        let Head { flags, offset, .. } = head;
+        let is_known = match head.version {
+            POSITION_VERSION_BEFORE => head.is_plain(rest),
+            POSITION_VERSION_FOLLOWED | POSITION_VERSION_FOLLOWED_BEFORE => {
+                self.set_context(flags, offset, rest)
+            }
+            POSITION_VERSION_FINGERPRINT => {
+                self.set_fingerprint(rest).is_some_and(|rest| self.set_context(flags, offset, rest))
+            }
+            _ => false,
+        };
+        if !is_known || flags >= FLAGS_MAX {
+            return false;
+        }
+        head.restore(&mut self.cursor);
+        self.mark = (flags & RENUMBERED != 0).then(|| MARKS[usize::from(flags >> MARK_AT)]);
+        if flags & BESIDE_LOG != 0 && !self.is_alone() {
+            self.scope = Scope::BESIDE_LOG;
+        }
+        true
+    }
+
+    /// Restores the fingerprint, and returns the bytes behind it. `None` if it is damaged.
+    fn set_fingerprint<'a>(&mut self, bytes: &'a [u8]) -> Option<&'a [u8]> {
+        let (&mark, rest) = bytes.split_first()?;
+        let (len, rest) = rest.split_first_chunk()?;
+        let (checksum, rest) = rest.split_first_chunk()?;
+        let (len, checksum) = (u16::from_le_bytes(*len), u32::from_le_bytes(*checksum));
+        self.fingerprint = Fingerprint { mark, len, checksum };
+        (len <= FINGERPRINT_BYTES).then_some(rest)
+    }
+
+    /// Restores what surrounds a position in a followed file.
+    fn set_context(&mut self, flags: u8, offset: u64, bytes: &[u8]) -> bool {
+        let Some((len, rest)) = bytes.split_first() else { return false };
+        let len = usize::from(*len);
+        if len > TAIL_BYTES || len as u64 > offset || len > rest.len() {
+            return false;
+        }
+        let (tail, before) = rest.split_at(len);
+        let (before, odd) = before.as_chunks();
+        let mut before: Vec<u64> = before.iter().map(|it| u64::from_le_bytes(*it)).collect();
+        self.listed_on = before.pop_if(|last| *last < IDENTITY_MIN);
+        let is_sound = odd.is_empty()
+            && before.len() <= BEFORE_MAX
+            && (flags & BEFORE != 0 || before.is_empty());
+        self.last_bytes = tail.to_vec();
+        self.before = (flags & BEFORE != 0).then_some(before);
+        is_sound
+    }
+
+    /// The position after `read`, which follows the offset.
+    pub(crate) fn position(&self, read: &[u8]) -> Vec<u8> {
+        let fingerprint = self.fingerprint_with(read);
+        let version = match fingerprint.end() {
+            0 => POSITION_VERSION_FOLLOWED,
+            _ => POSITION_VERSION_FINGERPRINT,
+        };
+        let flags = BEGUN
+            | flag(self.before.is_some(), BEFORE)
+            | MARKS.iter().zip(0_u8..).fold(0, |flags, (mark, number)| {
+                flags | flag(self.mark == Some(*mark), RENUMBERED | (number << MARK_AT))
+            })
+            | flag(self.is_beside_log(), BESIDE_LOG);
+        let mut position = Head::of(version, flags, &self.cursor, read).bytes();
+        if version == POSITION_VERSION_FINGERPRINT {
+            position.push(fingerprint.mark);
+            position.extend_from_slice(&fingerprint.len.to_le_bytes());
+            position.extend_from_slice(&fingerprint.checksum.to_le_bytes());
+        }
+        let last =
+            if read.is_empty() { self.last_bytes.clone() } else { self.last_bytes_with(read) };
+        position.push(last.len() as u8);
+        position.extend_from_slice(&last);
+        let before = self.before.iter().flatten().chain(&self.listed_on);
+        before.for_each(|identity| position.extend_from_slice(&identity.to_le_bytes()));
+        position
+    }
+}
+
+/// Hashes a path, however a list of files writes it.
+pub(crate) fn of_path(path: &str) -> u64 {
+    <Ref<str> as Key>::hash(&plain(path), 0)
+}
+
+/// What can be known about a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fact {
+    /// A partition has this path in its name.
+    HasPartition,
+    /// The partitions of this path have one file each.
+    OneFileEach,
+    /// The path is one such as `app.1.log` beside `app.log`. Its partition ends if another file
+    /// gets this name, unless that file turns out to be a log.
+    BesideLog,
+    /// The old files of this log get this mark and a number before their extension.
+    Renumbered(char),
+}
+
+/// Facts about paths, which are given as hashes by [`of_path`].
+///
+/// A position has one number for each fact, and the number does not show its kind to anyone who
+/// lacks the path. So restored facts cannot be sorted by their kinds, and all stay in one set.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PathFacts(BTreeSet<u64>);
+
+impl PathFacts {
+    const fn number(path: u64, fact: Fact) -> u64 {
+        match fact {
+            Fact::HasPartition => path,
+            Fact::OneFileEach => !path,
+            Fact::BesideLog => path.rotate_left(1),
+            Fact::Renumbered(mark) => path.rotate_left(2) ^ mark as u64,
+        }
+    }
+
+    pub(crate) fn has(&self, path: u64, fact: Fact) -> bool {
+        self.0.contains(&Self::number(path, fact))
+    }
+
+    pub(crate) fn insert(&mut self, path: u64, fact: Fact) {
+        self.0.insert(Self::number(path, fact));
+    }
+
+    /// Forgets all facts about a path.
+    pub(crate) fn forget(&mut self, path: u64) {
+        let kinds = [Fact::HasPartition, Fact::OneFileEach, Fact::BesideLog];
+        for fact in kinds.into_iter().chain(MARKS.map(Fact::Renumbered)) {
+            self.0.remove(&Self::number(path, fact));
+        }
+    }
+
+    /// Which mark rotations of a log put before the numbers of its old files.
+    pub(crate) fn mark(&self, log: u64) -> Option<char> {
+        MARKS.into_iter().find(|mark| self.has(log, Fact::Renumbered(*mark)))
+    }
+}
+
+/// The entry among the known identities which says that a file has had a number before its
+/// extension.
+pub(crate) const fn had_number(file: u64) -> u64 {
+    identity(!file, file_system(file))
+}
+
+/// Stands for the follower of a log, given as a hash, where a position has identities.
+const fn follower_of(log: u64) -> u64 {
+    log.rotate_left(3)
+}
+
+impl DiscoveredFiles {
+    /// Reads the name of the partition that stands for later files. `None` for any other name.
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        let (group, paths) = grows(name)?;
+        let digits = group.strip_prefix(WHOLE_SOURCE)?;
+        let number = |at| u64::from_str_radix(digits.get(at..at + DIGITS)?, 16).ok();
+        let numbers: Option<Vec<u64>> = (0..digits.len()).step_by(DIGITS).map(number).collect();
+        Self::of(numbers?, paths as usize)
+    }
+
+    pub(crate) fn of(mut numbers: Vec<u64>, paths: usize) -> Option<Self> {
+        let identities =
+            if paths <= numbers.len() { numbers.split_off(paths) } else { return None };
+        let mut known = Self::default();
+        known.identities = identities.into_iter().map(|identity| (identity, UNKNOWN)).collect();
+        known.paths = PathFacts(numbers.into_iter().collect());
+        Some(known)
+    }
+
+    /// The name of the partition that stands for the files which appear after these.
+    pub(crate) fn name(&self) -> String {
+        let numbers = self.paths.0.iter().chain(self.identities.keys());
+        let digits: String = numbers.map(|number| format!("{number:0DIGITS$x}")).collect();
+        growing(&format!("{WHOLE_SOURCE}{digits}"), self.paths.0.len() as u32)
+    }
+
+    /// The name of the partition as soon as it has a position.
+    pub(crate) fn short_name() -> String {
+        growing(&WHOLE_SOURCE.to_string(), 0)
+    }
+
+    pub(crate) fn position(&self) -> Vec<u8> {
+        let identities =
+            self.identities.keys().filter(|identity| !self.read.contains_key(identity));
+        let numbers: Vec<u64> = self.paths.0.iter().chain(identities).copied().collect();
+        let followers = self.saved_followers();
+        let mut position = vec![KNOWN_VERSION];
+        if !self.read.is_empty() || !followers.is_empty() {
+            position[0] = KNOWN_VERSION_READ;
+            position.extend_from_slice(&(numbers.len() as u64).to_le_bytes());
+        }
+        position.extend_from_slice(&(self.paths.0.len() as u64).to_le_bytes());
+        numbers.iter().for_each(|number| position.extend_from_slice(&number.to_le_bytes()));
+        for (identity, read) in self.read.iter().chain(&followers) {
+            // A hash is shorter without the encoding of numbers.
+            let entry = (identity.to_le_bytes(), read);
+            position = postcard::to_extend(&entry, position).expect("it is a few numbers");
+        }
+        position
+    }
+
+    /// False if these bytes are not what [`Self::position`] returned.
+    fn set_position(&mut self, bytes: &[u8]) -> bool {
+        Self::of_position(bytes).map(|known| *self = known).is_some()
+    }
+
+    fn of_position(bytes: &[u8]) -> Option<Self> {
+        let (version, rest) = bytes.split_first()?;
+        let (numbers, mut read) = match *version {
+            KNOWN_VERSION | KNOWN_VERSION_BEFORE => (rest, &[][..]),
+            KNOWN_VERSION_READ | KNOWN_VERSION_READ_BEFORE => {
+                let (count, rest) = rest.split_first_chunk()?;
+                let count = usize::try_from(u64::from_le_bytes(*count)).ok()?;
+                rest.split_at_checked(count.checked_add(1)?.checked_mul(size_of::<u64>())?)?
+            }
+            _ => return None,
+        };
+        let (numbers, odd) = numbers.as_chunks();
+        let mut numbers = numbers.iter().map(|number| u64::from_le_bytes(*number));
+        let paths = numbers.next().filter(|_| odd.is_empty())?;
+        let mut known = Self::of(numbers.collect(), usize::try_from(paths).ok()?)?;
+        while !read.is_empty() {
+            let ((identity, entry), rest) = postcard::take_from_bytes(read).ok()?;
+            let identity = u64::from_le_bytes(identity);
+            known.identities.insert(identity, UNKNOWN);
+            known.read.insert(identity, entry);
+            read = rest;
+        }
+        Some(known)
+    }
+
+    /// The followers as a position has them: like files that were read, so that earlier versions of
+    /// Gear can read it too. Once it is known which names the old files of a log get, its partition
+    /// finds all of them.
+    fn saved_followers(&self) -> BTreeMap<u64, WasRead> {
+        let unsure = self.followers.iter().filter(|(log, _)| self.paths.mark(**log).is_none());
+        let entry = |(log, follower): (&u64, &Follower)| {
+            let Follower { file, len } = *follower;
+            (follower_of(*log), WasRead { len: file, offset: len, is_coded: false, tail: 0 })
+        };
+        unsure.map(entry).collect()
+    }
+
+    /// Removes the follower of a log that a restored position has, and returns it.
+    pub(crate) fn take_saved_follower(&mut self, log: u64) -> Option<Follower> {
+        let entry = follower_of(log);
+        let WasRead { len: file, offset: len, .. } = self.read.remove(&entry)?;
+        self.identities.remove(&entry);
+        Some(Follower { file, len })
+    }
+}

@@ -1,0 +1,84 @@
+//! A partition that has a range of a file which does not change, or all of a pipe.
+
+use gear_core::api::Files;
+
+use super::cursor::Cursor;
+use super::entry::Entry;
+use super::partition::{ONCE, ReadError, read_error};
+use crate::files::text::kind::{Encoding, Form};
+use crate::files::text::records::Framing;
+
+/// The lines that begin at `start` or later and before `end`.
+pub(crate) struct Split {
+    pub(crate) cursor: Cursor,
+    pub(crate) start: u64,
+    /// Offset after the last byte of the range, or [`ONCE`].
+    pub(crate) end: u64,
+    /// True once the line that belongs to the previous split has been skipped. From then on the
+    /// offset is the beginning of a line.
+    pub(crate) begun: bool,
+}
+
+impl Split {
+    /// A split that has not been read.
+    pub(crate) fn new(name: &str, path: &str, start: u64, end: u64) -> Self {
+        Self { cursor: Cursor::new(name, path, start), start, end, begun: start == 0 }
+    }
+
+    /// True for a pipe or standard input: it can be read only once.
+    pub(crate) const fn is_once(&self) -> bool {
+        self.end == ONCE
+    }
+
+    /// True if the next read most likely finds the end.
+    pub(crate) fn has_given_all(&self) -> bool {
+        match &self.cursor.coded {
+            Some(coded) => coded.bytes_read() >= self.end && coded.is_drained(),
+            None => self.cursor.offset >= self.end,
+        }
+    }
+
+    /// Sets what has to be done to get the text.
+    pub(crate) fn set_form(
+        &mut self,
+        form: Form,
+        encoding: Encoding,
+        framing: Framing,
+    ) -> Result<(), ReadError> {
+        if self.begun && self.cursor.was_read_in_other_form(form) {
+            return Err(self.cursor.other_form());
+        }
+        self.cursor.set_form(form, encoding, framing);
+        Ok(())
+    }
+
+    /// Lets the split read its own rows of a file of CSV, whose text begins behind `mark` bytes.
+    /// Other text that is cut into records is read by the first split alone.
+    /// See [`Entry::new`] for `line_bytes_max`.
+    pub(crate) fn enter(&mut self, mark: usize, line_bytes_max: Option<usize>) {
+        if let Some(coded) = &mut self.cursor.coded {
+            let entry = |cutter| Entry::new(cutter, self.cursor.offset, line_bytes_max);
+            coded.enter(mark, self.cursor.offset..self.end, (!self.begun).then_some(entry));
+        }
+    }
+
+    /// Rejects a file that was replaced or has shrunk. `at` is the offset that an error names.
+    pub(crate) fn check(&mut self, at: u64, files: &mut dyn Files) -> Result<(), ReadError> {
+        let info = files.stat(&self.cursor.path).map_err(|error| read_error(error, at))?;
+        self.cursor.check(&info, Some(self.end))
+    }
+
+    /// Rejects a file whose last bytes cannot be read, because its last lines would be missing
+    /// without any error.
+    pub(crate) fn check_readable(&self, at: u64) -> Result<(), String> {
+        if at >= self.end {
+            return Ok(());
+        }
+        Err(format!(
+            "only the first {at} bytes of {} can be read, and it had at least {} when the job \
+             started: it is still being written to; start the job again when its writer has \
+             closed it, or follow it with `.follow()`",
+            self.cursor.path, self.end
+        ))
+    }
+}

@@ -1,0 +1,338 @@
+//! A source of typed records: a source of lines, and a format that decodes them.
+
+use std::cell::Cell;
+use std::fmt;
+use std::marker::PhantomData;
+use std::panic::{AssertUnwindSafe, RefUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use gear_core::api::source::{
+    Advance, Probed, ReadOrder, Samples, Source, SourceConnector, SourceContext, TimeOrder,
+};
+use gear_core::api::{FileInfo, Files, Owned};
+use gear_core::effect::IoError;
+use gear_core::flow::chain::push::Meta;
+use gear_core::message::Partition;
+use gear_core::time::WallTime;
+use serde::de::DeserializeOwned;
+
+use super::FilesSource;
+use super::partition::ReadError;
+use super::reader::FilesReader;
+use crate::files::MALFORMED_BYTES_KEPT;
+use crate::files::text::kind::Encoding;
+use crate::files::text::layout::{Layout, Rest};
+
+/// How many empty lines are skipped before other tasks have their turn.
+const SKIPPED_PER_TURN: usize = 10_000;
+/// How far into a file a refused record gets the number of its line, and not only its byte. The
+/// file is read again for it, and there can be many such records.
+const NUMBERED_BYTES_MAX: u64 = 4 * 1_024 * 1_024;
+
+/// A format of files, with the options of the job. Each task has a copy.
+pub(crate) trait RecordFormat: Clone + Send + Sync + RefUnwindSafe + 'static {
+    /// True if a file cannot be decoded without its beginning.
+    const HAS_HEADER: bool;
+
+    /// See [`crate::files::text::layout::Detect`].
+    fn detect<T: DeserializeOwned>(
+        &self,
+        text: &[u8],
+        rest: Rest,
+    ) -> Result<Option<Layout>, String>;
+
+    /// Decodes a record of a file with this layout.
+    fn decode<T: DeserializeOwned>(&mut self, text: &str, layout: &Layout) -> Result<T, NoRecord>;
+
+    /// Decodes what the quarantine has of a record: see [`RecordsReader::kept`].
+    fn decode_kept<T: DeserializeOwned>(&self, text: &str) -> Result<T, String>;
+}
+
+/// Why a piece of a file does not become a record.
+#[derive(Debug)]
+pub(crate) enum NoRecord {
+    /// It has no value, and is left out.
+    Blank,
+    /// It is quarantined.
+    Malformed(String),
+    /// The job has to change before it can read this file, so it ends.
+    #[cfg_attr(not(feature = "csv"), expect(dead_code, reason = "JSON is never ambiguous"))]
+    WholeFile(String),
+}
+
+/// Runs code of the job's type. A panic there refuses one record, as it does in an operator.
+#[inline]
+pub(crate) fn guarded<R>(call: impl FnOnce() -> R) -> Result<R, String> {
+    catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+        format!("the record's type has panicked: {}", text.unwrap_or("there is no message"))
+    })
+}
+
+/// Reads files of the format `F` as records of the type `T`; made by `json::source` and
+/// `csv::source` of [`formats`](crate::formats).
+///
+/// A record that does not decode is quarantined, with its file and its line. The files are taken
+/// for logs: each is in the order of its time, and the earliest are read first.
+pub struct RecordsSource<T, F> {
+    files: FilesSource,
+    pub(crate) format: F,
+    records: PhantomData<fn() -> T>,
+}
+
+impl<T, F> RecordsSource<T, F> {
+    pub(crate) fn new(patterns: Vec<String>, format: F) -> Self {
+        Self { files: FilesSource::new(patterns).in_time_order(), format, records: PhantomData }
+    }
+
+    /// Keeps reading what is appended to the files, and files that appear later: see
+    /// [`FilesSource::follow`].
+    #[must_use]
+    pub fn follow(self) -> Self {
+        Self { files: self.files.follow(), ..self }
+    }
+
+    /// The files are not in the order of their time, but for example in that of their keys: see
+    /// [`FilesSource::in_any_order`].
+    #[must_use]
+    pub fn in_any_order(self) -> Self {
+        Self { files: self.files.in_any_order(), ..self }
+    }
+
+    /// The encoding of files without a byte-order mark, by default UTF-8.
+    #[must_use]
+    pub fn encoding(self, encoding: Encoding) -> Self {
+        Self { files: self.files.encoding(encoding), ..self }
+    }
+
+    /// Size of a partition in bytes: see [`FilesSource::split_bytes`].
+    #[must_use]
+    pub fn split_bytes(self, bytes: u64) -> Self {
+        Self { files: self.files.split_bytes(bytes), ..self }
+    }
+
+    /// Longest record in bytes, by default 1 MiB. A longer one is quarantined, cut to its
+    /// beginning.
+    #[must_use]
+    pub fn line_bytes_max(self, bytes: usize) -> Self {
+        Self { files: self.files.line_bytes_max(bytes), ..self }
+    }
+}
+
+impl<T, F> fmt::Debug for RecordsSource<T, F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RecordsSource").field("files", &self.files).finish_non_exhaustive()
+    }
+}
+
+impl<T: Owned + DeserializeOwned, F: RecordFormat> SourceConnector for RecordsSource<T, F> {
+    type Source = RecordsReader<T, F>;
+
+    fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {
+        self.files.partitions(files)
+    }
+
+    fn source(&self) -> RecordsReader<T, F> {
+        let (mut lines, format) = (self.files.source(), self.format.clone());
+        lines.has_header = F::HAS_HEADER;
+        lines.detect = Some(Arc::new(move |text, rest| format.detect::<T>(text, rest)));
+        RecordsReader { lines, format: self.format.clone(), record: Cell::new(None) }
+    }
+
+    fn discovers(&self) -> bool {
+        self.files.discovers()
+    }
+
+    fn rewinds(&self) -> bool {
+        self.files.rewinds()
+    }
+
+    fn reads_stdin(&self) -> bool {
+        self.files.reads_stdin()
+    }
+
+    fn has_event_time(&self) -> bool {
+        self.files.has_event_time()
+    }
+
+    fn time_order(&self) -> TimeOrder {
+        self.files.time_order()
+    }
+
+    fn changed(
+        &self,
+        read: &[Partition],
+        finished: WallTime,
+        files: &mut dyn Files,
+    ) -> Result<Option<String>, IoError> {
+        self.files.changed(read, finished, files)
+    }
+
+    fn reconcile(&self, partitions: &mut [Partition]) {
+        self.files.reconcile(partitions);
+    }
+
+    fn distributed_files(&self, files: &mut dyn Files) -> Vec<FileInfo> {
+        self.files.distributed_files(files)
+    }
+
+    fn total_bytes(&self, files: &mut dyn Files) -> Option<u64> {
+        self.files.total_bytes(files)
+    }
+}
+
+/// Reads the partitions of a [`RecordsSource`] that one task has.
+pub struct RecordsReader<T, F> {
+    lines: FilesReader,
+    format: F,
+    /// The current record, until the engine takes it.
+    record: Cell<Option<T>>,
+}
+
+impl<T, F> fmt::Debug for RecordsReader<T, F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RecordsReader").field("lines", &self.lines).finish_non_exhaustive()
+    }
+}
+
+/// Decodes the current line of a reader.
+#[inline]
+fn decode<T: DeserializeOwned>(
+    lines: &FilesReader,
+    format: &mut impl RecordFormat,
+) -> Result<T, NoRecord> {
+    let layout = lines.layout().expect("a file has its layout before it has a line");
+    guarded(|| format.decode(lines.current().1, layout)).map_err(NoRecord::Malformed)?
+}
+
+impl<T, F> RecordsReader<T, F> {
+    /// What the quarantine keeps of the current line: the line behind the header of its file.
+    fn kept(&self) -> Vec<u8> {
+        let header = self.lines.layout().and_then(|layout| layout.header.as_ref());
+        let mut kept = header.map(|header| header.row().to_vec()).unwrap_or_default();
+        kept.extend((!kept.is_empty()).then_some(b'\n'));
+        kept.extend_from_slice(self.lines.current().1.as_bytes());
+        kept
+    }
+
+    /// What the engine hears of a line that is not a record; nothing if it is blank.
+    #[cold]
+    fn refuse(
+        &mut self,
+        why: NoRecord,
+        cx: &mut SourceContext<'_>,
+    ) -> Result<Option<Advance>, String> {
+        let (NoRecord::Malformed(reason) | NoRecord::WholeFile(reason)) = &why else {
+            return Ok(None);
+        };
+        let at = self.lines.line_offset();
+        let number = (at <= NUMBERED_BYTES_MAX).then(|| self.lines.line_number(at, cx)).flatten();
+        let place = number.map_or_else(|| format!("byte {at}"), |number| format!("line {number}"));
+        // In backquotes, the name does not make a group of its own in the quarantine.
+        let path = &self.lines.parts[self.lines.part].cursor().path;
+        let reason = format!("{place} of `{path}`: {reason}");
+        if matches!(why, NoRecord::WholeFile(_)) {
+            return Err(self.lines.failed(ReadError::Final(reason)));
+        }
+        Ok(Some(self.lines.malformed_at(at, self.kept(), reason)))
+    }
+}
+
+impl<T: Owned + DeserializeOwned, F: RecordFormat> Source for RecordsReader<T, F> {
+    type Out = T;
+
+    fn open(&mut self, partitions: &[Partition], cx: &mut SourceContext<'_>) -> Result<(), String> {
+        self.lines.open(partitions, cx)
+    }
+
+    #[inline]
+    fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
+        for _ in 0..SKIPPED_PER_TURN {
+            match self.lines.advance(cx)? {
+                Advance::Record => {}
+                other => return Ok(other),
+            }
+            match decode(&self.lines, &mut self.format) {
+                Ok(record) => {
+                    self.record.set(Some(record));
+                    return Ok(Advance::Record);
+                }
+                Err(why) => {
+                    if let Some(advance) = self.refuse(why, cx)? {
+                        return Ok(advance);
+                    }
+                }
+            }
+        }
+        Ok(Advance::Wait(cx.now))
+    }
+
+    #[inline]
+    fn current(&self) -> (Meta, T) {
+        // The engine asks a second time only after a panic, so the record is not cloned for that.
+        let record = self.record.take().unwrap_or_else(|| {
+            decode(&self.lines, &mut self.format.clone()).expect("the line was decoded before")
+        });
+        (self.lines.meta(), record)
+    }
+
+    fn decode_again(&self, bytes: &[u8]) -> Option<Result<T, String>> {
+        // The beginning of a long line could be taken for a whole row.
+        let is_whole = bytes.len() < MALFORMED_BYTES_KEPT.min(self.lines.line_bytes_max);
+        let text = str::from_utf8(bytes).ok().filter(|_| is_whole)?;
+        Some(guarded(|| self.format.decode_kept(text)).flatten())
+    }
+
+    fn probe(
+        &mut self,
+        partition: u32,
+        samples: &mut dyn Samples<T>,
+        cx: &mut SourceContext<'_>,
+    ) -> Probed {
+        let format = &mut self.format;
+        self.lines.probe_with(partition, cx, &mut |place, meta, lines| {
+            decode(lines, format).map_or(true, |record| samples.take(place, meta, record))
+        })
+    }
+
+    fn set_order(&mut self, order: ReadOrder<'_>) -> bool {
+        self.lines.set_order(order)
+    }
+
+    fn positions(&self) -> Vec<Partition> {
+        self.lines.positions()
+    }
+
+    fn has_failed_for_good(&self) -> bool {
+        self.lines.has_failed_for_good()
+    }
+
+    fn is_read_once(&self, partition: u32) -> bool {
+        self.lines.is_read_once(partition)
+    }
+
+    fn is_unread(&self, partition: u32) -> bool {
+        self.lines.is_unread(partition)
+    }
+
+    fn silent_since(&self, partition: u32) -> Option<WallTime> {
+        self.lines.silent_since(partition)
+    }
+
+    fn taken_number(&self) -> Option<u32> {
+        self.lines.taken_number()
+    }
+
+    fn is_caught_up(&self) -> bool {
+        self.lines.is_caught_up()
+    }
+
+    fn bytes_read(&self) -> u64 {
+        self.lines.bytes_read()
+    }
+
+    fn notice(&mut self) -> Option<String> {
+        self.lines.notice()
+    }
+}

@@ -1,0 +1,284 @@
+//! Decodes a compressed file, or one that is not UTF-8, from its beginning to its end.
+
+use std::char::{REPLACEMENT_CHARACTER, decode_utf16};
+use std::io::Write as _;
+
+use bzip2::{Decompress, Status};
+use flate2::write::MultiGzDecoder;
+use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
+use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
+
+use super::kind::{CONTENT_HEAD_BYTES, Compression, Encoding, marked, unsupported};
+use crate::files::CHUNK_BYTES;
+
+/// The bytes of gzip data that are expanded at a time are this part of a piece of text: 4 KiB of a
+/// chunk. They become at most 1,032 times as many, which bounds the memory.
+const GZIP_STEPS: usize = 64;
+/// A block of zstd, with its header and a checksum, has at most this many bytes.
+const ZSTD_BLOCK_BYTES: usize = 128 * 1_024 + 64;
+/// Characters of Windows-1252 from 0x80 to 0x9f; five bytes have no character.
+const WINDOWS: [char; 32] = [
+    '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}',
+    '\u{90}', '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}', 'ž', 'Ÿ',
+];
+
+/// What is wrong with the content of a file, to be put behind its name.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ContentError {
+    /// It is of a kind that has no lines.
+    #[error("{0}")]
+    Refused(String),
+    /// It is damaged, or its writer has not finished it.
+    #[error("{0}")]
+    Damaged(String),
+}
+
+impl From<String> for ContentError {
+    fn from(reason: String) -> Self {
+        Self::Damaged(reason)
+    }
+}
+
+impl ContentError {
+    /// The same with what to do about the file.
+    pub(crate) fn with_advice(self) -> Self {
+        let leave_out = "leave the file out of the source's pattern, and start over with --fresh";
+        match self {
+            Self::Refused(reason) => {
+                Self::Refused(format!("{reason}; convert it to text, or {leave_out}"))
+            }
+            Self::Damaged(reason) => Self::Damaged(format!(
+                "{reason}; start the job again when the file is complete, or {leave_out}"
+            )),
+        }
+    }
+}
+
+/// Turns the bytes of a file into text. It keeps no more than it needs for the next piece.
+pub(crate) struct Decoder {
+    expander: Expander,
+    /// Bytes of the file that are not expanded yet.
+    input: Vec<u8>,
+    /// Expanded bytes that are not text yet.
+    expanded: Vec<u8>,
+    encoding: Encoding,
+    /// True once the first expanded bytes have been looked at.
+    begun: bool,
+    /// About how many bytes it expands at a time.
+    piece_bytes: usize,
+}
+
+enum Expander {
+    None,
+    Gzip(Box<MultiGzDecoder<Vec<u8>>>),
+    /// With the bytes to skip before the next frame.
+    Zstd(Box<FrameDecoder>, u64),
+    /// False before the first byte of a stream.
+    Bzip2(Decompress, bool),
+}
+
+impl Decoder {
+    pub(crate) fn new(compression: Option<Compression>, encoding: Encoding) -> Self {
+        let expander = match compression {
+            None => Expander::None,
+            Some(Compression::Gzip) => Expander::Gzip(Box::new(MultiGzDecoder::new(Vec::new()))),
+            Some(Compression::Zstd) => Expander::Zstd(Box::new(FrameDecoder::new()), 0),
+            Some(Compression::Bzip2) => Expander::Bzip2(Decompress::new(false), false),
+        };
+        let (input, expanded) = (Vec::new(), Vec::new());
+        Self { expander, input, expanded, encoding, begun: false, piece_bytes: CHUNK_BYTES }
+    }
+
+    /// True if more bytes of the file are needed for the next piece of text.
+    pub(crate) fn needs_input(&self) -> bool {
+        match self.expander {
+            Expander::Zstd(..) => self.input.len() < ZSTD_BLOCK_BYTES,
+            _ => self.input.is_empty(),
+        }
+    }
+
+    /// True if it has no bytes that wait to be expanded or converted.
+    pub(crate) const fn is_drained(&self) -> bool {
+        self.input.is_empty() && self.expanded.is_empty()
+    }
+
+    /// Expands about this many bytes at a time, and not a chunk.
+    pub(crate) const fn set_piece_bytes(&mut self, bytes: usize) {
+        self.piece_bytes = bytes;
+    }
+
+    /// Frees the unused room of its buffers.
+    pub(crate) fn shrink(&mut self) {
+        self.input.shrink_to_fit();
+        self.expanded.shrink_to_fit();
+        if let Expander::Gzip(decoder) = &mut self.expander {
+            decoder.get_mut().shrink_to_fit();
+        }
+    }
+
+    /// The bytes that follow in the file.
+    pub(crate) fn input(&mut self) -> &mut Vec<u8> {
+        &mut self.input
+    }
+
+    /// Appends the next piece to the text. `ended` says that the file has no more bytes than those
+    /// in the input. False if there is nothing left.
+    ///
+    /// # Errors
+    /// What is wrong with the content.
+    pub(crate) fn decode(&mut self, ended: bool, text: &mut Vec<u8>) -> Result<bool, ContentError> {
+        let before = (self.input.len(), self.expanded.len());
+        self.expand(ended)?;
+        let is_last = ended && self.input.is_empty() && self.expanded.len() <= before.1;
+        if !self.begun {
+            // Without compression the caller has looked at the first bytes already.
+            let is_compressed = !matches!(self.expander, Expander::None);
+            let is_whole = ended && self.input.is_empty();
+            if is_compressed && self.expanded.len() < CONTENT_HEAD_BYTES && !is_whole {
+                return Ok(true);
+            }
+            self.begun = true;
+            if let Some(kind) = unsupported(&self.expanded) {
+                let reason = format!("its content is {kind}, which cannot be read as lines");
+                return Err(ContentError::Refused(reason));
+            }
+            if let Some((encoding, mark)) = marked(&self.expanded) {
+                self.encoding = encoding;
+                self.expanded.drain(..mark);
+            }
+        }
+        let from = text.len();
+        self.convert(is_last, text);
+        Ok(text.len() > from || !is_last)
+    }
+
+    /// Expands some of the input.
+    fn expand(&mut self, ended: bool) -> Result<(), String> {
+        let most = self.piece_bytes;
+        let Self { expander, input, expanded, .. } = self;
+        match expander {
+            Expander::None => expanded.append(input),
+            Expander::Gzip(decoder) => {
+                let mut used = 0;
+                while used < input.len() && expanded.len() < most {
+                    let piece = &input[used..input.len().min(used + most.div_ceil(GZIP_STEPS))];
+                    decoder.write_all(piece).map_err(|error| damaged("gzip", &error))?;
+                    used += piece.len();
+                    expanded.append(decoder.get_mut());
+                }
+                input.drain(..used);
+                if ended && input.is_empty() {
+                    decoder.try_finish().map_err(|error| damaged("gzip", &error))?;
+                    expanded.append(decoder.get_mut());
+                }
+            }
+            Expander::Zstd(decoder, skip) => {
+                while expanded.len() < most
+                    && (input.len() >= ZSTD_BLOCK_BYTES || ended && !input.is_empty())
+                {
+                    let used = expand_zstd(decoder, skip, input, expanded)?;
+                    input.drain(..used);
+                }
+                if ended && input.is_empty() && (!decoder.is_finished() || *skip > 0) {
+                    return Err(damaged("zstd", &"it ends too early"));
+                }
+            }
+            Expander::Bzip2(decoder, begun) => {
+                let mut used = 0;
+                while expanded.len() < most && (used < input.len() || *begun) {
+                    expanded.reserve(most);
+                    let (read, had) = (decoder.total_in(), expanded.len());
+                    let status = decoder.decompress_vec(&input[used..], expanded);
+                    let status = status.map_err(|error| damaged("bzip2", &error))?;
+                    let read = (decoder.total_in() - read) as usize;
+                    used += read;
+                    *begun = true;
+                    if status == Status::StreamEnd {
+                        // Parallel compressors write several streams, one behind the other.
+                        (*decoder, *begun) = (Decompress::new(false), false);
+                    } else if read == 0 && expanded.len() == had {
+                        if ended {
+                            return Err(damaged("bzip2", &"it ends too early"));
+                        }
+                        break;
+                    }
+                }
+                input.drain(..used);
+            }
+        }
+        Ok(())
+    }
+
+    fn convert(&mut self, is_last: bool, text: &mut Vec<u8>) {
+        let push = |text: &mut Vec<u8>, character: char| {
+            text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+        };
+        let unit = match self.encoding {
+            Encoding::Utf8 => return text.append(&mut self.expanded),
+            Encoding::Latin1 | Encoding::Windows1252 => {
+                for byte in self.expanded.drain(..) {
+                    let special = self.encoding == Encoding::Windows1252;
+                    let special = special && (0x80..0xa0).contains(&byte);
+                    let character =
+                        if special { WINDOWS[usize::from(byte - 0x80)] } else { char::from(byte) };
+                    push(text, character);
+                }
+                return;
+            }
+            Encoding::Utf16Le => u16::from_le_bytes,
+            Encoding::Utf16Be => u16::from_be_bytes,
+        };
+        let (pairs, _) = self.expanded.as_chunks::<2>();
+        let mut units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
+        if !is_last && units.last().is_some_and(|last| (0xd800..0xdc00).contains(last)) {
+            // The other half of the character follows.
+            units.pop();
+        }
+        self.expanded.drain(..2 * units.len());
+        for character in decode_utf16(units) {
+            push(text, character.unwrap_or(REPLACEMENT_CHARACTER));
+        }
+        if is_last && !self.expanded.is_empty() {
+            self.expanded.clear();
+            push(text, REPLACEMENT_CHARACTER);
+        }
+    }
+}
+
+/// Expands one block, or passes the header of a frame, and returns how much of the input it used.
+fn expand_zstd(
+    decoder: &mut FrameDecoder,
+    skip: &mut u64,
+    input: &[u8],
+    expanded: &mut Vec<u8>,
+) -> Result<usize, String> {
+    if *skip > 0 {
+        let skipped = (*skip).min(input.len() as u64);
+        *skip -= skipped;
+        return Ok(skipped as usize);
+    }
+    let mut rest = input;
+    if decoder.is_finished() {
+        match decoder.reset(&mut rest) {
+            Ok(()) => {}
+            Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame {
+                length,
+                ..
+            })) => *skip = u64::from(length),
+            Err(error) => return Err(damaged("zstd", &error)),
+        }
+        return Ok(input.len() - rest.len());
+    }
+    let done = decoder.decode_blocks(&mut rest, BlockDecodingStrategy::UptoBlocks(1));
+    let done = done.map_err(|error| damaged("zstd", &error))?;
+    expanded.extend(decoder.collect().unwrap_or_default());
+    let sum = decoder.get_checksum_from_data();
+    if done && sum.is_some() && sum != decoder.get_calculated_checksum() {
+        return Err(damaged("zstd", &"its checksum does not fit"));
+    }
+    Ok(input.len() - rest.len())
+}
+
+fn damaged(kind: &str, error: &dyn std::fmt::Display) -> String {
+    format!("its {kind} data is damaged or incomplete: {error}")
+}
