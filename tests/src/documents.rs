@@ -122,17 +122,35 @@ pub fn links(text: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// README.md and the pages in `docs/`, in the order in which README.md first links to them.
+/// The pages of `docs/` that a `README.md` lists, in its order: those in its folder or below it, to
+/// which it links as a whole. All paths begin at the root of the repository.
+#[must_use]
+pub fn listed(readme: &str) -> Vec<String> {
+    let folder = readme.strip_suffix("README.md").unwrap_or_default();
+    let text = fs::read_to_string(root().join(readme)).unwrap_or_default();
+    let mut paths = Vec::new();
+    for (_, target) in links(&text) {
+        let path = format!("{folder}{target}");
+        let is_page = path.starts_with("docs/") && path.ends_with(".md") && !path.contains("..");
+        if is_page && root().join(&path).is_file() {
+            paths.push(path);
+        }
+    }
+    paths
+}
+
+/// `README.md`, the pages in `docs/` that it lists, and those that each folder's `README.md` lists.
 ///
 /// # Errors
 /// What is wrong with any of them.
 pub fn pages() -> Result<Vec<Page>, String> {
     let readme = Page::read("README.md")?;
+    let first = listed("README.md");
+    let readmes = first.iter().filter(|path| path.ends_with("/README.md"));
+    let second: Vec<String> = readmes.flat_map(|path| listed(path)).collect();
     let mut paths: Vec<String> = Vec::new();
-    for (_, target) in links(&readme.text) {
-        let path = target.split('#').next().unwrap_or_default().to_owned();
-        let is_page = path.starts_with("docs/") && path.ends_with(".md");
-        if is_page && !paths.contains(&path) && root().join(&path).is_file() {
+    for path in first.into_iter().chain(second) {
+        if !paths.contains(&path) {
             paths.push(path);
         }
     }

@@ -128,51 +128,51 @@ pub fn walk_all(folder: &Path, found: &mut Vec<PathBuf>) {
 pub mod pages {
     #[doc = include_str!("../../README.md")]
     pub struct Readme;
-    #[doc = include_str!("../../docs/jobs.md")]
+    #[doc = include_str!("../../docs/start/jobs.md")]
     pub struct Jobs;
-    #[doc = include_str!("../../docs/operators.md")]
+    #[doc = include_str!("../../docs/guide/operators.md")]
     pub struct Operators;
-    #[doc = include_str!("../../docs/services.md")]
-    pub struct Services;
-    #[doc = include_str!("../../docs/custom-operators.md")]
+    #[doc = include_str!("../../docs/guide/async-io.md")]
+    pub struct AsyncIo;
+    #[doc = include_str!("../../docs/guide/custom-operators.md")]
     pub struct CustomOperators;
-    #[doc = include_str!("../../docs/recipes.md")]
+    #[doc = include_str!("../../docs/start/recipes.md")]
     pub struct Recipes;
-    #[doc = include_str!("../../docs/event-time.md")]
+    #[doc = include_str!("../../docs/guide/event-time.md")]
     pub struct EventTime;
-    #[doc = include_str!("../../docs/backfill.md")]
+    #[doc = include_str!("../../docs/guide/backfill.md")]
     pub struct Backfill;
-    #[doc = include_str!("../../docs/windows.md")]
+    #[doc = include_str!("../../docs/guide/windows.md")]
     pub struct Windows;
-    #[doc = include_str!("../../docs/results.md")]
-    pub struct Results;
-    #[doc = include_str!("../../docs/joins.md")]
+    #[doc = include_str!("../../docs/guide/window-results.md")]
+    pub struct WindowResults;
+    #[doc = include_str!("../../docs/guide/joins.md")]
     pub struct Joins;
-    #[doc = include_str!("../../docs/state.md")]
+    #[doc = include_str!("../../docs/guide/state.md")]
     pub struct State;
-    #[doc = include_str!("../../docs/job-changes.md")]
-    pub struct JobChanges;
-    #[doc = include_str!("../../docs/bad-records.md")]
+    #[doc = include_str!("../../docs/guide/state-evolution.md")]
+    pub struct StateEvolution;
+    #[doc = include_str!("../../docs/guide/bad-records.md")]
     pub struct BadRecords;
     // CSV, Protocol Buffers and Avro are features.
     #[cfg(feature = "services")]
-    #[doc = include_str!("../../docs/formats.md")]
+    #[doc = include_str!("../../docs/connectors/formats.md")]
     pub struct Formats;
     #[cfg(feature = "services")]
-    #[doc = include_str!("../../docs/csv.md")]
+    #[doc = include_str!("../../docs/connectors/csv.md")]
     pub struct Csv;
-    #[doc = include_str!("../../docs/testing.md")]
+    #[doc = include_str!("../../docs/guide/testing.md")]
     pub struct Testing;
-    #[doc = include_str!("../../docs/coming-from.md")]
+    #[doc = include_str!("../../docs/start/coming-from.md")]
     pub struct ComingFrom;
-    #[doc = include_str!("../../docs/kafka.md")]
+    #[doc = include_str!("../../docs/connectors/kafka.md")]
     pub struct Kafka;
-    #[doc = include_str!("../../docs/kafka-brokers.md")]
+    #[doc = include_str!("../../docs/connectors/kafka-brokers.md")]
     pub struct KafkaBrokers;
-    #[doc = include_str!("../../docs/files.md")]
+    #[doc = include_str!("../../docs/connectors/files.md")]
     pub struct Files;
-    #[doc = include_str!("../../docs/logs.md")]
-    pub struct Logs;
-    #[doc = include_str!("../../docs/hdfs.md")]
+    #[doc = include_str!("../../docs/connectors/following-logs.md")]
+    pub struct FollowingLogs;
+    #[doc = include_str!("../../docs/connectors/hdfs.md")]
     pub struct Hdfs;
 }

@@ -509,7 +509,7 @@ fn timers_that_wait_for_a_source_without_watermarks_name_it() {
 #[test]
 fn the_page_about_operators_has_every_call_on_the_context() {
     let source = include_str!("../../src/api/process.rs");
-    let page = include_str!("../../../docs/custom-operators.md");
+    let page = include_str!("../../../docs/guide/custom-operators.md");
     let calls = source.split_once("> ProcessContext<'_, O, S> {\n").expect("it has calls").1;
     let calls = calls.split("\n}\n").next().unwrap_or_default();
     let calls: Vec<&str> = calls
@@ -519,5 +519,5 @@ fn the_page_about_operators_has_every_call_on_the_context() {
     assert!(calls.contains(&"set_list") && calls.contains(&"clear_map"), "{calls:?}");
     let is_told = |call: &str| ["`", "("].iter().any(|end| page.contains(&format!("`{call}{end}")));
     let missing: Vec<_> = calls.into_iter().filter(|call| !is_told(call)).collect();
-    assert!(missing.is_empty(), "docs/custom-operators.md does not have {missing:?}");
+    assert!(missing.is_empty(), "docs/guide/custom-operators.md does not have {missing:?}");
 }

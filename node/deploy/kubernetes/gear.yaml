@@ -67,7 +67,7 @@ spec:
   template:
     metadata:
       # Prometheus needs a token and the authority of the certificates to read /metrics, so
-      # annotations are not enough. docs/metrics.md has a configuration for it.
+      # annotations are not enough. docs/reference/metrics.md has a configuration for it.
       labels: {app: gear}
     spec:
       # When a pod is stopped, its node first moves its work to other nodes, for at most

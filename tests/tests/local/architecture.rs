@@ -104,7 +104,9 @@ const NEVER_IN_CORE: &[&str] = &[
 
 fn house(package: &str) -> &'static House {
     HOUSES.iter().find(|house| house.package == package).unwrap_or_else(|| {
-        panic!("`{package}` is new: say in HOUSES what it may know, and in docs/code.md why")
+        panic!(
+            "`{package}` is new: say in HOUSES what it may know, and in docs/internals/code.md why"
+        )
     })
 }
 

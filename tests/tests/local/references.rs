@@ -150,7 +150,7 @@ fn commands_of(row: &Row) -> Vec<String> {
 
 #[test]
 fn every_option_stands_in_the_configuration_with_its_default() {
-    const PAGES: [&str; 2] = ["docs/configuration.md", "docs/commands.md"];
+    const PAGES: [&str; 2] = ["docs/reference/configuration.md", "docs/reference/commands.md"];
     let rows = PAGES
         .into_iter()
         .filter_map(page)
@@ -275,7 +275,7 @@ fn metrics() -> BTreeSet<String> {
 
 #[test]
 fn every_metric_stands_on_its_page() {
-    const PAGE: &str = "docs/metrics.md";
+    const PAGE: &str = "docs/reference/metrics.md";
     let Some(page) = page(PAGE) else { return };
     let known = metrics();
     let rows = rows(&page);
@@ -301,7 +301,7 @@ fn unlinked(cell: &str) -> String {
 /// something.
 #[test]
 fn the_metrics_of_tasks_are_described_as_in_the_program() {
-    const PAGE: &str = "docs/metrics.md";
+    const PAGE: &str = "docs/reference/metrics.md";
     let Some(page) = page(PAGE) else { return };
     let strings = strings_below(&["node/src/activity/tasks.rs"]);
     let descriptions: Vec<String> =
@@ -356,7 +356,7 @@ fn can_be(string: &str, message: &str) -> bool {
 
 #[test]
 fn every_message_of_the_troubleshooting_exists() {
-    const PAGE: &str = "docs/troubleshooting.md";
+    const PAGE: &str = "docs/operate/troubleshooting.md";
     let Some(page) = page(PAGE) else { return };
     let strings = strings_below(&["connectors/src", "core/src", "net/src", "node/src"]);
     let mut breaches = Vec::new();
@@ -430,12 +430,19 @@ fn plain(path: &Path) -> PathBuf {
 }
 
 #[test]
-fn every_page_is_in_the_table_of_the_readme() {
+fn every_page_is_in_the_readme_of_its_folder() {
     let pages = documents::pages().unwrap_or_else(|error| panic!("{error}"));
-    let linked: BTreeSet<_> = documents::links(&pages[0].text).into_iter().map(|it| it.1).collect();
-    let missing = pages[1..].iter().filter(|page| !linked.contains(&page.path));
-    let breach = |page: &Page| format!("README.md has no link to {}", page.path);
-    assert_none(&missing.map(breach).collect::<Vec<_>>());
+    let mut breaches = Vec::new();
+    for page in &pages[1..] {
+        let (folder, name) = page.path.rsplit_once('/').expect("a page is in a folder");
+        // The main README lists those of the folders, and the pages beside the folders.
+        let is_top = folder == "docs" || name == "README.md";
+        let readme = if is_top { "README.md".to_owned() } else { format!("{folder}/README.md") };
+        if !documents::listed(&readme).contains(&page.path) {
+            breaches.push(format!("{readme} has no link to {}", page.path));
+        }
+    }
+    assert_none(&breaches);
 }
 
 #[test]

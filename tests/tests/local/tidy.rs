@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 const FILE_LINES_MAX: usize = 700;
 const FUNCTION_LINES_MAX: usize = 100;
 const COLUMNS_MAX: usize = 100;
-/// The README is for the first run. Everything else is on the pages that it lists.
+/// The README is for the first run. Everything else is on the pages that it leads to.
 const README_LINES_MAX: usize = 120;
 /// Words of a page without its blocks of code. A longer page has more than one topic.
 const PAGE_WORDS_MAX: usize = 1_800;
-/// Pages in which readers look for one row, and do not read the others.
-const LOOK_UP_PAGES: &[&str] = &["docs/troubleshooting.md"];
+/// Pages, and folders of pages, in which readers look for one row, and do not read the others.
+const LOOK_UP_PAGES: &[&str] = &["docs/operate/troubleshooting.md", "docs/reference"];
 
 /// The files in which `unsafe` may stand, each of which says above every use why it is sound.
 ///
@@ -372,7 +372,7 @@ fn documents_are_about_one_topic() {
             .flat_map(|(_, line)| line.split_whitespace())
             .filter(|word| word.contains(char::is_alphanumeric))
             .count();
-        let is_read = !LOOK_UP_PAGES.iter().any(|it| file == Path::new(it));
+        let is_read = !LOOK_UP_PAGES.iter().any(|it| file.starts_with(it));
         if file.starts_with("docs") && is_read && words > PAGE_WORDS_MAX {
             let place = file.display();
             breaches.push(format!("{place}: {words} words of {PAGE_WORDS_MAX}: split the page"));
@@ -383,15 +383,15 @@ fn documents_are_about_one_topic() {
 
 #[test]
 fn the_map_shows_every_room() {
-    let map = gear_tests::root().join("docs/code.md");
-    let map = fs::read_to_string(map).expect("docs/code.md is the map");
+    const MAP: &str = "docs/internals/code.md";
+    let map = fs::read_to_string(gear_tests::root().join(MAP)).expect("there is a map");
     let metadata = gear_tests::metadata();
     let mut breaches = Vec::new();
     for package in metadata.workspace_packages() {
         let folder = package.manifest_path.parent().expect("a manifest is in a folder");
         let folder = folder.strip_prefix(&metadata.workspace_root).expect("it is in the workspace");
         if !map.contains(&format!("`{folder}/`")) {
-            breaches.push(format!("docs/code.md does not say what `{folder}/` is"));
+            breaches.push(format!("{MAP} does not say what `{folder}/` is"));
         }
     }
     let rooms = gear_tests::repository_files().into_iter().filter_map(|file| {
@@ -401,7 +401,7 @@ fn the_map_shows_every_room() {
     });
     for room in rooms.filter(|room| room != "lib") {
         if !map.contains(&format!("`{room}`")) {
-            breaches.push(format!("docs/code.md does not say what the core's `{room}` is"));
+            breaches.push(format!("{MAP} does not say what the core's `{room}` is"));
         }
     }
     breaches.dedup();

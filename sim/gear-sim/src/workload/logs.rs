@@ -77,9 +77,9 @@ const ROTATIONS: u64 = 250;
 const REMOVALS: u64 = 500;
 /// A log is rotated when it is at least this old. New files are looked for every second.
 const AGE_MIN: Duration = Duration::from_secs(3);
-/// A job that has been started looks at all of its logs within this time. `docs/logs.md` says what
-/// can happen if the first rotation of one whose old files have a number before their extension
-/// falls between the looks of two tasks.
+/// A job that has been started looks at all of its logs within this time.
+/// `docs/connectors/following-logs.md` says what can happen if the first rotation of one whose old
+/// files have a number before their extension falls between the looks of two tasks.
 const FIRST_LOOKS: Duration = Duration::from_secs(2);
 /// The programs write everything within about this time, in nanoseconds. Long lines in small bursts
 /// would otherwise take longer than a run may last.

@@ -27,7 +27,7 @@ const BATCH_RECORDS: usize = 1024;
 /// default.
 const THROUGHPUT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The same for latency. `docs/benchmark-methods.md` says what other values gave.
+/// The same for latency. `docs/benchmarks/methods.md` says what other values gave.
 const LATENCY_INTERVAL: Duration = Duration::from_micros(50);
 
 fn main() -> Result<(), Box<dyn Error>> {

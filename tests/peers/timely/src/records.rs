@@ -53,7 +53,7 @@ impl<const BYTES: usize> Holder<BYTES> for Flat<BYTES> {
     }
 }
 
-/// A container is sent when it has this many bytes. `docs/benchmark-methods.md` compares it with
+/// A container is sent when it has this many bytes. `docs/benchmarks/methods.md` compares it with
 /// other sizes.
 const CAPACITY_BYTES: usize = 64 << 10;
 

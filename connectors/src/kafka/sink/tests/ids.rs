@@ -19,8 +19,8 @@ fn as_before(pending: &[Pending]) -> Vec<Pending> {
     pending.iter().map(before).collect()
 }
 
-/// Tools that show the lag of groups leave these out, as docs/kafka.md says: their offset is the
-/// number of an epoch.
+/// Tools that show the lag of groups leave these out, as docs/connectors/kafka.md says: their
+/// offset is the number of an epoch.
 #[test]
 fn every_group_with_a_mark_begins_with_gear() {
     let mut bench = Bench::ready();
