@@ -52,7 +52,7 @@ const DEFECTS: &[&str] = &["panic", "unreachable", "assert", "assert_eq", "asser
 /// is, and so has the one that identifies a job's options. And the conformance suite speaks to
 /// authors of drivers.
 const DEBUG_FILES: &[&str] = &[
-    "connectors/src/kafka/driver/producer.rs",
+    "connectors/src/kafka/driver/producer/mod.rs",
     "core/src/flow/operators/window/spans.rs",
     "net/src/conformance.rs",
     "node/src/job/command.rs",
