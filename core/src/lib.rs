@@ -21,9 +21,12 @@ extern crate self as gear_core;
 
 pub mod api;
 pub mod app;
+pub mod backoff;
 pub mod batch;
+pub mod change;
 pub mod checkpoint;
 pub mod clock;
+pub mod compat;
 pub mod control;
 pub mod crdt;
 pub mod dag;

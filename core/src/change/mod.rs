@@ -1,0 +1,1 @@
+//! What an update, a scale or a rollback would do.

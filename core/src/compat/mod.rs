@@ -1,0 +1,1 @@
+//! How typed values look in the messages of earlier versions.
