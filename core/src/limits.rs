@@ -1,5 +1,6 @@
 //! Every limit of the engine, with its unit and its reason.
 
+use crate::backoff::Backoff;
 use crate::time::Duration;
 
 /// Key groups of an app, unless set. They are fixed with its first epoch, so there must be enough
@@ -307,6 +308,7 @@ pub const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 pub const DIAL_BACKOFF_MIN: Duration = Duration::from_millis(20);
 /// Longest wait between two tries to connect.
 pub const DIAL_BACKOFF_MAX: Duration = Duration::from_millis(500);
+pub(crate) const DIAL_BACKOFF: Backoff = Backoff::new(DIAL_BACKOFF_MIN, DIAL_BACKOFF_MAX);
 /// A connection is closed if its handshake takes longer.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Most connections whose peers have not said who they are. Further ones are closed at once.

@@ -24,7 +24,7 @@ use super::error::{self, Fault};
 use super::leftovers;
 use super::location::Location;
 use super::new_files::NewFiles;
-use super::retry::{Backoff, Limits};
+use super::retry::{Limits, Retries};
 
 /// How many threads the clients share: enough to send and receive for two tasks, which need a third
 /// of a core each.
@@ -562,12 +562,12 @@ pub(crate) async fn retry<T, F: Future<Output = Result<T, Fault>>>(
     mut attempt: impl FnMut() -> F,
 ) -> Result<T, Fault> {
     let began = Instant::now();
-    let mut backoff = Backoff::new(total);
+    let mut retries = Retries::new(total);
     loop {
         let fault = match attempt().await {
             Err(fault) if fault.may_pass() && !ended() => fault,
             result => {
-                if backoff.has_notified() && result.is_ok() {
+                if retries.has_notified() && result.is_ok() {
                     let seconds = began.elapsed().as_secs_f32();
                     let text = format!("{subject} works again after {seconds:.1} s");
                     tell(Notice { level: Level::Info, text });
@@ -575,8 +575,8 @@ pub(crate) async fn retry<T, F: Future<Output = Result<T, Fault>>>(
                 return result;
             }
         };
-        let Some(pause) = backoff.pause(began.elapsed()) else { return Err(fault) };
-        if backoff.should_notify() {
+        let Some(pause) = retries.pause(began.elapsed()) else { return Err(fault) };
+        if retries.should_notify() {
             let text =
                 format!("{}; retrying for up to {} s", fault.error(subject), total.as_secs());
             tell(Notice { level: Level::Warning, text });

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use gear_core::backoff::Backoff;
+
 use super::{CALL_MAX_DEFAULT, START_WAIT_MAX, WAIT_MAX_DEFAULT};
 
 /// The first pause: a name node that was only busy answers the next attempt.
@@ -61,23 +63,21 @@ impl Limits {
 
 /// The pauses between the retries of one request.
 #[derive(Clone, Debug)]
-pub(crate) struct Backoff {
+pub(crate) struct Retries {
     total: Duration,
-    pause: Duration,
     waits: u32,
 }
 
-impl Backoff {
+impl Retries {
     pub(crate) const fn new(total: Duration) -> Self {
-        Self { total, pause: PAUSE_MIN, waits: 0 }
+        Self { total, waits: 0 }
     }
 
     /// The pause before the next attempt, `since` the first one; `None` if the time for retries is
     /// over.
     pub(crate) fn pause(&mut self, since: Duration) -> Option<Duration> {
         let left = self.total.checked_sub(since).filter(|left| !left.is_zero())?;
-        let pause = self.pause.min(left);
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        let pause = Backoff::new(PAUSE_MIN, PAUSE_MAX).pause(self.waits).min(left);
         self.waits += 1;
         Some(pause)
     }
@@ -100,22 +100,22 @@ mod tests {
     #[test]
     fn waits_double_up_to_a_bound_and_end_with_the_total() {
         let total = Duration::from_secs(10);
-        let mut backoff = Backoff::new(total);
+        let mut retries = Retries::new(total);
         let (mut since, mut waits, mut told) = (Duration::ZERO, Vec::new(), 0);
-        while let Some(pause) = backoff.pause(since) {
-            told += u32::from(backoff.should_notify());
+        while let Some(pause) = retries.pause(since) {
+            told += u32::from(retries.should_notify());
             waits.push(pause.as_millis());
             since += pause;
         }
         assert_eq!(waits, [100, 200, 400, 800, 1_600, 2_000, 2_000, 2_000, 900]);
-        assert_eq!((since, told, backoff.has_notified()), (total, 1, true));
+        assert_eq!((since, told, retries.has_notified()), (total, 1, true));
     }
 
     #[test]
     fn calls_that_take_the_whole_time_leave_none_to_wait() {
-        let mut backoff = Backoff::new(Duration::from_secs(1));
-        assert_eq!(backoff.pause(Duration::from_secs(1)), None);
-        assert!(!backoff.has_notified());
+        let mut retries = Retries::new(Duration::from_secs(1));
+        assert_eq!(retries.pause(Duration::from_secs(1)), None);
+        assert!(!retries.has_notified());
     }
 
     #[test]

@@ -4,6 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::backoff::Backoff;
 use crate::id::{Epoch, TaskId};
 use crate::limits::{BUSY_MAX, FORGOTTEN_AFTER, RESTARTS_MAX};
 use crate::progress::Reached;
@@ -200,9 +201,8 @@ impl Region {
 /// The wait before the next try, after this many failures in a row.
 fn wait_after(failures: u32) -> Duration {
     let doublings = failures.clamp(1, TASK_RETRIES_MAX) - 1;
-    let wait = RETRY_BACKOFF_MAX.min(RETRY_BACKOFF_MIN * (1 << doublings));
-    let more = failures.saturating_sub(TASK_RETRIES_MAX).min(16);
-    OUTAGE_BACKOFF_MAX.min(wait * (1 << more))
+    let wait = Backoff::new(RETRY_BACKOFF_MIN, RETRY_BACKOFF_MAX).pause(doublings);
+    Backoff::new(wait, OUTAGE_BACKOFF_MAX).pause(failures.saturating_sub(TASK_RETRIES_MAX))
 }
 
 /// The last time that an executor was replaced because of a region's failures.

@@ -4,6 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 
+use crate::backoff::Backoff;
 use crate::effect::Effect;
 use crate::id::Token;
 use crate::limits::{STORE_BACKOFF_MAX, STORE_BACKOFF_MIN, STORE_RETRIES_MAX};
@@ -142,8 +143,7 @@ impl<P> Requests<P> {
 }
 
 fn wait_after(tries: u32) -> Duration {
-    let doublings = tries.saturating_sub(1).min(16);
-    (STORE_BACKOFF_MIN * 2_u32.pow(doublings)).min(STORE_BACKOFF_MAX)
+    Backoff::new(STORE_BACKOFF_MIN, STORE_BACKOFF_MAX).pause(tries.saturating_sub(1))
 }
 
 #[cfg(test)]

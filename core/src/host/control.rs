@@ -10,8 +10,7 @@ use super::sockets::{Sockets, written};
 use crate::control::{Address, ControlMessage, Peer};
 use crate::id::ConnectionId;
 use crate::limits::{
-    CONTROL_QUEUE_MAX, DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN, GRACE, MESSAGE_BYTES_MAX_V2,
-    PING_INTERVAL, SILENCE_MAX,
+    CONTROL_QUEUE_MAX, DIAL_BACKOFF, GRACE, MESSAGE_BYTES_MAX_V2, PING_INTERVAL, SILENCE_MAX,
 };
 use crate::link::handshake::{Purpose, VERSIONS};
 use crate::request::{Level, Notice};
@@ -40,7 +39,7 @@ struct Known {
     /// The messages that wait for the connection. Their bytes depend on the version of the peer,
     /// which only the handshake tells.
     waiting: VecDeque<ControlMessage>,
-    backoff: Duration,
+    failed_dials: u32,
     not_before: Time,
     /// When it was dialled last.
     dialed: Time,
@@ -76,7 +75,7 @@ impl Control {
                     address: address.clone(),
                     connection: None,
                     waiting: VecDeque::new(),
-                    backoff: DIAL_BACKOFF_MIN,
+                    failed_dials: 0,
                     not_before: Time::ZERO,
                     dialed: Time::ZERO,
                 };
@@ -190,7 +189,7 @@ impl Control {
         let line = Line { peer, decoder, dialed: true, heard: now, asked: now };
         self.lines.insert(connection, line);
         if let Some(known) = self.known.get_mut(&peer) {
-            known.backoff = DIAL_BACKOFF_MIN;
+            known.failed_dials = 0;
             for message in known.waiting.drain(..) {
                 let bytes = encoded(peer, &message, sockets.version(connection), out);
                 out.extend(bytes.map(|bytes| ProcessEffect::Write { connection, bytes }));
@@ -221,8 +220,8 @@ impl Control {
         };
         known.connection = None;
         known.waiting.clear();
-        known.not_before = now + known.backoff;
-        known.backoff = (known.backoff * 2).min(DIAL_BACKOFF_MAX);
+        known.not_before = now + DIAL_BACKOFF.pause(known.failed_dials);
+        known.failed_dials = known.failed_dials.saturating_add(1);
         Some(Ended { peer: *peer, dialed: Some(known.dialed), was_up })
     }
 

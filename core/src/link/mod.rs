@@ -74,8 +74,8 @@ use crate::fault::{Fault, Faults, NoFaults, Rare};
 use crate::id::{ChannelId, Epoch};
 use crate::limits::{
     ACKNOWLEDGE_BYTES, BATCH_BYTES, CHANNEL_CREDIT_PARTS, CHANNEL_WINDOW_BYTES_MAX,
-    CHANNEL_WINDOW_BYTES_MIN, DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN, DIAL_TIMEOUT, GRACE,
-    HEARTBEAT_INTERVAL, LINK_BROKEN_MAX, TRANSMIT_BYTES,
+    CHANNEL_WINDOW_BYTES_MIN, DIAL_BACKOFF, DIAL_TIMEOUT, GRACE, HEARTBEAT_INTERVAL,
+    LINK_BROKEN_MAX, TRANSMIT_BYTES,
 };
 use crate::link::audit::Audit;
 use crate::link::credit::Window;
@@ -192,7 +192,7 @@ pub struct Link<F: Faults = NoFaults> {
     asked: Option<Time>,
     /// When something was last written to the peer.
     spoken: Time,
-    backoff: Duration,
+    failed_dials: u32,
     /// Connections in a row that broke because of invalid data.
     broken: u32,
     /// True if the first message on this connection has not been written yet.
@@ -238,7 +238,7 @@ impl<F: Faults> Link<F> {
             busy: Time::ZERO,
             asked: None,
             spoken: now,
-            backoff: DIAL_BACKOFF_MIN,
+            failed_dials: 0,
             broken: 0,
             opens: false,
             speaks: false,
@@ -352,8 +352,8 @@ impl<F: Faults> Link<F> {
         if F::has(Fault::LinkForgetsUnacknowledged) {
             self.outgoing.forget_written();
         }
-        self.connection = Connection::Down { dial_at: now + self.backoff };
-        self.backoff = (self.backoff * 2).min(DIAL_BACKOFF_MAX);
+        self.connection = Connection::Down { dial_at: now + DIAL_BACKOFF.pause(self.failed_dials) };
+        self.failed_dials = self.failed_dials.saturating_add(1);
         if refused {
             self.lose(LostReason::Refused);
         }
@@ -512,7 +512,7 @@ impl<F: Faults> Link<F> {
         self.met = Some(there);
         self.outgoing.resume(&resume.arrived, !F::has(Fault::ResumeWithoutDeduplication))?;
         self.connection = Connection::Open;
-        self.backoff = DIAL_BACKOFF_MIN;
+        self.failed_dials = 0;
         self.figures.connections += 1;
         self.events.push_back(LinkEvent::Up);
         Ok(())

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use gear_core::api::Record;
 use gear_core::api::sink::SinkContext;
+use gear_core::backoff::Backoff;
 use gear_core::effect::{Blob, IoError, IoErrorKind, IoRequest};
 use gear_core::flow::chain::push::Meta;
 use gear_core::time::Time;
@@ -13,11 +14,11 @@ use gear_core::time::Time;
 use super::command::{Command, Reply, SERVICE, Values, encode};
 use super::segment::{Outgoing, append};
 use super::topic::{Described, Topic};
-use crate::kafka::pause::{Backoff, DENIED};
+use crate::kafka::pause::DENIED;
 use crate::kafka::settings::ClientSettings;
 
 /// Pauses before a request is retried.
-const BACKOFF: Backoff = Backoff { first: Duration::from_millis(10), longest: BACKOFF_MAX };
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), BACKOFF_MAX);
 /// Longest pause before a retry. A broker that is back is noticed at once, and one that is not gets
 /// two requests per second.
 pub const BACKOFF_MAX: Duration = Duration::from_millis(500);

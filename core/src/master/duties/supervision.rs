@@ -19,6 +19,7 @@ use alloc::string::{String, ToString};
 
 use super::drain::remove;
 use super::{Change, Leader};
+use crate::backoff::Backoff;
 use crate::control::{AppOutcome, ProcessId, ProcessState, Role, Wish};
 use crate::crdt::Register;
 use crate::fault::{Fault, Faults, Rare};
@@ -105,10 +106,7 @@ pub(super) fn backoff(assignment: &Assignment) -> Duration {
     match assignment.failures {
         0 | 1 => Duration::ZERO,
         LONG_LIVED_FAILURES_MAX.. if assignment.reason.starts_with(MAY_PASS) => OUTAGE_BACKOFF,
-        failures => {
-            let doubled = RESTART_BACKOFF_MIN.saturating_mul(1 << (failures - 2).min(16));
-            doubled.min(RESTART_BACKOFF_MAX)
-        }
+        failures => Backoff::new(RESTART_BACKOFF_MIN, RESTART_BACKOFF_MAX).pause(failures - 2),
     }
 }
 

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 
 use super::error::TaskError;
 use crate::api::sink::{IoQueue, ObjectRef};
+use crate::backoff::Backoff;
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults, Rare};
 use crate::flow::chain::push::Quarantined;
@@ -528,7 +529,7 @@ impl Snapshots {
 
 /// The wait before a request to the store is repeated after this number of tries.
 pub(crate) fn retry_wait(tries: u32) -> Duration {
-    STORE_BACKOFF_MAX.min(STORE_BACKOFF_MIN * (1 << tries.min(16)))
+    Backoff::new(STORE_BACKOFF_MIN, STORE_BACKOFF_MAX).pause(tries)
 }
 
 fn name(request: &StoreRequest) -> &str {

@@ -206,7 +206,7 @@ impl Task {
 
     fn answer(&mut self, token: Token, result: Result<Vec<u8>, IoError>, clock: Clock) {
         let is_denied = result.as_ref().is_err_and(|error| error.kind == IoErrorKind::Denied);
-        let longest = if is_denied { DENIED.longest } else { super::BACKOFF_MAX };
+        let longest = if is_denied { DENIED.longest() } else { super::BACKOFF_MAX };
         self.with(clock, |writer, cx| {
             let answered = writer.answered(token, result, cx)?;
             match answered {

@@ -87,7 +87,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
         match error {
             KafkaError::UnknownTopic { .. } | KafkaError::UnknownPartition { .. } => {
                 let since = *part.missing_since.get_or_insert(now);
-                self.discover_at = self.discover_at.min(now + BACK_OFF.longest);
+                self.discover_at = self.discover_at.min(now + BACK_OFF.longest());
                 if now.since(since) >= PATIENCE { Err(error.to_string()) } else { Ok(()) }
             }
             error if error.may_pass() => {

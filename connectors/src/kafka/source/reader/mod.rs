@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use gear_core::api::Record;
 use gear_core::api::source::{Advance, ConnectorFigure, ReadOrder, Source, SourceContext};
+use gear_core::backoff::Backoff;
 use gear_core::flow::chain::push::Meta;
 use gear_core::message::Partition;
 use gear_core::time::{Duration, EventTime, Time};
@@ -28,7 +29,6 @@ use super::position::{Progress, printed};
 use super::shape::Shape;
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::kafka::error::KafkaError;
-use crate::kafka::pause::Backoff;
 use crate::kafka::port::TopicPartition;
 use crate::kafka::port::{Batch, Consumer, Entry, Event, FoundOffset, OffsetSpec, Parts, Request};
 use crate::kafka::record::{Headers, Message};
@@ -37,8 +37,7 @@ use crate::kafka::record::{Headers, Message};
 /// idle job uses almost no processor time.
 const POLL: Duration = Duration::from_millis(2);
 /// Pauses before a question without an answer is asked again.
-const BACK_OFF: Backoff =
-    Backoff { first: Duration::from_millis(100), longest: Duration::from_secs(5) };
+const BACK_OFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// How long a cluster may not know a topic or a partition, or may have fewer records than were
 /// read. A broker that has just started learns within seconds what it has.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
@@ -446,7 +445,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             }
         }
         self.plain = NO_PARTITION;
-        self.question.at = now + BACK_OFF.first;
+        self.question.at = now + BACK_OFF.pause(0);
     }
 
     /// Tells the user about a temporary problem, but not too often.

@@ -16,6 +16,7 @@ use crate::api::key::Key as _;
 use crate::api::record::{Malformed, Record};
 use crate::api::sink::{Answered, IoQueue};
 use crate::api::state::State;
+use crate::backoff::Backoff;
 use crate::flow::logic::{Captured, SnapshotOrder};
 use crate::flow::state::saved::{begin, restore};
 use crate::flow::state::{EntryId, SnapshotReader, SnapshotWriter, Table};
@@ -164,7 +165,7 @@ pub(super) struct Questions<T: Record> {
 
 /// The wait before a question is repeated that has failed this many times before.
 fn pause(failures: u32) -> Duration {
-    QUESTION_BACKOFF_MAX.min(QUESTION_BACKOFF_MIN * (1 << failures.min(16)))
+    Backoff::new(QUESTION_BACKOFF_MIN, QUESTION_BACKOFF_MAX).pause(failures)
 }
 
 impl<T: Record> Questions<T> {
