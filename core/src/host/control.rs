@@ -14,7 +14,7 @@ use crate::limits::{
 };
 use crate::link::handshake::{Purpose, VERSIONS};
 use crate::request::{Level, Notice};
-use crate::time::{Duration, Time};
+use crate::time::Time;
 use crate::wire::decode_message;
 use crate::wire::message::message_kind;
 use crate::wire::stream::{Decoder, Entry, encode_entry, kind};
