@@ -15,11 +15,9 @@ pub mod faults;
 pub mod files;
 mod format;
 pub mod formats;
+mod fs;
 pub mod generate;
-pub mod hdfs;
 pub mod kafka;
-pub mod model;
-pub mod os;
 mod random;
 mod scan;
 pub mod schemes;
@@ -32,3 +30,4 @@ mod versioned;
 mod zipf;
 
 pub use format::Format;
+pub use fs::{hdfs, local as os, model};

@@ -20,22 +20,22 @@ use gear_core::id::{Attempt, Epoch};
 use gear_core::message::Pending;
 use gear_core::time::WallTime;
 
-use super::source::not_local::not_local;
 use super::{ROLL_AFTER_DEFAULT, ROLL_BYTES_DEFAULT, WRITE_BYTES};
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::format::Format;
+use crate::fs::leftovers;
+use crate::fs::not_local::not_local;
 use crate::hdfs::{self, Location, is_hdfs};
 use crate::os::{Claim, Claims};
 use account::{Account, Closed, Names, Open};
 use at_most_once::Direct;
 use own_folders::{CLAIMS, OutputFolder};
 
-pub(super) mod account;
+pub(crate) mod account;
 mod at_most_once;
 mod folders;
 pub(crate) mod own_folders;
 mod owner;
-pub(crate) mod stale_copies;
 #[cfg(test)]
 mod tests;
 
@@ -375,7 +375,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
             }
             let staged = closed.iter().map(|file| &file.staged);
             let staged = staged.chain(open.iter().map(|file| &file.staged));
-            left.extend(staged.filter_map(|staged| hdfs::leftovers::all_like(staged)));
+            left.extend(staged.filter_map(|staged| leftovers::all_like(staged)));
         }
         self.superseded.extend(left.into_iter().map(|all| (None, all)));
     }

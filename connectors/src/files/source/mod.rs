@@ -6,7 +6,6 @@ pub(super) mod entry;
 pub(super) mod fill;
 mod first_bytes;
 pub(crate) mod hidden;
-pub(crate) mod not_local;
 mod order;
 pub(super) mod partition;
 pub(super) mod patterns;

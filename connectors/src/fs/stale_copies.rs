@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 #[cfg(feature = "hdfs")]
-use crate::hdfs::leftovers;
+use crate::fs::leftovers;
 
 /// How many copies are remembered. One that is forgotten stays on the disk.
 const COPIES_MAX: usize = 100_000;

@@ -13,7 +13,7 @@ use super::once::is_stdin;
 use super::{LISTED_FILES_MAX, cannot_read, failed};
 use crate::files::sink::own_folders;
 use crate::files::source::hidden::{is_hidden, is_skipped};
-use crate::files::source::not_local::not_local;
+use crate::fs::not_local::not_local;
 
 /// What is in a state folder of a job.
 const STATE_ENTRIES: [&str; 6] = ["lock", "log", "output", "probes", "quarantine", "state"];

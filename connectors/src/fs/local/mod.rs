@@ -17,7 +17,7 @@ use rustix::io::Errno;
 
 use crate::files::ONCE;
 use crate::files::follow::identity;
-use crate::files::sink::stale_copies::Continued;
+use crate::fs::stale_copies::Continued;
 use crate::random::mix;
 
 mod claims;

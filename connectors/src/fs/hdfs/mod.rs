@@ -21,7 +21,6 @@ mod files;
 mod folder_tests;
 #[cfg(test)]
 mod kind_tests;
-pub(crate) mod leftovers;
 mod location;
 #[cfg(feature = "hdfs")]
 mod new_files;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 
 use super::{ModelDisk, error, missing};
-use crate::files::sink::stale_copies::Continued;
-use crate::hdfs::leftovers;
+use crate::fs::leftovers;
+use crate::fs::stale_copies::Continued;
 
 /// The open files and their writers.
 #[derive(Clone, Debug)]

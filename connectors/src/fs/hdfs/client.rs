@@ -21,10 +21,10 @@ use tokio::time::timeout;
 
 use super::configuration::{Configuration, Property};
 use super::error::{self, Fault};
-use super::leftovers;
 use super::location::Location;
 use super::new_files::NewFiles;
 use super::retry::{Limits, Retries};
+use crate::fs::leftovers;
 
 /// How many threads the clients share: enough to send and receive for two tasks, which need a third
 /// of a core each.

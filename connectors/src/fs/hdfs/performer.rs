@@ -8,11 +8,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 
+use super::OPEN_FILES_MAX;
 use super::client::{Hdfs, Tell, Writer, retry};
 use super::error::Fault;
 use super::location::Location;
-use super::{OPEN_FILES_MAX, leftovers};
-use crate::files::sink::stale_copies::Continued;
+use crate::fs::leftovers;
+use crate::fs::stale_copies::Continued;
 use crate::os::taken;
 
 /// How many complete files are remembered, in some hundred bytes each. Publishing another one takes

@@ -15,7 +15,7 @@
 //! writes to the same folder. It may do so only if the savepoint has the last epoch of the app
 //! before it, whose record names the same files.
 
-use super::is_hdfs;
+use super::hdfs::is_hdfs;
 
 /// Stands for the numbers at the end of the names.
 const ALL: &str = "*";
