@@ -3,7 +3,7 @@
 //! A connector is a pure machine: it reads through the `Files` of its context and asks for I/O
 //! through the `IoQueue`. The drivers that carry out this I/O are [`os`] for local files, [`hdfs`]
 //! for HDFS (feature `hdfs`), and [`model`] for an in-memory disk that a simulator can crash;
-//! [`schemes`] chooses the driver by the path.
+//! [`schemes`] chooses the file system by the path.
 //!
 //! [`formats`] has the functions that decode and encode records.
 

@@ -1,4 +1,4 @@
-//! Chooses the driver for each path by its scheme.
+//! Reads and writes files on any file system, which the scheme of each path chooses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,12 +14,11 @@ use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest, Level, Notice};
 use gear_core::id::TaskId;
 
-use crate::hdfs;
-use crate::os::{IoPerformer, OsFiles, find};
+use crate::fs::local::{Claims, find};
+use crate::fs::{Performer, SYSTEMS, index_of};
 use crate::services::{Answer, Services};
 
-/// Shows a notice to the user.
-pub type Tell = fn(Notice);
+pub use crate::fs::{Capabilities, Tell, capabilities};
 
 /// How long the caller waits for a list of files. Most lists are there by then.
 const LIST_WAIT: Duration = Duration::from_millis(20);
@@ -31,24 +30,28 @@ const LISTS_MAX: usize = 64;
 /// A list is dropped if its source has not asked for it again in this time.
 const LIST_KEPT: Duration = Duration::from_secs(60);
 
-/// Files to read, on the local file system or on HDFS.
-#[derive(Debug)]
+/// Files to read, on any file system.
 pub struct AnyFiles {
-    os: OsFiles,
-    hdfs: remote::Files,
+    /// The reader of each file system; the first is that of this machine.
+    systems: Vec<Box<dyn Files + Send>>,
     tell: Tell,
-    /// The lists that other threads are making: at most one for each question, and
+    /// The lists that other threads are making: at most one for each request, and
     /// [`LISTS_MAX`] altogether.
-    lists: BTreeMap<Question, Asked>,
+    lists: BTreeMap<ListRequest, PendingListing>,
     /// When the present second has begun, and for how long lists were waited for in it.
     waited: (Instant, Duration),
     /// The globs that were listed. A job has few.
     globs: BTreeSet<String>,
 }
 
+impl fmt::Debug for AnyFiles {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AnyFiles").field("lists", &self.lists.keys()).finish_non_exhaustive()
+    }
+}
+
 /// A list that another thread is making.
-#[derive(Debug)]
-struct Asked {
+struct PendingListing {
     /// When it was asked for last.
     at: Instant,
     list: Receiver<Result<Vec<FileInfo>, IoError>>,
@@ -56,7 +59,7 @@ struct Asked {
 
 /// What to list.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Question {
+enum ListRequest {
     /// The files of a pattern.
     Pattern(String),
     /// The files in the folder of a path.
@@ -67,34 +70,36 @@ impl AnyFiles {
     /// `tell` shows notices to the user.
     #[must_use]
     pub fn new(tell: Tell) -> Self {
-        let (os, hdfs) = (OsFiles::default(), remote::Files::new(tell));
+        let systems = SYSTEMS.iter().map(|system| system.files(tell)).collect();
         let waited = (Instant::now(), Duration::ZERO);
-        Self { os, hdfs, tell, lists: BTreeMap::new(), waited, globs: BTreeSet::new() }
+        Self { systems, tell, lists: BTreeMap::new(), waited, globs: BTreeSet::new() }
     }
 
     /// For a process that only looks at the output of a job whose tasks can run on other machines:
     /// a sink finds the output of other jobs, and ignores that this machine cannot write there.
     #[must_use]
     pub fn only_look(mut self) -> Self {
-        self.os.only_look();
+        if let Some(claims) = Claims::of(&mut self) {
+            claims.only_look();
+        }
         self
     }
 
     fn of(&mut self, path: &str) -> &mut dyn Files {
-        if hdfs::is_hdfs(path) { &mut self.hdfs } else { &mut self.os }
+        &mut *self.systems[index_of(path)]
     }
 
-    fn answer(&mut self, question: &Question) -> Result<Vec<FileInfo>, IoError> {
-        match question {
-            Question::Pattern(pattern) => self.of(pattern).list(pattern),
-            Question::Beside(path) => self.of(path).beside(path),
+    fn answer(&mut self, request: &ListRequest) -> Result<Vec<FileInfo>, IoError> {
+        match request {
+            ListRequest::Pattern(pattern) => self.of(pattern).list(pattern),
+            ListRequest::Beside(path) => self.of(path).beside(path),
         }
     }
 
     /// Names a file that a person would expect a glob to find. To find it, the folders are read
     /// again, so this happens once for each glob.
     fn tell_of_left_out(&mut self, pattern: &str, found: &[FileInfo]) {
-        let is_glob = !hdfs::is_hdfs(pattern) && find::is_glob_of(pattern, found);
+        let is_glob = !capabilities(pattern).is_remote && find::is_glob_of(pattern, found);
         if is_glob
             && self.globs.insert(pattern.to_owned())
             && let Some(text) = find::left_out(pattern, found)
@@ -103,18 +108,18 @@ impl AnyFiles {
         }
     }
 
-    /// The answer, if it is there after a moment. The same question has to be asked again if not.
-    fn answer_soon(&mut self, question: Question) -> Result<Option<Vec<FileInfo>>, IoError> {
+    /// The answer, if it is there after a moment. The same request has to be asked again if not.
+    fn answer_soon(&mut self, request: ListRequest) -> Result<Option<Vec<FileInfo>>, IoError> {
         let at = Instant::now();
         // Only the first call waits.
-        let (list, wait) = match self.lists.remove(&question) {
-            Some(asked) => (asked.list, Duration::ZERO),
+        let (list, wait) = match self.lists.remove(&request) {
+            Some(pending) => (pending.list, Duration::ZERO),
             None => {
-                self.lists.retain(|_, asked| at.duration_since(asked.at) < LIST_KEPT);
+                self.lists.retain(|_, pending| at.duration_since(pending.at) < LIST_KEPT);
                 if self.lists.len() >= LISTS_MAX {
                     return Ok(None);
                 }
-                (answer_apart(question.clone(), self.tell), self.patience(at))
+                (answer_apart(request.clone(), self.tell), self.patience(at))
             }
         };
         let answer = list.recv_timeout(wait);
@@ -124,11 +129,11 @@ impl AnyFiles {
         match answer {
             Ok(found) => found.map(Some),
             Err(RecvTimeoutError::Timeout) => {
-                self.lists.insert(question, Asked { at, list });
+                self.lists.insert(request, PendingListing { at, list });
                 Ok(None)
             }
             // The thread could not be started, or has panicked.
-            Err(RecvTimeoutError::Disconnected) => self.answer(&question).map(Some),
+            Err(RecvTimeoutError::Disconnected) => self.answer(&request).map(Some),
         }
     }
 
@@ -149,13 +154,13 @@ impl Files for AnyFiles {
     }
 
     fn list_soon(&mut self, pattern: &str) -> Result<Option<Vec<FileInfo>>, IoError> {
-        self.answer_soon(Question::Pattern(pattern.to_owned()))
+        self.answer_soon(ListRequest::Pattern(pattern.to_owned()))
     }
 
     fn beside(&mut self, path: &str) -> Result<Vec<FileInfo>, IoError> {
         // All files of a folder share one list.
         let folder = path.rfind('/').map_or("", |end| &path[..=end]);
-        let found = self.answer_soon(Question::Beside(folder.to_owned()))?;
+        let found = self.answer_soon(ListRequest::Beside(folder.to_owned()))?;
         // The source asks again, and meanwhile it reads other files.
         found.ok_or_else(|| IoError {
             path: path.to_owned(),
@@ -177,35 +182,37 @@ impl Files for AnyFiles {
     }
 
     fn waited(&self) -> Duration {
-        self.hdfs.waited()
+        self.systems.iter().map(|files| files.waited()).sum()
     }
 
     fn service(&mut self, kind: &str) -> Option<&mut dyn std::any::Any> {
-        self.os.service(kind)
+        self.systems[0].service(kind)
     }
 }
 
 /// Lists files in a thread of its own.
-fn answer_apart(question: Question, tell: Tell) -> Receiver<Result<Vec<FileInfo>, IoError>> {
+fn answer_apart(request: ListRequest, tell: Tell) -> Receiver<Result<Vec<FileInfo>, IoError>> {
     let (sender, list) = channel();
     let thread = Builder::new().name("gear-list".into());
     // The caller may have ended by then. If there is no thread, the caller notices that.
-    let _ = thread.spawn(move || sender.send(AnyFiles::new(tell).answer(&question)));
+    let _ = thread.spawn(move || sender.send(AnyFiles::new(tell).answer(&request)));
     list
 }
 
 /// Carries out requests for any path, one after the other.
-#[derive(Debug)]
-pub struct AnyPerformer {
-    os: IoPerformer,
-    hdfs: remote::Performer,
+pub struct AnyPerformer(Vec<Performer>);
+
+impl fmt::Debug for AnyPerformer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AnyPerformer").finish_non_exhaustive()
+    }
 }
 
 impl AnyPerformer {
     /// `tell` shows notices to the user. Once `ended` is true, nothing is retried any more.
     #[must_use]
     pub fn new(tell: Tell, ended: Arc<AtomicBool>) -> Self {
-        Self { os: IoPerformer::default(), hdfs: remote::Performer::new(tell, ended) }
+        Self(SYSTEMS.iter().map(|system| system.performer(tell, Arc::clone(&ended))).collect())
     }
 
     /// Carries out one request. It blocks, so do not call it on a thread of an async runtime.
@@ -213,35 +220,28 @@ impl AnyPerformer {
     /// # Errors
     /// [`IoError`]; the request may or may not have taken effect.
     pub fn perform(&mut self, request: &IoRequest) -> Result<(), IoError> {
-        if is_remote(request)? { self.hdfs.perform(request) } else { self.os.perform(request) }
+        self.0[system_of(request)?](request)
     }
 }
 
-/// True if a request is for HDFS.
-fn is_remote(request: &IoRequest) -> Result<bool, IoError> {
-    let is_hdfs = hdfs::is_hdfs;
+/// The index of the file system that carries out a request.
+fn system_of(request: &IoRequest) -> Result<usize, IoError> {
     match request {
-        IoRequest::Write { path, .. } | IoRequest::Sync { path } | IoRequest::Remove { path } => {
-            Ok(is_hdfs(path))
+        IoRequest::CopyPrefix { from, to, .. } | IoRequest::Publish { from, to }
+            if index_of(from) != index_of(to) =>
+        {
+            let reason = format!(
+                "{from} is on another file system; keep all files of a sink on the same one"
+            );
+            Err(IoError { path: to.clone(), reason, kind: IoErrorKind::Other })
         }
-        IoRequest::CopyPrefix { from, to, .. } | IoRequest::Publish { from, to } => {
-            if is_hdfs(from) == is_hdfs(to) {
-                return Ok(is_hdfs(from));
-            }
-            Err(IoError {
-                path: to.clone(),
-                reason: format!(
-                    "{from} is on another file system; keep all files of a sink on the same one"
-                ),
-                kind: IoErrorKind::Other,
-            })
-        }
-        IoRequest::Print { .. } | IoRequest::Call { .. } | IoRequest::Ask(_) => Ok(false),
+        IoRequest::Call { .. } | IoRequest::Ask(_) => Ok(0),
+        request => Ok(index_of(subject(request))),
     }
 }
 
 /// The file or server of a request, for messages.
-fn subject(request: &IoRequest) -> &str {
+pub(crate) fn subject(request: &IoRequest) -> &str {
     match request {
         IoRequest::Write { path, .. }
         | IoRequest::Sync { path }
@@ -260,12 +260,12 @@ struct Work {
     answer: Answer,
 }
 
-/// Carries out the requests of tasks; those of one task stay in order. A task that writes to HDFS
-/// gets its own thread, so that it does not delay other tasks.
+/// Carries out the requests of tasks; those of one task stay in order. A task that writes remote
+/// files gets its own thread, so that it does not delay other tasks.
 #[derive(Clone)]
 pub struct IoThreads(Sender<Work>);
 
-/// Stops the threads of an [`IoThreads`]. Requests to HDFS are no longer retried.
+/// Stops the threads of an [`IoThreads`]. Requests for remote files are no longer retried.
 #[derive(Debug)]
 pub struct IoEnd {
     ended: Arc<AtomicBool>,
@@ -313,9 +313,9 @@ impl Drop for IoEnd {
 }
 
 /// Carries out local requests, and passes on the requests to servers and those of tasks that write
-/// to HDFS. This has to be one thread, because only it knows the order of a task's requests.
+/// remote files. This has to be one thread, because only it knows the order of a task's requests.
 fn serve(incoming: &Receiver<Work>, tell: Tell, ended: &Arc<AtomicBool>) {
-    let mut local = IoPerformer::default();
+    let mut local = SYSTEMS[0].performer(tell, Arc::clone(ended));
     let mut services = Services::default();
     let mut apart: BTreeMap<TaskId, Sender<Work>> = BTreeMap::new();
     while let Ok(Work { task, request, answer }) = incoming.recv() {
@@ -326,15 +326,15 @@ fn serve(incoming: &Receiver<Work>, tell: Tell, ended: &Arc<AtomicBool>) {
             }
             request => Work { task, request, answer },
         };
-        let remote = match is_remote(&work.request) {
-            Ok(remote) => remote,
+        let remote = match system_of(&work.request) {
+            Ok(system) => SYSTEMS[system].capabilities().is_remote,
             Err(error) => {
                 (work.answer)(Err(error));
                 continue;
             }
         };
         if !remote && !apart.contains_key(&work.task) {
-            let result = local.perform(&work.request);
+            let result = local(&work.request);
             (work.answer)(result.map(|()| Vec::new()));
             continue;
         }
@@ -364,69 +364,6 @@ fn of_task(task: TaskId, tell: Tell, ended: &Arc<AtomicBool>) -> Sender<Work> {
         }
     });
     work
-}
-
-#[cfg(feature = "hdfs")]
-mod remote {
-    pub(super) use crate::hdfs::{HdfsFiles as Files, HdfsPerformer as Performer};
-}
-
-/// Replaces HDFS in a build without it.
-#[cfg(not(feature = "hdfs"))]
-mod remote {
-    use std::sync::Arc;
-    use std::sync::atomic::AtomicBool;
-
-    use gear_core::api::FileInfo;
-    use gear_core::effect::{IoError, IoErrorKind, IoRequest};
-
-    use super::Tell;
-
-    #[derive(Debug)]
-    pub(super) struct Files;
-
-    #[derive(Debug)]
-    pub(super) struct Performer;
-
-    fn without(path: &str) -> IoError {
-        IoError {
-            path: path.to_owned(),
-            reason: "this program was built without HDFS; build the job with `cargo build \
-                     --features gear-node/hdfs`"
-                .to_owned(),
-            kind: IoErrorKind::Other,
-        }
-    }
-
-    impl Files {
-        pub(super) const fn new(_: Tell) -> Self {
-            Self
-        }
-    }
-
-    impl gear_core::api::Files for Files {
-        fn list(&mut self, pattern: &str) -> Result<Vec<FileInfo>, IoError> {
-            Err(without(pattern))
-        }
-
-        fn stat(&mut self, path: &str) -> Result<FileInfo, IoError> {
-            Err(without(path))
-        }
-
-        fn read_at(&mut self, path: &str, _: u64, _: &mut [u8]) -> Result<usize, IoError> {
-            Err(without(path))
-        }
-    }
-
-    impl Performer {
-        pub(super) fn new(_: Tell, _: Arc<AtomicBool>) -> Self {
-            Self
-        }
-
-        pub(super) fn perform(&self, request: &IoRequest) -> Result<(), IoError> {
-            Err(without(super::subject(request)))
-        }
-    }
 }
 
 #[cfg(test)]

@@ -15,15 +15,15 @@
 //! writes to the same folder. It may do so only if the savepoint has the last epoch of the app
 //! before it, whose record names the same files.
 
-use super::hdfs::is_hdfs;
+use super::capabilities;
 
 /// Stands for the numbers at the end of the names.
 const ALL: &str = "*";
 
 /// The path with which an `IoRequest::Remove` removes this staged file and all others of the same
-/// start. `None` if the file is not on HDFS.
+/// start. `None` on a file system without leases.
 pub(crate) fn all_like(staged: &str) -> Option<String> {
-    let (start, _) = staged.rsplit_once('-').filter(|_| is_hdfs(staged))?;
+    let (start, _) = staged.rsplit_once('-').filter(|_| capabilities(staged).has_leases)?;
     Some(format!("{start}-{ALL}"))
 }
 

@@ -1,4 +1,6 @@
-//! File systems.
+//! File systems. The scheme of a path chooses a [`FileSystem`], which makes the reader and the
+//! performer for its files. Its [`Capabilities`] say what the connectors in [`crate::files`] can
+//! rely on, so these never ask which file system they are on.
 
 pub mod hdfs;
 pub(crate) mod leftovers;
@@ -6,3 +8,77 @@ pub mod local;
 pub mod model;
 pub(crate) mod not_local;
 mod stale_copies;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use gear_core::api::Files;
+use gear_core::effect::{IoError, IoRequest, Notice};
+
+/// Shows a notice to the user.
+pub type Tell = fn(Notice);
+
+/// Carries out the requests of sinks, one after the other. It blocks.
+pub(crate) type Performer = Box<dyn FnMut(&IoRequest) -> Result<(), IoError> + Send>;
+
+/// A kind of place for files.
+pub(crate) trait FileSystem: Sync {
+    /// How its paths begin, such as `hdfs://`; empty for the files of this machine.
+    fn scheme(&self) -> &'static str;
+
+    /// What its files can do.
+    fn capabilities(&self) -> &'static Capabilities;
+
+    /// The path of a folder, spelled like the paths of the files that are listed in it.
+    fn normalise(&self, folder: String) -> String {
+        folder
+    }
+
+    /// Reads its files for one thread.
+    fn files(&self, tell: Tell) -> Box<dyn Files + Send>;
+
+    /// Writes its files for one thread. Once `ended` is true, nothing is retried any more.
+    fn performer(&self, tell: Tell, ended: Arc<AtomicBool>) -> Performer;
+}
+
+/// What the files of a file system can do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Capabilities {
+    /// Files are on servers: a path is the same file on every machine, opening one costs round
+    /// trips, and calls have time limits.
+    pub is_remote: bool,
+    /// A file keeps its identity when it is renamed, and can have several names. So a log can be
+    /// followed through its rotations. Otherwise, the path alone identifies a file.
+    pub keeps_identity: bool,
+    /// A file is never truncated or rewritten in place.
+    pub only_grows: bool,
+    /// The smallest part of a file that is worth a partition of its own, in bytes.
+    pub split_bytes_min: u64,
+    /// A writer holds a lease on its file, and others see the file as empty until it is closed. So
+    /// a sink says when a file is complete, and removes the files that a killed writer has left.
+    pub has_leases: bool,
+    /// How many files a task may keep open from one epoch to the next.
+    pub continued_files_max: usize,
+    /// Names may contain `:`.
+    pub allows_colons: bool,
+}
+
+/// All file systems. The first is that of this machine, which has all paths without a known scheme.
+pub(crate) static SYSTEMS: [&dyn FileSystem; 2] = [&local::Local, &hdfs::HdfsSystem];
+
+/// The index in [`SYSTEMS`] of the file system of a path or a pattern.
+pub(crate) fn index_of(path: &str) -> usize {
+    SYSTEMS.iter().rposition(|system| path.starts_with(system.scheme())).unwrap_or(0)
+}
+
+/// The file system of a path or a pattern.
+pub(crate) fn of(path: &str) -> &'static dyn FileSystem {
+    SYSTEMS[index_of(path)]
+}
+
+/// What the file system of a path or a pattern can do.
+#[must_use]
+pub fn capabilities(path: &str) -> &'static Capabilities {
+    of(path).capabilities()
+}

@@ -1,5 +1,7 @@
 //! Paths that look like those of local files, and that only other programs know.
 
+use super::SYSTEMS;
+
 /// Why a path is not one of this machine; `None` if it can be one.
 pub(crate) fn not_local(path: &str) -> Option<String> {
     if path.is_empty() {
@@ -15,9 +17,11 @@ pub(crate) fn not_local(path: &str) -> Option<String> {
     let (scheme, _) = path.split_once("://")?;
     let is_scheme = !scheme.is_empty() && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric());
     is_scheme.then(|| {
+        let known = SYSTEMS[1..].iter().map(|system| format!("`{}`", system.scheme()));
         format!(
-            "files can be on this machine or on `hdfs://`, and not on `{scheme}://`; copy them \
-             with another program"
+            "files can be on this machine or on {}, and not on `{scheme}://`; copy them with \
+             another program",
+            known.collect::<Vec<_>>().join(", ")
         )
     })
 }

@@ -11,14 +11,14 @@ use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
 use gear_core::message::Pending;
 
-use super::{FilesSink, FilesWriter};
+use super::{FilesSink, FilesWriter, complete};
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::files::sink::account::{Account, Closed, Divided, Names, Open};
 use crate::files::sink::at_most_once::DirectFile;
 use crate::files::sink::own_folders::OutputFolder;
 use crate::files::source::hidden::is_hidden;
 use crate::files::{FOLDERS_MAX, WRITE_BYTES};
-use crate::hdfs::{self, CONTINUED_FILES_MAX, is_hdfs};
+use crate::fs::capabilities;
 
 /// Bytes that the writers of a task collect together before all of them request their writes.
 const BUFFERED_BYTES_MAX: usize = 32 * WRITE_BYTES;
@@ -75,12 +75,11 @@ impl<T: Record, F: Faults> SinkConnector for FoldersSink<T, F> {
     type Sink = FoldersWriter<T, F>;
 
     fn sink(&self, task: &SinkTask) -> FoldersWriter<T, F> {
-        let is_on_hdfs = is_hdfs(&self.files.names.folder);
         FoldersWriter {
             root: self.files.sink(task),
             choose: Arc::clone(&self.choose),
             writers: BTreeMap::new(),
-            open_max: if is_on_hdfs { CONTINUED_FILES_MAX } else { usize::MAX },
+            open_max: capabilities(&self.files.names.folder).continued_files_max,
             folder: String::new(),
             buffered: 0,
             begun: 0,
@@ -126,8 +125,8 @@ pub struct FoldersWriter<T: Record, F: Faults = NoFaults> {
     choose: Arc<Choose<T>>,
     /// One for each folder with output that is not visible yet.
     writers: BTreeMap<String, FilesWriter<T, F>>,
-    /// How many of them may have an open file. HDFS keeps resources for each. The files of the
-    /// others are closed as soon as they are written.
+    /// How many of them may have an open file. A server may keep resources for each. The files of
+    /// the others are closed as soon as they are written.
     open_max: usize,
     /// The folder of the present record.
     folder: String,
@@ -250,7 +249,7 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
                 _ => {}
             }
             if let Some(file) = files.closed.last().filter(|file| file.epoch == epoch) {
-                hdfs::complete(&file.staged, file.len, cx.io);
+                complete(&file.staged, file.len, cx.io);
             }
             // Many folders get no more records, and their room is needed for others.
             writer.buffer = Vec::new();
@@ -306,11 +305,12 @@ impl<T: Record, F: Faults> FoldersWriter<T, F> {
     /// Why the present record cannot begin a file in the folder that it has chosen.
     fn refuses(&self) -> Option<String> {
         let folder = self.folder.escape_debug();
-        if !is_possible(&self.folder, is_hdfs(&self.root.names.folder)) {
+        let allows_colons = capabilities(&self.root.names.folder).allows_colons;
+        if !is_possible(&self.folder, allows_colons) {
+            let colons = if allows_colons { "" } else { " or have colons" };
             return Some(format!(
                 "a record cannot choose the folder `{folder}`: each name in the path needs 1 to \
-                 {NAME_BYTES_MAX} bytes, must not begin with `.` or `_`, and on HDFS must not have \
-                 colons"
+                 {NAME_BYTES_MAX} bytes, and must not begin with `.` or `_`{colons}"
             ));
         }
         (self.writers.len() >= FOLDERS_MAX).then(|| {
@@ -324,12 +324,12 @@ impl<T: Record, F: Faults> FoldersWriter<T, F> {
 
 /// True if a folder is below the sink's own, if its readers do not skip it, and if a file system
 /// accepts its name.
-fn is_possible(folder: &str, is_on_hdfs: bool) -> bool {
+fn is_possible(folder: &str, allows_colons: bool) -> bool {
     let is_name = |name: &str| {
         (1..=NAME_BYTES_MAX).contains(&name.len())
             && !name.starts_with('.')
             && !is_hidden(name)
-            && !name.contains(|c: char| c.is_control() || (is_on_hdfs && c == ':'))
+            && !name.contains(|c: char| c.is_control() || (!allows_colons && c == ':'))
     };
     folder.len() <= PATH_BYTES_MAX && folder.split('/').all(is_name)
 }
@@ -372,7 +372,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         if std::mem::take(&mut self.unsynced) {
             cx.io.submit(IoRequest::Sync { path: staged.clone() });
         }
-        hdfs::complete(&staged, len, cx.io);
+        complete(&staged, len, cx.io);
         // The next barrier sets the epoch and the name.
         let (epoch, visible) = (Epoch(0), String::new());
         self.adopted.push(Closed { epoch, staged, visible, len, crc });

@@ -12,7 +12,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
+use gear_core::api::sink::{IoQueue, Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::{Files, Record};
 use gear_core::effect::IoRequest;
 use gear_core::flow::chain::push::Meta;
@@ -23,13 +23,12 @@ use gear_core::time::WallTime;
 use super::{ROLL_AFTER_DEFAULT, ROLL_BYTES_DEFAULT, WRITE_BYTES};
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::format::Format;
-use crate::fs::leftovers;
+use crate::fs::local::{Claim, Claims};
 use crate::fs::not_local::not_local;
-use crate::hdfs::{self, Location, is_hdfs};
-use crate::os::{Claim, Claims};
+use crate::fs::{self, capabilities, leftovers};
 use account::{Account, Closed, Names, Open};
 use at_most_once::Direct;
-use own_folders::{CLAIMS, OutputFolder};
+use own_folders::OutputFolder;
 
 pub(crate) mod account;
 mod at_most_once;
@@ -58,11 +57,7 @@ pub struct FilesSink<T: Record, F: Faults = NoFaults> {
 
 impl<T: Record, F: Faults> FilesSink<T, F> {
     pub(crate) fn new(folder: String, format: Format<T>) -> Self {
-        // Normalises an HDFS URL, so that it matches the URLs of listed files.
-        let folder = match Location::parse(&folder) {
-            Ok(at) => at.url(&at.path),
-            Err(_) => folder,
-        };
+        let folder = fs::of(&folder).normalise(folder);
         let trimmed = folder.trim_end_matches('/');
         let folder = if trimmed.is_empty() && !folder.is_empty() { "/" } else { trimmed };
         let folder = if folder.is_empty() { "." } else { folder };
@@ -150,10 +145,10 @@ impl<T: Record, F: Faults> SinkConnector for FilesSink<T, F> {
         }
     }
 
-    /// Only the epochs close files on HDFS, and others see an open one as an empty file. So output
-    /// appears there as in any other job.
+    /// On a file system with leases, only the epochs close files, and others see an open one as
+    /// empty. So output appears there as in any other job.
     fn sink_at_most_once(&self, task: &SinkTask) -> FilesWriter<T, F> {
-        let direct = (!is_hdfs(&self.names.folder)).then(Direct::default);
+        let direct = (!capabilities(&self.names.folder).has_leases).then(Direct::default);
         FilesWriter { direct, ..self.sink(task) }
     }
 
@@ -180,8 +175,7 @@ impl<T: Record, F: Faults> SinkConnector for FilesSink<T, F> {
         account.encode().map(Some)
     }
 
-    /// Also if the sink writes to another folder now: the disk or the HDFS with the old one may be
-    /// gone.
+    /// Also if the sink writes to another folder now: the file system with the old one may be gone.
     fn forget_visible(&self, account: &[u8]) -> Result<Vec<u8>, String> {
         let mut account = Account::decode(account)?;
         account.closed.clear();
@@ -214,7 +208,7 @@ pub struct FilesWriter<T: Record, F: Faults = NoFaults> {
     adopted: Vec<Closed>,
     /// Closed files whose epoch has not committed yet.
     closed: Vec<Closed>,
-    /// Staged files that recovery has copied, and those that earlier starts have left on HDFS. Each
+    /// Staged files that recovery has copied, and those that earlier starts have left behind. Each
     /// is removed once a saved state that does not refer to it has committed; the epoch is set when
     /// that state is written.
     superseded: Vec<(Option<Epoch>, String)>,
@@ -334,18 +328,19 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         files: &mut dyn Files,
     ) -> Result<bool, String> {
         let Names { folder, prefix, .. } = &self.names;
+        let is_local = !capabilities(folder).is_remote;
         // The job would make a folder of this name. If there is one, people know it by now.
         if restored == Epoch(0)
-            && !is_hdfs(folder)
+            && is_local
             && let Some(reason) = not_local(folder)
             && files.list(folder).is_err()
         {
             return Err(format!("the sink cannot write to `{folder}`: {reason}"));
         }
         let mut only_looks = false;
-        if let Some(claims) = claims(files) {
+        if let Some(claims) = Claims::of(files) {
             only_looks = claims.only_looks();
-            if self.claim.is_none() && !is_hdfs(folder) {
+            if self.claim.is_none() && is_local {
                 self.claim = claims.take(folder, prefix)?;
             }
             if claims.is_clean(folder, prefix) {
@@ -355,14 +350,14 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         let until = owner::own_until(&self.names, self.index, accounts, restored);
         let Some(until) = until.filter(|_| !F::has(Fault::ShareFolder)) else { return Ok(true) };
         let is_clean = owner::check(&self.names, is_divided, until, only_looks, files)?;
-        if let Some(claims) = claims(files).filter(|_| is_clean) {
+        if let Some(claims) = Claims::of(files).filter(|_| is_clean) {
             claims.note_clean(folder, prefix);
         }
         Ok(is_clean)
     }
 
     /// Says that the open files of these accounts are complete, and notes that the starts which
-    /// have saved the accounts may have left other files on HDFS.
+    /// have saved the accounts may have left other files behind.
     fn clear_after<'a>(
         &mut self,
         accounts: impl Iterator<Item = &'a Account>,
@@ -371,7 +366,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         let mut left = BTreeSet::new();
         for Account { closed, open, .. } in accounts {
             if let Some(open) = open {
-                hdfs::complete(&open.staged, open.len, cx.io);
+                complete(&open.staged, open.len, cx.io);
             }
             let staged = closed.iter().map(|file| &file.staged);
             let staged = staged.chain(open.iter().map(|file| &file.staged));
@@ -466,7 +461,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         if index == self.index && self.open.is_none() {
             self.open = Some(Open { staged, len, crc, since });
         } else {
-            hdfs::complete(&staged, len, cx.io);
+            complete(&staged, len, cx.io);
             // The next barrier sets the epoch.
             self.adopted.push(Closed { epoch: Epoch(0), staged, visible, len, crc });
         }
@@ -499,8 +494,12 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
     }
 }
 
-fn claims(files: &mut dyn Files) -> Option<&mut Claims> {
-    files.service(CLAIMS)?.downcast_mut()
+/// Says that a file of `len` bytes is complete, so that a file system with leases can close it. It
+/// is closed soon, or when it gets its visible name.
+fn complete(path: &str, len: u64, io: &mut IoQueue) {
+    if capabilities(path).has_leases {
+        io.submit(IoRequest::Write { path: path.to_owned(), offset: len, bytes: Vec::new() });
+    }
 }
 
 /// The age of a file. If the clock was set back, the age is unknown: the file is closed, because it

@@ -10,12 +10,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use gear_core::api::FileInfo;
+use gear_core::api::{FileInfo, Files};
 
 use super::account::{Names, epoch_in};
-
-/// The service of [`gear_core::api::Files`] that claims output folders. A simulator has none.
-pub(crate) const CLAIMS: &str = "output folders";
 
 /// Where each sink writes. Each removes its entry when it is dropped, which bounds the list by the
 /// sinks of the running jobs.
@@ -85,6 +82,15 @@ pub(crate) fn leave_out(patterns: &[String], found: &mut Vec<FileInfo>) -> bool 
         !is_own || patterns.iter().any(|pattern| is_named(pattern, name))
     });
     found.len() < before
+}
+
+/// As [`leave_out`].
+pub(crate) fn leave_out_output(
+    patterns: &[String],
+    found: &mut Vec<FileInfo>,
+    _: &mut dyn Files,
+) -> bool {
+    leave_out(patterns, found)
 }
 
 /// The files of a sink, wherever links lead.

@@ -2,7 +2,7 @@
 
 use gear_core::effect::{IoError, IoErrorKind};
 
-const SCHEME: &str = "hdfs://";
+pub(super) const SCHEME: &str = "hdfs://";
 
 /// True if a path is on HDFS.
 #[must_use]

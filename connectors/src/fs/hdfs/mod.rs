@@ -9,6 +9,10 @@
 //! the writer still owns the file. A process that reads a file which was open recovers its lease
 //! first, which fences the writer. If the answer to a rename (without overwriting) was lost,
 //! looking at both names shows whether it was done.
+//!
+//! A closed file is never continued, although HDFS can append to one. The client library then
+//! leaves the generation stamp of the last block as it is, so replicas that miss the new data look
+//! current. If the lease is recovered, such a replica wins, and synced data is lost.
 
 #[cfg(feature = "hdfs")]
 mod client;
@@ -32,12 +36,11 @@ mod performer;
 mod properties;
 #[cfg(feature = "hdfs")]
 mod retry;
+mod system;
 
 use std::time::Duration;
 
 use gear_core::api::Record;
-use gear_core::api::sink::IoQueue;
-use gear_core::effect::IoRequest;
 
 use crate::files::{FilesSink, FilesSource};
 
@@ -52,6 +55,7 @@ pub use retry::{LimitError, Limits};
 
 pub use error::Fault;
 pub use location::{Location, is_hdfs};
+pub(crate) use system::HdfsSystem;
 
 /// Default size of a partition, in bytes: one HDFS block, so that a task reads all of it from one
 /// server.
@@ -96,18 +100,6 @@ pub fn web_addresses(authority: &str) -> Vec<String> {
 #[must_use]
 pub fn web_addresses(_: &str) -> Vec<String> {
     Vec::new()
-}
-
-/// Says that a file of `len` bytes is complete, so that HDFS can close it. It is closed soon, or
-/// when it gets its visible name. Other file systems do not need this.
-///
-/// A closed file is never continued, although HDFS can append to one. The client library then
-/// leaves the generation stamp of the last block as it is, so replicas that miss the new data look
-/// current. If the lease is recovered, such a replica wins, and synced data is lost.
-pub(crate) fn complete(path: &str, len: u64, io: &mut IoQueue) {
-    if is_hdfs(path) {
-        io.submit(IoRequest::Write { path: path.to_owned(), offset: len, bytes: Vec::new() });
-    }
 }
 
 /// Reads the lines of files on HDFS as `Ref<str>`, without their `\n`. A line that is not UTF-8 is

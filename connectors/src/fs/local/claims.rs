@@ -12,10 +12,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use gear_core::api::Files;
 use gear_core::api::sink::describe;
 
 use super::failed;
 
+/// The name under which [`Files::service`] offers the [`Claims`].
+pub(super) const SERVICE: &str = "output folders";
 /// How long to wait for the lock of a process that may be about to end. It is short, because the
 /// thread of an executor waits.
 const LOCK_WAIT: Duration = Duration::from_millis(500);
@@ -61,6 +64,11 @@ pub(crate) struct Claim {
 }
 
 impl Claims {
+    /// The claims of a driver of files. A simulator has none.
+    pub(crate) fn of(files: &mut dyn Files) -> Option<&mut Self> {
+        files.service(SERVICE)?.downcast_mut()
+    }
+
     pub(crate) const fn only_look(&mut self) {
         self.only_looks = true;
     }

@@ -23,10 +23,12 @@ use crate::random::mix;
 mod claims;
 pub(crate) mod find;
 pub(crate) mod once;
+mod system;
 
 pub use claims::set_owner;
 pub(crate) use claims::{Claim, Claims};
 use once::Once;
+pub(crate) use system::Local;
 
 /// How many files a driver keeps open.
 pub const OPEN_FILES_MAX: usize = 64;
@@ -226,7 +228,7 @@ impl Files for OsFiles {
 
     fn service(&mut self, kind: &str) -> Option<&mut dyn std::any::Any> {
         match kind {
-            crate::files::sink::own_folders::CLAIMS => Some(&mut self.claims),
+            claims::SERVICE => Some(&mut self.claims),
             #[cfg(feature = "kafka")]
             crate::kafka::CONSUMERS => Some(self.kafka.consumers()),
             _ => None,
@@ -235,11 +237,6 @@ impl Files for OsFiles {
 }
 
 impl OsFiles {
-    /// See [`crate::schemes::AnyFiles::only_look`].
-    pub(crate) const fn only_look(&mut self) {
-        self.claims.only_look();
-    }
-
     fn read_once(&mut self, path: &str, buffer: &mut [u8]) -> io::Result<usize> {
         if !self.once.contains_key(path) {
             self.once.insert(path.to_owned(), Once::open(path)?);

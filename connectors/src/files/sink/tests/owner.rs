@@ -11,7 +11,7 @@ use gear_core::time::{EventTime, Time, WallTime};
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::files::{FilesSink, FilesWriter, lines_sink};
 use crate::model::ModelDisk;
-use crate::os::OsFiles;
+use crate::os::{Claims, OsFiles};
 
 struct InheritOpenFiles;
 struct ShareFolder;
@@ -271,7 +271,7 @@ fn a_process_that_only_looks_ignores_errors_of_its_machine() {
     // A file cannot hold a folder.
     check("file/out", &mut OsFiles::default()).unwrap_err();
     let mut files = OsFiles::default();
-    files.only_look();
+    Claims::of(&mut files).unwrap().only_look();
     assert_eq!(check("file/out", &mut files), Ok(true));
     let refused = check("out", &mut files).unwrap_err();
     assert!(refused.contains("holds the output of another run"), "{refused}");
