@@ -215,7 +215,7 @@ pub enum Rare {
 }
 
 /// Says which bugs are active, and what the engine does where it has a choice. Production uses
-/// [`NoFaults`], for which the compiler removes both.
+/// [`NoFaults`], whose answers are constants.
 pub trait Faults: Send + 'static {
     /// True if this bug is active.
     fn has(fault: Fault) -> bool;
