@@ -23,8 +23,7 @@ fi
 target=${CARGO_TARGET_DIR:-target}
 # With the connectors that need more than Rust and a C compiler.
 features=(--features gear-tests/services)
-# All tests but those of `sim`, which are built with optimization.
-tests=(--workspace --exclude sim "${features[@]}" --locked)
+tests=(--workspace "${features[@]}" --locked)
 export PATH="$kept/tools/bin:${CARGO_HOME:-$HOME/.cargo}/bin:$PATH"
 logs=$(mktemp -d)
 : >"$logs/times"
@@ -179,7 +178,7 @@ build_tests() {
   cargo build "${tests[@]}" --example json_events --example late_events --example nexmark --example seeds
 }
 
-# dashboard [OPTION...]: checks the dashboard's types and style, and its pages in a browser, also on a cluster
+# dashboard [FILE...] [OPTION...]: checks the dashboard's types and style, and its pages in a browser, also on a cluster
 # of the programs that the tests use. The options go to `node --test`.
 dashboard() {
   GEAR_PROGRAMS=$target/debug node/ui/tests/run "$@"

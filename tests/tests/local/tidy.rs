@@ -280,24 +280,6 @@ fn no_test_is_switched_off() {
 }
 
 #[test]
-fn ci_runs_every_test_of_the_simulators() {
-    // It names them, because their build is not that of the other tests.
-    let script = fs::read_to_string(gear_tests::root().join(".ci/run")).expect("CI has a script");
-    let metadata = gear_tests::metadata();
-    let packages = metadata.workspace_packages();
-    let sim = packages.iter().find(|package| package.name == "sim").expect("it is a package");
-    let mut breaches = Vec::new();
-    for target in sim.targets.iter().filter(|target| target.test || target.doctest) {
-        let name = &target.name;
-        let options = [format!("--test {name}"), format!("--example {name}")];
-        if !options.iter().any(|option| script.contains(option)) {
-            breaches.push(format!(".ci/run does not run the tests in {}", target.src_path));
-        }
-    }
-    assert_none(&breaches);
-}
-
-#[test]
 fn every_manifest_describes_its_package() {
     let mut breaches = Vec::new();
     for package in gear_tests::metadata().workspace_packages() {
