@@ -27,7 +27,7 @@ use crate::flow::operators::process::keyed_states::view;
 use crate::flow::state::EntryId;
 use crate::flow::state::clocks::LAST;
 use crate::flow::state::growth::Blob;
-use crate::flow::state::rows::{Row, RowValue, Rows};
+use crate::flow::state::keyed::rows::{Row, RowValue, Rows};
 use crate::limits::RECORDS_PER_SLICE;
 use crate::time::{Duration, EventTime, MICRO};
 

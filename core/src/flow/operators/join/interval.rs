@@ -25,7 +25,7 @@ use crate::flow::operators::join::buffer::{Position, Waiter, Waiting};
 use crate::flow::operators::window::Spans;
 use crate::flow::operators::window::spans::saved_span;
 use crate::flow::state::EntryId;
-use crate::flow::state::rows::{Row, RowValue, Rows};
+use crate::flow::state::keyed::rows::{Row, RowValue, Rows};
 use crate::limits::RECORDS_PER_SLICE;
 use crate::time::{Duration, EventTime, MICRO};
 

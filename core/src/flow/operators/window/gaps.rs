@@ -27,7 +27,7 @@ use crate::flow::operators::window::spans::saved_span;
 use crate::flow::operators::window::triggers::{Emission, Pace, Results};
 use crate::flow::state::EntryId;
 use crate::flow::state::copies::Copies;
-use crate::flow::state::rows::{Row, RowValue, Rows};
+use crate::flow::state::keyed::rows::{Row, RowValue, Rows};
 use crate::time::{Duration, EventTime, MICRO, WallTime};
 
 /// What ends a window.

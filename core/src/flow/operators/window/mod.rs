@@ -3,10 +3,9 @@
 
 mod ahead;
 pub mod gaps;
-mod pane;
-mod slides;
+pub(crate) mod pane;
 mod snapshot;
-pub(super) mod spans;
+pub(crate) mod spans;
 pub mod triggers;
 
 use alloc::collections::VecDeque;
@@ -20,7 +19,6 @@ use serde::{Deserialize, Serialize};
 
 use self::ahead::Prepared;
 use self::pane::Pane;
-use self::slides::Slides;
 use crate::api::key::Key;
 use crate::api::record::{Meta, Record};
 use crate::api::state::State;
@@ -34,6 +32,7 @@ use crate::flow::logic::{Cx, Work};
 use crate::flow::operators::aggregate::mergeable::Shown;
 use crate::flow::state::clocks::GroupClocks;
 use crate::flow::state::copies::Copies;
+use crate::flow::state::keyed::slides::Slides;
 use crate::flow::state::{AHEAD, EntryId, Panes, WindowId};
 use crate::limits::RECORDS_PER_SLICE;
 use crate::time::{Duration, EventTime, WallTime};

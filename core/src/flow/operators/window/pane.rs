@@ -11,8 +11,8 @@ use crate::flow::operators::window::triggers::Emission;
 /// The value of a key in a window, and what has been emitted of it.
 #[derive(Clone, Debug)]
 pub(crate) struct Pane<V> {
-    pub(super) value: V,
-    pub(super) emission: Emission,
+    pub(crate) value: V,
+    pub(crate) emission: Emission,
 }
 
 impl<V: State> State for Pane<V> {

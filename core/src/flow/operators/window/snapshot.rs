@@ -4,13 +4,13 @@ use alloc::format;
 use alloc::string::String;
 
 use super::WindowStep;
-use super::slides::Slides;
 use crate::api::key::Key;
 use crate::api::record::{Record, Ref};
 use crate::flow::chain::tail::KeyFn;
 use crate::flow::logic::{Captured, SnapshotOrder};
 use crate::flow::operators::aggregate::mergeable::Shown;
 use crate::flow::operators::window::spans::describe;
+use crate::flow::state::keyed::slides::Slides;
 use crate::flow::state::saved::{Snapshotted, restore};
 use crate::flow::state::{SnapshotReader, SnapshotWriter};
 use crate::id::Epoch;

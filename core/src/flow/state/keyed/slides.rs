@@ -9,10 +9,10 @@ use core::ops::Range;
 
 use arrayvec::ArrayVec;
 
-use super::pane::Pane;
 use crate::api::key::Key;
 use crate::api::state::State;
 use crate::api::window::Window;
+use crate::flow::operators::window::pane::Pane;
 use crate::flow::operators::window::spans::Spans;
 use crate::flow::operators::window::triggers::Emission;
 use crate::flow::state::{AHEAD, Panes, WindowId};
@@ -25,7 +25,7 @@ const PANES_WAITING_MAX: usize = 128 * 1_024;
 const WINDOWS_MAX: usize = PANES_WAITING_MAX / 4;
 
 /// The values that the windows do not have yet, by slide and key.
-pub(super) struct Slides<K: Key, V: State> {
+pub(crate) struct Slides<K: Key, V: State> {
     /// How many windows have a record.
     windows: i64,
     /// How long a slide is, in microseconds.
@@ -40,7 +40,7 @@ pub(super) struct Slides<K: Key, V: State> {
 impl<K: Key, V: State> Slides<K, V> {
     /// None if a record is in only one window, or if the records of a slide can be in different
     /// windows.
-    pub(super) fn of(spans: &Spans, groups: Range<u32>, total_groups: u32) -> Option<Self> {
+    pub(crate) fn of(spans: &Spans, groups: Range<u32>, total_groups: u32) -> Option<Self> {
         let (size, slide) = spans.shape();
         if size.checked_rem(slide)? != 0 || i64::try_from(size).is_err() {
             return None;
@@ -58,7 +58,7 @@ impl<K: Key, V: State> Slides<K, V> {
     /// The slide that holds a time. It ends with the earliest of its windows. None near the ends of
     /// time, where windows are cut.
     #[inline(always)]
-    pub(super) fn holding(&mut self, spans: &Spans, at: EventTime) -> Option<Window> {
+    pub(crate) fn holding(&mut self, spans: &Spans, at: EventTime) -> Option<Window> {
         if self.near.is_none_or(|slide| !slide.contains(at)) {
             let size = self.windows * self.length;
             let start = spans.holding(at).latest()?.start;
@@ -70,7 +70,7 @@ impl<K: Key, V: State> Slides<K, V> {
 
     /// The value of a key in a slide; none if it had none, and has got the one of `first` now.
     #[inline(always)]
-    pub(super) fn value(
+    pub(crate) fn value(
         &mut self,
         slide: Window,
         hash: u64,
@@ -85,14 +85,14 @@ impl<K: Key, V: State> Slides<K, V> {
 
     /// True if no further key can get a value before [`Self::pass`].
     #[inline(always)]
-    pub(super) const fn is_full(&self) -> bool {
+    pub(crate) const fn is_full(&self) -> bool {
         self.room == 0
     }
 
     /// Gives the windows the values of the slides that have ended at this time. `combine` adds such
     /// a value to that of a window.
     #[cold]
-    pub(super) fn pass(
+    pub(crate) fn pass(
         &mut self,
         at: EventTime,
         panes: &mut Panes<K, Pane<V>>,
@@ -146,7 +146,7 @@ impl<K: Key, V: State> Slides<K, V> {
     }
 
     /// The end of the earliest window for which values wait, and how many keys it has with these.
-    pub(super) fn earliest(&self, panes: &Panes<K, Pane<V>>) -> Option<(EventTime, usize)> {
+    pub(crate) fn earliest(&self, panes: &Panes<K, Pane<V>>) -> Option<(EventTime, usize)> {
         let (start, slide) = self.first()?;
         let earliest = EventTime(start.0 - (self.windows - 1) * self.length);
         let mut keys = self.values.keys(slide);
@@ -159,7 +159,7 @@ impl<K: Key, V: State> Slides<K, V> {
     }
 
     /// Bytes of memory.
-    pub(super) fn allocated(&self) -> usize {
+    pub(crate) fn allocated(&self) -> usize {
         self.values.allocated()
     }
 }

@@ -1,0 +1,4 @@
+//! The keyed store.
+
+pub(crate) mod rows;
+pub(crate) mod slides;
