@@ -6,6 +6,7 @@
 
 pub(super) mod clocks;
 pub(super) mod copies;
+mod epochs;
 mod group;
 pub(super) mod growth;
 mod index;

@@ -56,7 +56,10 @@ impl<K: Key, V: State> Table<K, V> {
         section: &str,
         change: impl Fn(&K::View<'_>, V) -> Result<V, Malformed>,
     ) -> Result<(), SnapshotError> {
-        assert!(self.open == 1 && self.scan.is_none(), "a table is restored before it is used");
+        assert!(
+            self.epochs.open == 1 && self.scan.is_none(),
+            "a table is restored before it is used"
+        );
         let Some(section) = reader.section(section) else { return Ok(()) };
         let conversion = self.check(reader, section)?;
         // Earlier releases did not save the fields.
@@ -95,8 +98,11 @@ impl<K: Key, V: State> Table<K, V> {
     /// # Panics
     /// If a snapshot was taken before.
     pub fn restored(&mut self, epoch: Epoch) {
-        assert!(self.open == 1 && self.scan.is_none(), "a table is restored before it is used");
-        self.origin = epoch;
+        assert!(
+            self.epochs.open == 1 && self.scan.is_none(),
+            "a table is restored before it is used"
+        );
+        self.epochs.origin = epoch;
     }
 
     /// Compares the types of a section with those of the table, and says how to read the values.

@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 use core::{fmt, mem};
 
-use super::group::{CHUNK, OldValue, Stamp, Wanted};
-use super::snapshot::{SectionHead, SnapshotWriter};
+use super::group::{CHUNK, OldValue, Wanted};
+use super::snapshot::SnapshotWriter;
 use super::table::Table;
 use crate::api::key::Key;
 use crate::api::state::State;
@@ -88,15 +88,6 @@ impl<V> Scan<V> {
 }
 
 impl<K: Key, V: State> Table<K, V> {
-    fn stamp(&self, epoch: Epoch) -> Stamp {
-        let stamp = epoch.0.saturating_sub(self.origin.0);
-        Stamp::try_from(stamp).expect("invariant: a task sees fewer than 2^32 epochs")
-    }
-
-    const fn epoch(&self, stamp: Stamp) -> Epoch {
-        Epoch(self.origin.0 + stamp as u64)
-    }
-
     /// The barrier of `epoch`: later writes belong to a later epoch. A scan begins for everything
     /// that has changed since `base`, or for all entries if there is no base.
     ///
@@ -109,16 +100,10 @@ impl<K: Key, V: State> Table<K, V> {
     /// If a scan is active, or `epoch` has ended before.
     pub fn begin_snapshot(&mut self, epoch: Epoch, base: Option<Epoch>) -> Option<Epoch> {
         assert!(self.scan.is_none(), "one snapshot at a time");
-        assert!(epoch >= self.open_epoch(), "{epoch} has ended before");
-        assert!(base.is_none_or(|base| base < epoch), "a snapshot's base is an earlier epoch");
-        let known = base.filter(|base| *base >= self.epoch(self.forgotten));
-        let known = known.map(|base| self.stamp(base));
-        let ended = self.stamp(epoch);
-        self.scan = Some(Scan::new(Wanted { epoch: ended, base: known }, self.groups.len()));
-        self.floor = base.map(|base| self.stamp(base));
+        let wanted = self.epochs.end(epoch, base);
+        self.scan = Some(Scan::new(wanted, self.groups.len()));
         self.sweep.1 = self.groups.len();
-        self.open = ended.checked_add(1).expect("invariant: a task sees fewer than 2^32 epochs");
-        known.map(|base| self.epoch(base))
+        wanted.base.map(|base| self.epochs.epoch(base))
     }
 
     /// True while a snapshot is being written.
@@ -145,13 +130,8 @@ impl<K: Key, V: State> Table<K, V> {
         let mut scan = self.scan.take().expect("invariant: a snapshot was begun");
         if !scan.begun {
             scan.begun = true;
-            out.begin_section::<K, V>(SectionHead {
-                name: section,
-                epoch: self.epoch(scan.wanted.epoch),
-                base: scan.wanted.base.map(|base| self.epoch(base)),
-                groups: self.groups(),
-                total_groups: self.total,
-            });
+            let head = self.epochs.head(section, scan.wanted, self.groups(), self.total);
+            out.begin_section::<K, V>(head);
         }
         let mut left = budget_entries;
         while left > 0 && scan.group < self.groups.len() {
@@ -195,24 +175,16 @@ impl<K: Key, V: State> Table<K, V> {
     /// The record of `epoch` is in the commit log. Later snapshots do not need the tombstones up to
     /// there, so they are freed, a few at a time.
     pub fn committed(&mut self, epoch: Epoch) {
-        let ended = self.open - 1;
-        self.committed = self.committed.max(self.stamp(epoch).min(ended));
+        self.epochs.commit(epoch);
         self.sweep.1 = self.groups.len();
         self.sweep(SWEPT_BY_COMMIT);
     }
 
-    /// Tombstones up to here can be freed. The base of the last barrier counts as well as the last
-    /// commit: the table may hear of a commit before it gets a barrier that was started without
-    /// knowing of it, and the active scan needs the tombstones since its base.
-    fn limit(&self) -> Stamp {
-        self.floor.map_or(self.committed, |floor| floor.min(self.committed))
-    }
-
     /// Frees some of the tombstones of a group that are not needed any more.
     pub(super) fn reclaim(&mut self, at: usize, budget: usize) -> usize {
-        let limit = self.limit();
+        let limit = self.epochs.limit();
         let (done, newest) = self.measured(at, |group| group.reclaim(limit, budget));
-        self.forgotten = self.forgotten.max(newest);
+        self.epochs.forgotten = self.epochs.forgotten.max(newest);
         done
     }
 

@@ -4,7 +4,8 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Range;
 
-use super::group::{Group, Slot, Stamp, Wanted};
+use super::epochs::Epochs;
+use super::group::{Group, Slot, Wanted};
 use super::scan::Scan;
 use crate::api::key::{Key, key_group};
 use crate::api::state::State;
@@ -43,17 +44,8 @@ pub struct Table<K: Key, V: State> {
     pub(super) groups: Vec<Group<K, V>>,
     pub(super) first: u32,
     pub(super) total: u32,
-    /// The epoch with the stamp 0: the one that was restored, or epoch 0.
-    pub(super) origin: Epoch,
-    /// The stamp of the open epoch.
-    pub(super) open: Stamp,
+    pub(super) epochs: Epochs,
     pub(super) scan: Option<Scan<V>>,
-    /// The last committed epoch.
-    pub(super) committed: Stamp,
-    /// The base of the last snapshot. Tombstones since then are kept.
-    pub(super) floor: Option<Stamp>,
-    /// Tombstones up to here may have been freed: a snapshot with an older base has to be full.
-    pub(super) forgotten: Stamp,
     /// The next group to search for tombstones to free, and how many groups are still to be
     /// searched.
     pub(super) sweep: (usize, usize),
@@ -92,12 +84,8 @@ impl<K: Key, V: State> Table<K, V> {
             first: groups.start,
             total: total_groups,
             groups: groups.clone().map(|_| Group::new()).collect(),
-            origin: Epoch(0),
-            open: 1,
+            epochs: Epochs::new(),
             scan: None,
-            committed: 0,
-            floor: None,
-            forgotten: 0,
             sweep: (0, 0),
             len: 0,
             bytes: groups.len() * size_of::<Group<K, V>>(),
@@ -127,7 +115,7 @@ impl<K: Key, V: State> Table<K, V> {
     /// The epoch to which writes belong.
     #[must_use]
     pub const fn open_epoch(&self) -> Epoch {
-        Epoch(self.origin.0 + self.open as u64)
+        self.epochs.epoch(self.epochs.open)
     }
 
     /// Keys that have a value.
@@ -212,7 +200,7 @@ impl<K: Key, V: State> Table<K, V> {
     #[inline(always)]
     #[must_use]
     pub fn confirms(&self, id: EntryId, key: &K::View<'_>) -> bool {
-        self.groups[self.place(id)].confirms(id.index, key, self.open)
+        self.groups[self.place(id)].confirms(id.index, key, self.epochs.open)
     }
 
     /// The value of a key, for writing.
@@ -233,7 +221,7 @@ impl<K: Key, V: State> Table<K, V> {
         init: impl FnOnce() -> V,
     ) -> (EntryId, &mut V, bool) {
         let at = self.at(hash);
-        if let Some(index) = self.groups[at].hit(hash, key, self.open) {
+        if let Some(index) = self.groups[at].hit(hash, key, self.epochs.open) {
             let id = self.id(at, index);
             return (id, self.groups[at].hit_mut(index), false);
         }
@@ -260,7 +248,7 @@ impl<K: Key, V: State> Table<K, V> {
             // Two for each new key, so that tombstones are freed faster than keys are added.
             self.reclaim(at, 2);
             let value = init();
-            let open = self.open;
+            let open = self.epochs.open;
             self.len += 1;
             return (self.measured(at, |group| group.insert(hash, key, value, open)), true);
         };
@@ -269,7 +257,7 @@ impl<K: Key, V: State> Table<K, V> {
         }
         self.touch(at, index);
         let value = init();
-        let open = self.open;
+        let open = self.epochs.open;
         self.len += 1;
         self.measured(at, |group| group.revive(index, value, open));
         (index, true)
@@ -285,7 +273,7 @@ impl<K: Key, V: State> Table<K, V> {
     fn remove_at(&mut self, at: usize, index: u32) -> Option<V> {
         // Only an entry with a value gets a tombstone, and only one.
         self.written(at, index)?;
-        let open = self.open;
+        let open = self.epochs.open;
         let value = self.measured(at, |group| group.bury(index, open));
         self.len -= 1;
         self.reclaim(at, 1);
@@ -325,7 +313,7 @@ impl<K: Key, V: State> Table<K, V> {
     /// Removes an entry for good. One that no snapshot has needs no tombstone, so its place is free
     /// at once.
     pub(crate) fn discard(&mut self, id: EntryId) {
-        let (at, open) = (self.place(id), self.open);
+        let (at, open) = (self.place(id), self.epochs.open);
         if self.measured(at, |group| group.free_if_new(id.index, open)) {
             self.len -= 1;
         } else {
@@ -339,7 +327,7 @@ impl<K: Key, V: State> Table<K, V> {
     /// If the entry was removed in an earlier epoch.
     pub fn put_back(&mut self, id: EntryId, value: V) {
         let at = self.place(id);
-        let open = self.open;
+        let open = self.epochs.open;
         let slot = self.groups[at].slot(id.index);
         assert!(matches!(slot, Slot::Dead { stamp } if *stamp == open), "it was removed just now");
         self.measured(at, |group| group.revive(id.index, value, open));
@@ -350,7 +338,7 @@ impl<K: Key, V: State> Table<K, V> {
     #[inline(always)]
     fn written(&mut self, at: usize, index: u32) -> Option<&mut V> {
         match self.groups[at].slot(index) {
-            Slot::Live { stamp, .. } if *stamp == self.open => {}
+            Slot::Live { stamp, .. } if *stamp == self.epochs.open => {}
             Slot::Live { .. } => self.touch(at, index),
             _ => return None,
         }
@@ -364,7 +352,7 @@ impl<K: Key, V: State> Table<K, V> {
     #[inline(never)]
     fn touch(&mut self, at: usize, index: u32) {
         let wanted: Option<Wanted> = self.scan.as_ref().and_then(|scan| scan.ahead(at, index));
-        let kept = self.groups[at].touch(index, self.open, wanted);
+        let kept = self.groups[at].touch(index, self.epochs.open, wanted);
         if let (Some(kept), Some(scan)) = (kept, &mut self.scan) {
             scan.keep(at, kept, self.groups[at].kept_mut(index));
         }

@@ -16,8 +16,9 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use self::scan::{Epochs, Scan};
+use self::scan::Scan;
 use self::sheet::{Sheet, Use};
+use super::epochs::Epochs;
 use super::group::{CHUNK, Stamp};
 use super::table::{EntryId, Table};
 use crate::api::key::{Key, Scoped, key_group};
@@ -89,7 +90,7 @@ impl<K: Key, V: State> Panes<K, V> {
             recent: [0; RECENT],
             removed: VecDeque::new(),
             free: BTreeSet::new(),
-            epochs: Epochs::default(),
+            epochs: Epochs::new(),
             scan: None,
             bytes: 0,
             restoring: None,
@@ -115,7 +116,7 @@ impl<K: Key, V: State> Panes<K, V> {
     /// Takes over what was restored, if it has not done so before.
     pub(crate) fn start(&mut self) {
         let Some(table) = self.restoring.take() else { return };
-        self.epochs.origin = table.origin;
+        self.epochs.origin = table.epochs.origin;
         // Each group is freed before the next one is copied.
         for mut group in table.groups {
             for index in 0..group.used() {

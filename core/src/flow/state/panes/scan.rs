@@ -13,9 +13,9 @@ use crate::api::key::{Key, KeyArena, Scoped};
 use crate::api::record::Record;
 use crate::api::state::State;
 use crate::batch::prefetch;
-use crate::flow::state::group::{CHUNK, Change, Stamp, Wanted};
+use crate::flow::state::group::{CHUNK, Change, Wanted};
 use crate::flow::state::scan::ENTRY_BYTES;
-use crate::flow::state::snapshot::{SectionHead, SnapshotWriter, put_entry};
+use crate::flow::state::snapshot::{SnapshotWriter, put_entry};
 use crate::flow::state::table::EntryId;
 use crate::id::Epoch;
 use crate::time::EventTime;
@@ -25,35 +25,6 @@ const ROOM_MIN: usize = 128;
 /// Each block of a key group has twice the bytes of the one before, up to this number. One buffer
 /// that grows would be copied several times, or be half empty.
 const BLOCK_BYTES_MAX: usize = 4 * 1_024;
-
-/// The epochs, counted as in a [`Table`](crate::flow::state::Table).
-pub(super) struct Epochs {
-    /// The epoch with the stamp 0: the one that was restored, or epoch 0.
-    pub(super) origin: Epoch,
-    pub(super) open: Stamp,
-    committed: Stamp,
-    /// The base of the last snapshot. Tombstones since then are kept.
-    floor: Option<Stamp>,
-    /// Tombstones up to here may have been freed: a snapshot with an older base has to be full.
-    forgotten: Stamp,
-}
-
-impl Default for Epochs {
-    fn default() -> Self {
-        Self { origin: Epoch(0), open: 1, committed: 0, floor: None, forgotten: 0 }
-    }
-}
-
-impl Epochs {
-    fn stamp(&self, epoch: Epoch) -> Stamp {
-        let stamp = epoch.0.saturating_sub(self.origin.0);
-        Stamp::try_from(stamp).expect("invariant: a task sees fewer than 2^32 epochs")
-    }
-
-    const fn epoch(&self, stamp: Stamp) -> Epoch {
-        Epoch(self.origin.0 + stamp as u64)
-    }
-}
 
 /// The encoded entries of a key group.
 #[derive(Clone, Default)]
@@ -149,13 +120,8 @@ impl<K: Key, V: State> Panes<K, V> {
     pub(crate) fn begin_snapshot(&mut self, epoch: Epoch, base: Option<Epoch>) {
         assert!(self.scan.is_none(), "one snapshot at a time");
         self.shrink();
-        let epochs = &mut self.epochs;
-        assert!(epoch >= epochs.epoch(epochs.open), "{epoch} has ended before");
-        assert!(base.is_none_or(|base| base < epoch), "a snapshot's base is an earlier epoch");
-        let known = base.filter(|base| *base >= epochs.epoch(epochs.forgotten));
-        let ended = epochs.stamp(epoch);
         self.scan = Some(Scan {
-            wanted: Wanted { epoch: ended, base: known.map(|base| epochs.stamp(base)) },
+            wanted: self.epochs.end(epoch, base),
             next: (0, 0),
             sheets: self.sheets.len(),
             runs: alloc::vec![Run::default(); self.groups.len()],
@@ -163,8 +129,6 @@ impl<K: Key, V: State> Panes<K, V> {
             has_growth: false,
             bytes: self.groups.len() * size_of::<Run>(),
         });
-        epochs.floor = base.map(|base| epochs.stamp(base));
-        epochs.open = ended.checked_add(1).expect("invariant: a task sees fewer than 2^32 epochs");
         self.sheets.iter_mut().for_each(|sheet| sheet.saved = sheet.entries.len());
         self.free_tombstones();
     }
@@ -178,13 +142,9 @@ impl<K: Key, V: State> Panes<K, V> {
     ) -> bool {
         let mut scan = self.scan.take().expect("invariant: a snapshot was begun");
         let mut copied = scan.copied.unwrap_or_else(|| {
-            out.begin_section::<Scoped<EventTime, K>, V>(SectionHead {
-                name: section,
-                epoch: self.epochs.epoch(scan.wanted.epoch),
-                base: scan.wanted.base.map(|base| self.epochs.epoch(base)),
-                groups: self.groups.clone(),
-                total_groups: self.total_groups,
-            });
+            let head =
+                self.epochs.head(section, scan.wanted, self.groups.clone(), self.total_groups);
+            out.begin_section::<Scoped<EventTime, K>, V>(head);
             0
         });
         let mut left = budget_entries;
@@ -245,16 +205,12 @@ impl<K: Key, V: State> Panes<K, V> {
 
     /// The record of `epoch` is in the commit log.
     pub(crate) fn committed(&mut self, epoch: Epoch) {
-        let epochs = &mut self.epochs;
-        epochs.committed = epochs.committed.max(epochs.stamp(epoch).min(epochs.open - 1));
+        self.epochs.commit(epoch);
         self.free_tombstones();
     }
 
-    /// The base of the last barrier counts as well as the last commit: the task may hear of a
-    /// commit before it gets a barrier that was started without knowing of it.
     fn free_tombstones(&mut self) {
-        let Epochs { committed, floor, .. } = self.epochs;
-        let limit = floor.map_or(committed, |floor| floor.min(committed));
+        let limit = self.epochs.limit();
         while let Some((stamp, number)) = self.removed.pop_front_if(|(stamp, _)| *stamp <= limit) {
             self.epochs.forgotten = stamp;
             self.release(number);

@@ -1,0 +1,69 @@
+//! The epochs of a storage, and which tombstones it still needs.
+
+use core::ops::Range;
+
+use super::group::{Stamp, Wanted};
+use super::snapshot::SectionHead;
+use crate::id::Epoch;
+
+const TOO_MANY: &str = "invariant: a task sees fewer than 2^32 epochs";
+
+/// Counts epochs as stamps, from the one that was restored.
+pub(super) struct Epochs {
+    /// The epoch with the stamp 0: the one that was restored, or epoch 0.
+    pub(super) origin: Epoch,
+    /// The epoch to which writes belong.
+    pub(super) open: Stamp,
+    committed: Stamp,
+    /// The base of the last snapshot. Tombstones since then are kept.
+    floor: Option<Stamp>,
+    /// Tombstones up to here may have been freed: a snapshot with an older base has to be full.
+    pub(super) forgotten: Stamp,
+}
+
+impl Epochs {
+    pub(super) const fn new() -> Self {
+        Self { origin: Epoch(0), open: 1, committed: 0, floor: None, forgotten: 0 }
+    }
+
+    fn stamp(&self, epoch: Epoch) -> Stamp {
+        Stamp::try_from(epoch.0.saturating_sub(self.origin.0)).expect(TOO_MANY)
+    }
+
+    pub(super) const fn epoch(&self, stamp: Stamp) -> Epoch {
+        Epoch(self.origin.0 + stamp as u64)
+    }
+
+    /// The barrier of `epoch` has come. Gives what its snapshot has to write.
+    pub(super) fn end(&mut self, epoch: Epoch, base: Option<Epoch>) -> Wanted {
+        assert!(epoch >= self.epoch(self.open), "{epoch} has ended before");
+        assert!(base.is_none_or(|base| base < epoch), "a snapshot's base is an earlier epoch");
+        let known = base.filter(|base| *base >= self.epoch(self.forgotten));
+        let ended = self.stamp(epoch);
+        self.floor = base.map(|base| self.stamp(base));
+        self.open = ended.checked_add(1).expect(TOO_MANY);
+        Wanted { epoch: ended, base: known.map(|base| self.stamp(base)) }
+    }
+
+    pub(super) fn commit(&mut self, epoch: Epoch) {
+        self.committed = self.committed.max(self.stamp(epoch).min(self.open - 1));
+    }
+
+    /// Tombstones up to here can be freed. The base of the last barrier counts as well as the last
+    /// commit: the task may hear of a commit before it gets a barrier that was started without
+    /// knowing of it, and the active scan needs the tombstones since its base.
+    pub(super) fn limit(&self) -> Stamp {
+        self.floor.map_or(self.committed, |floor| floor.min(self.committed))
+    }
+
+    pub(super) fn head<'a>(
+        &self,
+        name: &'a str,
+        wanted: Wanted,
+        groups: Range<u32>,
+        total_groups: u32,
+    ) -> SectionHead<'a> {
+        let (epoch, base) = (self.epoch(wanted.epoch), wanted.base.map(|base| self.epoch(base)));
+        SectionHead { name, epoch, base, groups, total_groups }
+    }
+}
