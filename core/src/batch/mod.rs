@@ -5,6 +5,8 @@ pub(crate) mod prefetch;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use arrayvec::ArrayVec;
+
 use crate::api::record::{Malformed, Record};
 use crate::time::EventTime;
 
@@ -145,12 +147,36 @@ impl Batch {
         }
     }
 
+    /// Reads the records from `offset` bytes on into `records`, until that is full.
+    #[inline(always)]
+    pub(crate) fn read_ahead<'a, T: Record, const N: usize>(
+        &'a self,
+        offset: usize,
+        records: &mut ArrayVec<Taken<T::View<'a>>, N>,
+    ) -> Result<(), String> {
+        let mut reader = self.reader(offset);
+        while !records.is_full() {
+            let next = reader.next::<T>().map_err(|malformed| malformed.to_string())?;
+            let Some((at, view)) = next else { break };
+            records.push(Taken { at, view, end: self.len() - reader.remaining() });
+        }
+        Ok(())
+    }
+
     /// Reads the records from `offset` bytes on.
     #[inline(always)]
     #[must_use]
     pub fn reader(&self, offset: usize) -> Reader<'_> {
         Reader { rest: self.bytes.get(offset..).unwrap_or(&[]), timed: self.timed }
     }
+}
+
+/// A record that has been read ahead.
+pub(crate) struct Taken<V> {
+    pub(crate) at: EventTime,
+    pub(crate) view: V,
+    /// Where it ends in its batch.
+    pub(crate) end: usize,
 }
 
 /// A place between two records of a batch.

@@ -21,17 +21,18 @@ use crate::flow::chain::stages::{
 };
 use crate::flow::chain::tail::KeyFn;
 use crate::flow::logic::source::SourceLogic;
+use crate::flow::logic::stateful::Stateful;
 use crate::flow::logic::{Logic, TaskInfo};
 use crate::flow::operators::aggregate::mergeable::{Merging, Shown};
-use crate::flow::operators::aggregate::{AggregateLogic, Aggregator, DistinctLogic, EmitWhen};
-use crate::flow::operators::join::as_of::AsOfLogic;
-use crate::flow::operators::join::interval::{JoinLogic, Matching, Partners};
-use crate::flow::operators::low_level::OperatorLogic;
-use crate::flow::operators::process::{ProcessLogic, SIDE_PORT};
-use crate::flow::operators::sorted::OrderLogic;
-use crate::flow::operators::window::gaps::{Bounds, SessionLogic};
+use crate::flow::operators::aggregate::{Aggregation, Aggregator, EmitWhen, Firsts};
+use crate::flow::operators::join::as_of::AsOfStep;
+use crate::flow::operators::join::interval::{JoinStep, Matching, Partners};
+use crate::flow::operators::low_level::OperatorStep;
+use crate::flow::operators::process::ProcessStep;
+use crate::flow::operators::sorted::OrderStep;
+use crate::flow::operators::window::gaps::{Bounds, SessionStep};
 use crate::flow::operators::window::triggers::{Plain, Results};
-use crate::flow::operators::window::{LATE_PORT, Spans, WindowLogic};
+use crate::flow::operators::window::{Spans, WindowStep};
 use crate::time::{EventTime, Time};
 
 /// A chain of operators that ends in records of one type.
@@ -296,16 +297,9 @@ where
     type Out = (K, A::Value);
 
     fn build<P: Push<Self::Out> + 'static>(&self, task: &TaskInfo, next: P) -> Box<dyn Logic> {
-        let name = Arc::clone(&self.name);
         let (key, aggregator) = (self.key.clone(), self.aggregator.clone());
-        Box::new(AggregateLogic::<T, K, KF, A, P>::new(
-            name,
-            key,
-            aggregator,
-            self.when,
-            groups(task),
-            next,
-        ))
+        let step = Aggregation::<T, K, KF, A>::new(key, aggregator, self.when, groups(task));
+        Stateful::boxed(&self.name, step, next)
     }
 }
 
@@ -319,8 +313,7 @@ impl<T: Record, K: Key, KF: KeyFn<T, K>> Flow for Distinct<T, K, KF> {
     type Out = T;
 
     fn build<P: Push<T> + 'static>(&self, task: &TaskInfo, next: P) -> Box<dyn Logic> {
-        let (name, key) = (Arc::clone(&self.name), self.key.clone());
-        Box::new(DistinctLogic::<T, K, KF, P>::new(name, key, groups(task), next))
+        Stateful::boxed(&self.name, Firsts::<T, K, KF>::new(self.key.clone(), groups(task)), next)
     }
 }
 
@@ -333,10 +326,9 @@ chain! {
 impl<T: Record, K: Key, KF: KeyFn<T, K>> Flow for Ordered<T, K, KF> {
     type Out = T;
 
-    fn build<P: Push<T> + 'static>(&self, task: &TaskInfo, mut next: P) -> Box<dyn Logic> {
-        let late_port = next.outputs().has_readers(LATE_PORT);
-        let (name, key) = (Arc::clone(&self.name), self.key.clone());
-        Box::new(OrderLogic::<T, K, KF, P>::new(name, key, late_port, groups(task), next))
+    fn build<P: Push<T> + 'static>(&self, task: &TaskInfo, next: P) -> Box<dyn Logic> {
+        let step = OrderStep::<T, K, KF>::new(self.key.clone(), groups(task));
+        Stateful::boxed(&self.name, step, next)
     }
 }
 
@@ -359,15 +351,10 @@ where
     type Out = R::Out;
 
     fn build<P: Push<Self::Out> + 'static>(&self, task: &TaskInfo, next: P) -> Box<dyn Logic> {
-        Box::new(WindowLogic::<T, K, KF, A, R, P>::new(
-            Arc::clone(&self.name),
-            self.key.clone(),
-            self.aggregator.clone(),
-            self.results.clone(),
-            self.spans.clone(),
-            groups(task),
-            next,
-        ))
+        let (key, aggregator) = (self.key.clone(), self.aggregator.clone());
+        let (results, spans) = (self.results.clone(), self.spans.clone());
+        let step = WindowStep::<T, K, KF, A, R>::new(key, aggregator, results, spans, groups(task));
+        Stateful::boxed(&self.name, step, next)
     }
 }
 
@@ -390,15 +377,11 @@ where
     type Out = R::Out;
 
     fn build<P: Push<Self::Out> + 'static>(&self, task: &TaskInfo, next: P) -> Box<dyn Logic> {
-        Box::new(SessionLogic::<T, K, KF, A, R, P>::new(
-            Arc::clone(&self.name),
-            self.key.clone(),
-            self.aggregator.clone(),
-            self.results.clone(),
-            self.bounds,
-            groups(task),
-            next,
-        ))
+        let (key, aggregator) = (self.key.clone(), self.aggregator.clone());
+        let (results, groups) = (self.results.clone(), groups(task));
+        let step =
+            SessionStep::<T, K, KF, A, R>::new(key, aggregator, results, self.bounds, groups);
+        Stateful::boxed(&self.name, step, next)
     }
 }
 
@@ -418,16 +401,14 @@ where
 {
     type Out = M::Out;
 
-    fn build<P: Push<M::Out> + 'static>(&self, task: &TaskInfo, mut next: P) -> Box<dyn Logic> {
-        let late_port = next.outputs().has_readers(LATE_PORT);
-        let (name, key, groups) = (Arc::clone(&self.name), self.key.clone(), groups(task));
+    fn build<P: Push<M::Out> + 'static>(&self, task: &TaskInfo, next: P) -> Box<dyn Logic> {
+        let (key, groups) = (self.key.clone(), groups(task));
         if let Partners::AsOf { within } = self.partners {
-            return Box::new(AsOfLogic::<T, U, K, KF, M, P>::new(
-                name, key, within, late_port, groups, next,
-            ));
+            let step = AsOfStep::<T, U, K, KF, M>::new(key, within, groups);
+            return Stateful::boxed(&self.name, step, next);
         }
-        let partners = self.partners.clone();
-        Box::new(JoinLogic::<T, U, K, KF, M, P>::new(name, key, partners, late_port, groups, next))
+        let step = JoinStep::<T, U, K, KF, M>::new(key, self.partners.clone(), groups);
+        Stateful::boxed(&self.name, step, next)
     }
 }
 
@@ -440,19 +421,11 @@ chain! {
 impl<R: Process, KF: KeyFn<R::In, R::Key>> Flow for Processed<R, KF> {
     type Out = R::Out;
 
-    fn build<P: Push<R::Out> + 'static>(&self, task: &TaskInfo, mut next: P) -> Box<dyn Logic> {
-        let has_side = next.outputs().has_readers(SIDE_PORT);
+    fn build<P: Push<R::Out> + 'static>(&self, task: &TaskInfo, next: P) -> Box<dyn Logic> {
         let (name, process) = (Arc::clone(&self.name), self.process.clone());
         let (key, timers_wait) = (self.key.clone(), self.timers_wait.clone());
-        Box::new(ProcessLogic::<R, KF, P>::new(
-            name,
-            process,
-            key,
-            timers_wait,
-            has_side,
-            groups(task),
-            next,
-        ))
+        let step = ProcessStep::new(name, process, key, timers_wait, groups(task));
+        Stateful::boxed(&self.name, step, next)
     }
 }
 
@@ -466,7 +439,6 @@ impl<R: Operator> Flow for Operated<R> {
     type Out = R::Out;
 
     fn build<P: Push<R::Out> + 'static>(&self, _: &TaskInfo, next: P) -> Box<dyn Logic> {
-        let (name, operator) = (Arc::clone(&self.name), self.operator.clone());
-        Box::new(OperatorLogic::new(name, operator, next))
+        Stateful::boxed(&self.name, OperatorStep::new(self.operator.clone()), next)
     }
 }

@@ -1,8 +1,8 @@
-//! Which package may know which.
+//! Which package may know which, and what operators may know of their state.
 
 use std::collections::BTreeSet;
 use std::process::Command;
-use std::{env, str};
+use std::{env, fs, str};
 
 /// A package, its folder, and the packages of the workspace that it may depend on, in any way.
 struct House {
@@ -160,6 +160,27 @@ fn the_core_links_only_what_is_allowed() {
             "the core links `{name}`, which is not on the list: does it stay without I/O, clock, \
              threads and entropy?"
         );
+    }
+}
+
+/// The types that say where an entry of keyed state lies in memory.
+const PLACES: &[&str] = &["Cursor", "EntryId", "Panes", "Table", "WindowId"];
+
+#[test]
+fn operators_know_no_places_in_memory() {
+    let mut files = gear_tests::repository_files();
+    files.retain(|file| file.starts_with("core/src/flow/operators"));
+    assert!(!files.is_empty(), "the operators have moved");
+    for file in files {
+        let text = fs::read_to_string(gear_tests::root().join(&file)).expect("it is a text");
+        let code = text.lines().filter(|line| !line.trim_start().starts_with("//"));
+        for name in code.flat_map(|line| line.split(|it: char| !it.is_alphanumeric())) {
+            assert!(
+                !PLACES.contains(&name),
+                "{} names `{name}`: use the keyed store, as docs/internals/state.md describes",
+                file.display()
+            );
+        }
     }
 }
 

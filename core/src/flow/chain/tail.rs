@@ -48,9 +48,14 @@ impl<T: Record, K: Key, F: KeyFn<T, K>> Route<T> for ByKey<K, F> {
         if lanes == 1 {
             return 0;
         }
-        let hash = K::hash(&self.key.key(view), 0);
-        task_of_group(key_group(hash, self.groups), lanes as u32, self.groups) as usize
+        lane_of(K::hash(&self.key.key(view), 0), self.groups, lanes)
     }
+}
+
+/// The lane of the task that owns a key with this hash, in an app with this number of key groups.
+#[inline(always)]
+pub(crate) const fn lane_of(hash: u64, groups: u32, lanes: usize) -> usize {
+    task_of_group(key_group(hash, groups), lanes as u32, groups) as usize
 }
 
 /// The key of a record, which may borrow from it.

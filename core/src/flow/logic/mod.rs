@@ -4,7 +4,7 @@ pub(crate) mod ask;
 mod at_most_once;
 pub mod sink;
 pub mod source;
-pub(super) mod stateful;
+pub(crate) mod stateful;
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -11,6 +11,7 @@
 //! - The chain panicked. Only the emitted record runs again, through the chain, with a guard around
 //!   each of its operators. The state stays as it is, because the record that changed it is done.
 
+use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -52,14 +53,12 @@ pub(crate) trait StatefulOperator: Send {
     type Out: Record;
     /// What it emits on [`SIDE_PORT`]; `()` if it has no such output.
     type Side: Record;
-    /// What it saves with each epoch.
-    type Saved: Snapshotted;
+    /// Its state.
+    type Store: Snapshotted;
 
-    /// What it saves with each epoch.
-    fn saved(&self) -> &Self::Saved;
+    fn store(&self) -> &Self::Store;
 
-    /// The same, to change it.
-    fn saved_mut(&mut self) -> &mut Self::Saved;
+    fn store_mut(&mut self) -> &mut Self::Store;
 
     /// Processes one record, which begins at `offset` of its batch.
     fn record(
@@ -73,15 +72,15 @@ pub(crate) trait StatefulOperator: Send {
 
     /// Comes before each call that [`Self::take_back`] may have to undo.
     #[inline(always)]
-    fn begin(&mut self) {}
+    fn begin(&mut self) {
+        self.store_mut().begin_call();
+    }
 
     /// Undoes what the present call, which panicked, has changed. `work` is the batch of the
     /// record; its cursor stands at the record. There is none for a timer.
-    fn take_back(&mut self, work: Option<&Work>);
-
-    /// Comes before a part of a batch is processed: what was noted of earlier records is void.
-    #[inline(always)]
-    fn begin_work(&mut self) {}
+    ///
+    /// The default is for an operator that runs the job's code before it changes anything.
+    fn take_back(&mut self, _work: Option<&Work>) {}
 
     /// Processes the next records of a batch, at most [`RECORDS_PER_SLICE`].
     ///
@@ -145,7 +144,15 @@ pub(crate) trait StatefulOperator: Send {
         cx: &Cx<'_>,
     ) {
         let _ = (out, cx);
-        self.saved_mut().advance(at);
+        self.store_mut().advance(at);
+    }
+
+    /// Puts into the store what the operator holds beside it, because a snapshot begins.
+    fn before_snapshot(&mut self) {}
+
+    /// Bytes of memory of the state.
+    fn allocated(&self) -> usize {
+        self.store().allocated()
     }
 
     /// As [`Logic::waits_for_clock`].
@@ -155,11 +162,6 @@ pub(crate) trait StatefulOperator: Send {
 
     /// As [`Logic::notice`].
     fn notice(&mut self) -> Option<String> {
-        None
-    }
-
-    /// As [`Logic::next_timer`].
-    fn next_timer(&self) -> Option<WallTime> {
         None
     }
 
@@ -305,18 +307,21 @@ pub(crate) struct Stateful<S: StatefulOperator, P> {
 
 impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
     /// The operator `name` in front of the chain `next`.
-    pub(crate) fn drive(name: Arc<str>, step: S, has_side: bool, next: P) -> Self {
-        Self {
-            name,
+    pub(crate) fn boxed(name: &Arc<str>, step: S, mut next: P) -> Box<dyn Logic>
+    where
+        Self: 'static,
+    {
+        Box::new(Self {
+            name: Arc::clone(name),
             step,
-            emitted: Emitted::new(has_side),
+            emitted: Emitted::new(next.outputs().has_readers(SIDE_PORT)),
             taken: 0,
             chain: Segment::new(next),
             running: Running::Other,
             claims: None,
             is_muted: false,
             has_told_late: false,
-        }
+        })
     }
 
     #[inline(always)]
@@ -421,6 +426,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
         if let Some(fault) = assignment.spoilt.filter(|it| Fault::OF_RESTORED.contains(it)) {
             self.step.spoil(fault);
         }
+        self.step.store_mut().start();
         self.step.start(&mut self.emitted, cx);
         Ok(())
     }
@@ -457,7 +463,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
     }
 
     fn work(&mut self, work: &mut Work, cx: &mut Cx<'_>) -> Result<(), String> {
-        self.step.begin_work();
+        self.step.store_mut().begin_work();
         while !work.is_done() {
             self.running = Running::Record;
             self.emitted.begin();
@@ -510,7 +516,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
     }
 
     fn next_timer(&self) -> Option<WallTime> {
-        self.step.next_timer()
+        self.step.store().next_timer()
     }
 
     fn on_timer(&mut self, cx: &mut Cx<'_>) -> Result<(), String> {
@@ -528,15 +534,15 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
     }
 
     fn restore(&mut self, object: &SnapshotReader<'_>, epoch: Epoch) -> Result<(), String> {
-        self.step.saved_mut().restore(&self.name, object, epoch)
+        self.step.store_mut().restore(&self.name, object, epoch)
     }
 
     fn continues_chain(&self) -> bool {
-        self.step.saved().continues_chain()
+        self.step.store().continues_chain()
     }
 
     fn restored(&mut self, epoch: Epoch) {
-        self.step.saved_mut().restored(epoch);
+        self.step.store_mut().restored(epoch);
     }
 
     fn begin_snapshot(
@@ -544,22 +550,23 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
         snapshot: SnapshotOrder,
         _: &mut Cx<'_>,
     ) -> Result<Captured, String> {
-        let saved = self.step.saved_mut();
+        self.step.before_snapshot();
+        let store = self.step.store_mut();
         if let Some(claims) = &mut self.claims {
-            saved.claim(claims.claim(snapshot));
+            store.claim(claims.claim(snapshot));
         }
-        Ok(saved.begin_snapshot(snapshot))
+        Ok(store.begin_snapshot(snapshot))
     }
 
     fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {
-        self.step.saved_mut().write_snapshot(entries, out)
+        self.step.store_mut().write_snapshot(entries, out)
     }
 
     fn committed(&mut self, epoch: Epoch, _: &mut Cx<'_>) -> Result<(), String> {
         if let Some(claims) = &mut self.claims {
             claims.committed(epoch);
         }
-        self.step.saved_mut().committed(epoch);
+        self.step.store_mut().committed(epoch);
         Ok(())
     }
 
@@ -569,11 +576,11 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
 
     fn state_bytes(&self) -> usize {
         let emitted = self.emitted.records.allocated() + self.emitted.side.allocated();
-        self.step.saved().allocated() + emitted
+        self.step.allocated() + emitted
     }
 
     fn late(&self) -> u64 {
-        self.step.saved().late()
+        self.step.store().late()
     }
 
     fn notice(&mut self) -> Option<String> {

@@ -2,13 +2,11 @@
 
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::api::operator::{Operator, OperatorContext};
 use crate::api::record::{Malformed, Meta, Record, put_len, take, take_len};
-use crate::flow::chain::push::Push;
-use crate::flow::logic::stateful::{Emitted, Stateful, StatefulOperator};
+use crate::flow::logic::stateful::{Emitted, StatefulOperator};
 use crate::flow::logic::{Captured, Cx, SnapshotOrder, Work};
 use crate::flow::outputs::Outputs;
 use crate::flow::state::saved::{OTHER_KIND, Snapshotted};
@@ -29,24 +27,18 @@ pub(crate) struct OperatorStep<R: Operator> {
     snapshot: Vec<u8>,
 }
 
-/// A low-level operator at the head of a task.
-pub(crate) type OperatorLogic<R, P> = Stateful<OperatorStep<R>, P>;
-
-impl<R: Operator, P: Push<R::Out>> OperatorLogic<R, P> {
-    pub(crate) fn new(name: Arc<str>, operator: R, next: P) -> Self {
-        let step = OperatorStep {
+impl<R: Operator> OperatorStep<R> {
+    pub(crate) fn new(operator: R) -> Self {
+        Self {
             operator,
             side: Outputs::default(),
             due: BTreeSet::new(),
             set: Vec::new(),
             clock: EventTime::MIN,
             snapshot: Vec::new(),
-        };
-        Self::drive(name, step, false, next)
+        }
     }
-}
 
-impl<R: Operator> OperatorStep<R> {
     fn call(
         &mut self,
         at: EventTime,
@@ -76,23 +68,18 @@ impl<R: Operator> StatefulOperator for OperatorStep<R> {
     type In = R::In;
     type Out = R::Out;
     type Side = ();
-    type Saved = Self;
+    type Store = Self;
 
     fn waits_for_clock(&self) -> bool {
         false
     }
 
-    fn saved(&self) -> &Self {
+    fn store(&self) -> &Self {
         self
     }
 
-    fn saved_mut(&mut self) -> &mut Self {
+    fn store_mut(&mut self) -> &mut Self {
         self
-    }
-
-    #[inline(always)]
-    fn begin(&mut self) {
-        self.side.begin_record();
     }
 
     fn record(
@@ -136,10 +123,6 @@ impl<R: Operator> StatefulOperator for OperatorStep<R> {
         self.call(at, 0, out, cx, |operator, context| operator.on_watermark(at, context));
     }
 
-    fn next_timer(&self) -> Option<WallTime> {
-        self.due.first().copied()
-    }
-
     fn on_timer(&mut self, out: &mut Emitted<R::Out, ()>, cx: &Cx<'_>) {
         // If each of them sets another one that is due at once, the task has to get on with its
         // records in between.
@@ -177,6 +160,15 @@ impl<R: Operator> Snapshotted for OperatorStep<R> {
     }
 
     fn restored(&mut self, _: Epoch) {}
+
+    #[inline(always)]
+    fn begin_call(&mut self) {
+        self.side.begin_record();
+    }
+
+    fn next_timer(&self) -> Option<WallTime> {
+        self.due.first().copied()
+    }
 
     fn begin_snapshot(&mut self, snapshot: SnapshotOrder) -> Captured {
         if snapshot.last {

@@ -2,7 +2,6 @@
 //! record waits until the clock has passed it: then no earlier one can follow.
 
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 use core::ops::Range;
@@ -12,22 +11,55 @@ use crate::api::key::{Key, Scoped};
 use crate::api::record::{Malformed, Meta, Record, Ref};
 use crate::api::state::State;
 use crate::fault::Fault;
-use crate::flow::chain::push::Push;
 use crate::flow::chain::tail::KeyFn;
-use crate::flow::logic::stateful::{Emitted, Stateful, StatefulOperator};
-use crate::flow::logic::{Cx, Work};
+use crate::flow::logic::Cx;
+use crate::flow::logic::stateful::{Emitted, StatefulOperator};
 use crate::flow::operators::join::interval::decode;
-use crate::flow::state::EntryId;
 use crate::flow::state::clocks::LAST;
 use crate::flow::state::growth::Blob;
-use crate::flow::state::keyed::rows::{Row, RowValue, Rows};
+use crate::flow::state::{Row, RowValue, Rows, Shape};
 use crate::limits::RECORDS_PER_SLICE;
 use crate::time::{EventTime, MICRO};
 
-/// The records of a key that have one time, each encoded behind its length, in the order in which
-/// they came.
+/// Records of a key that have one time, each encoded behind its length, in the order in which they
+/// came.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Together(Blob);
+
+impl Together {
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.bytes.is_empty()
+    }
+
+    pub(crate) fn push(&mut self, record: &[u8]) {
+        Ref::<[u8]>::encode(&record, &mut self.0.bytes);
+    }
+
+    /// Gives a slice of the records to `each`, from the byte `from` on. Returns where the rest
+    /// begins, if there is one.
+    pub(crate) fn some(&self, from: usize, mut each: impl FnMut(&[u8])) -> Option<usize> {
+        let mut rest = self.0.bytes.get(from..)?;
+        for _ in 0..RECORDS_PER_SLICE {
+            if rest.is_empty() {
+                break;
+            }
+            each(Ref::<[u8]>::decode(&mut rest).expect("the operator encoded it"));
+        }
+        (!rest.is_empty()).then_some(self.0.bytes.len() - rest.len())
+    }
+
+    /// The list with other records in place of these.
+    pub(crate) fn converted(
+        &self,
+        convert: impl Fn(&[u8]) -> Result<Vec<u8>, Malformed>,
+    ) -> Result<Self, Malformed> {
+        let (mut converted, mut rest) = (Self::default(), self.0.bytes.as_slice());
+        while !rest.is_empty() {
+            converted.push(&convert(Ref::<[u8]>::decode(&mut rest)?)?);
+        }
+        Ok(converted)
+    }
+}
 
 impl State for Together {
     fn save(&self, out: &mut Vec<u8>) {
@@ -73,14 +105,10 @@ impl<K: Key> RowValue<Place<K>> for Together {
         _: &<Place<K> as Record>::View<'_>,
         records: &Conversion,
     ) -> Result<Self, Malformed> {
-        let mut converted = Self::default();
-        let mut rest = self.0.bytes.as_slice();
-        while !rest.is_empty() {
-            let (mut before, mut after) = (Ref::<[u8]>::decode(&mut rest)?, Vec::new());
-            records.apply(&mut before, &mut after)?;
-            Ref::<[u8]>::encode(&after.as_slice(), &mut converted.0.bytes);
-        }
-        Ok(converted)
+        self.converted(|mut before| {
+            let mut after = Vec::new();
+            records.apply(&mut before, &mut after).map(|()| after)
+        })
     }
 }
 
@@ -90,40 +118,18 @@ pub(crate) struct OrderStep<T, K: Key, KF> {
     rows: Rows<Place<K>, Together>,
     /// The record at hand, encoded.
     encoded: Vec<u8>,
-    /// A row of which only a part has been emitted, and where to go on.
-    emitting: Option<(EntryId, usize)>,
+    /// Where to go on in a row of which only a part has been emitted.
+    from: usize,
     /// A seeded bug: restored records do not wait for the clock.
     passes_before_clock: bool,
     types: PhantomData<fn(T)>,
 }
 
-/// Records in order, and the chain behind them.
-pub(crate) type OrderLogic<T, K, KF, P> = Stateful<OrderStep<T, K, KF>, P>;
-
-impl<T, K, KF, P> OrderLogic<T, K, KF, P>
-where
-    T: Record,
-    K: Key,
-    KF: KeyFn<T, K>,
-    P: Push<T>,
-{
-    pub(crate) fn new(
-        name: Arc<str>,
-        key: KF,
-        late_port: bool,
-        groups: (Range<u32>, u32),
-        next: P,
-    ) -> Self {
-        let shape = String::from("records in order");
-        let step = OrderStep {
-            key,
-            rows: Rows::new(groups, shape).holding::<T>(),
-            encoded: Vec::new(),
-            emitting: None,
-            passes_before_clock: false,
-            types: PhantomData,
-        };
-        Self::drive(name, step, late_port, next)
+impl<T: Record, K: Key, KF> OrderStep<T, K, KF> {
+    pub(crate) fn new(key: KF, groups: (Range<u32>, u32)) -> Self {
+        let rows = Rows::new(groups, Shape::holding::<T>("records in order".into()));
+        let (encoded, types) = (Vec::new(), PhantomData);
+        Self { key, rows, encoded, from: 0, passes_before_clock: false, types }
     }
 }
 
@@ -136,13 +142,13 @@ where
     type In = T;
     type Out = T;
     type Side = T;
-    type Saved = Rows<Place<K>, Together>;
+    type Store = Rows<Place<K>, Together>;
 
-    fn saved(&self) -> &Self::Saved {
+    fn store(&self) -> &Self::Store {
         &self.rows
     }
 
-    fn saved_mut(&mut self) -> &mut Self::Saved {
+    fn store_mut(&mut self) -> &mut Self::Store {
         &mut self.rows
     }
 
@@ -157,8 +163,8 @@ where
         let Self { rows, encoded, .. } = self;
         let key = self.key.key(view);
         let hash = K::hash(&key, 0);
-        if meta.at < rows.clocks.of(hash) {
-            rows.late += 1;
+        if meta.at < rows.clocks().of(hash) {
+            rows.count_late(1);
             out.push_side(meta.at, view);
             return;
         }
@@ -166,42 +172,30 @@ where
         T::encode(view, encoded);
         let at = meta.at.min(LAST);
         let make = || Row::new(Together::default());
-        let (id, row, inserted) = rows.table.get_or_insert_with(hash, &(at, key), make);
-        Ref::<[u8]>::encode(&encoded.as_slice(), &mut row.value.0.bytes);
+        let (entry, row, inserted) = rows.get_or_insert_with(hash, &(at, key), make);
+        row.value.push(encoded);
         if inserted {
-            rows.wake(id, at + MICRO);
+            rows.wake_at(entry, at + MICRO);
         }
     }
 
-    /// Nothing: only the key function is the job's, and it comes before all else.
-    fn take_back(&mut self, _: Option<&Work>) {}
-
     /// Emits some records of one key and time.
     fn due(&mut self, out: &mut Emitted<T, T>, _: &Cx<'_>) -> Result<bool, String> {
-        let begun = self.emitting.take();
-        let next = begun.or_else(|| Some((self.rows.next_due()?, 0)));
-        let Some((id, from)) = next else { return Ok(false) };
-        let Some(row) = self.rows.table.value(id) else { return Ok(true) };
-        let (at, _) = self.rows.table.key(id);
-        let records = &row.value.0.bytes;
-        let mut rest = records.get(from..).unwrap_or_default();
-        for _ in 0..RECORDS_PER_SLICE {
-            if rest.is_empty() {
-                break;
-            }
-            let record = Ref::<[u8]>::decode(&mut rest).expect("the operator encoded it");
-            out.push(at, &decode::<T>(record));
-        }
-        if rest.is_empty() {
-            self.rows.remove(id);
+        let from = core::mem::take(&mut self.from);
+        let Some(entry) = self.rows.next_due() else { return Ok(false) };
+        let (at, _) = self.rows.key(entry);
+        let emit = |record: &[u8]| out.push(at, &decode::<T>(record));
+        if let Some(rest) = self.rows.value(entry).value.some(from, emit) {
+            self.from = rest;
+            self.rows.resume_later(entry);
         } else {
-            self.emitting = Some((id, records.len() - rest.len()));
+            self.rows.discard(entry);
         }
         Ok(true)
     }
 
     fn owns(&self, view: &T::View<'_>) -> bool {
-        self.rows.table.owns(K::hash(&self.key.key(view), 0))
+        self.rows.clocks().owns(K::hash(&self.key.key(view), 0))
     }
 
     fn spoil(&mut self, fault: Fault) {
@@ -210,7 +204,8 @@ where
 
     fn start(&mut self, _: &mut Emitted<T, T>, _: &Cx<'_>) {
         let early = self.passes_before_clock;
-        self.rows.start(|(at, _), _| if early { EventTime::MIN } else { at + MICRO });
+        self.rows
+            .wake_restored(|(at, _), _, _| Some(if early { EventTime::MIN } else { at + MICRO }));
     }
 
     fn next_result(&self) -> Option<EventTime> {

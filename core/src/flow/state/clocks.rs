@@ -34,6 +34,16 @@ impl GroupClocks {
         Self { clock, claimed, ahead: Vec::new(), groups, restored: BTreeMap::new() }
     }
 
+    /// The key groups of the task, and the number of groups that the app has.
+    pub(super) fn groups(&self) -> (Range<u32>, u32) {
+        self.groups.clone()
+    }
+
+    /// True if a key of this hash belongs to the task.
+    pub(crate) fn owns(&self, hash: u64) -> bool {
+        self.groups.0.contains(&key_group(hash, self.groups.1))
+    }
+
     /// The clock of the task.
     #[inline(always)]
     pub(crate) const fn now(&self) -> EventTime {
@@ -57,15 +67,14 @@ impl GroupClocks {
         ahead.map(|(_, _, clock)| *clock).fold(self.clock, EventTime::max)
     }
 
-    /// A watermark came. Gives the clock before it, if it has moved the clock.
-    pub(crate) fn advance(&mut self, at: EventTime) -> Option<EventTime> {
+    /// A watermark came.
+    pub(crate) fn advance(&mut self, at: EventTime) {
         // After a restart, the watermarks of the channels start from the beginning; this clock does
         // not.
-        if at <= self.clock {
-            return None;
+        if at > self.clock {
+            self.ahead.retain(|(_, _, clock)| *clock > at);
+            self.clock = at;
         }
-        self.ahead.retain(|(_, _, clock)| *clock > at);
-        Some(core::mem::replace(&mut self.clock, at))
     }
 
     /// Begins after a restore. The tasks that had these groups may have reached different times.

@@ -22,7 +22,7 @@ const BYTES_MAX: usize = 4 << 20;
 ///
 /// A value that a panic has damaged is restored from its copy, by adding again the records that the
 /// batch has added to it since. So a value costs one copy a batch, not one a record.
-pub(crate) struct Copies<V> {
+pub(super) struct Copies<V> {
     /// By entry: where in the batch the record begins that changed the value first, and the value
     /// before that.
     values: BTreeMap<EntryId, (usize, V)>,
@@ -37,15 +37,15 @@ pub(crate) struct Copies<V> {
 impl<V: State> Copies<V> {
     /// True if a copy of a value may cost more than a few moves. All others are copied for each
     /// record, which is faster than to look up whether they have been.
-    pub(crate) const NEEDED: bool = core::mem::needs_drop::<V>();
+    pub(super) const NEEDED: bool = core::mem::needs_drop::<V>();
 
-    pub(crate) const fn new() -> Self {
+    pub(super) const fn new() -> Self {
         Self { values: BTreeMap::new(), bytes: 0, records: (0, 0), last: None }
     }
 
     /// Another part of a batch begins, or another batch.
     #[inline(always)]
-    pub(crate) fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         if Self::NEEDED {
             self.values.clear();
             (self.bytes, self.records, self.last) = (0, (0, 0), None);
@@ -54,7 +54,7 @@ impl<V: State> Copies<V> {
 
     /// Another record begins. The copies of values that one record changes are all kept.
     #[inline(always)]
-    pub(crate) fn begin(&mut self) {
+    pub(super) fn begin(&mut self) {
         if Self::NEEDED && self.values.len() > self.records.1 {
             self.records = (self.records.0 + 1, self.values.len());
             let is_large = self.values.len() >= VALUES_MIN && self.bytes >= BYTES_MAX;
@@ -66,7 +66,7 @@ impl<V: State> Copies<V> {
 
     /// The record at `offset` is about to change a value.
     #[inline]
-    pub(crate) fn keep(&mut self, id: EntryId, offset: usize, value: &V) {
+    pub(super) fn keep(&mut self, id: EntryId, offset: usize, value: &V) {
         if self.last.replace(id) != Some(id)
             && let Entry::Vacant(place) = self.values.entry(id)
         {
@@ -80,7 +80,7 @@ impl<V: State> Copies<V> {
     ///
     /// # Panics
     /// If the value was not kept, or if `add` panics.
-    pub(crate) fn restore<T: Record>(
+    pub(super) fn restore<T: Record>(
         &mut self,
         id: EntryId,
         work: &Work,

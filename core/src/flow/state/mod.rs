@@ -1,30 +1,36 @@
-//! Keyed state: tables by key group, and snapshots that do not stop their task.
+//! Keyed state: the store of an operator, its tables, and snapshots that do not stop their task.
+//!
+//! Operators know only the store, `Keyed`. It keeps its entries in a [`Table`], or by window in
+//! `Panes`.
 //!
 //! A [`Table`] holds the state of one operator in one task. Each entry has the epoch of its last
 //! write, so that a snapshot finds what has changed since an earlier one. The first write to an
 //! entry after a barrier keeps the old value until the snapshot's scan has written it.
 
 pub(super) mod clocks;
-pub(super) mod copies;
+mod copies;
 mod epochs;
 mod group;
 pub(super) mod growth;
 mod index;
-pub(super) mod keyed;
+mod keyed;
 mod merge;
 mod panes;
 mod restore;
 pub(super) mod saved;
 mod scan;
 mod snapshot;
+mod storage;
 mod table;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use keyed::{
+    Handle, Keep, Lookup, PerKey, PerWindow, Row, RowValue, Rows, Shape, Slides,
+};
 pub(crate) use merge::LastObjects;
 #[cfg(test)]
 pub(crate) use merge::merge;
-pub(crate) use panes::{Panes, WindowId};
 pub use snapshot::{
     HEADER as SNAPSHOT_HEADER, SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE, Section, Snapshot,
     SnapshotError, SnapshotReader, SnapshotWriter, has_newest_format,

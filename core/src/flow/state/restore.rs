@@ -36,21 +36,11 @@ impl<K: Key, V: State> Table<K, V> {
         reader: &SnapshotReader<'_>,
         section: &str,
     ) -> Result<(), SnapshotError> {
-        self.apply_section(reader, section, |_, value| Ok(value))
+        self.restore_with(reader, section, |_, value| Ok(value))
     }
 
     /// As [`Self::restore`], with a function that changes each value before it is stored.
     pub(crate) fn restore_with(
-        &mut self,
-        reader: &SnapshotReader<'_>,
-        section: &str,
-        change: impl Fn(&K::View<'_>, V) -> Result<V, Malformed>,
-    ) -> Result<(), SnapshotError> {
-        self.is_foreign = true;
-        self.apply_section(reader, section, change)
-    }
-
-    fn apply_section(
         &mut self,
         reader: &SnapshotReader<'_>,
         section: &str,

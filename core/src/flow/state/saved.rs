@@ -1,15 +1,20 @@
 //! What an operator with state saves with each epoch.
 
 use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 
+use crate::api::conversion::Conversion;
 use crate::api::key::Key;
+use crate::api::record::Malformed;
 use crate::api::state::State;
 use crate::flow::logic::{Captured, SnapshotOrder};
+use crate::flow::state::clocks::GroupClocks;
 use crate::flow::state::{SnapshotReader, SnapshotWriter, Table};
 use crate::id::Epoch;
-use crate::time::EventTime;
+use crate::time::{EventTime, WallTime};
 
-/// The tables of an operator, and what else its snapshots have.
+/// The state of an operator, as its loop drives it: the keyed store, or the whole of an operator
+/// without keys.
 pub(crate) trait Snapshotted {
     /// The task's event time has advanced.
     fn advance(&mut self, at: EventTime) {
@@ -32,6 +37,18 @@ pub(crate) trait Snapshotted {
 
     /// As [`Logic::restored`](crate::flow::logic::Logic::restored).
     fn restored(&mut self, epoch: Epoch);
+
+    /// Everything has been restored.
+    fn start(&mut self) {}
+
+    /// Comes before a part of a batch is processed: what was noted of earlier records is void.
+    fn begin_work(&mut self) {}
+
+    /// Comes before each call of the operator that may have to be undone.
+    fn begin_call(&mut self);
+
+    /// As [`Logic::next_timer`](crate::flow::logic::Logic::next_timer).
+    fn next_timer(&self) -> Option<WallTime>;
 
     /// Comes before [`Self::begin_snapshot`] if the job runs at most once. An operator that
     /// continues from this snapshot takes everything up to this event time for done.
@@ -59,51 +76,65 @@ pub(crate) trait Snapshotted {
     }
 }
 
-/// The name of the table of an operator that has only one.
-const SECTION: &str = "keys";
 /// Why an operator cannot go on with what another kind of operator has saved.
 pub(crate) const OTHER_KIND: &str = "the saved state is that of another kind of operator; take \
                                      that kind again, or give the operator another name and start \
                                      with --drop-state";
 
-impl<K: Key, V: State> Snapshotted for Table<K, V> {
-    fn restore(
-        &mut self,
-        _: &str,
-        object: &SnapshotReader<'_>,
-        epoch: Epoch,
-    ) -> Result<(), String> {
-        restore(self, object, SECTION, epoch)
+/// What the snapshots of a keyed operator have besides its entries.
+pub(crate) trait Format<K: Key, V>: Send {
+    /// The name of the section with the entries.
+    fn section(&self) -> &'static str;
+
+    /// The message that refuses an object without this section.
+    fn other_kind(&self, _operator: &str) -> String {
+        OTHER_KIND.into()
     }
 
-    fn continues_chain(&self) -> bool {
-        Self::continues_chain(self)
+    /// Appends the meta data. `has_gap` says that the results of later records may be written,
+    /// although these records do not come again after a restore.
+    fn save(&self, _clocks: &GroupClocks, _has_gap: bool, _out: &mut Vec<u8>) {}
+
+    /// Reads the meta data of an object, and restores the clocks in it.
+    ///
+    /// # Errors
+    /// The message for the user, if the operator cannot go on with this state.
+    fn load(
+        &self,
+        _operator: &str,
+        _object: &SnapshotReader<'_>,
+        _clocks: &mut GroupClocks,
+    ) -> Result<Loaded, String> {
+        Ok(Loaded::default())
     }
 
-    fn restored(&mut self, epoch: Epoch) {
-        Self::restored(self, epoch);
-    }
-
-    fn begin_snapshot(&mut self, snapshot: SnapshotOrder) -> Captured {
-        begin(self, snapshot)
-    }
-
-    fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {
-        Self::write_snapshot(self, SECTION, entries, out)
-    }
-
-    fn committed(&mut self, epoch: Epoch) {
-        Self::committed(self, epoch);
-    }
-
-    fn allocated(&self) -> usize {
-        Self::allocated(self)
+    /// Converts the records that a restored value holds as bytes.
+    ///
+    /// # Errors
+    /// [`Malformed`] if they are not of the stored type.
+    fn convert(&self, _: &K::View<'_>, value: V, _: &[Conversion]) -> Result<V, Malformed> {
+        Ok(value)
     }
 }
 
-/// Refuses the object of another kind of operator: it does not have this table.
-pub(crate) fn check_kind(object: &SnapshotReader<'_>, section: &str) -> Result<(), String> {
-    if object.section(section).is_some() { Ok(()) } else { Err(OTHER_KIND.into()) }
+/// What the meta data of an object says about its entries.
+#[derive(Default)]
+pub(crate) struct Loaded {
+    /// For [`Format::convert`], which is called only if one of them changes anything.
+    pub(crate) conversions: Vec<Conversion>,
+    /// An earlier release did not save the fields of a type, so the next snapshot has to be full.
+    pub(crate) lacks_fields: bool,
+    /// As [`Format::save`] got it.
+    pub(crate) has_gap: bool,
+}
+
+/// The format of an operator that saves only a value for each key.
+pub(crate) struct NoMeta;
+
+impl<K: Key, V> Format<K, V> for NoMeta {
+    fn section(&self) -> &'static str {
+        "keys"
+    }
 }
 
 /// Takes a table's part of a snapshot object.
@@ -113,7 +144,9 @@ pub(crate) fn restore<K: Key, V: State>(
     section: &str,
     epoch: Epoch,
 ) -> Result<(), String> {
-    check_kind(object, section)?;
+    if object.section(section).is_none() {
+        return Err(OTHER_KIND.into());
+    }
     table.restore(object, section).map_err(|error| error.to_string())?;
     table.restored(epoch);
     Ok(())

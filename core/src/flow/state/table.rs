@@ -392,25 +392,6 @@ impl<K: Key, V: State> Table<K, V> {
             each(id, key, value);
         }
     }
-
-    /// Changes every value. An entry is removed if `change` returns false.
-    pub(crate) fn retain(&mut self, mut change: impl FnMut(&mut V) -> bool) {
-        let mut ids = Vec::new();
-        self.for_each(|id, _, _| ids.push(id));
-        for id in ids {
-            if self.value_mut(id).is_some_and(|value| !change(value)) {
-                self.remove_id(id);
-            }
-        }
-    }
-
-    /// Changes every value.
-    pub(crate) fn change_all(&mut self, mut change: impl FnMut(&mut V)) {
-        self.retain(|value| {
-            change(value);
-            true
-        });
-    }
 }
 
 #[cfg(test)]

@@ -3,10 +3,10 @@
 
 use core::marker::PhantomData;
 
-use crate::api::key::{Key, key_group, task_of_group};
+use crate::api::key::Key;
 use crate::api::record::{Meta, Owned, Record, Ref};
 use crate::api::window::Window;
-use crate::flow::chain::tail::{KeyFn, Route};
+use crate::flow::chain::tail::{KeyFn, Route, lane_of};
 use crate::flow::operators::aggregate::Aggregator;
 use crate::flow::operators::aggregate::mergeable::Shown;
 use crate::flow::operators::window::spans::Spans;
@@ -39,7 +39,7 @@ impl<K> Combine<K> {
 
 impl<K: Key> Route<(K, u64)> for Combine<K> {
     fn lane(&mut self, (key, _): &(K::View<'_>, u64), lanes: usize) -> usize {
-        task_of_group(key_group(K::hash(key, 0), self.groups), lanes as u32, self.groups) as usize
+        lane_of(K::hash(key, 0), self.groups, lanes)
     }
 
     #[inline(always)]
@@ -47,9 +47,9 @@ impl<K: Key> Route<(K, u64)> for Combine<K> {
         if !self.near.contains(meta.at) {
             self.move_to(meta.at);
         }
-        let (hash, lanes) = (K::hash(&key, 0), outputs.lanes(0) as u32);
-        let lane = task_of_group(key_group(hash, self.groups), lanes, self.groups);
-        outputs.count::<K>(lane as usize, meta, self.near, hash, key);
+        let hash = K::hash(&key, 0);
+        let lane = lane_of(hash, self.groups, outputs.lanes(0));
+        outputs.count::<K>(lane, meta, self.near, hash, key);
     }
 }
 

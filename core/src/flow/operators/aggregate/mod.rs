@@ -7,9 +7,9 @@ pub(crate) mod periodic;
 pub(crate) mod scan;
 pub(crate) mod ttl;
 
-use alloc::string::{String, ToString};
-use alloc::sync::Arc;
+use alloc::string::String;
 use core::marker::PhantomData;
+use core::mem::needs_drop;
 use core::ops::Range;
 
 use arrayvec::ArrayVec;
@@ -17,12 +17,11 @@ use arrayvec::ArrayVec;
 use crate::api::key::Key;
 use crate::api::record::{Meta, Owned, Record};
 use crate::api::state::State;
-use crate::flow::chain::push::Push;
 use crate::flow::chain::tail::KeyFn;
-use crate::flow::logic::stateful::{Emitted, Stateful, StatefulOperator};
+use crate::flow::logic::stateful::{Emitted, StatefulOperator};
 use crate::flow::logic::{Cx, Work};
-use crate::flow::state::copies::Copies;
-use crate::flow::state::{AHEAD, Cursor, EntryId, Table};
+use crate::flow::state::saved::NoMeta;
+use crate::flow::state::{AHEAD, Keep, Lookup, PerKey};
 use crate::limits::RECORDS_PER_SLICE;
 use crate::time::EventTime;
 
@@ -130,7 +129,7 @@ where
 {
     type Value = A;
 
-    const ADDS_IN_PLACE: bool = Copies::<A>::NEEDED;
+    const ADDS_IN_PLACE: bool = needs_drop::<A>();
 
     #[inline(always)]
     fn first(&self, view: T::View<'_>) -> A {
@@ -142,7 +141,7 @@ where
     #[inline(always)]
     fn empty(&self) -> Option<A> {
         // A table measures the memory of a value when it gets it.
-        (!Copies::<A>::NEEDED).then(|| self.initial.clone())
+        (!needs_drop::<A>()).then(|| self.initial.clone())
     }
 
     #[inline(always)]
@@ -188,13 +187,6 @@ pub enum EmitWhen {
     Update,
 }
 
-/// A look-up of a key.
-#[derive(Clone, Copy)]
-struct Probe {
-    hash: u64,
-    found: Option<EntryId>,
-}
-
 /// A value for each key.
 pub(crate) struct Aggregation<T, K, KF, A>
 where
@@ -206,47 +198,8 @@ where
     key: KF,
     aggregator: A,
     when: EmitWhen,
-    table: Table<K, A::Value>,
-    /// For aggregators that add in place: copies of the values, and the one that is being changed.
-    copies: Copies<A::Value>,
-    changing: Option<EntryId>,
-    /// Where the emission at the end of the input has come to.
-    emitting: Option<Cursor>,
+    store: PerKey<K, A::Value>,
     types: PhantomData<fn(T)>,
-}
-
-/// An aggregate at the head of a task.
-pub(crate) type AggregateLogic<T, K, KF, A, P> = Stateful<Aggregation<T, K, KF, A>, P>;
-
-impl<T, K, KF, A, P> AggregateLogic<T, K, KF, A, P>
-where
-    T: Record,
-    K: Key,
-    KF: KeyFn<T, K>,
-    A: Aggregator<T>,
-    A::Value: Owned,
-    P: Push<(K, A::Value)>,
-{
-    pub(crate) fn new(
-        name: Arc<str>,
-        key: KF,
-        aggregator: A,
-        when: EmitWhen,
-        groups: (Range<u32>, u32),
-        next: P,
-    ) -> Self {
-        let step = Aggregation {
-            key,
-            aggregator,
-            when,
-            table: Table::new(groups.0, groups.1),
-            copies: Copies::new(),
-            changing: None,
-            emitting: None,
-            types: PhantomData,
-        };
-        Self::drive(name, step, false, next)
-    }
 }
 
 impl<T, K, KF, A> Aggregation<T, K, KF, A>
@@ -257,50 +210,49 @@ where
     A: Aggregator<T>,
     A::Value: Owned,
 {
-    /// Adds a record, which begins at `offset` of its batch, to its key's value, which was `found`
-    /// when it was looked up ahead.
+    pub(crate) fn new(key: KF, aggregator: A, when: EmitWhen, groups: (Range<u32>, u32)) -> Self {
+        Self { key, aggregator, when, store: PerKey::new(groups, NoMeta), types: PhantomData }
+    }
+
+    /// Adds a record, which begins at `offset` of its batch, to its key's value.
     #[inline(always)]
     fn add(
         &mut self,
         at: EventTime,
         offset: usize,
         view: &T::View<'_>,
-        key: K::View<'_>,
-        probe: Probe,
+        Lookup { key, hash, found }: Lookup<K::View<'_>>,
         out: &mut Emitted<(K, A::Value), ()>,
     ) {
-        let mut first = false;
-        let known = probe.found.and_then(|id| Some((id, self.table.value_mut(id)?)));
-        let (id, value) = match known {
-            Some(known) => known,
-            None => {
-                let make = || {
-                    first = true;
-                    self.aggregator.first(view.clone())
-                };
-                let (id, value, _) = self.table.get_or_insert_with(probe.hash, &key, make);
-                (id, value)
-            }
+        // A new value is put into the store when it is whole, so that needs no undoing.
+        let first = || self.aggregator.first(view.clone());
+        let (entry, mut value, is_new) = match found {
+            Some(entry) => (entry, self.store.value_mut(entry), false),
+            None => self.store.get_or_insert_with(hash, &key, first),
         };
-        if !first {
+        if !is_new {
             if A::ADDS_IN_PLACE {
-                self.copies.begin();
-                self.copies.keep(id, offset, value);
-                self.changing = Some(id);
+                value = self.store.change(entry, |_| Keep::Copy { offset, mark: None });
             }
             self.aggregator.add(value, view.clone());
-            if A::ADDS_IN_PLACE {
-                self.changing = None;
-            }
         }
         if self.when == EmitWhen::Update {
             out.push(at, &(key, value.clone()));
         }
     }
 
-    /// Processes some records, in several loops, so that the memory that one look-up waits for is
-    /// fetched together with that of the next ones. One loop in which the steps of 256 records
-    /// overlap was no faster. False after the last record.
+    /// What follows belongs to another record. Most aggregates have nothing to undo.
+    #[inline(always)]
+    fn begin_record(&mut self, out: &mut Emitted<(K, A::Value), ()>) {
+        if self.when == EmitWhen::Update {
+            out.begin();
+        }
+        if A::ADDS_IN_PLACE {
+            self.begin();
+        }
+    }
+
+    /// Processes some records, whose keys are looked up together. False after the last record.
     ///
     /// If a key function panics, the records before it have not been added and come again.
     #[inline]
@@ -309,40 +261,16 @@ where
         work: &mut Work,
         out: &mut Emitted<(K, A::Value), ()>,
     ) -> Result<bool, String> {
-        if self.when == EmitWhen::Update {
-            // The output before it stays if a key function panics.
-            out.begin();
-        }
-        let mut reader = work.batch.reader(work.cursor);
-        let mut records = ArrayVec::<_, AHEAD>::new();
-        while !records.is_full() {
-            match reader.next::<T>() {
-                Ok(Some((at, view))) => {
-                    records.push((at, view, work.batch.len() - reader.remaining()));
-                }
-                Ok(None) => break,
-                Err(malformed) => return Err(malformed.to_string()),
-            }
-        }
-        let mut probes = ArrayVec::<_, AHEAD>::new();
-        for (_, view, _) in &records {
-            let key = self.key.key(view);
-            let hash = K::hash(&key, 0);
-            self.table.request(hash, &key);
-            probes.push((Probe { hash, found: None }, key));
-        }
-        for (probe, key) in &mut probes {
-            probe.found = self.table.guess(probe.hash, key);
-        }
-        for (probe, key) in &mut probes {
-            probe.found = probe.found.filter(|id| self.table.confirms(*id, key));
-        }
-        for ((probe, key), (at, view, end)) in probes.into_iter().zip(&records) {
-            if self.when == EmitWhen::Update {
-                out.begin();
-            }
-            self.add(*at, work.cursor, view, key, probe, out);
-            work.cursor = *end;
+        // What earlier records have done stays if a key function panics.
+        self.begin_record(out);
+        let mut records = ArrayVec::new();
+        work.batch.read_ahead::<T, AHEAD>(work.cursor, &mut records)?;
+        let mut lookups = ArrayVec::new();
+        self.store.prepare(records.iter().map(|record| self.key.key(&record.view)), &mut lookups);
+        for (lookup, record) in lookups.into_iter().zip(&records) {
+            self.begin_record(out);
+            self.add(record.at, work.cursor, &record.view, lookup, out);
+            work.cursor = record.end;
         }
         Ok(records.is_full())
     }
@@ -359,18 +287,18 @@ where
     type In = T;
     type Out = (K, A::Value);
     type Side = ();
-    type Saved = Table<K, A::Value>;
+    type Store = PerKey<K, A::Value>;
 
     fn waits_for_clock(&self) -> bool {
         false
     }
 
-    fn saved(&self) -> &Self::Saved {
-        &self.table
+    fn store(&self) -> &Self::Store {
+        &self.store
     }
 
-    fn saved_mut(&mut self) -> &mut Self::Saved {
-        &mut self.table
+    fn store_mut(&mut self) -> &mut Self::Store {
+        &mut self.store
     }
 
     fn record(
@@ -382,30 +310,18 @@ where
         _: &Cx<'_>,
     ) {
         let key = self.key.key(view);
-        let probe = Probe { hash: K::hash(&key, 0), found: None };
-        self.add(meta.at, offset, view, key, probe, out);
+        let hash = K::hash(&key, 0);
+        self.add(meta.at, offset, view, Lookup { key, hash, found: None }, out);
     }
 
-    /// Nothing but the value that was being changed: the output comes last, and a new value is put
-    /// into the table when it is whole.
     fn take_back(&mut self, work: Option<&Work>) {
-        let (Some(id), Some(work)) = (self.changing.take(), work) else { return };
-        let Self { key, aggregator, table, .. } = self;
-        let value = self.copies.restore::<T>(id, work, |value, _, view| {
-            let key = key.key(view);
-            if table.get(K::hash(&key, 0), &key).is_some_and(|(other, _)| other == id) {
-                aggregator.add(value, view.clone());
+        let cut = |_: &mut A::Value, ()| {};
+        self.store.take_back::<T>(work, cut, |store, entry, copy, _, view| {
+            let key = self.key.key(view);
+            if store.get(K::hash(&key, 0), &key).is_some_and(|(other, _)| other == entry) {
+                self.aggregator.add(copy, view.clone());
             }
         });
-        if let Some(damaged) = self.table.value_mut(id) {
-            *damaged = value;
-        }
-    }
-
-    fn begin_work(&mut self) {
-        if A::ADDS_IN_PLACE {
-            self.copies.clear();
-        }
     }
 
     #[inline(always)]
@@ -425,22 +341,18 @@ where
 
     #[inline(always)]
     fn due(&mut self, out: &mut Emitted<(K, A::Value), ()>, _: &Cx<'_>) -> Result<bool, String> {
-        let Some(cursor) = &mut self.emitting else { return Ok(false) };
-        let Some((_, key, value)) = self.table.next_entry(cursor) else {
-            self.emitting = None;
-            return Ok(false);
-        };
+        let Some((key, value)) = self.store.next_of_pass() else { return Ok(false) };
         out.push(EventTime::MAX, &(key, value.clone()));
         Ok(true)
     }
 
     fn owns(&self, view: &T::View<'_>) -> bool {
-        self.table.owns(K::hash(&self.key.key(view), 0))
+        self.store.clocks().owns(K::hash(&self.key.key(view), 0))
     }
 
     fn on_end(&mut self, _: &mut Emitted<(K, A::Value), ()>, _: &Cx<'_>) {
         if self.when == EmitWhen::End {
-            self.emitting = Some(Cursor::default());
+            self.store.begin_pass();
         }
     }
 }
@@ -448,17 +360,13 @@ where
 /// Passes the first record of each key.
 pub(crate) struct Firsts<T, K: Key, KF> {
     key: KF,
-    table: Table<K, bool>,
+    store: PerKey<K, bool>,
     types: PhantomData<fn(T)>,
 }
 
-/// The first record of each key, at the head of a task.
-pub(crate) type DistinctLogic<T, K, KF, P> = Stateful<Firsts<T, K, KF>, P>;
-
-impl<T: Record, K: Key, KF: KeyFn<T, K>, P: Push<T>> DistinctLogic<T, K, KF, P> {
-    pub(crate) fn new(name: Arc<str>, key: KF, groups: (Range<u32>, u32), next: P) -> Self {
-        let table = Table::new(groups.0, groups.1);
-        Self::drive(name, Firsts { key, table, types: PhantomData }, false, next)
+impl<T, K: Key, KF> Firsts<T, K, KF> {
+    pub(crate) fn new(key: KF, groups: (Range<u32>, u32)) -> Self {
+        Self { key, store: PerKey::new(groups, NoMeta), types: PhantomData }
     }
 }
 
@@ -466,18 +374,18 @@ impl<T: Record, K: Key, KF: KeyFn<T, K>> StatefulOperator for Firsts<T, K, KF> {
     type In = T;
     type Out = T;
     type Side = ();
-    type Saved = Table<K, bool>;
+    type Store = PerKey<K, bool>;
 
     fn waits_for_clock(&self) -> bool {
         false
     }
 
-    fn saved(&self) -> &Self::Saved {
-        &self.table
+    fn store(&self) -> &Self::Store {
+        &self.store
     }
 
-    fn saved_mut(&mut self) -> &mut Self::Saved {
-        &mut self.table
+    fn store_mut(&mut self) -> &mut Self::Store {
+        &mut self.store
     }
 
     #[inline(always)]
@@ -490,21 +398,13 @@ impl<T: Record, K: Key, KF: KeyFn<T, K>> StatefulOperator for Firsts<T, K, KF> {
         _: &Cx<'_>,
     ) {
         let key = self.key.key(view);
-        let hash = K::hash(&key, 0);
-        let mut first = false;
-        self.table.get_or_insert_with(hash, &key, || {
-            first = true;
-            true
-        });
-        if first {
+        let (_, _, is_first) = self.store.get_or_insert_with(K::hash(&key, 0), &key, || true);
+        if is_first {
             out.push(meta.at, view);
         }
     }
 
-    /// Nothing: only the key function is the job's, and it comes before all else.
-    fn take_back(&mut self, _: Option<&Work>) {}
-
     fn owns(&self, view: &T::View<'_>) -> bool {
-        self.table.owns(K::hash(&self.key.key(view), 0))
+        self.store.clocks().owns(K::hash(&self.key.key(view), 0))
     }
 }

@@ -7,7 +7,6 @@
 
 use alloc::format;
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 use core::ops::Range;
@@ -17,15 +16,13 @@ use crate::api::either::Either;
 use crate::api::key::{Key, Scoped};
 use crate::api::record::{Malformed, Meta, Owned, Record};
 use crate::fault::Fault;
-use crate::flow::chain::push::Push;
 use crate::flow::chain::tail::KeyFn;
-use crate::flow::logic::stateful::{Emitted, Stateful, StatefulOperator};
-use crate::flow::logic::{Cx, Work};
+use crate::flow::logic::Cx;
+use crate::flow::logic::stateful::{Emitted, StatefulOperator};
 use crate::flow::operators::join::buffer::{Position, Waiter, Waiting};
 use crate::flow::operators::window::Spans;
 use crate::flow::operators::window::spans::saved_span;
-use crate::flow::state::EntryId;
-use crate::flow::state::keyed::rows::{Row, RowValue, Rows};
+use crate::flow::state::{Row, RowValue, Rows, Shape};
 use crate::limits::RECORDS_PER_SLICE;
 use crate::time::{Duration, EventTime, MICRO};
 
@@ -274,44 +271,11 @@ pub(crate) struct JoinStep<T, U, K: Key, KF, M> {
     rows: Rows<Place<K>, Waiting>,
     /// The record at hand, encoded.
     encoded: Vec<u8>,
-    /// Records that need no result of their own any more: the row, and the position in it.
-    met: Vec<(EntryId, Position)>,
-    /// A row of which only a part has been looked at: where to go on, and when it is due next.
-    looking: Option<(EntryId, Position, EventTime)>,
+    /// Records that need no result of their own any more: the slice, and the position in its row.
+    met: Vec<(EventTime, Position)>,
+    /// Where to go on in a row of which only a part has been looked at, and when that part is due.
+    looking: Option<(Position, EventTime)>,
     types: PhantomData<fn(T, U) -> M>,
-}
-
-/// A join, and the chain behind it.
-pub(crate) type JoinLogic<T, U, K, KF, M, P> = Stateful<JoinStep<T, U, K, KF, M>, P>;
-
-impl<T, U, K, KF, M, P> JoinLogic<T, U, K, KF, M, P>
-where
-    T: Record,
-    U: Record,
-    K: Key,
-    KF: KeyFn<Either<T, U>, K>,
-    M: Matching<T, U>,
-    P: Push<M::Out>,
-{
-    pub(crate) fn new(
-        name: Arc<str>,
-        key: KF,
-        partners: Partners,
-        late_port: bool,
-        groups: (Range<u32>, u32),
-        next: P,
-    ) -> Self {
-        let step = JoinStep {
-            key,
-            rows: Rows::new(groups, partners.describe()).holding::<Either<T, U>>(),
-            partners,
-            encoded: Vec::new(),
-            met: Vec::new(),
-            looking: None,
-            types: PhantomData,
-        };
-        Self::drive(name, step, late_port, next)
-    }
 }
 
 impl<T, U, K, KF, M> JoinStep<T, U, K, KF, M>
@@ -321,6 +285,12 @@ where
     K: Key,
     M: Matching<T, U>,
 {
+    pub(crate) fn new(key: KF, partners: Partners, groups: (Range<u32>, u32)) -> Self {
+        let rows = Rows::new(groups, Shape::holding::<Either<T, U>>(partners.describe()));
+        let (encoded, met) = (Vec::new(), Vec::new());
+        Self { key, partners, rows, encoded, met, looking: None, types: PhantomData }
+    }
+
     /// When a record without a partner is emitted, or else when its row is removed.
     fn due_of(partners: &Partners, is_right: bool, waiter: &Waiter<'_>) -> EventTime {
         if waiter.met || !M::KIND.alone(is_right) {
@@ -346,13 +316,13 @@ where
     type In = Either<T, U>;
     type Out = M::Out;
     type Side = Either<T, U>;
-    type Saved = Rows<Place<K>, Waiting>;
+    type Store = Rows<Place<K>, Waiting>;
 
-    fn saved(&self) -> &Self::Saved {
+    fn store(&self) -> &Self::Store {
         &self.rows
     }
 
-    fn saved_mut(&mut self) -> &mut Self::Saved {
+    fn store_mut(&mut self) -> &mut Self::Store {
         &mut self.rows
     }
 
@@ -373,8 +343,8 @@ where
         // however far the clock is.
         let is_window = matches!(partners, Partners::Window(_));
         let window_last = span.filter(|_| is_window).map(|(_, last)| last);
-        if window_last.unwrap_or(meta.at) < rows.clocks.of(hash) {
-            rows.late += 1;
+        if window_last.unwrap_or(meta.at) < rows.clocks().of(hash) {
+            rows.count_late(1);
             out.push_side(meta.at, view);
             return;
         }
@@ -385,11 +355,11 @@ where
         let mut slice = span.map(|(first, _)| partners.slice(first));
         while let (Some(start), Some((first, last))) = (slice, span) {
             let place = ((!is_right, start), key.clone());
-            if let Some((id, row)) = rows.table.get(hash, &place) {
+            if let Some((_, row)) = rows.get(hash, &place) {
                 for waiter in row.value.iter().filter(|it| first <= it.at && it.at <= last) {
                     found = true;
-                    if !waiter.met {
-                        met.push((id, waiter.position));
+                    if M::KIND.alone(!is_right) && !waiter.met {
+                        met.push((start, waiter.position));
                     }
                     let (left, right) = match is_right {
                         false => (encoded.as_slice(), waiter.bytes),
@@ -402,17 +372,16 @@ where
             let end = partners.end(start);
             slice = (end < last).then(|| partners.slice(end + MICRO));
         }
-        if M::KIND.alone(!is_right) {
-            for (id, position) in met.drain(..) {
-                if let Some(row) = rows.table.value_mut(id) {
-                    row.value.meet(position);
-                }
+        for met in met.chunk_by(|one, other| one.0 == other.0) {
+            if let Some((entry, _)) = rows.get(hash, &((!is_right, met[0].0), key.clone())) {
+                let waiting = &mut rows.value_mut(entry).value;
+                met.iter().for_each(|(_, position)| waiting.meet(*position));
             }
         }
         let start = partners.slice(meta.at);
         let make = || Row::new(Waiting::default());
         let place = ((is_right, start), key);
-        let (id, row, inserted) = rows.table.get_or_insert_with(hash, &place, make);
+        let (entry, row, inserted) = rows.get_or_insert_with(hash, &place, make);
         row.value.push(meta.at, found, encoded);
         let alone = !found && M::KIND.alone(is_right);
         if inserted || alone {
@@ -420,23 +389,19 @@ where
                 true => partners.last(is_right, meta.at) + MICRO,
                 false => Self::over(partners, is_right, start),
             };
-            rows.wake(id, due);
+            rows.wake_at(entry, due);
         }
     }
 
-    /// Nothing: only the key function and a calendar are the job's, and they come before all else.
-    fn take_back(&mut self, _: Option<&Work>) {}
-
     /// Looks at some records of a row.
     fn due(&mut self, out: &mut Emitted<M::Out, Self::Side>, _: &Cx<'_>) -> Result<bool, String> {
-        let begun = self.looking.take();
-        let start = || Some((self.rows.next_due()?, Position::default(), EventTime::MAX));
-        let next = begun.or_else(start);
-        let Some((id, mut from, mut wake)) = next else { return Ok(false) };
-        let clock = self.rows.clocks.of_group(id.group);
+        let (mut from, mut wake) =
+            self.looking.take().unwrap_or((Position::default(), EventTime::MAX));
+        let Some(entry) = self.rows.next_due() else { return Ok(false) };
+        let clock = self.rows.clock_of(entry);
         let is_due = |at: EventTime| at <= clock;
-        let ((is_right, slice), _) = self.rows.table.key(id);
-        let Some(row) = self.rows.table.value(id) else { return Ok(true) };
+        let ((is_right, slice), _) = self.rows.key(entry);
+        let row = self.rows.value(entry);
         self.met.clear();
         let mut is_whole = false;
         for _ in 0..RECORDS_PER_SLICE {
@@ -457,48 +422,42 @@ where
             if let Some(lone) = lone {
                 out.push(self.partners.last(is_right, waiter.at), &lone);
             }
-            self.met.push((id, waiter.position));
+            self.met.push((slice, waiter.position));
         }
         let over = Self::over(&self.partners, is_right, slice);
         if is_whole && is_due(over) {
-            self.rows.remove(id);
+            self.rows.discard(entry);
             return Ok(true);
         }
-        for (id, position) in self.met.drain(..) {
-            if let Some(row) = self.rows.table.value_mut(id) {
-                row.value.meet(position);
-            }
-        }
+        self.met.iter().for_each(|(_, position)| self.rows.value_mut(entry).value.meet(*position));
         if is_whole {
-            self.rows.wake(id, wake.min(over));
+            self.rows.wake_at(entry, wake.min(over));
         } else {
-            self.looking = Some((id, from, wake));
+            self.looking = Some((from, wake));
+            self.rows.resume_later(entry);
         }
         Ok(true)
     }
 
     fn owns(&self, view: &<Self::In as Record>::View<'_>) -> bool {
-        self.rows.table.owns(K::hash(&self.key.key(view), 0))
+        self.rows.clocks().owns(K::hash(&self.key.key(view), 0))
     }
 
     fn spoil(&mut self, fault: Fault) {
         if fault == Fault::ConfusePartners {
-            self.rows.table.change_all(|row| row.value.confuse());
+            self.rows.change_all(|row| row.value.confuse());
         }
     }
 
     fn start(&mut self, _: &mut Emitted<M::Out, Self::Side>, _: &Cx<'_>) {
-        if M::KIND != JoinKind::Inner {
+        if M::KIND != JoinKind::Inner && self.rows.has_gap() {
             // A partner may have come since, and the pair may have been emitted.
-            self.rows.after_gap(|waiting| {
-                waiting.meet_all();
-                true
-            });
+            self.rows.change_all(|row| row.value.meet_all());
         }
         let partners = &self.partners;
-        self.rows.start(|((is_right, slice), _), waiting| {
-            let due = waiting.iter().map(|it| Self::due_of(partners, is_right, &it)).min();
-            due.unwrap_or(EventTime::MAX).min(Self::over(partners, is_right, slice))
+        self.rows.wake_restored(|((is_right, slice), _), row, _| {
+            let due = row.value.iter().map(|it| Self::due_of(partners, is_right, &it));
+            due.chain([Self::over(partners, is_right, slice)]).min()
         });
     }
 

@@ -3,180 +3,69 @@
 //! Undoing costs no more than the change did. An append is undone by the length of the list before
 //! it; a value that is replaced or removed is moved aside, or copied if it is small.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use crate::api::conversion::Conversion;
 use crate::api::key::{Key, Scoped};
-use crate::api::process::{KeyedStates, Timer, is_bookkeeping};
+use crate::api::process::{KeyedStates, States, Timer};
 use crate::api::record::Ref;
 use crate::flow::state::growth::Blob;
-use crate::flow::state::{Cursor, EntryId, SnapshotError, SnapshotReader, Table};
-use crate::time::{EventTime, WallTime};
+use crate::flow::state::saved::Snapshotted;
+use crate::flow::state::{Keep, PerKey};
 
 /// A value of more bytes is moved aside when it is replaced, instead of copied: that allocates
 /// memory for the new value.
 const COPIED_BYTES_MAX: usize = 256;
-const FIRST_ENTRY: EntryId = EntryId { group: 0, index: 0 };
 
-type StateKey<K> = Scoped<(u16, Ref<[u8]>), K>;
-type TimerKey<K> = Scoped<(i64, bool), K>;
+/// The number of a state, the field in it, and the key.
+pub(super) type StateKey<K> = Scoped<(u16, Ref<[u8]>), K>;
+pub(super) type Store<K> = PerKey<StateKey<K>, Blob, Before, K>;
 
-/// A timer that is due: whether it is one of the wall clock, its time, and its entry.
-pub(crate) type DueTimer = (bool, i64, EntryId);
+/// What a value was before a change.
+pub(crate) enum Before {
+    /// It is the end of the copied bytes, from here on.
+    Copied(usize),
+    Moved(Vec<u8>),
+    /// It had this length.
+    Shorter(usize),
+}
 
-/// The states and timers of all keys, and what the present call has changed in them.
-pub(crate) struct Tables<K: Key> {
-    pub(crate) states: Table<StateKey<K>, Blob>,
-    pub(crate) timers: Table<TimerKey<K>, bool>,
-    /// Timers by kind and time.
-    pub(crate) due: BTreeSet<DueTimer>,
-    undo: Vec<Undo>,
-    /// The small values that were replaced, one behind the other.
+/// The states and timers of all keys.
+pub(super) struct NamedStates<K: Key> {
+    pub(super) store: Store<K>,
+    /// The small values that the present call has replaced, one behind the other.
     copied: Vec<u8>,
 }
 
-/// How to undo one change. Undone in reverse order, since each relies on what was before it.
-enum Undo {
-    Inserted(EntryId),
-    /// The value is the end of `copied`, from here on.
-    Copied(EntryId, usize),
-    Moved(EntryId, Vec<u8>),
-    /// The length before an append.
-    Appended(EntryId, usize),
-    Removed(EntryId, Blob),
-    TimerSet(DueTimer),
-    TimerCleared(DueTimer),
-}
-
-impl<K: Key> Tables<K> {
-    pub(crate) fn new(groups: Range<u32>, total: u32) -> Self {
-        Self {
-            states: Table::new(groups.clone(), total),
-            timers: Table::new(groups, total),
-            due: BTreeSet::new(),
-            undo: Vec::new(),
-            copied: Vec::new(),
-        }
-    }
-
-    /// Takes the states from an object. There is a conversion for each of those that it has.
-    pub(crate) fn restore(
-        &mut self,
-        object: &SnapshotReader<'_>,
-        section: &str,
-        conversions: &[Conversion],
-    ) -> Result<(), SnapshotError> {
-        if conversions.iter().all(Conversion::is_same) {
-            return self.states.restore(object, section);
-        }
-        self.states.restore_with(object, section, |((state, field), _), value| {
-            match conversions.get(usize::from(*state)) {
-                Some(conversion) if !conversion.is_same() && !is_bookkeeping(field) => {
-                    let (mut input, mut converted) = (value.bytes.as_slice(), Vec::new());
-                    // A list has several.
-                    while !input.is_empty() {
-                        conversion.apply(&mut input, &mut converted)?;
-                    }
-                    Ok(Blob::new(converted))
-                }
-                _ => Ok(value),
-            }
-        })
-    }
-
-    /// Removes all values of these states.
-    pub(crate) fn forget(&mut self, states: &[u16]) {
-        let mut ids = Vec::new();
-        self.states.for_each(|id, ((state, _), _), _| {
-            if states.contains(&state) {
-                ids.push(id);
-            }
-        });
-        ids.into_iter().for_each(|id| _ = self.states.remove_id(id));
-    }
-
-    /// After a restore: finds the timers in their table.
-    pub(crate) fn find_timers(&mut self) {
-        let mut cursor = Cursor::default();
-        while let Some((id, ((at, wall), _), _)) = self.timers.next_entry(&mut cursor) {
-            self.due.insert((wall, at, id));
-        }
+impl<K: Key> NamedStates<K> {
+    pub(super) fn new(groups: (Range<u32>, u32), declared: States) -> Self {
+        Self { store: Store::new(groups, declared).with_timers(), copied: Vec::new() }
     }
 
     /// Another call begins; the one before cannot be undone any more.
     #[inline]
-    pub(crate) fn begin(&mut self) {
-        self.undo.clear();
+    pub(super) fn begin(&mut self) {
+        self.store.begin_call();
         self.copied.clear();
     }
 
     /// Undoes what the present call has changed.
-    pub(crate) fn take_back(&mut self) {
-        while let Some(undo) = self.undo.pop() {
-            match undo {
-                Undo::Inserted(id) => _ = self.states.remove_id(id),
-                Undo::Copied(id, from) => {
-                    if let Some(value) = self.states.value_mut(id) {
-                        value.copy_from(&self.copied[from..]);
-                    }
-                    self.copied.truncate(from);
-                }
-                Undo::Moved(id, before) => {
-                    if let Some(value) = self.states.value_mut(id) {
-                        value.replace(before);
-                    }
-                }
-                Undo::Appended(id, len) => {
-                    if let Some(value) = self.states.value_mut(id) {
-                        value.truncate(len);
-                    }
-                }
-                Undo::Removed(id, value) => self.states.put_back(id, value),
-                Undo::TimerSet(timer) => {
-                    self.due.remove(&timer);
-                    self.timers.remove_id(timer.2);
-                }
-                Undo::TimerCleared(timer) => {
-                    self.timers.put_back(timer.2, true);
-                    self.due.insert(timer);
-                }
-            }
-        }
-    }
-
-    /// The next timer that is due at these times.
-    pub(crate) fn next_due(&self, clock: EventTime, wall: WallTime) -> Option<DueTimer> {
-        let event = self.due.first().filter(|(wall, at, _)| !wall && *at <= clock.0);
-        event.copied().or_else(|| self.next_wall().filter(|(_, at, _)| *at <= wall.0))
-    }
-
-    /// The next timer of the wall clock.
-    pub(crate) fn next_wall(&self) -> Option<DueTimer> {
-        self.due.range((true, i64::MIN, FIRST_ENTRY)..).next().copied()
-    }
-
-    /// Removes a timer for good, and puts its encoded key into `key`.
-    pub(crate) fn take_timer(&mut self, timer: DueTimer, key: &mut Vec<u8>) {
-        key.clear();
-        K::encode(&self.timers.key(timer.2).1, key);
-        self.due.remove(&timer);
-        self.timers.remove_id(timer.2);
-    }
-
-    pub(crate) fn allocated(&self) -> usize {
-        let due = self.due.len() * size_of::<DueTimer>();
-        self.states.allocated() + self.timers.allocated() + due
+    pub(super) fn take_back(&mut self) {
+        let cut = |value: &mut Blob, before| match before {
+            Before::Copied(from) => value.copy_from(self.copied.drain(from..).as_slice()),
+            Before::Moved(bytes) => _ = value.replace(bytes),
+            Before::Shorter(len) => value.truncate(len),
+        };
+        self.store.take_back::<()>(None, cut, |_, _, _, _, ()| {});
     }
 }
 
-/// One key's view of the tables.
-pub(crate) struct AtKey<'t, K: Key> {
-    pub(crate) tables: &'t mut Tables<K>,
+/// One key's view of the states.
+pub(super) struct AtKey<'t, K: Key> {
+    pub(super) states: &'t mut NamedStates<K>,
     /// The encoded key: a view of it can be had for any lifetime.
-    pub(crate) key: &'t [u8],
-    pub(crate) hash: u64,
+    pub(super) key: &'t [u8],
+    pub(super) hash: u64,
 }
 
 /// The view of an encoded key.
@@ -187,73 +76,48 @@ pub(crate) fn view<K: Key>(mut key: &[u8]) -> K::View<'_> {
 impl<K: Key> KeyedStates for AtKey<'_, K> {
     fn read(&self, state: u16, field: &[u8]) -> Option<&[u8]> {
         let place = ((state, field), view::<K>(self.key));
-        let (_, value) = self.tables.states.get(self.hash, &place)?;
+        let (_, value) = self.states.store.get(self.hash, &place)?;
         Some(&value.bytes)
     }
 
     fn write(&mut self, state: u16, field: &[u8], bytes: &[u8]) {
         let place = ((state, field), view::<K>(self.key));
-        let Tables { states, undo, copied, .. } = &mut *self.tables;
-        let (id, value, inserted) =
-            states.get_or_insert_with(self.hash, &place, || Blob::new(bytes.to_vec()));
-        if inserted {
-            undo.push(Undo::Inserted(id));
-        } else if value.bytes.len() <= COPIED_BYTES_MAX {
-            undo.push(Undo::Copied(id, copied.len()));
+        let NamedStates { store, copied } = &mut *self.states;
+        let replace = |value: &mut Blob| {
+            if value.bytes.len() > COPIED_BYTES_MAX {
+                return Keep::Mark(Before::Moved(value.replace(bytes.to_vec())));
+            }
+            let from = copied.len();
             copied.extend_from_slice(&value.bytes);
             value.copy_from(bytes);
-        } else {
-            undo.push(Undo::Moved(id, value.replace(bytes.to_vec())));
-        }
+            Keep::Mark(Before::Copied(from))
+        };
+        store.update(self.hash, &place, || Blob::new(bytes.to_vec()), replace);
     }
 
     fn append(&mut self, state: u16, field: &[u8], bytes: &[u8]) {
         let place = ((state, field), view::<K>(self.key));
-        let Tables { states, undo, .. } = &mut *self.tables;
-        let (id, value, inserted) =
-            states.get_or_insert_with(self.hash, &place, || Blob::new(bytes.to_vec()));
-        if inserted {
-            undo.push(Undo::Inserted(id));
-        } else {
-            undo.push(Undo::Appended(id, value.bytes.len()));
+        let append = |value: &mut Blob| {
+            let len = value.bytes.len();
             value.bytes.extend_from_slice(bytes);
-        }
+            Keep::Mark(Before::Shorter(len))
+        };
+        self.states.store.update(self.hash, &place, || Blob::new(bytes.to_vec()), append);
     }
 
     fn remove(&mut self, state: u16, field: &[u8]) {
         let place = ((state, field), view::<K>(self.key));
-        let Some((id, _)) = self.tables.states.get(self.hash, &place) else { return };
-        if let Some(value) = self.tables.states.remove_id(id) {
-            self.tables.undo.push(Undo::Removed(id, value));
+        if let Some((entry, _)) = self.states.store.get(self.hash, &place) {
+            self.states.store.remove(entry);
         }
     }
 
     fn set_timer(&mut self, timer: Timer) {
-        let (wall, at) = parts(timer);
-        let place = ((at, wall), view::<K>(self.key));
-        let tables = &mut *self.tables;
-        let (id, _, inserted) = tables.timers.get_or_insert_with(self.hash, &place, || true);
-        if inserted {
-            tables.due.insert((wall, at, id));
-            tables.undo.push(Undo::TimerSet((wall, at, id)));
-        }
+        self.states.store.set_timer(self.hash, view::<K>(self.key), timer);
     }
 
     fn clear_timer(&mut self, timer: Timer) {
-        let (wall, at) = parts(timer);
-        let place = ((at, wall), view::<K>(self.key));
-        let tables = &mut *self.tables;
-        let Some((id, _)) = tables.timers.get(self.hash, &place) else { return };
-        tables.timers.remove_id(id);
-        tables.due.remove(&(wall, at, id));
-        tables.undo.push(Undo::TimerCleared((wall, at, id)));
-    }
-}
-
-const fn parts(timer: Timer) -> (bool, i64) {
-    match timer {
-        Timer::Event(at) => (false, at.0),
-        Timer::Wall(at) => (true, at.0),
+        self.states.store.clear_timer(self.hash, view::<K>(self.key), timer);
     }
 }
 
@@ -265,32 +129,47 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::flow::state::{SnapshotWriter, has_newest_format, merge};
+    use crate::flow::logic::SnapshotOrder;
+    use crate::flow::state::{SnapshotReader, SnapshotWriter, has_newest_format, merge};
     use crate::id::Epoch;
+    use crate::time::{EventTime, WallTime};
 
-    /// Bytes that the present call keeps to be undone: the work that an undo log adds to a change.
-    fn kept(tables: &Tables<u64>) -> usize {
-        let moved = tables.undo.iter().map(|undo| match undo {
-            Undo::Moved(_, bytes) | Undo::Removed(_, Blob { bytes, .. }) => bytes.len(),
-            _ => 0,
-        });
-        tables.copied.len() + moved.sum::<usize>()
+    fn empty(groups: u32) -> NamedStates<u64> {
+        NamedStates::new((0..groups, groups), States::default())
     }
 
-    fn at_key(tables: &mut Tables<u64>, key: u64, act: impl FnOnce(&mut AtKey<'_, u64>)) -> usize {
-        tables.begin();
+    fn barrier(states: &mut NamedStates<u64>, epoch: u64, base: Option<Epoch>) {
+        let order = SnapshotOrder { epoch: Epoch(epoch), base, last: false, stop: false };
+        states.store.begin_snapshot(order);
+    }
+
+    /// Bytes that the present call keeps to be undone: the work that an undo log adds to a change.
+    fn kept(states: &NamedStates<u64>) -> usize {
+        let moved = |before: &Before| match before {
+            Before::Moved(bytes) => bytes.len(),
+            _ => 0,
+        };
+        states.copied.len() + states.store.kept(moved)
+    }
+
+    fn at_key(
+        states: &mut NamedStates<u64>,
+        key: u64,
+        act: impl FnOnce(&mut AtKey<'_, u64>),
+    ) -> usize {
+        states.begin();
         let hash = u64::hash(&key, 0);
-        act(&mut AtKey { tables, key: &key.to_le_bytes(), hash });
-        kept(tables)
+        act(&mut AtKey { states, key: &key.to_le_bytes(), hash });
+        kept(states)
     }
 
     #[test]
     fn appends_to_one_key_keep_no_more_than_appends_to_many() {
         const APPENDS: u64 = 100_000;
         let work = |key: fn(u64) -> u64| -> usize {
-            let mut tables = Tables::new(0..16, 16);
+            let mut states = empty(16);
             let append = |number| {
-                at_key(&mut tables, key(number), |at| at.append(0, &[], &number.to_le_bytes()))
+                at_key(&mut states, key(number), |at| at.append(0, &[], &number.to_le_bytes()))
             };
             (0..APPENDS).map(append).sum()
         };
@@ -298,45 +177,33 @@ mod tests {
         assert!(one <= 2 * many + 1_000, "{one} bytes for one key, {many} for many");
     }
 
-    #[test]
-    fn the_memory_of_timers_includes_their_order() {
-        const TIMERS: i64 = 10_000;
-        let mut tables = Tables::new(0..16, 16);
-        at_key(&mut tables, 7, |at| {
-            (0..TIMERS).for_each(|time| at.set_timer(Timer::Event(EventTime(time))));
-        });
-        let with_all = tables.allocated();
-        tables.due.clear();
-        assert_eq!(with_all - tables.allocated(), TIMERS as usize * size_of::<DueTimer>());
-    }
-
     /// Writes the rest of a snapshot of the states.
-    fn write(tables: &mut Tables<u64>) -> Vec<u8> {
+    fn write(states: &mut NamedStates<u64>) -> Vec<u8> {
         let mut writer = SnapshotWriter::default();
-        while !tables.states.write_snapshot("states", 1, &mut writer) {}
+        while !states.store.write_snapshot(1, &mut writer) {}
         writer.finish().bytes
     }
 
     #[test]
     fn an_epoch_stores_what_was_added_to_a_list_and_not_the_list() {
         const ELEMENTS: u64 = 100_000;
-        let mut tables = Tables::new(0..16, 16);
-        let append = |tables: &mut Tables<u64>, number: u64| {
-            at_key(tables, 7, |at| at.append(0, &[], &number.to_le_bytes()));
+        let mut states = empty(16);
+        let append = |states: &mut NamedStates<u64>, number: u64| {
+            at_key(states, 7, |at| at.append(0, &[], &number.to_le_bytes()));
         };
-        (0..ELEMENTS).for_each(|number| append(&mut tables, number));
-        tables.states.begin_snapshot(Epoch(1), None);
-        let whole = write(&mut tables);
+        (0..ELEMENTS).for_each(|number| append(&mut states, number));
+        barrier(&mut states, 1, None);
+        let whole = write(&mut states);
         assert!(whole.len() > ELEMENTS as usize * 8);
         assert!(!has_newest_format(&whole), "earlier builds read it");
         for epoch in 2..20 {
-            append(&mut tables, epoch);
-            tables.states.begin_snapshot(Epoch(epoch), Some(Epoch(epoch - 1)));
+            append(&mut states, epoch);
+            barrier(&mut states, epoch, Some(Epoch(epoch - 1)));
             if epoch % 2 == 0 {
                 // What is kept of the list until it is written is as short.
-                append(&mut tables, epoch);
+                append(&mut states, epoch);
             }
-            let stored = write(&mut tables);
+            let stored = write(&mut states);
             assert!(stored.len() < 500, "{} bytes in epoch {epoch}", stored.len());
             assert!(has_newest_format(&stored), "earlier builds must refuse it");
         }
@@ -365,43 +232,43 @@ mod tests {
     type Lists = BTreeMap<u64, Vec<u8>>;
 
     /// What was stored in these objects.
-    fn read(objects: &[Vec<u8>]) -> (Tables<u64>, Lists) {
-        let (mut tables, mut lists) = (Tables::new(0..2, 2), Lists::new());
+    fn read(objects: &[Vec<u8>]) -> (NamedStates<u64>, Lists) {
+        let (mut states, mut lists) = (empty(2), Lists::new());
         for object in objects {
             let object = SnapshotReader::open(object).expect("it is whole");
-            tables.restore(&object, "states", &[]).expect("it is readable");
+            states.store.restore("lists", &object, Epoch(0)).expect("it is readable");
         }
-        tables.states.for_each(|_, (_, key), value| {
-            lists.insert(key, value.bytes.clone());
-        });
-        (tables, lists)
+        for entry in states.store.entries() {
+            lists.insert(states.store.key(entry).1, states.store.value(entry).bytes.clone());
+        }
+        (states, lists)
     }
 
-    fn apply(tables: &mut Tables<u64>, lists: &mut Lists, change: &Change, fill: u8) {
+    fn apply(states: &mut NamedStates<u64>, lists: &mut Lists, change: &Change, fill: u8) {
         match *change {
             Change::Append(key, len) => {
                 let bytes = alloc::vec![fill; len];
-                at_key(tables, key, |at| at.append(0, &[], &bytes));
+                at_key(states, key, |at| at.append(0, &[], &bytes));
                 lists.entry(key).or_default().extend(bytes);
             }
             Change::Replace(key, len) => {
                 let bytes = alloc::vec![fill; len];
-                at_key(tables, key, |at| at.write(0, &[], &bytes));
+                at_key(states, key, |at| at.write(0, &[], &bytes));
                 lists.insert(key, bytes);
             }
             Change::Remove(key) => {
-                at_key(tables, key, |at| at.remove(0, &[]));
+                at_key(states, key, |at| at.remove(0, &[]));
                 lists.remove(&key);
             }
             Change::Undone(key, len) => {
                 let bytes = alloc::vec![fill; len];
-                at_key(tables, key, |at| {
+                at_key(states, key, |at| {
                     at.append(0, &[], &bytes);
                     at.write(0, &[], &bytes);
                     at.remove(0, &[]);
                     at.append(0, &[], &bytes);
                 });
-                tables.take_back();
+                states.take_back();
             }
         }
     }
@@ -416,25 +283,28 @@ mod tests {
                 1..12,
             ),
         ) {
-            let (mut tables, mut lists) = (Tables::new(0..2, 2), Lists::new());
+            let (mut states, mut lists) = (empty(2), Lists::new());
             let mut chains: Vec<Vec<Vec<u8>>> = alloc::vec![Vec::new()];
             let (mut restored_from, mut fill) = (0, 0);
             for (before, meanwhile, back, is_lost) in epochs {
                 let epoch = chains.len() as u64;
                 for change in &before {
                     fill += 1;
-                    apply(&mut tables, &mut lists, change, fill);
+                    apply(&mut states, &mut lists, change, fill);
                 }
                 let base = epoch.saturating_sub(back).max(restored_from);
                 let base = (base > 0).then_some(Epoch(base));
-                prop_assert_eq!(tables.states.begin_snapshot(Epoch(epoch), base), base);
+                barrier(&mut states, epoch, base);
                 let at_barrier = lists.clone();
                 for change in &meanwhile {
                     fill += 1;
-                    apply(&mut tables, &mut lists, change, fill);
+                    apply(&mut states, &mut lists, change, fill);
                 }
                 let mut chain = base.map_or_else(Vec::new, |base| chains[base.0 as usize].clone());
-                chain.push(write(&mut tables));
+                let object = write(&mut states);
+                let reader = SnapshotReader::open(&object).expect("it is whole");
+                prop_assert_eq!(reader.section("states").map(|it| it.base), Some(base));
+                chain.push(object);
                 let (mut next, found) = read(&chain);
                 prop_assert!(found == at_barrier, "epoch {}", epoch);
                 if let [first, changes @ ..] = &chain[..]
@@ -449,8 +319,8 @@ mod tests {
                 }
                 chains.push(chain);
                 if is_lost {
-                    next.states.restored(Epoch(epoch));
-                    (tables, lists, restored_from) = (next, at_barrier, epoch);
+                    next.store.restored(Epoch(epoch));
+                    (states, lists, restored_from) = (next, at_barrier, epoch);
                 }
             }
         }
@@ -458,15 +328,15 @@ mod tests {
 
     #[test]
     fn a_call_is_undone_in_reverse_order() {
-        let mut tables = Tables::new(0..16, 16);
+        let mut states = empty(16);
         let long = [5; COPIED_BYTES_MAX + 1];
-        at_key(&mut tables, 1, |at| {
+        at_key(&mut states, 1, |at| {
             at.write(0, &[], b"short");
             at.write(1, &[], &long);
             at.append(2, &[], b"list");
             at.set_timer(Timer::Event(EventTime(5)));
         });
-        at_key(&mut tables, 1, |at| {
+        at_key(&mut states, 1, |at| {
             for round in 0..3_u8 {
                 at.write(0, &[], &[round]);
                 at.write(1, &[], &[round; COPIED_BYTES_MAX * 2]);
@@ -482,12 +352,14 @@ mod tests {
             }
             at.clear_timer(Timer::Event(EventTime(5)));
         });
-        tables.take_back();
-        let timer = tables.next_due(EventTime(5), WallTime(9)).expect("it was set before");
-        assert_eq!((timer.0, timer.1), (false, 5));
-        assert_eq!(tables.next_wall(), None);
-        assert_eq!((tables.states.len(), tables.timers.len()), (3, 1));
-        at_key(&mut tables, 1, |at| {
+        states.take_back();
+        let store = &mut states.store;
+        assert_eq!((store.entries().len(), store.timer_count()), (3, 1));
+        assert_eq!(store.next_timer(), None);
+        store.advance(EventTime(5));
+        let timer = store.take_timer(WallTime(9), &mut Vec::new());
+        assert_eq!(timer, Some(Timer::Event(EventTime(5))));
+        at_key(&mut states, 1, |at| {
             assert_eq!(at.read(0, &[]), Some(&b"short"[..]));
             assert_eq!(at.read(1, &[]), Some(&long[..]));
             assert_eq!(at.read(2, &[]), Some(&b"list"[..]));

@@ -8,49 +8,41 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use crate::api::conversion::Conversion;
 use crate::api::key::Key;
-use crate::api::process::{Process, ProcessContext, States};
+use crate::api::process::{Process, ProcessContext, States, Timer, is_bookkeeping};
 use crate::api::record::{Malformed, Meta, Record};
-use crate::flow::chain::push::Push;
 use crate::flow::chain::tail::KeyFn;
 pub(crate) use crate::flow::logic::stateful::SIDE_PORT;
-use crate::flow::logic::stateful::{Emitted, Stateful, StatefulOperator};
-use crate::flow::logic::{Captured, Cx, SnapshotOrder, Work};
+use crate::flow::logic::stateful::{Emitted, StatefulOperator};
+use crate::flow::logic::{Cx, Work};
+use crate::flow::state::SnapshotReader;
 use crate::flow::state::clocks::GroupClocks;
-use crate::flow::state::saved::{Snapshotted, check_kind, restore};
-use crate::flow::state::{SnapshotReader, SnapshotWriter};
-use crate::id::Epoch;
+use crate::flow::state::growth::Blob;
+use crate::flow::state::saved::{Format, Loaded, Snapshotted};
 use crate::limits::TIMERS_IN_A_ROW_MAX;
 use crate::time::{EventTime, WallTime};
-use keyed_states::{AtKey, DueTimer, Tables, view};
+use keyed_states::{AtKey, NamedStates, StateKey, Store, view};
 
 const STATES: &str = "states";
-const TIMERS: &str = "timers";
 
 /// A process and its state.
 pub(crate) struct ProcessStep<R: Process, KF> {
     name: Arc<str>,
     process: R,
     key: KF,
-    declared: States,
-    tables: Tables<R::Key>,
+    /// The states that the process had in an earlier version.
+    removed: Vec<u16>,
+    states: NamedStates<R::Key>,
     /// The key at hand, encoded.
     encoded: Vec<u8>,
     scratch: Vec<u8>,
-    clocks: GroupClocks,
-    /// The timer at hand: whether it is one of the wall clock, and its time.
-    timer: (bool, i64),
+    /// The timer at hand.
+    timer: Timer,
     /// Its call has more to emit.
     more: bool,
-    /// Timers that an earlier task may have called, because it was ahead; the earliest is the last.
-    overdue: Vec<DueTimer>,
-    saved_meta: Vec<u8>,
-    /// The snapshot writes the states; the timers follow.
-    writing_states: bool,
     /// How many more event timers may be due after the end of the input; none before it.
     timers_left: Option<u64>,
-    /// Records that came too late.
-    late: u64,
     /// Why timers of event time wait for the end of the input, and what to do about it; none if
     /// they do not, or if the user knows.
     timers_wait: Option<String>,
@@ -58,45 +50,32 @@ pub(crate) struct ProcessStep<R: Process, KF> {
     notice: Option<String>,
 }
 
-/// A process at the head of a task.
-pub(crate) type ProcessLogic<R, KF, P> = Stateful<ProcessStep<R, KF>, P>;
-
-impl<R: Process, KF: KeyFn<R::In, R::Key>, P: Push<R::Out>> ProcessLogic<R, KF, P> {
+impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
     pub(crate) fn new(
         name: Arc<str>,
         mut process: R,
         key: KF,
         timers_wait: Option<String>,
-        has_side: bool,
         groups: (Range<u32>, u32),
-        next: P,
     ) -> Self {
         let mut declared = States::default();
         process.open(&mut declared);
-        let step = ProcessStep {
-            name: Arc::clone(&name),
+        Self {
+            name,
             process,
             key,
-            declared,
-            clocks: GroupClocks::new(groups.clone()),
-            tables: Tables::new(groups.0, groups.1),
+            removed: declared.all_removed(),
+            states: NamedStates::new(groups, declared),
             encoded: Vec::new(),
             scratch: Vec::new(),
-            timer: (false, 0),
+            timer: Timer::Event(EventTime::MIN),
             more: false,
-            overdue: Vec::new(),
-            saved_meta: Vec::new(),
-            writing_states: false,
             timers_left: None,
-            late: 0,
             timers_wait,
             notice: None,
-        };
-        Self::drive(name, step, has_side, next)
+        }
     }
-}
 
-impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
     /// Runs `call` with the state of the encoded key.
     fn at_key(
         &mut self,
@@ -119,36 +98,28 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
                 side.push::<R::Side>(at, &record);
             }
         };
-        let mut states = AtKey { tables: &mut self.tables, key: &self.encoded, hash };
+        let (watermark, mut late) = (self.states.store.clocks().of(hash), 0);
+        let mut states = AtKey { states: &mut self.states, key: &self.encoded, hash };
         let mut cx = ProcessContext {
             at,
-            watermark: self.clocks.of(hash),
+            watermark,
             wall,
             states: &mut states,
             emit: &mut emit,
             side: &mut emit_side,
             scratch: &mut self.scratch,
-            late: &mut self.late,
+            late: &mut late,
             more: &mut self.more,
         };
         call(&mut self.process, view::<R::Key>(&self.encoded), &mut cx);
-    }
-
-    fn next_due(&mut self, wall: WallTime) -> Option<DueTimer> {
-        while let Some(timer) = self.overdue.pop() {
-            // Another timer may have cleared it.
-            if self.tables.due.contains(&timer) {
-                return Some(timer);
-            }
-        }
-        self.tables.next_due(self.clocks.now(), wall)
+        self.states.store.count_late(late);
     }
 
     /// Notes once that timers of event time wait for the end of the input. One that is set to that
     /// time does so on purpose.
     fn check_timers(&mut self) {
-        let waits = |timer: &DueTimer| !timer.0 && timer.1 < i64::MAX;
-        let has_to_tell = |_: &mut String| self.tables.due.first().is_some_and(waits);
+        let next = || self.states.store.next_wake();
+        let has_to_tell = |_: &mut String| next().is_some_and(|at| at < EventTime::MAX);
         if let Some(why) = self.timers_wait.take_if(has_to_tell) {
             let text = format!("it sets timers of event time, but {why}, or use set_wall_timer");
             self.notice = Some(text);
@@ -158,15 +129,17 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
     /// Calls the timer at hand, whose key is encoded.
     fn fire(&mut self, out: &mut Emitted<R::Out, R::Side>, now: WallTime) {
         let hash = R::Key::hash(&view::<R::Key>(&self.encoded), 0);
-        let (wall, at) = self.timer;
-        let event_at = if wall { self.clocks.of(hash) } else { EventTime(at) };
-        self.at_key(event_at, now, hash, out, |process, key, cx| {
-            if wall {
-                process.on_wall_timer(WallTime(at), key, cx);
-            } else {
-                process.on_event_timer(EventTime(at), key, cx);
+        match self.timer {
+            Timer::Event(at) => self.at_key(at, now, hash, out, |process, key, cx| {
+                process.on_event_timer(at, key, cx);
+            }),
+            Timer::Wall(at) => {
+                let clock = self.states.store.clocks().of(hash);
+                self.at_key(clock, now, hash, out, |process, key, cx| {
+                    process.on_wall_timer(at, key, cx);
+                });
             }
-        });
+        }
     }
 }
 
@@ -174,23 +147,23 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
     type In = R::In;
     type Out = R::Out;
     type Side = R::Side;
-    type Saved = Self;
+    type Store = Store<R::Key>;
 
     fn waits_for_clock(&self) -> bool {
-        self.tables.next_due(EventTime::MAX, WallTime(i64::MIN)).is_some()
+        self.states.store.next_wake().is_some()
     }
 
-    fn saved(&self) -> &Self {
-        self
+    fn store(&self) -> &Self::Store {
+        &self.states.store
     }
 
-    fn saved_mut(&mut self) -> &mut Self {
-        self
+    fn store_mut(&mut self) -> &mut Self::Store {
+        &mut self.states.store
     }
 
     #[inline(always)]
     fn begin(&mut self) {
-        self.tables.begin();
+        self.states.begin();
     }
 
     #[inline(always)]
@@ -212,7 +185,7 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
     }
 
     fn take_back(&mut self, _: Option<&Work>) {
-        self.tables.take_back();
+        self.states.take_back();
         self.more = false;
     }
 
@@ -221,13 +194,14 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
             self.fire(out, cx.wall);
             return Ok(true);
         }
-        let Some(timer) = self.next_due(cx.wall) else {
+        let store = &mut self.states.store;
+        let timers = store.timer_count() as u64;
+        let Some(timer) = store.take_timer(cx.wall, &mut self.encoded) else {
             self.check_timers();
             return Ok(false);
         };
-        if self.clocks.now() == EventTime::MAX && !timer.0 {
-            let most = (self.tables.timers.len() as u64 + 1) * TIMERS_IN_A_ROW_MAX;
-            let left = self.timers_left.get_or_insert(most);
+        if store.clocks().now() == EventTime::MAX && matches!(timer, Timer::Event(_)) {
+            let left = self.timers_left.get_or_insert((timers + 1) * TIMERS_IN_A_ROW_MAX);
             if *left == 0 {
                 return Err(format!(
                     "{}: after the end of the input, its event timers set new ones again and \
@@ -238,126 +212,87 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
             }
             *left -= 1;
         }
-        self.tables.take_timer(timer, &mut self.encoded);
-        self.timer = (timer.0, timer.1);
+        self.timer = timer;
         self.fire(out, cx.wall);
         Ok(true)
     }
 
     fn due_at(&self) -> Option<EventTime> {
-        Some(self.clocks.now())
+        Some(self.store().clocks().now())
     }
 
     fn owns(&self, view: &<R::In as Record>::View<'_>) -> bool {
-        self.tables.states.owns(R::Key::hash(&self.key.key(view), 0))
+        self.store().clocks().owns(R::Key::hash(&self.key.key(view), 0))
     }
 
     fn start(&mut self, _: &mut Emitted<R::Out, R::Side>, _: &Cx<'_>) {
-        self.clocks.start();
-        let removed = self.declared.all_removed();
+        let store = &mut self.states.store;
         // An object with values of these states ends the chain: see `DeclaredType::conversion`.
-        if !removed.is_empty() && !self.tables.states.continues_chain() {
-            self.tables.forget(&removed);
+        if !self.removed.is_empty() && !store.continues_chain() {
+            for entry in store.entries() {
+                let ((state, _), _) = store.key(entry);
+                if self.removed.contains(&state) {
+                    store.discard(entry);
+                }
+            }
         }
-        self.tables.find_timers();
-        // At the start, a job that runs at most once drops the results.
-        let clocks = &self.clocks;
-        let was_due =
-            |(wall, at, id): &&DueTimer| !wall && EventTime(*at) <= clocks.of_group(id.group);
-        self.overdue = self.tables.due.iter().rev().filter(was_due).copied().collect();
     }
 
     fn notice(&mut self) -> Option<String> {
         self.notice.take()
     }
-
-    fn next_timer(&self) -> Option<WallTime> {
-        self.tables.next_wall().map(|(_, at, _)| WallTime(at))
-    }
 }
 
-impl<R: Process, KF: KeyFn<R::In, R::Key>> Snapshotted for ProcessStep<R, KF> {
-    fn advance(&mut self, at: EventTime) {
-        self.clocks.advance(at);
+impl<K: Key> Format<StateKey<K>, Blob> for States {
+    fn section(&self) -> &'static str {
+        STATES
     }
 
-    fn restore(
-        &mut self,
-        name: &str,
+    fn save(&self, clocks: &GroupClocks, _: bool, out: &mut Vec<u8>) {
+        EventTime::encode(&clocks.saved(), out);
+        Self::save(self, clocks.is_split(), out);
+        if clocks.is_split() {
+            clocks.save(out);
+        }
+    }
+
+    fn load(
+        &self,
+        operator: &str,
         object: &SnapshotReader<'_>,
-        epoch: Epoch,
-    ) -> Result<(), String> {
-        check_kind(object, STATES)?;
+        clocks: &mut GroupClocks,
+    ) -> Result<Loaded, String> {
         let mut meta = object.meta();
         let malformed = |malformed: Malformed| malformed.to_string();
         let clock = EventTime::decode(&mut meta).map_err(malformed)?;
         let before = Vec::<(String, String)>::decode(&mut meta).map_err(malformed)?;
-        compare(name, &before, &self.declared.declared)?;
-        if meta.is_empty() && self.declared.has_fields() {
-            self.tables.states.end_chain();
-        }
-        let conversions = self.declared.conversions(name, &before, &mut meta)?;
+        compare(operator, &before, &self.declared)?;
+        let lacks_fields = meta.is_empty() && self.has_fields();
+        let conversions = self.conversions(operator, &before, &mut meta)?;
         if !meta.is_empty() {
-            self.clocks.restore(&mut meta)?;
+            clocks.restore(&mut meta)?;
         } else if let Some(section) = object.section(STATES) {
-            self.clocks.restore_one(&section.groups, clock);
+            clocks.restore_one(&section.groups, clock);
         }
-        let restored = self.tables.restore(object, STATES, &conversions);
-        restored.map_err(|error| error.to_string())?;
-        self.tables.states.restored(epoch);
-        restore(&mut self.tables.timers, object, TIMERS, epoch)
+        Ok(Loaded { conversions, lacks_fields, has_gap: false })
     }
 
-    fn continues_chain(&self) -> bool {
-        self.tables.states.continues_chain() && self.tables.timers.continues_chain()
-    }
-
-    fn restored(&mut self, epoch: Epoch) {
-        self.tables.states.restored(epoch);
-        self.tables.timers.restored(epoch);
-    }
-
-    fn claim(&mut self, at: EventTime) {
-        self.clocks.claim(at);
-    }
-
-    fn begin_snapshot(&mut self, snapshot: SnapshotOrder) -> Captured {
-        let is_split = self.clocks.is_split();
-        self.saved_meta.clear();
-        EventTime::encode(&self.clocks.saved(), &mut self.saved_meta);
-        self.declared.save(is_split, &mut self.saved_meta);
-        if is_split {
-            self.clocks.save(&mut self.saved_meta);
+    /// There is a conversion for each state that the object has.
+    fn convert(
+        &self,
+        ((state, field), _): &<StateKey<K> as Record>::View<'_>,
+        value: Blob,
+        conversions: &[Conversion],
+    ) -> Result<Blob, Malformed> {
+        let conversion = conversions.get(usize::from(*state));
+        let conversion = conversion.filter(|it| !it.is_same() && !is_bookkeeping(field));
+        let Some(conversion) = conversion else { return Ok(value) };
+        let (mut input, mut converted) = (value.bytes.as_slice(), Vec::new());
+        // A list has several.
+        while !input.is_empty() {
+            conversion.apply(&mut input, &mut converted)?;
         }
-        if snapshot.last {
-            return Captured::default();
-        }
-        self.writing_states = true;
-        self.tables.states.begin_snapshot(snapshot.epoch, snapshot.base);
-        self.tables.timers.begin_snapshot(snapshot.epoch, snapshot.base);
-        Captured { state: true, ..Captured::default() }
-    }
-
-    fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {
-        out.set_meta(&self.saved_meta);
-        if self.writing_states {
-            self.writing_states = !self.tables.states.write_snapshot(STATES, entries, out);
-            return false;
-        }
-        self.tables.timers.write_snapshot(TIMERS, entries, out)
-    }
-
-    fn committed(&mut self, epoch: Epoch) {
-        self.tables.states.committed(epoch);
-        self.tables.timers.committed(epoch);
-    }
-
-    fn allocated(&self) -> usize {
-        self.tables.allocated()
-    }
-
-    fn late(&self) -> u64 {
-        self.late
+        Ok(Blob::new(converted))
     }
 }
 

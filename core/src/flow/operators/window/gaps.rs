@@ -6,7 +6,6 @@
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 use core::ops::Range;
@@ -17,18 +16,14 @@ use crate::api::record::{Malformed, Meta, Record};
 use crate::api::state::State;
 use crate::api::window::{Firing, Window};
 use crate::fault::Fault;
-use crate::flow::chain::push::Push;
 use crate::flow::chain::tail::KeyFn;
-use crate::flow::logic::stateful::{Emitted, Stateful, StatefulOperator};
+use crate::flow::logic::stateful::{Emitted, StatefulOperator};
 use crate::flow::logic::{Cx, Work};
 use crate::flow::operators::aggregate::mergeable::Merging;
-use crate::flow::operators::window::LATE_PORT;
 use crate::flow::operators::window::spans::saved_span;
-use crate::flow::operators::window::triggers::{Emission, Pace, Results};
-use crate::flow::state::EntryId;
-use crate::flow::state::copies::Copies;
-use crate::flow::state::keyed::rows::{Row, RowValue, Rows};
-use crate::time::{Duration, EventTime, MICRO, WallTime};
+use crate::flow::operators::window::triggers::{Emission, Results};
+use crate::flow::state::{Handle, Keep, Row, RowValue, Rows, Shape};
+use crate::time::{Duration, EventTime, MICRO};
 
 /// What ends a window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -283,38 +278,20 @@ where
     }
     // A session that was emitted goes on if its end has moved behind the clock.
     open.emission.fired = false;
-    if R::IS_EARLY {
-        let unseen = open.emission.unseen.saturating_add(1);
-        let is_due = results.is_enough(unseen) || !held && holds(value);
-        open.emission.unseen = if is_due { 0 } else { unseen };
-        if is_due {
-            return Added::Shown(window, value.clone(), Firing::Early);
-        }
+    let is_due = |unseen| results.is_enough(unseen) || !held && holds(value);
+    if R::IS_EARLY && open.emission.count(is_due) {
+        return Added::Shown(window, value.clone(), Firing::Early);
     }
     Added::Kept
 }
 
-/// How to undo what the present record has changed.
-enum Undo {
-    Nothing,
-    /// There was no row.
-    Missing(EntryId),
+/// How the windows of a key are cut back to what they were before a record.
+pub(crate) enum Mark {
     /// A window begins at this place and changes no other one. If the record panicked first, there
     /// are still only the others.
-    Begun {
-        id: EntryId,
-        place: usize,
-        others: usize,
-    },
-    /// The windows are in the copies.
-    Copied(EntryId),
-    /// One window has grown.
-    Marked {
-        id: EntryId,
-        place: usize,
-        before: (EventTime, EventTime, u64, Emission),
-        mark: usize,
-    },
+    Begun { place: usize, others: usize },
+    /// One window grows.
+    Grown { place: usize, before: (EventTime, EventTime, u64, Emission), mark: usize },
 }
 
 /// The windows of each key.
@@ -323,49 +300,8 @@ pub(crate) struct SessionStep<T: Record, K: Key, KF, A: Merging<T>, R> {
     aggregator: A,
     results: R,
     bounds: Bounds,
-    rows: Rows<K, Opens<A::Value>>,
-    undo: Undo,
-    copies: Copies<Opens<A::Value>>,
-    /// When early results are due by the wall clock.
-    pace: Pace,
+    rows: Rows<K, Opens<A::Value>, Mark>,
     types: PhantomData<fn(T)>,
-}
-
-/// Sessions at the head of a task.
-pub(crate) type SessionLogic<T, K, KF, A, R, P> = Stateful<SessionStep<T, K, KF, A, R>, P>;
-
-impl<T, K, KF, A, R, P> SessionLogic<T, K, KF, A, R, P>
-where
-    T: Record,
-    K: Key,
-    KF: KeyFn<T, K>,
-    A: Merging<T>,
-    R: Results<K, A::Out>,
-    P: Push<R::Out>,
-{
-    pub(crate) fn new(
-        name: Arc<str>,
-        key: KF,
-        aggregator: A,
-        results: R,
-        bounds: Bounds,
-        groups: (Range<u32>, u32),
-        mut next: P,
-    ) -> Self {
-        let late_port = next.outputs().has_readers(LATE_PORT);
-        let step = SessionStep {
-            key,
-            pace: Pace::new(results.span()),
-            aggregator,
-            results,
-            bounds,
-            rows: Rows::new(groups, bounds.describe()),
-            undo: Undo::Nothing,
-            copies: Copies::new(),
-            types: PhantomData,
-        };
-        Self::drive(name, step, late_port, next)
-    }
 }
 
 impl<T, K, KF, A, R> SessionStep<T, K, KF, A, R>
@@ -375,13 +311,21 @@ where
     A: Merging<T>,
     R: Results<K, A::Out>,
 {
+    pub(crate) fn new(
+        key: KF,
+        aggregator: A,
+        results: R,
+        bounds: Bounds,
+        groups: (Range<u32>, u32),
+    ) -> Self {
+        let rows = Rows::new(groups, Shape::new(bounds.describe())).paced(results.span());
+        Self { key, aggregator, results, bounds, rows, types: PhantomData }
+    }
+
     /// Emits the windows of one key that have changed and are not over.
-    fn emit_early(&mut self, id: EntryId, out: &mut Emitted<R::Out, T>) {
-        // If this comes in the middle of a batch, the copies do not know what it changes.
-        self.copies.clear();
-        let Some(row) = self.rows.table.value_mut(id) else { return };
+    fn emit_early(&mut self, entry: Handle, out: &mut Emitted<R::Out, T>) {
         let mut changed = Vec::new();
-        for open in &mut row.value.0 {
+        for open in &mut self.rows.value_mut(entry).value.0 {
             if core::mem::take(&mut open.emission.unseen) > 0
                 && let Some(value) = &open.value
             {
@@ -390,7 +334,7 @@ where
             }
         }
         for (window, value) in changed {
-            let (key, shown) = (self.rows.table.key(id), self.aggregator.show(value));
+            let (key, shown) = (self.rows.key(entry), self.aggregator.show(value));
             let result = R::result(key, window, shown, Firing::Early);
             out.push(EventTime(window.end.0 - 1), &result);
         }
@@ -430,20 +374,14 @@ where
     type In = T;
     type Out = R::Out;
     type Side = T;
-    type Saved = Rows<K, Opens<A::Value>>;
+    type Store = Rows<K, Opens<A::Value>, Mark>;
 
-    fn saved(&self) -> &Self::Saved {
+    fn store(&self) -> &Self::Store {
         &self.rows
     }
 
-    fn saved_mut(&mut self) -> &mut Self::Saved {
+    fn store_mut(&mut self) -> &mut Self::Store {
         &mut self.rows
-    }
-
-    #[inline(always)]
-    fn begin(&mut self) {
-        self.undo = Undo::Nothing;
-        self.copies.begin();
     }
 
     fn record(
@@ -454,41 +392,36 @@ where
         out: &mut Emitted<Self::Out, T>,
         _: &Cx<'_>,
     ) {
-        let Self { aggregator, results, bounds, rows, undo, copies, .. } = self;
+        let Self { aggregator, results, bounds, rows, .. } = self;
         let key = self.key.key(view);
         let hash = K::hash(&key, 0);
-        let clock = rows.clocks.of(hash);
+        let clock = rows.clocks().of(hash);
         let make = || Row::new(Opens(Vec::new()));
-        let (id, row, inserted) = rows.table.get_or_insert_with(hash, &key, make);
-        let opens = &row.value.0;
-        let places = touched(*bounds, opens, meta.at);
-        // A window that becomes full is gone, and cannot be cut.
-        let only = opens.get(places.start).filter(|_| places.len() == 1);
-        let only = only.filter(|open| !bounds.is_full(open.records + 1));
-        let mark = only.and_then(|open| Some((open, aggregator.mark(open.value.as_ref()?)?)));
-        *undo = match mark {
-            _ if inserted => Undo::Missing(id),
-            Some((open, mark)) => {
-                let before = (open.first, open.last, open.records, open.emission);
-                Undo::Marked { id, place: places.start, before, mark }
+        let (entry, row, inserted) = rows.update(hash, &key, make, |row| {
+            let opens = &row.value.0;
+            let places = touched(*bounds, opens, meta.at);
+            let place = places.start;
+            // A window that becomes full is gone, and cannot be cut.
+            let only = opens.get(place).filter(|_| places.len() == 1);
+            let only = only.filter(|open| !bounds.is_full(open.records + 1));
+            match only.and_then(|open| Some((open, aggregator.mark(open.value.as_ref()?)?))) {
+                Some((open, mark)) => {
+                    let before = (open.first, open.last, open.records, open.emission);
+                    Keep::Mark(Mark::Grown { place, before, mark })
+                }
+                None if places.is_empty() => Keep::Mark(Mark::Begun { place, others: opens.len() }),
+                None => Keep::Copy { offset, mark: None },
             }
-            None if places.is_empty() => {
-                Undo::Begun { id, place: places.start, others: opens.len() }
-            }
-            None => {
-                copies.keep(id, offset, &row.value);
-                Undo::Copied(id)
-            }
-        };
+        });
         let opens = &mut row.value.0;
         let added =
             add::<T, K, A, R>(*bounds, aggregator, results, opens, meta.at, clock, view.clone());
         let is_empty = opens.is_empty();
         let due = wake(*bounds, opens, clock);
         match added {
-            Added::Kept => self.pace.note(id),
+            Added::Kept => rows.note_changed(entry),
             Added::Late => {
-                rows.late += 1;
+                rows.count_late(1);
                 out.push_side(meta.at, view);
             }
             Added::Shown(window, value, firing) => {
@@ -496,68 +429,47 @@ where
                 out.push(EventTime(window.end.0 - 1), &result);
             }
         }
-        // Last of all: if the result cannot be written, the row is needed to undo the record.
         if is_empty {
-            rows.table.remove_id(id);
+            rows.remove(entry);
         } else if inserted || due < EventTime::MAX {
-            rows.wake(id, due);
+            rows.wake_at(entry, due);
         }
     }
 
     fn take_back(&mut self, work: Option<&Work>) {
-        let Self { key, aggregator, results, bounds, rows, copies, .. } = self;
-        match (core::mem::replace(&mut self.undo, Undo::Nothing), work) {
-            (Undo::Nothing, _) | (Undo::Copied(_), None) => {}
-            (Undo::Missing(id), _) => _ = rows.table.remove_id(id),
-            (Undo::Begun { id, place, others }, _) => {
-                if let Some(row) = rows.table.value_mut(id)
-                    && row.value.0.len() > others
-                {
-                    row.value.0.remove(place);
-                }
+        let Self { key, aggregator, results, bounds, rows, .. } = self;
+        let cut = |row: &mut Row<Opens<A::Value>>, mark| match mark {
+            Mark::Begun { place, others } if row.value.0.len() > others => {
+                row.value.0.remove(place);
             }
-            (Undo::Marked { id, place, before, mark }, _) => {
-                let Some(row) = rows.table.value_mut(id) else { return };
+            Mark::Begun { .. } => {}
+            Mark::Grown { place, before, mark } => {
                 let open = &mut row.value.0[place];
                 (open.first, open.last, open.records, open.emission) = before;
                 if let Some(value) = &mut open.value {
                     aggregator.cut(value, mark);
                 }
             }
-            (Undo::Copied(id), Some(work)) => {
-                let (table, clocks) = (&rows.table, &rows.clocks);
-                let before = copies.restore::<T>(id, work, |opens, at, view| {
-                    let key = key.key(view);
-                    let hash = K::hash(&key, 0);
-                    if table.get(hash, &key).is_some_and(|(other, _)| other == id) {
-                        let (opens, clock, view) = (&mut opens.0, clocks.of(hash), view.clone());
-                        add::<T, K, A, R>(*bounds, aggregator, results, opens, at, clock, view);
-                    }
-                });
-                if let Some(row) = rows.table.value_mut(id) {
-                    row.value = before;
-                }
+        };
+        rows.take_back::<T>(work, cut, |rows, entry, row, at, view| {
+            let key = key.key(view);
+            let hash = K::hash(&key, 0);
+            if rows.get(hash, &key).is_some_and(|(other, _)| other == entry) {
+                let (opens, clock) = (&mut row.value.0, rows.clocks().of(hash));
+                add::<T, K, A, R>(*bounds, aggregator, results, opens, at, clock, view.clone());
             }
-        }
-    }
-
-    fn begin_work(&mut self) {
-        self.copies.clear();
+        });
     }
 
     /// Looks at the windows of one key.
     fn due(&mut self, out: &mut Emitted<Self::Out, T>, cx: &Cx<'_>) -> Result<bool, String> {
-        let Some(id) = self.rows.next_due() else {
-            let next = if R::IS_EARLY { self.pace.next_due(cx.wall) } else { None };
-            let Some(id) = next else { return Ok(false) };
-            self.emit_early(id, out);
+        let Some(entry) = self.rows.next_due() else {
+            let Some(entry) = self.rows.next_changed(cx.wall) else { return Ok(false) };
+            self.emit_early(entry, out);
             return Ok(true);
         };
-        // If this comes in the middle of a batch, the copies do not know what it changes.
-        self.copies.clear();
-        let (bounds, clock) = (self.bounds, self.rows.clocks.of_group(id.group));
-        let Some(row) = self.rows.table.value_mut(id) else { return Ok(true) };
-        let mut opens = core::mem::take(&mut row.value.0);
+        let (bounds, clock) = (self.bounds, self.rows.clock_of(entry));
+        let mut opens = core::mem::take(&mut self.rows.value_mut(entry).value.0);
         let (lateness, gap) = match bounds {
             Bounds::Gap { gap, lateness } => (lateness, gap),
             Bounds::Records(_) => (Duration::ZERO, Duration::ZERO),
@@ -574,7 +486,7 @@ where
                 if let Some(value) = value {
                     let window = Window { start: open.first, end };
                     let shown = self.aggregator.show(value);
-                    let result = R::result(self.rows.table.key(id), window, shown, firing);
+                    let result = R::result(self.rows.key(entry), window, shown, firing);
                     out.push(EventTime(end.0 - 1), &result);
                 }
             }
@@ -586,45 +498,34 @@ where
         // could do so is late by itself.
         opens.retain(|open| bounds.end(open) + lateness + gap > clock);
         if opens.is_empty() {
-            self.rows.remove(id);
+            self.rows.discard(entry);
             return Ok(true);
         }
         let due = wake(bounds, &opens, clock);
-        if let Some(row) = self.rows.table.value_mut(id) {
-            row.value.0 = opens;
-        }
-        self.rows.wake(id, due);
+        self.rows.value_mut(entry).value.0 = opens;
+        self.rows.wake_at(entry, due);
         Ok(true)
     }
 
     fn owns(&self, view: &T::View<'_>) -> bool {
-        self.rows.table.owns(K::hash(&self.key.key(view), 0))
+        self.rows.clocks().owns(K::hash(&self.key.key(view), 0))
     }
 
     fn spoil(&mut self, fault: Fault) {
         if fault == Fault::ForgetSessionEnds {
             let forget = |open: &mut Open<A::Value>| open.last = open.first;
-            self.rows.table.change_all(|row| row.value.0.iter_mut().for_each(forget));
+            self.rows.change_all(|row| row.value.0.iter_mut().for_each(forget));
         }
     }
 
     fn start(&mut self, _: &mut Emitted<Self::Out, T>, _: &Cx<'_>) {
         let bounds = self.bounds;
-        if matches!(bounds, Bounds::Records(_)) {
+        if matches!(bounds, Bounds::Records(_)) && self.rows.has_gap() {
             // A window with these records may have become full, and may have been emitted.
-            self.rows.after_gap(|_| false);
+            self.rows.entries().into_iter().for_each(|entry| self.rows.discard(entry));
         }
-        self.rows.start(|_, opens| wake(bounds, &opens.0, EventTime::MIN));
-        let pace = &mut self.pace;
-        self.rows.table.for_each(|id, _, row| {
-            if row.value.0.iter().any(|open| open.emission.unseen > 0) {
-                pace.note(id);
-            }
-        });
-    }
-
-    fn next_timer(&self) -> Option<WallTime> {
-        self.pace.next_timer()
+        self.rows.wake_restored(|_, row, _| Some(wake(bounds, &row.value.0, EventTime::MIN)));
+        self.rows.note_restored(|row| row.value.0.iter().any(|open| open.emission.unseen > 0));
     }
 
     fn open_window(&self) -> Option<(EventTime, Option<u64>)> {

@@ -3,42 +3,35 @@
 
 mod ahead;
 pub mod gaps;
-pub(crate) mod pane;
+mod pane;
 mod snapshot;
-pub(crate) mod spans;
+pub(super) mod spans;
 pub mod triggers;
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::marker::PhantomData;
 use core::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use self::ahead::Prepared;
 use self::pane::Pane;
 use crate::api::key::Key;
 use crate::api::record::{Meta, Record};
-use crate::api::state::State;
 use crate::api::window::Firing;
 pub use crate::api::window::Window;
 use crate::fault::Fault;
-use crate::flow::chain::push::Push;
 use crate::flow::chain::tail::KeyFn;
-use crate::flow::logic::stateful::{Emitted, Stateful, StatefulOperator, one_by_one};
+use crate::flow::logic::stateful::{Emitted, StatefulOperator, one_by_one};
 use crate::flow::logic::{Cx, Work};
 use crate::flow::operators::aggregate::mergeable::Shown;
-use crate::flow::state::clocks::GroupClocks;
-use crate::flow::state::copies::Copies;
-use crate::flow::state::keyed::slides::Slides;
-use crate::flow::state::{AHEAD, EntryId, Panes, WindowId};
+use crate::flow::state::saved::Snapshotted;
+use crate::flow::state::{AHEAD, Handle, Keep, PerWindow, Slides};
 use crate::limits::RECORDS_PER_SLICE;
-use crate::time::{Duration, EventTime, WallTime};
+use crate::time::{Duration, EventTime};
 pub use spans::Spans;
 use spans::even;
-use triggers::{Emission, Pace, Results};
+use triggers::{Emission, Results};
 
 /// The windows that a record belongs to: `[start, start + size)` for each start that is a multiple
 /// of `slide` (from 1970) and whose window holds the record's event time.
@@ -69,129 +62,58 @@ impl Windows {
 /// The port of the records that came too late for all of their windows.
 pub(crate) use crate::flow::logic::stateful::SIDE_PORT as LATE_PORT;
 
+/// What had been emitted of a pane before a record, and the aggregator's mark if it has one.
+type Mark = (Emission, Option<usize>);
+
+type Store<K, V> = PerWindow<K, Pane<V>, Mark>;
+
 /// A value for each key and window.
-pub(crate) struct WindowStep<T, K, KF, A, R>
-where
-    T: Record,
-    K: Key,
-    A: Shown<T>,
-{
-    name: Arc<str>,
+pub(crate) struct WindowStep<T: Record, K: Key, KF, A: Shown<T>, R> {
     key: KF,
     aggregator: A,
     results: R,
     spans: Spans,
-    panes: Panes<K, Pane<A::Value>>,
-    clocks: GroupClocks,
+    store: Store<K, A::Value>,
     /// The window that a record had last, if windows do not overlap.
     near: Option<Window>,
     /// What open windows do not have yet; none if each record is added to each of its windows.
-    slides: Option<Slides<K, A::Value>>,
+    slides: Option<Slides<K, Pane<A::Value>>>,
     /// Windows to emit or to remove since the clock last advanced.
     due: VecDeque<Due>,
-    /// Panes that had not been emitted when the task started, although their windows were over.
-    overdue: Vec<EntryId>,
-    /// When early results are due by the wall clock.
-    pace: Pace,
-    late: u64,
-    /// The clocks at the barrier and the shape of the windows, encoded for the snapshot.
-    saved_meta: Vec<u8>,
-    /// The panes that the present record has changed, and how to undo that.
-    undo: Vec<(EventTime, EntryId, Before<A::Value>)>,
-    copies: Copies<A::Value>,
-    /// The panes that were made for the records at hand, in the order of these.
-    prepared: Vec<Prepared>,
     /// A seeded bug.
     forgets_slides: bool,
     types: PhantomData<fn(T)>,
 }
 
-/// A pane before the present record.
-enum Before<V> {
-    /// There was none.
-    Missing,
-    /// Its value has grown since, and can be cut.
-    Marked { emission: Emission, mark: usize },
-    /// Its value is in the copies.
-    Copied { emission: Emission },
-    /// It was this one.
-    Whole(Pane<V>),
-}
-
-impl<V: State> Before<V> {
-    /// How the next change of a pane can be undone. For [`Self::Copied`], the caller keeps a copy.
-    #[inline(always)]
-    fn of<T: Record, A: Shown<T, Value = V>>(pane: &Pane<V>, aggregator: &A) -> Self {
-        if let Some(mark) = aggregator.mark(&pane.value) {
-            Self::Marked { emission: pane.emission, mark }
-        } else if Copies::<V>::NEEDED {
-            Self::Copied { emission: pane.emission }
-        } else {
-            Self::Whole(pane.clone())
-        }
-    }
-}
-
 /// A window that is over.
 #[derive(Clone, Copy, Debug)]
 struct Due {
-    start: EventTime,
-    /// The panes before this one are done.
-    from: usize,
+    bounds: Window,
     /// Its panes are emitted.
     fires: bool,
     /// It takes no late records any more, so its panes are removed.
     drops: bool,
 }
 
-/// Windows at the head of a task.
-pub(crate) type WindowLogic<T, K, KF, A, R, P> = Stateful<WindowStep<T, K, KF, A, R>, P>;
-
-impl<T, K, KF, A, R, P> WindowLogic<T, K, KF, A, R, P>
-where
-    T: Record,
-    K: Key,
-    KF: KeyFn<T, K>,
-    A: Shown<T>,
-    R: Results<K, A::Out>,
-    P: Push<R::Out>,
-{
-    pub(crate) fn new(
-        name: Arc<str>,
-        key: KF,
-        aggregator: A,
-        results: R,
-        spans: Spans,
-        groups: (Range<u32>, u32),
-        mut next: P,
-    ) -> Self {
-        let late_port = next.outputs().has_readers(LATE_PORT);
-        // An early result needs the value of its window after each record.
-        let slides = Slides::of(&spans, groups.0.clone(), groups.1);
-        let slides = slides.filter(|_| A::COMBINES && !R::IS_EARLY);
-        let step = WindowStep {
-            name: Arc::clone(&name),
-            key,
-            pace: Pace::new(results.span()),
-            slides,
-            aggregator,
-            results,
-            spans,
-            panes: Panes::new(groups.0.clone(), groups.1),
-            clocks: GroupClocks::new(groups),
-            near: None,
-            due: VecDeque::new(),
-            overdue: Vec::new(),
-            late: 0,
-            saved_meta: Vec::new(),
-            undo: Vec::new(),
-            copies: Copies::new(),
-            prepared: Vec::new(),
-            forgets_slides: false,
-            types: PhantomData,
-        };
-        Self::drive(name, step, late_port, next)
-    }
+/// Adds the record at `offset` of its batch to a pane. If `is_undone`, a panic takes that back.
+#[inline(always)]
+fn add_to_pane<'s, T: Record, K: Key, A: Shown<T>>(
+    store: &'s mut Store<K, A::Value>,
+    aggregator: &A,
+    pane: Handle,
+    offset: usize,
+    view: T::View<'_>,
+    is_undone: bool,
+) -> &'s mut Pane<A::Value> {
+    let pane = store.change(pane, |pane| match aggregator.mark(&pane.value) {
+        _ if !is_undone => Keep::Nothing,
+        Some(mark) => Keep::Mark((pane.emission, Some(mark))),
+        None => Keep::Copy { offset, mark: Some((pane.emission, None)) },
+    });
+    aggregator.add(&mut pane.value, view);
+    // Even an open window may have been emitted, when it was shorter: a zone's rules can change.
+    pane.emission.fired = false;
+    pane
 }
 
 impl<T, K, KF, A, R> WindowStep<T, K, KF, A, R>
@@ -200,19 +122,45 @@ where
     K: Key,
     KF: KeyFn<T, K>,
     A: Shown<T>,
+    R: Results<K, A::Out>,
 {
+    pub(crate) fn new(
+        key: KF,
+        aggregator: A,
+        results: R,
+        spans: Spans,
+        groups: (Range<u32>, u32),
+    ) -> Self {
+        let (size, slide) = spans.shape();
+        let slides = Slides::of(size, slide, groups.0.clone(), groups.1);
+        Self {
+            key,
+            aggregator,
+            store: Store::new(groups, spans.clone()).paced(results.span()),
+            results,
+            spans,
+            near: None,
+            // An early result needs the value of its window after each record.
+            slides: slides.filter(|_| A::COMBINES && !R::IS_EARLY),
+            due: VecDeque::new(),
+            forgets_slides: false,
+            types: PhantomData,
+        }
+    }
+
     /// Adds a record only to its slide, if none of its windows is over. False if it has to be added
     /// to each window.
     #[inline(always)]
     fn add_to_slide(&mut self, at: EventTime, view: &T::View<'_>) -> bool {
-        let Self { key, aggregator, spans, clocks, slides, .. } = self;
+        let Self { key, aggregator, spans, store, slides, .. } = self;
         let Some(slides) = slides else { return false };
         let key = key.key(view);
         let hash = K::hash(&key, 0);
-        let slide = slides.holding(spans, at).filter(|slide| slide.end > clocks.of(hash));
-        let Some(slide) = slide else { return false };
-        if let Some(value) = slides.value(slide, hash, &key, || aggregator.first(view.clone())) {
-            aggregator.add(value, view.clone());
+        let slide = slides.holding(at, || spans.holding(at).latest());
+        let Some(slide) = slide.filter(|it| it.end > store.clocks().of(hash)) else { return false };
+        let first = || Pane::new(aggregator.first(view.clone()));
+        if let Some(pane) = slides.value(slide, hash, &key, first) {
+            aggregator.add(&mut pane.value, view.clone());
         } else if slides.is_full() {
             self.pass_slides(EventTime::MAX);
         }
@@ -221,60 +169,31 @@ where
 
     /// Adds to the windows what they do not have yet of the slides that have ended at this time.
     fn pass_slides(&mut self, at: EventTime) {
-        let Self { aggregator, slides, panes, .. } = self;
+        let Self { aggregator, slides, store, .. } = self;
         if let Some(slides) = slides {
-            slides.pass(at, panes, |value, others| aggregator.combine(value, others));
+            slides.pass(at, store, |pane, slide| aggregator.combine(&mut pane.value, &slide.value));
         }
     }
 
-    /// The value of a pane before the present record.
-    fn value_before(&mut self, id: EntryId, start: EventTime, work: &Work) -> A::Value {
-        let Self { key, aggregator, spans, panes, .. } = self;
-        self.copies.restore::<T>(id, work, |value, at, view| {
-            if spans.holding(at).any(|other| other.start == start) {
-                let key = key.key(view);
-                if panes.find(WindowId::of(id), K::hash(&key, 0), &key) == Some(id) {
-                    aggregator.add(value, view.clone());
-                }
-            }
-        })
+    /// Emits the value of a pane that stays, unless that was done before.
+    fn emit(
+        store: &mut Store<K, A::Value>,
+        aggregator: &A,
+        pane: Handle,
+        bounds: Window,
+        is_early: bool,
+        out: &mut Emitted<R::Out, T>,
+    ) {
+        let Emission { fired, unseen, .. } = store.value(pane).emission;
+        if fired || is_early && unseen == 0 {
+            return;
+        }
+        let Pane { value, emission } = store.value_mut(pane);
+        let firing = if is_early { Firing::Early } else { emission.fire() };
+        emission.unseen = 0;
+        let shown = aggregator.show(value.clone());
+        out.push(EventTime(bounds.end.0 - 1), &R::result(store.key(pane).1, bounds, shown, firing));
     }
-}
-
-impl<T, K, KF, A, R> WindowStep<T, K, KF, A, R>
-where
-    T: Record,
-    K: Key,
-    A: Shown<T>,
-    R: Results<K, A::Out>,
-{
-    /// Emits the value of a pane, unless that was done before.
-    fn emit(&mut self, id: EntryId, is_early: bool, out: &mut Emitted<R::Out, T>) {
-        let fired = fire(&mut self.panes, id, is_early);
-        let Some((start, key, value, firing)) = fired else { return };
-        let bounds = self.spans.starting(start);
-        let result = R::result(key, bounds, self.aggregator.show(value), firing);
-        out.push(EventTime(bounds.end.0 - 1), &result);
-    }
-}
-
-/// Marks a pane as emitted, and gives what is emitted: its window, key and value, and which result
-/// it is. None if there is nothing to emit.
-fn fire<K: Key, V: State>(
-    panes: &mut Panes<K, Pane<V>>,
-    id: EntryId,
-    is_early: bool,
-) -> Option<(EventTime, K::View<'_>, V, Firing)> {
-    let Emission { fired, unseen, .. } = panes.value(id)?.emission;
-    if fired || is_early && unseen == 0 {
-        return None;
-    }
-    let Pane { value, emission } = panes.value_mut(id)?;
-    let firing = if is_early { Firing::Early } else { emission.fire() };
-    emission.unseen = 0;
-    let value = value.clone();
-    let (start, key) = panes.key(id);
-    Some((start, key, value, firing))
 }
 
 impl<T, K, KF, A, R> StatefulOperator for WindowStep<T, K, KF, A, R>
@@ -288,20 +207,14 @@ where
     type In = T;
     type Out = R::Out;
     type Side = T;
-    type Saved = Self;
+    type Store = Store<K, A::Value>;
 
-    fn saved(&self) -> &Self {
-        self
+    fn store(&self) -> &Self::Store {
+        &self.store
     }
 
-    fn saved_mut(&mut self) -> &mut Self {
-        self
-    }
-
-    #[inline(always)]
-    fn begin(&mut self) {
-        self.undo.clear();
-        self.copies.begin();
+    fn store_mut(&mut self) -> &mut Self::Store {
+        &mut self.store
     }
 
     #[inline(always)]
@@ -316,107 +229,68 @@ where
         if A::COMBINES && self.add_to_slide(meta.at, view) {
             return;
         }
+        let Self { aggregator, results, spans, store, .. } = self;
         let key = self.key.key(view);
         let hash = K::hash(&key, 0);
-        let windows = self.spans.holding_near(meta.at, &mut self.near);
-        let clock = self.clocks.of(hash);
-        let lateness = self.spans.lateness();
-        if !self.spans.is_disjoint() {
+        let windows = spans.holding_near(meta.at, &mut self.near);
+        let (clock, lateness) = (store.clocks().of(hash), spans.lateness());
+        if !spans.is_disjoint() {
             // What the look-ups read of the index arrives at the same time.
             for window in windows.clone().take(AHEAD) {
-                if let Some(window) = self.panes.window(window.start) {
-                    self.panes.request(window, hash);
-                }
+                store.request(window.start, hash);
             }
         }
         for (number, bounds) in windows.enumerate() {
-            let start = bounds.start;
             if bounds.end + lateness <= clock {
                 // Earlier windows are over as well. What lies between two windows is not late.
                 if number == 0 {
-                    self.late += self.aggregator.records(view);
+                    store.count_late(aggregator.records(view));
                     out.push_side(meta.at, view);
                 }
                 break;
             }
-            let window = self.panes.open_window(start);
-            let (id, first) = self.panes.find_or_insert_with(window, hash, &key, || Pane {
-                value: self.aggregator.first(view.clone()),
-                emission: Emission::default(),
-            });
-            let pane = self.panes.value_mut(id).expect("it was found just now");
-            let (aggregator, results) = (&self.aggregator, &self.results);
+            let first = || Pane::new(aggregator.first(view.clone()));
+            let (pane, is_new) = store.find_or_insert_with(bounds.start, hash, &key, first);
             let holds = |value: &A::Value| aggregator.peek(value, &|shown| results.holds(shown));
-            let held = R::IS_EARLY && !first && holds(&pane.value);
-            if first {
-                self.undo.push((start, id, Before::Missing));
+            let held = R::IS_EARLY && !is_new && holds(&store.value(pane).value);
+            let Pane { value, emission } = if is_new {
+                store.value_mut(pane)
             } else {
-                let before = Before::of::<T, A>(pane, &self.aggregator);
-                if matches!(before, Before::Copied { .. }) {
-                    self.copies.keep(id, offset, &pane.value);
-                }
-                self.undo.push((start, id, before));
-                self.aggregator.add(&mut pane.value, view.clone());
-            }
-            let firing = if bounds.end <= clock {
-                pane.emission.fire()
-            } else {
-                // It was emitted if its window was shorter: the rules of a zone can change.
-                pane.emission.fired = false;
-                if !R::IS_EARLY {
-                    continue;
-                }
-                let unseen = pane.emission.unseen.saturating_add(1);
-                let is_due = results.is_enough(unseen) || !held && holds(&pane.value);
-                pane.emission.unseen = if is_due { 0 } else { unseen };
-                if !is_due {
-                    // After the first record since the last result, it is noted.
-                    if unseen == 1 {
-                        self.pace.note(id);
-                    }
-                    continue;
-                }
-                Firing::Early
+                add_to_pane(store, aggregator, pane, offset, view.clone(), true)
             };
-            let shown = self.aggregator.show(pane.value.clone());
-            let at = EventTime(bounds.end.0 - 1);
-            out.push(at, &R::result(key.clone(), bounds, shown, firing));
+            let firing = if bounds.end <= clock {
+                emission.fire()
+            } else if !R::IS_EARLY {
+                continue;
+            } else if emission.count(|unseen| results.is_enough(unseen) || !held && holds(value)) {
+                Firing::Early
+            } else {
+                // After the first record since the last result, it is noted.
+                if emission.unseen == 1 {
+                    store.note_changed(pane);
+                }
+                continue;
+            };
+            let shown = aggregator.show(value.clone());
+            out.push(EventTime(bounds.end.0 - 1), &R::result(key.clone(), bounds, shown, firing));
         }
     }
 
     fn take_back(&mut self, work: Option<&Work>) {
-        for (start, id, before) in core::mem::take(&mut self.undo) {
-            let before = match (before, work) {
-                (Before::Marked { emission, mark }, _) => {
-                    if let Some(pane) = self.panes.value_mut(id) {
-                        self.aggregator.cut(&mut pane.value, mark);
-                        pane.emission = emission;
-                    }
-                    continue;
-                }
-                (Before::Whole(pane), _) => pane,
-                (Before::Copied { emission }, Some(work)) => {
-                    Pane { value: self.value_before(id, start, work), emission }
-                }
-                (Before::Missing | Before::Copied { .. }, _) => {
-                    self.panes.take(id);
-                    continue;
-                }
-            };
-            if let Some(pane) = self.panes.value_mut(id) {
-                *pane = before;
+        let Self { key, aggregator, spans, store, .. } = self;
+        let cut = |pane: &mut Pane<A::Value>, (emission, mark): Mark| {
+            pane.emission = emission;
+            if let Some(mark) = mark {
+                aggregator.cut(&mut pane.value, mark);
             }
-        }
-        let done = work.map_or(0, |work| work.cursor);
-        while let Some(Prepared { record_end, id }) = self.prepared.pop() {
-            if record_end > done {
-                self.panes.take(id);
+        };
+        store.take_back::<T>(work, cut, |store, pane, copy, at, view| {
+            let (start, _) = store.key(pane);
+            if spans.holding(at).any(|it| it.start == start) && store.has_key(pane, &key.key(view))
+            {
+                aggregator.add(&mut copy.value, view.clone());
             }
-        }
-    }
-
-    fn begin_work(&mut self) {
-        self.copies.clear();
+        });
     }
 
     #[inline(always)]
@@ -439,106 +313,96 @@ where
 
     /// Emits some panes of a window, removes them, or both.
     fn due(&mut self, out: &mut Emitted<Self::Out, T>, cx: &Cx<'_>) -> Result<bool, String> {
-        if !self.overdue.is_empty() {
-            let from = self.overdue.len().saturating_sub(RECORDS_PER_SLICE);
-            let ids: Vec<EntryId> = self.overdue.drain(from..).collect();
-            ids.into_iter().for_each(|id| self.emit(id, false, out));
+        let Self { aggregator, spans, store, .. } = self;
+        if let Some(pane) = store.next_woken() {
+            let bounds = spans.starting(store.key(pane).0);
+            Self::emit(store, aggregator, pane, bounds, false, out);
             return Ok(true);
         }
-        let Some(due) = self.due.pop_front() else {
-            let next = if R::IS_EARLY { self.pace.next_due(cx.wall) } else { None };
-            let Some(id) = next else { return Ok(false) };
-            self.emit(id, true, out);
+        let Some(&Due { bounds, fires, drops }) = self.due.front() else {
+            let Some(pane) = store.next_changed(cx.wall) else { return Ok(false) };
+            let bounds = spans.starting(store.key(pane).0);
+            Self::emit(store, aggregator, pane, bounds, true, out);
             return Ok(true);
         };
-        let Due { start, from, fires, drops } = due;
-        let bounds = self.spans.starting(start);
-        let at = EventTime(bounds.end.0 - 1);
-        let Some(window) = self.panes.window(start) else { return Ok(true) };
-        let end = self.panes.end(window).min(from + RECORDS_PER_SLICE);
-        for id in (from..end).map(|number| window.pane(number)) {
-            if drops {
-                let pane = self.panes.take(id).filter(|pane| fires && !pane.emission.fired);
-                let Some(Pane { value, mut emission }) = pane else { continue };
-                let (shown, (_, key)) = (self.aggregator.show(value), self.panes.key(id));
-                out.push(at, &R::result(key, bounds, shown, emission.fire()));
-            } else if let Some((_, key, value, firing)) = fire(&mut self.panes, id, false) {
-                out.push(at, &R::result(key, bounds, self.aggregator.show(value), firing));
-            }
-        }
-        if end < self.panes.end(window) {
-            self.due.push_front(Due { from: end, ..due });
-        } else if drops {
-            self.panes.remove_window(window);
+        let is_done = if drops {
+            store.drain(bounds.start, |store, pane, Pane { value, mut emission }| {
+                if fires && !emission.fired {
+                    let (shown, (_, key)) = (aggregator.show(value), store.key(pane));
+                    let result = R::result(key, bounds, shown, emission.fire());
+                    out.push(EventTime(bounds.end.0 - 1), &result);
+                }
+            })
+        } else {
+            store.visit(bounds.start, |store, pane| {
+                Self::emit(store, aggregator, pane, bounds, false, out);
+            })
+        };
+        if is_done {
+            self.due.pop_front();
         }
         Ok(true)
     }
 
     fn owns(&self, view: &T::View<'_>) -> bool {
-        self.panes.owns(K::hash(&self.key.key(view), 0))
+        self.store.clocks().owns(K::hash(&self.key.key(view), 0))
     }
 
     fn spoil(&mut self, fault: Fault) {
-        let forget: fn(&mut Emission) = match fault {
-            Fault::ForgetEmitted => |emission: &mut Emission| *emission = Emission::default(),
-            Fault::ForgetEarlyCounts => |emission: &mut Emission| emission.unseen = 0,
-            Fault::ForgetClock => return self.clocks.forget(),
-            Fault::ForgetTombstones => return self.panes.forget_tombstones(),
-            Fault::ForgetSlides => {
-                self.forgets_slides = true;
-                return;
-            }
-            _ => return,
-        };
-        self.panes.change_all(|pane| forget(&mut pane.emission));
-    }
-
-    fn start(&mut self, _: &mut Emitted<Self::Out, T>, _: &Cx<'_>) {
-        self.clocks.start();
-        self.panes.start();
-        for (start, window) in self.panes.windows() {
-            let end = self.spans.starting(start).end;
-            for id in (0..self.panes.end(window)).map(|number| window.pane(number)) {
-                let Some(Pane { emission, .. }) = self.panes.value(id) else { continue };
-                if emission.unseen > 0 {
-                    self.pace.note(id);
-                }
-                // A job that runs at most once may have emitted it after the snapshot: its output
-                // is dropped. Otherwise, the rules of a time zone have changed, and the window ends
-                // earlier.
-                if !emission.fired && end <= self.clocks.of_group(self.panes.key_group(id)) {
-                    self.overdue.push(id);
-                }
-            }
+        match fault {
+            Fault::ForgetEmitted => self.store.change_all(|it| it.emission = Emission::default()),
+            Fault::ForgetEarlyCounts => self.store.change_all(|it| it.emission.unseen = 0),
+            Fault::ForgetSlides => self.forgets_slides = true,
+            _ => self.store.spoil(fault),
         }
     }
 
-    fn next_timer(&self) -> Option<WallTime> {
-        self.pace.next_timer()
+    fn start(&mut self, _: &mut Emitted<Self::Out, T>, _: &Cx<'_>) {
+        self.store.note_restored(|pane| pane.emission.unseen > 0);
+        let mut last: Option<Window> = None;
+        self.store.wake_restored(|(start, _), pane, clock| {
+            last = last.filter(|window| window.start == start);
+            let end = last.get_or_insert_with(|| self.spans.starting(start)).end;
+            // A job that runs at most once may have emitted it after the snapshot: its output is
+            // dropped. Otherwise, the rules of a time zone have changed, and the window ends
+            // earlier.
+            (!pane.emission.fired && end <= clock).then_some(end)
+        });
+    }
+
+    fn before_snapshot(&mut self) {
+        if !self.forgets_slides {
+            self.pass_slides(EventTime::MAX);
+        }
+    }
+
+    fn allocated(&self) -> usize {
+        self.store.allocated() + self.slides.as_ref().map_or(0, Slides::allocated)
     }
 
     fn open_window(&self) -> Option<(EventTime, Option<u64>)> {
-        let open = self.panes.windows().find_map(|(start, window)| {
-            let (end, keys) = (self.spans.starting(start).end, self.panes.keys(window));
-            (end > self.clocks.now() && keys > 0).then_some((end, keys))
+        let open = self.store.windows().find_map(|(start, keys)| {
+            let end = self.spans.starting(start).end;
+            (end > self.store.clocks().now() && keys > 0).then_some((end, keys))
         });
-        let of_slides = self.slides.as_ref().and_then(|slides| slides.earliest(&self.panes));
+        let of_slides = self.slides.as_ref().and_then(|slides| slides.earliest(&self.store));
         // Of two with the same end, the first one has all keys.
         let (end, keys) = of_slides.into_iter().chain(open).min_by_key(|(end, _)| *end)?;
         Some((end, Some(keys as u64)))
     }
 
     fn on_watermark(&mut self, at: EventTime, _: &mut Emitted<Self::Out, T>, _: &Cx<'_>) {
-        let Some(before) = self.clocks.advance(at) else { return };
+        let before = self.store.clocks().now();
+        if at <= before {
+            return;
+        }
+        self.store.advance(at);
         self.pass_slides(at);
-        for (start, _) in self.panes.windows() {
-            let end = self.spans.starting(start).end;
-            if end > at {
-                break;
-            }
-            let (fires, drops) = (end > before, end + self.spans.lateness() <= at);
+        let windows = self.store.windows().map(|(start, _)| self.spans.starting(start));
+        for bounds in windows.take_while(|bounds| bounds.end <= at) {
+            let (fires, drops) = (bounds.end > before, bounds.end + self.spans.lateness() <= at);
             if fires || drops {
-                self.due.push_back(Due { start, from: 0, fires, drops });
+                self.due.push_back(Due { bounds, fires, drops });
             }
         }
     }

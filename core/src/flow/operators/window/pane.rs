@@ -11,8 +11,16 @@ use crate::flow::operators::window::triggers::Emission;
 /// The value of a key in a window, and what has been emitted of it.
 #[derive(Clone, Debug)]
 pub(crate) struct Pane<V> {
-    pub(crate) value: V,
-    pub(crate) emission: Emission,
+    pub(super) value: V,
+    pub(super) emission: Emission,
+}
+
+impl<V> Pane<V> {
+    /// A pane of which nothing has been emitted.
+    #[inline(always)]
+    pub(super) fn new(value: V) -> Self {
+        Self { value, emission: Emission::default() }
+    }
 }
 
 impl<V: State> State for Pane<V> {

@@ -1,38 +1,25 @@
-//! What windows save with each epoch.
+//! What the snapshots of windows have besides their panes.
 
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 
-use super::WindowStep;
+use super::spans::{Spans, describe};
 use crate::api::key::Key;
 use crate::api::record::{Record, Ref};
-use crate::flow::chain::tail::KeyFn;
-use crate::flow::logic::{Captured, SnapshotOrder};
-use crate::flow::operators::aggregate::mergeable::Shown;
-use crate::flow::operators::window::spans::describe;
-use crate::flow::state::keyed::slides::Slides;
-use crate::flow::state::saved::{Snapshotted, restore};
-use crate::flow::state::{SnapshotReader, SnapshotWriter};
-use crate::id::Epoch;
-use crate::time::EventTime;
+use crate::flow::state::SnapshotReader;
+use crate::flow::state::clocks::GroupClocks;
+use crate::flow::state::saved::{Format, Loaded};
 
-const SECTION: &str = "windows";
-
-impl<T: Record, K: Key, KF, A: Shown<T>, R> WindowStep<T, K, KF, A, R> {
-    /// Refuses state whose windows have another shape: their values cannot be divided.
-    fn compare(&self, saved: Option<((u64, u64), &str)>) -> Result<(), String> {
-        if saved == Some((self.spans.shape(), self.spans.beginning().as_str())) {
-            return Ok(());
-        }
-        let other = || String::from("an operator of another kind");
-        let saved = saved.map_or_else(other, |(shape, beginning)| describe(shape, beginning));
-        Err(format!(
-            "{}: the saved state has {saved}, and the job now has {}; set the windows that it \
-             had, or give the operator another name and start with --drop-state",
-            self.name,
-            self.spans.describe()
-        ))
-    }
+/// Refuses state whose windows have another shape: their values cannot be divided.
+fn refusal(operator: &str, saved: Option<((u64, u64), &str)>, now: &Spans) -> String {
+    let other = || String::from("an operator of another kind");
+    let saved = saved.map_or_else(other, |(shape, beginning)| describe(shape, beginning));
+    format!(
+        "{operator}: the saved state has {saved}, and the job now has {}; set the windows that it \
+         had, or give the operator another name and start with --drop-state",
+        now.describe()
+    )
 }
 
 /// The length and the distance of the saved windows, and where they begin. None if this says
@@ -43,76 +30,37 @@ fn saved_shape(mut meta: &[u8]) -> Option<((u64, u64), &str)> {
     meta.is_empty().then_some((shape, beginning))
 }
 
-impl<T, K, KF, A, R> Snapshotted for WindowStep<T, K, KF, A, R>
-where
-    T: Record,
-    K: Key,
-    KF: KeyFn<T, K>,
-    A: Shown<T>,
-{
-    fn restore(
-        &mut self,
-        _: &str,
-        object: &SnapshotReader<'_>,
-        epoch: Epoch,
-    ) -> Result<(), String> {
-        if object.section(SECTION).is_none() {
-            return self.compare(None);
-        }
-        let mut meta = object.meta();
-        self.clocks.restore(&mut meta)?;
-        // Earlier versions did not write it.
-        if !meta.is_empty() {
-            self.compare(saved_shape(meta))?;
-        }
-        restore(self.panes.restoring(), object, SECTION, epoch)
+impl<K: Key, V> Format<K, V> for Spans {
+    fn section(&self) -> &'static str {
+        "windows"
     }
 
-    fn continues_chain(&self) -> bool {
-        self.panes.continues_chain()
+    fn other_kind(&self, operator: &str) -> String {
+        refusal(operator, None, self)
     }
 
-    fn restored(&mut self, epoch: Epoch) {
-        self.panes.restoring().restored(epoch);
-    }
-
-    fn claim(&mut self, at: EventTime) {
-        self.clocks.claim(at);
-    }
-
-    fn begin_snapshot(&mut self, snapshot: SnapshotOrder) -> Captured {
-        if !self.forgets_slides {
-            self.pass_slides(EventTime::MAX);
-        }
-        self.saved_meta.clear();
-        self.clocks.save(&mut self.saved_meta);
-        <(u64, u64)>::encode(&self.spans.shape(), &mut self.saved_meta);
-        let beginning = self.spans.beginning();
+    fn save(&self, clocks: &GroupClocks, _: bool, out: &mut Vec<u8>) {
+        clocks.save(out);
+        <(u64, u64)>::encode(&self.shape(), out);
+        let beginning = self.beginning();
         if !beginning.is_empty() {
-            String::encode(&beginning, &mut self.saved_meta);
+            String::encode(&beginning, out);
         }
-        // At the end of the stream there is nothing to keep.
-        if !snapshot.last {
-            self.panes.begin_snapshot(snapshot.epoch, snapshot.base);
+    }
+
+    fn load(
+        &self,
+        operator: &str,
+        object: &SnapshotReader<'_>,
+        clocks: &mut GroupClocks,
+    ) -> Result<Loaded, String> {
+        let mut meta = object.meta();
+        clocks.restore(&mut meta)?;
+        let saved = saved_shape(meta);
+        // Earlier versions did not write the shape.
+        if !meta.is_empty() && saved != Some((self.shape(), self.beginning().as_str())) {
+            return Err(refusal(operator, saved, self));
         }
-        Captured { state: !snapshot.last, ..Captured::default() }
-    }
-
-    fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {
-        out.set_meta(&self.saved_meta);
-        self.panes.write_snapshot(SECTION, entries, out)
-    }
-
-    fn committed(&mut self, epoch: Epoch) {
-        self.panes.committed(epoch);
-    }
-
-    fn allocated(&self) -> usize {
-        let slides = self.slides.as_ref().map_or(0, Slides::allocated);
-        self.panes.allocated() + self.pace.allocated() + slides
-    }
-
-    fn late(&self) -> u64 {
-        self.late
+        Ok(Loaded::default())
     }
 }

@@ -5,14 +5,12 @@
 //! result is missing or repeated after a restart. Timers are not: at the start, what was due
 //! meanwhile is emitted once, and then the next multiple counts.
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::api::record::{Malformed, Owned, Record};
 use crate::api::window::{Firing, Window};
-use crate::flow::state::EntryId;
-use crate::time::{Duration, WallTime, micros};
+use crate::time::Duration;
 
 /// Which results a window gives, and what they look like.
 pub trait Results<K: Record, V: Owned>: Clone + Send + Sync + 'static {
@@ -142,6 +140,16 @@ impl Emission {
         firing
     }
 
+    /// Counts a record of a window that is not over. `is_due` gets the records since the last early
+    /// result, and says whether another one is due. Returns that answer.
+    #[inline]
+    pub(crate) fn count(&mut self, is_due: impl FnOnce(u32) -> bool) -> bool {
+        let unseen = self.unseen.saturating_add(1);
+        let is_due = is_due(unseen);
+        self.unseen = if is_due { 0 } else { unseen };
+        is_due
+    }
+
     /// The window has become one with another one, which was emitted as far as this says.
     pub(crate) const fn absorb(&mut self, other: Self) {
         self.corrects |= other.corrects;
@@ -179,100 +187,9 @@ impl Emission {
     }
 }
 
-/// Which values to show at the next multiple of a span of the wall clock.
-#[derive(Debug)]
-pub(crate) struct Pace {
-    /// In microseconds; none if nothing is shown by the wall clock.
-    span: Option<i64>,
-    next: WallTime,
-    /// What has changed since the last multiple.
-    changed: BTreeSet<EntryId>,
-    /// What is shown now.
-    due: BTreeSet<EntryId>,
-}
-
-impl Pace {
-    /// What is noted before the first call of [`Self::next_due`] is shown with that.
-    pub(crate) fn new(span: Option<Duration>) -> Self {
-        let (changed, due) = (BTreeSet::new(), BTreeSet::new());
-        Self { span: span.map(micros), next: WallTime(i64::MIN), changed, due }
-    }
-
-    /// An entry has changed.
-    #[inline]
-    pub(crate) fn note(&mut self, id: EntryId) {
-        if self.span.is_some() {
-            self.changed.insert(id);
-        }
-    }
-
-    /// The next entry to show. It may have been shown otherwise, or removed.
-    pub(crate) fn next_due(&mut self, wall: WallTime) -> Option<EntryId> {
-        let span = self.span?;
-        if let Some(id) = self.due.pop_first() {
-            return Some(id);
-        }
-        // A task that has stopped has no time: its timers wait for the next start.
-        let is_set_back = wall.0 < self.next.0.saturating_sub(span);
-        if wall.0 == i64::MIN || wall < self.next && !is_set_back {
-            return None;
-        }
-        let last = wall.0.saturating_sub(wall.0.rem_euclid(span));
-        self.next = WallTime(last.saturating_add(span));
-        if !is_set_back {
-            self.due = core::mem::take(&mut self.changed);
-        }
-        self.due.pop_first()
-    }
-
-    /// When [`Self::next_due`] has something to show.
-    pub(crate) fn next_timer(&self) -> Option<WallTime> {
-        let waits = !self.changed.is_empty() || !self.due.is_empty();
-        waits.then_some(self.next)
-    }
-
-    pub(crate) fn allocated(&self) -> usize {
-        (self.changed.len() + self.due.len()) * size_of::<EntryId>()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const fn entry(index: u32) -> EntryId {
-        EntryId { group: 0, index }
-    }
-
-    #[test]
-    fn changes_are_shown_together_at_each_multiple() {
-        let mut pace = Pace::new(Some(Duration::from_micros(10)));
-        pace.note(entry(1));
-        assert_eq!(pace.next_due(WallTime(13)), Some(entry(1)), "it was due before the start");
-        assert_eq!((pace.next_due(WallTime(13)), pace.next_timer()), (None, None));
-        for index in [3, 2, 3] {
-            pace.note(entry(index));
-        }
-        assert_eq!(pace.next_timer(), Some(WallTime(20)));
-        assert_eq!(pace.next_due(WallTime(19)), None);
-        assert_eq!(pace.next_due(WallTime(20)), Some(entry(2)));
-        pace.note(entry(2));
-        assert_eq!(pace.next_due(WallTime(20)), Some(entry(3)));
-        assert_eq!(pace.next_due(WallTime(29)), None);
-        assert_eq!(pace.next_due(WallTime(55)), Some(entry(2)), "and not once for each multiple");
-        assert_eq!(pace.next_due(WallTime(60)), None);
-    }
-
-    #[test]
-    fn a_clock_that_is_set_back_delays_by_one_multiple() {
-        let mut pace = Pace::new(Some(Duration::from_micros(10)));
-        assert_eq!(pace.next_due(WallTime(1_000)), None);
-        pace.note(entry(1));
-        assert_eq!(pace.next_due(WallTime(i64::MIN)), None, "the task has stopped");
-        assert_eq!(pace.next_due(WallTime(503)), None);
-        assert_eq!(pace.next_timer(), Some(WallTime(510)));
-        assert_eq!(pace.next_due(WallTime(510)), Some(entry(1)));
-    }
 
     #[test]
     fn what_was_emitted_is_saved_as_in_the_first_release() {

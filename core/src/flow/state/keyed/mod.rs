@@ -1,4 +1,441 @@
-//! The keyed store.
+//! The keyed store: everything that a keyed operator remembers.
+//!
+//! [`Keyed`] has the entries in a [`Storage`], the watermarks of their key groups, a [`TimeIndex`]
+//! that wakes them, and an [`UndoLog`] for panics. It saves and restores all of that; the operator
+//! only describes its snapshots with a [`Format`].
+//!
+//! Invariant: between two calls of an operator, only the store knows where an entry is.
 
-pub(crate) mod rows;
-pub(crate) mod slides;
+mod rows;
+mod slides;
+mod time_index;
+mod timers;
+mod undo;
+mod windows;
+
+use alloc::boxed::Box;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::marker::PhantomData;
+use core::ops::Range;
+
+use arrayvec::ArrayVec;
+
+pub(crate) use self::rows::{Row, RowValue, Rows, Shape};
+pub(crate) use self::slides::Slides;
+use self::time_index::{Pace, TimeIndex};
+use self::timers::{TIMERS, TimerKey};
+pub(crate) use self::undo::Keep;
+use self::undo::{Undo, UndoLog};
+pub(crate) use self::windows::PerWindow;
+use super::clocks::GroupClocks;
+use super::saved::{Format, Loaded, Snapshotted, restore};
+use super::snapshot::{SnapshotReader, SnapshotWriter};
+use super::storage::Storage;
+use super::table::{AHEAD, Cursor, EntryId, Table};
+use crate::api::conversion::Conversion;
+use crate::api::key::Key;
+use crate::api::process::Timer;
+use crate::api::record::Record;
+use crate::api::state::State;
+use crate::flow::logic::{Captured, SnapshotOrder};
+use crate::id::Epoch;
+use crate::time::{Duration, EventTime, WallTime};
+
+const IS_LIVE: &str = "invariant: a handle is not used after its entry was removed";
+
+type KeyView<'a, S> = <<S as Storage>::Key as Record>::View<'a>;
+
+/// An entry that has a value, for one call of an operator. A handle is not `Send` and an operator
+/// is, so the compiler refuses an operator that keeps one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Handle(EntryId, PhantomData<*const ()>);
+
+#[inline(always)]
+const fn handle(id: EntryId) -> Handle {
+    Handle(id, PhantomData)
+}
+
+/// A key with its hash, and its entry if that was found ahead of the record.
+pub(crate) struct Lookup<V> {
+    pub(crate) key: V,
+    pub(crate) hash: u64,
+    pub(crate) found: Option<Handle>,
+}
+
+/// The state of a keyed operator in one task. `M` is the operator's mark for [`Keep`], and `T` the
+/// key of its timers, if it has any.
+pub(crate) struct Keyed<S: Storage, M = (), T: Key = u8> {
+    storage: S,
+    /// Timers that are saved as entries of their own.
+    timers: Option<Table<TimerKey<T>, bool>>,
+    clocks: GroupClocks,
+    wakes: TimeIndex,
+    pace: Pace,
+    undo: UndoLog<S::Value, M>,
+    /// The entry with which the next call goes on, because one call was not enough.
+    half_done: Option<EntryId>,
+    /// How far a pass over all entries has come.
+    pass: Option<Cursor>,
+    late: u64,
+    format: Box<dyn Format<S::Key, S::Value>>,
+    /// The meta data of the snapshot that is being written.
+    meta: Vec<u8>,
+    /// True until that snapshot has all entries. The timers follow.
+    is_writing_entries: bool,
+    at_most_once: bool,
+    has_gap: bool,
+}
+
+/// A value for each key.
+pub(crate) type PerKey<K, V, M = (), T = u8> = Keyed<Table<K, V>, M, T>;
+
+impl<S: Storage, M, T: Key> Keyed<S, M, T> {
+    /// An empty store of a task with these key groups, and the number of groups that the app has.
+    pub(crate) fn new(
+        groups: (Range<u32>, u32),
+        format: impl Format<S::Key, S::Value> + 'static,
+    ) -> Self {
+        Self {
+            storage: S::new(groups.0.clone(), groups.1),
+            timers: None,
+            clocks: GroupClocks::new(groups),
+            wakes: TimeIndex::default(),
+            pace: Pace::new(None),
+            undo: UndoLog::new(),
+            half_done: None,
+            pass: None,
+            late: 0,
+            format: Box::new(format),
+            meta: Vec::new(),
+            is_writing_entries: false,
+            at_most_once: false,
+            has_gap: false,
+        }
+    }
+
+    /// With a span, [`Self::next_changed`] gives the changed entries at each multiple of it.
+    pub(crate) fn paced(self, span: Option<Duration>) -> Self {
+        Self { pace: Pace::new(span), ..self }
+    }
+
+    /// The watermarks of the task and of its keys.
+    #[inline(always)]
+    pub(crate) const fn clocks(&self) -> &GroupClocks {
+        &self.clocks
+    }
+
+    /// The event time that was reached for the key of an entry.
+    pub(crate) fn clock_of(&self, entry: Handle) -> EventTime {
+        self.clocks.of_group(self.storage.key_group(entry.0))
+    }
+
+    /// Counts records that came too late.
+    #[inline(always)]
+    pub(crate) const fn count_late(&mut self, records: u64) {
+        self.late += records;
+    }
+
+    #[inline(always)]
+    pub(crate) fn key(&self, entry: Handle) -> KeyView<'_, S> {
+        self.storage.key(entry.0)
+    }
+
+    #[inline(always)]
+    pub(crate) fn value(&self, entry: Handle) -> &S::Value {
+        self.storage.value(entry.0).expect(IS_LIVE)
+    }
+
+    /// A value, for a change that a panic does not undo.
+    #[inline(always)]
+    pub(crate) fn value_mut(&mut self, entry: Handle) -> &mut S::Value {
+        self.storage.value_mut(entry.0).expect(IS_LIVE)
+    }
+
+    /// A value, for a change that a panic undoes. `keep` says how.
+    #[inline(always)]
+    pub(crate) fn change(
+        &mut self,
+        entry: Handle,
+        keep: impl FnOnce(&S::Value) -> Keep<M>,
+    ) -> &mut S::Value {
+        let value = self.storage.value_mut(entry.0).expect(IS_LIVE);
+        self.undo.keep(entry.0, value, keep(value));
+        value
+    }
+
+    #[inline(always)]
+    fn live(&self, id: EntryId) -> Option<Handle> {
+        self.storage.value(id).map(|_| handle(id))
+    }
+
+    /// All entries, for what an operator does once after a restore.
+    pub(crate) fn entries(&mut self) -> Vec<Handle> {
+        self.storage.start();
+        self.storage.ids().filter_map(|id| self.live(id)).collect()
+    }
+
+    /// Changes every value.
+    pub(crate) fn change_all(&mut self, mut change: impl FnMut(&mut S::Value)) {
+        self.entries().into_iter().for_each(|entry| change(self.value_mut(entry)));
+    }
+
+    /// True if the restored entries may have had more records after their snapshot. The job runs at
+    /// most once, so these do not come again, but their results may have been written.
+    pub(crate) const fn has_gap(&self) -> bool {
+        self.has_gap
+    }
+
+    /// Lets the operator say when each restored entry wakes. `wake` also gets the event time that
+    /// was reached for the key.
+    pub(crate) fn wake_restored(
+        &mut self,
+        mut wake: impl FnMut(KeyView<'_, S>, &S::Value, EventTime) -> Option<EventTime>,
+    ) {
+        for id in self.storage.ids() {
+            let Some(value) = self.storage.value(id) else { continue };
+            let clock = self.clock_of(handle(id));
+            if let Some(at) = wake(self.storage.key(id), value, clock) {
+                self.wakes.restore(Timer::Event(at), id, clock);
+            }
+        }
+    }
+
+    /// The next entry whose event time has come.
+    #[inline]
+    pub(crate) fn next_woken(&mut self) -> Option<Handle> {
+        loop {
+            let id = self.wakes.pop_event(self.clocks.now())?.1;
+            if let Some(entry) = self.live(id) {
+                self.undo.forget_copies();
+                return Some(entry);
+            }
+        }
+    }
+
+    /// The earliest event time for which an entry or a timer waits.
+    pub(crate) fn next_wake(&self) -> Option<EventTime> {
+        self.wakes.events().next().map(|(at, _)| at)
+    }
+
+    /// An entry has something to show at the next multiple of the span of [`Self::paced`].
+    #[inline]
+    pub(crate) fn note_changed(&mut self, entry: Handle) {
+        self.pace.note(entry.0);
+    }
+
+    /// As [`Self::note_changed`], for the restored entries for which `is_changed` holds.
+    pub(crate) fn note_restored(&mut self, is_changed: impl Fn(&S::Value) -> bool) {
+        let ids = self.storage.ids().filter(|id| self.storage.value(*id).is_some_and(&is_changed));
+        ids.for_each(|id| self.pace.note(id));
+    }
+
+    /// The next changed entry whose wall-clock time has come. It may have been shown meanwhile.
+    pub(crate) fn next_changed(&mut self, wall: WallTime) -> Option<Handle> {
+        loop {
+            let id = self.pace.next_due(wall)?;
+            if let Some(entry) = self.live(id) {
+                self.undo.forget_copies();
+                return Some(entry);
+            }
+        }
+    }
+}
+
+impl<K: Key, V: State, M, T: Key> PerKey<K, V, M, T> {
+    /// Makes the state of the next records ready, and adds a look-up for each key to `lookups`.
+    ///
+    /// Each loop requests from memory what the next one reads, so the cache misses of all keys are
+    /// served at the same time. One loop in which the steps of 256 records overlap was no faster.
+    #[inline(always)]
+    pub(crate) fn prepare<'k>(
+        &self,
+        keys: impl Iterator<Item = K::View<'k>>,
+        lookups: &mut ArrayVec<Lookup<K::View<'k>>, AHEAD>,
+    ) {
+        for key in keys {
+            let hash = K::hash(&key, 0);
+            self.storage.request(hash, &key);
+            lookups.push(Lookup { key, hash, found: None });
+        }
+        for Lookup { key, hash, found } in lookups.iter_mut() {
+            *found = self.storage.guess(*hash, key).map(handle);
+        }
+        for Lookup { key, found, .. } in lookups {
+            *found = found.filter(|entry| self.storage.confirms(entry.0, key));
+        }
+    }
+
+    #[inline(always)]
+    pub(crate) fn get(&self, hash: u64, key: &K::View<'_>) -> Option<(Handle, &V)> {
+        self.storage.get(hash, key).map(|(id, value)| (handle(id), value))
+    }
+
+    /// The entry of a key, and whether this call has inserted it. A panic undoes nothing of that.
+    #[inline(always)]
+    pub(crate) fn get_or_insert_with(
+        &mut self,
+        hash: u64,
+        key: &K::View<'_>,
+        init: impl FnOnce() -> V,
+    ) -> (Handle, &mut V, bool) {
+        let (id, value, inserted) = self.storage.get_or_insert_with(hash, key, init);
+        (handle(id), value, inserted)
+    }
+
+    /// As [`Self::get_or_insert_with`], but a panic removes a new entry, and undoes the change of
+    /// an older one as `keep` says.
+    #[inline(always)]
+    pub(crate) fn update(
+        &mut self,
+        hash: u64,
+        key: &K::View<'_>,
+        init: impl FnOnce() -> V,
+        keep: impl FnOnce(&mut V) -> Keep<M>,
+    ) -> (Handle, &mut V, bool) {
+        let (id, value, inserted) = self.storage.get_or_insert_with(hash, key, init);
+        if inserted {
+            self.undo.push(id, Undo::Inserted);
+        } else {
+            let keep = keep(value);
+            self.undo.keep(id, value, keep);
+        }
+        (handle(id), value, inserted)
+    }
+
+    /// Removes an entry. A panic brings it back.
+    pub(crate) fn remove(&mut self, entry: Handle) {
+        let value = self.storage.remove_id(entry.0).expect(IS_LIVE);
+        self.undo.push(entry.0, Undo::Removed(value));
+    }
+
+    /// Removes an entry for good. If no snapshot has it, its memory is free at once: a backfill
+    /// goes through millions of entries in one epoch.
+    pub(crate) fn discard(&mut self, entry: Handle) {
+        self.storage.discard(entry.0);
+    }
+
+    /// From now on, [`Self::next_of_pass`] gives each entry once.
+    pub(crate) fn begin_pass(&mut self) {
+        self.pass = Some(Cursor::default());
+    }
+
+    #[inline(always)]
+    pub(crate) fn next_of_pass(&mut self) -> Option<(K::View<'_>, &V)> {
+        let next = self.storage.next_entry(self.pass.as_mut()?);
+        if next.is_none() {
+            self.pass = None;
+        }
+        next.map(|(_, key, value)| (key, value))
+    }
+}
+
+impl<S: Storage, M, T: Key> Snapshotted for Keyed<S, M, T> {
+    fn restore(
+        &mut self,
+        name: &str,
+        object: &SnapshotReader<'_>,
+        epoch: Epoch,
+    ) -> Result<(), String> {
+        let section = self.format.section();
+        if object.section(section).is_none() {
+            return Err(self.format.other_kind(name));
+        }
+        let Loaded { conversions, lacks_fields, has_gap } =
+            self.format.load(name, object, &mut self.clocks)?;
+        // The last object of a task counts. The tasks of an epoch agree.
+        self.has_gap = has_gap;
+        let converts = !conversions.iter().all(Conversion::is_same);
+        let table = self.storage.restoring();
+        if converts || lacks_fields {
+            table.end_chain();
+        }
+        let restored = table.restore_with(object, section, |key, value| {
+            if converts { self.format.convert(key, value, &conversions) } else { Ok(value) }
+        });
+        restored.map_err(|error| error.to_string())?;
+        table.restored(epoch);
+        self.timers.as_mut().map_or(Ok(()), |timers| restore(timers, object, TIMERS, epoch))
+    }
+
+    fn continues_chain(&self) -> bool {
+        self.storage.continues_chain() && self.timers.as_ref().is_none_or(Table::continues_chain)
+    }
+
+    fn restored(&mut self, epoch: Epoch) {
+        self.storage.restoring().restored(epoch);
+        if let Some(timers) = &mut self.timers {
+            timers.restored(epoch);
+        }
+    }
+
+    fn start(&mut self) {
+        self.clocks.start();
+        self.storage.start();
+        self.wake_restored_timers();
+    }
+
+    fn begin_work(&mut self) {
+        self.undo.begin_work();
+    }
+
+    #[inline(always)]
+    fn begin_call(&mut self) {
+        self.undo.begin_call();
+    }
+
+    fn advance(&mut self, at: EventTime) {
+        self.clocks.advance(at);
+    }
+
+    fn next_timer(&self) -> Option<WallTime> {
+        self.wakes.next_wall().into_iter().chain(self.pace.next_timer()).min()
+    }
+
+    fn claim(&mut self, at: EventTime) {
+        self.at_most_once = true;
+        self.clocks.claim(at);
+    }
+
+    fn begin_snapshot(&mut self, snapshot: SnapshotOrder) -> Captured {
+        // At the end of the stream there is nothing to keep.
+        if snapshot.last {
+            return Captured::default();
+        }
+        self.meta.clear();
+        // After a stop, no record follows before the job goes on.
+        self.format.save(&self.clocks, self.at_most_once && !snapshot.stop, &mut self.meta);
+        self.is_writing_entries = true;
+        self.storage.begin_snapshot(snapshot.epoch, snapshot.base);
+        if let Some(timers) = &mut self.timers {
+            timers.begin_snapshot(snapshot.epoch, snapshot.base);
+        }
+        Captured { state: true, ..Captured::default() }
+    }
+
+    fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {
+        out.set_meta(&self.meta);
+        if self.is_writing_entries {
+            let is_done = self.storage.write_snapshot(self.format.section(), entries, out);
+            self.is_writing_entries = !is_done;
+            return is_done && self.timers.is_none();
+        }
+        self.timers.as_mut().is_none_or(|timers| timers.write_snapshot(TIMERS, entries, out))
+    }
+
+    fn committed(&mut self, epoch: Epoch) {
+        self.storage.committed(epoch);
+        if let Some(timers) = &mut self.timers {
+            timers.committed(epoch);
+        }
+    }
+
+    fn allocated(&self) -> usize {
+        let timers = self.timers.as_ref().map_or(0, Table::allocated);
+        self.storage.allocated() + timers + self.wakes.allocated() + self.pace.allocated()
+    }
+
+    fn late(&self) -> u64 {
+        self.late
+    }
+}

@@ -1,20 +1,19 @@
 //! Rows of keyed state that have something to do when the clock reaches a time: sessions that end,
 //! records of a join whose last possible partner is over.
 
-use alloc::collections::BTreeSet;
+use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use core::ops::Range;
 
+use super::{Handle, PerKey};
 use crate::api::conversion::{Conversion, KnownType, StoredType};
 use crate::api::key::Key;
+use crate::api::process::Timer;
 use crate::api::record::{Malformed, Record, Ref};
 use crate::api::state::State;
-use crate::flow::logic::{Captured, SnapshotOrder};
 use crate::flow::state::clocks::GroupClocks;
-use crate::flow::state::saved::{Snapshotted, begin, restore};
-use crate::flow::state::{Cursor, EntryId, SnapshotError, SnapshotReader, SnapshotWriter, Table};
-use crate::id::Epoch;
+use crate::flow::state::saved::{Format, Loaded};
+use crate::flow::state::{SnapshotError, SnapshotReader};
 use crate::time::EventTime;
 
 const SECTION: &str = "rows";
@@ -92,88 +91,38 @@ impl<V> Row<V> {
     }
 }
 
-/// The rows of a task, the clocks of their keys, and an index of what is due.
-pub(crate) struct Rows<K: Key, V: State> {
-    pub(crate) table: Table<K, Row<V>>,
-    pub(crate) clocks: GroupClocks,
-    /// It can have entries that are out of date: a row that is woken too early goes on waiting.
-    wakes: BTreeSet<(EventTime, EntryId)>,
-    /// What the rows depend on, in words: the state of another shape is refused.
-    shape: String,
-    /// The type of the records that the rows hold as bytes.
-    records: Option<KnownType>,
-    /// The job runs at most once.
-    at_most_once: bool,
-    /// The restored rows may have had more records after their snapshot. These do not come again,
-    /// but their results may have been written.
-    has_gap: bool,
-    saved_meta: Vec<u8>,
-    /// Records that came too late.
-    pub(crate) late: u64,
-}
+/// A store whose entries wake by event time. A wake can be out of date: a row that is woken too
+/// early goes on waiting.
+pub(crate) type Rows<K, V, M = ()> = PerKey<K, Row<V>, M>;
 
-impl<K: Key, V: State> Rows<K, V> {
-    pub(crate) fn new(groups: (Range<u32>, u32), shape: String) -> Self {
-        Self {
-            table: Table::new(groups.0.clone(), groups.1),
-            clocks: GroupClocks::new(groups),
-            wakes: BTreeSet::new(),
-            shape,
-            records: None,
-            at_most_once: false,
-            has_gap: false,
-            saved_meta: Vec::new(),
-            late: 0,
-        }
-    }
-
-    /// The rows hold records of the type `R` as bytes.
-    pub(crate) fn holding<R: Record>(mut self) -> Self {
-        self.records = Some(KnownType::new::<R>(R::stored_type));
-        self
-    }
-
-    /// The shape, and the type of the records.
-    fn described(&self) -> String {
-        let records = self.records.as_ref().map(|it| [OF_TYPE, &described(it)].concat());
-        [self.shape.as_str(), &records.unwrap_or_default()].concat()
-    }
-
-    /// What a saved description says of the type of the records. None if the rows that it describes
-    /// have another shape.
-    fn type_in<'a>(&self, saved: &'a str) -> Option<&'a str> {
-        let rest = saved.strip_prefix(self.shape.as_str())?;
-        match self.records {
-            Some(_) => rest.strip_prefix(OF_TYPE),
-            None => rest.is_empty().then_some(rest),
-        }
-    }
-
-    /// Looks at a row when the clock has reached this time, or at an earlier one for which it waits
-    /// already.
+impl<K: Key, V: State, M> Rows<K, V, M> {
+    /// Wakes a row when the watermark has reached this time, or at an earlier one for which it
+    /// waits already.
     #[inline]
-    pub(crate) fn wake(&mut self, id: EntryId, at: EventTime) {
-        // A row that waits for the end of time is looked at there, too.
-        let Some(row) = self.table.value(id) else { return };
-        if at < row.wake || at == EventTime::MAX {
-            self.wakes.insert((at, id));
-            if at < row.wake
-                && let Some(row) = self.table.value_mut(id)
-            {
-                row.wake = at;
-            }
+    pub(crate) fn wake_at(&mut self, row: Handle, at: EventTime) {
+        let before = self.value(row).wake;
+        // A row that waits for the end of time is woken there, too.
+        if at < before || at == EventTime::MAX {
+            self.wakes.insert(Timer::Event(at), row.0);
+        }
+        if at < before {
+            self.value_mut(row).wake = at;
         }
     }
 
-    /// Removes a row that is over. If no snapshot has it, its memory is free at once: a backfill
-    /// goes through millions of rows in one epoch.
-    pub(crate) fn remove(&mut self, id: EntryId) {
-        self.table.discard(id);
+    /// The next row that is due. It has to say again when it wakes.
+    pub(crate) fn next_due(&mut self) -> Option<Handle> {
+        if let Some(id) = self.half_done.take() {
+            return self.live(id);
+        }
+        let row = self.next_woken()?;
+        self.value_mut(row).wake = EventTime::MAX;
+        Some(row)
     }
 
-    /// What waits for the clock, the earliest first.
-    pub(crate) fn waiting(&self) -> impl Iterator<Item = (EventTime, EntryId)> {
-        self.wakes.iter().copied()
+    /// A row has too much to do for one call, so [`Self::next_due`] gives it again.
+    pub(crate) const fn resume_later(&mut self, row: Handle) {
+        self.half_done = Some(row.0);
     }
 
     /// The earliest time at which a row has a result. `of` gives that of a single row.
@@ -182,55 +131,58 @@ impl<K: Key, V: State> Rows<K, V> {
         of: impl Fn(K::View<'_>, &V) -> Option<EventTime>,
     ) -> Option<EventTime> {
         let mut first: Option<EventTime> = None;
-        for (at, id) in self.waiting().take(ROWS_SEARCHED_MAX) {
-            // No row has a result before it is looked at.
+        for (at, id) in self.wakes.events().take(ROWS_SEARCHED_MAX) {
+            // No row has a result before it wakes.
             if first.is_some_and(|first| first <= at) {
                 break;
             }
-            let Some(row) = self.table.value(id) else { continue };
-            first = first.into_iter().chain(of(self.table.key(id), &row.value)).min();
+            let Some(row) = self.storage.value(id) else { continue };
+            first = first.into_iter().chain(of(self.storage.key(id), &row.value)).min();
         }
         first
     }
+}
 
-    /// The next row that is due. It has to say again when it wants to be woken.
-    pub(crate) fn next_due(&mut self) -> Option<EntryId> {
-        while let Some((at, id)) = self.wakes.first().copied() {
-            if at > self.clocks.now() {
-                return None;
-            }
-            self.wakes.pop_first();
-            if self.table.value(id).is_some() {
-                if let Some(row) = self.table.value_mut(id) {
-                    row.wake = EventTime::MAX;
-                }
-                return Some(id);
-            }
-        }
-        None
+/// The format of rows: what they depend on. State of another shape is refused.
+pub(crate) struct Shape {
+    words: String,
+    /// The type of the records that the rows hold as bytes.
+    records: Option<KnownType>,
+}
+
+impl Shape {
+    /// Snapshots have these words, so they must never change.
+    pub(crate) const fn new(words: String) -> Self {
+        Self { words, records: None }
     }
 
-    /// Changes the restored rows if they may have had more records after their snapshot. A row is
-    /// removed if `change` returns false. Comes before [`Self::start`].
-    pub(crate) fn after_gap(&mut self, mut change: impl FnMut(&mut V) -> bool) {
-        if core::mem::take(&mut self.has_gap) {
-            self.table.retain(|row| change(&mut row.value));
+    /// The shape of rows that hold records of the type `R` as bytes.
+    pub(crate) fn holding<R: Record>(words: String) -> Self {
+        Self { words, records: Some(KnownType::new::<R>(R::stored_type)) }
+    }
+
+    /// The shape, and the type of the records.
+    fn described(&self) -> String {
+        let records = self.records.as_ref().map(|it| [OF_TYPE, &described(it)].concat());
+        [self.words.as_str(), &records.unwrap_or_default()].concat()
+    }
+
+    /// What a saved description says of the type of the records. None if the rows that it describes
+    /// have another shape.
+    fn type_in<'a>(&self, saved: &'a str) -> Option<&'a str> {
+        let rest = saved.strip_prefix(self.words.as_str())?;
+        match self.records {
+            Some(_) => rest.strip_prefix(OF_TYPE),
+            None => rest.is_empty().then_some(rest),
         }
     }
 
-    /// Begins after a restore: `wake` says when a row wants to be woken.
-    pub(crate) fn start(&mut self, wake: impl Fn(K::View<'_>, &V) -> EventTime) {
-        self.clocks.start();
-        let mut cursor = Cursor::default();
-        let mut found = Vec::new();
-        while let Some((id, key, row)) = self.table.next_entry(&mut cursor) {
-            let at = wake(key, &row.value);
-            // What an earlier task may have done is due at once, although this task's clock may be
-            // behind: at the start, a job that runs at most once drops the results.
-            let was_due = at <= self.clocks.of_group(id.group);
-            found.push((if was_due { EventTime::MIN } else { at }, id));
-        }
-        self.wakes.extend(found);
+    fn refusal(&self, operator: &str, before: &str) -> String {
+        format!(
+            "{operator}: the saved state has {before}, and the job now has {}; set what it had, or \
+             give the operator another name and start with --drop-state",
+            self.words
+        )
     }
 }
 
@@ -254,90 +206,47 @@ fn conversion(known: &KnownType, saved: &str) -> Result<Conversion, SnapshotErro
     })
 }
 
-impl<K: Key, V: RowValue<K>> Snapshotted for Rows<K, V> {
-    fn advance(&mut self, at: EventTime) {
-        self.clocks.advance(at);
+impl<K: Key, V: RowValue<K>> Format<K, Row<V>> for Shape {
+    fn section(&self) -> &'static str {
+        SECTION
     }
 
-    fn restore(
-        &mut self,
-        name: &str,
+    fn other_kind(&self, operator: &str) -> String {
+        self.refusal(operator, "an operator of another kind")
+    }
+
+    fn save(&self, clocks: &GroupClocks, has_gap: bool, out: &mut Vec<u8>) {
+        clocks.save(out);
+        String::encode(&self.described(), out);
+        bool::encode(&has_gap, out);
+    }
+
+    fn load(
+        &self,
+        operator: &str,
         object: &SnapshotReader<'_>,
-        epoch: Epoch,
-    ) -> Result<(), String> {
-        let refused = |before: &str| {
-            alloc::format!(
-                "{name}: the saved state has {before}, and the job now has {}; set what it had, or \
-                 give the operator another name and start with --drop-state",
-                self.shape
-            )
-        };
-        if object.section(SECTION).is_none() {
-            return Err(refused("an operator of another kind"));
-        }
+        clocks: &mut GroupClocks,
+    ) -> Result<Loaded, String> {
         let mut meta = object.meta();
-        self.clocks.restore(&mut meta)?;
+        clocks.restore(&mut meta)?;
         let before = <Ref<str>>::decode(&mut meta).map_err(|malformed| malformed.to_string())?;
         let Some(saved) = self.type_in(before) else {
-            return Err(refused(before.split(OF_TYPE).next().unwrap_or_default()));
+            return Err(self.refusal(operator, before.split(OF_TYPE).next().unwrap_or_default()));
         };
-        // The last object of a task counts. The tasks of an epoch agree.
-        self.has_gap = bool::decode(&mut meta).map_err(|malformed| malformed.to_string())?;
-        let has_fields = |it: &KnownType| it.fields != it.name;
-        if self.records.as_ref().is_some_and(has_fields) && !saved.contains(WITH_FIELDS) {
-            self.table.end_chain();
-        }
-        let text = |error: SnapshotError| error.to_string();
-        let records = self.records.as_ref().map(|it| conversion(it, saved)).transpose();
-        let Some(records) = records.map_err(text)?.filter(|it| !it.is_same()) else {
-            return restore(&mut self.table, object, SECTION, epoch);
-        };
-        let restored = self.table.restore_with(object, SECTION, |key, row| {
-            Ok(Row::new(row.value.convert(key, &records)?))
-        });
-        restored.map_err(text)?;
-        self.table.restored(epoch);
-        Ok(())
+        let has_gap = bool::decode(&mut meta).map_err(|malformed| malformed.to_string())?;
+        let Some(known) = &self.records else { return Ok(Loaded { has_gap, ..Loaded::default() }) };
+        let records = conversion(known, saved).map_err(|error| error.to_string())?;
+        let lacks_fields = known.fields != known.name && !saved.contains(WITH_FIELDS);
+        Ok(Loaded { conversions: Vec::from([records]), lacks_fields, has_gap })
     }
 
-    fn continues_chain(&self) -> bool {
-        self.table.continues_chain()
-    }
-
-    fn restored(&mut self, epoch: Epoch) {
-        self.table.restored(epoch);
-    }
-
-    fn claim(&mut self, at: EventTime) {
-        self.at_most_once = true;
-        self.clocks.claim(at);
-    }
-
-    fn begin_snapshot(&mut self, snapshot: SnapshotOrder) -> Captured {
-        self.saved_meta.clear();
-        self.clocks.save(&mut self.saved_meta);
-        String::encode(&self.described(), &mut self.saved_meta);
-        // After a stop, no record follows before the job goes on.
-        let has_gap = self.at_most_once && !snapshot.stop && !snapshot.last;
-        bool::encode(&has_gap, &mut self.saved_meta);
-        begin(&mut self.table, snapshot)
-    }
-
-    fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {
-        out.set_meta(&self.saved_meta);
-        self.table.write_snapshot(SECTION, entries, out)
-    }
-
-    fn committed(&mut self, epoch: Epoch) {
-        self.table.committed(epoch);
-    }
-
-    fn allocated(&self) -> usize {
-        self.table.allocated() + self.wakes.len() * size_of::<(EventTime, EntryId)>()
-    }
-
-    fn late(&self) -> u64 {
-        self.late
+    fn convert(
+        &self,
+        key: &K::View<'_>,
+        row: Row<V>,
+        conversions: &[Conversion],
+    ) -> Result<Row<V>, Malformed> {
+        conversions.iter().try_fold(row.value, |value, it| value.convert(key, it)).map(Row::new)
     }
 }
 
@@ -345,12 +254,16 @@ impl<K: Key, V: RowValue<K>> Snapshotted for Rows<K, V> {
 mod tests {
     use super::*;
     use crate::api::DeadLetter;
+    use crate::flow::logic::SnapshotOrder;
+    use crate::flow::state::SnapshotWriter;
+    use crate::flow::state::saved::Snapshotted;
+    use crate::id::Epoch;
 
     impl RowValue<u8> for u64 {}
 
     /// Restores rows from an object that says this of them. True if they can add to it.
     fn restored(mut rows: Rows<u8, u64>, described: &str) -> Result<bool, String> {
-        let mut before = Rows::<u8, u64>::new((0..4, 4), described.into());
+        let mut before = Rows::<u8, u64>::new((0..4, 4), Shape::new(described.into()));
         let order = SnapshotOrder { epoch: Epoch(1), base: None, last: false, stop: false };
         before.begin_snapshot(order);
         let mut writer = SnapshotWriter::default();
@@ -363,9 +276,9 @@ mod tests {
 
     #[test]
     fn earlier_builds_name_the_type_of_the_records_without_its_fields() {
-        let rows =
-            || Rows::<u8, u64>::new((0..4, 4), "pairs".into()).holding::<DeadLetter<'static>>();
-        let described = rows().described();
+        let shape = || Shape::holding::<DeadLetter<'static>>("pairs".into());
+        let rows = || Rows::<u8, u64>::new((0..4, 4), shape());
+        let described = shape().described();
         let begin = "pairs, of type DeadLetter with the fields {operator:str,";
         assert!(described.starts_with(begin), "{described}");
         for saved in ["pairs, of type DeadLetter", &described] {

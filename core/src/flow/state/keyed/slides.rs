@@ -9,13 +9,13 @@ use core::ops::Range;
 
 use arrayvec::ArrayVec;
 
+use super::PerWindow;
 use crate::api::key::Key;
 use crate::api::state::State;
 use crate::api::window::Window;
-use crate::flow::operators::window::pane::Pane;
-use crate::flow::operators::window::spans::Spans;
-use crate::flow::operators::window::triggers::Emission;
-use crate::flow::state::{AHEAD, Panes, WindowId};
+use crate::flow::state::panes::{Panes, WindowId};
+use crate::flow::state::storage::Storage;
+use crate::flow::state::table::AHEAD;
 use crate::time::EventTime;
 
 /// The most panes that wait for the value of a slide. The task does nothing else while they get
@@ -39,9 +39,8 @@ pub(crate) struct Slides<K: Key, V: State> {
 
 impl<K: Key, V: State> Slides<K, V> {
     /// None if a record is in only one window, or if the records of a slide can be in different
-    /// windows.
-    pub(crate) fn of(spans: &Spans, groups: Range<u32>, total_groups: u32) -> Option<Self> {
-        let (size, slide) = spans.shape();
+    /// windows. `size` is the length of a window and `slide` that of a slide, in microseconds.
+    pub(crate) fn of(size: u64, slide: u64, groups: Range<u32>, total_groups: u32) -> Option<Self> {
         if size.checked_rem(slide)? != 0 || i64::try_from(size).is_err() {
             return None;
         }
@@ -56,12 +55,16 @@ impl<K: Key, V: State> Slides<K, V> {
     }
 
     /// The slide that holds a time. It ends with the earliest of its windows. None near the ends of
-    /// time, where windows are cut.
+    /// time, where windows are cut. `latest` gives the latest window that holds the time.
     #[inline(always)]
-    pub(crate) fn holding(&mut self, spans: &Spans, at: EventTime) -> Option<Window> {
+    pub(crate) fn holding(
+        &mut self,
+        at: EventTime,
+        latest: impl FnOnce() -> Option<Window>,
+    ) -> Option<Window> {
         if self.near.is_none_or(|slide| !slide.contains(at)) {
             let size = self.windows * self.length;
-            let start = spans.holding(at).latest()?.start;
+            let start = latest()?.start;
             start.0.checked_sub(size).and(start.0.checked_add(size))?;
             self.near = Some(Window { start, end: EventTime(start.0 + self.length) });
         }
@@ -92,12 +95,13 @@ impl<K: Key, V: State> Slides<K, V> {
     /// Gives the windows the values of the slides that have ended at this time. `combine` adds such
     /// a value to that of a window.
     #[cold]
-    pub(crate) fn pass(
+    pub(crate) fn pass<M>(
         &mut self,
         at: EventTime,
-        panes: &mut Panes<K, Pane<V>>,
+        store: &mut PerWindow<K, V, M>,
         combine: impl Fn(&mut V, &V),
     ) {
+        let panes = &mut store.storage;
         while let Some((start, slide)) = self.first().filter(|it| it.0.0 + self.length <= at.0) {
             for back in 0..self.windows {
                 let window = panes.open_window(EventTime(start.0 - back * self.length));
@@ -120,7 +124,7 @@ impl<K: Key, V: State> Slides<K, V> {
         &self,
         slide: WindowId,
         window: WindowId,
-        panes: &mut Panes<K, Pane<V>>,
+        panes: &mut Panes<K, V>,
         combine: impl Fn(&mut V, &V),
     ) {
         let end = self.values.end(slide);
@@ -135,18 +139,19 @@ impl<K: Key, V: State> Slides<K, V> {
             for (number, hash) in (from..).zip(&hashes) {
                 let Some(value) = self.values.value(slide.pane(number)) else { continue };
                 let (_, key) = self.values.key(slide.pane(number));
-                let first = || Pane { value: value.clone(), emission: Emission::default() };
-                if let (id, false) = panes.find_or_insert_with(window, *hash, &key, first)
+                if let (id, false) =
+                    panes.find_or_insert_with(window, *hash, &key, || value.clone())
                     && let Some(pane) = panes.value_mut(id)
                 {
-                    combine(&mut pane.value, value);
+                    combine(pane, value);
                 }
             }
         }
     }
 
     /// The end of the earliest window for which values wait, and how many keys it has with these.
-    pub(crate) fn earliest(&self, panes: &Panes<K, Pane<V>>) -> Option<(EventTime, usize)> {
+    pub(crate) fn earliest<M>(&self, store: &PerWindow<K, V, M>) -> Option<(EventTime, usize)> {
+        let panes = &store.storage;
         let (start, slide) = self.first()?;
         let earliest = EventTime(start.0 - (self.windows - 1) * self.length);
         let mut keys = self.values.keys(slide);
@@ -169,7 +174,8 @@ mod tests {
     use alloc::vec::Vec;
 
     use super::*;
-    use crate::flow::operators::window::Windows;
+    use crate::flow::operators::window::{Spans, Windows};
+    use crate::flow::state::saved::NoMeta;
     use crate::time::{Duration, hours, minutes, seconds};
 
     const fn second(second: i64) -> EventTime {
@@ -177,9 +183,9 @@ mod tests {
     }
 
     fn of(size: Duration, slide: Duration) -> (Spans, Option<Slides<u64, u64>>) {
-        let spans = Windows { size, slide, lateness: Duration::ZERO }.into();
-        let slides = Slides::of(&spans, 0..1, 1);
-        (spans, slides)
+        let spans = Spans::from(Windows { size, slide, lateness: Duration::ZERO });
+        let (size, slide) = spans.shape();
+        (spans, Slides::of(size, slide, 0..1, 1))
     }
 
     #[test]
@@ -199,20 +205,21 @@ mod tests {
     #[test]
     fn each_window_gets_the_value_of_a_slide_once() {
         let (spans, slides) = of(seconds(10), seconds(5));
-        let (mut slides, mut panes) = (slides.expect("they overlap"), Panes::new(0..1, 1));
+        let mut slides = slides.expect("they overlap");
+        let mut store = PerWindow::<u64, u64, ()>::new((0..1, 1), NoMeta);
         let room = slides.room;
         for (at, key) in [(1, 7), (4, 7), (5, 7), (6, 8)] {
-            let slide = slides.holding(&spans, second(at)).expect("it is far from the ends");
+            let slide = slides.holding(second(at), || spans.holding(second(at)).latest());
+            let slide = slide.expect("it is far from the ends");
             if let Some(count) = slides.value(slide, u64::hash(&key, 0), &key, || 1) {
                 *count += 1;
             }
         }
         let mut pass = |at| {
-            slides.pass(at, &mut panes, |count, more| *count += more);
-            let ids = |(_, it): (_, WindowId)| (0..panes.end(it)).map(move |at| it.pane(at));
-            let pane = |id| Some((panes.key(id).0.as_seconds(), panes.value(id)?.value));
-            let counts: Vec<_> = panes.windows().flat_map(ids).filter_map(pane).collect();
-            (counts, slides.earliest(&panes))
+            slides.pass(at, &mut store, |count, more| *count += more);
+            let panes = store.entries().into_iter();
+            let counts = panes.map(|pane| (store.key(pane).0.as_seconds(), *store.value(pane)));
+            (counts.collect::<Vec<_>>(), slides.earliest(&store))
         };
         assert_eq!(pass(EventTime(second(5).0 - 1)), ([].into(), Some((second(5), 1))));
         assert_eq!(pass(second(5)), ([(-5, 2), (0, 2)].into(), Some((second(10), 2))));
@@ -221,7 +228,8 @@ mod tests {
         assert_eq!(pass(EventTime::MAX), (all.into(), None));
         assert_eq!(slides.room, room);
         assert_eq!(
-            [EventTime::MIN, EventTime::MAX].map(|at| slides.holding(&spans, at)),
+            [EventTime::MIN, EventTime::MAX]
+                .map(|at| slides.holding(at, || spans.holding(at).latest())),
             [None; 2]
         );
     }

@@ -20,9 +20,12 @@ use self::scan::Scan;
 use self::sheet::{Sheet, Use};
 use super::epochs::Epochs;
 use super::group::{CHUNK, Stamp};
+use super::snapshot::SnapshotWriter;
+use super::storage::Storage;
 use super::table::{EntryId, Table};
 use crate::api::key::{Key, Scoped, key_group};
 use crate::api::state::State;
+use crate::id::Epoch;
 use crate::limits::KEY_GROUPS_MAX;
 use crate::time::EventTime;
 
@@ -80,69 +83,9 @@ const fn recent_place(start: EventTime) -> usize {
 }
 
 impl<K: Key, V: State> Panes<K, V> {
-    /// No panes, in a task that owns `groups` of an app's `total_groups`.
-    pub(crate) fn new(groups: Range<u32>, total_groups: u32) -> Self {
-        Self {
-            groups,
-            total_groups,
-            sheets: Vec::new(),
-            open: BTreeMap::new(),
-            recent: [0; RECENT],
-            removed: VecDeque::new(),
-            free: BTreeSet::new(),
-            epochs: Epochs::new(),
-            scan: None,
-            bytes: 0,
-            restoring: None,
-            forgets_tombstones: false,
-        }
-    }
-
-    /// True if a key of this hash belongs to this task.
-    pub(crate) fn owns(&self, hash: u64) -> bool {
-        self.groups.contains(&key_group(hash, self.total_groups))
-    }
-
-    /// The table into which the objects of the restored epoch are read.
-    pub(crate) fn restoring(&mut self) -> &mut Table<Scoped<EventTime, K>, V> {
-        self.restoring.get_or_insert_with(|| Table::new(self.groups.clone(), self.total_groups))
-    }
-
-    /// As [`Table::continues_chain`], before [`Self::start`].
-    pub(crate) fn continues_chain(&self) -> bool {
-        self.restoring.as_ref().is_none_or(Table::continues_chain)
-    }
-
-    /// Takes over what was restored, if it has not done so before.
-    pub(crate) fn start(&mut self) {
-        let Some(table) = self.restoring.take() else { return };
-        self.epochs.origin = table.epochs.origin;
-        // Each group is freed before the next one is copied.
-        for mut group in table.groups {
-            for index in 0..group.used() {
-                let Some(value) = group.take_restored(index) else { continue };
-                let (start, key) = group.key(index);
-                let window = self.open_window(start);
-                self.insert(window, K::hash(&key, 0), &key, None, value, 0);
-            }
-        }
-        self.sheets.iter_mut().for_each(|sheet| sheet.saved = sheet.entries.len());
-    }
-
     /// From now on, a window that is removed leaves no tombstones. This is a seeded bug.
     pub(crate) const fn forget_tombstones(&mut self) {
         self.forgets_tombstones = true;
-    }
-
-    /// Bytes of memory in use. What values hold on the heap is measured as in a [`Table`].
-    pub(crate) fn allocated(&self) -> usize {
-        self.bytes
-            + self.sheets.capacity() * size_of::<Sheet<K, V>>()
-            + self.open.len() * size_of::<(EventTime, WindowId)>()
-            + self.removed.capacity() * size_of::<(Stamp, u32)>()
-            + self.free.len() * size_of::<u32>()
-            + self.scan.as_ref().map_or(0, Scan::allocated)
-            + self.restoring.as_ref().map_or(0, Table::allocated)
     }
 
     /// The open windows with their starts, the earliest first.
@@ -253,28 +196,24 @@ impl<K: Key, V: State> Panes<K, V> {
         assert!(self.groups.contains(&group), "the key of a record differs from call to call");
         let group = (group - self.groups.start) as u16;
         let sheet = &mut self.sheets[window.0 as usize];
-        let (before, heap) = (sheet.allocated(), value.heap_bytes());
-        let number = found.unwrap_or_else(|| sheet.push(hash, key, group)) as usize;
+        let before = sheet.allocated();
+        let id = window.pane(found.unwrap_or_else(|| sheet.push(hash, key, group)) as usize);
+        self.bytes += sheet.allocated() - before;
+        self.fill(id, value, stamp);
+        id
+    }
+
+    /// Gives a value to an entry that has none.
+    #[inline(always)]
+    fn fill(&mut self, id: EntryId, value: V, stamp: Stamp) {
+        let (sheet, number) = (&mut self.sheets[id.group as usize], id.index as usize);
+        let heap = value.heap_bytes();
         let (entry, chunk) = (&mut sheet.entries[number], &mut sheet.chunks[number / CHUNK]);
         entry.value = Some(value);
         (entry.stamp, chunk.stamp, sheet.stamp) = (stamp, stamp, stamp);
         chunk.heap += heap;
         sheet.live += 1;
-        self.bytes += sheet.allocated() - before + heap;
-        window.pane(number)
-    }
-
-    /// The start of a pane's window.
-    #[inline(always)]
-    pub(crate) fn start_of(&self, id: EntryId) -> EventTime {
-        self.sheet(WindowId::of(id)).start
-    }
-
-    /// The start of a pane's window, and its key.
-    #[inline(always)]
-    pub(crate) fn key(&self, id: EntryId) -> (EventTime, K::View<'_>) {
-        let sheet = self.sheet(WindowId::of(id));
-        (sheet.start, K::load(&sheet.entries[id.index as usize].key, &sheet.arena))
+        self.bytes += heap;
     }
 
     /// The hash of a pane's key.
@@ -284,45 +223,12 @@ impl<K: Key, V: State> Panes<K, V> {
         K::hash_stored(&sheet.entries[id.index as usize].key, &sheet.arena, 0)
     }
 
-    /// The key group of a pane.
-    pub(crate) fn key_group(&self, id: EntryId) -> u32 {
-        let entry = &self.sheet(WindowId::of(id)).entries[id.index as usize];
-        self.groups.start + u32::from(entry.group)
-    }
-
-    /// The value of a pane, for reading; none if it was removed, even long ago with its window.
-    #[inline(always)]
-    pub(crate) fn value(&self, id: EntryId) -> Option<&V> {
-        self.sheets.get(id.group as usize)?.entries.get(id.index as usize)?.value.as_ref()
-    }
-
-    /// The value of a pane, for writing; none if it was removed.
-    #[inline(always)]
-    pub(crate) fn value_mut(&mut self, id: EntryId) -> Option<&mut V> {
-        self.written(id)?.as_mut()
-    }
-
     #[inline(always)]
     fn written(&mut self, id: EntryId) -> Option<&mut Option<V>> {
         if self.sheet(WindowId::of(id)).entries.get(id.index as usize)?.stamp != self.epochs.open {
             self.touch(id);
         }
         Some(&mut self.sheets[id.group as usize].entries[id.index as usize].value)
-    }
-
-    /// Takes the value out of a pane. Either it was made in the open epoch, or
-    /// [`Self::remove_window`] follows before the next barrier: only that leaves tombstones.
-    #[inline(always)]
-    pub(crate) fn take(&mut self, id: EntryId) -> Option<V> {
-        let value = self.written(id)?.take()?;
-        let sheet = &mut self.sheets[id.group as usize];
-        sheet.live -= 1;
-        // The value may have grown since it was last measured.
-        let chunk = &mut sheet.chunks[id.index as usize / CHUNK];
-        let heap = value.heap_bytes().min(chunk.heap);
-        chunk.heap -= heap;
-        self.bytes -= heap;
-        Some(value)
     }
 
     /// Removes a window whose values have all been taken.
@@ -359,14 +265,119 @@ impl<K: Key, V: State> Panes<K, V> {
             self.removed.shrink_to(2 * self.removed.len());
         }
     }
+}
 
-    /// Changes every value.
-    pub(crate) fn change_all(&mut self, mut change: impl FnMut(&mut V)) {
-        self.start();
-        for (_, window) in self.windows().collect::<Vec<_>>() {
-            for number in 0..self.end(window) {
-                self.value_mut(window.pane(number)).map(&mut change);
+impl<K: Key, V: State> Storage for Panes<K, V> {
+    type Key = Scoped<EventTime, K>;
+    type Value = V;
+
+    fn new(groups: Range<u32>, total_groups: u32) -> Self {
+        Self {
+            groups,
+            total_groups,
+            sheets: Vec::new(),
+            open: BTreeMap::new(),
+            recent: [0; RECENT],
+            removed: VecDeque::new(),
+            free: BTreeSet::new(),
+            epochs: Epochs::new(),
+            scan: None,
+            bytes: 0,
+            restoring: None,
+            forgets_tombstones: false,
+        }
+    }
+
+    /// The start of a pane's window, and its key.
+    #[inline(always)]
+    fn key(&self, id: EntryId) -> (EventTime, K::View<'_>) {
+        let sheet = self.sheet(WindowId::of(id));
+        (sheet.start, K::load(&sheet.entries[id.index as usize].key, &sheet.arena))
+    }
+
+    fn key_group(&self, id: EntryId) -> u32 {
+        let entry = &self.sheet(WindowId::of(id)).entries[id.index as usize];
+        self.groups.start + u32::from(entry.group)
+    }
+
+    /// The value of a pane, for reading; none if it was removed, even long ago with its window.
+    #[inline(always)]
+    fn value(&self, id: EntryId) -> Option<&V> {
+        self.sheets.get(id.group as usize)?.entries.get(id.index as usize)?.value.as_ref()
+    }
+
+    #[inline(always)]
+    fn value_mut(&mut self, id: EntryId) -> Option<&mut V> {
+        self.written(id)?.as_mut()
+    }
+
+    /// Takes the value out of a pane. Either it was made in the open epoch, or
+    /// [`Self::remove_window`] follows before the next barrier: only that leaves tombstones.
+    #[inline(always)]
+    fn take(&mut self, id: EntryId) -> Option<V> {
+        let value = self.written(id)?.take()?;
+        let sheet = &mut self.sheets[id.group as usize];
+        sheet.live -= 1;
+        // The value may have grown since it was last measured.
+        let chunk = &mut sheet.chunks[id.index as usize / CHUNK];
+        let heap = value.heap_bytes().min(chunk.heap);
+        chunk.heap -= heap;
+        self.bytes -= heap;
+        Some(value)
+    }
+
+    fn restoring(&mut self) -> &mut Table<Scoped<EventTime, K>, V> {
+        self.restoring.get_or_insert_with(|| Table::new(self.groups.clone(), self.total_groups))
+    }
+
+    fn start(&mut self) {
+        let Some(table) = self.restoring.take() else { return };
+        self.epochs.origin = table.epochs.origin;
+        // Each group is freed before the next one is copied.
+        for mut group in table.groups {
+            for index in 0..group.used() {
+                let Some(value) = group.take_restored(index) else { continue };
+                let (start, key) = group.key(index);
+                let window = self.open_window(start);
+                self.insert(window, K::hash(&key, 0), &key, None, value, 0);
             }
         }
+        self.sheets.iter_mut().for_each(|sheet| sheet.saved = sheet.entries.len());
+    }
+
+    fn continues_chain(&self) -> bool {
+        self.restoring.as_ref().is_none_or(Table::continues_chain)
+    }
+
+    /// Bytes of memory in use. What values hold on the heap is measured as in a [`Table`].
+    fn allocated(&self) -> usize {
+        self.bytes
+            + self.sheets.capacity() * size_of::<Sheet<K, V>>()
+            + self.open.len() * size_of::<(EventTime, WindowId)>()
+            + self.removed.capacity() * size_of::<(Stamp, u32)>()
+            + self.free.len() * size_of::<u32>()
+            + self.scan.as_ref().map_or(0, Scan::allocated)
+            + self.restoring.as_ref().map_or(0, Table::allocated)
+    }
+
+    fn ids(&self) -> impl Iterator<Item = EntryId> {
+        self.windows().flat_map(|(_, it)| (0..self.end(it)).map(move |number| it.pane(number)))
+    }
+
+    fn put_back(&mut self, id: EntryId, value: V) {
+        self.fill(id, value, self.epochs.open);
+    }
+
+    fn begin_snapshot(&mut self, epoch: Epoch, base: Option<Epoch>) {
+        self.begin_scan(epoch, base);
+    }
+
+    fn write_snapshot(&mut self, section: &str, entries: usize, out: &mut SnapshotWriter) -> bool {
+        self.scan_some(section, entries, out)
+    }
+
+    fn committed(&mut self, epoch: Epoch) {
+        self.epochs.commit(epoch);
+        self.free_tombstones();
     }
 }

@@ -117,7 +117,7 @@ impl<K: Key, V: State> Panes<K, V> {
     }
 
     /// As [`Table::begin_snapshot`](crate::flow::state::Table::begin_snapshot).
-    pub(crate) fn begin_snapshot(&mut self, epoch: Epoch, base: Option<Epoch>) {
+    pub(super) fn begin_scan(&mut self, epoch: Epoch, base: Option<Epoch>) {
         assert!(self.scan.is_none(), "one snapshot at a time");
         self.shrink();
         self.scan = Some(Scan {
@@ -134,7 +134,7 @@ impl<K: Key, V: State> Panes<K, V> {
     }
 
     /// As [`Table::write_snapshot`](crate::flow::state::Table::write_snapshot).
-    pub(crate) fn write_snapshot(
+    pub(super) fn scan_some(
         &mut self,
         section: &str,
         budget_entries: usize,
@@ -203,13 +203,7 @@ impl<K: Key, V: State> Panes<K, V> {
         count.max(bytes / ENTRY_BYTES)
     }
 
-    /// The record of `epoch` is in the commit log.
-    pub(crate) fn committed(&mut self, epoch: Epoch) {
-        self.epochs.commit(epoch);
-        self.free_tombstones();
-    }
-
-    fn free_tombstones(&mut self) {
+    pub(super) fn free_tombstones(&mut self) {
         let limit = self.epochs.limit();
         while let Some((stamp, number)) = self.removed.pop_front_if(|(stamp, _)| *stamp <= limit) {
             self.epochs.forgotten = stamp;

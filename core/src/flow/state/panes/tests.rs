@@ -7,8 +7,7 @@ use alloc::vec::Vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::flow::state::{SnapshotReader, SnapshotWriter};
-use crate::id::Epoch;
+use crate::flow::state::SnapshotReader;
 
 const GROUPS: u32 = 3;
 const SECTION: &str = "windows";
@@ -76,8 +75,7 @@ fn restored(stored: &Stored) -> Panes<String, Vec<u8>> {
 }
 
 fn content(panes: &Panes<String, Vec<u8>>) -> Content {
-    let ids = panes.windows().flat_map(|(_, it)| (0..panes.end(it)).map(move |at| it.pane(at)));
-    ids.filter_map(|id| Some((panes.key(id), panes.value(id)?.clone()))).collect()
+    panes.ids().filter_map(|id| Some((panes.key(id), panes.value(id)?.clone()))).collect()
 }
 
 impl World {

@@ -1,0 +1,104 @@
+//! Timers: any number for each key, of event time or of the wall clock. Their times do not follow
+//! from the values, so snapshots have them in a section of their own.
+
+use alloc::vec::Vec;
+
+use super::Keyed;
+use super::undo::Undo;
+use crate::api::key::{Key, Scoped};
+use crate::api::process::Timer;
+use crate::flow::state::storage::Storage;
+use crate::flow::state::table::{EntryId, Table};
+use crate::time::{EventTime, WallTime};
+
+pub(super) const TIMERS: &str = "timers";
+
+/// The time of a timer, whether it is one of the wall clock, and its key.
+pub(super) type TimerKey<T> = Scoped<(i64, bool), T>;
+
+const fn scope(timer: Timer) -> (i64, bool) {
+    match timer {
+        Timer::Event(at) => (at.0, false),
+        Timer::Wall(at) => (at.0, true),
+    }
+}
+
+impl<S: Storage, M, T: Key> Keyed<S, M, T> {
+    /// The store has timers.
+    pub(crate) fn with_timers(self) -> Self {
+        let (groups, total) = self.clocks.groups();
+        Self { timers: Some(Table::new(groups, total)), ..self }
+    }
+
+    pub(super) fn timers(&mut self) -> &mut Table<TimerKey<T>, bool> {
+        self.timers.as_mut().expect("invariant: the store was made with timers")
+    }
+
+    pub(crate) fn timer_count(&self) -> usize {
+        self.timers.as_ref().map_or(0, Table::len)
+    }
+
+    /// Sets a timer, unless the key has it. A panic undoes that.
+    pub(crate) fn set_timer(&mut self, hash: u64, key: T::View<'_>, timer: Timer) {
+        let (id, _, inserted) =
+            self.timers().get_or_insert_with(hash, &(scope(timer), key), || true);
+        if inserted {
+            self.wakes.insert(timer, id);
+            self.undo.push(id, Undo::TimerSet(timer));
+        }
+    }
+
+    /// Clears a timer, if the key has it. A panic undoes that.
+    pub(crate) fn clear_timer(&mut self, hash: u64, key: T::View<'_>, timer: Timer) {
+        let Some((id, _)) = self.timers().get(hash, &(scope(timer), key)) else { return };
+        self.remove_timer(timer, id);
+        self.undo.push(id, Undo::TimerCleared(timer));
+    }
+
+    pub(super) fn remove_timer(&mut self, timer: Timer, id: EntryId) {
+        self.timers().remove_id(id);
+        self.wakes.remove(timer, id);
+    }
+
+    /// Removes the next timer that is due for good, and puts its encoded key into `key`. Timers of
+    /// event time come first.
+    pub(crate) fn take_timer(&mut self, wall: WallTime, key: &mut Vec<u8>) -> Option<Timer> {
+        let event = self.wakes.pop_event(self.clocks.now()).map(|(at, id)| (Timer::Event(at), id));
+        let (timer, id) =
+            event.or_else(|| self.wakes.pop_wall(wall).map(|(at, id)| (Timer::Wall(at), id)))?;
+        let timers = self.timers();
+        key.clear();
+        T::encode(&timers.key(id).1, key);
+        timers.remove_id(id);
+        Some(timer)
+    }
+
+    pub(super) fn wake_restored_timers(&mut self) {
+        let Some(timers) = &self.timers else { return };
+        timers.for_each(|id, ((at, is_wall), _), _| {
+            let timer =
+                if is_wall { Timer::Wall(WallTime(at)) } else { Timer::Event(EventTime(at)) };
+            self.wakes.restore(timer, id, self.clocks.of_group(id.group));
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::flow::state::PerKey;
+    use crate::flow::state::keyed::TimeIndex;
+    use crate::flow::state::saved::{NoMeta, Snapshotted};
+
+    #[test]
+    fn the_memory_of_timers_includes_their_order() {
+        const TIMERS: i64 = 10_000;
+        let mut store = PerKey::<u64, u64, (), u64>::new((0..16, 16), NoMeta).with_timers();
+        (0..TIMERS)
+            .for_each(|at| store.set_timer(u64::hash(&7, 0), 7, Timer::Event(EventTime(at))));
+        let with_all = store.allocated();
+        store.wakes = TimeIndex::default();
+        let order = TIMERS as usize * size_of::<(EventTime, EntryId)>();
+        assert_eq!(with_all - store.allocated(), order);
+    }
+}

@@ -1,0 +1,153 @@
+//! The store of windows whose bounds do not depend on the records. The value of a key in a window
+//! is a *pane*. All panes of a window end together, so they are visited by window, and not woken
+//! one by one.
+
+use arrayvec::ArrayVec;
+
+use super::undo::Undo;
+use super::{Handle, IS_LIVE, Keyed, handle};
+use crate::api::key::Key;
+use crate::api::state::State;
+use crate::api::window::Window;
+use crate::batch::Taken;
+use crate::fault::Fault;
+use crate::flow::state::panes::{Panes, WindowId};
+use crate::flow::state::storage::Storage;
+use crate::flow::state::table::AHEAD;
+use crate::limits::RECORDS_PER_SLICE;
+use crate::time::EventTime;
+
+/// A value for each window and key. A window is named by its start.
+pub(crate) type PerWindow<K, V, M> = Keyed<Panes<K, V>, M>;
+
+/// The look-up of a record's pane.
+struct Probe<V> {
+    /// Which of the records it is.
+    number: usize,
+    window: WindowId,
+    hash: u64,
+    key: V,
+}
+
+impl<K: Key, V: State, M> PerWindow<K, V, M> {
+    /// Makes the state of the next records ready, and gives the pane of each. `key_of` gives the
+    /// window and the key of a record.
+    ///
+    /// A missing pane is inserted with the value of `empty`, and a panic before the end of its
+    /// record removes it. A record gets no pane without such a value, or if its window is over.
+    #[inline(always)]
+    pub(crate) fn prepare<'k, R>(
+        &mut self,
+        records: &'k [Taken<R>],
+        mut key_of: impl FnMut(&'k Taken<R>) -> Option<(Window, K::View<'k>)>,
+        empty: impl Fn() -> Option<V>,
+    ) -> [Option<Handle>; AHEAD] {
+        self.undo.begin_ahead();
+        let mut probes = ArrayVec::<_, AHEAD>::new();
+        for (number, record) in records.iter().enumerate() {
+            let Some((bounds, key)) = key_of(record) else { continue };
+            let hash = K::hash(&key, 0);
+            if bounds.end > self.clocks.of(hash) {
+                let window = self.storage.open_window(bounds.start);
+                self.storage.request(window, hash);
+                probes.push(Probe { number, window, hash, key });
+            }
+        }
+        probes.iter().for_each(|probe| self.storage.request_pane(probe.window, probe.hash));
+        let mut panes = [None; AHEAD];
+        for Probe { number, window, hash, key } in &probes {
+            let Some(value) = empty() else {
+                panes[*number] = self.storage.find(*window, *hash, key).map(handle);
+                continue;
+            };
+            let (id, is_new) = self.storage.find_or_insert_with(*window, *hash, key, || value);
+            if is_new {
+                self.undo.inserted_ahead(id, records[*number].end);
+            }
+            panes[*number] = Some(handle(id));
+        }
+        panes
+    }
+
+    /// Requests from memory what the look-up of a key in a window reads first.
+    #[inline(always)]
+    pub(crate) fn request(&mut self, start: EventTime, hash: u64) {
+        if let Some(window) = self.storage.window(start) {
+            self.storage.request(window, hash);
+        }
+    }
+
+    /// The pane of a key, and whether this call has inserted it. A panic removes a new one.
+    #[inline(always)]
+    pub(crate) fn find_or_insert_with(
+        &mut self,
+        start: EventTime,
+        hash: u64,
+        key: &K::View<'_>,
+        init: impl FnOnce() -> V,
+    ) -> (Handle, bool) {
+        let window = self.storage.open_window(start);
+        let (id, is_new) = self.storage.find_or_insert_with(window, hash, key, init);
+        if is_new {
+            self.undo.push(id, Undo::Inserted);
+        }
+        (handle(id), is_new)
+    }
+
+    /// True if a pane belongs to this key.
+    pub(crate) fn has_key(&self, pane: Handle, key: &K::View<'_>) -> bool {
+        self.storage.find(WindowId::of(pane.0), K::hash(key, 0), key) == Some(pane.0)
+    }
+
+    /// The start of each window, the earliest first, and how many keys have a value in it.
+    pub(crate) fn windows(&self) -> impl Iterator<Item = (EventTime, usize)> {
+        self.storage.windows().map(|(start, window)| (start, self.storage.keys(window)))
+    }
+
+    /// Gives the next panes of a window to `each`. Returns true after the last ones; until then the
+    /// operator has to go on with this window.
+    #[inline]
+    pub(crate) fn visit(
+        &mut self,
+        start: EventTime,
+        mut each: impl FnMut(&mut Self, Handle),
+    ) -> bool {
+        let from = self.half_done.take().map_or(0, |id| id.index as usize);
+        let Some(window) = self.storage.window(start) else { return true };
+        let end = self.storage.end(window).min(from + RECORDS_PER_SLICE);
+        for number in from..end {
+            if let Some(pane) = self.live(window.pane(number)) {
+                each(self, pane);
+            }
+        }
+        self.half_done = (end < self.storage.end(window)).then_some(window.pane(end));
+        self.half_done.is_none()
+    }
+
+    /// As [`Self::visit`], but removes the window. `each` gets the value of each pane, and can
+    /// still read its key.
+    #[inline]
+    pub(crate) fn drain(
+        &mut self,
+        start: EventTime,
+        mut each: impl FnMut(&Self, Handle, V),
+    ) -> bool {
+        let is_done = self.visit(start, |store, pane| {
+            let value = store.storage.take(pane.0).expect(IS_LIVE);
+            each(store, pane, value);
+        });
+        if is_done && let Some(window) = self.storage.window(start) {
+            self.storage.remove_window(window);
+        }
+        is_done
+    }
+
+    /// Puts in a seeded bug, if it is one of the store.
+    pub(crate) fn spoil(&mut self, fault: Fault) {
+        match fault {
+            Fault::ForgetClock => self.clocks.forget(),
+            Fault::ForgetTombstones => self.storage.forget_tombstones(),
+            _ => {}
+        }
+    }
+}
