@@ -1,1 +1,20 @@
-//! What an update, a scale or a rollback would do.
+//! What an update, a scale or a rollback of an app does.
+//!
+//! A change is decided in two steps without I/O. [`ChangeRequest::next_version`] says which binary
+//! and arguments are to run. The caller then collects [`Facts`]: what both binaries say about their
+//! [`Job`], and the commit log. [`plan()`] turns these into a [`ChangePlan`], which the REST API
+//! carries out, a dry run prints, and the simulated operator follows. A [`Refusal`] says what is
+//! wrong; the caller adds the command that helps.
+
+mod plan;
+mod refusal;
+mod request;
+mod versions;
+
+pub use plan::{ChangePlan, Facts, Job, Replaces, Saved, Streams, plan};
+pub use refusal::Refusal;
+pub use request::ChangeRequest;
+pub use versions::{Version, Versions};
+
+#[cfg(test)]
+mod tests;

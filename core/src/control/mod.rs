@@ -5,7 +5,6 @@
 //! an event that would be lost for good.
 
 mod earlier;
-mod part;
 mod quorum;
 
 use alloc::boxed::Box;
@@ -18,9 +17,9 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 pub use earlier::{EarlierVersions, FoundEpoch};
-pub use part::Part;
 pub use quorum::{Position, QuorumContent, QuorumMessage};
 
+pub use crate::compat::Part;
 use crate::id::{
     AppId, AppTerm, Epoch, ExecutorId, Incarnation, MasterTerm, NodeId, RequestId, TaskId,
 };

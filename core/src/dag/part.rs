@@ -16,19 +16,13 @@ pub enum PartError {
     #[error(transparent)]
     Name(#[from] ScaleError),
     /// The versions differ in processors that were not named.
-    #[error(
-        "the versions also differ in {others}: add this to --only, or leave out --only to replace \
-         the whole app"
-    )]
+    #[error("the versions also differ in {others}")]
     Others {
         /// The names of the processors.
         others: String,
     },
     /// All processors are replaced, or are sinks.
-    #[error(
-        "the job has only sinks besides {part}, so nothing could run on: leave out --only to \
-         replace the whole app"
-    )]
+    #[error("the job has only sinks besides {part}, so nothing could run on")]
     Everything {
         /// The names of the processors that were to be replaced.
         part: String,

@@ -8,6 +8,7 @@
 
 #[cfg(test)]
 mod properties;
+mod start;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 
+pub use self::start::exit_without_input;
+pub use crate::compat::{MAY_PASS, NOT_READY};
 use crate::control::{
     Address, LaunchOrder, ProcessId, ProcessState, Resources, WorkerOrders, WorkerReport,
 };
@@ -30,17 +33,6 @@ use crate::time::{Duration, Time};
 /// If a process still runs this long after it was told to exit, the worker kills it again and shows
 /// a notice.
 pub const KILL_PATIENCE: Duration = Duration::from_secs(5);
-
-/// How the reason of [`WorkerInput::ChildExited`] begins if the node could run no process at all,
-/// for example because the disk of the checkpoint store is not mounted. The app is not to blame, so
-/// the masters try again for as long as this lasts.
-pub const NOT_READY: &str = "this node cannot run processes now: ";
-
-/// How a reason begins if the next try can succeed without a change of the app, for example because
-/// a server of its input is away. It is the reason for which an app master has ended, or what one
-/// reports as the trouble of its app. If the program of the app has worked before, the masters do
-/// not end the app because of it.
-pub const MAY_PASS: &str = "this may pass: ";
 
 /// The identity of a worker, and the resources that it offers.
 #[derive(Clone, Debug, PartialEq, Eq)]

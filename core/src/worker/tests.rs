@@ -281,3 +281,21 @@ fn executors_go_on_under_the_name_of_the_version_that_takes_them_over() {
     bench.hear(orders(1, 4, &[executor(3)]));
     assert_eq!((bench.killed(), bench.spawned()), (vec![next(3)], vec![executor(3)]));
 }
+
+#[test]
+fn an_app_waits_for_a_server_that_refuses_it_and_not_for_a_missing_file() {
+    use crate::compat::ReasonKind::{Other, Outage};
+    use crate::effect::{IoErrorKind, StoreReply};
+
+    for (term, error, records, exit) in [
+        (1, IoErrorKind::NotFound, 0, Some(Other)),
+        (1, IoErrorKind::Denied, 0, Some(Outage)),
+        (2, IoErrorKind::Other, 0, Some(Outage)),
+        (2, IoErrorKind::NotFound, 1, Some(Other)),
+        (2, IoErrorKind::NotFound, 0, None),
+        (2, IoErrorKind::Denied, 0, None),
+    ] {
+        let list = || StoreReply::Names((0..records).map(|_| "log/1".into()).collect());
+        assert_eq!(exit_without_input(AppTerm(term), error, list), exit);
+    }
+}

@@ -20,6 +20,7 @@ use alloc::string::{String, ToString};
 use super::drain::remove;
 use super::{Change, Leader};
 use crate::backoff::Backoff;
+use crate::compat::ReasonKind;
 use crate::control::{AppOutcome, ProcessId, ProcessState, Role, Wish};
 use crate::crdt::Register;
 use crate::fault::{Fault, Faults, Rare};
@@ -29,7 +30,6 @@ use crate::master::state::{App, AppMasterRecord, Assignment, Place, State};
 use crate::progress::Reached;
 use crate::request::Level;
 use crate::time::{Duration, Time, seconds};
-use crate::worker::{MAY_PASS, NOT_READY};
 
 /// An app master that has reported, and has run for this long before it failed, is always replaced.
 /// It runs no operators of the job, and may have waited for a checkpoint store that works again
@@ -101,11 +101,15 @@ struct Budget {
     most: u32,
 }
 
+fn is_outage(reason: &str) -> bool {
+    ReasonKind::of(reason) == ReasonKind::Outage
+}
+
 /// How long a process waits for a place after the failures of its predecessors.
 pub(super) fn backoff(assignment: &Assignment) -> Duration {
     match assignment.failures {
         0 | 1 => Duration::ZERO,
-        LONG_LIVED_FAILURES_MAX.. if assignment.reason.starts_with(MAY_PASS) => OUTAGE_BACKOFF,
+        LONG_LIVED_FAILURES_MAX.. if is_outage(&assignment.reason) => OUTAGE_BACKOFF,
         failures => Backoff::new(RESTART_BACKOFF_MIN, RESTART_BACKOFF_MAX).pause(failures - 2),
     }
 }
@@ -147,7 +151,7 @@ impl<F: Faults> Leader<F> {
     /// Why the tasks of an app have failed in each try for some minutes; none if they have not.
     fn outage_of_tasks(&self, id: AppId, app: &App) -> Option<&String> {
         let heard = self.heard_master(id, app.term())?;
-        heard.trouble.contains(MAY_PASS).then_some(&heard.trouble)
+        (ReasonKind::of_trouble(&heard.trouble) == ReasonKind::Outage).then_some(&heard.trouble)
     }
 
     /// True if an app waits for the end of an outage. All of its processes may run meanwhile: an
@@ -155,7 +159,7 @@ impl<F: Faults> Leader<F> {
     pub(super) fn is_in_outage(&self, id: AppId, app: &App) -> bool {
         let has_failed = app.master.as_ref().is_some_and(|master| {
             let Assignment { failures, reason, .. } = &master.get().assignment;
-            *failures > 0 && reason.starts_with(MAY_PASS)
+            *failures > 0 && is_outage(reason)
         });
         let last = self.failing.get(&id);
         has_failed && last.is_none_or(|last| self.heard_committed(id) <= last.committed)
@@ -173,7 +177,7 @@ impl<F: Faults> Leader<F> {
         for (_, assignment) in changed {
             let Some(node) = assignment.avoid else { continue };
             nodes.insert(node);
-            if assignment.reason.starts_with(NOT_READY) {
+            if ReasonKind::of(&assignment.reason) == ReasonKind::NodeNotReady {
                 self.unready.insert(node, now);
             }
         }
@@ -302,19 +306,19 @@ impl<F: Faults> Leader<F> {
         let has_reported = self.heard_master(id, *term).is_some();
         let age = now.since(self.since(process));
         let (has_failed, may_pass) = match &fate {
-            Fate::Failed(reason) => (true, reason.starts_with(MAY_PASS) || age >= INPUT_WAIT),
+            Fate::Failed(reason) => (true, is_outage(reason) || age >= INPUT_WAIT),
             Fate::Fine | Fate::Lost(_) => (false, false),
         };
-        let is_outage =
+        let waits =
             may_pass && (app.committed.0 > Epoch(0) || self.is_proven(id, app, state, change));
-        if is_outage || has_reported && age >= HEALTHY_AFTER {
+        if waits || has_reported && age >= HEALTHY_AFTER {
             failures = failures.min(LONG_LIVED_FAILURES_MAX);
         }
         // An app that is to stop does not wait for the end of a long outage.
         let ends = app.wish.0 > Wish::Run
             && !budget.progresses
             && backoff(assignment) == OUTAGE_BACKOFF
-            && matches!(&fate, Fate::Failed(reason) if reason.starts_with(MAY_PASS));
+            && matches!(&fate, Fate::Failed(reason) if is_outage(reason));
         let budget = Budget { most: if ends { 0 } else { budget.most }, ..budget };
         if let Some(assignment) = next(process, app, assignment, fate, failures, budget, change) {
             let term = if assignment.place.is_some() { *term } else { term.next() };
@@ -424,7 +428,7 @@ fn next(
         Fate::Failed(reason) => {
             // The executor that this one is to replace still runs, so the app can go on.
             let is_spare = assignment.replaces.is_some();
-            let failures = if is_spare || reason.starts_with(NOT_READY) {
+            let failures = if is_spare || ReasonKind::of(&reason) == ReasonKind::NodeNotReady {
                 failures.min(LONG_LIVED_FAILURES_MAX).min(budget.most)
             } else {
                 failures

@@ -13,6 +13,7 @@ pub mod types;
 use std::sync::Arc;
 use std::time::Duration;
 
+use gear_core::change::Versions;
 use gear_core::checkpoint::history::{History, settle};
 use gear_core::control::{AppStatus, ClusterStatus, ProcessId, Reply, Request, Role};
 use gear_core::host::process::Answer;
@@ -29,7 +30,6 @@ pub(crate) use apps::submit::APP_MASTER_MEMORY;
 pub use backend::{
     Backend, KnownNode, LocalProcess, LogTail, NodeProperties, ProcessExit, TurnedAway,
 };
-pub(crate) use changes::versions::DROP_STATE;
 pub use http::errors::{Code, Problem};
 use http::extract::Forwarded;
 pub use http::origins::WebOrigins;
@@ -199,7 +199,7 @@ impl Api {
             return Ok(app);
         }
         let (all, _) = self.apps().await?;
-        Ok(changes::rollback::runs_on(&app, &all).cloned().unwrap_or(app))
+        Ok(Versions::of(&app, &all).predecessor().unwrap_or(&app).clone())
     }
 
     /// The commit log of the apps that use this state folder.

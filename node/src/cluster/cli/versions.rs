@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use gear_core::compat::{DROP_STATE, Reason, Remedy};
 use serde::Serialize;
 
 use super::apps::{dated, look_until, may_pass, past, path};
@@ -15,7 +16,7 @@ use crate::cluster::api::types::{
     AppDetail, AppState, AppSummary, ChangePreview, QuarantineSummary, RollbackRequest, SavedState,
     ScaleRequest, Submitted, UpdateRequest, VersionInfo,
 };
-use crate::cluster::api::{DROP_STATE, Problem, SAVEPOINT_TIME_MAX};
+use crate::cluster::api::{Problem, SAVEPOINT_TIME_MAX};
 use crate::cluster::client::{Client, ClientError};
 use crate::job::options::parse_tasks;
 
@@ -181,7 +182,7 @@ pub(super) async fn rollback(
     let app = &what.app;
     let changed = change(client, app, "rollback", &request, what.dry_run, what.no_wait, out).await;
     changed.map_err(|error| {
-        if !error.to_string().contains(DROP_STATE) {
+        if Reason::parse(&error.to_string()).remedy != Some(Remedy::DropState) {
             return error;
         }
         let hint = format!(

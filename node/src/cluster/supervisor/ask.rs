@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use gear_core::change::Streams;
 use gear_core::link::handshake::VERSIONS;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
@@ -18,7 +19,7 @@ use crate::job::process::describe::{
     DESCRIBE, Description, MARK, MISFITS, OBSTACLE, WITH_OUTPUT, WITH_STATE,
 };
 use crate::job::process::input::{INPUT, InputFile, WITH_INPUT};
-use crate::job::process::streams::{STREAMS, Streams, WITH_STREAMS};
+use crate::job::process::streams::{STREAMS, WITH_STREAMS};
 
 /// Time limit for a description: the binary only builds the job's graph. It ends before the request
 /// does, so that the client gets the reason.

@@ -13,11 +13,11 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use gear_core::compat::{Reason, ReasonKind};
 use gear_core::control::{Address, LaunchOrder, ProcessId, Role};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{Incarnation, NodeId};
 use gear_core::request::shortened;
-use gear_core::worker::NOT_READY;
 use gear_net::ChildEvents;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -235,7 +235,7 @@ impl ChildProcess {
         };
         let mut started = match started {
             Ok(started) => started,
-            Err(reason) if reason.starts_with(NOT_READY) => return reason,
+            Err(reason) if ReasonKind::of(&reason) == ReasonKind::NodeNotReady => return reason,
             Err(reason) => return format!("it could not be launched: {reason}"),
         };
         let mut channel = ChildChannel::default();
@@ -426,7 +426,7 @@ impl ChildChannel {
 /// Why a process cannot be launched here, for a reason that concerns the whole node. The masters
 /// then try again for as long as it lasts, and do not give up the app.
 fn not_ready(reason: impl Display) -> String {
-    format!("{NOT_READY}{reason}")
+    Reason::new(ReasonKind::NodeNotReady, &reason).to_string()
 }
 
 /// Why there is no binary to run.
@@ -590,6 +590,7 @@ const fn name_of(signal: i32) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use gear_core::compat::NOT_READY;
 
     #[test]
     fn the_dashboard_knows_the_words_before_a_quoted_log() {

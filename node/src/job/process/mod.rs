@@ -16,6 +16,4 @@ pub(crate) use input::InputFile;
 pub use outline::{JobOption, Outline};
 pub(crate) use outline::{print_outline, wants_outline};
 pub(crate) use run::run;
-#[cfg(feature = "server")]
-pub(crate) use streams::Streams;
 pub(crate) use watch::{WatchedFiles, WatchedGuard};

@@ -8,17 +8,16 @@ use std::time::Instant;
 
 use gear_core::checkpoint::plan::AppPlan;
 use gear_core::checkpoint::record::{FOLDER, Identity};
+use gear_core::compat::Reason;
 use gear_core::control::{Address, LaunchOrder, Role};
-use gear_core::effect::{IoErrorKind, StoreReply, StoreRequest};
+use gear_core::effect::StoreRequest;
 use gear_core::executor::{PreparedState, Program};
 use gear_core::host::process::Process;
 use gear_core::host::{
     AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, NoFaults, PulseProcess, ReadAhead,
 };
-use gear_core::id::AppTerm;
-use gear_core::master::duties::TERMS_PER_APP;
 use gear_core::time::Time;
-use gear_core::worker::MAY_PASS;
+use gear_core::worker::exit_without_input;
 use gear_net::runtime::spawned;
 use gear_net::shared::Folder;
 use gear_net::{EventLoop, Handle, Limits, Listener, Transport as _};
@@ -35,7 +34,7 @@ use super::protocol::{FromChild, Launch, ToChild, read, write};
 use super::pulse::run_pulse;
 use super::watch::WatchedGuard;
 use crate::job::command::{ParsedCommand, start_logging};
-use crate::job::drivers::store::{CheckpointStore, perform_for_job};
+use crate::job::drivers::store::{CheckpointStore, perform, perform_for_job};
 use crate::job::drivers::transport::{ProcessTransport, TransportConfig, shared_folder};
 use crate::job::drivers::{IoThread, RemoteStore, of_job};
 use crate::job::embedded::RunError;
@@ -217,12 +216,17 @@ fn run_role(
             let planned = called.plan(&job, order.spec.executors);
             let (plan, refusal) = match planned {
                 Ok(plan) => (plan, None),
-                Err(error)
-                    if is_final(&error) && !is_first(term) && is_new(services, &*objects) =>
-                {
+                Err(error) => {
+                    let RunError::Source { error: cause, .. } = &error else {
+                        return Err(error.to_string());
+                    };
+                    let list = StoreRequest::List { prefix: FOLDER.to_owned() };
+                    let list_log = || services.block_on(perform(&*objects, list));
+                    if let Some(kind) = exit_without_input(term, cause.kind, list_log) {
+                        return Err(Reason::new(kind, &error).to_string());
+                    }
                     (AppPlan::new(Identity::default(), 0), Some(error.to_string()))
                 }
-                Err(error) => return Err(reason(&error)),
             };
             let config = AppConfig { cluster, order, incarnation, masters, plan };
             let process = match refusal {
@@ -278,38 +282,6 @@ fn read_ahead(
     Some(ahead.finish())
 }
 
-/// True for the first app master of an app. If it does not find the input, this may be due to its
-/// node. The next one runs on another node if possible, and looks again.
-const fn is_first(term: AppTerm) -> bool {
-    term.0 % TERMS_PER_APP <= 1
-}
-
-/// True if no app master of the app has found the input, because each then writes to the commit
-/// log. If one has, the node of this one may only have lost a mount.
-fn is_new(services: &Runtime, objects: &dyn ObjectStore) -> bool {
-    let list = StoreRequest::List { prefix: FOLDER.to_owned() };
-    let listed = services.block_on(crate::job::drivers::store::perform(objects, list));
-    matches!(listed, StoreReply::Names(names) if names.is_empty())
-}
-
-/// True if another try on this node ends the same way: the input does not exist, or may not be
-/// read.
-const fn is_final(error: &RunError) -> bool {
-    let RunError::Source { error, .. } = error else { return false };
-    matches!(error.kind, IoErrorKind::NotFound | IoErrorKind::Denied)
-}
-
-/// Why the app cannot start. The masters wait if a server refuses an app that has worked before,
-/// because a login or a right can come back.
-fn reason(error: &RunError) -> String {
-    match error {
-        RunError::Source { error: cause, .. } if cause.kind != IoErrorKind::NotFound => {
-            format!("{MAY_PASS}{error}")
-        }
-        _ => error.to_string(),
-    }
-}
-
 /// The drivers of a process.
 struct ProcessDrivers {
     wiring: TransportConfig,
@@ -342,22 +314,5 @@ impl ProcessDrivers {
             worker.running(address, running.handle());
             Ok(spawned(running.run()).await)
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use gear_core::effect::IoError;
-
-    use super::*;
-
-    #[test]
-    fn an_app_waits_for_a_server_that_refuses_it_and_not_for_a_missing_file() {
-        let failed = |kind| {
-            let error = IoError { path: "clicks".to_owned(), reason: "no".to_owned(), kind };
-            reason(&RunError::Source { name: "in".to_owned(), error }).starts_with(MAY_PASS)
-        };
-        assert!(failed(IoErrorKind::Denied) && failed(IoErrorKind::Other));
-        assert!(!failed(IoErrorKind::NotFound));
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use gear_core::change::Streams;
 use gear_core::control::{AppSpec, AppStatus};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -11,7 +12,7 @@ use super::binaries;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::{Api, Digest};
 use crate::cluster::supervisor::{input_files, misfits, output_obstacle, streams};
-use crate::job::process::{Description, InputFile, Outline, Streams};
+use crate::job::process::{Description, InputFile, Outline};
 
 /// How many binaries run at once to describe their jobs: each is a process.
 const AT_ONCE: usize = 2;

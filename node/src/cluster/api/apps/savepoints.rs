@@ -7,8 +7,8 @@ use axum::Json;
 use axum::extract::{Path, State};
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use gear_core::app::ENDED_MEANWHILE;
 use gear_core::checkpoint::savepoint::of_ended_app::LastEpoch;
+use gear_core::compat::ReasonKind;
 use gear_core::control::{AppOutcome, AppStatus};
 use gear_core::effect::Effect;
 use gear_core::host::process::{Answer, Command};
@@ -206,7 +206,8 @@ async fn ended_meanwhile(
     app: &AppStatus,
     answer: &Answer,
 ) -> Result<Option<AppStatus>, Problem> {
-    let has_ended = matches!(answer, Answer::Refused { reason } if reason == ENDED_MEANWHILE);
+    let is_end = |reason: &str| ReasonKind::of(reason) == ReasonKind::AppEnded;
+    let has_ended = matches!(answer, Answer::Refused { reason } if is_end(reason));
     let began = Instant::now();
     loop {
         let app = api.app(&app.app.0.to_string()).await?;

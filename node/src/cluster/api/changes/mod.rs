@@ -2,6 +2,7 @@
 
 pub(super) mod part;
 mod pause;
+mod planning;
 pub(super) mod preview;
 pub(super) mod rollback;
 mod scaling;

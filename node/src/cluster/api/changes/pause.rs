@@ -1,12 +1,14 @@
 //! Estimates for how long a change pauses an app.
 
+use std::collections::BTreeSet;
+
+use gear_core::change::Replaces;
 use gear_core::control::{AppSpec, AppStatus, ClusterStatus, WorkerStatus};
-use gear_core::dag::part::has_same_streams;
+use gear_core::dag::part::going_on;
 use indicatif::BinaryBytes;
 
-use super::part::NewPart;
+use super::planning::Planned;
 use crate::cluster::api::Api;
-use crate::cluster::api::types::SavedState;
 use crate::job::process::Description;
 
 /// Seconds from the last epoch until tasks without state run again. This figure and the next one
@@ -14,57 +16,6 @@ use crate::job::process::Description;
 const START_SECONDS: f64 = 0.1;
 /// Bytes of state that an app restores in a second from a local checkpoint store.
 const RESTORED_BYTES_PER_SECOND: f64 = 350.0 * 1024.0 * 1024.0;
-
-/// Which tasks a change replaces.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Replaced<'a> {
-    /// Those of the processors that get another parallelism. The processes stay.
-    Scaled,
-    /// Those of a part.
-    Part(&'a NewPart),
-    /// All, by executors that start while the old version runs.
-    AllInAdvance,
-    /// All, by executors that have to wait for the slots of the old version.
-    AllInPause,
-}
-
-impl Replaced<'_> {
-    /// True if the tasks of a processor read their state during the pause.
-    fn reads_in_pause(self, uid: &str, old: Option<&Description>, new: &Description) -> bool {
-        let Some(old) = old else { return true };
-        let tasks = |job: &Description| {
-            let graph = job.graph.as_ref()?;
-            Some(graph.processor(graph.find(uid)?)?.parallelism)
-        };
-        let is_scaled = tasks(old) != tasks(new);
-        match self {
-            Self::Scaled => is_scaled,
-            Self::Part(part) => part.processors.contains(uid) || has_other_streams(uid, old, new),
-            // Only typed state that stays as it is can be read in advance.
-            Self::AllInAdvance => {
-                is_scaled || old.states.get(uid).is_none_or(|it| new.states.get(uid) != Some(it))
-            }
-            Self::AllInPause => true,
-        }
-    }
-
-    /// The bytes of state that are read during the pause.
-    pub(crate) fn bytes(
-        self,
-        saved: &[SavedState],
-        old: Option<&Description>,
-        new: &Description,
-    ) -> u64 {
-        let is_read = |it: &&SavedState| it.kept && self.reads_in_pause(&it.processor, old, new);
-        saved.iter().filter(is_read).map(|it| it.bytes).sum()
-    }
-}
-
-/// True if a processor reads or writes other streams in the new version, or if that is not known.
-fn has_other_streams<'a>(uid: &str, old: &'a Description, new: &'a Description) -> bool {
-    let find = |job: &'a Description| job.graph.as_ref().and_then(|it| Some((it, it.find(uid)?)));
-    find(old).zip(find(new)).is_none_or(|(old, new)| !has_same_streams(old, new))
-}
 
 /// Says how long the pause is, if tasks read `bytes` of state in it. `epoch` is how many seconds
 /// the last epochs took, if the app reports any.
@@ -97,18 +48,61 @@ fn startable(cluster: &ClusterStatus, new: &AppSpec) -> u32 {
     new.executors.min(u32::try_from(places).unwrap_or(u32::MAX))
 }
 
+/// What to know before a part of an app is replaced by `new`, in `more` executors.
+fn describe_part(new: &Description, part: &BTreeSet<String>, more: u32, notes: &mut Vec<String>) {
+    let on = new.graph.iter().flat_map(|graph| going_on(graph, part));
+    notes.push(format!(
+        "these operators keep running with their state, unless they ask a service or their streams \
+         change: {}; all others restart from the last epoch",
+        on.map(|uid| format!("`{uid}`")).collect::<Vec<_>>().join(", ")
+    ));
+    if more > 0 {
+        let s = if more == 1 { "" } else { "s" };
+        notes.push(format!(
+            "the replaced operators need {more} more executor{s}, until the whole app is restarted \
+             or replaced"
+        ));
+    }
+}
+
 impl Api {
-    /// Says when the executors start that replace all tasks of an app.
-    pub(super) async fn expect_restart(
-        &self,
-        new: &AppSpec,
-        notes: &mut Vec<String>,
-    ) -> Replaced<'static> {
+    /// Says what pauses when a running app is changed, and for how long.
+    pub(super) async fn describe_pause(&self, app: &AppStatus, planned: &Planned) -> Vec<String> {
+        let Planned { plan, old, new, .. } = planned;
+        let fleeting = old.iter().flat_map(|it| &it.fleeting);
+        let lost = fleeting.filter(|it| plan.replaces.restarts(it)).map(|source| {
+            format!(
+                "the connection of `{source}` ends, and what has come through it and was not \
+                 processed by then is lost, because it cannot be read again"
+            )
+        });
+        let (mut notes, mut has_room) = (lost.collect::<Vec<String>>(), true);
+        match &plan.replaces {
+            Replaces::Tasks(_) => {
+                let what = "only the changed operators and those that streams connect to them \
+                            pause; no process restarts";
+                notes.push(what.into());
+            }
+            Replaces::Part(part, more) => describe_part(new, part, *more, &mut notes),
+            _ => has_room = self.expect_restart(&plan.spec, &mut notes).await,
+        }
+        let read = plan.saved.iter().filter(|it| it.kept && (it.is_read_in_pause || !has_room));
+        let bytes: u64 = read.map(|it| it.left.state).sum();
+        let live = self.live(app, false).await.unwrap_or_default();
+        notes.push(estimate(
+            live.epochs.iter().map(|it| it.duration_seconds).reduce(f64::max),
+            bytes,
+        ));
+        notes
+    }
+
+    /// Says when the executors start that replace all tasks. True if all start before the pause.
+    async fn expect_restart(&self, new: &AppSpec, notes: &mut Vec<String>) -> bool {
         let what =
             "all tasks restart: the app pauses from its last epoch until the new version runs";
         notes.push(what.into());
         let Ok(cluster @ ClusterStatus { stale: false, .. }) = self.cluster().await else {
-            return Replaced::AllInPause;
+            return false;
         };
         let (some, all) = (startable(&cluster, new), new.executors);
         notes.push(if some == 0 {
@@ -122,25 +116,13 @@ impl Api {
                  the pause, and the state is in memory twice for a while"
             )
         });
-        if some == all { Replaced::AllInAdvance } else { Replaced::AllInPause }
-    }
-
-    /// Says how long the pause is in which the tasks of an app read `bytes` of state.
-    pub(super) async fn expect_pause(&self, app: &AppStatus, bytes: u64) -> String {
-        let live = self.live(app, false).await.unwrap_or_default();
-        estimate(live.epochs.iter().map(|it| it.duration_seconds).reduce(f64::max), bytes)
+        some == all
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use gear_core::dag::{Edge, Partitioner};
-
     use super::*;
-    use crate::cluster::api::tests::double::{Double, api, keep_job, known_job};
-    use crate::cluster::security::Access;
 
     #[test]
     fn the_pause_grows_with_epochs_and_with_the_state_that_is_read_in_it() {
@@ -149,45 +131,5 @@ mod tests {
         assert!(estimate(None, 0).contains("add the time of an epoch"));
         let large = estimate(Some(0.02), 1 << 30);
         assert!(large.contains("about 3.0 s") && large.contains("1.00 GiB"), "{large}");
-    }
-
-    #[tokio::test]
-    async fn only_state_that_neither_stays_nor_is_read_in_advance_counts() {
-        let api = api(&Arc::new(Double::new(1)), Access::everybody(), None);
-        let binary = known_job(&api, &[]);
-        let job = async |argument: &str, scaled: u32, converted: u8| {
-            let tasks = [("scaled", scaled), ("same", 2), ("converted", 2), ("untyped", 2)];
-            keep_job(&api, binary, &[argument], &tasks);
-            let job = api.describe(binary, &[argument.to_owned()]).await.expect("it is known");
-            let states = [("scaled", 0), ("same", 0), ("converted", converted)];
-            let states = states.map(|(uid, it)| (uid.to_owned(), vec![it])).into();
-            Description { states, ..(*job).clone() }
-        };
-        let (old, new) = (job("--old", 2, 0).await, job("--new", 4, 1).await);
-        let saved = [("scaled", 1), ("same", 10), ("converted", 100), ("untyped", 1_000)];
-        let saved = saved.into_iter().chain([("gone", 10_000)]).map(|(uid, bytes)| SavedState {
-            processor: uid.into(),
-            bytes,
-            partitions: 0,
-            kept: uid != "gone",
-        });
-        let saved: Vec<_> = saved.collect();
-        let part = NewPart { processors: ["same".to_owned()].into(), more: 1 };
-        for (replaced, bytes) in [
-            (Replaced::Scaled, 1),
-            (Replaced::Part(&part), 10),
-            (Replaced::AllInAdvance, 1_101),
-            (Replaced::AllInPause, 1_111),
-        ] {
-            assert_eq!(replaced.bytes(&saved, Some(&old), &new), bytes, "{replaced:?}");
-        }
-        assert_eq!(Replaced::AllInAdvance.bytes(&saved, None, &new), 1_111);
-
-        let mut graph = new.graph.clone().expect("it has a graph");
-        let [from, to] = ["converted", "untyped"].map(|uid| graph.find(uid).expect("it is there"));
-        let partitioner = Partitioner::Forward;
-        graph.edges.push(Edge { from, output: 0, to, input: 0, partitioner, timed: false });
-        let rewired = Description { graph: Some(graph), ..new };
-        assert_eq!(Replaced::Part(&part).bytes(&saved, Some(&old), &rewired), 1_110);
     }
 }

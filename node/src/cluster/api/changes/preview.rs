@@ -1,20 +1,16 @@
 //! Endpoints that say what a change of an app would do, without doing it.
 
-use std::collections::BTreeSet;
-
 use axum::Json;
 use axum::extract::{Path, State};
-use futures_util::StreamExt as _;
-use gear_core::checkpoint::history::History;
-use gear_core::checkpoint::recovery::{LeftBehind, left_behind};
-use gear_core::control::{AppOutcome, AppStatus, Request};
+use gear_core::change::{ChangeRequest, Replaces, Versions};
+use gear_core::compat::DROP_STATE;
+use gear_core::control::{AppStatus, Request};
 use gear_core::dag::{Graph, Kind, diff};
-use gear_core::flow::state::{SNAPSHOT_HEADER, SNAPSHOT_VERSION_SINCE, has_newest_format};
-use object_store::{GetOptions, ObjectStore};
+use gear_core::id::AppId;
 
-use super::pause::Replaced;
+use super::planning::{Planned, refused};
 use super::rollback::kept;
-use super::versions::{DROP_STATE, Version};
+use super::versions::sameness;
 use crate::cluster::api::apps::TAG;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::http::extract::Json as Body;
@@ -24,14 +20,8 @@ use crate::cluster::api::types::{
 use crate::cluster::api::{Api, Digest};
 use crate::job::process::Description;
 
-/// How many objects of the state are looked at together: a cloud's store takes a while for each.
-const OBJECTS_AT_ONCE: usize = 8;
 /// A version with the same graph may still have other code or arguments.
 const SAME_GRAPH: &str = "the graph stays the same; Gear cannot compare what operators do";
-/// Why a binary cannot go on with a state, and what to do.
-const LONG_LISTS: &str = "this binary was built with an earlier version of Gear, and cannot read \
-    long lists to which the present version has added. Build the program with the present version, \
-    or start this binary from a savepoint that it has made itself";
 
 /// What an app would do with another version.
 #[utoipa::path(post, path = "/apps/{app}/update/preview", tag = TAG, request_body = UpdateRequest,
@@ -42,9 +32,7 @@ pub(crate) async fn update(
     Path(app): Path<String>,
     Body(request): Body<UpdateRequest>,
 ) -> Result<Json<ChangePreview>, Problem> {
-    let app = api.as_scaled(api.app(&app).await?).await?;
-    let version = api.updated(&app, request).await;
-    api.preview(&app, version, false).await
+    api.preview(api.app(&app).await?, &request.into_change()?).await
 }
 
 /// What an app would do with another parallelism.
@@ -56,13 +44,7 @@ pub(crate) async fn scale(
     Path(app): Path<String>,
     Body(request): Body<ScaleRequest>,
 ) -> Result<Json<ChangePreview>, Problem> {
-    let app = api.as_scaled(api.app(&app).await?).await?;
-    let version = api.scaled(&app, &request).await;
-    let stays = match &version {
-        Ok(version) => api.can_stay(&app, &request, version).await?.is_some(),
-        Err(_) => false,
-    };
-    api.preview(&app, version, stays).await
+    api.preview(api.app(&app).await?, &request.to_change()?).await
 }
 
 /// What an app would do as an earlier version.
@@ -78,33 +60,21 @@ pub(crate) async fn rollback(
     let name = app;
     let app = api.app(&name).await?;
     let (all, _) = api.apps().await?;
-    let kept = match kept(&name, &app, &all, request.to) {
-        Ok(kept) => kept,
-        Err(problem) => return api.preview(&app, Err(problem), false).await,
-    };
-    if let Some(old) = kept {
-        let notes = vec![format!(
-            "{} has not started yet: it is called off, and {} keeps running",
-            app.app, old.app
-        )];
-        let (app, name) = (app.app.0, app.name);
-        return Ok(Json(ChangePreview { app, name, notes, ..ChangePreview::default() }));
+    let (to, mut preview) = (request.to.map(AppId), ChangePreview::of(&app));
+    match kept(&name, &Versions::of(&app, &all), to) {
+        Ok(None) => return api.preview(app, &ChangeRequest::Rollback(to)).await,
+        Ok(Some(old)) => preview.notes.push(format!(
+            "{} has not started yet: it is called off, and {old} keeps running",
+            app.app
+        )),
+        Err(problem) => preview.problems.push(problem.detail),
     }
-    let app = api.as_scaled(app).await?;
-    api.preview(&app, Version::earlier(&app, &all, request), false).await
+    Ok(Json(preview))
 }
 
 impl ChangePreview {
-    /// Adds the reason for which the change would be refused.
-    ///
-    /// # Errors
-    /// If the problem does not belong to the change.
-    fn refuse(&mut self, problem: Problem) -> Result<(), Problem> {
-        if !matches!(problem.code, Code::Refused | Code::BadJob | Code::BadBinary) {
-            return Err(problem);
-        }
-        self.problems.push(problem.detail);
-        Ok(())
+    fn of(app: &AppStatus) -> Self {
+        Self { app: app.app.0, name: app.name.clone(), ..Self::default() }
     }
 
     /// Compares the jobs of both versions.
@@ -136,117 +106,72 @@ impl ChangePreview {
         }
     }
 
-    /// Compares what the last epoch holds with the new job. `drops` is true if that may go.
-    fn inherit(&mut self, uid: &str, left: LeftBehind, new: Option<&Graph>, drops: bool) {
-        let LeftBehind { state, partitions, output } = left;
-        let kept = new.is_none_or(|graph| graph.find(uid).is_some());
-        let (processor, partitions) = (uid.to_owned(), partitions as u64);
-        self.state.push(SavedState { processor, bytes: state, partitions, kept });
-        if kept {
-            return;
+    /// Adds the graphs, the saved state, and why the next version cannot continue from it.
+    fn show(&mut self, app: &AppStatus, planned: &Planned) {
+        let Planned { plan, old, new, .. } = planned;
+        self.compare(old.as_ref().and_then(|it| it.graph.as_ref()), new.graph.as_ref());
+        self.dag = Some(Dag::new(new));
+        self.stays = matches!(plan.replaces, Replaces::Tasks(_));
+        self.problems = plan.refusals.iter().map(|it| refused(it).detail).collect();
+        self.notes.extend(plan.is_same.then(|| sameness(app)));
+        if plan.lacks_epoch {
+            let what = "the app has not committed an epoch, so the new version begins where this \
+                        one began";
+            self.notes.push(what.into());
         }
-        let what = match (partitions, output) {
-            (0, false) => "state",
-            (0, true) => "output that is not visible yet",
-            _ => "the positions of a source",
-        };
-        if drops {
-            self.notes.push(format!("the new version discards {what} of `{uid}`"));
-        } else {
-            self.problems.push(format!(
-                "the new version has no `{uid}`, which holds {what}: keep its name, or add the \
-                 argument {DROP_STATE} to discard what it holds"
-            ));
+        for it in &plan.saved {
+            let (processor, partitions) = (it.uid.clone(), it.left.partitions as u64);
+            if !it.kept && plan.drops_state {
+                self.notes.push(format!("the new version discards {} of `{processor}`", it.what()));
+            }
+            self.state.push(SavedState {
+                processor,
+                bytes: it.left.state,
+                partitions,
+                kept: it.kept,
+            });
         }
     }
-}
-
-/// Says why an operator cannot read its state. The job gives the reason as it would in one process,
-/// where the user can start over. On a cluster, the user can drop the state of this operator alone.
-fn misfit(uid: &str, reason: &str) -> String {
-    let reason = reason.strip_prefix(&format!("{uid}: ")).unwrap_or(reason);
-    let drops = format!("give the operator another name, and add the argument {DROP_STATE}");
-    format!("`{uid}` cannot go on with its state: {}", reason.replace("start with --fresh", &drops))
-}
-
-/// True if the store has this object of a state, and only recent builds can read it.
-async fn is_recent(store: &dyn ObjectStore, name: String) -> bool {
-    let options = GetOptions::new().with_range(Some(0..SNAPSHOT_HEADER as u64));
-    let Ok(object) = store.get_opts(&name.into(), options).await else { return false };
-    object.bytes().await.is_ok_and(|header| has_newest_format(&header))
 }
 
 impl Api {
     async fn preview(
         &self,
-        app: &AppStatus,
-        version: Result<Version, Problem>,
-        stays: bool,
+        app: AppStatus,
+        request: &ChangeRequest,
     ) -> Result<Json<ChangePreview>, Problem> {
-        let (id, name) = (app.app, app.name.clone());
-        let mut preview = ChangePreview { app: id.0, name, stays, ..ChangePreview::default() };
-        if let Err(problem) = self.foresee(app, version, &mut preview).await {
-            preview.refuse(problem)?;
+        let app = self.as_scaled(app).await?;
+        let mut preview = ChangePreview::of(&app);
+        match self.foresee(&app, request, &mut preview).await {
+            Err(it) if matches!(it.code, Code::Refused | Code::BadJob | Code::BadBinary) => {
+                preview.problems.push(it.detail);
+            }
+            // Other problems do not belong to the change.
+            other => other?,
         }
         Ok(Json(preview))
     }
 
-    /// Adds everything that is known before the change.
-    ///
-    /// # Errors
-    /// Why it is not possible.
+    /// Adds everything that is known before the change, or returns why it is not possible.
     async fn foresee(
         &self,
         app: &AppStatus,
-        version: Result<Version, Problem>,
+        request: &ChangeRequest,
         preview: &mut ChangePreview,
     ) -> Result<(), Problem> {
-        let version = version?;
-        let (description, spec) = self.prepare(app, &version).await?;
-        let before = self.describe_app(app).await.ok();
-        let old = before.as_ref().and_then(|it| it.graph.as_ref());
-        preview.compare(old, description.graph.as_ref());
-        preview.dag = Some(Dag::new(&description));
-        preview.notes.extend(Some(version.note(app)).filter(|note| !note.is_empty()));
-        self.find_saved(app, &version, &description, preview).await?;
-        if let Some(before) = before.as_deref().filter(|_| preview.problems.is_empty()) {
-            preview.notes.extend(self.find_no_return(app, before, &description).await);
+        let planned = self.plan(app, request).await?;
+        preview.show(app, &planned);
+        if let Some(old) = planned.old.as_deref().filter(|_| preview.problems.is_empty()) {
+            preview.notes.extend(self.find_no_return(app, old, &planned.new).await);
+        }
+        if app.outcome.is_none() {
+            preview.notes.extend(self.describe_pause(app, &planned).await);
         }
         if preview.stays {
-            let what = "only the changed operators and those that streams connect to them pause; \
-                        no process restarts";
-            preview.notes.push(what.into());
-            let bytes = Replaced::Scaled.bytes(&preview.state, before.as_deref(), &description);
-            preview.notes.push(self.expect_pause(app, bytes).await);
             return Ok(());
         }
-        let restarts = |source: &&String| {
-            let part = version.part.as_ref();
-            app.outcome.is_none() && part.is_none_or(|part| part.processors.contains(*source))
-        };
-        let lost = before.iter().flat_map(|it| &it.fleeting).filter(restarts);
-        preview.notes.extend(lost.map(|source| {
-            format!(
-                "the connection of `{source}` ends, and what has come through it and was not \
-                 processed by then is lost, because it cannot be read again"
-            )
-        }));
-        let replaced = match version.part.as_ref().zip(description.graph.as_ref()) {
-            Some((part, new)) => {
-                preview.notes.extend(part.notes(new));
-                Some(Replaced::Part(part))
-            }
-            None if app.outcome.is_none() => {
-                Some(self.expect_restart(&spec, &mut preview.notes).await)
-            }
-            None => None,
-        };
-        if let Some(replaced) = replaced {
-            let bytes = replaced.bytes(&preview.state, before.as_deref(), &description);
-            preview.notes.push(self.expect_pause(app, bytes).await);
-        }
-        let request = Request::Update { app: app.app, spec: Box::new(spec), only_check: true };
-        self.execute(request).await
+        let spec = Box::new(planned.plan.spec);
+        self.execute(Request::Update { app: app.app, spec, only_check: true }).await
     }
 
     /// Says which state the present version cannot read any more when the new one has saved it.
@@ -268,101 +193,6 @@ impl Api {
             )
         })
     }
-
-    /// Refuses a version that could not go on with what the last committed epoch of the app holds.
-    pub(super) async fn check_saved(
-        &self,
-        app: &AppStatus,
-        version: &Version,
-        new: &Description,
-    ) -> Result<(), Problem> {
-        let mut preview = ChangePreview::default();
-        self.find_saved(app, version, new, &mut preview).await?;
-        let problems = preview.problems.join("\n");
-        if problems.is_empty() { Ok(()) } else { Err(Problem::new(Code::Refused, problems)) }
-    }
-
-    /// Adds what the last committed epoch of an app holds, and what the new version does with it.
-    async fn find_saved(
-        &self,
-        app: &AppStatus,
-        version: &Version,
-        new: &Description,
-        preview: &mut ChangePreview,
-    ) -> Result<(), Problem> {
-        if app.outcome == Some(AppOutcome::Finished) {
-            preview.problems.push(format!(
-                "{} has finished, so another version would have nothing to do: `gear-node submit` \
-                 runs the job from the beginning",
-                app.app
-            ));
-            return Ok(());
-        }
-        let log = self.commit_log(&app.spec.state).await?;
-        let Some((_, record)) = log.epochs.last() else {
-            self.check_state(app).await?;
-            let what = "the app has not committed an epoch, so the new version begins where this \
-                        one began";
-            preview.notes.push(what.into());
-            return Ok(());
-        };
-        // An app that runs is stopped first, and all output is visible after a stop.
-        let ended_early =
-            matches!(app.outcome, Some(AppOutcome::Killed | AppOutcome::Failed { .. }));
-        let visible = record.sinks_committed.max(log.closed.unwrap_or_default());
-        let is_visible = !ended_early || visible >= record.epoch;
-        let mut own = new.arguments.iter().take_while(|it| *it != "--");
-        let drops = own.any(|it| it == DROP_STATE);
-        for (uid, left) in left_behind(record, is_visible) {
-            preview.inherit(uid, left, new.graph.as_ref(), drops);
-        }
-        for uid in self.unreadable(&app.spec.state, &log, new).await {
-            if preview.state.iter().any(|saved| saved.processor == uid && saved.kept) {
-                preview.problems.push(format!("`{uid}` cannot go on with its state: {LONG_LISTS}"));
-            }
-        }
-        let Ok(before) = self.describe_app(app).await else { return Ok(()) };
-        for (uid, reason) in self.misfits(version.digest, new, &before).await {
-            if preview.state.iter().any(|saved| saved.processor == uid && saved.bytes > 0) {
-                preview.problems.push(misfit(&uid, &reason));
-            }
-        }
-        for (uid, was) in &before.connectors {
-            let has_saved = record.tasks.iter().any(|(key, task)| {
-                key.uid == *uid && !(task.partitions.is_empty() && task.pending.is_empty())
-            });
-            if let Some(is) = new.connectors.get(uid).filter(|is| has_saved && *is != was) {
-                preview.problems.push(format!(
-                    "`{uid}` has a connector of the kind `{is}`, which cannot go on with what the \
-                     one of the kind `{was}` has saved: give it another name"
-                ));
-            }
-        }
-        Ok(())
-    }
-
-    /// The processors whose state is in a format that a job's binary does not read.
-    async fn unreadable(&self, state: &str, log: &History, job: &Description) -> BTreeSet<String> {
-        if job.wire.highest >= SNAPSHOT_VERSION_SINCE {
-            return BTreeSet::new();
-        }
-        // The first object of a chain has the earlier format. The last epoch may have just begun a
-        // chain, and the next one goes on as the epochs before it.
-        let tasks = log.epochs.iter().flat_map(|(_, record)| &record.tasks);
-        let later = tasks.flat_map(|(key, task)| {
-            let objects = task.chain.iter().skip(1);
-            objects.map(move |object| (key.uid.clone(), object.name.clone()))
-        });
-        let later: BTreeSet<(String, String)> = later.collect();
-        let store = self.backend().checkpoints().app(state);
-        let store = &*store;
-        let look = |(uid, name): (String, String)| async move {
-            is_recent(store, name).await.then_some(uid)
-        };
-        let looked = futures_util::stream::iter(later.into_iter().map(look));
-        let found = looked.buffer_unordered(OBJECTS_AT_ONCE);
-        found.filter_map(|uid| async move { uid }).collect().await
-    }
 }
 
 #[cfg(test)]
@@ -374,8 +204,9 @@ mod tests {
     use gear_core::checkpoint::{EpochRecord, Record};
     use gear_core::control::Reply;
     use gear_core::effect::{StoreReply, StoreRequest};
+    use gear_core::flow::state::SNAPSHOT_VERSION_SINCE;
     use gear_core::host::process::Answer;
-    use gear_core::id::{AppId, Epoch};
+    use gear_core::id::Epoch;
     use gear_core::link::handshake::Versions;
     use gear_core::message::{Partition, TaskSnapshot};
 
@@ -439,14 +270,15 @@ mod tests {
         let is_check =
             |request: &Request| matches!(request, Request::Update { only_check: true, .. });
         assert!(asked.iter().all(|(_, request)| is_check(request)), "{asked:?}");
-        let app = double.apps.lock().expect("not poisoned")[0].clone();
-        let arguments = Some(vec!["--new".to_owned()]);
-        let version =
-            Version::updated(&app, UpdateRequest { arguments, ..UpdateRequest::default() });
-        let version = version.expect("the app has a binary");
-        let (new, _) = api.prepare(&app, &version).await.expect("the job is known");
-        let refused = api.check_saved(&app, &version, &new).await;
+        let refused = try_update(&api, "--new").await;
         assert_eq!(refused.map_err(|problem| problem.code), Err(Code::Refused));
+    }
+
+    async fn try_update(api: &Api, argument: &str) -> Result<u64, Problem> {
+        let arguments = Some(vec![argument.to_owned()]);
+        let request = Body(UpdateRequest { arguments, ..UpdateRequest::default() });
+        let (state, app, key) = (State(api.clone()), Path("words".to_owned()), Idempotency(None));
+        versions::update(state, app, Forwarded(false), key, request).await.map(|it| it.0.app)
     }
 
     /// A binary that runs its arguments as a shell does.
@@ -503,7 +335,6 @@ mod tests {
         double.apps.lock().expect("not poisoned")[0].spec.binary = digest.to_bytes();
         let app = double.apps.lock().expect("not poisoned")[0].clone();
         let store = api.backend().checkpoints().app(&app.spec.state);
-        let version = Version { digest, arguments: Vec::new(), executors: 1, part: None };
         for (format, highest, is_refused) in
             [(1, 2, false), (2, 2, true), (2, SNAPSHOT_VERSION_SINCE, false)]
         {
@@ -511,7 +342,9 @@ mod tests {
             let put = StoreRequest::Put { name: "state/added".into(), bytes };
             assert_eq!(perform(&*store, put).await, StoreReply::Done);
             let new = Description { wire: Versions { lowest: 2, highest }, ..description() };
-            let refused = api.check_saved(&app, &version, &new).await.map_err(|it| it.detail);
+            let argument = format!("--{format}-{highest}");
+            api.0.describer.keep((digest, vec![argument.clone()]), Arc::new(new));
+            let refused = try_update(&api, &argument).await.map_err(|it| it.detail);
             let says = |text: String| text.contains("`count`") && text.contains("earlier version");
             assert_eq!(refused.is_err_and(says), is_refused, "format {format}, {highest}");
         }
@@ -535,12 +368,12 @@ mod tests {
         let present = Arc::new(reads("lines", "files"));
         api.0.describer.keep((digest, vec!["--fast".to_owned()]), present);
         double.apps.lock().expect("not poisoned")[0].spec.binary = digest.to_bytes();
-        let app = double.apps.lock().expect("not poisoned")[0].clone();
-        let version = Version { digest, arguments: Vec::new(), executors: 1, part: None };
         for (uid, kind, is_refused) in
             [("lines", "files", false), ("lines", "kafka", true), ("others", "kafka", false)]
         {
-            let refused = api.check_saved(&app, &version, &reads(uid, kind)).await;
+            let argument = format!("--{uid}-{kind}");
+            api.0.describer.keep((digest, vec![argument.clone()]), Arc::new(reads(uid, kind)));
+            let refused = try_update(&api, &argument).await;
             let says = |it: Problem| it.detail.contains("`lines` has a connector of the kind");
             assert_eq!(refused.is_err_and(says), is_refused, "{uid}, {kind}");
         }

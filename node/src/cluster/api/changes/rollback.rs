@@ -1,148 +1,25 @@
-//! The versions that an app has had, and the way back to one of them.
+//! The way back to an earlier version of an app.
 
 use axum::Json;
 use axum::extract::{Path, State};
-use gear_core::control::{AppSpec, AppStatus, EarlierVersions, Reply, Request, Wish};
+use gear_core::change::{ChangeRequest, Versions};
+use gear_core::control::{AppStatus, Reply, Request};
 use gear_core::id::{AppId, RequestId};
 
-use super::versions::{Version, without_consents};
+use super::planning::refused;
 use crate::cluster::api::Api;
 use crate::cluster::api::apps::TAG;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::http::extract::{Forwarded, Idempotency, Json as Body};
-use crate::cluster::api::types::{AppState, AppSummary, RollbackRequest, Submitted, VersionInfo};
-use crate::cluster::security::hex;
+use crate::cluster::api::types::{RollbackRequest, Submitted};
 
-/// The versions of an app among all apps, the oldest first: the apps that have used its state. If
-/// the app comes with the numbers of tasks that it got while it ran, its version has them too.
-pub(crate) fn of_app(app: &AppStatus, all: &[AppStatus]) -> Vec<VersionInfo> {
-    let mut earlier = EarlierVersions::default();
-    let versions = all.iter().filter(|it| it.spec.state == app.spec.state);
-    let version = |it: &AppStatus| {
-        let spec = if it.app == app.app { &app.spec } else { &it.spec };
-        let AppSummary { app, state, reason, committed, .. } = AppSummary::from(it);
-        let worked = earlier.add(it.app, it.committed);
-        // If it has replaced only a part, all of it can run again.
-        let AppSpec { binary, arguments, executors, .. } = spec.whole();
-        // The next version may be given these arguments, and needs consents of its own.
-        let (binary, arguments) = (hex(&binary), without_consents(&arguments));
-        VersionInfo { app, binary, arguments, executors, state, reason, committed, worked }
-    };
-    versions.map(version).collect()
-}
-
-/// The version that still runs while an app prepares to take over from it.
-pub(crate) fn runs_on<'a>(app: &AppStatus, all: &'a [AppStatus]) -> Option<&'a AppStatus> {
-    if app.app_master.is_some() {
-        return None;
-    }
-    let mut before = all.iter().filter(|it| it.app < app.app && it.spec.state == app.spec.state);
-    before.rfind(|it| it.outcome.is_none() && it.wish == Wish::Run)
-}
-
-/// True if two versions have the same program, arguments and number of executors.
-fn is_same(one: &VersionInfo, other: &VersionInfo) -> bool {
-    (&one.binary, &one.arguments, one.executors)
-        == (&other.binary, &other.arguments, other.executors)
-}
-
-/// The last version before this one that differs from it and has worked.
-fn last_other<'a>(now: &VersionInfo, versions: &'a [VersionInfo]) -> Option<&'a VersionInfo> {
-    versions.iter().rfind(|it| it.app < now.app && it.worked && !is_same(it, now))
-}
-
-/// The last change of an app if it was taken back already: the new version has failed before its
-/// first epoch, or was called off. A script may then ask for a rollback as well, and would get a
-/// version that is too old.
-fn taken_back<'a>(now: &VersionInfo, versions: &'a [VersionInfo]) -> Option<&'a VersionInfo> {
-    let last = versions.last().filter(|_| !now.state.has_ended())?;
-    let to = last_other(now, versions);
-    // If a rollback has failed itself, it can be repeated.
-    let is_change = |it: &VersionInfo| {
-        !it.worked && it.state.has_ended() && to.is_none_or(|to| !is_same(to, it))
-    };
-    if last.app > now.app {
-        return is_change(last).then_some(last);
-    }
-    // The masters run the version before it again, under another number.
-    let failed = versions.iter().rfind(|it| it.app < now.app)?;
-    let before = versions.iter().rfind(|it| it.app < failed.app && it.worked)?;
-    let is_back = failed.state == AppState::Failed && is_same(before, now);
-    (is_back && is_change(failed)).then_some(failed)
-}
-
-/// The version to which an app returns.
-pub(crate) fn earlier(
-    app: &AppStatus,
-    all: &[AppStatus],
-    to: Option<u64>,
-) -> Result<VersionInfo, Problem> {
-    let id = app.app;
-    let versions = of_app(app, all);
-    let now = versions.iter().find(|it| it.app == id.0).cloned().unwrap_or_default();
-    let refused = |what: String| Problem::new(Code::Refused, what);
-    if let Some(to) = to {
-        let mut before = versions.iter().filter(|it| it.app < id.0 && !is_same(it, &now));
-        return before.find(|it| it.app == to).cloned().ok_or_else(|| {
-            refused(format!(
-                "app {to} is not an earlier version of {id}, or does not differ from it: \
-                 `gear-node versions {}` lists the versions",
-                id.0
-            ))
-        });
-    }
-    let found = last_other(&now, &versions);
-    if let Some(change) = taken_back(&now, &versions) {
-        let further = found.map(|it| {
-            format!(
-                "; `gear-node rollback {} --to {}` returns to an even earlier one",
-                id.0, it.app
-            )
-        });
-        return Err(refused(format!(
-            "nothing has to be taken back: app {} has ended before its first epoch, and {id} runs \
-             the version before it{}",
-            change.app,
-            further.unwrap_or_default()
-        )));
-    }
-    found.cloned().ok_or_else(|| {
-        refused(format!(
-            "no earlier version of {id} that differs from it has committed an epoch: `gear-node \
-             versions {}` lists the versions, and --to chooses one",
-            id.0
-        ))
-    })
-}
-
-/// The version that runs on if a rollback calls off a change that is being prepared. None without
-/// such a change, or if the user wants another version. `name` is what the user calls the app.
-///
-/// # Errors
-/// If that change is a rollback itself, and the user may only have repeated the command.
-pub(crate) fn kept<'a>(
+/// [`Versions::kept`] for the app that the user calls `name`.
+pub(super) fn kept(
     name: &str,
-    app: &AppStatus,
-    all: &'a [AppStatus],
-    to: Option<u64>,
-) -> Result<Option<&'a AppStatus>, Problem> {
-    let old = runs_on(app, all).filter(|old| to.is_none_or(|to| to == old.app.0));
-    let Some(old) = old else { return Ok(None) };
-    let versions = of_app(old, all);
-    let find = |id: AppId| versions.iter().find(|it| it.app == id.0);
-    let returns = find(old.app).zip(find(app.app)).is_some_and(|(now, next)| {
-        last_other(now, &versions).is_some_and(|earlier| is_same(earlier, next))
-    });
-    // The number of the version that prepares can only mean that this one is not wanted.
-    if to.is_some() || name.parse::<u64>().is_ok() || !returns {
-        return Ok(Some(old));
-    }
-    let what = format!(
-        "{} prepares to return to an earlier version already: wait until it runs, or let {} run on \
-         with `gear-node rollback {}`",
-        app.app, old.app, app.app.0
-    );
-    Err(Problem::new(Code::Refused, what))
+    versions: &Versions<'_>,
+    to: Option<AppId>,
+) -> Result<Option<AppId>, Problem> {
+    versions.kept(to, name.parse::<u64>().is_ok()).map_err(|it| refused(&it))
 }
 
 impl Api {
@@ -186,22 +63,16 @@ pub(crate) async fn rollback(
     let name = app;
     let app = api.app(&name).await?;
     let (all, _) = api.apps().await?;
-    if let Err(problem) = kept(&name, &app, &all, request.to) {
+    let (versions, to) = (Versions::of(&app, &all), request.to.map(AppId));
+    if let Err(problem) = kept(&name, &versions, to) {
         return api.repeated(id, &app, problem).await;
     }
-    // The leader knows best whether a change is being prepared. If the request is repeated, the
-    // name means the version that runs on.
-    let is_meant = |to: u64| runs_on(&app, &all).unwrap_or(&app).app.0 == to;
-    if request.to.is_none_or(is_meant)
+    if versions.may_call_off(to)
         && let Some(old) = api.call_off(id, &app).await?
     {
         return Ok(Json(old));
     }
-    let app = api.as_scaled(app).await?;
-    match Version::earlier(&app, &all, request) {
-        Ok(version) => api.replace(id, &app, &version, forwarded).await,
-        Err(problem) => api.repeated(id, &app, problem).await,
-    }
+    api.change(id, app, &ChangeRequest::Rollback(to), forwarded).await
 }
 
 #[cfg(test)]
@@ -215,12 +86,19 @@ mod tests {
     use crate::cluster::api::tests::double::{Double, api, running, versions};
     use crate::cluster::security::Access;
 
+    /// The first app with the binary to which a rollback returns.
+    fn earlier(app: &AppStatus, all: &[AppStatus], to: Option<u64>) -> Result<u64, Problem> {
+        let next = ChangeRequest::Rollback(to.map(AppId)).next_version(app, all, None);
+        let next = next.map_err(|it| refused(&it))?;
+        Ok(all.iter().find(|it| it.spec.binary == next.binary).expect("it has run").app.0)
+    }
+
     #[test]
     fn a_version_has_worked_if_it_has_committed_a_later_epoch_than_those_before() {
         let mut apps = versions(&[(1, 5), (2, 5), (3, 9), (3, 0)]);
         apps[0].spec.state = "app-7".into();
         let of = |app: &AppStatus| -> Vec<(u64, bool)> {
-            of_app(app, &apps).iter().map(|it| (it.app, it.worked)).collect()
+            Versions::of(app, &apps).all.iter().map(|it| (it.status.app.0, it.worked)).collect()
         };
         assert_eq!(of(&apps[0]), [(1, true)], "the others have another state");
         assert_eq!(of(&apps[3]), [(2, true), (3, true), (4, false)]);
@@ -229,7 +107,7 @@ mod tests {
     #[test]
     fn an_app_returns_to_the_last_other_version_that_worked() {
         let apps = versions(&[(1, 5), (2, 7), (3, 7), (4, 9), (4, 12)]);
-        let to = |to| earlier(&apps[4], &apps, to).map(|it| it.app).map_err(|it| it.code);
+        let to = |to| earlier(&apps[4], &apps, to).map_err(|it| it.code);
         assert_eq!(to(None), Ok(2), "app 3 has not worked, and app 4 was the same");
         assert_eq!(to(Some(3)), Ok(3));
         assert_eq!(to(Some(4)), Err(Code::Refused));
@@ -240,7 +118,7 @@ mod tests {
     #[test]
     fn a_rollback_after_a_change_that_was_taken_back_does_not_go_too_far() {
         let back = |versions: &[AppStatus], now: usize, to| {
-            earlier(&versions[now], versions, to).map(|it| it.app).map_err(|it| it.detail)
+            earlier(&versions[now], versions, to).map_err(|it| it.detail)
         };
         let stopped = || Some(AppOutcome::Stopped);
         let failed = || Some(AppOutcome::Failed { reason: "a panic".into() });

@@ -1,15 +1,17 @@
 //! Another parallelism for an app that runs, without another version of it.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use gear_core::app::{ONLY_BY_RESTART, changed_parallelism};
-use gear_core::control::{AppStatus, Wish};
+use gear_core::app::changed_parallelism;
+use gear_core::change::Versions;
+use gear_core::compat::JobArguments;
+use gear_core::control::AppStatus;
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::AppId;
 
-use super::versions::{Version, submitted, with_parallelism};
-use crate::cluster::api::http::errors::{Code, Problem};
+use super::versions::submitted;
+use crate::cluster::api::http::errors::Problem;
 use crate::cluster::api::http::extract::Forwarded;
 use crate::cluster::api::types::{ScaleRequest, Submitted};
 use crate::cluster::api::{Api, SAVEPOINT_TIME_MAX};
@@ -32,7 +34,8 @@ impl Api {
         if changed.is_empty() {
             return Ok(app);
         }
-        let arguments = with_parallelism(app.spec.job_arguments(), &changed);
+        let arguments =
+            JobArguments::parse(app.spec.job_arguments()).with_tasks(&changed).into_words();
         Ok(AppStatus { spec: app.spec.with_arguments(arguments), ..app })
     }
 
@@ -45,57 +48,15 @@ impl Api {
 
     /// The later version of an app that runs, or prepares to take over.
     pub(crate) async fn next_version(&self, app: &AppStatus) -> Result<Option<AppId>, Problem> {
-        let is_next = |it: &&AppStatus| {
-            let goes_on = it.outcome.is_none() && it.wish == Wish::Run;
-            it.app > app.app && goes_on && it.spec.state == app.spec.state
-        };
-        let (all, _) = self.apps().await?;
-        Ok(all.iter().find(is_next).map(|it| it.app))
-    }
-
-    /// The job with the new numbers of tasks, if the app master can change them while the app runs.
-    pub(super) async fn can_stay(
-        &self,
-        app: &AppStatus,
-        request: &ScaleRequest,
-        version: &Version,
-    ) -> Result<Option<Arc<Description>>, Problem> {
-        let job = self.describe(version.digest, &version.arguments).await?;
-        // The leader refuses the change while a next version prepares: that one would not have it.
-        let is_last = self.next_version(app).await?.is_none();
-        let runs = app.outcome.is_none() && app.app_master.is_some() && is_last;
-        let knows = job.wire.highest >= Command::SCALE_SINCE && job.graph.is_some();
-        // The app master refuses this guarantee, and a preview should know that.
-        let mut options = version.arguments.iter().take_while(|it| *it != "--");
-        let may_skip = options.any(|it| it.ends_with("at-most-once"));
-        Ok((runs && knows && !may_skip && request.executors.is_none()).then_some(job))
-    }
-
-    /// Lets the app master change the parallelism of a running app. `None` if only another version
-    /// of the app can have it.
-    pub(super) async fn scale_running(
-        &self,
-        app: &AppStatus,
-        request: &ScaleRequest,
-        version: &Version,
-        forwarded: Forwarded,
-    ) -> Result<Option<Submitted>, Problem> {
-        let scaled = match self.can_stay(app, request, version).await? {
-            Some(job) => self.ask_to_scale(app, request, &job, forwarded).await,
-            None => Err(Problem::new(Code::Refused, ONLY_BY_RESTART)),
-        };
-        match scaled {
-            // The node that got the request from the user restarts the app.
-            Err(problem) if problem.detail == ONLY_BY_RESTART && !forwarded.0 => Ok(None),
-            scaled => scaled.map(Some),
-        }
+        Ok(Versions::of(app, &self.apps().await?.0).successor())
     }
 
     /// Sends the numbers of tasks to the app master, or forwards the request to its node.
-    async fn ask_to_scale(
+    pub(super) async fn ask_to_scale(
         &self,
         app: &AppStatus,
         request: &ScaleRequest,
+        tasks: BTreeMap<String, u32>,
         job: &Description,
         forwarded: Forwarded,
     ) -> Result<Submitted, Problem> {
@@ -105,8 +66,6 @@ impl Api {
             let path = format!("/api/v1/apps/{}/scale", app.app.0);
             return self.forward(node, &what, forwarded, &path, request, SAVEPOINT_TIME_MAX).await;
         }
-        let processors = job.graph.iter().flat_map(|graph| &graph.processors);
-        let tasks = processors.map(|it| (it.uid.clone(), it.parallelism)).collect();
         match self.backend().command(process, Command::Scale { tasks }).await {
             Answer::Scaled { .. } => {
                 // Someone else may have updated the app before the new tasks had their first epoch.
@@ -127,6 +86,8 @@ impl Api {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use axum::extract::{Path, State};
     use gear_core::app::changed_version;
     use gear_core::checkpoint::record::{EpochRecord, Record, TaskKey};
@@ -218,18 +179,20 @@ mod tests {
         let api = api(&double, Access::everybody(), None);
         let digest = known_job(&api, &[]);
         keep_job(&api, digest, &["--fast"], &[("count", 2)]);
+        keep_job(&api, digest, &["--parallelism-of=count=3", "--fast"], &[("count", 3)]);
+        double.apps.lock().expect("not poisoned")[0].spec.binary = digest.to_bytes();
         let app = double.apps.lock().expect("not poisoned")[0].clone();
-        let arguments = app.spec.arguments.clone();
-        let version = Version { digest, arguments, executors: 1, part: None };
-        let request = ScaleRequest::default();
+        let request = ScaleRequest { parallelism: [("count".into(), 3)].into(), executors: None };
         let stays = async || {
-            let job = api.can_stay(&app, &request, &version).await;
-            job.expect("the job is known").is_some()
+            let (state, app) = (State(api.clone()), Path("1".to_owned()));
+            let preview = preview::scale(state, app, Body(request.clone())).await;
+            preview.expect("the job is known").0.stays
         };
         assert!(stays().await);
-        let job = api.describe(digest, &version.arguments).await.expect("it is known");
+        let job = api.describe_app(&app).await.expect("it is known");
         let scale = async || {
-            let done = api.ask_to_scale(&app, &request, &job, Forwarded(false)).await;
+            let done =
+                api.ask_to_scale(&app, &request, BTreeMap::new(), &job, Forwarded(false)).await;
             done.expect("the app master does it").note
         };
         assert_eq!(scale().await, "");

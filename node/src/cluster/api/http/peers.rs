@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
+use gear_core::compat::ReasonKind;
 use gear_core::id::NodeId;
 use gear_net::tls::{LOOK_INTERVAL, Stamp, stamp};
 use serde::Serialize;
@@ -150,14 +151,11 @@ impl Api {
     }
 }
 
-/// How a node of an earlier version begins its answer if it does not have an endpoint yet.
-const NO_ENDPOINT: [&str; 2] = ["there is nothing at /api", "there is no endpoint /api"];
-
 /// The problem that the client gets if another node has failed.
 pub(crate) fn problem(error: &ClientError) -> Problem {
     match error {
         ClientError::Problem(problem)
-            if NO_ENDPOINT.iter().any(|begin| problem.detail.starts_with(begin)) =>
+            if ReasonKind::of(&problem.detail) == ReasonKind::NoEndpoint =>
         {
             Problem::new(
                 Code::Refused,

@@ -9,7 +9,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::AppSpec;
+use crate::control::AppSpec;
 
 /// How the first argument begins if it announces a part. A command line cannot contain this byte,
 /// so a job never has such an argument itself.

@@ -1,0 +1,92 @@
+//! What a user asks for, and which version follows from it.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::{Job, Refusal, Versions};
+use crate::compat::JobArguments;
+use crate::control::{AppSpec, AppStatus};
+use crate::id::AppId;
+
+/// A change that a user asks for. What is not given stays as it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ChangeRequest {
+    /// Another program.
+    Update {
+        /// The digest of its binary.
+        binary: Option<Vec<u8>>,
+        /// Its arguments.
+        arguments: Option<Vec<String>>,
+        /// The operators to replace; empty to replace the whole app.
+        only: Vec<String>,
+    },
+    /// Another parallelism.
+    Scale {
+        /// Numbers of tasks, by the name of an operator.
+        tasks: BTreeMap<String, u32>,
+        /// The number of executors.
+        executors: Option<u32>,
+    },
+    /// This earlier version, or else the last other one that has worked.
+    Rollback(Option<AppId>),
+}
+
+impl ChangeRequest {
+    /// The version that is to run in place of `app`, whose job is `old`. `all` are all apps.
+    ///
+    /// # Errors
+    /// If there is no such version.
+    pub fn next_version(
+        &self,
+        app: &AppStatus,
+        all: &[AppStatus],
+        old: Option<&Job>,
+    ) -> Result<AppSpec, Refusal> {
+        let mut next = inherited(&app.spec);
+        let before = JobArguments::parse(&next.arguments);
+        match self {
+            Self::Update { binary, arguments, .. } => {
+                next.binary = binary.clone().unwrap_or(next.binary);
+                if let Some(new) = arguments {
+                    next.arguments = before.replaced_by(JobArguments::parse(new)).into_words();
+                }
+            }
+            // Binaries report their graph since they know the parallelism of single operators.
+            Self::Scale { tasks, .. }
+                if !tasks.is_empty() && old.is_some_and(|job| job.graph.is_none()) =>
+            {
+                return Err(Refusal::CannotScale);
+            }
+            Self::Scale { tasks, executors } => {
+                next.arguments = before.with_tasks(tasks).into_words();
+                next.executors = executors.unwrap_or(next.executors);
+            }
+            Self::Rollback(to) => next = Versions::of(app, all).earlier(*to)?.spec.clone(),
+        }
+        Ok(next)
+    }
+
+    /// True if the next version may have inherited numbers of tasks of operators that it lacks.
+    #[must_use]
+    pub fn inherits_tasks(&self) -> bool {
+        let sets = |new: &[String]| JobArguments::parse(new).sets_parallelism();
+        matches!(self, Self::Update { arguments, .. } if !arguments.as_deref().is_some_and(sets))
+    }
+
+    /// The operators to replace while the rest runs on. If the app has ended, all have to start.
+    #[must_use]
+    pub fn part(&self, has_ended: bool) -> Option<&[String]> {
+        match self {
+            Self::Update { only, .. } if !has_ended && !only.is_empty() => Some(only.as_slice()),
+            _ => None,
+        }
+    }
+}
+
+/// What the next version takes over: it replaces the whole app, and needs consents of its own.
+pub(super) fn inherited(spec: &AppSpec) -> AppSpec {
+    let arguments = JobArguments::parse(spec.job_arguments()).without_consents().into_words();
+    AppSpec { arguments, ..spec.whole() }
+}

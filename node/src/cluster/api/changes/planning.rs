@@ -1,0 +1,177 @@
+//! Collects what [`change::plan`] has to know, and words its refusals with the commands that help.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures_util::StreamExt as _;
+use gear_core::change::{self, ChangePlan, ChangeRequest, Facts, Job, Refusal, Versions};
+use gear_core::checkpoint::history::History;
+use gear_core::compat::{DROP_STATE, JobArguments, Reason, Remedy};
+use gear_core::control::{AppSpec, AppStatus};
+use gear_core::dag::PartError;
+use gear_core::dag::scale::find;
+use gear_core::flow::state::{SNAPSHOT_HEADER, SNAPSHOT_VERSION_SINCE, has_newest_format};
+use object_store::{GetOptions, ObjectStore};
+
+use crate::cluster::api::http::errors::{Code, Problem};
+use crate::cluster::api::{Api, Digest};
+use crate::job::process::Description;
+
+/// How many objects of the state are looked at together: a cloud's store takes a while for each.
+const OBJECTS_AT_ONCE: usize = 8;
+
+/// A plan, and the jobs of both versions.
+pub(super) struct Planned {
+    pub(super) plan: ChangePlan,
+    /// The binary of the next version.
+    pub(super) digest: Digest,
+    pub(super) old: Option<Arc<Description>>,
+    pub(super) new: Arc<Description>,
+}
+
+/// The refusal with what the user can do about it.
+pub(super) fn refused(refusal: &Refusal) -> Problem {
+    let whole = "leave out --only";
+    let advice = match refusal {
+        Refusal::CannotScale | Refusal::Operator(_) => {
+            return Problem::new(Code::BadJob, refusal.to_string());
+        }
+        Refusal::PartAtMostOnce => {
+            let what = "an app with --guarantee at-most-once can only be replaced as a whole";
+            return Problem::new(Code::Refused, format!("{what}: {whole}"));
+        }
+        Refusal::PartUnsupported => format!(": {whole}"),
+        Refusal::Part(PartError::Others { .. }) => {
+            format!(": add this to --only, or {whole} to replace the whole app")
+        }
+        Refusal::Part(PartError::Everything { .. }) => {
+            format!(": {whole} to replace the whole app")
+        }
+        Refusal::OtherOption(..) => format!(": keep this value, or {whole}"),
+        Refusal::OtherFields(..) => format!(": add both to --only, or {whole}"),
+        Refusal::OtherState(_) | Refusal::OtherPlace(_) => {
+            format!(": add it to --only, or {whole}")
+        }
+        Refusal::Finished(_) => ": `gear-node submit` runs the job from the beginning".into(),
+        Refusal::WouldLose(..) => {
+            format!(": keep its name, or add the argument {DROP_STATE} to discard what it holds")
+        }
+        // On a cluster, the user can drop the state of this operator alone.
+        Refusal::Misfit(_, Reason { remedy: Some(Remedy::StartOver), .. }) => {
+            format!("give the operator another name, and add the argument {DROP_STATE}")
+        }
+        Refusal::NotEarlier(_, app) => {
+            format!(": `gear-node versions {}` lists the versions", app.0)
+        }
+        Refusal::NoEarlier(app) => {
+            format!(": `gear-node versions {}` lists the versions, and --to chooses one", app.0)
+        }
+        Refusal::TakenBack(_, app, Some(to)) => {
+            format!("; `gear-node rollback {} --to {}` returns to an even earlier one", app.0, to.0)
+        }
+        Refusal::ReturnsAlready(app, old) => {
+            format!(": wait until it runs, or let {old} run on with `gear-node rollback {}`", app.0)
+        }
+        _ => String::new(),
+    };
+    Problem::new(Code::Refused, format!("{refusal}{advice}"))
+}
+
+fn job(of: &Description) -> Job {
+    let (mut job, of) = (Job::default(), of.clone());
+    (job.name, job.protocol, job.arguments) = (of.name, of.wire.highest, of.arguments);
+    (job.graph, job.states) = (of.graph, of.states);
+    (job.output, job.connectors) = (of.output, of.connectors);
+    job
+}
+
+/// True if the store has this object of a state, and only recent builds can read it.
+async fn is_recent(store: &dyn ObjectStore, name: String) -> bool {
+    let options = GetOptions::new().with_range(Some(0..SNAPSHOT_HEADER as u64));
+    let Ok(object) = store.get_opts(&name.into(), options).await else { return false };
+    object.bytes().await.is_ok_and(|header| has_newest_format(&header))
+}
+
+impl Api {
+    /// What a request does with an app.
+    pub(super) async fn plan(
+        &self,
+        app: &AppStatus,
+        request: &ChangeRequest,
+    ) -> Result<Planned, Problem> {
+        let is_part = request.part(app.outcome.is_some()).is_some();
+        // Without its binary, an app can still be replaced as a whole.
+        let old = self.describe_app(app).await;
+        let old = if is_part { Some(old?) } else { old.ok() };
+        let (all, _) = self.apps().await?;
+        let mut facts = Facts::default();
+        (facts.app, facts.spec, facts.outcome) = (app.app, app.spec.clone(), app.outcome.clone());
+        facts.is_steady = app.app_master.is_some() && Versions::of(app, &all).successor().is_none();
+        facts.old = old.as_deref().map(job);
+        let next = request.next_version(app, &all, facts.old.as_ref());
+        let mut next = next.map_err(|it| refused(&it))?;
+        let digest = Digest::from_bytes(&next.binary).ok_or_else(|| {
+            Problem::not_found(format!("the masters do not know the binary of {}", app.app))
+        })?;
+        if request.inherits_tasks() {
+            self.forget_gone(digest, &mut next).await?;
+        }
+        let new = self.describe(digest, &next.arguments).await?;
+        if !new.problems.is_empty() {
+            return Err(Problem::new(Code::BadJob, new.problems.join("\n")));
+        }
+        facts.new = job(&new);
+        if let (true, Some(old), Some(binary)) =
+            (is_part, &mut facts.old, Digest::from_bytes(&app.spec.binary))
+        {
+            old.streams = self.streams(binary, app.spec.job_arguments()).await.as_deref().cloned();
+            facts.new.streams = self.streams(digest, &next.arguments).await.as_deref().cloned();
+        }
+        facts.log = self.commit_log(&app.spec.state).await?;
+        if new.wire.highest < SNAPSHOT_VERSION_SINCE {
+            facts.newer_format = self.in_newest_format(&app.spec.state, &facts.log).await;
+        }
+        if let Some(old) = &old {
+            for (uid, why) in self.misfits(digest, &new, old).await {
+                facts.misfits.insert(uid.clone(), Reason::of_operator(&uid, &why));
+            }
+        }
+        let plan = change::plan(request, &next, &facts).map_err(|it| refused(&it))?;
+        if plan.lacks_epoch {
+            self.check_state(app).await?;
+        }
+        Ok(Planned { plan, digest, old, new })
+    }
+
+    /// Removes the numbers of tasks of operators that a version no longer has. `scale` has put them
+    /// among the arguments of the version before it, and the job would refuse them.
+    async fn forget_gone(&self, binary: Digest, next: &mut AppSpec) -> Result<(), Problem> {
+        let arguments = JobArguments::parse(&next.arguments);
+        let bare = arguments.clone().with_tasks_only_of(|_| false).into_words();
+        if let Some(graph) = &self.describe(binary, &bare).await?.graph {
+            next.arguments =
+                arguments.with_tasks_only_of(|it| find(graph, it).is_ok()).into_words();
+        }
+        Ok(())
+    }
+
+    /// The processors whose state only recent builds can read.
+    async fn in_newest_format(&self, state: &str, log: &History) -> BTreeSet<String> {
+        // The first object of a chain has the earlier format. The last epoch may have just begun a
+        // chain, and the next one goes on as the epochs before it.
+        let tasks = log.epochs.iter().flat_map(|(_, record)| &record.tasks);
+        let later = tasks.flat_map(|(key, task)| {
+            let objects = task.chain.iter().skip(1);
+            objects.map(move |object| (key.uid.clone(), object.name.clone()))
+        });
+        let later: BTreeSet<(String, String)> = later.collect();
+        let store = self.backend().checkpoints().app(state);
+        let store = &*store;
+        let look = |(uid, name): (String, String)| async move {
+            is_recent(store, name).await.then_some(uid)
+        };
+        let looked = futures_util::stream::iter(later.into_iter().map(look));
+        let found = looked.buffer_unordered(OBJECTS_AT_ONCE);
+        found.filter_map(|uid| async move { uid }).collect().await
+    }
+}
