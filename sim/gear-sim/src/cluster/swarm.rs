@@ -1,15 +1,17 @@
 //! The workload of a seed: a random job whose input grows while faults happen.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use gear_connectors::faults::Faults;
 use gear_connectors::kafka::model::ModelCluster;
 use gear_connectors::model::ModelDisk;
 use gear_core::app::Guarantee;
+use gear_core::change::{self, ChangeRequest, Facts, Streams};
 use gear_core::control::{AppSpec, LaunchOrder, Wish};
 use gear_core::dag::scale;
 use gear_core::dsl::Job;
+use gear_core::link::handshake::VERSIONS;
 use gear_core::time::Duration;
 
 use super::brokers::Brokers;
@@ -131,22 +133,51 @@ impl Swarm {
         self.changes.is_some() && self.topics.is_none() && self.folders.is_none()
     }
 
-    /// The version with this spec if it replaces only a part of the version `of`. The part runs in
-    /// an executor of its own.
-    fn in_part(&self, of: &AppSpec, spec: AppSpec) -> AppSpec {
+    /// The processors that the version with this spec is to replace; none for the whole app.
+    fn draw_part(&self, of: &AppSpec, spec: &AppSpec) -> Option<BTreeSet<String>> {
         let sources = 0..if self.has_marks() { self.config.sources.len() } else { 0 };
         let sinks = sources.flat_map(|source| [0, 1].map(|code| mark(code, source)));
         let marks = sinks.flat_map(|sink| [format!("{sink}m"), sink]);
-        let mut random = Random::for_part(self.config.seed ^ mix(Version::of(&spec).code), 131);
-        match self.changes {
-            Some(Replaces::Marks) => spec.in_part(marks.collect(), 1),
-            Some(Replaces::Any) if random.permille(IN_PART) => {
+        let mut random = Random::for_part(self.config.seed ^ mix(Version::of(spec).code), 131);
+        match self.changes? {
+            Replaces::Marks => Some(marks.collect()),
+            Replaces::Any if random.permille(IN_PART) => {
                 let others = self.built(0).job.graph.processors.into_iter().map(|it| it.uid);
                 let others = others.filter(|_| random.permille(REPLACED));
                 let before = of.part().unwrap_or_default().processors;
-                spec.in_part(marks.chain(others).chain(before).collect(), 1)
+                Some(marks.chain(others).chain(before).collect())
             }
-            _ => spec,
+            _ => None,
+        }
+    }
+
+    /// What a node knows when the running version `of` is to be replaced by `next`.
+    fn facts(&self, of: &AppSpec, next: &AppSpec) -> Facts {
+        let job = |spec: &AppSpec| {
+            let mut job = change::Job::default();
+            (job.protocol, job.arguments) = (VERSIONS.highest, spec.job_arguments().to_vec());
+            job.graph = Some(self.built_for(0, spec).job.graph);
+            job.streams = Some(Streams::default());
+            job
+        };
+        let mut facts = Facts::default();
+        (facts.spec, facts.is_steady) = (of.clone(), true);
+        (facts.old, facts.new) = (Some(job(of)), job(next));
+        facts
+    }
+
+    /// What an update from `of` to `next` submits. If the plan refuses the part, the operator
+    /// replaces the whole app, as the refusal advises.
+    fn updated(&self, of: &AppSpec, next: AppSpec, part: BTreeSet<String>) -> AppSpec {
+        let facts = self.facts(of, &next);
+        let graphs = || facts.old.iter().chain([&facts.new]).flat_map(|job| &job.graph);
+        let only = part.into_iter().filter(|uid| graphs().any(|it| it.find(uid).is_some()));
+        let request = ChangeRequest::Update { binary: None, arguments: None, only: only.collect() };
+        match change::plan(&request, &next, &facts).map(|plan| (plan.replaces, plan.spec)) {
+            // The simulated cluster has room for only one more executor.
+            Ok((change::Replaces::Part(part, _), spec)) => spec.in_part(part, 1),
+            Ok((_, spec)) => spec,
+            Err(_) => next,
         }
     }
 
@@ -440,15 +471,27 @@ impl Work for Swarm {
             Version { code: number, ..before }
         };
         let spec = next.spec(of, self.executors);
-        self.changes.map(|_| if scales { spec } else { self.in_part(of, spec) })
+        self.changes?;
+        Some(match self.draw_part(of, &spec).filter(|_| !scales) {
+            // These seeds also replace parts that a user could not ask for.
+            Some(part) if is_fixed(self.config.seed) => spec.in_part(part, 1),
+            part => self.updated(of, spec, part.unwrap_or_default()),
+        })
     }
 
     fn scaled(&self, spec: &AppSpec, random: &mut Random) -> Option<BTreeMap<String, u32>> {
-        let mut graph = self.built_for(0, spec).job.graph;
+        let mut facts = self.facts(spec, spec);
+        let graph = facts.new.graph.as_mut()?;
         let place = random.place(graph.processors.len());
         let (uid, tasks) = (graph.processors[place].uid.clone(), random.between(1, 4) as u32);
-        scale(&mut graph, &[(uid, tasks)]).ok()?;
-        Some(graph.processors.into_iter().map(|it| (it.uid, it.parallelism)).collect())
+        scale(graph, &[(uid.clone(), tasks)]).ok()?;
+        // An earlier scale may have changed the numbers, so only the app master can compare them.
+        facts.old = None;
+        let request = ChangeRequest::Scale { tasks: [(uid, tasks)].into(), executors: None };
+        match change::plan(&request, spec, &facts).ok()?.replaces {
+            change::Replaces::Tasks(tasks) => Some(tasks),
+            _ => None,
+        }
     }
 
     fn starts(&self, spec: &AppSpec) -> bool {
@@ -589,4 +632,19 @@ fn rows(disk: &ModelDisk, violations: &mut Vec<String>) -> output::Rows {
         }
     }
     sinks
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_plan_accepts_parts_that_the_operator_draws() {
+        let is_part = |seed: &u64| {
+            let swarm = Swarm::draw_parts(*seed);
+            swarm.version(&swarm.spec(0), 1, false).is_some_and(|it| it.part().is_some())
+        };
+        let parts = (500_000..500_020).filter(is_part).count();
+        assert!(parts >= 10, "{parts} of 20");
+    }
 }
