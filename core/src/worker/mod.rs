@@ -106,7 +106,7 @@ pub enum Timer {
 pub struct Worker<F: Faults = NoFaults> {
     config: WorkerConfig,
     /// The last orders that the worker followed.
-    heard: Option<Heard>,
+    heard: Option<LastOrders>,
     /// The masters that vote, according to the last orders.
     voters: BTreeMap<NodeId, Address>,
     children: BTreeMap<ProcessId, Child>,
@@ -120,7 +120,7 @@ pub struct Worker<F: Faults = NoFaults> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Heard {
+struct LastOrders {
     from: NodeId,
     term: MasterTerm,
     number: u64,
@@ -231,7 +231,7 @@ impl<F: Faults> Worker<F> {
         if old && !F::has(Fault::AcceptOldTermOrders) {
             return false;
         }
-        self.heard = Some(Heard { from, term, number });
+        self.heard = Some(LastOrders { from, term, number });
         if !voters.is_empty() {
             self.voters = voters;
         }

@@ -150,7 +150,7 @@ pub(super) struct Leader<F> {
     unready: BTreeMap<NodeId, Time>,
     /// When the assignment of each process last changed.
     since: BTreeMap<ProcessId, Time>,
-    requests: VecDeque<requests::Asked>,
+    requests: VecDeque<requests::QueuedRequest>,
     inputs: Inputs,
     outstanding: Option<Outstanding>,
     /// Why each app waits, in words for the user.

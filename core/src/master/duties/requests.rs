@@ -43,7 +43,7 @@ pub const FOLDER_BYTES_MAX: usize = 256;
 
 /// A request that waits for the next change.
 #[derive(Clone, Debug)]
-pub(super) struct Asked {
+pub(super) struct QueuedRequest {
     pub(super) from: Peer,
     pub(super) id: RequestId,
     request: Request,
@@ -59,7 +59,7 @@ impl<F: Faults> Leader<F> {
         request: Request,
         out: &mut Vec<LeaderEffect>,
     ) {
-        let repeated = |asked: &Asked| asked.from == from && asked.id == id;
+        let repeated = |asked: &QueuedRequest| asked.from == from && asked.id == id;
         if self.requests.iter().any(repeated) {
             return;
         }
@@ -69,7 +69,7 @@ impl<F: Faults> Leader<F> {
             out.push(LeaderEffect::Send { to: from, message });
             return;
         }
-        self.requests.push_back(Asked { from, id, request });
+        self.requests.push_back(QueuedRequest { from, id, request });
         self.needs_decision = true;
     }
 
@@ -80,7 +80,7 @@ impl<F: Faults> Leader<F> {
         scheduler: &Scheduler,
         change: &mut Change,
     ) {
-        while let Some(Asked { from, id, request }) = self.requests.pop_front() {
+        while let Some(QueuedRequest { from, id, request }) = self.requests.pop_front() {
             let reply = match request {
                 Request::Submit(spec) => self.submit(id, *spec, state, scheduler, change),
                 Request::Wish { app, wish } => on_wish(app, wish, state, change),

@@ -111,7 +111,7 @@ struct CheckedFile {
     inode: u64,
 }
 
-struct Shared {
+struct BinaryFolder {
     folder: PathBuf,
     /// The runtime that fetches binaries: not that of a caller, whose thread must not wait for the
     /// disk. None if the folder was opened outside of a runtime.
@@ -127,7 +127,7 @@ struct Shared {
 
 /// The binaries of a node.
 #[derive(Clone)]
-pub struct Binaries(Arc<Shared>);
+pub struct Binaries(Arc<BinaryFolder>);
 
 impl Binaries {
     /// The binaries in a folder, which must exist. Removes what interrupted uploads have left.
@@ -144,7 +144,7 @@ impl Binaries {
             // It takes room, and harms nothing else.
             tracing::warn!(target: "gear", "an interrupted upload cannot be removed: {error}");
         }
-        Ok(Self(Arc::new(Shared {
+        Ok(Self(Arc::new(BinaryFolder {
             folder,
             runtime: Handle::try_current().ok(),
             source: OnceLock::new(),

@@ -37,7 +37,7 @@ struct Queue {
 }
 
 #[derive(Default)]
-struct Shared {
+struct LogQueue {
     queue: Mutex<Queue>,
     /// Wakes the thread when there is something to do.
     filled: Condvar,
@@ -45,7 +45,7 @@ struct Shared {
     emptied: Notify,
 }
 
-impl Shared {
+impl LogQueue {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -64,7 +64,7 @@ impl Queue {
 }
 
 /// The log of a running process. When it is dropped, it is closed.
-pub(crate) struct LogWriter(Arc<Shared>);
+pub(crate) struct LogWriter(Arc<LogQueue>);
 
 impl LogWriter {
     /// Opens the log of a process, after old logs of its app were removed. `runs` says which
@@ -170,7 +170,7 @@ pub(crate) fn wait_until_written(logs: &Path, most: Duration) -> bool {
 }
 
 /// Writes everything that comes, until the queue is closed. Returns who asks for the last words.
-fn write(shared: &Shared, mut log: Log) -> Option<oneshot::Sender<Option<String>>> {
+fn write(shared: &LogQueue, mut log: Log) -> Option<oneshot::Sender<Option<String>>> {
     // Bytes that are missing at the end of the log.
     let mut missing = 0;
     loop {

@@ -38,7 +38,7 @@ pub(super) struct Parts {
     pub(super) dates: DateNotes,
 }
 
-struct Shared {
+struct ClusterState {
     parts: Parts,
     started: SystemTime,
     /// Set once the cluster is formed.
@@ -54,11 +54,11 @@ struct Shared {
 
 /// The cluster as seen from one of its nodes.
 #[derive(Clone)]
-pub struct Cluster(Arc<Shared>);
+pub struct Cluster(Arc<ClusterState>);
 
 impl Cluster {
     pub(super) fn new(parts: Parts) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(ClusterState {
             parts,
             started: SystemTime::now(),
             formed: OnceLock::new(),
