@@ -4,9 +4,9 @@ use gear_core::time::Duration;
 
 use crate::cluster::{self, FaultKind, Faults, Planned, Replaces, Setup, Swarm, Wanted};
 use crate::direct;
-use crate::random::Random;
+use crate::random::{Generation, Part, Random};
 use crate::report::{Options, Report};
-use crate::seeded::{Seeded, is_older};
+use crate::seeded::Seeded;
 use crate::turmoil;
 
 /// A kind of run. The seed decides everything else about it.
@@ -206,11 +206,11 @@ fn scripted_with<F: gear_core::host::Faults>(
         ..wanted.clone()
     };
     let mut setup = Setup::draw(seed, swarm.slots(), &plain);
-    script(&mut setup, &mut Random::for_part(seed, 130));
+    script(&mut setup, &mut Part::Script.random(seed));
     let place = setup.planned.iter().enumerate();
     let left = place.filter(|(place, _)| !wanted.without.contains(place));
     setup.planned = left.map(|(_, planned)| *planned).collect();
-    if !is_older(seed) {
+    if Generation::ChangeSteps.applies_to(seed) {
         swarm = swarm.at_intervals_from(setup.safety / EPOCHS_MAX);
     }
     cluster::run_setup::<F>(name, &setup, &swarm, wanted, options)
@@ -323,7 +323,8 @@ fn scaled(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     scripted_with::<Seeded>(SCALED, seed, swarm, wanted, options, |setup, random| {
         setup.safety = Duration::from_secs(20);
         setup.rates.ambush_app_master = random.pick(&[0, 50, 200]);
-        setup.rates.ambush_update = if is_older(setup.seed) { 0 } else { 500 };
+        setup.rates.ambush_update =
+            if Generation::ChangeSteps.applies_to(setup.seed) { 500 } else { 0 };
         let mut at = random.between(500, 2_000);
         while at < 18_000 {
             setup.planned.push(planned(FaultKind::ScaleTasks, at, 0, random));

@@ -9,7 +9,7 @@ use std::cell::Cell;
 use gear_connectors::faults as connectors;
 use gear_core::host;
 
-use crate::random::{Random, mix};
+use crate::random::{Generation, Part, Random, mix};
 use crate::report::Report;
 
 /// A bug that can be put into the code.
@@ -33,118 +33,14 @@ impl From<connectors::Fault> for Bug {
     }
 }
 
-/// Seeds below this one mean what they have always meant: the tests know which of them find a
-/// seeded bug, or failed once. What is added to the simulators happens with later seeds.
-const KNOWN: u64 = 10_000;
-
-/// Later seeds that tests named before the simulators got the additions of [`is_earlier`].
-const NAMED: &[u64] = &[
-    10_001,
-    10_017,
-    10_023,
-    10_182,
-    11_999,
-    26_198,
-    26_987,
-    56_138,
-    300_830,
-    3_922_446_275,
-    8_756_952_280_277,
-    12_164_059_210_028,
-    18_615_339_370_122,
-    25_675_392_290_375,
-    25_711_811_650_122,
-    33_911_458_081_192,
-    1_798_045_255_004_553,
-];
-
-/// Later seeds that tests named before the simulators got the additions of [`is_older`].
-const NAMED_SINCE: &[u64] = &[
-    10_000,
-    10_089,
-    10_183,
-    5_456_307_560_004,
-    5_456_307_560_010,
-    5_456_307_560_036,
-    5_456_307_562_388,
-    23_064_618_700_458,
-    28_971_831_550_099,
-    33_001_403_840_424,
-];
-
-/// Later seeds that tests named before the simulators got the additions of [`is_settled`].
-const NAMED_LATEST: &[u64] = &[10_002, 10_003, 10_084, 12_744_592_550_153];
-
-/// Later seeds that tests named before the simulators got the additions of [`is_fixed`].
-const NAMED_LAST: &[u64] =
-    &[10_019, 10_057, 10_106, 10_527, 10_838, 11_416, 11_579, 2_385_019_390_041];
-
-/// Later seeds that tests named before the simulators got the additions of [`is_kept`].
-const NAMED_NEWEST: &[u64] = &[10_998, 888_000_602, 888_000_871];
-
-/// Later seeds that tests named before the simulators got the additions of [`is_unpaced`].
-const NAMED_UNPACED: &[u64] = &[
-    10_024,
-    10_039,
-    10_202,
-    7_100_010_871,
-    7_100_016_533,
-    7_100_019_887,
-    7_100_023_824,
-    7_200_001_523,
-    7_200_041_186,
-    7_200_046_689,
-    7_300_015_874,
-    7_300_036_504,
-    7_300_037_958,
-    7_300_044_925,
-    7_500_036_404,
-    7_600_019_799,
-    7_700_024_639,
-    7_700_029_751,
-    7_800_010_389,
-    7_800_021_373,
-];
-
-/// True for a seed that means what it has always meant.
-pub(crate) const fn is_known(seed: u64) -> bool {
-    seed < KNOWN
-}
-
-/// True for a seed that a test named before processes were lost at chosen steps of a commit. This
-/// and all later additions do not happen with such a seed, so that it still finds what it found.
+/// True for a seed without the additions of [`Generation::CommitSteps`].
 pub(crate) fn is_earlier(seed: u64) -> bool {
-    is_known(seed) || NAMED.contains(&seed)
+    !Generation::CommitSteps.applies_to(seed)
 }
 
-/// True for a seed that a test named before processes were hit at chosen steps of a change. This
-/// and all later additions do not happen with such a seed.
-pub(crate) fn is_older(seed: u64) -> bool {
-    is_earlier(seed) || NAMED_SINCE.contains(&seed)
-}
-
-/// True for a seed that a test named before windows kept more than counts. This and all later
-/// additions do not happen with such a seed.
-pub(crate) fn is_settled(seed: u64) -> bool {
-    is_older(seed) || NAMED_LATEST.contains(&seed)
-}
-
-/// True for a seed that a test named before two processes in a row were lost at a chosen pair of
-/// steps. This and all later additions do not happen with such a seed.
+/// True for a seed without the additions of [`Generation::CrashPairs`].
 pub(crate) fn is_fixed(seed: u64) -> bool {
-    is_settled(seed) || NAMED_LAST.contains(&seed)
-}
-
-/// True for a seed that a test named before windows with a late output kept more than a count. This
-/// and all later additions do not happen with such a seed.
-pub(crate) fn is_kept(seed: u64) -> bool {
-    is_fixed(seed) || NAMED_NEWEST.contains(&seed)
-}
-
-/// True for a seed that a test named before sources waited for each other. This and all later
-/// additions do not happen with such a seed.
-fn is_unpaced(seed: u64) -> bool {
-    is_kept(seed) || NAMED_UNPACED.contains(&seed)
+    !Generation::CrashPairs.applies_to(seed)
 }
 
 /// Of 1,000 runs, those in which the engine makes other choices than usual.
@@ -180,11 +76,12 @@ impl host::Faults for Seeded {
         let Some(mut choices) = CHOICES.get() else { return usual };
         // Each place has its turn in half of the runs, so that one cannot hide what another shows.
         let place = place as u64;
-        if place > choices.last || !Random::for_part(choices.seed, 160 + place).permille(500) {
+        let part = Part::ChoicePlaces as u64 + place;
+        if place > choices.last || !Random::for_part(choices.seed, part).permille(500) {
             return usual;
         }
         choices.made += 1;
-        let mut random = Random::for_part(choices.seed ^ mix(choices.made), 159);
+        let mut random = Part::Choice.random(choices.seed ^ mix(choices.made));
         let chosen = others.get(random.place(others.len() + 1)).copied();
         if chosen.is_some() {
             choices.rare |= 1 << place;
@@ -223,21 +120,9 @@ pub(crate) fn choosing(seed: u64, run: impl FnOnce() -> Report) -> Report {
             CHOICES.set(self.0);
         }
     }
-    let chooses = !is_known(seed) && Random::for_part(seed, 158).permille(CHOOSING);
-    let last = if is_earlier(seed) {
-        host::Rare::CreditWindow as u64
-    } else if is_older(seed) {
-        host::Rare::AskedBytes as u64
-    } else if is_fixed(seed) {
-        host::Rare::LargeState as u64
-    } else if is_kept(seed) {
-        host::Rare::DiskPause as u64
-    } else if is_unpaced(seed) {
-        host::Rare::ChannelMemory as u64
-    } else {
-        u64::MAX
-    };
-    let choices = chooses.then_some(Choices { seed, last, made: 0, rare: 0 });
+    let chooses = Part::Chooses.random(seed).permille(CHOOSING);
+    let last = Generation::of(seed).last_choice().filter(|_| chooses);
+    let choices = last.map(|last| Choices { seed, last, made: 0, rare: 0 });
     let _reset = Reset(CHOICES.replace(choices));
     let mut report = run();
     let rare = CHOICES.get().map_or(0, |choices| choices.rare);
@@ -304,7 +189,7 @@ mod tests {
             assert_eq!(report.rare.len(), usize::from(all.iter().any(|it| *it > 0)));
             all
         };
-        let seeds = KNOWN..KNOWN + 50;
+        let seeds = 10_000..10_050;
         assert!(seeds.clone().all(|seed| chosen(seed) == chosen(seed)));
         let rare = seeds.filter(|seed| chosen(*seed).contains(&2)).count();
         assert!((5..25).contains(&rare), "{rare} of 50 seeds choose here");

@@ -2,7 +2,7 @@
 
 use gear_core::time::Duration;
 
-use crate::random::Random;
+use crate::random::{Part, Random};
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident => $name:literal,)+) => {
@@ -457,19 +457,19 @@ pub(super) struct FaultGroup {
     kinds: &'static [FaultKind],
     /// The most faults of these kinds in a run.
     most: u64,
-    /// The number of the random stream that draws them.
-    pub(super) part: u64,
+    /// The part of a run that draws them.
+    pub(super) part: Part,
 }
 
 pub(super) const PLANS: &[FaultGroup] = &[
-    FaultGroup { kinds: EVENTS, most: PLANNED_MAX, part: 103 },
-    FaultGroup { kinds: ELECTIONS, most: ELECTIONS_MAX, part: 105 },
-    FaultGroup { kinds: ORDERS, most: ORDERS_MAX, part: 107 },
-    FaultGroup { kinds: OUTAGES, most: OUTAGES_MAX, part: 108 },
-    FaultGroup { kinds: REMOVALS, most: REMOVALS_MAX, part: 109 },
-    FaultGroup { kinds: CUT_OFFS, most: CUT_OFFS_MAX, part: 110 },
-    FaultGroup { kinds: CHANGES, most: CHANGES_MAX, part: 118 },
-    FaultGroup { kinds: SCALINGS, most: CHANGES_MAX, part: 129 },
+    FaultGroup { kinds: EVENTS, most: PLANNED_MAX, part: Part::PlannedFaults },
+    FaultGroup { kinds: ELECTIONS, most: ELECTIONS_MAX, part: Part::PlannedElections },
+    FaultGroup { kinds: ORDERS, most: ORDERS_MAX, part: Part::PlannedOrders },
+    FaultGroup { kinds: OUTAGES, most: OUTAGES_MAX, part: Part::PlannedOutages },
+    FaultGroup { kinds: REMOVALS, most: REMOVALS_MAX, part: Part::PlannedRemovals },
+    FaultGroup { kinds: CUT_OFFS, most: CUT_OFFS_MAX, part: Part::PlannedCutOffs },
+    FaultGroup { kinds: CHANGES, most: CHANGES_MAX, part: Part::PlannedChanges },
+    FaultGroup { kinds: SCALINGS, most: CHANGES_MAX, part: Part::PlannedScalings },
 ];
 
 /// Draws which of the allowed kinds a run has. Each run leaves some out entirely.

@@ -55,7 +55,7 @@ pub(crate) use subject::{judged, never_ran};
 pub use swarm::Swarm;
 pub(crate) use versions::Replaces;
 
-use crate::random::Random;
+use crate::random::Part;
 use crate::report::{Options, Report, add_counts};
 use crate::seeded::{Seeded, choosing};
 use crate::trace::Trace;
@@ -191,7 +191,7 @@ pub const CHANGES_NAME: &str = "changes";
 /// replace any part of them. Some of the apps use Kafka, and some an HDFS.
 #[must_use]
 pub fn run_changes(seed: u64, wanted: &Wanted, options: &Options) -> Report {
-    let (swarm, services) = match Random::for_part(seed, 133).below(5) {
+    let (swarm, services) = match Part::ChangedServices.random(seed).below(5) {
         0 => (Swarm::draw_from_kafka::<Seeded>(seed, false), FaultKind::BROKERS),
         1 => (Swarm::draw_folders::<Seeded>(seed), FaultKind::HDFS),
         _ => (Swarm::draw(seed), [].as_slice()),

@@ -9,8 +9,7 @@ use gear_core::time::{Duration, Time};
 use super::fault::{DEPOSED_MAX, Doom, FaultKind, Planned};
 use super::subject::Look;
 use super::world::{Event, World};
-use crate::random::{Random, mix};
-use crate::seeded::{is_fixed, is_older};
+use crate::random::{Generation, Random, mix};
 use crate::steps::CommitStep;
 
 /// A process that is to die between two effects dies within at most this many effects.
@@ -43,7 +42,7 @@ const COMMITS: [(CommitStep, &str); 6] = [
     (CommitStep::BarrierTaken, "an app master was lost right after it had started an epoch"),
     (CommitStep::PreCommit, "an app master was lost right after a task had reported its part"),
 ];
-/// Seeds that [`is_older`] names have only the first ones, this many.
+/// Seeds before [`Generation::ChangeSteps`] have only the first ones, this many.
 const COMMITS_EARLIER: usize = 4;
 
 /// The rare state in which a leader is lost together with what it has just acknowledged.
@@ -225,7 +224,11 @@ impl World<'_> {
             return;
         }
         // Some steps come far more often than others, so each ambush waits for one of them.
-        let steps = if is_older(self.setup.seed) { COMMITS_EARLIER } else { COMMITS.len() };
+        let steps = if Generation::ChangeSteps.applies_to(self.setup.seed) {
+            COMMITS.len()
+        } else {
+            COMMITS_EARLIER
+        };
         let place = mix(self.setup.seed ^ self.ambushes) as usize % steps;
         let (step, seen) = COMMITS[place];
         // Two losses are a pair only if no other one comes between them, so the second is certain.
@@ -237,7 +240,7 @@ impl World<'_> {
         if step != done || !self.random.other.permille(rate) {
             return;
         }
-        let has_pairs = !is_fixed(self.setup.seed);
+        let has_pairs = Generation::CrashPairs.applies_to(self.setup.seed);
         self.lost_first = (has_pairs && !is_second).then_some(process);
         let power = self.random.other.permille(300);
         let nanos = 1 + self.random.other.below(AMBUSH_NANOS);

@@ -15,8 +15,7 @@ use gear_core::time::{Duration, Time};
 use super::fault::FaultKind;
 use super::subject::{ClientStart, KnownApp, Look, Output, judged, never_ran};
 use super::world::{Event, World};
-use crate::random::Random;
-use crate::seeded::is_earlier;
+use crate::random::{Generation, Part, Random};
 
 /// All machines boot within this time, in nanoseconds.
 const BOOT_SPAN: u64 = 50_000_000;
@@ -124,7 +123,9 @@ impl World<'_> {
     /// a node, but it would get no more work.
     fn follow(&mut self, core: &[usize]) {
         // During a change of voters, a node may lose all masters that it knows.
-        if is_earlier(self.setup.seed) || self.setup.faults.has(FaultKind::ChangeVoters) {
+        if !Generation::CommitSteps.applies_to(self.setup.seed)
+            || self.setup.faults.has(FaultKind::ChangeVoters)
+        {
             return;
         }
         let deadline = self.now + FOLLOWS_WITHIN;
@@ -181,7 +182,7 @@ impl World<'_> {
 
     /// Heals a core for ever, and leaves all other machines down or cut off. Returns the core.
     fn heal(&mut self) -> Vec<usize> {
-        let mut random = Random::for_part(self.setup.seed, 104);
+        let mut random = Part::Core.random(self.setup.seed);
         let core = self.core(&mut random);
         let cut_off = random.permille(500);
         let numbers: Vec<u64> = core.iter().map(|machine| *machine as u64).collect();
@@ -321,7 +322,7 @@ impl World<'_> {
     pub(crate) fn judge(&mut self) -> u64 {
         // What lost processes have asked for may come after the end of their app, and must not
         // change its output.
-        if !is_earlier(self.setup.seed) {
+        if Generation::CommitSteps.applies_to(self.setup.seed) {
             self.finish_requests();
         }
         let mut records = 0;

@@ -6,8 +6,7 @@ use gear_core::control::Resources;
 use gear_core::time::Duration;
 
 use super::fault::{FaultGroup, FaultKind, Faults, PLANS, Planned, plan, swarm};
-use crate::random::Random;
-use crate::seeded::{is_earlier, is_fixed, is_kept, is_older};
+use crate::random::{Generation, Part, Random};
 
 /// One run of a cluster, fully decided before it begins.
 #[derive(Clone, Debug)]
@@ -232,7 +231,7 @@ impl Setup {
         executors: u32,
         wanted: &Wanted,
     ) -> Self {
-        let mut random = Random::for_part(seed, 101);
+        let mut random = Part::Machines.random(seed);
         let masters = random.pick(&[1, 3, 3, 3, 3, 5]);
         let workers = random.between(1, 4) as usize;
         // Some masters have slots too.
@@ -243,22 +242,20 @@ impl Setup {
         let machine = |slots| Resources { slots, memory: 1 << 30 };
         let mut machines = vec![machine(if together { slots } else { 0 }); masters];
         machines.extend((0..workers).map(|_| machine(slots)));
-        let newer: &[FaultKind] = if is_earlier(seed) {
-            &[FaultKind::AmbushCommit, FaultKind::AmbushUpdate]
-        } else if is_older(seed) {
-            &[FaultKind::AmbushUpdate]
-        } else {
-            &[]
+        let newer: &[FaultKind] = match Generation::of(seed) {
+            Generation::First | Generation::Choices => {
+                &[FaultKind::AmbushCommit, FaultKind::AmbushUpdate]
+            }
+            Generation::CommitSteps => &[FaultKind::AmbushUpdate],
+            _ => &[],
         };
         let allowed = wanted.faults.unwrap_or(Faults::all()).and(there).without_all(newer);
-        let drawn = swarm(allowed, &mut Random::for_part(seed, 102));
+        let drawn = swarm(allowed, &mut Part::FaultKinds.random(seed));
         let drawn = always.and(allowed).kinds().fold(drawn, Faults::with);
         let faults = wanted.off.kinds().fold(drawn, Faults::without);
         let safety = random.pick(&[2_000, 6_000, 10_000]);
         let safety = wanted.safety.unwrap_or(Duration::from_millis(safety));
-        let plan = |group: &FaultGroup| {
-            plan(group, drawn, safety, &mut Random::for_part(seed, group.part))
-        };
+        let plan = |group: &FaultGroup| plan(group, drawn, safety, &mut group.part.random(seed));
         let mut planned: Vec<Planned> = PLANS.iter().flat_map(plan).collect();
         planned.sort_by_key(|planned| planned.at);
         let keep = |(place, planned): (usize, Planned)| {
@@ -270,10 +267,11 @@ impl Setup {
             masters,
             machines,
             slow: Slow::draw(seed, &mut random, wanted),
-            rates: Rates::draw(faults, &mut random, &mut Random::for_part(seed, 106)),
+            rates: Rates::draw(faults, &mut random, &mut Part::LaterRates.random(seed)),
             faults,
             planned: planned.into_iter().enumerate().filter_map(keep).collect(),
-            leaves_full: !is_kept(seed) && Random::for_part(seed, 128).permille(LEAVING_FULL),
+            leaves_full: Generation::LateValues.applies_to(seed)
+                && Part::LeavesFullDisks.random(seed).permille(LEAVING_FULL),
             safety,
             feeds: true,
             quiet: Duration::from_millis(random.pick(&[100, 1_000, 4_000])),
@@ -285,7 +283,7 @@ impl Setup {
     /// begins at a random time, and tries again until that is done or the faults are over.
     #[must_use]
     pub(crate) fn with_next_version(mut self) -> Self {
-        let mut random = Random::for_part(self.seed, 122);
+        let mut random = Part::UserUpdate.random(self.seed);
         let mut at = Duration::from_nanos(random.below(self.safety.as_nanos() as u64));
         while at < self.safety {
             let (kind, lasts, salt) = (FaultKind::UpdateApp, Duration::ZERO, random.next());
@@ -331,7 +329,7 @@ impl Setup {
 impl Slow {
     fn draw(seed: u64, random: &mut Random, wanted: &Wanted) -> Self {
         let turn = random.pick(&[10_000, 100_000, 1_000_000]);
-        let nap = Random::for_part(seed, 127).pick(&[5_000_000, 10_000_000, 20_000_000]);
+        let nap = Part::Naps.random(seed).pick(&[5_000_000, 10_000_000, 20_000_000]);
         Self {
             turn: wanted.turn.map_or(turn, |turn| turn.as_nanos() as u64),
             network: random.pick(&[100_000, 1_000_000, 5_000_000]),
@@ -340,7 +338,7 @@ impl Slow {
             disk: random.pick(&[50_000, 1_000_000, 10_000_000]),
             spawn: random.pick(&[1_000_000, 30_000_000, 300_000_000]),
             restart: random.pick(&[50_000_000, 500_000_000]),
-            nap: if is_fixed(seed) { 0 } else { nap },
+            nap: if Generation::CrashPairs.applies_to(seed) { nap } else { 0 },
         }
     }
 }

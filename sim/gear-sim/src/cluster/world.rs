@@ -23,7 +23,7 @@ use super::setup::Setup;
 use super::subject::{Assembly, Work};
 use crate::oracle::orders::Orders;
 use crate::oracle::watch::Watch;
-use crate::random::Random;
+use crate::random::{Part, Random};
 use crate::stopwatch::Stopwatch;
 use crate::trace::Trace;
 
@@ -238,7 +238,7 @@ impl<'a> World<'a> {
         work: &'a dyn Work,
         trace: Trace,
     ) -> Self {
-        let draws = |part: u64| Random::for_part(setup.seed, 110 + part);
+        let draws = |part: Part| part.random(setup.seed);
         let machine = || Machine {
             up: false,
             node: None,
@@ -266,13 +266,13 @@ impl<'a> World<'a> {
             files: work.files(),
             services: BTreeMap::new(),
             random: Draws {
-                net: draws(1),
-                store: draws(2),
-                io: draws(3),
-                disk: draws(4),
-                other: draws(5),
-                operator: draws(6),
-                growth: draws(7),
+                net: draws(Part::Network),
+                store: draws(Part::Store),
+                io: draws(Part::Io),
+                disk: draws(Part::Disks),
+                other: draws(Part::Processes),
+                operator: draws(Part::Operator),
+                growth: draws(Part::NewPartitions),
             },
             trace,
             watch: Watch {

@@ -13,7 +13,7 @@ use gear_core::time::{Duration, Time};
 
 use super::config::Config;
 use super::world::World;
-use crate::random::{Random, mix};
+use crate::random::{Part, Random, mix};
 use crate::workload::Row;
 use crate::workload::history::Manner;
 use crate::workload::plan::{Op, Plan, Step};
@@ -133,7 +133,7 @@ impl Config {
     #[must_use]
     pub fn draw_backfill(seed: u64) -> Self {
         let mut config = Self::draw(seed);
-        let random = &mut Random::for_part(seed, 40);
+        let random = &mut Part::Backfill.random(seed);
         let (bound, gap) = (random.pick(&[0, 50, 400]), random.pick(&[SPAN, SPAN, SPAN / 3]));
         let count = random.between(1, 2) as usize;
         config.plan = draw_plan(random, count);

@@ -9,8 +9,7 @@ use gear_core::clock::Watermarks;
 use gear_core::time::{Duration, Time};
 
 use super::backfill::Backfill;
-use crate::random::{Random, mix};
-use crate::seeded::{is_earlier, is_fixed, is_kept, is_known, is_older, is_settled};
+use crate::random::{Generation, Part, Random, mix};
 use crate::workload::logs::Logs;
 use crate::workload::pace::Pace;
 use crate::workload::plan::Plan;
@@ -124,26 +123,27 @@ impl Config {
     /// Draws the configuration of a seed.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
-        let mut random = Random::for_part(seed, 1);
-        let [swarm, latest] =
-            [13, 14].map(|part| (!is_earlier(seed)).then(|| Random::for_part(seed, part)));
-        let mut plan = Plan::draw(&mut random, is_known(seed), swarm, latest);
-        if !is_older(seed) {
-            plan.draw_order(Random::for_part(seed, 15));
+        let mut random = Part::Job.random(seed);
+        let [swarm, latest] = [Part::LeftOutOperators, Part::LatestOperators]
+            .map(|part| Generation::CommitSteps.applies_to(seed).then(|| part.random(seed)));
+        let mut plan =
+            Plan::draw(&mut random, !Generation::Choices.applies_to(seed), swarm, latest);
+        if Generation::ChangeSteps.applies_to(seed) {
+            plan.draw_order(Part::OrderedOperators.random(seed));
         }
-        if !is_settled(seed) {
-            plan.draw_values(Random::for_part(seed, 16));
+        if Generation::WindowValues.applies_to(seed) {
+            plan.draw_values(Part::WindowValues.random(seed));
         }
-        if !is_fixed(seed) {
-            plan.draw_forgetting(Random::for_part(seed, 17));
+        if Generation::CrashPairs.applies_to(seed) {
+            plan.draw_forgetting(Part::ExpiringState.random(seed));
         }
-        if !is_kept(seed) {
-            plan.draw_overlaps(Random::for_part(seed, 18));
+        if Generation::LateValues.applies_to(seed) {
+            plan.draw_overlaps(Part::OverlappingWindows.random(seed));
         }
-        if !is_earlier(seed) {
-            plan.draw_questions(Random::for_part(seed, 153));
+        if Generation::CommitSteps.applies_to(seed) {
+            plan.draw_questions(Part::ServiceRequests.random(seed));
         }
-        let faults = FaultPlan::draw(&mut Random::for_part(seed, 2));
+        let faults = FaultPlan::draw(&mut Part::EmbeddedFaults.random(seed));
         let bound = Duration::from_micros(random.pick(&[0, 5, 50, 400]));
         let sources = draw_sources(seed, &plan, bound, &mut random);
         let told = if plan.punctual { bound } else { bound / random.pick(&[2, 4, 1_000]) };
@@ -177,9 +177,11 @@ impl Config {
             shapes,
             epoch_interval: (interval > 0).then(|| Duration::from_millis(interval)),
             roll: random.pick(&[0, 0, 200, 4_000, 1 << 40]),
-            plain: !is_known(seed) && Random::for_part(seed, 10).permille(PLAIN),
+            plain: Generation::Choices.applies_to(seed)
+                && Part::PlainSinks.random(seed).permille(PLAIN),
             guarantee: draw_guarantee(seed, &plan),
-            changes: !is_earlier(seed) && Random::for_part(seed, 27).permille(CHANGING),
+            changes: Generation::CommitSteps.applies_to(seed)
+                && Part::NextVersion.random(seed).permille(CHANGING),
             topics: None,
             logs: None,
             backfill: None,
@@ -192,8 +194,9 @@ impl Config {
     /// In some runs, the event time of a row is the time at which its source has read it.
     #[must_use]
     pub fn with_arrivals(mut self) -> Self {
-        let is_exact = !is_earlier(self.seed) && self.guarantee == Guarantee::ExactlyOnce;
-        if is_exact && Random::for_part(self.seed, 28).permille(ARRIVING) {
+        let is_exact = Generation::CommitSteps.applies_to(self.seed)
+            && self.guarantee == Guarantee::ExactlyOnce;
+        if is_exact && Part::ProcessingTime.random(self.seed).permille(ARRIVING) {
             self.watermarks = Watermarks::wall_clock();
             // A row that is read again has another time, so the output must not show the first one.
             self.plain = false;
@@ -208,7 +211,7 @@ impl Config {
         config.sources = config.sources.into_iter().map(shortened).collect();
         config.topics = Some(Topics::draw::<F>(seed));
         config.guarantee = Guarantee::ExactlyOnce;
-        let mut random = Random::for_part(seed, 5);
+        let mut random = Part::EmbeddedBrokerFaults.random(seed);
         let mut some = |choices: &[u64]| {
             let (on, value) = (random.permille(500), random.pick(choices));
             if on { value } else { 0 }
@@ -226,7 +229,7 @@ impl Config {
     #[must_use]
     pub fn draw_logs<F: Faults>(seed: u64) -> Self {
         let mut config = Self::draw(seed);
-        let mut random = Random::for_part(seed, 9);
+        let mut random = Part::Logs.random(seed);
         config.sources = config.sources.into_iter().map(shortened).collect();
         config.logs = Some(Logs::draw::<F>(&mut random));
         config.plan.steps.clear();
@@ -242,7 +245,7 @@ impl Config {
     /// In some runs the job copies topics that get more partitions while it runs, and never ends.
     fn grow(&mut self, seed: u64) {
         let Some(topics) = self.topics.as_mut() else { return };
-        topics.grows = Random::for_part(seed, 7).permille(GROWING);
+        topics.grows = Part::EmbeddedTopicsGrow.random(seed).permille(GROWING);
         if topics.grows {
             // Such a job never ends, so it must not have steps that emit something only at the end,
             // nor steps that need records on time: those of a new partition are late.
@@ -276,9 +279,9 @@ impl Config {
 }
 
 fn draw_guarantee(seed: u64, plan: &Plan) -> Guarantee {
-    let repeats = !is_earlier(seed)
+    let repeats = Generation::CommitSteps.applies_to(seed)
         && plan.is_stateless()
-        && Random::for_part(seed, 12).permille(AT_LEAST_ONCE);
+        && Part::Guarantee.random(seed).permille(AT_LEAST_ONCE);
     if repeats { Guarantee::AtLeastOnce } else { Guarantee::ExactlyOnce }
 }
 

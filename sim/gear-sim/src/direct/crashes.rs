@@ -4,8 +4,7 @@ use gear_core::host::Faults;
 
 use super::config::Config;
 use super::world::{EVENTS_MAX, Event, World};
-use crate::random::Random;
-use crate::seeded::{is_earlier, is_fixed};
+use crate::random::{Generation, Part, Random};
 use crate::steps::CommitStep;
 
 /// Of 1,000 processes, those that are lost right after a chosen step of a commit, if they get that
@@ -30,10 +29,13 @@ impl Ambush {
     /// The ambush of the first process.
     pub(super) fn new(config: &Config) -> Self {
         let seed = config.seed;
-        let random = (!is_earlier(seed)).then(|| Random::for_part(seed, 11));
+        let random =
+            Generation::CommitSteps.applies_to(seed).then(|| Part::CrashSteps.random(seed));
         // Jobs that use Kafka do not publish files, so they do not have all steps.
-        let has_pairs = !is_fixed(seed) && config.topics.is_none() && config.logs.is_none();
-        let mut pairs = Random::for_part(seed, 31);
+        let has_pairs = Generation::CrashPairs.applies_to(seed)
+            && config.topics.is_none()
+            && config.logs.is_none();
+        let mut pairs = Part::CrashPairs.random(seed);
         let pair = (has_pairs && pairs.permille(PAIRED))
             .then(|| [(); 2].map(|()| pairs.pick(&CommitStep::ALL)));
         let mut ambush = Self { random, after: None, pair };
@@ -99,7 +101,9 @@ impl<F: Faults> World<'_, F> {
     /// Goes on after the end of the job: processes that are thought dead act until they really die,
     /// and the store carries out what lost processes have asked for. Neither may change the output.
     pub(crate) fn outlive(&mut self) {
-        if is_earlier(self.config.seed) || self.processes[self.current as usize].alive {
+        if !Generation::CommitSteps.applies_to(self.config.seed)
+            || self.processes[self.current as usize].alive
+        {
             return;
         }
         while self.violations.is_empty()

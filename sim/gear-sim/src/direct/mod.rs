@@ -23,7 +23,7 @@ use gear_core::host::Faults;
 
 use crate::oracle::arrivals;
 use crate::oracle::result::Committed;
-use crate::random::Random;
+use crate::random::Part;
 use crate::report::add_counts;
 pub use crate::report::{Options, Report};
 use crate::seeded::{Seeded, choosing};
@@ -118,7 +118,7 @@ fn run_chosen<F: Faults>(scenario: &'static str, config: &Config, options: &Opti
 
 /// Compares the committed output with that of the model.
 fn judge<F: Faults>(config: &Config, world: &mut World<'_, F>, report: &mut Report) {
-    let mut random = Random::for_part(config.seed, 4);
+    let mut random = Part::EmbeddedEnd.random(config.seed);
     let mut built = process::built(config, 0);
     let failures = ["crash", "zombie", "disk refuses"];
     if !failures.iter().any(|what| world.fired.contains_key(what)) {

@@ -16,7 +16,7 @@ use gear_core::time::{EventTime, Time, WallTime};
 
 use super::config::Config;
 use super::guard::Catch;
-use crate::random::{Random, mix};
+use crate::random::{Part, Random, mix};
 use crate::workload::build::{Build, Built, build};
 use crate::workload::{CALENDAR, sink};
 
@@ -152,7 +152,7 @@ fn calendar(config: &Config, process: u64) -> WallTime {
     if !config.watermarks.is_wall_clock() {
         return CALENDAR;
     }
-    let mut random = Random::for_part(config.seed ^ mix(process), 29);
+    let mut random = Part::Calendar.random(config.seed ^ mix(process));
     WallTime(CALENDAR.0 + random.pick(&[0, 0, -BEHIND, AHEAD]))
 }
 

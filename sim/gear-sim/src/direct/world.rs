@@ -25,7 +25,7 @@ use super::trace;
 use crate::cluster::{Brokers, FaultKind, Paced, Reads};
 use crate::oracle::channels::Channels;
 use crate::oracle::commits::Commits;
-use crate::random::Random;
+use crate::random::{Part, Random};
 use crate::steps::{CommitStep, Crashes};
 use crate::trace::Trace;
 use crate::workload::logs::Programs;
@@ -122,7 +122,7 @@ pub(super) const EVENTS_MAX: u64 = 3_000_000;
 
 impl<'c, F: Faults> World<'c, F> {
     pub(crate) fn new(config: &'c Config, trace: Trace) -> Self {
-        let mut random = Random::for_part(config.seed, 3);
+        let mut random = Part::EmbeddedRun.random(config.seed);
         let crash_in =
             (config.faults.crashes > 0).then(|| random.below(config.faults.crash_effects) + 1);
         let brokers = config.topics.as_ref().map(|topics| {
@@ -148,8 +148,8 @@ impl<'c, F: Faults> World<'c, F> {
             last_change: Time::ZERO,
             leaves: None,
             random,
-            removals: Random::for_part(config.seed, 6),
-            additions: Random::for_part(config.seed, 8),
+            removals: Part::EmbeddedRetention.random(config.seed),
+            additions: Part::EmbeddedNewPartitions.random(config.seed),
             trace,
             commits: Commits::default(),
             channels: Channels::default(),

@@ -15,7 +15,7 @@ use super::source::{Entry, Rows};
 use super::topics::{decoder, row, value};
 use super::{Row, encode, event_time};
 use crate::oracle::output::Rows as Found;
-use crate::random::Random;
+use crate::random::Part;
 
 /// The folder of the input.
 const IN: &str = "in/";
@@ -50,7 +50,7 @@ impl Folders {
     /// Draws the sizes and speeds. The connectors have the bugs `F`.
     #[must_use]
     pub fn draw<F: Faults>(seed: u64, roll: u64, sources: &[Rows]) -> Self {
-        let mut random = Random::for_part(seed, 150);
+        let mut random = Part::Folders.random(seed);
         let reads = random.permille(500);
         let files = sources.iter().flat_map(|rows| rows.partitions.iter());
         let longest = files.map(|data| file(&data.entries).len()).max().unwrap_or(0);

@@ -15,8 +15,7 @@ use super::source::{Entry, PartitionData, Rows};
 use super::topics::{as_bytes, decoder};
 use super::{Row, encode, event_time};
 use crate::oracle::quarantine::cut;
-use crate::random::Random;
-use crate::seeded::is_earlier;
+use crate::random::{Generation, Part, Random};
 
 type Plain = Stream<Row, FromInput<Row>>;
 
@@ -141,8 +140,9 @@ impl Programs {
     /// The programs that write the entries of these sources, each partition to a log of its own.
     #[must_use]
     pub fn new(seed: u64, sources: &[Rows]) -> Self {
-        let mut random = Random::for_part(seed, 151);
-        let mut later = (!is_earlier(seed)).then(|| Random::for_part(seed, 152));
+        let mut random = Part::LogWriters.random(seed);
+        let mut later =
+            Generation::CommitSteps.applies_to(seed).then(|| Part::LaterLogWriters.random(seed));
         let mut program = |folder: &str, data: &PartitionData| {
             let rotation = random.pick(&[
                 Rotation::Rename,

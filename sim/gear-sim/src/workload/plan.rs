@@ -458,16 +458,22 @@ fn apply(pool: &mut Vec<Known>, stream: usize, op: Op) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::random::Part;
+
+    /// The plan of a seed, with or without the draws that came later.
+    fn drawn(seed: u64, is_later: bool) -> Plan {
+        let parts = [Part::LeftOutOperators, Part::LatestOperators];
+        let [swarm, latest] = parts.map(|part| is_later.then(|| part.random(seed)));
+        Plan::draw(&mut Random::new(seed), false, swarm, latest)
+    }
 
     #[test]
     fn operators_that_depend_on_the_order_change_nothing_behind_them() {
         let mut found = 0;
         for seed in 0..500 {
-            let draws = [13, 14].map(|part| Some(Random::for_part(seed, part)));
-            let [swarm, latest] = draws;
-            let before = Plan::draw(&mut Random::new(seed), false, swarm, latest);
+            let before = drawn(seed, true);
             let mut plan = before.clone();
-            plan.draw_order(Random::for_part(seed, 15));
+            plan.draw_order(Part::OrderedOperators.random(seed));
             let mut pools = [vec![Known { timed: true, ended: false }; plan.sources], Vec::new()];
             pools[1] = pools[0].clone();
             for (old, new) in before.steps.iter().zip(&plan.steps) {
@@ -485,12 +491,10 @@ mod tests {
     fn a_second_input_is_a_stream_that_no_later_step_needs() {
         let mut found = [0; 2];
         for seed in 0..5_000 {
-            let draws = [13, 14].map(|part| Some(Random::for_part(seed, part)));
-            let [swarm, latest] = draws;
-            let mut plan = Plan::draw(&mut Random::new(seed), false, swarm, latest);
-            plan.draw_order(Random::for_part(seed, 15));
+            let mut plan = drawn(seed, true);
+            plan.draw_order(Part::OrderedOperators.random(seed));
             let before = plan.clone();
-            plan.draw_forgetting(Random::for_part(seed, 17));
+            plan.draw_forgetting(Part::ExpiringState.random(seed));
             let mut taken = Vec::new();
             for (old, new) in before.steps.iter().zip(&plan.steps) {
                 let is_new = old.op != new.op;
@@ -511,11 +515,9 @@ mod tests {
     fn some_windows_keep_more_than_a_count_and_nothing_else_changes() {
         let mut found = [0; 2];
         for seed in 0..2_000 {
-            let draws = [13, 14].map(|part| Some(Random::for_part(seed, part)));
-            let [swarm, latest] = draws;
-            let before = Plan::draw(&mut Random::new(seed), false, swarm, latest);
+            let before = drawn(seed, true);
             let mut plan = before.clone();
-            plan.draw_values(Random::for_part(seed, 16));
+            plan.draw_values(Part::WindowValues.random(seed));
             for (old, new) in before.steps.iter().zip(&plan.steps) {
                 found[0] += u32::from(new.op == Op::Gathered);
                 found[1] += u32::from(new.op == Op::Combined);
@@ -530,11 +532,9 @@ mod tests {
     fn some_windows_overlap_more_and_nothing_else_changes() {
         let mut found = [0; 2];
         for seed in 0..2_000 {
-            let draws = [13, 14].map(|part| Some(Random::for_part(seed, part)));
-            let [swarm, latest] = draws;
-            let before = Plan::draw(&mut Random::new(seed), false, swarm, latest);
+            let before = drawn(seed, true);
             let mut plan = before.clone();
-            plan.draw_overlaps(Random::for_part(seed, 18));
+            plan.draw_overlaps(Part::OverlappingWindows.random(seed));
             let mut pools =
                 [(); 2].map(|()| vec![Known { timed: true, ended: false }; plan.sources]);
             for (old, new) in before.steps.iter().zip(&plan.steps) {
@@ -555,9 +555,7 @@ mod tests {
         for early in [Op::Early, Op::EarlySessions] {
             let has_early = |is_later: bool| {
                 (0..500).any(|seed| {
-                    let [swarm, latest] =
-                        [13, 14].map(|part| is_later.then(|| Random::for_part(seed, part)));
-                    let plan = Plan::draw(&mut Random::new(seed), false, swarm, latest);
+                    let plan = drawn(seed, is_later);
                     plan.steps.iter().any(|step| step.op == early)
                 })
             };

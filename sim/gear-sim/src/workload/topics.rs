@@ -22,7 +22,7 @@ use crate::oracle::commits::Commits;
 use crate::oracle::gone::Outcome;
 use crate::oracle::output;
 use crate::oracle::topics::ordered;
-use crate::random::{Random, mix};
+use crate::random::{Part, Random, mix};
 
 /// The address of the cluster, as clients use it.
 const BROKERS: &str = "model";
@@ -83,20 +83,20 @@ impl Topics {
     /// Draws the topics of a seed. The connectors have the bugs `F`.
     #[must_use]
     pub fn draw<F: Faults>(seed: u64) -> Self {
-        let mut random = Random::for_part(seed, 140);
-        let (when_gone, overtaken) = draw_gone(&mut Random::for_part(seed, 142));
+        let mut random = Part::Topics.random(seed);
+        let (when_gone, overtaken) = draw_gone(&mut Part::WhenGone.random(seed));
         let memory = random.pick(&[0, 200, 2_000, 1 << 26]);
         let timeout = random.pick(&[60, 300, 1_000, 60_000]);
         Self {
             seed,
             memory,
-            segment: Random::for_part(seed, 148).pick(&[1, 500, SEGMENT_BYTES]),
+            segment: Part::SegmentBytes.random(seed).pick(&[1, 500, SEGMENT_BYTES]),
             timeout: Duration::from_millis(timeout),
             when_gone,
             overtaken,
             grows: false,
-            pace: Pace::draw(&mut Random::for_part(seed, 143)),
-            mixes: Random::for_part(seed, 147).permille(400),
+            pace: Pace::draw(&mut Part::SourcePace.random(seed)),
+            mixes: Part::MixedFetches.random(seed).permille(400),
             read: read::<F>,
             write: write::<F>,
         }
@@ -129,7 +129,7 @@ impl Topics {
     }
 
     fn fill(&self, cluster: &ModelCluster, number: usize, rows: &Rows, partition: usize) {
-        let mut random = Random::for_part(self.seed ^ mix(partition as u64), 141);
+        let mut random = Part::Transactions.random(self.seed ^ mix(partition as u64));
         let entries = &rows.partitions[partition].entries;
         cluster.with(&topic(number), partition as u32, |log| fill(log, entries, &mut random));
     }
