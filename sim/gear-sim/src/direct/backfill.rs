@@ -13,6 +13,7 @@ use gear_core::time::{Duration, Time};
 
 use super::config::Config;
 use super::world::World;
+use crate::cluster::Reads;
 use crate::random::{Part, Random, mix};
 use crate::workload::Row;
 use crate::workload::history::Manner;
@@ -36,16 +37,16 @@ const STALL_MAX: Time = Time(8_000_000_000);
 
 /// What a seed decides about such a job.
 #[derive(Clone, Debug)]
-pub struct Backfill {
+pub(super) struct Backfill {
     /// How each source reads.
-    pub manners: Vec<Manner>,
+    pub(super) manners: Vec<Manner>,
     /// The memory budget of each executor.
-    pub budget: usize,
+    pub(super) budget: usize,
     /// The most bytes of state that all executors may hold together; none if the input is such that
     /// it cannot be read in the order of its time.
-    pub state_max: Option<u64>,
+    state_max: Option<u64>,
     /// The most records that a source reads in one turn.
-    pub records_per_turn: usize,
+    records_per_turn: usize,
 }
 
 /// How the rows of a source are spread over its files.
@@ -127,12 +128,11 @@ fn draw_plan(random: &mut Random, sources: usize) -> Plan {
     Plan { sources, steps: ops.into_iter().map(step).collect(), punctual: true }
 }
 
-impl Config {
+impl Backfill {
     /// Draws a job that reads history. The faults and the shapes of its processes are those that
     /// the seed has for any job.
-    #[must_use]
-    pub fn draw_backfill(seed: u64) -> Self {
-        let mut config = Self::draw(seed);
+    pub(super) fn draw(seed: u64) -> (Config, Self) {
+        let mut config = Config::draw(seed);
         let random = &mut Part::Backfill.random(seed);
         let (bound, gap) = (random.pick(&[0, 50, 400]), random.pick(&[SPAN, SPAN, SPAN / 3]));
         let count = random.between(1, 2) as usize;
@@ -179,15 +179,20 @@ impl Config {
         let executors = config.shapes.iter().map(|(executors, _)| u64::from(*executors)).max();
         let state_max = is_in_order.then_some(budget as u64 * (executors.unwrap_or(1) + 1));
         let records_per_turn = random.pick(&[8, 32]);
-        config.backfill = Some(Backfill { manners, budget, state_max, records_per_turn });
-        config
+        (config, Self { manners, budget, state_max, records_per_turn })
     }
 }
 
 impl<F: Faults> World<'_, F> {
+    /// What a source may read in this step of the run.
+    pub(super) fn reads(&self) -> Reads {
+        let usual = || self.config.records_per_turn(self.events);
+        Reads::up_to(self.backfill.map_or_else(usual, |backfill| backfill.records_per_turn))
+    }
+
     /// Judges the present process after a turn, and ends a stall when its time has come.
     pub(super) fn watch_backfill(&mut self) {
-        let Some(backfill) = &self.config.backfill else { return };
+        let Some(backfill) = self.backfill else { return };
         if !self.random.permille(LOOKS) {
             return;
         }

@@ -8,7 +8,6 @@ use gear_core::app::Guarantee;
 use gear_core::clock::Watermarks;
 use gear_core::time::{Duration, Time};
 
-use super::backfill::Backfill;
 use crate::random::{Generation, Part, Random, mix};
 use crate::workload::logs::Logs;
 use crate::workload::pace::Pace;
@@ -49,8 +48,6 @@ pub struct Config {
     pub topics: Option<Topics>,
     /// The logs, if the job follows some.
     pub logs: Option<Logs>,
-    /// The budget and the manners of the sources, if the job reads history.
-    pub backfill: Option<Backfill>,
     /// Faults.
     pub faults: FaultPlan,
     /// How long things take.
@@ -184,7 +181,6 @@ impl Config {
                 && Part::NextVersion.random(seed).permille(CHANGING),
             topics: None,
             logs: None,
-            backfill: None,
             plan,
             faults,
             slow,
@@ -258,9 +254,6 @@ impl Config {
     /// How many records a source may read in this step of the run.
     #[must_use]
     pub fn records_per_turn(&self, step: u64) -> usize {
-        if let Some(backfill) = &self.backfill {
-            return backfill.records_per_turn;
-        }
         let pace = self.topics.map_or(Pace::ALL, |topics| topics.pace);
         pace.records(step, self.slow.turn)
     }

@@ -41,7 +41,7 @@ impl<F: Faults> World<'_, F> {
     /// Ends the run soon if the job has processed its whole input. Otherwise plans the next check.
     pub(super) fn look_whether_through(&mut self) {
         let (Some(brokers), Some(topics)) = (&self.brokers, &self.config.topics) else { return };
-        let (sources, build) = (&self.config.sources, || built(self.config, 0));
+        let (sources, build) = (&self.config.sources, || built(self.config, self.backfill, 0));
         if topics.is_through(brokers, sources, build, &self.commits, &self.store) {
             self.at(self.now + GOES_ON, 0, Event::Leave);
         } else {

@@ -32,7 +32,7 @@ use crate::workload::build::Judged;
 use crate::workload::source::Entry;
 use crate::workload::stamps::read_at;
 use crate::workload::{folders, sink, sum, topics};
-pub use backfill::Backfill;
+use backfill::Backfill;
 pub use config::{Config, FaultPlan};
 pub use disk::{Disk, Lost};
 pub use guard::{Catch, catch};
@@ -86,16 +86,23 @@ pub const BACKFILL_NAME: &str = "backfill";
 /// Runs a seed of a job whose input is much larger than its memory budget.
 #[must_use]
 pub fn run_backfill(seed: u64, options: &Options) -> Report {
-    run_config::<Seeded>(BACKFILL_NAME, &Config::draw_backfill(seed), options)
+    let (config, backfill) = Backfill::draw(seed);
+    choosing(seed, || run_chosen::<Seeded>(BACKFILL_NAME, &config, Some(&backfill), options))
 }
 
 fn run_config<F: Faults>(scenario: &'static str, config: &Config, options: &Options) -> Report {
-    choosing(config.seed, || run_chosen::<F>(scenario, config, options))
+    choosing(config.seed, || run_chosen::<F>(scenario, config, None, options))
 }
 
-fn run_chosen<F: Faults>(scenario: &'static str, config: &Config, options: &Options) -> Report {
+fn run_chosen<F: Faults>(
+    scenario: &'static str,
+    config: &Config,
+    backfill: Option<&Backfill>,
+    options: &Options,
+) -> Report {
     let seed = config.seed;
-    let mut world: World<'_, F> = World::new(config, Trace::new(options.keep, options.print));
+    let mut world: World<'_, F> =
+        World::new(config, backfill, Trace::new(options.keep, options.print));
     let mut report = Report { seed, scenario, ..Report::default() };
     report.about = config.plan.describe();
     world.run();
@@ -119,7 +126,7 @@ fn run_chosen<F: Faults>(scenario: &'static str, config: &Config, options: &Opti
 /// Compares the committed output with that of the model.
 fn judge<F: Faults>(config: &Config, world: &mut World<'_, F>, report: &mut Report) {
     let mut random = Part::EmbeddedEnd.random(config.seed);
-    let mut built = process::built(config, 0);
+    let mut built = process::built(config, world.backfill, 0);
     let failures = ["crash", "zombie", "disk refuses"];
     if !failures.iter().any(|what| world.fired.contains_key(what)) {
         // Without a failure, nothing comes again: a stop takes a last epoch.
@@ -192,7 +199,7 @@ fn read<F: Faults>(
 ) -> BTreeMap<String, Vec<Vec<u8>>> {
     if let (Some(brokers), Some(topics)) = (&world.brokers, &config.topics) {
         brokers.expire_all();
-        let built = process::built(config, 0);
+        let built = process::built(config, world.backfill, 0);
         let (found, wrong) = topics::found(topics, brokers.cluster(), &built, &config.sources);
         violations.extend(wrong);
         return found;

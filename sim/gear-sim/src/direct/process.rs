@@ -14,6 +14,7 @@ use gear_core::message::Input;
 use gear_core::task::{QuarantinePolicy, TaskOptions, World};
 use gear_core::time::{EventTime, Time, WallTime};
 
+use super::backfill::Backfill;
 use super::config::Config;
 use super::guard::Catch;
 use crate::random::{Part, Random, mix};
@@ -40,7 +41,7 @@ pub(crate) struct Process<F: Faults> {
 }
 
 /// The job as a process builds it.
-pub(crate) fn built(config: &Config, process: u64) -> Built {
+pub(super) fn built(config: &Config, backfill: Option<&Backfill>, process: u64) -> Built {
     let (_, parallelism) = config.shape(process);
     let shift = if config.faults.rescale { process as u32 } else { 0 };
     build(
@@ -59,7 +60,7 @@ pub(crate) fn built(config: &Config, process: u64) -> Built {
             topics: config.topics,
             folders: None,
             logs: config.logs,
-            manners: config.backfill.as_ref().map(|it| it.manners.clone()).unwrap_or_default(),
+            manners: backfill.map(|it| it.manners.clone()).unwrap_or_default(),
             version: if config.changes { 1 + u32::from(process > 0) } else { 0 },
             mark: None,
         },
@@ -67,8 +68,13 @@ pub(crate) fn built(config: &Config, process: u64) -> Built {
 }
 
 impl<F: Faults> Process<F> {
-    pub(crate) fn new(config: &Config, number: u64, files: &mut dyn Files) -> Self {
-        let job = built(config, number).job;
+    pub(super) fn new(
+        config: &Config,
+        backfill: Option<&Backfill>,
+        number: u64,
+        files: &mut dyn Files,
+    ) -> Self {
+        let job = built(config, backfill, number).job;
         let (executors, _) = config.shape(number);
         let identity = Identity { app: "simulated".into(), digest: 1, arguments: String::new() };
         // Neighbours on different executors, so that channels are of both kinds.
@@ -82,7 +88,7 @@ impl<F: Faults> Process<F> {
         let options = TaskOptions { align, quarantine: QuarantinePolicy::Keep };
         let program = Program { graph: job.graph, factories: job.factories, options };
         let program = Arc::new(program);
-        let budget = config.backfill.as_ref().map_or(0, |backfill| backfill.budget);
+        let budget = backfill.map_or(0, |backfill| backfill.budget);
         let executor =
             |id| Executor::new(ExecutorId(id), Arc::clone(&program), budget).with_soft_budget();
         Self {

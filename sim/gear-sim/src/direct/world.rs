@@ -15,6 +15,7 @@ use gear_core::id::{ExecutorId, TaskId, Token};
 use gear_core::message::{Input, Message};
 use gear_core::time::{Time, WallTime};
 
+use super::backfill::Backfill;
 use super::config::Config;
 use super::crashes::Ambush;
 use super::disk::Disk;
@@ -22,7 +23,7 @@ use super::guard::catch;
 use super::process::{Process, built};
 use super::store::Store;
 use super::trace;
-use crate::cluster::{Brokers, FaultKind, Paced, Reads};
+use crate::cluster::{Brokers, FaultKind, Paced};
 use crate::oracle::channels::Channels;
 use crate::oracle::commits::Commits;
 use crate::random::{Part, Random};
@@ -66,6 +67,8 @@ pub(super) enum Event {
 /// The process, its services, and everything that the simulator counts.
 pub(crate) struct World<'c, F: Faults> {
     pub(super) config: &'c Config,
+    /// The budget and the manners of the sources, if the job reads history.
+    pub(super) backfill: Option<&'c Backfill>,
     pub(crate) now: Time,
     pub(super) queue: BTreeMap<(Time, u64), (u64, Event)>,
     sequence: u64,
@@ -121,12 +124,12 @@ pub(crate) struct World<'c, F: Faults> {
 pub(super) const EVENTS_MAX: u64 = 3_000_000;
 
 impl<'c, F: Faults> World<'c, F> {
-    pub(crate) fn new(config: &'c Config, trace: Trace) -> Self {
+    pub(super) fn new(config: &'c Config, backfill: Option<&'c Backfill>, trace: Trace) -> Self {
         let mut random = Part::EmbeddedRun.random(config.seed);
         let crash_in =
             (config.faults.crashes > 0).then(|| random.below(config.faults.crash_effects) + 1);
         let brokers = config.topics.as_ref().map(|topics| {
-            let cluster = topics.cluster(&config.sources, &built(config, 0));
+            let cluster = topics.cluster(&config.sources, &built(config, backfill, 0));
             Brokers::new(cluster, *topics, false)
         });
         let mut files = ModelDisk::new(config.seed);
@@ -135,6 +138,7 @@ impl<'c, F: Faults> World<'c, F> {
         }
         Self {
             config,
+            backfill,
             now: Time::ZERO,
             queue: BTreeMap::new(),
             sequence: 0,
@@ -190,7 +194,7 @@ impl<'c, F: Faults> World<'c, F> {
             Some((number_of(name)?, Record::decode(self.store.get(name).unwrap_or_default())))
         };
         let runs = EarlierRuns::of(&names.iter().filter_map(record).collect());
-        let job = built(self.config, 0).job;
+        let job = built(self.config, self.backfill, 0).job;
         runs.next(&job, WallTime(i64::MAX), &mut self.files, &mut |_, _| Ok(None))
     }
 
@@ -266,7 +270,7 @@ impl<'c, F: Faults> World<'c, F> {
         // It may run on another machine.
         self.files.mount_again();
         self.write_meanwhile();
-        self.processes.push(Process::new(self.config, number, &mut self.files));
+        self.processes.push(Process::new(self.config, self.backfill, number, &mut self.files));
         self.current = number;
         self.trace.note(self.now, "a process starts", &[number]);
         let at = self.soon(1_000_000);
@@ -332,9 +336,8 @@ impl<'c, F: Faults> World<'c, F> {
     pub(super) fn hear(&mut self, number: u64, place: Place, input: Input) {
         self.events += 1;
         trace::input(&mut self.trace, self.now, number, place_number(place), &input);
-        let mut fx = std::mem::take(&mut self.fx);
+        let (mut fx, reads) = (std::mem::take(&mut self.fx), self.reads());
         let process = &mut self.processes[number as usize];
-        let reads = Reads::up_to(self.config.records_per_turn(self.events));
         let mut files = Paced {
             disk: &mut self.files,
             reads,
@@ -366,11 +369,10 @@ impl<'c, F: Faults> World<'c, F> {
         }
         self.events += 1;
         let single = self.random.permille(self.config.faults.single_turns);
-        let mut fx = std::mem::take(&mut self.fx);
+        let (mut fx, reads) = (std::mem::take(&mut self.fx), self.reads());
         let process = &mut self.processes[number as usize];
         process.turns[executor] = None;
         let random = &mut self.random;
-        let reads = Reads::up_to(self.config.records_per_turn(self.events));
         let mut files = Paced {
             disk: &mut self.files,
             reads,
