@@ -1,12 +1,9 @@
 //! New partitions of the input that appear while apps run. Such apps never end, so the simulator
 //! watches them until they have processed the whole input.
 
-use std::collections::BTreeMap;
-
 use gear_core::id::AppId;
 use gear_core::time::{Duration, Time};
 
-use super::subject::Output;
 use super::world::{Event, World};
 
 /// The next partition appears within this time, in nanoseconds.
@@ -34,21 +31,6 @@ impl World<'_> {
             self.seen(TURNED_UP);
             self.grow_later(home);
         }
-    }
-
-    /// True if an app that never ends has processed its whole input.
-    pub(crate) fn is_through(&self, app: AppId) -> bool {
-        let services = self.services.get(&self.home(app)).filter(|_| self.work.goes_on());
-        let Some(services) = services else { return false };
-        self.work.is_through(&Output {
-            app: &services.name,
-            outcome: None,
-            specs: BTreeMap::new(),
-            disk: &services.disk,
-            topics: services.brokers.as_ref(),
-            commits: &services.commits,
-            store: &services.store,
-        })
     }
 
     /// Lets apps that have processed their whole input run on for a while.

@@ -41,12 +41,6 @@ pub(super) fn place(spec: &AppSpec) -> u64 {
 }
 
 impl World<'_> {
-    /// The app whose file system and Kafka this app uses: for an heir, that of the app before it.
-    pub(crate) fn files_home(&self, app: AppId) -> AppId {
-        let home = self.home(app);
-        self.heirs.get(&home).copied().unwrap_or(home)
-    }
-
     /// The checkpoint store of a new app, and what is known of its log. The store of an heir has
     /// the savepoint, in the folder of the app before it.
     pub(crate) fn new_store(&mut self, home: AppId, spec: &AppSpec) -> (Store, Commits) {
@@ -79,7 +73,7 @@ impl World<'_> {
         self.processes.iter().any(|hosted| {
             let is_launched = hosted.child.as_ref().is_some_and(|child| !child.cancelled);
             let is_new = is_launched && hosted.look == Look::Nothing;
-            (hosted.alive || is_new) && self.home(hosted.app()) == app
+            (hosted.alive || is_new) && self.home_of(hosted.app()) == app
         })
     }
 

@@ -7,19 +7,17 @@
 mod brokers;
 mod changes;
 mod client;
-pub(crate) mod clock;
+mod clock;
 mod conn;
-pub(crate) mod disk;
+mod disk;
 mod disk_requests;
 mod fault;
 mod growth;
 mod heirs;
 mod hosted;
-pub(crate) mod inspect;
 mod jobs;
 mod nemesis;
 mod network;
-mod observe;
 mod operator;
 mod pauses;
 mod phases;
@@ -28,6 +26,7 @@ mod remote;
 mod retention;
 mod services;
 mod setup;
+pub(crate) mod simulation;
 mod subject;
 mod swarm;
 #[cfg(test)]
@@ -38,29 +37,29 @@ mod world;
 
 pub use brokers::Brokers;
 pub use client::Client;
+pub(crate) use fault::Doom;
 pub use fault::{FaultKind, Faults, Planned};
-pub(crate) use hosted::LogState;
 pub use jobs::{Jobs, app_plan, program, spec};
-pub(crate) use nemesis::ACKNOWLEDGER_LOST;
 pub(crate) use pauses::Reads;
 pub use real::Real;
-pub(crate) use services::Paced;
+pub(crate) use services::{AppServices, Paced};
 pub(crate) use setup::CHANGES_PATIENCE;
 pub use setup::{Rates, Setup, Slow, Wanted};
+pub(crate) use simulation::ACKNOWLEDGER_LOST;
 pub use subject::{
     Answer, AppLook, Assembly, Channels, ChildStart, ClientStart, ExecutorLook, KnownApp,
     KnownCluster, LaterWish, Look, NodeLook, NodeStart, Output, Subject, TaskLook, Work,
 };
-pub(crate) use subject::{judged, never_ran};
 pub use swarm::Swarm;
 pub(crate) use versions::Replaces;
 
+use std::rc::Rc;
+
 use crate::random::Part;
-use crate::report::{Options, Report, add_counts};
+use crate::report::{Options, Report};
 use crate::seeded::{Seeded, choosing};
 use crate::trace::Trace;
-use gear_core::time::Time;
-use world::World;
+use world::{Queue, World};
 
 /// Runs a cluster and judges its output.
 #[must_use]
@@ -71,30 +70,8 @@ pub fn simulate(
     options: &Options,
 ) -> Report {
     let trace = Trace::new(options.keep, options.print);
-    let mut world = World::new(setup, assembly, work, trace);
-    world.run();
-    let mut report = Report { seed: setup.seed, ..Report::default() };
-    if world.violations.is_empty() {
-        report.records = world.judge();
-    }
-    report.epochs = world.services.values().map(|services| services.commits.epochs()).sum();
-    report.recoveries = world.stopwatch.recoveries;
-    report.outages = std::mem::take(&mut world.stopwatch.outages);
-    report.blackouts = std::mem::take(&mut world.stopwatch.blackouts);
-    report.elections = std::mem::take(&mut world.stopwatch.elections);
-    report.events = world.events;
-    report.simulated = world.now.since(Time::ZERO);
-    report.hash = world.trace.hash();
-    report.trace = world.trace.take_text();
-    report.blows = std::mem::take(&mut world.changed.blows);
-    report.fired = std::mem::take(&mut world.fired);
-    report.rare = std::mem::take(&mut world.rare);
-    for services in world.services.values() {
-        add_counts(&mut report.crashes, &services.crashes.pairs);
-        add_counts(&mut report.rare, services.commits.rare());
-    }
-    report.violations = std::mem::take(&mut world.violations);
-    report
+    let queue = Queue::new(assembly, setup.machines.len());
+    World::new(Rc::new(setup.clone()), work, work, queue, trace).run()
 }
 
 /// The scenario's name on the command line.

@@ -92,7 +92,7 @@ impl World<'_> {
 
     fn travel(&mut self, from: usize, to: usize) -> Time {
         let most = if from == to { LOOPBACK } else { self.setup.slow.network };
-        let slow = from != to && self.links.is_slow(from, self.now);
+        let slow = from != to && self.backend.links.is_slow(from, self.now);
         let nanos = 1 + self.random.net.below(most);
         Time(self.now.0 + if slow { nanos * SLOWNESS } else { nanos })
     }
@@ -105,58 +105,58 @@ impl World<'_> {
         let Some(host) = Self::machine_of(&to).filter(|host| *host < self.machines.len()) else {
             return;
         };
-        let conn = self.conns.len();
-        self.conns.push(Conn {
+        let conn = self.backend.conns.len();
+        self.backend.conns.push(Conn {
             ends: [end(Some(process), machine, true), end(None, host, false)],
             pipes: [Pipe::default(), Pipe::default()],
-            to: self.addresses.number(to),
+            to: self.backend.addresses.number(to),
             accepted: false,
             dialed: false,
             severed: false,
         });
-        self.processes[process].conns.insert(id, (conn, 0));
+        self.processes[process].backend.conns.insert(id, (conn, 0));
         let at = self.travel(machine, host);
         self.push(at, Event::Syn { conn });
     }
 
     /// A dial reaches the other machine.
     pub(crate) fn syn(&mut self, conn: usize) {
-        let [dialler, other] = self.conns[conn].ends;
-        if self.conns[conn].accepted || !dialler.open {
+        let [dialler, other] = self.backend.conns[conn].ends;
+        if self.backend.conns[conn].accepted || !dialler.open {
             return;
         }
-        if let Some(at) = self.links.opens(dialler.machine, other.machine, self.now) {
+        if let Some(at) = self.backend.links.opens(dialler.machine, other.machine, self.now) {
             self.push(at, Event::Syn { conn });
             return;
         }
         if !self.is_up(other.machine) {
             return;
         }
-        let Some(process) = self.listener(self.conns[conn].to) else {
+        let Some(process) = self.listener(self.backend.conns[conn].to) else {
             let at = self.travel(other.machine, dialler.machine);
             self.push(at, Event::Refused { conn });
             return;
         };
         let accepts = &mut self.processes[process];
-        accepts.accepted += 1;
-        let id = ConnectionId(ACCEPTED | accepts.accepted);
-        accepts.conns.insert(id, (conn, 1));
-        let there = &mut self.conns[conn];
+        accepts.backend.accepted += 1;
+        let id = ConnectionId(ACCEPTED | accepts.backend.accepted);
+        accepts.backend.conns.insert(id, (conn, 1));
+        let there = &mut self.backend.conns[conn];
         there.accepted = true;
         there.ends[1] = End { process: Some(process), id, open: true, ..other };
         let at = self.travel(other.machine, dialler.machine);
-        self.conns[conn].pipes[1].not_before(at);
+        self.backend.conns[conn].pipes[1].not_before(at);
         self.push(at, Event::SynAck { conn });
         self.hear(process, ProcessInput::Accepted { connection: id });
     }
 
     /// The answer to a dial arrives.
     pub(crate) fn syn_ack(&mut self, conn: usize) {
-        let [dialler, other] = self.conns[conn].ends;
-        if self.conns[conn].dialed {
+        let [dialler, other] = self.backend.conns[conn].ends;
+        if self.backend.conns[conn].dialed {
             return;
         }
-        if let Some(at) = self.links.opens(other.machine, dialler.machine, self.now) {
+        if let Some(at) = self.backend.links.opens(other.machine, dialler.machine, self.now) {
             self.push(at, Event::SynAck { conn });
             return;
         }
@@ -165,15 +165,15 @@ impl World<'_> {
             self.reset_later(conn, 1);
             return;
         }
-        self.conns[conn].dialed = true;
+        self.backend.conns[conn].dialed = true;
         let process = dialler.process.expect("a dialler is a process");
         self.hear(process, ProcessInput::Dialed { connection: dialler.id });
     }
 
     /// A refusal arrives.
     pub(crate) fn refused(&mut self, conn: usize) {
-        let [dialler, other] = self.conns[conn].ends;
-        if let Some(at) = self.links.opens(other.machine, dialler.machine, self.now) {
+        let [dialler, other] = self.backend.conns[conn].ends;
+        if let Some(at) = self.backend.links.opens(other.machine, dialler.machine, self.now) {
             self.push(at, Event::Refused { conn });
         } else if dialler.open {
             self.seen("a dial was refused");
@@ -185,7 +185,7 @@ impl World<'_> {
 
     /// A process writes.
     pub(crate) fn write(&mut self, process: usize, id: ConnectionId, bytes: Vec<u8>) {
-        let Some(&(conn, side)) = self.processes[process].conns.get(&id) else { return };
+        let Some(&(conn, side)) = self.processes[process].backend.conns.get(&id) else { return };
         assert!(!bytes.is_empty(), "a process writes something or nothing");
         let pieces = if self.random.net.permille(self.setup.rates.chop) {
             self.count(FaultKind::Chop);
@@ -196,8 +196,9 @@ impl World<'_> {
         for piece in pieces {
             self.send(conn, side, Segment::Bytes(piece));
         }
-        let executes = |end: &End| end.process.is_some_and(|process| self.works(process));
-        let between = self.conns[conn].ends.iter().all(executes);
+        let executes =
+            |end: &End| end.process.is_some_and(|process| self.processes[process].is_executor());
+        let between = self.backend.conns[conn].ends.iter().all(executes);
         let rate = self.setup.rates.ambush_link;
         if rate > 0 && between && !self.calm && self.random.net.permille(rate) {
             self.count(FaultKind::AmbushLink);
@@ -209,68 +210,73 @@ impl World<'_> {
     }
 
     fn send(&mut self, conn: usize, side: Side, segment: Segment) {
-        if self.conns[conn].severed {
+        if self.backend.conns[conn].severed {
             return;
         }
-        let (from, to) =
-            (self.conns[conn].ends[side].machine, self.conns[conn].ends[1 - side].machine);
+        let (from, to) = (
+            self.backend.conns[conn].ends[side].machine,
+            self.backend.conns[conn].ends[1 - side].machine,
+        );
         let at = self.travel(from, to);
-        let (number, at) = self.conns[conn].pipes[side].push(segment, at);
+        let (number, at) = self.backend.conns[conn].pipes[side].push(segment, at);
         self.push(at, Event::Arrive { conn, side, number });
     }
 
     /// A process lets a connection go: what it has written still arrives.
     pub(crate) fn close(&mut self, process: usize, id: ConnectionId) {
-        let Some(&(conn, side)) = self.processes[process].conns.get(&id) else { return };
+        let Some(&(conn, side)) = self.processes[process].backend.conns.get(&id) else { return };
         self.let_go(conn, side);
         self.send(conn, side, Segment::Fin);
     }
 
     /// Closes an end of a connection. Returns the process that had it.
     fn let_go(&mut self, conn: usize, side: Side) -> usize {
-        let end = &mut self.conns[conn].ends[side];
+        let end = &mut self.backend.conns[conn].ends[side];
         end.open = false;
         let process = end.process.expect("an end that was open has a process");
         let id = end.id;
-        self.processes[process].conns.remove(&id);
+        self.processes[process].backend.conns.remove(&id);
         process
     }
 
     /// What one end has sent arrives at the other.
     pub(crate) fn arrive(&mut self, conn: usize, side: Side, number: u64) {
-        let there = &self.conns[conn];
+        let there = &self.backend.conns[conn];
         let (from, to) = (there.ends[side], there.ends[1 - side]);
-        if let Some(at) = self.links.opens(from.machine, to.machine, self.now) {
+        if let Some(at) = self.backend.links.opens(from.machine, to.machine, self.now) {
             self.push(at, Event::Arrive { conn, side, number });
             return;
         }
         if side == 1 && !there.dialed {
             self.syn_ack(conn);
         }
-        if !self.conns[conn].accepted {
+        if !self.backend.conns[conn].accepted {
             // These bytes were written before the answer to the dial has arrived.
             let at = Time(self.now.0 + self.setup.slow.network);
-            if self.conns[conn].ends[0].open {
+            if self.backend.conns[conn].ends[0].open {
                 self.push(at, Event::Arrive { conn, side, number });
             }
             return;
         }
-        let to = self.conns[conn].ends[1 - side];
+        let to = self.backend.conns[conn].ends[1 - side];
         let Some(process) = to.process else { return };
         if !to.open {
             self.dropped(conn, side);
             return;
         }
         if self.processes[process].defers(self.now) {
-            self.processes[process].backlog.push(Event::Arrive { conn, side, number });
+            self.processes[process].backend.backlog.push(Event::Arrive { conn, side, number });
             return;
         }
         let together = self.random.net.permille(self.setup.rates.chop);
-        let upto =
-            if together { self.conns[conn].pipes[side].last().unwrap_or(number) } else { number };
+        let upto = if together {
+            self.backend.conns[conn].pipes[side].last().unwrap_or(number)
+        } else {
+            number
+        };
         let upto = upto.max(number);
-        for segment in self.conns[conn].pipes[side].arrive(upto, together) {
-            if !self.conns[conn].ends[1 - side].open {
+        for segment in self.backend.conns[conn].pipes[side].arrive(upto, together) {
+            if !self.backend.conns[conn].ends[1 - side].open {
                 return;
             }
             match segment {
@@ -288,7 +294,7 @@ impl World<'_> {
 
     /// Something arrived for an end that is closed. The sender gets a reset, if the machine is up.
     fn dropped(&mut self, conn: usize, side: Side) {
-        let there = &mut self.conns[conn];
+        let there = &mut self.backend.conns[conn];
         there.pipes[side].cut();
         let (from, to) = (there.ends[side], there.ends[1 - side]);
         if from.open && self.is_up(to.machine) {
@@ -297,7 +303,7 @@ impl World<'_> {
     }
 
     fn reset_later(&mut self, conn: usize, side: Side) {
-        let there = &self.conns[conn];
+        let there = &self.backend.conns[conn];
         let (from, to) = (there.ends[1 - side].machine, there.ends[side].machine);
         let at = self.travel(from, to);
         self.push(at, Event::Reset { conn, side, remote: true });
@@ -305,18 +311,18 @@ impl World<'_> {
 
     /// An end learns that its connection is over. What was on its way is lost.
     pub(crate) fn reset(&mut self, conn: usize, side: Side, remote: bool) {
-        let there = &self.conns[conn];
+        let there = &self.backend.conns[conn];
         let (end, other) = (there.ends[side], there.ends[1 - side]);
         let Some(process) = end.process.filter(|_| end.open) else { return };
-        if remote && let Some(at) = self.links.opens(other.machine, end.machine, self.now) {
+        if remote && let Some(at) = self.backend.links.opens(other.machine, end.machine, self.now) {
             self.push(at, Event::Reset { conn, side, remote });
             return;
         }
         if self.processes[process].defers(self.now) {
-            self.processes[process].backlog.push(Event::Reset { conn, side, remote });
+            self.processes[process].backend.backlog.push(Event::Reset { conn, side, remote });
             return;
         }
-        let there = &mut self.conns[conn];
+        let there = &mut self.backend.conns[conn];
         there.pipes.iter_mut().for_each(Pipe::cut);
         let input = if side == 0 && !there.dialed {
             ProcessInput::DialFailed { connection: end.id, refused: false }
@@ -329,8 +335,8 @@ impl World<'_> {
 
     /// Breaks a connection. Each end notices it at its own time.
     pub(crate) fn sever(&mut self, conn: usize, random: &mut crate::random::Random) {
-        self.conns[conn].severed = true;
-        self.conns[conn].pipes.iter_mut().for_each(Pipe::cut);
+        self.backend.conns[conn].severed = true;
+        self.backend.conns[conn].pipes.iter_mut().for_each(Pipe::cut);
         for side in 0..2 {
             let most = random.pick(&[1_000, 300_000_000]);
             let at = Time(self.now.0 + 1 + random.below(most));
@@ -341,9 +347,9 @@ impl World<'_> {
     /// A process is gone. Its peers see their connections close. If its machine lost power
     /// (`silent`), they notice it only after the transport's timeout.
     pub(crate) fn drop_connections(&mut self, process: usize, silent: bool) {
-        let conns = std::mem::take(&mut self.processes[process].conns);
+        let conns = std::mem::take(&mut self.processes[process].backend.conns);
         for (conn, side) in conns.into_values() {
-            let end = &mut self.conns[conn].ends[side];
+            let end = &mut self.backend.conns[conn].ends[side];
             end.open = false;
             end.silent = silent;
             if silent {
@@ -359,9 +365,9 @@ impl World<'_> {
     /// A machine has booted. It resets connections from before the boot when others go on using
     /// them.
     pub(crate) fn forget_connections(&mut self, machine: usize) {
-        for conn in 0..self.conns.len() {
+        for conn in 0..self.backend.conns.len() {
             for side in 0..2 {
-                let ends = self.conns[conn].ends;
+                let ends = self.backend.conns[conn].ends;
                 if ends[side].machine == machine && ends[side].silent && ends[1 - side].open {
                     let at = Time(self.now.0 + 1 + self.random.net.below(1_000_000_000));
                     self.push(at, Event::Reset { conn, side: 1 - side, remote: true });
@@ -372,18 +378,18 @@ impl World<'_> {
 
     /// Links are open again: sends again what was held back.
     pub(crate) fn retransmit(&mut self) {
-        for conn in 0..self.conns.len() {
-            let ends = self.conns[conn].ends;
-            if ends[0].open && !self.conns[conn].accepted {
+        for conn in 0..self.backend.conns.len() {
+            let ends = self.backend.conns[conn].ends;
+            if ends[0].open && !self.backend.conns[conn].accepted {
                 let at = self.travel(ends[0].machine, ends[1].machine);
                 self.push(at, Event::Syn { conn });
             }
-            if self.conns[conn].accepted && !self.conns[conn].dialed {
+            if self.backend.conns[conn].accepted && !self.backend.conns[conn].dialed {
                 let at = self.travel(ends[1].machine, ends[0].machine);
                 self.push(at, Event::SynAck { conn });
             }
             for side in 0..2 {
-                if let Some(number) = self.conns[conn].pipes[side].last() {
+                if let Some(number) = self.backend.conns[conn].pipes[side].last() {
                     let at = self.travel(ends[side].machine, ends[1 - side].machine);
                     self.push(at, Event::Arrive { conn, side, number });
                 }
@@ -394,9 +400,9 @@ impl World<'_> {
     /// The numbers of all connections whose both ends are open.
     pub(crate) fn open_connections(&self) -> Vec<usize> {
         let is_open = |conn: &usize| {
-            let there = &self.conns[*conn];
+            let there = &self.backend.conns[*conn];
             there.ends[0].open && there.ends[1].open
         };
-        (0..self.conns.len()).filter(is_open).collect()
+        (0..self.backend.conns.len()).filter(is_open).collect()
     }
 }

@@ -32,7 +32,7 @@ impl World<'_> {
             // nothing.
             return Reads::up_to(pace.records(self.events, turn).min(most));
         }
-        let until = self.processes[process].reads_at;
+        let until = self.processes[process].backend.reads_at;
         let pauses_until = (until > now).then_some(until);
         Reads { records: pace.records(0, turn).min(most), pauses_until }
     }
@@ -43,8 +43,8 @@ impl World<'_> {
         let activity = self.step(process, |subject, world, fx| subject.turn(world, fx));
         let (now, pause) = (self.local(process), self.work.pace().pause(self.setup.slow.turn));
         let hosted = &mut self.processes[process];
-        if hosted.has_read.take() {
-            hosted.reads_at = now + pause;
+        if hosted.backend.has_read.take() {
+            hosted.backend.reads_at = now + pause;
         }
         activity
     }

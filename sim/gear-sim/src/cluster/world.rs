@@ -1,37 +1,30 @@
-//! The machines of a cluster, and the queue of events.
+//! The backend of the direct simulator: a queue of events, and connections that are simulated in
+//! it.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use gear_connectors::model::ModelDisk;
 use gear_core::control::Address;
 use gear_core::effect::{IoRequest, StoreRequest};
 use gear_core::host::process::{ProcessEffect, ProcessInput};
-use gear_core::id::{AppId, NodeId, TaskId, Token};
+use gear_core::id::{AppId, TaskId, Token};
 use gear_core::time::{Duration, Time};
 
-use super::changes::{Ambush, Ambushes};
-use super::clock::{Clock, TRUE_RATE};
+use super::changes::Ambush;
 use super::conn::{Conn, Side};
-use super::disk::NodeDisk;
-use super::fault::{Doom, FaultKind};
-use super::hosted::Hosted;
+use super::fault::{FaultKind, Planned};
+use super::hosted::Driven;
 use super::network::Links;
-use super::operator::Operator;
-use super::services::AppServices;
-use super::setup::Setup;
+use super::simulation::{Backend, Due, Simulation};
 use super::subject::{Assembly, Work};
-use crate::oracle::orders::Orders;
-use crate::oracle::watch::Watch;
-use crate::random::{Part, Random};
-use crate::stopwatch::Stopwatch;
-use crate::trace::Trace;
+use crate::oracle::commits::Progress;
+use crate::random::Random;
 
 /// An event in the queue.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// A machine boots, or its node is started again.
-    Boot { machine: usize, life: u64 },
+    /// What the simulation has planned.
+    Due(Due),
     /// A process gets an input.
     Hear { process: usize, input: ProcessInput },
     /// An executor takes its turn.
@@ -60,14 +53,8 @@ pub(crate) enum Event {
     Spawned { process: usize },
     /// A process dies.
     Die { process: usize, reason: String },
-    /// The planned fault at this place of the list happens.
-    Fault { place: usize },
-    /// The oracles inspect tasks and channels.
-    Inspect,
     /// The operator repeats a command or checks its progress.
     Operate { number: u64 },
-    /// This many thousandths of the input become available.
-    Feed { permille: u64 },
     /// A transaction in the Kafka of an app has reached its timeout.
     Expire { home: AppId, id: String, number: u64 },
     /// An outage of brokers is over.
@@ -107,42 +94,6 @@ impl Ord for Entry {
     }
 }
 
-/// A host.
-pub(crate) struct Machine {
-    /// It has power.
-    pub(crate) up: bool,
-    /// The process of its node; `None` if it is not running.
-    pub(crate) node: Option<usize>,
-    /// How often its node was started.
-    pub(crate) lives: u64,
-    /// Its disk.
-    pub(crate) disk: NodeDisk,
-    /// Its clocks.
-    pub(crate) clock: Clock,
-    /// How many ports its child processes have got.
-    pub(crate) ports: u64,
-    /// Its disk is full until then.
-    pub(crate) full_until: Time,
-    /// Its disk is slow until then.
-    pub(crate) slow_disk_until: Time,
-    /// It stays without power for the rest of the run.
-    pub(crate) dead: bool,
-    /// The voters that its node knew last.
-    pub(crate) masters: BTreeMap<NodeId, Address>,
-}
-
-/// One random generator for each part of the cluster, so that removing one fault changes little
-/// else.
-pub(crate) struct Draws {
-    pub(crate) net: Random,
-    pub(crate) store: Random,
-    pub(crate) io: Random,
-    pub(crate) disk: Random,
-    pub(crate) other: Random,
-    pub(crate) operator: Random,
-    pub(crate) growth: Random,
-}
-
 /// Addresses by number, so that connections need not store them as text.
 #[derive(Default)]
 pub(crate) struct Addresses {
@@ -177,135 +128,96 @@ impl Addresses {
     }
 }
 
-/// A cluster.
-pub(crate) struct World<'a> {
-    pub(crate) setup: &'a Setup,
-    pub(crate) assembly: &'a dyn Assembly,
-    pub(crate) work: &'a dyn Work,
-    pub(crate) now: Time,
+/// A cluster in the direct simulator.
+pub(crate) type World<'a> = Simulation<Queue<'a>>;
+
+/// The events that have not happened yet, and the network.
+pub(crate) struct Queue<'a> {
+    pub(super) assembly: &'a dyn Assembly,
     queue: BinaryHeap<Entry>,
     sequence: u64,
-    pub(crate) machines: Vec<Machine>,
-    pub(crate) processes: Vec<Hosted>,
-    pub(crate) conns: Vec<Conn>,
-    pub(crate) addresses: Addresses,
-    pub(crate) links: Links,
-    /// The file system that every app starts with.
-    pub(crate) files: ModelDisk,
-    pub(crate) services: BTreeMap<AppId, AppServices>,
-    /// The app whose services each app uses. A restarted app uses those of the app before it.
-    pub(crate) homes: BTreeMap<AppId, AppId>,
-    /// The apps that have started from a savepoint, each with the app before it.
-    pub(crate) heirs: BTreeMap<AppId, AppId>,
-    pub(crate) operator: Operator,
-    pub(crate) random: Draws,
-    pub(crate) trace: Trace,
-    pub(crate) watch: Watch,
-    pub(crate) stopwatch: Stopwatch,
-    pub(crate) store_down_until: Time,
-    pub(crate) brokers_down_until: Time,
-    /// The name node of an HDFS is in safe mode until then.
-    pub(crate) safe_mode_until: Time,
-    /// How many writers to an HDFS were lost.
-    pub(crate) writers_lost: u64,
-    /// How many thousandths of the input are available.
-    pub(crate) fed: u64,
-    /// No more planned faults happen.
-    pub(crate) calm: bool,
-    /// How many ambushes there were.
-    pub(crate) ambushes: u64,
-    /// The process that is lost right after a step of a commit, if another one of its app is to
-    /// follow.
-    pub(crate) lost_first: Option<usize>,
-    /// The ambushes during changes of apps.
-    pub(crate) changed: Ambushes,
+    pub(super) conns: Vec<Conn>,
+    pub(super) addresses: Addresses,
+    pub(super) links: Links,
     /// The machine of a leader that is cut off until another master leads.
-    pub(crate) deposed: Option<usize>,
-    /// The time of the last fault.
-    pub(crate) last_fault: Time,
-    pub(crate) fired: BTreeMap<&'static str, u64>,
-    pub(crate) rare: BTreeMap<&'static str, u64>,
-    pub(crate) events: u64,
-    pub(crate) violations: Vec<String>,
-    pub(crate) effects: Vec<ProcessEffect>,
+    pub(super) deposed: Option<usize>,
+    pub(super) effects: Vec<ProcessEffect>,
 }
 
-impl<'a> World<'a> {
-    /// A new cluster.
-    pub(crate) fn new(
-        setup: &'a Setup,
-        assembly: &'a dyn Assembly,
-        work: &'a dyn Work,
-        trace: Trace,
-    ) -> Self {
-        let draws = |part: Part| part.random(setup.seed);
-        let machine = || Machine {
-            up: false,
-            node: None,
-            lives: 0,
-            disk: NodeDisk::default(),
-            clock: Clock::new(Time::ZERO, 0, TRUE_RATE),
-            ports: 0,
-            full_until: Time::ZERO,
-            slow_disk_until: Time::ZERO,
-            dead: false,
-            masters: Self::founders(setup),
-        };
+impl<'a> Queue<'a> {
+    /// An empty queue, and open links between this many machines and the client.
+    pub(super) fn new(assembly: &'a dyn Assembly, machines: usize) -> Self {
         Self {
-            setup,
             assembly,
-            work,
-            now: Time::ZERO,
             queue: BinaryHeap::new(),
             sequence: 0,
-            machines: setup.machines.iter().map(|_| machine()).collect(),
-            processes: Vec::new(),
             conns: Vec::new(),
             addresses: Addresses::default(),
-            links: Links::new(setup.machines.len() + 1),
-            files: work.files(),
-            services: BTreeMap::new(),
-            random: Draws {
-                net: draws(Part::Network),
-                store: draws(Part::Store),
-                io: draws(Part::Io),
-                disk: draws(Part::Disks),
-                other: draws(Part::Processes),
-                operator: draws(Part::Operator),
-                growth: draws(Part::NewPartitions),
-            },
-            trace,
-            watch: Watch {
-                orders: Some(Orders::new(Self::founders(setup).into_keys().collect())),
-                ..Watch::default()
-            },
-            operator: Operator::default(),
-            homes: BTreeMap::new(),
-            heirs: BTreeMap::new(),
-            stopwatch: Stopwatch::default(),
-            store_down_until: Time::ZERO,
-            brokers_down_until: Time::ZERO,
-            safe_mode_until: Time::ZERO,
-            writers_lost: 0,
-            fed: 0,
-            calm: false,
-            ambushes: 0,
-            lost_first: None,
-            changed: Ambushes::new(setup.seed),
+            links: Links::new(machines + 1),
             deposed: None,
-            last_fault: Time::ZERO,
-            fired: BTreeMap::new(),
-            rare: BTreeMap::new(),
-            events: 0,
-            violations: Vec::new(),
             effects: Vec::new(),
         }
     }
+}
 
+impl<'a> Backend for Queue<'a> {
+    type Process = Driven;
+    type Work = &'a dyn Work;
+    const NODE_PORT: u16 = 0;
+
+    fn schedule(world: &mut World<'a>, at: Time, due: Due) {
+        world.push(at, Event::Due(due));
+    }
+
+    fn stop(world: &mut World<'a>, process: usize, reason: &str, silent: bool) {
+        world.stop(process, reason, silent);
+    }
+
+    fn power_off(world: &mut World<'a>, machine: usize, nanos: Option<u64>) {
+        world.lose_power(machine, nanos);
+    }
+
+    fn pause(world: &mut World<'a>, process: usize, until: Time) {
+        world.processes[process].paused_until = until;
+        world.push(until, Event::Resume { process });
+    }
+
+    fn cut(world: &mut World<'a>, from: usize, to: usize, one_way: bool, until: Time) {
+        world.backend.links.shut(from, to, until);
+        if !one_way {
+            world.backend.links.shut(to, from, until);
+        }
+    }
+
+    fn strike(world: &mut World<'a>, planned: &Planned, random: &mut Random) -> bool {
+        world.strike_in_queue(planned, random)
+    }
+
+    fn heal(world: &mut World<'a>, machines: &[usize]) {
+        world.backend.links.heal(machines);
+        world.heal_brokers();
+        world.resume_all();
+        world.retransmit();
+    }
+
+    fn leader_acts(world: &mut World<'a>, process: usize) {
+        world.relieve(process);
+    }
+
+    fn logged(world: &mut World<'a>, home: AppId, before: Progress, now: Progress) {
+        world.logged(home, before, now);
+    }
+}
+
+impl World<'_> {
     /// Adds an event to the queue. It happens at `at`, or at once if that is over.
     pub(crate) fn push(&mut self, at: Time, event: Event) {
-        self.sequence += 1;
-        self.queue.push(Entry { at: at.max(self.now), number: self.sequence, event });
+        self.backend.sequence += 1;
+        self.backend.queue.push(Entry {
+            at: at.max(self.now),
+            number: self.backend.sequence,
+            event,
+        });
     }
 
     /// Adds an event that happens after a time.
@@ -313,41 +225,19 @@ impl<'a> World<'a> {
         self.push(self.now + span, event);
     }
 
-    /// Counts a fault that has happened.
-    pub(crate) fn count(&mut self, fault: FaultKind) {
-        *self.fired.entry(fault.name()).or_default() += 1;
-        self.last_fault = self.now;
-    }
-
-    /// Counts a rare state that was reached.
-    pub(crate) fn seen(&mut self, what: &'static str) {
-        *self.rare.entry(what).or_default() += 1;
-    }
-
-    /// Records a broken rule, which ends the run.
-    pub(crate) fn wrong(&mut self, what: String) {
-        self.trace.note(self.now, &what, &[]);
-        self.violations.push(what);
-    }
-
-    /// True if a machine has power. Clients run on a host of their own, which always has power.
-    pub(crate) fn is_up(&self, machine: usize) -> bool {
-        self.machines.get(machine).is_none_or(|machine| machine.up)
-    }
-
     /// The process that listens at an address, by the address's number.
     pub(crate) fn listener(&self, address: usize) -> Option<usize> {
-        self.addresses.listeners[address]
+        self.backend.addresses.listeners[address]
     }
 
     /// Runs events until a time, until a rule is broken, or until `done` returns true.
     pub(crate) fn run_until(&mut self, until: Time, mut done: impl FnMut(&mut Self) -> bool) {
         while self.violations.is_empty() {
-            if self.queue.peek().is_none_or(|entry| entry.at > until) {
+            if self.backend.queue.peek().is_none_or(|entry| entry.at > until) {
                 self.now = self.now.max(until);
                 return;
             }
-            let entry = self.queue.pop().expect("it was just seen");
+            let entry = self.backend.queue.pop().expect("it was just seen");
             self.now = entry.at;
             self.happen(entry.event);
             if done(self) {
@@ -358,7 +248,16 @@ impl<'a> World<'a> {
 
     fn happen(&mut self, event: Event) {
         match event {
-            Event::Boot { machine, life } => self.boot(machine, life),
+            Event::Due(Due::Boot { machine, life }) => self.boot(machine, life),
+            Event::Due(Due::Restart { process }) => self.restart(process),
+            Event::Due(Due::Fault { place }) => self.strike(place),
+            Event::Due(Due::Inspect) => {
+                if self.setup.faults.has(FaultKind::ChangeVoters) {
+                    self.remember_voters();
+                }
+                self.inspect(self.work.punctual());
+            }
+            Event::Due(Due::Feed { permille }) => self.feed(permille),
             Event::Hear { process, input } => self.hear(process, input),
             Event::Turn { process } => self.turn(process),
             Event::Timeout { process } => self.timeout(process),
@@ -376,11 +275,8 @@ impl<'a> World<'a> {
             }
             Event::Disk { process, token } => self.disk_answers(process, token),
             Event::Spawned { process } => self.spawned(process),
-            Event::Die { process, reason } => self.die(process, &reason, Doom::Kill),
-            Event::Fault { place } => self.strike(place),
-            Event::Inspect => self.inspect(),
+            Event::Die { process, reason } => self.end(process, &reason),
             Event::Operate { number } => self.operate(number),
-            Event::Feed { permille } => self.feed(permille),
             Event::Expire { home, id, number } => self.expire(home, id, number),
             Event::BrokersBack => self.brokers_back(),
             Event::LeaderThere { home, topic, partition } => {
@@ -394,7 +290,7 @@ impl<'a> World<'a> {
     /// Carries out what processes have asked the services for. No process hears of it.
     pub(crate) fn finish_requests(&mut self) {
         while self.violations.is_empty()
-            && let Some(Entry { at, event, .. }) = self.queue.pop()
+            && let Some(Entry { at, event, .. }) = self.backend.queue.pop()
         {
             if matches!(event, Event::Store { .. } | Event::Io { .. }) {
                 self.now = at;

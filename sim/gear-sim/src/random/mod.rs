@@ -59,6 +59,20 @@ impl Random {
     pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.place(choices.len())]
     }
+
+    /// A random one of these. If there are none, it draws no number.
+    pub(crate) fn pick_any<T: Copy>(&mut self, choices: &[T]) -> Option<T> {
+        (!choices.is_empty()).then(|| self.pick(choices))
+    }
+
+    /// The numbers below `len`, in a random order.
+    pub(crate) fn shuffled(&mut self, len: usize) -> Vec<usize> {
+        let mut order: Vec<usize> = (0..len).collect();
+        for place in (1..len).rev() {
+            order.swap(place, self.place(place + 1));
+        }
+        order
+    }
 }
 
 #[cfg(test)]

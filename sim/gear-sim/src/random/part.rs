@@ -102,6 +102,8 @@ pub(crate) enum Part {
     Script = 130,
     /// Whether the apps of the scenario `changes` use Kafka or an HDFS.
     ChangedServices = 133,
+    /// The settings of turmoil's network.
+    Sockets = 134,
 
     /// The logs that a job follows.
     Logs = 9,

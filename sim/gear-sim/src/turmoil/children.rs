@@ -3,21 +3,23 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use gear_core::control::{LaunchOrder, ProcessId};
+use gear_core::control::{AppSpec, LaunchOrder, ProcessId};
+use gear_core::id::AppId;
 use gear_core::time::Duration;
 use gear_net::{ChildEvents, Children, Listener, Transport};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
+use super::backend::Looped;
 use super::drivers::nap;
-use super::process::{begin, ended, reserve, sockets};
-use super::shared::{Child, NODE_PORT, Shared};
-use super::transport::address;
-use crate::cluster::FaultKind;
+use super::process::{begin, ended, sockets};
+use super::shared::Shared;
+use crate::cluster::simulation::Child;
+use crate::cluster::{AppServices, FaultKind};
+use crate::direct::Store;
+use crate::oracle::commits::Commits;
+use crate::steps::Crashes;
 
-/// How many ports the children of a machine share. Ports are reused, so an old address may lead to
-/// another process.
-const PORTS: u16 = 40;
 /// A child that was told to exit does so within this many nanoseconds.
 const KILL: u64 = 1_000_000;
 
@@ -40,8 +42,8 @@ impl Family {
 
 impl Children for Family {
     fn spawn(&mut self, order: LaunchOrder, events: ChildEvents) {
-        let child = Child { order: order.clone(), parent: self.parent };
-        let process = reserve(&self.shared, self.machine, Some(child));
+        let child = Child { order: order.clone(), parent: self.parent, cancelled: false };
+        let process = self.shared.simulation().add(self.machine, Some(child), Looped::default());
         let id = order.process;
         let launching =
             launch(Rc::clone(&self.shared), self.machine, process, order, events.clone());
@@ -51,7 +53,7 @@ impl Children for Family {
 
     fn kill(&mut self, id: ProcessId) {
         let Some((process, launching, events)) = self.ordered.remove(&id) else { return };
-        let alive = self.shared.state.borrow().processes[process].alive;
+        let alive = self.shared.simulation().processes[process].alive;
         if !alive {
             // Either its launch has not finished, or its end was reported before.
             if !launching.is_finished() {
@@ -61,10 +63,10 @@ impl Children for Family {
             return;
         }
         let shared = Rc::clone(&self.shared);
-        let chance = shared.state.borrow_mut().random.other.below(KILL);
+        let chance = shared.simulation().random.other.below(KILL);
         self.tasks.spawn_local(async move {
             nap(KILL, chance).await;
-            shared.end(process, "it was told to end");
+            shared.simulation().end(process, "it was told to end");
         });
     }
 }
@@ -77,38 +79,35 @@ async fn launch(
     order: LaunchOrder,
     events: ChildEvents,
 ) {
-    let (nanos, chance, fails, port) = {
-        let rates = shared.rates();
-        let state = &mut *shared.state.borrow_mut();
-        let random = &mut state.random.other;
+    let (nanos, chance, fails, address) = {
+        let simulation = &mut *shared.simulation();
+        let rates = simulation.rates();
+        let random = &mut simulation.random.other;
         let mut nanos = random.below(shared.setup.slow.spawn);
         let slow = random.permille(rates.spawn_slow);
         let (chance, fails) = (random.next(), random.permille(rates.spawn_fails));
         if slow {
             nanos *= 10;
-            state.count(FaultKind::SpawnSlow);
+            simulation.count(FaultKind::SpawnSlow);
         }
-        let ports = &mut state.machines[machine].ports;
-        let port = NODE_PORT + 1 + *ports;
-        *ports = (*ports + 1) % PORTS;
-        (nanos, chance, fails, port)
+        (nanos, chance, fails, simulation.child_address(machine))
     };
     nap(nanos, chance).await;
     let id = order.process;
     if fails {
-        shared.state.borrow_mut().count(FaultKind::SpawnFails);
+        shared.simulation().count(FaultKind::SpawnFails);
         events.exited(id, "it could not be launched: out of processes".into());
         return;
     }
     let transport = sockets(&shared, machine, process);
-    let listener = match transport.listen(&address(machine, port)).await {
+    let listener = match transport.listen(&address).await {
         Ok(listener) => listener,
         Err(error) => {
             events.exited(id, format!("it cannot listen: {error}"));
             return;
         }
     };
-    shared.state.borrow_mut().serve(shared.now(), id.app, &order.spec);
+    serve(&shared, id.app, &order.spec);
     let made = shared.made(process, listener.address()).await;
     match made {
         Err(reason) => events.exited(id, reason),
@@ -122,4 +121,21 @@ async fn launch(
             events.exited(id, reason);
         }
     }
+}
+
+/// A process of an app is launched: creates the app's services if it has none yet.
+fn serve(shared: &Shared, app: AppId, spec: &AppSpec) {
+    let simulation = &mut *shared.simulation();
+    if let Err(violation) = simulation.watch.updates.launched(app, spec) {
+        simulation.wrong(violation);
+    }
+    simulation.services.entry(app).or_insert_with(|| AppServices {
+        name: spec.name.clone(),
+        state: spec.state.clone(),
+        store: Store::default(),
+        commits: Commits::with_gaps(),
+        crashes: Crashes::default(),
+        disk: simulation.files.clone(),
+        brokers: None,
+    });
 }

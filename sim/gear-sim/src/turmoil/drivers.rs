@@ -12,11 +12,12 @@ use gear_net::{Chopped, Clock, Disk, Io, Platform, Store};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
+use super::backend::Hosts;
 use super::children::Family;
-use super::shared::{Draws, Job, Shared};
+use super::shared::{Job, Shared};
 use super::transport::Sockets;
-use crate::cluster::clock::TRUE_RATE;
-use crate::cluster::{FaultKind, LogState};
+use crate::cluster::FaultKind;
+use crate::cluster::simulation::{Backend, Draws, Due};
 use crate::direct::{ASKED, Catch, answer};
 use crate::random::Random;
 
@@ -63,25 +64,21 @@ impl SimClock {
     pub(crate) const fn new(shared: Rc<Shared>, machine: usize) -> Self {
         Self { shared, machine, owed: std::cell::Cell::new(0) }
     }
-
-    fn clock(&self) -> crate::cluster::clock::Clock {
-        let state = self.shared.state.borrow();
-        let clock = state.machines.get(self.machine).map(|machine| machine.clock);
-        clock.unwrap_or(crate::cluster::clock::Clock::new(Time::ZERO, 0, TRUE_RATE))
-    }
 }
 
 impl Clock for SimClock {
     fn now(&self) -> Time {
-        self.clock().local(self.shared.now())
+        let simulation = self.shared.simulation();
+        simulation.clock(self.machine).local(simulation.now)
     }
 
     fn wall(&self) -> WallTime {
-        self.clock().wall(self.shared.now())
+        let simulation = self.shared.simulation();
+        simulation.clock(self.machine).wall(simulation.now)
     }
 
     async fn breathe(&self) {
-        let took = self.shared.state.borrow_mut().random.other.below(self.shared.setup.slow.turn);
+        let took = self.shared.simulation().random.other.below(self.shared.setup.slow.turn);
         let owed = self.owed.get() + took + 1;
         if owed < MILLI {
             self.owed.set(owed);
@@ -113,36 +110,36 @@ impl Disk for SimDisk {
             return DiskReply::Failed { reason: "clients have no disk".into() };
         }
         let (nanos, chance) = {
-            let state = &mut *self.shared.state.borrow_mut();
-            let slow = state.machines[self.machine].slow_disk_until > self.shared.now();
+            let simulation = &mut *self.shared.simulation();
+            let slow = simulation.machines[self.machine].slow_disk_until > simulation.now;
             let most = self.shared.setup.slow.disk * if slow { 50 } else { 1 };
-            (state.random.disk.below(most), state.random.disk.next())
+            (simulation.random.disk.below(most), simulation.random.disk.next())
         };
         self.writes += 1;
         let token = Token(self.writes);
         let load = request == DiskRequest::Load;
         if let DiskRequest::Write { entries } = request {
-            let mut state = self.shared.state.borrow_mut();
-            state.machines[self.machine].disk.submit(token, entries);
+            let mut simulation = self.shared.simulation();
+            simulation.machines[self.machine].disk.submit(token, entries);
         }
         nap(nanos, chance).await;
-        let now = self.shared.now();
-        let state = &mut *self.shared.state.borrow_mut();
-        let machine = &mut state.machines[self.machine];
+        let simulation = &mut *self.shared.simulation();
+        let now = simulation.now;
+        let machine = &mut simulation.machines[self.machine];
         let full = machine.full_until > now;
         if load {
             return machine.disk.read(full);
         }
-        let reply = machine.disk.settle(token, full, &mut state.random.disk);
+        let reply = machine.disk.settle(token, full, &mut simulation.random.disk);
         if matches!(reply, DiskReply::Failed { .. })
             && let Some(node) = machine.node
         {
-            let after = state.random.other.below(OPERATOR);
+            let after = simulation.random.other.below(OPERATOR);
             let at = machine.full_until.max(now) + Duration::from_nanos(after);
-            state.restarts.push((node, at));
+            Hosts::schedule(simulation, at, Due::Restart { process: node });
         }
         if full {
-            state.count(FaultKind::FillDisk);
+            simulation.count(FaultKind::FillDisk);
         }
         reply
     }
@@ -173,13 +170,13 @@ async fn travel(
     draw: impl FnOnce(&mut Draws) -> &mut Random,
 ) {
     let (nanos, chance) = {
-        let state = &mut *shared.state.borrow_mut();
-        let random = draw(&mut state.random);
+        let simulation = &mut *shared.simulation();
+        let random = draw(&mut simulation.random);
         let straggles = random.permille(permille);
         let most = most * if straggles { STRAGGLER } else { 1 };
         let drawn = (random.below(most), random.next());
         if straggles {
-            state.count(kind);
+            simulation.count(kind);
         }
         drawn
     };
@@ -200,48 +197,10 @@ impl SimStore {
     }
 
     async fn travel(&self) {
-        let (most, rate) = (self.shared.setup.slow.store, self.shared.rates().store_stragglers);
+        let (most, rate) =
+            (self.shared.setup.slow.store, self.shared.simulation().rates().store_stragglers);
         let kind = FaultKind::StoreStragglers;
         travel(&self.shared, most, rate, kind, |random| &mut random.store).await;
-    }
-
-    fn reach(&self, request: &StoreRequest) -> StoreReply {
-        let failed = |reason: &str| StoreReply::Failed { reason: reason.into(), retriable: true };
-        let rates = self.shared.rates();
-        let now = self.shared.now();
-        let state = &mut *self.shared.state.borrow_mut();
-        if state.store_down_until > now {
-            return failed("the store cannot be reached");
-        }
-        if state.random.store.permille(rates.store_errors) {
-            state.count(FaultKind::StoreErrors);
-            return failed("the store is busy");
-        }
-        let Some(services) = state.services.get_mut(&self.app) else {
-            return failed("no such app was ever launched");
-        };
-        let before = (services.commits.epochs(), services.commits.given_up());
-        let reply = services.store.perform(request);
-        if let Err(violation) = services.commits.observe(request, &reply, &services.store) {
-            state.wrong(now, format!("{}: {violation}", self.app));
-            return reply;
-        }
-        let (epochs, given_up) = (services.commits.epochs(), services.commits.given_up());
-        if given_up > before.1 {
-            state.seen("an epoch was given up, and a later one committed");
-        }
-        if epochs > before.0 {
-            state.processes[self.process].log = LogState::Appended;
-            state.committed(now, self.app);
-        }
-        if !state.processes[self.process].alive {
-            state.seen("the store did what a dead process had asked for");
-        }
-        if state.random.store.permille(rates.store_lost_replies) {
-            state.count(FaultKind::StoreLostReplies);
-            return failed("the store's answer was lost");
-        }
-        reply
     }
 }
 
@@ -250,12 +209,12 @@ impl Store for SimStore {
         let this = self.clone();
         let reply = elsewhere(&self.shared, async move {
             this.travel().await;
-            let reply = this.reach(&request);
+            let reply = this.shared.simulation().reach_store(this.process, this.app, &request);
             this.travel().await;
             reply
         });
         let gone = || StoreReply::Failed { reason: "the run has ended".into(), retriable: true };
-        reply.await.unwrap_or_else(gone)
+        reply.await.flatten().unwrap_or_else(gone)
     }
 }
 
@@ -273,19 +232,19 @@ impl SimIo {
     }
 
     async fn travel(&self) {
-        let (most, rate) = (self.shared.setup.slow.io, self.shared.rates().slow_io);
+        let (most, rate) = (self.shared.setup.slow.io, self.shared.simulation().rates().slow_io);
         travel(&self.shared, most, rate, FaultKind::SlowIo, |random| &mut random.io).await;
     }
 
     fn reach(&self, request: &IoRequest) -> Result<(), IoError> {
-        let state = &mut *self.shared.state.borrow_mut();
-        if !state.processes[self.process].alive {
-            if !state.random.io.permille(self.shared.setup.rates.zombie_io) {
+        let simulation = &mut *self.shared.simulation();
+        if !simulation.processes[self.process].alive {
+            if !simulation.random.io.permille(self.shared.setup.rates.zombie_io) {
                 return Ok(());
             }
-            state.count(FaultKind::ZombieIo);
+            simulation.count(FaultKind::ZombieIo);
         }
-        match state.services.get_mut(&self.app) {
+        match simulation.services.get_mut(&self.app) {
             Some(services) => services.disk.perform(request),
             None => Err(no_file("there is no such app")),
         }
@@ -293,9 +252,9 @@ impl SimIo {
 
     /// A service answers a question of an operator.
     fn answer(&self, question: &Question) -> Result<Vec<u8>, IoError> {
-        let state = &mut *self.shared.state.borrow_mut();
-        state.seen(ASKED);
-        answer(question, &mut state.random.io)
+        let simulation = &mut *self.shared.simulation();
+        simulation.seen(ASKED);
+        answer(question, &mut simulation.random.io)
     }
 }
 
@@ -331,8 +290,8 @@ impl SimFiles {
         path: &str,
         read: impl FnOnce(&mut dyn Files) -> Result<T, IoError>,
     ) -> Result<T, IoError> {
-        let mut state = self.shared.state.borrow_mut();
-        let services = state.services.get_mut(&self.app).ok_or_else(|| no_file(path))?;
+        let mut simulation = self.shared.simulation();
+        let services = simulation.services.get_mut(&self.app).ok_or_else(|| no_file(path))?;
         read(&mut services.disk)
     }
 }
@@ -351,7 +310,7 @@ impl Files for SimFiles {
     }
 
     fn records_per_turn(&self) -> usize {
-        self.shared.state.borrow().records_per_turn
+        self.shared.records_per_turn
     }
 }
 

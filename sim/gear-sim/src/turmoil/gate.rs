@@ -27,18 +27,13 @@ impl Gate {
             waiting.wake();
         }
     }
-
-    /// True if the gate is shut.
-    pub(crate) fn is_shut(&self) -> bool {
-        self.shut.get()
-    }
 }
 
 /// Runs a future that makes no progress while the gate is shut.
 pub(crate) async fn gated<T>(gate: Rc<Gate>, inner: impl Future<Output = T>) -> T {
     let mut inner = pin!(inner);
     poll_fn(|context| {
-        if gate.is_shut() {
+        if gate.shut.get() {
             *gate.waiting.borrow_mut() = Some(context.waker().clone());
             return Poll::Pending;
         }

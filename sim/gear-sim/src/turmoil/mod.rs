@@ -4,14 +4,12 @@
 //! This is the second simulator of a whole cluster. It is slower than the direct one, but only here
 //! the event loop, its buffers and its tasks take part. Jobs, faults and rules are the same.
 
+mod backend;
 mod children;
 mod drivers;
 mod gate;
 mod links;
 mod machine;
-mod nemesis;
-mod observe;
-mod phases;
 mod process;
 mod shared;
 #[cfg(test)]
@@ -25,11 +23,9 @@ mod tests;
 mod toy;
 mod transport;
 
-use std::rc::Rc;
-
 use gear_core::host::Faults;
-use gear_core::time::Time;
 
+use crate::cluster::simulation::Run;
 use crate::cluster::{Assembly, Real, Setup, Swarm, Wanted, Work};
 use crate::report::{Options, Report};
 use crate::seeded::{Seeded, choosing};
@@ -67,32 +63,9 @@ pub fn simulate(
     options: &Options,
 ) -> Report {
     let trace = Trace::new(options.keep, options.print);
-    let mut stage = Stage::new(Rc::new(setup.clone()), assembly, work, trace);
-    stage.run();
-    let records = if stage.is_wrong() { 0 } else { stage.judge() };
-    stage.report(records)
-}
-
-impl Stage<'_> {
-    /// The report of the run.
-    fn report(&self, records: u64) -> Report {
-        let state = &mut *self.shared.state.borrow_mut();
-        Report {
-            seed: self.shared.setup.seed,
-            records,
-            epochs: state.services.values().map(|services| services.commits.epochs()).sum(),
-            recoveries: state.stopwatch.recoveries,
-            outages: std::mem::take(&mut state.stopwatch.outages),
-            blackouts: std::mem::take(&mut state.stopwatch.blackouts),
-            elections: std::mem::take(&mut state.stopwatch.elections),
-            events: state.events,
-            simulated: self.now().since(Time::ZERO),
-            hash: state.trace.hash(),
-            trace: state.trace.take_text(),
-            fired: std::mem::take(&mut state.fired),
-            rare: std::mem::take(&mut state.rare),
-            violations: std::mem::take(&mut state.violations),
-            ..Report::default()
-        }
-    }
+    let mut stage = Stage::new(setup, assembly, work, trace);
+    stage.run_phases();
+    let mut simulation = stage.simulation();
+    let records = if simulation.is_wrong() { 0 } else { simulation.judge(work) };
+    simulation.report(records)
 }

@@ -4,9 +4,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use gear_core::checkpoint::record::FOLDER;
-use gear_core::control::{Address, Role};
-use gear_core::effect::StoreRequest;
+use gear_core::control::Address;
 use gear_core::executor::Activity;
 use gear_core::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::id::ConnectionId;
@@ -15,12 +13,14 @@ use gear_core::time::Time;
 use gear_net::{Chopped, Drivers, EventLoop, Limits, Listener, Transport};
 use tokio::task::{JoinHandle, spawn_local};
 
+use super::backend::Looped;
 use super::children::Family;
 use super::drivers::{SimClock, SimDisk, SimFiles, SimIo, SimStore, Simulated};
-use super::gate::{Gate, gated};
-use super::shared::{Child, Doom, Hosted, Shared};
+use super::gate::gated;
+use super::shared::Shared;
 use super::transport::Sockets;
-use crate::cluster::{FaultKind, LogState, Look, Subject};
+use crate::cluster::simulation::{Hosted, LogState};
+use crate::cluster::{Doom, FaultKind, Subject};
 use crate::direct::{Catch, catch};
 use crate::trace::Trace;
 
@@ -42,83 +42,52 @@ impl Watched {
         call: impl FnOnce(&mut dyn Subject, &mut Vec<ProcessEffect>) -> Activity,
     ) -> Activity {
         let subject = {
-            let state = &mut *self.shared.state.borrow_mut();
-            state.events += 1;
-            state.processes[self.process].subject.take()
+            let simulation = &mut *self.shared.simulation();
+            simulation.events += 1;
+            simulation.processes[self.process].subject.take()
         };
         let Some(mut subject) = subject else { return self.nothing() };
         let result = catch(|| call(subject.as_mut(), out));
         self.next_timeout = subject.next_timeout();
         let look = subject.look(local);
-        let now = self.shared.now();
-        let dies = {
-            let state = &mut *self.shared.state.borrow_mut();
-            let hosted = &mut state.processes[self.process];
-            hosted.subject = Some(subject);
-            if let Err(panic) = &result {
-                state.wrong(now, format!("process {} panicked: {panic}", self.process));
-            }
-            let hosted = &mut state.processes[self.process];
-            let dies = spring(hosted, out);
-            for effect in out.iter() {
-                state.trace.effect(now, self.process, effect);
-                match effect {
-                    ProcessEffect::Dial { connection, .. } => {
-                        self.connections.insert(*connection);
-                    }
-                    ProcessEffect::Close { connection } => {
-                        self.connections.remove(connection);
-                    }
-                    // A process that exits does not wait for its connections.
-                    ProcessEffect::Exit { .. } => self.connections.clear(),
-                    _ => {}
+        let shared = Rc::clone(&self.shared);
+        let (simulation, process) = (&mut *shared.simulation(), self.process);
+        simulation.processes[process].subject = Some(subject);
+        if let Err(panic) = &result {
+            simulation.wrong(format!("process {process} panicked: {panic}"));
+        }
+        let dies = count_effects(&mut simulation.processes[process], out);
+        for effect in out.iter() {
+            simulation.trace.effect(simulation.now, process, effect);
+            match effect {
+                ProcessEffect::Dial { connection, .. } => {
+                    self.connections.insert(*connection);
                 }
+                ProcessEffect::Close { connection } => {
+                    self.connections.remove(connection);
+                }
+                ProcessEffect::Store { request, .. } => simulation.sends_to_store(process, request),
+                // A process that exits does not wait for its connections.
+                ProcessEffect::Exit { .. } => self.connections.clear(),
+                _ => {}
             }
-            // A process that dies here does not wait for any connection, and cannot close any.
-            let connections = if dies.is_some() { 0 } else { self.connections.len() };
-            state.watched(now, self.process, connections, self.next_timeout, look);
-            let asks = out.iter().any(appends);
-            if asks {
-                state.processes[self.process].log = LogState::Asked;
-                state.ambush(self.process, FaultKind::AmbushAppMaster);
-            }
-            dies
-        };
+        }
+        simulation.watched(process, look);
         if let Some(doom) = dies {
-            self.doom(doom);
+            // The process gets no more inputs and has no more effects, until its loop is ended too.
+            simulation.spring(process, doom);
             return self.nothing();
         }
+        simulation.waits(process, self.connections.len(), self.next_timeout);
         result.unwrap_or_else(|_| self.nothing())
-    }
-
-    /// The process dies here. It gets no more inputs and has no more effects, until its event loop
-    /// is ended too.
-    fn doom(&mut self, doom: Doom) {
-        self.shared.state.borrow_mut().seen("a process died between two effects of one step");
-        match doom {
-            Doom::Kill => self.shared.end(self.process, "it was killed"),
-            Doom::Power(lasts) => {
-                let machine = {
-                    let state = &mut *self.shared.state.borrow_mut();
-                    let machine = state.processes[self.process].machine;
-                    state.doomed.push((machine, lasts));
-                    machine
-                };
-                self.shared.end_all(machine);
-            }
-        }
-    }
-
-    fn role(&self) -> Option<Role> {
-        self.shared.state.borrow().processes[self.process].role()
     }
 
     /// Records something about a process. False if the process is dead.
     fn notes(&mut self, note: impl FnOnce(&mut Trace, Time, usize)) -> bool {
-        let state = &mut *self.shared.state.borrow_mut();
-        let alive = state.processes[self.process].alive;
+        let simulation = &mut *self.shared.simulation();
+        let alive = simulation.processes[self.process].alive;
         if alive {
-            note(&mut state.trace, self.shared.now(), self.process);
+            note(&mut simulation.trace, simulation.now, self.process);
         } else {
             self.next_timeout = None;
         }
@@ -131,17 +100,9 @@ impl Watched {
     }
 }
 
-/// True if the effect asks the store to create a record of the commit log.
-fn appends(effect: &ProcessEffect) -> bool {
-    let ProcessEffect::Store { request: StoreRequest::Create { name, .. }, .. } = effect else {
-        return false;
-    };
-    name.starts_with(FOLDER)
-}
-
 /// Counts the effects of a process that is to die. Once it dies, drops the effects that come after
 /// that.
-fn spring(hosted: &mut Hosted, out: &mut Vec<ProcessEffect>) -> Option<Doom> {
+fn count_effects(hosted: &mut Hosted<Looped>, out: &mut Vec<ProcessEffect>) -> Option<Doom> {
     let (left, doom) = hosted.trap.as_mut()?;
     let doom = *doom;
     if (out.len() as u64) < *left {
@@ -149,7 +110,6 @@ fn spring(hosted: &mut Hosted, out: &mut Vec<ProcessEffect>) -> Option<Doom> {
         return None;
     }
     out.truncate(*left as usize);
-    hosted.trap = None;
     Some(doom)
 }
 
@@ -160,7 +120,7 @@ impl Process for Watched {
         }
         match &input {
             ProcessInput::Stored { .. } => {
-                self.shared.state.borrow_mut().processes[self.process].log = LogState::Quiet;
+                self.shared.simulation().processes[self.process].log = LogState::Quiet;
             }
             ProcessInput::Accepted { connection } => {
                 self.connections.insert(*connection);
@@ -179,7 +139,7 @@ impl Process for Watched {
 
     fn turn(&mut self, world: &mut World<'_>, out: &mut Vec<ProcessEffect>) -> Activity {
         // Only executors have turns.
-        let works = matches!(self.role(), Some(Role::Executor(_)));
+        let works = self.shared.simulation().processes[self.process].is_executor();
         if !works || !self.notes(|trace, now, process| trace.turn(now, process)) {
             return Activity::Idle(None);
         }
@@ -196,27 +156,10 @@ impl Process for Watched {
 pub(crate) fn sockets(shared: &Rc<Shared>, machine: usize, process: usize) -> Chopped<Sockets> {
     let percent = shared.setup.rates.chop.div_ceil(10) as usize;
     if percent > 0 {
-        shared.state.borrow_mut().count(FaultKind::Chop);
+        shared.simulation().count(FaultKind::Chop);
     }
     let seed = crate::random::mix(shared.setup.seed ^ (process as u64) << 20);
     Chopped::new(Sockets::new(Rc::clone(shared), machine), seed, percent)
-}
-
-/// Reserves the number of a process that will start soon.
-pub(crate) fn reserve(shared: &Shared, machine: usize, child: Option<Child>) -> usize {
-    let mut state = shared.state.borrow_mut();
-    state.processes.push(Hosted {
-        machine,
-        child,
-        subject: None,
-        alive: false,
-        look: Look::Nothing,
-        gate: Rc::new(Gate::default()),
-        abort: None,
-        trap: None,
-        log: LogState::Quiet,
-    });
-    state.processes.len() - 1
 }
 
 /// Starts a process. The handle returns the reason of its end.
@@ -228,17 +171,12 @@ pub(crate) fn begin(
     listener: <Chopped<Sockets> as Transport>::Listener,
 ) -> JoinHandle<String> {
     let (machine, app, gate) = {
-        let now = shared.now();
-        let state = &mut *shared.state.borrow_mut();
-        let hosted = &mut state.processes[process];
-        hosted.subject = Some(subject);
-        hosted.alive = true;
-        let (machine, app) = (hosted.machine, hosted.app());
-        let gate = Rc::clone(&hosted.gate);
-        state.trace.note(now, "a process starts", &[process as u64, machine as u64]);
+        let simulation = &mut *shared.simulation();
+        simulation.begin(process, subject);
         let Address(at) = listener.address();
-        state.trace.write(now, || format!("process {process} listens at {at}"));
-        (machine, app, gate)
+        simulation.trace.write(simulation.now, || format!("process {process} listens at {at}"));
+        let hosted = &simulation.processes[process];
+        (hosted.machine, hosted.app(), Rc::clone(&hosted.backend.gate))
     };
     let noticing = Rc::clone(shared);
     let drivers: Drivers<Simulated> = Drivers {
@@ -251,10 +189,8 @@ pub(crate) fn begin(
         files: SimFiles::new(Rc::clone(shared), app),
         guard: Catch,
         notice: Box::new(move |notice| {
-            let now = noticing.now();
-            let text = &notice.text;
-            let line = || format!("process {process} reports: {text}");
-            noticing.state.borrow_mut().trace.write(now, line);
+            let (simulation, text) = (&mut *noticing.simulation(), &notice.text);
+            simulation.trace.write(simulation.now, || format!("process {process} reports: {text}"));
         }),
     };
     let watched = Watched {
@@ -265,7 +201,7 @@ pub(crate) fn begin(
     };
     let running = EventLoop::new(watched, listener, drivers, Limits::default()).run();
     let handle = spawn_local(gated(gate, running));
-    shared.state.borrow_mut().processes[process].abort = Some(handle.abort_handle());
+    shared.simulation().processes[process].backend.abort = Some(handle.abort_handle());
     handle
 }
 
@@ -274,13 +210,11 @@ pub(crate) async fn ended(shared: &Shared, process: usize, running: JoinHandle<S
     let reason = match running.await {
         Ok(reason) => reason,
         Err(error) if error.is_panic() => {
-            let now = shared.now();
-            let what = format!("the loop of process {process} panicked");
-            shared.state.borrow_mut().wrong(now, what);
+            shared.simulation().wrong(format!("the loop of process {process} panicked"));
             std::panic::resume_unwind(error.into_panic());
         }
         Err(_) => "it was killed".into(),
     };
-    shared.end(process, &reason);
+    shared.simulation().end(process, &reason);
     reason
 }

@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use gear_connectors::model::ModelDisk;
 use gear_core::control::Address;
 use gear_net::conformance::{self, CASES, Case};
 use gear_net::{Chopped, Listener, Transport};
@@ -11,6 +10,7 @@ use tokio::sync::mpsc::unbounded_channel;
 use turmoil::Builder;
 
 use super::shared::Shared;
+use super::toy::Toys;
 use super::transport::{Sockets, address, name};
 use crate::cluster::{Faults, Setup, Wanted};
 use crate::trace::Trace;
@@ -24,9 +24,9 @@ fn shared() -> Rc<Shared> {
         faults: Some(Faults::none()),
         ..Wanted::default()
     };
-    let setup = Rc::new(Setup::draw(1, 1, &wanted));
+    let setup = Setup::draw(1, 1, &wanted);
     let (jobs, _) = unbounded_channel();
-    Rc::new(Shared::new(setup, ModelDisk::new(0), usize::MAX, Trace::new(false, false), jobs))
+    Rc::new(Shared::new(&setup, &Toys::default(), Trace::new(false, false), jobs))
 }
 
 /// Runs a test case between two machines, or on one.
@@ -94,7 +94,7 @@ fn a_dial_that_the_network_loses_is_not_refused() {
     sim.client(name(0), async { Ok(()) });
     sim.client(name(1), async move {
         turmoil::partition(name(0).as_str(), name(1).as_str());
-        shared.state.borrow_mut().links.cut(0, 1, gear_core::time::Time::MAX);
+        shared.simulation().backend.links.cut(0, 1, gear_core::time::Time::MAX);
         let to = address(0, PORT);
         let dialed = tokio::time::timeout(Duration::from_secs(3), sockets.dial(&to)).await;
         assert!(dialed.is_err(), "a lost dial must not be refused");

@@ -10,8 +10,10 @@ use gear_core::id::{ConnectionId, NodeId};
 use gear_core::task::World;
 use gear_core::time::{Duration, Time, millis};
 
-use super::stage::{Due, Stage};
+use super::backend::Hosts;
+use super::stage::Stage;
 use super::toy::Toys;
+use crate::cluster::simulation::{Backend, Run};
 use crate::cluster::{
     Assembly, ChildStart, ClientStart, Faults, Look, NodeStart, Setup, Subject, Wanted,
 };
@@ -125,13 +127,13 @@ fn after(what: impl FnOnce(&mut Stage<'_>)) -> Vec<Heard> {
     };
     let setup = Setup::draw(3, 1, &wanted);
     let (probes, toys) = (Probes::default(), Toys::default());
-    let mut stage = Stage::new(Rc::new(setup), &probes, &toys, Trace::new(false, false));
-    stage.run_until(Time::ZERO + Duration::from_secs(2));
+    let mut stage = Stage::new(&setup, &probes, &toys, Trace::new(false, false));
+    stage.advance(Time::ZERO + Duration::from_secs(2));
     let before = std::mem::take(&mut *probes.0.borrow_mut());
     assert!(matches!(before.last(), Some(Heard::Echo(_))), "{before:?}");
     what(&mut stage);
-    stage.run_until(stage.now() + Duration::from_secs(3));
-    assert!(!stage.is_wrong(), "{:?}", stage.shared.state.borrow().violations);
+    stage.advance(stage.now() + Duration::from_secs(3));
+    assert_eq!(stage.simulation().violations, Vec::<String>::new());
     let mut heard = probes.0.take();
     heard.dedup();
     heard
@@ -152,8 +154,8 @@ fn others(heard: &[Heard]) -> Vec<Heard> {
 #[test]
 fn a_killed_process_closes_its_connections_and_refuses_until_it_is_back() {
     let heard = after(|stage| {
-        let node = stage.shared.state.borrow().machines[1].node.expect("it runs");
-        stage.shared.end(node, "it was killed");
+        let node = stage.simulation().machines[1].node.expect("it runs");
+        stage.simulation().end(node, "it was killed");
     });
     assert_eq!(others(&heard)[..1], [Heard::Closed], "{heard:?}");
     assert!(others(&heard).ends_with(&[Heard::Dialed]), "{heard:?}");
@@ -162,15 +164,15 @@ fn a_killed_process_closes_its_connections_and_refuses_until_it_is_back() {
 
 #[test]
 fn nobody_hears_of_a_loss_of_power_and_a_dead_machine_answers_no_dial() {
-    let heard = after(|stage| stage.power_off(1, None));
+    let heard = after(|stage| stage.simulation().power_off(1, None));
     assert_eq!(others(&heard), [], "silence: {heard:?}");
-    let heard = after(|stage| stage.power_off(1, Some(millis(500))));
+    let heard = after(|stage| stage.simulation().power_off(1, Some(500_000_000)));
     // The machine that has booted does not know the connection.
     assert_eq!(others(&heard), [Heard::Closed, Heard::Dialed], "{heard:?}");
     let heard = after(|stage| {
-        stage.power_off(1, None);
-        let node = stage.shared.state.borrow().machines[0].node.expect("it runs");
-        stage.shared.end(node, "it was killed, and its successor has to dial");
+        stage.simulation().power_off(1, None);
+        let node = stage.simulation().machines[0].node.expect("it runs");
+        stage.simulation().end(node, "it was killed, and its successor has to dial");
     });
     assert_eq!(others(&heard), [Heard::NoAnswer], "{heard:?}");
 }
@@ -179,14 +181,14 @@ fn nobody_hears_of_a_loss_of_power_and_a_dead_machine_answers_no_dial() {
 fn a_clog_delays_and_a_cut_loses() {
     let heard = after(|stage| {
         let until = stage.now() + Duration::from_secs(1);
-        stage.shared.state.borrow_mut().links.keep(0, 1, until);
+        stage.simulation().backend.links.keep(0, 1, until);
     });
     assert_eq!(others(&heard), [], "{heard:?}");
     let numbers = echoes(&heard);
     assert!(numbers.len() > 20 && numbers.windows(2).all(|pair| pair[1] > pair[0]), "{heard:?}");
     let heard = after(|stage| {
         let until = stage.now() + Duration::from_secs(1);
-        stage.shared.state.borrow_mut().links.cut(0, 1, until);
+        stage.simulation().backend.links.cut(0, 1, until);
     });
     assert!(heard.len() <= 1, "the stream has a gap, so it hangs for ever: {heard:?}");
 }
@@ -194,10 +196,9 @@ fn a_clog_delays_and_a_cut_loses() {
 #[test]
 fn a_paused_process_finds_everything_when_it_goes_on() {
     let heard = after(|stage| {
-        let node = stage.shared.state.borrow().machines[1].node.expect("it runs");
-        stage.shared.state.borrow().processes[node].gate.shut();
+        let node = stage.simulation().machines[1].node.expect("it runs");
         let until = stage.now() + Duration::from_secs(2);
-        stage.due(until, Due::Resume { process: node });
+        Hosts::pause(&mut stage.simulation(), node, until);
     });
     assert_eq!(others(&heard), [], "{heard:?}");
     let numbers = echoes(&heard);

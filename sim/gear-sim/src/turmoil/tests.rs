@@ -8,6 +8,7 @@ use gear_core::time::{Duration, Time};
 
 use super::stage::Stage;
 use super::toy::Toys;
+use crate::cluster::simulation::Run;
 use crate::cluster::{FaultKind, Faults, Setup, Wanted};
 use crate::random::Random;
 use crate::trace::Trace;
@@ -52,13 +53,14 @@ fn play(setup: Setup, hasty: bool, print: bool) -> Outcome {
     let (safety, quiet) = (Time::ZERO + setup.safety, setup.quiet);
     let mut random = Random::for_part(setup.seed, 125);
     let trace = Trace::new(false, print);
-    let mut stage = Stage::new(Rc::new(setup), &toys, &toys, trace);
-    stage.run_until(safety + quiet);
+    let mut stage = Stage::new(&setup, &toys, &toys, trace);
+    stage.advance(safety + quiet);
     let mut core: Vec<usize> = (0..masters).collect();
     while core.len() > majority {
         core.remove(random.place(core.len()));
     }
-    stage.heal_only(&core, random.permille(500));
+    stage.simulation().calm_down();
+    stage.simulation().heal_only(&core, random.permille(500));
     let before = progress.borrow().clone();
     let pairs: Vec<(u64, u64)> = core
         .iter()
@@ -73,12 +75,12 @@ fn play(setup: Setup, hasty: bool, print: bool) -> Outcome {
     };
     let mut live = false;
     let until = stage.now() + patience;
-    while !live && stage.now() < until && !stage.is_wrong() {
-        stage.run_until(stage.now() + LOOK_INTERVAL);
+    while !live && stage.now() < until && !stage.simulation().is_wrong() {
+        stage.advance(stage.now() + LOOK_INTERVAL);
         live = pairs.iter().all(|pair| grown(&progress.borrow(), pair) >= MORE);
     }
     let simulated = stage.now().since(Time::ZERO);
-    let state = &mut *stage.shared.state.borrow_mut();
+    let state = &mut *stage.simulation();
     if !live && state.violations.is_empty() {
         let slow: Vec<_> = pairs.iter().map(|it| (it, grown(&progress.borrow(), it))).collect();
         state.violations.push(format!("liveness: {core:?} {slow:?}"));

@@ -52,7 +52,7 @@ impl Transport for Sockets {
             return Err(ErrorKind::AddrNotAvailable.into());
         }
         let inner = TcpListener::bind(("0.0.0.0", port)).await?;
-        self.shared.state.borrow_mut().listeners.insert((machine, port));
+        self.shared.listeners.borrow_mut().insert((machine, port));
         Ok(Accepting { inner, shared: Rc::clone(&self.shared), at: (machine, port) })
     }
 
@@ -97,6 +97,6 @@ impl Listener<Sockets> for Accepting {
 
 impl Drop for Accepting {
     fn drop(&mut self) {
-        self.shared.state.borrow_mut().listeners.remove(&self.at);
+        self.shared.listeners.borrow_mut().remove(&self.at);
     }
 }

@@ -1,14 +1,11 @@
 //! What the oracles see of a running cluster, and which rare states the cluster reaches.
 
-use gear_core::control::{AppSpec, Role, Wish};
-use gear_core::effect::Notice;
+use gear_core::control::{AppSpec, Wish};
 use gear_core::id::{AppId, AppTerm, MasterTerm};
 use gear_core::time::Time;
 
-use super::fault::FaultKind;
-use super::hosted::LogState;
-use super::subject::{Answer, AppLook, ExecutorLook, Look, NodeLook};
-use super::world::{Machine, World};
+use super::{Backend, LogState, Machine, Simulation};
+use crate::cluster::{Answer, AppLook, ExecutorLook, FaultKind, Look, NodeLook};
 use crate::oracle::deadlines;
 use crate::oracle::leaders::life;
 use crate::steps::CommitStep;
@@ -20,7 +17,7 @@ const SOURCE_REPLACED: &str = "a source was replaced while executors went on";
 /// The rare state in which an app that was changed five times or more needs a new app master.
 const LOST_AFTER_FIVE: &str = "an app master was lost after the fifth change of its app";
 
-impl World<'_> {
+impl<B: Backend> Simulation<B> {
     /// A process has made a step: compares what it shows with what it showed before.
     pub(crate) fn watched(&mut self, process: usize, look: Look) {
         let before = std::mem::replace(&mut self.processes[process].look, look);
@@ -47,15 +44,13 @@ impl World<'_> {
         }
     }
 
-    /// A process has finished its work for the moment. If it waits for another process, it must
-    /// have a deadline. `now` and its next deadline are by the clock of its machine.
-    pub(crate) fn waits(&mut self, process: usize, now: Time, next: Option<Time>) {
-        let hosted = &self.processes[process];
-        if hosted.machine < self.machines.len() && !hosted.catches_up {
-            let judged = deadlines::judge(hosted.conns.len(), next, now);
-            if let Err(violation) = judged {
-                self.wrong(format!("process {process}: {violation}"));
-            }
+    /// A process with this many connections has finished its work for the moment. If it waits for
+    /// another process, it must have a `next` deadline, by the clock of its machine.
+    pub(crate) fn waits(&mut self, process: usize, connections: usize, next: Option<Time>) {
+        if self.processes[process].machine < self.machines.len()
+            && let Err(violation) = deadlines::judge(connections, next, self.local(process))
+        {
+            self.wrong(format!("process {process}: {violation}"));
         }
     }
 
@@ -71,7 +66,7 @@ impl World<'_> {
             self.stopwatch.leader_acts(self.now);
             self.leader_knows(process)?;
             self.leader_begins(process, now.term)?;
-            self.relieve(process);
+            B::leader_acts(self, process);
         }
         if acted && !now.acts {
             self.seen("a leader stepped down");
@@ -121,18 +116,22 @@ impl World<'_> {
     /// A client got an acknowledgement, which must never be forgotten. So the current leader has to
     /// know what was acknowledged.
     pub(crate) fn told(&mut self) -> Result<(), String> {
-        let Some(process) = self.leader().and_then(|at| self.machines[at].node) else {
-            return Ok(());
-        };
-        let hosted = &self.processes[process];
-        let is_superseded =
-            matches!(hosted.look, Look::Node(look) if self.watch.leaders.is_superseded(look.term));
+        let Some(process) = self.leading_process() else { return Ok(()) };
         // A paused process cannot know that another leader has come and gone since.
-        if is_superseded && hosted.defers(self.now) { Ok(()) } else { self.leader_knows(process) }
+        if self.is_superseded(process) && self.processes[process].defers(self.now) {
+            return Ok(());
+        }
+        self.leader_knows(process)
+    }
+
+    /// True if a leader has acted in a later term than this node's.
+    pub(crate) fn is_superseded(&self, process: usize) -> bool {
+        let look = self.processes[process].look;
+        matches!(look, Look::Node(look) if self.watch.leaders.is_superseded(look.term))
     }
 
     /// Checks that an acting leader knows everything that was acknowledged.
-    pub(crate) fn leader_knows(&mut self, process: usize) -> Result<(), String> {
+    fn leader_knows(&mut self, process: usize) -> Result<(), String> {
         let subject = self.processes[process].subject.as_ref();
         let now = self.local(process);
         let cluster = subject.and_then(|subject| subject.cluster(now));
@@ -157,7 +156,7 @@ impl World<'_> {
     fn app_watched(&mut self, process: usize, before: &Look, now: AppLook) -> Result<(), String> {
         let logged = self
             .services
-            .get(&self.home(now.app))
+            .get(&self.home_of(now.app))
             .map_or_else(Default::default, |services| services.commits.last());
         self.watch.fences.believes(now.app, now.term, now.committed, logged)?;
         let Look::App(before) = before else { return Ok(()) };
@@ -190,23 +189,20 @@ impl World<'_> {
         } else if self.leader().is_none() {
             self.seen("an epoch committed without a leader");
         }
-        let leads = self.processes.iter().filter(|hosted| {
-            hosted.alive && matches!(hosted.role(), Some(Role::AppMaster(_))) && hosted.app() == app
-        });
-        if leads.count() > 1 {
+        if self.running(|hosted| hosted.is_app_master() && hosted.app() == app).len() > 1 {
             self.seen("an epoch committed while two app masters were alive");
         }
     }
 
     fn masters_up(&self) -> usize {
-        self.voting().into_iter().filter(|master| self.machines[*master].node.is_some()).count()
+        self.voters().into_iter().filter(|master| self.machines[*master].node.is_some()).count()
     }
 
     /// True if there is other trouble besides this machine, or one process of it, being down:
     /// another machine is down too, a master cannot vote, or no machine is left that could lead or
     /// take over the tasks.
     fn is_troubled(&self, machine: usize, down: bool) -> bool {
-        let voting = self.voting();
+        let voting = self.voters();
         let unfit = |(place, there): (usize, &Machine)| {
             let is_down = place != machine && (!there.up || there.node.is_none());
             let spoilt = voting.contains(&place) && there.disk.damaged;
@@ -225,7 +221,7 @@ impl World<'_> {
     }
 
     /// A process is gone, perhaps with its machine. What it showed last is still stored.
-    pub(crate) fn died(&mut self, process: usize, silent: bool) {
+    pub(super) fn died(&mut self, process: usize, silent: bool) {
         let hosted = &self.processes[process];
         let machine = hosted.machine;
         let down = silent || self.machines.get(machine).is_some_and(|there| there.node.is_none());
@@ -290,11 +286,5 @@ impl World<'_> {
             }
             Look::Nothing | Look::Client(_) => {}
         }
-    }
-
-    /// A process reports something to the user.
-    pub(crate) fn noticed(&mut self, process: usize, notice: &Notice) {
-        self.trace.write(self.now, || format!("process {process} reports: {}", notice.text));
-        self.app_told(self.processes[process].app(), &notice.text);
     }
 }
