@@ -4,7 +4,7 @@ use gear_sim::report::{Ensemble, Report};
 use gear_sim::sweep::{Limits, sweep};
 
 /// The first seed of each test. The seeds are always the same, so a run that must reach rare states
-/// does not fail by chance. `.ci/run` also tries others for each commit.
+/// does not fail by chance. `.ci/run` tries new ones for each commit.
 const FIRST_SEED: u64 = 1_000_000;
 
 /// Runs this many seeds, or the share of them that is checked, and requires that all are right.
@@ -14,8 +14,8 @@ pub(crate) fn run_seeds(seeds: u64, run: impl Fn(u64) -> Report + Sync) -> Ensem
     all
 }
 
-/// Whether this run checks all seeds, and demands that they reach every rare state. `.ci/run` does,
-/// in an optimized build.
+/// Whether this run checks all seeds, and demands that they reach every rare state.
+/// `.ci/long simulations` does, in an optimized build.
 pub(crate) fn all_seeds() -> bool {
     std::env::var("GEAR_TEST_SEEDS").is_ok_and(|value| value == "all")
 }

@@ -43,7 +43,7 @@ pub use jobs::{Jobs, app_plan, program, spec};
 pub(crate) use pauses::Reads;
 pub use real::Real;
 pub(crate) use services::{AppServices, Paced};
-pub(crate) use setup::CHANGES_PATIENCE;
+pub(crate) use setup::{CHANGES_PATIENCE, or_none};
 pub use setup::{Rates, Setup, Slow, Wanted};
 pub(crate) use simulation::ACKNOWLEDGER_LOST;
 pub use subject::{
@@ -59,6 +59,7 @@ use crate::random::Part;
 use crate::report::{Options, Report};
 use crate::seeded::{Seeded, choosing};
 use crate::trace::Trace;
+use simulation::Ending;
 use world::{Queue, World};
 
 /// Runs a cluster and judges its output.
@@ -69,9 +70,20 @@ pub fn simulate(
     work: &dyn Work,
     options: &Options,
 ) -> Report {
+    simulate_until(Ending::Core, setup, assembly, work, options)
+}
+
+/// Runs a cluster with this ending, and judges its output.
+pub(crate) fn simulate_until(
+    ending: Ending,
+    setup: &Setup,
+    assembly: &dyn Assembly,
+    work: &dyn Work,
+    options: &Options,
+) -> Report {
     let trace = Trace::new(options.keep, options.print);
     let queue = Queue::new(assembly, setup.machines.len());
-    World::new(Rc::new(setup.clone()), work, work, queue, trace).run()
+    World::new(Rc::new(setup.clone()), work, work, queue, trace).run(ending)
 }
 
 /// The scenario's name on the command line.

@@ -7,7 +7,7 @@ use gear_core::host::process::{Command, ProcessInput};
 use gear_core::time::{Duration, Time};
 
 use super::fault::FaultKind;
-use super::simulation::{LOOK_INTERVAL, Run};
+use super::simulation::{Ending, LOOK_INTERVAL, Run};
 use super::subject::Look;
 use super::world::{Queue, World};
 use crate::random::Generation;
@@ -71,7 +71,7 @@ impl<'a> Run for World<'a> {
 
 impl World<'_> {
     /// Boots the machines, runs all phases, and judges the output.
-    pub(super) fn run(&mut self) -> Report {
+    pub(super) fn run(&mut self, ending: Ending) -> Report {
         self.feed(0);
         for machine in 0..self.machines.len() {
             let at = Time(self.random.other.below(BOOT_SPAN));
@@ -79,7 +79,7 @@ impl World<'_> {
         }
         self.start_node(self.machines.len());
         self.plan();
-        self.run_phases();
+        self.run_phases(ending);
         if self.is_wrong() {
             return self.report(0);
         }

@@ -280,9 +280,10 @@ impl Setup {
     }
 
     /// The same setup with an operator who replaces the apps by their next version. The operator
-    /// begins at a random time, and tries again until that is done or the faults are over.
+    /// begins at a random time, and tries again until that is done or the faults are over. The
+    /// change loses processes only if the `allowed` faults may kill each kind of them.
     #[must_use]
-    pub(crate) fn with_next_version(mut self) -> Self {
+    pub(crate) fn with_next_version(mut self, allowed: Faults) -> Self {
         let mut random = Part::UserUpdate.random(self.seed);
         let mut at = Duration::from_nanos(random.below(self.safety.as_nanos() as u64));
         while at < self.safety {
@@ -290,7 +291,9 @@ impl Setup {
             self.planned.push(Planned { at, kind, lasts, salt });
             at += CHANGE_AGAIN;
         }
-        if self.faults.and(Faults::crashes()) == Faults::none() {
+        let kills = [FaultKind::KillLeader, FaultKind::KillAppMaster, FaultKind::KillExecutor];
+        let may_kill = kills.iter().all(|kind| allowed.has(*kind));
+        if !may_kill || self.faults.and(Faults::crashes()) == Faults::none() {
             self.rates.ambush_change = 0;
         }
         self.patience = CHANGES_PATIENCE;
@@ -309,8 +312,8 @@ impl Setup {
         format!(
             "{masters} masters, {} machines; faults: {}; planned: {}",
             machines.len(),
-            kinds.join(" "),
-            planned.join(", ")
+            or_none(kinds.join(" ")),
+            or_none(planned.join(", "))
         )
     }
 
@@ -324,6 +327,11 @@ impl Setup {
     pub fn workers(&self) -> impl Iterator<Item = usize> {
         (0..self.machines.len()).filter(|place| self.machines[*place].slots > 0)
     }
+}
+
+/// A list as text, or the word for an empty one.
+pub(crate) fn or_none(list: String) -> String {
+    if list.is_empty() { "none".into() } else { list }
 }
 
 impl Slow {

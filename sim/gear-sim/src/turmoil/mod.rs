@@ -25,7 +25,7 @@ mod transport;
 
 use gear_core::host::Faults;
 
-use crate::cluster::simulation::Run;
+use crate::cluster::simulation::{Ending, Run};
 use crate::cluster::{Assembly, Real, Setup, Swarm, Wanted, Work};
 use crate::report::{Options, Report};
 use crate::seeded::{Seeded, choosing};
@@ -62,9 +62,20 @@ pub fn simulate(
     work: &dyn Work,
     options: &Options,
 ) -> Report {
+    simulate_until(Ending::Core, setup, assembly, work, options)
+}
+
+/// Runs a cluster with this ending, and judges its output.
+pub(crate) fn simulate_until(
+    ending: Ending,
+    setup: &Setup,
+    assembly: &dyn Assembly,
+    work: &dyn Work,
+    options: &Options,
+) -> Report {
     let trace = Trace::new(options.keep, options.print);
     let mut stage = Stage::new(setup, assembly, work, trace);
-    stage.run_phases();
+    stage.run_phases(ending);
     let mut simulation = stage.simulation();
     let records = if simulation.is_wrong() { 0 } else { simulation.judge(work) };
     simulation.report(records)

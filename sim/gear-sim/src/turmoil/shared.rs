@@ -50,7 +50,7 @@ impl Shared {
         trace: Trace,
         jobs: UnboundedSender<Job>,
     ) -> Self {
-        // The operator of this simulator gives no commands, and restarts each node whose disk fails.
+        // Here the operator gives no commands, and restarts each node whose disk fails.
         let faults = setup.faults.without_all(FaultKind::COMMANDS);
         let setup = Rc::new(Setup { faults, leaves_full: false, ..setup.clone() });
         let hosts = Hosts::new(setup.machines.len());

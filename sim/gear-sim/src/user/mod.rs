@@ -30,7 +30,9 @@ use gear_core::app::Guarantee;
 use gear_core::dsl::App;
 use gear_core::time::Duration;
 
-use crate::cluster::{self, FaultKind, Faults, Jobs, Real, Setup, Wanted};
+use crate::cluster::simulation::Ending;
+use crate::cluster::{self, FaultKind, Faults, Jobs, Real, Setup, Wanted, or_none};
+use crate::direct::ASKED;
 use crate::report::{Ensemble, Options, Report};
 use crate::seeded::Seeded;
 use crate::shrink::shrink;
@@ -175,7 +177,8 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
         self
     }
 
-    /// The kinds of faults that may happen, by default all. Each seed draws some of them.
+    /// The kinds of faults that may happen, by default all. Each seed draws some of them. With
+    /// [`FaultKind::PowerLoss`] or [`FaultKind::Isolate`], some machines never come back.
     #[must_use]
     pub const fn faults(mut self, faults: Faults) -> Self {
         self.faults = faults;
@@ -310,19 +313,37 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
             ..wanted.clone()
         };
         let setup = Setup::draw(seed, self.executors + 1, &wanted);
-        let setup = if self.next.is_some() { setup.with_next_version() } else { setup };
-        let mut report = simulate_job(self.turmoil, &setup, work, options);
-        report.about = setup.describe();
-        report
+        let allowed = wanted.off.kinds().fold(self.faults, Faults::without);
+        let setup = if self.next.is_some() { setup.with_next_version(allowed) } else { setup };
+        simulate_job(self.turmoil, setup, allowed, work, options)
     }
 }
 
-/// Runs a job of any type. So the engine is compiled with this package, and not again with each
-/// program that tests a job.
+/// Runs a job of any type, with no other faults than the `allowed` ones. So the engine is compiled
+/// with this package, and not again with each program that tests a job.
 #[inline(never)]
-fn simulate_job(over_sockets: bool, setup: &Setup, job: &dyn Jobs, options: &Options) -> Report {
-    let simulate = if over_sockets { turmoil::simulate } else { cluster::simulate };
-    simulate(setup, &Real::<Seeded>::new(job), job, options)
+fn simulate_job(
+    over_sockets: bool,
+    mut setup: Setup,
+    allowed: Faults,
+    job: &dyn Jobs,
+    options: &Options,
+) -> Report {
+    let simulate = if over_sockets { turmoil::simulate_until } else { cluster::simulate_until };
+    let mut report =
+        simulate(Ending::Within(allowed), &setup, &Real::<Seeded>::new(job), job, options);
+    // The last machines may be lost by a kind of fault that the seed has not drawn.
+    let fired = allowed.kinds().filter(|kind| report.fired.contains_key(kind.name()));
+    setup.faults = fired.fold(setup.faults, Faults::with);
+    let counts = report.fired.iter().map(|(kind, count)| format!("{kind} ({count})"));
+    let mut counts: Vec<String> = counts.collect();
+    if report.rare.contains_key(ASKED) {
+        counts.push("timeouts of random requests to services, as in every run".into());
+    }
+    let history: String = report.about.lines().flat_map(|line| ["\n  ", line]).collect();
+    let counts = or_none(counts.join(", "));
+    report.about = format!("{}\nfaults that happened: {counts}{history}", setup.describe());
+    report
 }
 
 /// With fewer seeds than this, a check passes even if no fault or no change happened.

@@ -1,6 +1,7 @@
 //! What a check says of jobs that are wrong, and of jobs that change.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use gear_connectors::files;
@@ -8,7 +9,7 @@ use gear_core::api::Ref;
 use gear_core::clock::Watermarks;
 use gear_core::dsl::App;
 
-use super::{Cluster, Faults, Lines, Seeds};
+use super::{Cluster, FaultKind, Faults, Lines, Options, Seeds, UserWork, Wanted};
 
 #[test]
 fn a_job_that_describes_another_graph_in_each_process_is_found() {
@@ -77,6 +78,79 @@ fn marked(number: u64) -> String {
 
 fn lines() -> String {
     "line\n".repeat(LINES as usize)
+}
+
+/// A job that numbers its lines in a variable of its own, which a lost executor forgets.
+fn forgetful(app: &mut App) -> Result<(), String> {
+    let next = Arc::new(AtomicUsize::new(0));
+    app.source("lines", files::source(["in/lines.txt"]))
+        .map("number", move |_: &str| next.fetch_add(1, Ordering::Relaxed).to_string())
+        .sink("out", files::lines_sink::<String>("out"));
+    Ok(())
+}
+
+fn forgetful_with(faults: Faults) -> Cluster<'static> {
+    let cluster = Cluster::new(forgetful).parallelism(1).executors(1).faults(faults);
+    cluster.file("in/lines.txt", lines()).expect_lines((0..LINES).map(plain))
+}
+
+#[test]
+fn without_faults_no_machine_is_lost() {
+    let mut cluster = forgetful_with(Faults::none());
+    for over_sockets in [false, true] {
+        cluster.turmoil = over_sockets;
+        let work = UserWork::new(&cluster).expect("the job is valid");
+        for seed in 0..if over_sockets { 2 } else { 10 } {
+            let options = Options { keep: true, print: false };
+            let report = cluster.run(&work, seed, &Wanted::default(), &options);
+            assert_eq!(report.violations, Vec::<String>::new(), "seed {seed}");
+            let core = "only this core goes on [0, 1, 2, 3, 4, 5, 6]";
+            assert!(report.trace.iter().any(|line| line.ends_with(core)), "seed {seed}");
+            assert!(report.fired.is_empty(), "seed {seed}: {}", report.about);
+        }
+    }
+}
+
+#[test]
+fn a_failure_without_faults_says_that_there_were_none() {
+    let cluster = forgetful_with(Faults::none()).expect_lines(["other"]).unshrunk();
+    let message = failure(&cluster, 1);
+    let says = "faults: none; planned: none\nfaults that happened: none\n";
+    assert!(message.contains(says), "{message}");
+}
+
+#[test]
+fn a_failure_names_the_machines_that_never_came_back() {
+    let ways = [(FaultKind::PowerLoss, "lost its power"), (FaultKind::Isolate, "was cut off")];
+    for (kind, how) in ways {
+        let cluster = forgetful_with(Faults::only(&[kind])).expect_lines(["other"]).unshrunk();
+        let message = failure(&cluster, 1);
+        let name = kind.name();
+        assert!(message.contains(&format!("faults: {name};")), "{message}");
+        assert!(message.contains(&format!("faults that happened: {name} (")), "{message}");
+        assert!(message.contains(&format!("{how} for the rest of the run")), "{message}");
+    }
+}
+
+#[test]
+fn a_failure_names_the_process_that_was_killed() {
+    let cluster = forgetful_with(Faults::only(&[FaultKind::KillExecutor])).unshrunk();
+    let message = failure(&cluster, 100);
+    assert!(message.contains(" s: kill-executor\n"), "{message}");
+    assert!(message.contains(" s: an executor on machine "), "{message}");
+    assert!(!message.contains("lost its power"), "{message}");
+}
+
+#[test]
+fn a_change_kills_no_process_that_the_faults_spare() {
+    let cluster = Cluster::new(numbering("count", plain)).changes_to(numbering("count", plain));
+    let faults = Faults::only(&[FaultKind::PauseProcess]);
+    let cluster = cluster.file("in/lines.txt", lines()).faults(faults);
+    let work = UserWork::new(&cluster).expect("the job is valid");
+    for seed in 0..15 {
+        let about = cluster.run(&work, seed, &Wanted::default(), &Options::default()).about;
+        assert!(!about.contains("was killed") && !about.contains("lost its power"), "{about}");
+    }
 }
 
 #[test]

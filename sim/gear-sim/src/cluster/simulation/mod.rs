@@ -37,7 +37,7 @@ use crate::stopwatch::Stopwatch;
 use crate::trace::Trace;
 pub(crate) use ambush::{ACKNOWLEDGER_LOST, AMBUSH_EFFECTS, AMBUSH_NANOS};
 use machine::Machine;
-pub(crate) use phases::{LOOK_INTERVAL, Run};
+pub(crate) use phases::{Ending, LOOK_INTERVAL, Run};
 pub(crate) use process::{Child, Hosted, LogState};
 
 /// Runs the processes of a simulation and the network between them, and carries out its faults.
@@ -147,6 +147,8 @@ pub(crate) struct Simulation<B: Backend> {
     pub(crate) changed: Ambushes,
     /// The time of the last fault.
     last_fault: Time,
+    /// The planned faults that have happened and the losses of processes and machines, in order.
+    history: Vec<String>,
     pub(crate) fired: BTreeMap<&'static str, u64>,
     pub(crate) rare: BTreeMap<&'static str, u64>,
     pub(crate) events: u64,
@@ -201,6 +203,7 @@ impl<B: Backend> Simulation<B> {
             lost_first: None,
             changed: Ambushes::new(setup.seed),
             last_fault: Time::ZERO,
+            history: Vec::new(),
             fired: BTreeMap::new(),
             rare: BTreeMap::new(),
             events: 0,
@@ -220,6 +223,11 @@ impl<B: Backend> Simulation<B> {
         self.last_fault = self.now;
     }
 
+    /// Tells the reader of the report what a fault has just done.
+    fn tell(&mut self, what: &str) {
+        self.history.push(format!("at {:.3} s: {what}", self.now.since(Time::ZERO).as_secs_f64()));
+    }
+
     /// Counts a rare state that was reached.
     pub(crate) fn seen(&mut self, what: &'static str) {
         *self.rare.entry(what).or_default() += 1;
@@ -236,10 +244,12 @@ impl<B: Backend> Simulation<B> {
         !self.violations.is_empty()
     }
 
-    /// Takes the report of a run whose output has this many records.
+    /// Takes the report of a run whose output has this many records. Its description is the
+    /// history of the faults, one a line.
     pub(crate) fn report(&mut self, records: u64) -> Report {
         let mut report = Report {
             seed: self.setup.seed,
+            about: self.history.join("\n"),
             records,
             recoveries: self.stopwatch.recoveries,
             outages: take(&mut self.stopwatch.outages),

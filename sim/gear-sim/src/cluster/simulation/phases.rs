@@ -14,6 +14,7 @@ use gear_core::id::AppId;
 use gear_core::time::{Duration, Time};
 
 use super::{Backend, Due, Simulation};
+use crate::cluster::fault::{FaultKind, Faults};
 use crate::cluster::subject::{KnownApp, Output, Work, judged, never_ran};
 use crate::random::{Part, Random};
 
@@ -32,6 +33,16 @@ const GOSSIP_INTERVAL: Duration = Duration::from_secs(60);
 const GIVEN_UP: &str = "a new version of an app was given up";
 /// The rare state in which a new version has gone on with the input of the one before.
 const READ_ON: &str = "a new version of an app read on";
+
+/// Which machines have to finish the apps.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Ending {
+    /// Only a core, whatever faults the run has. The engine's own scenarios end like this.
+    Core,
+    /// Only a core if these faults can take the other machines away, and else all machines. The
+    /// loss of the others counts as a fault.
+    Within(Faults),
+}
 
 /// A simulation with what makes its time pass.
 pub(crate) trait Run {
@@ -56,7 +67,7 @@ pub(crate) trait Run {
     fn linger(&mut self, _core: &[usize]) {}
 
     /// Runs all phases.
-    fn run_phases(&mut self) {
+    fn run_phases(&mut self, ending: Ending) {
         let setup = Rc::clone(&self.simulation().setup);
         self.advance(Time::ZERO + setup.safety);
         let calm_since = self.simulation().calm_down();
@@ -64,7 +75,7 @@ pub(crate) trait Run {
         if self.simulation().is_wrong() {
             return;
         }
-        let core = self.simulation().heal();
+        let core = self.simulation().heal(ending);
         self.feed_all();
         loop {
             self.finish(&core, setup.patience + READS_WITHIN * u32::from(setup.leaves_full));
@@ -117,11 +128,28 @@ impl<B: Backend> Simulation<B> {
         self.now
     }
 
-    /// Heals a random core, and returns it.
-    fn heal(&mut self) -> Vec<usize> {
+    /// Heals a random core, and the others if no fault may keep them away. Returns the core.
+    fn heal(&mut self, ending: Ending) -> Vec<usize> {
         let mut random = Part::Core.random(self.setup.seed);
         let core = self.core(&mut random);
-        self.heal_only(&core, random.permille(500));
+        let cut_off = random.permille(500);
+        let Ending::Within(allowed) = ending else {
+            self.heal_only(&core, cut_off);
+            return core;
+        };
+        let all: Vec<usize> = (0..self.machines.len()).collect();
+        let (power, network) = (FaultKind::PowerLoss, FaultKind::Isolate);
+        let kinds = if cut_off { [network, power] } else { [power, network] };
+        let Some(kind) = kinds.into_iter().find(|kind| allowed.has(*kind)) else {
+            self.heal_only(&all, false);
+            return core;
+        };
+        let how = if kind == network { "was cut off" } else { "lost its power" };
+        for machine in all.iter().filter(|machine| !core.contains(machine)) {
+            self.count(kind);
+            self.tell(&format!("machine {machine} {how} for the rest of the run"));
+        }
+        self.heal_only(&core, kind == network);
         core
     }
 

@@ -207,10 +207,22 @@ impl<B: Backend> Simulation<B> {
     /// A fault ends a process, alone or with its machine.
     pub(crate) fn doom(&mut self, process: usize, doom: Doom) {
         match doom {
-            Doom::Kill => self.end(process, "it was killed"),
+            Doom::Kill => self.kill(process),
             Doom::Power(nanos) => self.power_off(self.processes[process].machine, Some(nanos)),
             Doom::Masters(nanos) => self.power_off_masters(nanos),
         }
+    }
+
+    fn kill(&mut self, process: usize) {
+        let hosted = &self.processes[process];
+        let who = match hosted.role() {
+            _ if !hosted.alive => return,
+            Some(Role::AppMaster(_)) => "an app master",
+            Some(Role::Executor(_)) => "an executor",
+            None => "the node",
+        };
+        self.tell(&format!("{who} on machine {} was killed", hosted.machine));
+        self.end(process, "it was killed");
     }
 
     /// A process ends while its machine runs on. Does nothing if it is gone already.
