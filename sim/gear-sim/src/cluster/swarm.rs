@@ -371,7 +371,6 @@ impl Swarm {
                 topics: self.topics,
                 folders: self.folders.map(|folders| folders.at(place)),
                 logs: None,
-                manners: Vec::new(),
                 version: 0,
                 mark,
             },

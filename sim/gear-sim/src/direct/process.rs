@@ -18,7 +18,7 @@ use super::backfill::Backfill;
 use super::config::Config;
 use super::guard::Catch;
 use crate::random::{Part, Random, mix};
-use crate::workload::build::{Build, Built, build};
+use crate::workload::build::{Build, Built, build_reading};
 use crate::workload::{CALENDAR, sink};
 
 /// A process that runs, or has run.
@@ -44,7 +44,7 @@ pub(crate) struct Process<F: Faults> {
 pub(super) fn built(config: &Config, backfill: Option<&Backfill>, process: u64) -> Built {
     let (_, parallelism) = config.shape(process);
     let shift = if config.faults.rescale { process as u32 } else { 0 };
-    build(
+    build_reading(
         &config.plan,
         &Build {
             sources: config.sources.clone(),
@@ -60,10 +60,10 @@ pub(super) fn built(config: &Config, backfill: Option<&Backfill>, process: u64) 
             topics: config.topics,
             folders: None,
             logs: config.logs,
-            manners: backfill.map(|it| it.manners.clone()).unwrap_or_default(),
             version: if config.changes { 1 + u32::from(process > 0) } else { 0 },
             mark: None,
         },
+        backfill.map_or(&[], |backfill| &backfill.manners),
     )
 }
 

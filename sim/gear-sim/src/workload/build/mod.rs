@@ -58,8 +58,6 @@ pub struct Build {
     pub folders: Option<Folders>,
     /// The logs, if the job follows some.
     pub logs: Option<Logs>,
-    /// How each source reads, if the job reads history; otherwise empty.
-    pub manners: Vec<Manner>,
     /// The version of the job: the types of its sums. 0 if they never change.
     pub version: u32,
     /// The version with which the job marks each row, if it does so.
@@ -152,6 +150,11 @@ struct Builder<'a> {
 /// If the builder refuses it: every plan is a valid job.
 #[must_use]
 pub fn build(plan: &Plan, build: &Build) -> Built {
+    build_reading(plan, build, &[])
+}
+
+/// Builds the job of a plan whose first sources read history in these `manners`.
+pub(crate) fn build_reading(plan: &Plan, build: &Build, manners: &[Manner]) -> Built {
     let settings = Settings { parallelism: build.parallelism, key_groups: build.key_groups };
     let mut app = App::new("simulated", (), settings);
     let (pool, late, tallies, stamps, by_time, alarms, parts, early) = Default::default();
@@ -167,7 +170,7 @@ pub fn build(plan: &Plan, build: &Build) -> Built {
             builder.pool.push(Some(logs.read(&mut app, number, watermarks)));
             continue;
         }
-        if let Some(&manner) = build.manners.get(number) {
+        if let Some(&manner) = manners.get(number) {
             let history = History { rows: rows.clone(), manner };
             let source = app.source(&format!("source-{number}"), history);
             builder.pool.push(Some(source.watermarks(watermarks).fork()));
