@@ -33,16 +33,6 @@ impl From<connectors::Fault> for Bug {
     }
 }
 
-/// True for a seed without the additions of [`Generation::CommitSteps`].
-pub(crate) fn is_earlier(seed: u64) -> bool {
-    !Generation::CommitSteps.applies_to(seed)
-}
-
-/// True for a seed without the additions of [`Generation::CrashPairs`].
-pub(crate) fn is_fixed(seed: u64) -> bool {
-    !Generation::CrashPairs.applies_to(seed)
-}
-
 /// Of 1,000 runs, those in which the engine makes other choices than usual.
 const CHOOSING: u64 = 500;
 

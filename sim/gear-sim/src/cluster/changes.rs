@@ -6,10 +6,10 @@ use gear_core::master::duties::TERMS_PER_APP;
 use gear_core::time::Duration;
 
 use super::fault::{Doom, FaultKind};
-use super::nemesis::AMBUSH_NANOS;
+use super::simulation::AMBUSH_NANOS;
 use super::world::{Event, World};
 use crate::oracle::commits::Progress;
-use crate::random::Random;
+use crate::random::{Part, Random};
 use crate::steps::{Blow, Blows, ChangeStep, OF_PARALLELISM, OF_VERSIONS, Party};
 
 /// The most changes in a run during which a process is hit.
@@ -65,7 +65,7 @@ impl Ambushes {
     /// Those of a run with this seed. They have random numbers of their own, so they do not change
     /// what else the seed decides.
     pub(crate) fn new(seed: u64) -> Self {
-        let random = Random::for_part(seed, 119);
+        let random = Part::ChangeAmbushes.random(seed);
         Self { random, drawn: 0, waiting: Vec::new(), blows: Blows::new() }
     }
 }

@@ -73,7 +73,7 @@ impl World<'_> {
         self.processes.iter().any(|hosted| {
             let is_launched = hosted.child.as_ref().is_some_and(|child| !child.cancelled);
             let is_new = is_launched && hosted.look == Look::Nothing;
-            (hosted.alive || is_new) && self.home_of(hosted.app()) == app
+            (hosted.alive || is_new) && self.home(hosted.app()) == app
         })
     }
 

@@ -4,7 +4,7 @@
 use gear_core::time::Duration;
 
 use super::fault::{DEPOSED_MAX, Doom, FaultKind, Planned};
-pub(super) use super::simulation::{AMBUSH_EFFECTS, AMBUSH_NANOS};
+use super::simulation::{AMBUSH_EFFECTS, AMBUSH_NANOS};
 use super::world::World;
 use crate::random::Random;
 
@@ -68,7 +68,7 @@ impl World<'_> {
 
     /// Cuts the leader off from the other masters.
     fn depose(&mut self) -> bool {
-        let others = self.voters();
+        let others = self.voting();
         let Some(leader) = self.leader().filter(|_| others.len() > 2) else { return false };
         let until = self.now + DEPOSED_MAX;
         others.into_iter().for_each(|other| self.backend.links.shut_both(leader, other, until));
@@ -87,7 +87,7 @@ impl World<'_> {
         let nanos = 1 + self.random.other.below(AMBUSH_NANOS);
         self.processes[process].trap = Some((effects, Doom::Power(nanos)));
         let at = self.now + BACK_AFTER;
-        for other in self.voters() {
+        for other in self.voting() {
             self.backend.links.open_both(deposed, other, at);
         }
     }

@@ -20,11 +20,11 @@ use gear_core::time::Duration;
 use super::fault::{Doom, FaultKind};
 use super::heirs;
 use super::hosted::Hosted;
-use super::nemesis::{AMBUSH_EFFECTS, AMBUSH_NANOS};
+use super::simulation::{AMBUSH_EFFECTS, AMBUSH_NANOS, has_majority};
 use super::world::{Event, World};
 use crate::direct::ASKED;
 use crate::oracle::{quarantine, savepoints};
-use crate::random::{Random, mix};
+use crate::random::{Part, Random, mix};
 
 /// The operator's client number.
 const OPERATOR: u64 = 78;
@@ -120,24 +120,6 @@ impl Operator {
 }
 
 impl World<'_> {
-    /// Every set of machines that may be the voters at the moment.
-    pub(crate) fn voter_sets(&self) -> Vec<BTreeSet<usize>> {
-        let machine = |node: &NodeId| node.0 as usize - 1;
-        let sets = self.watch.orders.iter().flat_map(|orders| orders.voters.possible());
-        sets.map(|nodes| nodes.iter().map(machine).collect()).collect()
-    }
-
-    /// Every machine whose node may have a vote at the moment.
-    pub(crate) fn voting(&self) -> BTreeSet<usize> {
-        self.voter_sets().into_iter().flatten().collect()
-    }
-
-    /// True if a majority of this set has intact disks.
-    pub(crate) fn has_majority(set: &BTreeSet<usize>, damaged: impl Fn(usize) -> bool) -> bool {
-        let intact = set.iter().filter(|machine| !damaged(**machine)).count();
-        intact * 2 > set.len()
-    }
-
     /// Starts a command of the operator, if one of this kind makes sense at the moment.
     pub(crate) fn order(&mut self, kind: FaultKind, random: &mut Random) {
         // An app refuses to change its parallelism while it works on its quarantine.
@@ -257,7 +239,7 @@ impl World<'_> {
     /// Sometimes replays or deletes a group of the quarantined records of an app. This has random
     /// numbers of its own, so it does not change what else a seed plans.
     fn look_at_quarantine(&mut self) {
-        let mut random = Random::for_part(self.setup.seed ^ mix(self.operator.issued), 124);
+        let mut random = Part::QuarantineOrders.random(self.setup.seed ^ mix(self.operator.issued));
         if !self.work.has_groups() || self.services.is_empty() || !random.permille(GROUPS) {
             return;
         }
@@ -336,7 +318,7 @@ impl World<'_> {
             let joins = next.len() > now.len();
             let fit = !joins || self.machines[machine].node.is_some() && !damaged(machine);
             let fits = (1..=VOTERS_WANTED_MAX).contains(&next.len()) && fit;
-            if fits && Self::has_majority(&next, damaged) {
+            if fits && has_majority(&next, damaged) {
                 // A voter whose disk is lost is the most likely one to be removed.
                 let times = if damaged(machine) && !joins { 8 } else { 1 };
                 choices.extend(std::iter::repeat_n(next, times));

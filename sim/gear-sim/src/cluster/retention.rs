@@ -127,7 +127,7 @@ fn records(log: &mut Log) -> Vec<(u64, Vec<u8>)> {
 impl World<'_> {
     /// Judges a message of an app to the user.
     pub(crate) fn app_told(&mut self, app: AppId, text: &str) {
-        let home = self.home_of(app);
+        let home = self.home(app);
         let services = self.services.get_mut(&home);
         let Some(brokers) = services.and_then(|services| services.brokers.as_mut()) else { return };
         match brokers.told(text) {

@@ -6,16 +6,14 @@ use std::cell::Cell;
 
 use gear_connectors::model::ModelDisk;
 use gear_core::api::{FileInfo, Files};
-use gear_core::checkpoint::record::FOLDER;
 use gear_core::control::AppSpec;
-use gear_core::effect::{IoError, IoRequest, StoreReply, StoreRequest};
+use gear_core::effect::{IoError, IoRequest, StoreRequest};
 use gear_core::host::process::ProcessInput;
 use gear_core::id::{AppId, TaskId, Token};
 use gear_core::time::Time;
 
 use super::brokers::Brokers;
 use super::fault::FaultKind;
-use super::hosted::LogState;
 use super::pauses::Reads;
 use super::remote::Performed;
 use super::world::{Event, World};
@@ -138,18 +136,10 @@ impl World<'_> {
         self.services.insert(home, services);
     }
 
-    /// The app whose services this app uses: after a restart, that of the first app.
-    pub(crate) fn home(&self, app: AppId) -> AppId {
-        self.homes.get(&app).copied().unwrap_or(app)
-    }
-
     /// A process sends a request to the checkpoint store of its app.
     pub(crate) fn ask_store(&mut self, process: usize, token: Token, request: StoreRequest) {
         let app = self.processes[process].app();
-        if matches!(&request, StoreRequest::Create { name, .. } if name.starts_with(FOLDER)) {
-            self.processes[process].log = LogState::Asked;
-            self.ambush(process, FaultKind::AmbushAppMaster);
-        }
+        self.sends_to_store(process, &request);
         let at = self.store_time();
         self.push(at, Event::Store { process, app, token, request });
     }
@@ -174,58 +164,7 @@ impl World<'_> {
         token: Token,
         request: &StoreRequest,
     ) {
-        let failed = |reason: &str| StoreReply::Failed { reason: reason.into(), retriable: true };
-        let rates = if self.calm { super::setup::Rates::default() } else { self.setup.rates };
-        if self.store_down_until > self.now {
-            let at = self.store_time();
-            let reply = failed("the store cannot be reached");
-            self.push(at, Event::Hear { process, input: ProcessInput::Stored { token, reply } });
-            return;
-        }
-        let reply = if self.random.store.permille(rates.store_errors) {
-            self.count(FaultKind::StoreErrors);
-            self.stopwatch.disturb(self.now);
-            failed("the store is busy")
-        } else {
-            let home = self.home(app);
-            let Some(services) = self.services.get_mut(&home) else { return };
-            let (before, skipped) = (services.commits.progress(), services.commits.given_up());
-            let reply = services.store.perform(request);
-            if let Err(violation) = services.commits.observe(request, &reply, &services.store) {
-                self.wrong(format!("{app}: {violation}"));
-                return;
-            }
-            let (now, given_up) = (services.commits.progress(), services.commits.given_up());
-            let has_committed = now.epochs > before.epochs;
-            if now != before {
-                self.logged(home, before, now);
-            }
-            if given_up > skipped {
-                self.seen("an epoch was given up, and a later one committed");
-            }
-            if has_committed {
-                self.processes[process].log = LogState::Appended;
-                self.committed(app);
-            }
-            if !self.processes[process].alive {
-                self.seen("the store did what a dead process had asked for");
-            }
-            match request {
-                StoreRequest::Put { .. } | StoreRequest::Copy { .. } => {
-                    self.reached(process, CommitStep::StateWritten);
-                }
-                StoreRequest::Delete { .. } => self.reached(process, CommitStep::CleanedUp),
-                _ if has_committed => self.reached(process, CommitStep::CommitWritten),
-                _ => {}
-            }
-            if self.random.store.permille(rates.store_lost_replies) {
-                self.count(FaultKind::StoreLostReplies);
-                self.stopwatch.disturb(self.now);
-                failed("the store's answer was lost")
-            } else {
-                reply
-            }
-        };
+        let Some(reply) = self.reach_store(process, app, request) else { return };
         let at = self.store_time();
         self.push(at, Event::Hear { process, input: ProcessInput::Stored { token, reply } });
     }

@@ -23,8 +23,7 @@ use super::versions::{Replaces, Version};
 use crate::direct::{Config, Store};
 use crate::oracle::result::Committed;
 use crate::oracle::{marks, output, savepoints};
-use crate::random::{Random, mix};
-use crate::seeded::{is_earlier, is_fixed};
+use crate::random::{Generation, Part, Random, mix};
 use crate::workload::build::{Build, Built, build};
 use crate::workload::folders::{self, Folders};
 use crate::workload::marks::sink as mark;
@@ -82,11 +81,11 @@ impl Swarm {
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         let mut config = Config::draw(seed);
-        let mut random = Random::for_part(seed, 120);
+        let mut random = Part::Apps.random(seed);
         let gate = Gate::default();
         // A source that waits for more input looks for it again after this time. Each look is a
         // turn of all tasks of its executor, and most find nothing.
-        let gaps = if is_fixed(seed) { [2, 10, 30] } else { [10, 20, 30] };
+        let gaps = if Generation::CrashPairs.applies_to(seed) { [10, 20, 30] } else { [2, 10, 30] };
         for rows in &mut config.sources {
             rows.gate = gate.clone();
             rows.pace.gap = Duration::from_millis(random.pick(&gaps));
@@ -100,7 +99,7 @@ impl Swarm {
             apps,
             executors: random.pick(&[1, 2, 2, 3, 4]),
             epoch_interval: (!never).then_some(Duration::from_millis(interval)),
-            wishes: draw_wishes(apps, &mut Random::for_part(seed, 121)),
+            wishes: draw_wishes(apps, &mut Part::Wishes.random(seed)),
             topics: None,
             unfenced: false,
             folders: None,
@@ -138,7 +137,7 @@ impl Swarm {
         let sources = 0..if self.has_marks() { self.config.sources.len() } else { 0 };
         let sinks = sources.flat_map(|source| [0, 1].map(|code| mark(code, source)));
         let marks = sinks.flat_map(|sink| [format!("{sink}m"), sink]);
-        let mut random = Random::for_part(self.config.seed ^ mix(Version::of(spec).code), 131);
+        let mut random = Part::ReplacedPart.random(self.config.seed ^ mix(Version::of(spec).code));
         match self.changes? {
             Replaces::Marks => Some(marks.collect()),
             Replaces::Any if random.permille(IN_PART) => {
@@ -191,7 +190,7 @@ impl Swarm {
     /// Draws a job from Kafka to Kafka, with the bugs `F` in its connectors.
     #[must_use]
     pub fn draw_topics<F: Faults>(seed: u64) -> Self {
-        Self::draw_from_kafka::<F>(seed, Random::for_part(seed, 146).permille(GROWING))
+        Self::draw_from_kafka::<F>(seed, Part::TopicsGrow.random(seed).permille(GROWING))
     }
 
     /// Draws a job whose topics get more partitions, with the bugs `F` in its connectors. When it
@@ -252,7 +251,7 @@ impl Swarm {
         if !swarm.config.plan.is_stateless() {
             swarm.config.plan.steps.clear();
         }
-        let mut random = Random::for_part(seed, 123);
+        let mut random = Part::StopsBeforeHeir.random(seed);
         if random.permille(STOPPED) {
             let after = Duration::from_millis(random.between(5_000, 9_000));
             swarm.wishes.push(LaterWish { place: 0, wish: Wish::Stop, after });
@@ -266,7 +265,7 @@ impl Swarm {
     pub fn draw_killed<F: Faults>(seed: u64) -> Self {
         let mut swarm = Self::draw_from_kafka::<F>(seed, false).undisturbed(Some(1));
         swarm.has_heirs = true;
-        let after = Random::for_part(seed, 126).between(5_000, 9_000);
+        let after = Part::KillsBeforeHeir.random(seed).between(5_000, 9_000);
         let after = Duration::from_millis(after);
         swarm.wishes.push(LaterWish { place: 0, wish: Wish::Kill, after });
         swarm.at_intervals_from(HEIRS_INTERVAL)
@@ -366,7 +365,7 @@ impl Swarm {
                 window: self.config.window,
                 lateness: self.config.lateness,
                 files: sink::Files { process, roll: self.config.roll },
-                plain: self.config.plain && !is_earlier(self.config.seed),
+                plain: self.config.plain && Generation::CommitSteps.applies_to(self.config.seed),
                 at_least_once: self.config.guarantee == Guarantee::AtLeastOnce,
                 topics: self.topics,
                 folders: self.folders.map(|folders| folders.at(place)),
@@ -436,7 +435,8 @@ impl Jobs for Swarm {
             }
             return Ok(self.built_for(process, &order.spec).job);
         }
-        let rescales = self.config.faults.rescale && !is_earlier(self.config.seed);
+        let rescales =
+            self.config.faults.rescale && Generation::CommitSteps.applies_to(self.config.seed);
         let shapes = self.config.shapes.len() as u64;
         let shape = if rescales { order.process.app.0 % shapes } else { 0 };
         let (_, parallelism) = self.config.shape(shape);
@@ -473,7 +473,9 @@ impl Work for Swarm {
         self.changes?;
         Some(match self.draw_part(of, &spec).filter(|_| !scales) {
             // These seeds also replace parts that a user could not ask for.
-            Some(part) if is_fixed(self.config.seed) => spec.in_part(part, 1),
+            Some(part) if !Generation::CrashPairs.applies_to(self.config.seed) => {
+                spec.in_part(part, 1)
+            }
             part => self.updated(of, spec, part.unwrap_or_default()),
         })
     }
@@ -503,7 +505,9 @@ impl Work for Swarm {
 
     fn has_groups(&self) -> bool {
         // An app that starts from a savepoint must have all quarantined records.
-        !is_fixed(self.config.seed) && !self.has_heirs && !self.config.plan.asks()
+        Generation::CrashPairs.applies_to(self.config.seed)
+            && !self.has_heirs
+            && !self.config.plan.asks()
     }
 
     fn files(&self) -> ModelDisk {

@@ -90,8 +90,20 @@ pub(crate) enum Part {
     NewPartitions = 117,
     /// The planned new versions of apps.
     PlannedChanges = 118,
+    /// The processes that are hit during changes of apps.
+    ChangeAmbushes = 119,
+    /// The apps of a cluster, and the pace of their input.
+    Apps = 120,
+    /// Which apps a user stops or kills.
+    Wishes = 121,
     /// When a user's job is replaced by its next version.
     UserUpdate = 122,
+    /// Whether a user stops an app before its heir starts.
+    StopsBeforeHeir = 123,
+    /// An operator's commands about quarantined records.
+    QuarantineOrders = 124,
+    /// When a user kills an app before its heir starts.
+    KillsBeforeHeir = 126,
     /// How long idle executors sleep.
     Naps = 127,
     /// Whether the operator restarts a node whose disk was full.
@@ -100,6 +112,8 @@ pub(crate) enum Part {
     PlannedScalings = 129,
     /// The script of a scenario.
     Script = 130,
+    /// The part of an app that a version replaces.
+    ReplacedPart = 131,
     /// Whether the apps of the scenario `changes` use Kafka or an HDFS.
     ChangedServices = 133,
     /// The settings of turmoil's network.
@@ -115,6 +129,8 @@ pub(crate) enum Part {
     WhenGone = 142,
     /// How fast a source reads from Kafka.
     SourcePace = 143,
+    /// Whether topics get more partitions on a cluster.
+    TopicsGrow = 146,
     /// Whether a consumer mixes the records of partitions.
     MixedFetches = 147,
     /// The size of a Kafka sink's segments.

@@ -73,7 +73,7 @@ impl<B: Backend> Simulation<B> {
         if !self.processes[process].alive {
             return;
         }
-        let home = self.home_of(self.processes[process].app());
+        let home = self.home(self.processes[process].app());
         if let Some(services) = self.services.get_mut(&home) {
             services.crashes.reached(done);
         }
@@ -82,7 +82,7 @@ impl<B: Backend> Simulation<B> {
 
     /// An app has lost a process. If it loses several at once, this counts once.
     pub(super) fn lost_in_commit(&mut self, app: AppId) {
-        let home = self.home_of(app);
+        let home = self.home(app);
         let crashes = self.services.get_mut(&home).map(|services| &mut services.crashes);
         if let Some(crashes) = crashes.filter(|crashes| crashes.last().is_some()) {
             crashes.crashed();
@@ -105,7 +105,7 @@ impl<B: Backend> Simulation<B> {
         let place = mix(self.setup.seed ^ self.ambushes) as usize % steps;
         let (step, seen) = COMMITS[place];
         // Two losses are a pair only if no other one comes between them, so the second is certain.
-        let home = |it: usize| self.home_of(self.processes[it].app());
+        let home = |it: usize| self.home(self.processes[it].app());
         let is_second = self
             .lost_first
             .is_some_and(|first| !self.processes[first].alive && home(first) == home(process));

@@ -60,7 +60,7 @@ impl<B: Backend> Simulation<B> {
         let pairs = pairs.filter(|(one, other)| one.0.0 == other.0.0 && one.1 != other.1);
         let apart: BTreeSet<AppId> = pairs.map(|(one, _)| one.0.0).collect();
         for (app, task) in tasks {
-            let home = self.home_of(app);
+            let home = self.home(app);
             let services = self.services.get_mut(&home);
             wrong.extend(services.and_then(|services| services.commits.runs(task).err()));
         }

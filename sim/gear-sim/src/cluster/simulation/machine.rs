@@ -100,15 +100,15 @@ impl<B: Backend> Simulation<B> {
     }
 
     /// Every set of machines that may be the voters at the moment.
-    pub(super) fn electorates(&self) -> Vec<BTreeSet<usize>> {
+    pub(super) fn voter_sets(&self) -> Vec<BTreeSet<usize>> {
         let machine = |node: &NodeId| node.0 as usize - 1;
         let sets = self.watch.orders.iter().flat_map(|orders| orders.voters.possible());
         sets.map(|nodes| nodes.iter().map(machine).collect()).collect()
     }
 
     /// Every machine whose node may have a vote at the moment.
-    pub(crate) fn voters(&self) -> BTreeSet<usize> {
-        self.electorates().into_iter().flatten().collect()
+    pub(crate) fn voting(&self) -> BTreeSet<usize> {
+        self.voter_sets().into_iter().flatten().collect()
     }
 
     /// The machine of the acting leader.

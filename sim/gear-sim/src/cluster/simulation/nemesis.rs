@@ -202,7 +202,7 @@ impl<B: Backend> Simulation<B> {
 
     /// All masters lose their power for this many nanoseconds.
     pub(super) fn power_off_masters(&mut self, nanos: u64) {
-        self.voters().into_iter().for_each(|master| self.power_off(master, Some(nanos)));
+        self.voting().into_iter().for_each(|master| self.power_off(master, Some(nanos)));
     }
 
     fn pause(&mut self, planned: &Planned, random: &mut Random) -> bool {
@@ -222,7 +222,7 @@ impl<B: Backend> Simulation<B> {
     fn spoilable(&self, machine: usize) -> bool {
         let damaged = |at: usize| at == machine || self.machines[at].disk.damaged;
         let fits = |set: &BTreeSet<usize>| !set.contains(&machine) || has_majority(set, damaged);
-        self.machines[machine].disk.damaged || self.electorates().iter().all(fits)
+        self.machines[machine].disk.damaged || self.voter_sets().iter().all(fits)
     }
 
     /// Makes a machine boot with an empty, damaged or swapped disk.
@@ -268,6 +268,6 @@ impl<B: Backend> Simulation<B> {
 }
 
 /// True if a majority of these machines has intact disks.
-fn has_majority(machines: &BTreeSet<usize>, damaged: impl Fn(usize) -> bool) -> bool {
+pub(crate) fn has_majority(machines: &BTreeSet<usize>, damaged: impl Fn(usize) -> bool) -> bool {
     machines.iter().filter(|machine| !damaged(**machine)).count() * 2 > machines.len()
 }

@@ -156,7 +156,7 @@ impl<B: Backend> Simulation<B> {
     fn app_watched(&mut self, process: usize, before: &Look, now: AppLook) -> Result<(), String> {
         let logged = self
             .services
-            .get(&self.home_of(now.app))
+            .get(&self.home(now.app))
             .map_or_else(Default::default, |services| services.commits.last());
         self.watch.fences.believes(now.app, now.term, now.committed, logged)?;
         let Look::App(before) = before else { return Ok(()) };
@@ -195,14 +195,14 @@ impl<B: Backend> Simulation<B> {
     }
 
     fn masters_up(&self) -> usize {
-        self.voters().into_iter().filter(|master| self.machines[*master].node.is_some()).count()
+        self.voting().into_iter().filter(|master| self.machines[*master].node.is_some()).count()
     }
 
     /// True if there is other trouble besides this machine, or one process of it, being down:
     /// another machine is down too, a master cannot vote, or no machine is left that could lead or
     /// take over the tasks.
     fn is_troubled(&self, machine: usize, down: bool) -> bool {
-        let voting = self.voters();
+        let voting = self.voting();
         let unfit = |(place, there): (usize, &Machine)| {
             let is_down = place != machine && (!there.up || there.node.is_none());
             let spoilt = voting.contains(&place) && there.disk.damaged;

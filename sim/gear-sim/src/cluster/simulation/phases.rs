@@ -207,7 +207,7 @@ impl<B: Backend> Simulation<B> {
         let spoilt: Vec<usize> = order.iter().copied().filter(damaged).collect();
         order.retain(|machine| !damaged(machine));
         let mut core: Vec<usize> = Vec::new();
-        for set in self.electorates() {
+        for set in self.voter_sets() {
             let there = core.iter().filter(|machine| set.contains(machine)).count();
             let more = order.iter().copied().filter(|it| set.contains(it) && !core.contains(it));
             let more: Vec<usize> = more.take((set.len() / 2 + 1).saturating_sub(there)).collect();
@@ -261,7 +261,7 @@ impl<B: Backend> Simulation<B> {
 
     /// True if an app that never ends has processed its whole input.
     fn is_through(&self, work: &dyn Work, app: AppId) -> bool {
-        let services = self.services.get(&self.home_of(app)).filter(|_| work.goes_on());
+        let services = self.services.get(&self.home(app)).filter(|_| work.goes_on());
         let Some(services) = services else { return false };
         work.is_through(&Output {
             app: &services.name,

@@ -167,7 +167,7 @@ impl<B: Backend> Simulation<B> {
             address,
             masters: &there.masters,
             files: &self.services[&self.files_home(order.process.app)].disk,
-            store: &self.services[&self.home_of(order.process.app)].store,
+            store: &self.services[&self.home(order.process.app)].store,
         })
     }
 

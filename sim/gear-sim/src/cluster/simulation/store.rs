@@ -10,13 +10,13 @@ use crate::steps::CommitStep;
 
 impl<B: Backend> Simulation<B> {
     /// The app whose services this app uses: after a restart, that of the first app.
-    pub(crate) fn home_of(&self, app: AppId) -> AppId {
+    pub(crate) fn home(&self, app: AppId) -> AppId {
         self.homes.get(&app).copied().unwrap_or(app)
     }
 
     /// The app whose file system and Kafka this app uses: for an heir, that of the app before it.
     pub(crate) fn files_home(&self, app: AppId) -> AppId {
-        let home = self.home_of(app);
+        let home = self.home(app);
         self.heirs.get(&home).copied().unwrap_or(home)
     }
 
@@ -46,7 +46,7 @@ impl<B: Backend> Simulation<B> {
             self.stopwatch.disturb(self.now);
             return Some(failed("the store is busy"));
         }
-        let home = self.home_of(app);
+        let home = self.home(app);
         let services = self.services.get_mut(&home)?;
         let (before, skipped) = (services.commits.progress(), services.commits.given_up());
         let reply = services.store.perform(request);
