@@ -6,7 +6,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::epochs::FIRST_EPOCH_WAIT;
-use super::master::{AppMaster, Layout, names, notice, send};
+use super::fleet::Fleet;
+use super::handover::Room;
+use super::master::{AppMaster, Layout, notice, send};
+use super::notices;
 use super::outcome::Failure;
 use super::regions::{LastFailure, RETRY_BACKOFF_MIN, Region, State, TASK_RETRIES_MAX};
 use crate::checkpoint::plan::Guarantee;
@@ -47,7 +50,7 @@ impl<F: Faults> AppMaster<F> {
         let text = format!(
             "{executor} is lost ({reason}) with {lost} tasks: {hit} of {} regions roll back to \
              {committed}",
-            self.regions.len(),
+            self.tasks.regions.len(),
         );
         notice(Level::Warning, text, out);
     }
@@ -55,17 +58,20 @@ impl<F: Faults> AppMaster<F> {
     /// Takes the regions down that have running tasks on this executor. Returns how many tasks
     /// these are, and how many regions.
     fn take_down_all(&mut self, executor: ExecutorId, not_before: Option<Time>) -> (usize, usize) {
-        if let Some(reports) = self.run.as_mut().and_then(|run| run.reports.as_mut()) {
+        let run = self.run.as_mut().expect("the log has been read");
+        if let Some(reports) = &mut run.reports {
             reports.remove(&executor);
         }
-        let here = self.placement.iter().filter(|(_, place)| **place == executor);
-        let lost: BTreeSet<TaskId> =
-            here.map(|(task, _)| *task).filter(|task| self.attempts.contains_key(task)).collect();
-        let hit: Vec<usize> = (0..self.regions.len())
-            .filter(|place| !self.regions[*place].tasks.is_disjoint(&lost))
+        let here = self.tasks.placement.iter().filter(|(_, place)| **place == executor);
+        let lost: BTreeSet<TaskId> = here
+            .map(|(task, _)| *task)
+            .filter(|task| self.tasks.attempts.contains_key(task))
+            .collect();
+        let hit: Vec<usize> = (0..self.tasks.regions.len())
+            .filter(|place| !self.tasks.regions[*place].tasks.is_disjoint(&lost))
             .collect();
         for place in &hit {
-            self.take_down(*place, not_before, &lost);
+            self.tasks.take_down::<F>(run, *place, not_before, &lost);
         }
         (lost.len(), hit.len())
     }
@@ -73,7 +79,7 @@ impl<F: Faults> AppMaster<F> {
     /// Ends an executor on which a task keeps failing. It says why when it exits, and the masters
     /// start another one, on another node if one has room. If that takes too long, the other
     /// executors run its tasks.
-    pub(super) fn replace(&mut self, now: Time, executor: ExecutorId, out: &mut Vec<Effect>) {
+    fn replace(&mut self, now: Time, executor: ExecutorId, out: &mut Vec<Effect>) {
         let Some(fleet) = &mut self.fleet else { return };
         if fleet.lose(now, executor) {
             self.inheritance.lose(executor);
@@ -93,13 +99,15 @@ impl<F: Faults> AppMaster<F> {
         reason: String,
         out: &mut Vec<Effect>,
     ) {
-        let (Some(uid), Some(place)) = (self.uid(task), self.region_of(task)) else { return };
+        let (Some(uid), Some(place)) = (self.plan.uid(task), self.tasks.region_of(task)) else {
+            return;
+        };
         let mut failure_text = format!("`{uid}` (task {}) has failed: {reason}", task.index);
         self.scaling.note_trouble(&failure_text);
         // If a new task fails before its first epoch, the tasks before it come back.
         let kind = if self.scaling.tries(task.processor) { ErrorKind::Retry } else { kind };
         let reached = self.reached(now, task, place);
-        let region = &mut self.regions[place];
+        let region = &mut self.tasks.regions[place];
         let again = match kind {
             ErrorKind::Retry => region.fail(reached),
             ErrorKind::Unavailable => region.miss_server(reached, self.stop_asked),
@@ -129,10 +137,12 @@ impl<F: Faults> AppMaster<F> {
                 if moves { ", on another node if one has room" } else { "" }
             )
         };
-        self.regions[place].last_failure = Some(LastFailure { task, reached, text: failure_text });
+        self.tasks.regions[place].last_failure =
+            Some(LastFailure { task, reached, text: failure_text });
         notice(Level::Warning, text, out);
-        let executor = self.placement[&task];
-        self.take_down(place, Some(now + wait), &[task].into());
+        let executor = self.tasks.placement[&task];
+        let run = self.run.as_mut().expect("the log has been read");
+        self.tasks.take_down::<F>(run, place, Some(now + wait), &[task].into());
         if moves {
             self.replace(now, executor, out);
         }
@@ -141,11 +151,11 @@ impl<F: Faults> AppMaster<F> {
     /// Why a task has failed last whose region has not made progress since.
     pub(crate) fn last_failure(&self, now: Time) -> Option<&str> {
         let without_progress = |place: usize| {
-            let failure = self.regions[place].last_failure.as_ref()?;
+            let failure = self.tasks.regions[place].last_failure.as_ref()?;
             let reached = self.reached(now, failure.task, place);
             (!reached.is_progress_since(failure.reached)).then_some(failure)
         };
-        let failures = (0..self.regions.len()).filter_map(without_progress);
+        let failures = (0..self.tasks.regions.len()).filter_map(without_progress);
         failures.max_by_key(|failure| failure.reached.at).map(|failure| failure.text.as_str())
     }
 
@@ -154,7 +164,7 @@ impl<F: Faults> AppMaster<F> {
     fn reached(&self, now: Time, task: TaskId, place: usize) -> Reached {
         let Some(run) = &self.run else { return Reached::default() };
         let is_source = self.plan.processor(task.processor).is_some_and(|it| it.source);
-        let tasks = self.regions[place].tasks.iter().filter(|it| !is_source || **it == task);
+        let tasks = self.tasks.regions[place].tasks.iter().filter(|it| !is_source || **it == task);
         let last = run.last.as_deref();
         let part = |task: &TaskId| last?.tasks.get(&self.plan.key(*task)?);
         Reached {
@@ -165,51 +175,6 @@ impl<F: Faults> AppMaster<F> {
         }
     }
 
-    /// Takes a region down. `lost` are the tasks that no longer exist.
-    pub(super) fn take_down(
-        &mut self,
-        place: usize,
-        not_before: Option<Time>,
-        lost: &BTreeSet<TaskId>,
-    ) {
-        let run = self.run.as_mut().expect("only a region that was up goes down");
-        run.coordinator.pause();
-        let regions = match run.layout {
-            // If another app master has dealt the partitions, they can only be dealt again as a
-            // whole.
-            Layout::Foreign => 0..self.regions.len(),
-            _ if F::choose(Rare::RollBackAll, false, &[true]) => 0..self.regions.len(),
-            Layout::Own | Layout::Record => place..place + 1,
-        };
-        run.roll_backs += 1;
-        for region in &mut self.regions[regions] {
-            if region.is_down() {
-                continue;
-            }
-            let mut tasks = region.tasks.clone();
-            if F::has(Fault::RollBackOnlyLostTasks) {
-                tasks.retain(|task| lost.contains(task));
-            }
-            for task in &tasks {
-                self.attempts.remove(task);
-            }
-            run.lost.extend(&tasks);
-            region.enter(State::Down { not_before, tasks });
-        }
-    }
-
-    /// Gives up the epochs in flight if a region is down. It waits while an epoch is being
-    /// appended, because the region continues from this epoch if it commits.
-    pub(super) fn give_up_epochs(&mut self) {
-        let Some(run) = &mut self.run else { return };
-        if run.lost.is_empty() || run.coordinator.is_appending() {
-            return;
-        }
-        let lost = core::mem::take(&mut run.lost);
-        let objects = run.coordinator.roll_back(&lost);
-        run.retention.give_up(objects, names(run.coordinator.named()));
-    }
-
     /// Deploys the regions that are down, as soon as it is known from which epoch and on which
     /// executors.
     pub(super) fn bring_up(&mut self, now: Time, out: &mut Vec<Effect>) {
@@ -217,16 +182,28 @@ impl<F: Faults> AppMaster<F> {
         if !run.lost.is_empty() || run.closing.is_some() {
             return;
         }
-        let is_due = |place: &usize| self.regions[*place].is_due() && self.is_needed(*place);
-        let due: Vec<usize> = (0..self.regions.len()).filter(is_due).collect();
+        let is_due = |place: &usize| self.tasks.regions[*place].is_due() && self.is_needed(*place);
+        let due: Vec<usize> = (0..self.tasks.regions.len()).filter(is_due).collect();
         if due.is_empty() || !self.has_executors(now, out) || !self.record(&due, out) {
             return;
         }
-        self.keep_paused();
+        if let (Some(run), Some(fleet)) = (&self.run, &self.fleet) {
+            self.inheritance.keep_paused(&self.plan, run, fleet, &mut self.tasks);
+        }
         match self.restore_points(&due, out) {
             Ok(tasks) => self.deploy(&due, tasks, out),
             Err(error) => self.fail(error.into(), out),
         }
+    }
+
+    /// True if there is an executor for each task.
+    fn has_executors(&mut self, now: Time, out: &mut Vec<Effect>) -> bool {
+        let Some(fleet) = &mut self.fleet else { return true };
+        let room = self.inheritance.room(now, fleet, &self.plan);
+        if let Room::After(executor) = room {
+            self.replace(now, executor, out);
+        }
+        room == Room::Enough
     }
 
     /// Writes to the log that these regions are about to be deployed. True as soon as the record is
@@ -238,7 +215,7 @@ impl<F: Faults> AppMaster<F> {
             // Without a fleet, no other app master takes over running tasks.
             return true;
         }
-        let tasks = due.iter().flat_map(|place| &self.regions[*place].tasks);
+        let tasks = due.iter().flat_map(|place| &self.tasks.regions[*place].tasks);
         let tasks: BTreeSet<TaskKey> = tasks.filter_map(|task| self.plan.key(*task)).collect();
         let run = self.run.as_mut().expect("the log has been read");
         if tasks.is_subset(&run.recorded) {
@@ -253,12 +230,12 @@ impl<F: Faults> AppMaster<F> {
 
     /// True if a region has to run. At the end of the app, only the regions run whose sinks still
     /// have output to make visible.
-    pub(super) fn is_needed(&self, place: usize) -> bool {
+    fn is_needed(&self, place: usize) -> bool {
         let Some(run) = &self.run else { return true };
         let mut silent = run.coordinator.silent_sinks();
         run.coordinator.ending().is_none()
             || self.fleet.is_none()
-            || silent.any(|sink| self.regions[place].tasks.contains(&sink))
+            || silent.any(|sink| self.tasks.regions[place].tasks.contains(&sink))
     }
 
     /// Every task, as it was at the last committed epoch. The regions `due` continue from there.
@@ -293,8 +270,10 @@ impl<F: Faults> AppMaster<F> {
             && let Some(failed) = record.filter(|record| !record.stopped)
         {
             let mut silent = read_out::end(&self.plan, failed, &mut tasks);
-            silent.retain(|task| self.region_of(*task).is_some_and(|place| due.contains(&place)));
-            self.notice_silent(&silent, out);
+            silent.retain(|task| {
+                self.tasks.region_of(*task).is_some_and(|place| due.contains(&place))
+            });
+            notices::silent(&self.plan, &silent, out);
         }
         // An app that has finished stays finished, even if its job has changed.
         let has_finished = record.is_some_and(|record| record.finished);
@@ -311,10 +290,10 @@ impl<F: Faults> AppMaster<F> {
             run.layout = Layout::Own;
         }
         let (attempt, restored) = (run.attempt, run.coordinator.committed());
-        let kept = core::mem::take(&mut self.scaling.kept);
+        let kept = core::mem::take(&mut self.tasks.kept);
         let mut named = BTreeSet::new();
         for place in due {
-            let region = &mut self.regions[*place];
+            let region = &mut self.tasks.regions[*place];
             let State::Down { tasks, .. } = &region.state else { continue };
             let unready = tasks.clone();
             named.extend(&unready);
@@ -331,10 +310,10 @@ impl<F: Faults> AppMaster<F> {
                 self.inheritance.place(fleet, &self.plan, task)
             };
             let placed = named.iter().filter(|task| !kept.contains_key(*task));
-            self.placement.extend(placed.map(|task| (*task, place(task))));
+            self.tasks.placement.extend(placed.map(|task| (*task, place(task))));
         }
         for task in tasks.into_iter().filter(|task| named.contains(&task.task)) {
-            self.attempts.insert(task.task, attempt);
+            self.tasks.attempts.insert(task.task, attempt);
             run.retention.deployed(self.plan.folder(task.task), attempt, restored);
             if run.has_run {
                 // Another task may have counted these records until now.
@@ -342,7 +321,7 @@ impl<F: Faults> AppMaster<F> {
                 let before = TaskSnapshot { records, quarantined, ..TaskSnapshot::default() };
                 run.count(task.task, &before);
             }
-            shares.entry(self.placement[&task.task]).or_default().push(task);
+            shares.entry(self.tasks.placement[&task.task]).or_default().push(task);
         }
         if run.has_run {
             run.retention.list(out);
@@ -367,29 +346,52 @@ impl<F: Faults> AppMaster<F> {
             epoch: run.coordinator.committed(),
             key_groups: run.key_groups,
             graph: self.plan.graph,
-            placement: named.filter_map(|task| Some((task, *self.placement.get(&task)?))).collect(),
-            addresses: self.fleet.as_ref().map(|fleet| fleet.addresses()).unwrap_or_default(),
+            placement: named
+                .filter_map(|task| Some((task, *self.tasks.placement.get(&task)?)))
+                .collect(),
+            addresses: self.fleet.as_ref().map(Fleet::addresses).unwrap_or_default(),
             tasks,
         }
     }
 
+    /// Sends a deployment to an executor, and before it what the executor cannot know from its job:
+    /// the graph of this version, and the numbers of tasks. The tasks in `kept` go on with what
+    /// they hold.
+    pub(super) fn send_deployment(
+        &self,
+        to: ExecutorId,
+        deployment: Deployment,
+        kept: &BTreeMap<TaskId, Attempt>,
+        out: &mut Vec<Effect>,
+    ) {
+        let Deployment { term, attempt, .. } = deployment;
+        if self.inheritance.has(to) {
+            let processors = self.plan.processors.iter().map(|it| (it.uid.clone(), it.parallelism));
+            let (processors, edges) = (processors.collect(), self.plan.edges.clone());
+            out.push(send(to, Message::Shape { term, attempt, processors, edges }));
+        }
+        if self.scaling.has_changed(&self.plan) || !kept.is_empty() {
+            let (tasks, kept) = (self.plan.parallelism(), kept.clone());
+            out.push(send(to, Message::Parallelism { term, attempt, tasks, kept }));
+        }
+        out.push(send(to, Message::Deploy(deployment)));
+    }
+
     pub(super) fn on_ready(&mut self, task: TaskId, out: &mut Vec<Effect>) {
-        let Some(place) = self.region_of(task) else { return };
-        if let State::Deploying { unready } = &mut self.regions[place].state {
+        let Some(place) = self.tasks.region_of(task) else { return };
+        if let State::Deploying { unready } = &mut self.tasks.regions[place].state {
             unready.remove(&task);
         }
-        self.start_ready(self.attempts[&task], out);
+        self.start_ready(self.tasks.attempts[&task], out);
     }
 
     /// Starts the regions that only waited for another region, which has gone down meanwhile.
     pub(super) fn start_all_ready(&mut self, out: &mut Vec<Effect>) {
         let attempt = |region: &Region| match &region.state {
-            State::Deploying { unready } if unready.is_empty() => {
-                region.tasks.iter().filter_map(|task| self.attempts.get(task)).max().copied()
-            }
+            State::Deploying { unready } if unready.is_empty() => self.tasks.attempt_of(region),
             _ => None,
         };
-        let attempts: BTreeSet<Attempt> = self.regions.iter().filter_map(attempt).collect();
+        let attempts: BTreeSet<Attempt> = self.tasks.regions.iter().filter_map(attempt).collect();
         for attempt in attempts {
             self.start_ready(attempt, out);
         }
@@ -399,9 +401,9 @@ impl<F: Faults> AppMaster<F> {
     pub(super) fn start_ready(&mut self, attempt: Attempt, out: &mut Vec<Effect>) {
         let run = self.run.as_mut().expect("the log has been read");
         let mut starting = Vec::new();
-        for (place, region) in self.regions.iter().enumerate() {
+        for (place, region) in self.tasks.regions.iter().enumerate() {
             let State::Deploying { unready } = &region.state else { continue };
-            if !region.tasks.iter().any(|task| self.attempts.get(task) == Some(&attempt)) {
+            if !region.tasks.iter().any(|task| self.tasks.is_current(*task, attempt)) {
                 continue;
             }
             if !unready.is_empty() {
@@ -413,7 +415,7 @@ impl<F: Faults> AppMaster<F> {
             return;
         }
         for place in starting {
-            self.regions[place].enter(State::Running);
+            self.tasks.regions[place].enter(State::Running);
         }
         // After the last epoch of a stopped app, sources read nothing, and sinks only commit.
         let has_stopped = run.coordinator.ending().is_some_and(|ending| !ending.finished);
@@ -430,8 +432,8 @@ impl<F: Faults> AppMaster<F> {
         if run.coordinator.is_running() || !run.lost.is_empty() || waits {
             return;
         }
-        let runs = |place: usize| self.regions[place].is_running() || !self.is_needed(place);
-        if !(0..self.regions.len()).all(runs) {
+        let runs = |place: usize| self.tasks.regions[place].is_running() || !self.is_needed(place);
+        if !(0..self.tasks.regions.len()).all(runs) {
             return;
         }
         let is_first = self.has_inherited_last_epoch();

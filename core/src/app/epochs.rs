@@ -3,15 +3,18 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::master::{AppMaster, send};
+use super::master::{AppMaster, notice, send};
+use super::notices;
 use super::outcome::Outcome;
-use crate::checkpoint::coordinator::{Collected, Ending, Step};
+use crate::checkpoint::coordinator::{Collected, Config, Coordinator, Ending, Step};
+use crate::checkpoint::plan::AppPlan;
 use crate::checkpoint::record::{AttemptRecord, Closed, EpochRecord, Record, TaskKey};
 use crate::effect::Effect;
 use crate::fault::Faults;
-use crate::id::AppTerm;
+use crate::id::{AppTerm, Epoch};
 use crate::master::duties::TERMS_PER_APP;
 use crate::message::Message;
+use crate::request::Level;
 use crate::time::{Duration, Time, millis};
 
 /// An app that continues from another version or from a savepoint starts its first own epoch after
@@ -26,25 +29,34 @@ impl<F: Faults> AppMaster<F> {
         for step in steps {
             match step {
                 Step::Start(start) => {
-                    for executor in self.source_executors() {
+                    for executor in self.tasks.source_executors(&self.plan) {
                         out.push(send(executor, Message::StartEpoch { term, start }));
                     }
                 }
                 Step::Append(collected) => self.append(collected, out),
                 Step::Committed(epoch) => self.broadcast(&Message::Committed { term, epoch }, out),
                 Step::Over(ending) => self.on_over(ending, out),
-                Step::Aged(aged) => self.notice_age(&aged, out),
+                Step::Aged(aged) => {
+                    notice(Level::Warning, notices::overdue(&self.plan, &aged), out)
+                }
             }
         }
     }
 
+    /// Calls the coordinator, and carries out its steps.
+    pub(super) fn coordinate(
+        &mut self,
+        out: &mut Vec<Effect>,
+        call: impl FnOnce(&mut Coordinator, &mut Vec<Step>),
+    ) {
+        let (Some(run), mut steps) = (&mut self.run, Vec::new()) else { return };
+        call(&mut run.coordinator, &mut steps);
+        self.perform(steps, out);
+    }
+
     /// Starts an epoch as soon as the coordinator allows it.
     pub(super) fn start_epoch_now(&mut self, now: Time, out: &mut Vec<Effect>) {
-        if let Some(run) = &mut self.run {
-            let mut steps = Vec::new();
-            run.coordinator.start_epoch_now(now, &mut steps);
-            self.perform(steps, out);
-        }
+        self.coordinate(out, |coordinator, steps| coordinator.start_epoch_now(now, steps));
     }
 
     /// True if the last epoch is from a savepoint, or if another version of the app has committed
@@ -114,7 +126,7 @@ impl<F: Faults> AppMaster<F> {
     }
 
     /// Appends a record to the log.
-    pub(super) fn write(&mut self, record: Record, out: &mut Vec<Effect>) {
+    fn write(&mut self, record: Record, out: &mut Vec<Effect>) {
         let run = self.run.as_mut().expect("the log has been read");
         self.log.append(&record, out);
         run.writing = Some(record);
@@ -135,8 +147,9 @@ impl<F: Faults> AppMaster<F> {
     /// The last epoch is committed and visible.
     fn on_over(&mut self, ending: Ending, out: &mut Vec<Effect>) {
         let has_sinks = self.plan.processors.iter().any(|processor| processor.sink);
+        let run = self.run.as_mut().expect("only a deployed app ends");
         // Without sinks, the epoch's own record is enough.
-        if !(has_sinks || self.is_only_sinks()) {
+        if !(has_sinks || run.only_sinks) {
             return self.finish(ending, out);
         }
         let record = Record::Closed(Closed {
@@ -144,13 +157,8 @@ impl<F: Faults> AppMaster<F> {
             epoch: ending.epoch,
             identity: self.plan.identity.clone(),
         });
-        let run = self.run.as_mut().expect("only a deployed app ends");
         run.closing = Some(ending);
         self.write(record, out);
-    }
-
-    fn is_only_sinks(&self) -> bool {
-        self.run.as_ref().is_some_and(|run| run.only_sinks)
     }
 
     pub(super) fn finish(&mut self, ending: Ending, out: &mut Vec<Effect>) {
@@ -161,5 +169,17 @@ impl<F: Faults> AppMaster<F> {
             Outcome::Stopped { epoch: Some(epoch) }
         };
         self.end(outcome, out);
+    }
+}
+
+/// What the coordinator has to know about the tasks, and about the epoch from which they start.
+pub(super) fn config(plan: &AppPlan, record: Option<&EpochRecord>) -> Config {
+    let sinks = plan.tasks().filter(|(_, processor)| processor.sink);
+    Config {
+        tasks: plan.tasks().map(|(task, processor)| (task, processor.source)).collect(),
+        sinks: sinks.map(|(task, _)| task).collect(),
+        interval: plan.epoch_interval,
+        recovered: record.map_or(Epoch(0), |record| record.epoch),
+        sinks_committed: record.map_or(Epoch(0), |record| record.sinks_committed),
     }
 }

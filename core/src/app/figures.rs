@@ -79,9 +79,9 @@ impl<F: Faults> AppMaster<F> {
             quarantined: status.quarantined,
             recoveries: status.roll_backs,
             restarts: 0,
-            regions: self.regions.iter().map(Region::figures).collect(),
+            regions: self.tasks.regions.iter().map(Region::figures).collect(),
             min_clock: self.min_clock(executors),
-            placement: self.placement.clone(),
+            placement: self.tasks.placement.clone(),
             processors: processors.collect(),
             executors: BTreeMap::new(),
             links: BTreeMap::new(),
@@ -98,7 +98,7 @@ impl<F: Faults> AppMaster<F> {
     ) -> Option<(EventTime, TaskId)> {
         let tasks = executors.values().flat_map(|figures| &figures.tasks);
         let current = tasks.filter(|(task, figures)| {
-            !figures.ended && self.attempts.get(task) == Some(&figures.attempt)
+            !figures.ended && self.tasks.is_current(**task, figures.attempt)
         });
         lowest_clock(current)
     }

@@ -7,15 +7,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::fleet::Fleet;
-use super::master::{AppMaster, Run};
+use super::master::Run;
 use super::outcome::Outcome;
+use super::tasks::Tasks;
 use crate::checkpoint::plan::{AppPlan, Guarantee, ProcessorPlan};
 use crate::checkpoint::record::TaskKey;
-use crate::effect::Effect;
-use crate::fault::Faults;
-use crate::id::{AppTerm, Attempt, ExecutorId, ProcessorId, TaskId};
-use crate::message::{Message, PausedTask};
-use crate::request::Place;
+use crate::id::{ExecutorId, ProcessorId, TaskId};
+use crate::message::PausedTask;
 use crate::time::Time;
 
 /// What an app has from the version before it, and leaves to the next one.
@@ -38,6 +36,15 @@ struct Inherited {
     knows: BTreeSet<String>,
     /// The tasks that pause, until the first deployment.
     tasks: Vec<PausedTask>,
+}
+
+/// Whether there is an executor for each task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Room {
+    Enough,
+    Lacking,
+    /// This executor has to end first. The masters start one of this version in its place.
+    After(ExecutorId),
 }
 
 impl Inheritance {
@@ -81,120 +88,78 @@ impl Inheritance {
         let knows = |it: &Inherited| it.knows.contains(uid) && !is_replaced;
         self.executors.get(&executor).is_none_or(knows)
     }
-}
 
-impl<F: Faults> AppMaster<F> {
-    /// When the app stops next, its executors stay, and the next version of the app takes them
-    /// over.
-    pub(crate) fn leave_executors(&mut self) {
-        self.inheritance.is_left = true;
-    }
-
-    /// The next version of the app prepares to take over, and reads the state of the tasks.
-    pub(crate) fn expect_successor(&self, out: &mut Vec<Effect>) {
-        self.broadcast(&Message::Successor { term: self.log.term() }, out);
+    /// When the app stops next, its executors stay.
+    pub(super) const fn leave(&mut self) {
+        self.is_left = true;
     }
 
     /// An executor says what it has from the version before.
-    pub(super) fn on_inherited(
-        &mut self,
-        from: Place,
-        term: AppTerm,
-        knows: BTreeSet<String>,
-        tasks: Vec<PausedTask>,
-    ) {
-        if let Place::Executor(executor) = from
-            && term == self.log.term()
-        {
-            self.inheritance.executors.insert(executor, Inherited { knows, tasks });
-        }
+    pub(super) fn add(&mut self, id: ExecutorId, knows: BTreeSet<String>, tasks: Vec<PausedTask>) {
+        self.executors.insert(id, Inherited { knows, tasks });
     }
 
-    /// True if there is an executor for each task. If the executors of the version before are the
-    /// only ones, there may be no room for others. So one of them ends after a while, and the
-    /// masters start one of this version in its place.
-    pub(super) fn has_executors(&mut self, now: Time, out: &mut Vec<Effect>) -> bool {
-        let Some(fleet) = &mut self.fleet else { return true };
+    /// Whether there is an executor for each task. If the executors of the version before are the
+    /// only ones, there may be no room for others. So one of them ends after a while.
+    pub(super) fn room(&mut self, now: Time, fleet: &mut Fleet, plan: &AppPlan) -> Room {
         if !fleet.is_ready() {
-            return false;
+            return Room::Lacking;
         }
-        if self.inheritance.can_place(fleet, &self.plan) {
-            self.inheritance.has_waited = false;
-            return true;
+        if self.can_place(fleet, plan) {
+            self.has_waited = false;
+            return Room::Enough;
         }
         if fleet.until().is_none() {
-            if !core::mem::replace(&mut self.inheritance.has_waited, true) {
+            if !core::mem::replace(&mut self.has_waited, true) {
                 fleet.wait(now);
             } else if let Some(last) = fleet.usable().last() {
-                self.inheritance.has_waited = false;
-                self.replace(now, last, out);
+                self.has_waited = false;
+                return Room::After(last);
             }
         }
-        false
+        Room::Lacking
     }
 
     /// Lets paused tasks go on with the next deployment if it is the first one.
-    pub(super) fn keep_paused(&mut self) {
-        if self.inheritance.executors.is_empty() || self.has_deployed() {
+    pub(super) fn keep_paused(
+        &mut self,
+        plan: &AppPlan,
+        run: &Run,
+        fleet: &Fleet,
+        tasks: &mut Tasks,
+    ) {
+        if self.executors.is_empty() || tasks.has_deployed(run) {
             return;
         }
-        let (Some(run), Some(fleet)) = (&self.run, &self.fleet) else { return };
         let mut paused = BTreeMap::new();
         for executor in fleet.usable() {
-            let inherited = self.inheritance.executors.get_mut(&executor);
-            let tasks = inherited.map(|it| core::mem::take(&mut it.tasks)).unwrap_or_default();
-            for task in tasks {
-                if let Some(id) = fitting(&self.plan, run, &task) {
+            for task in self.take_paused(executor) {
+                if let Some(id) = fitting(plan, run, &task) {
                     paused.insert(id, (executor, task.attempt));
                 }
             }
         }
         let mut fresh: BTreeSet<ProcessorId> = BTreeSet::new();
-        for it in &self.plan.processors {
+        for it in &plan.processors {
             let task = |index| TaskId { processor: it.id, index };
             let all_pause = (0..it.parallelism).all(|index| paused.contains_key(&task(index)));
             // What a sink writes belongs to an attempt.
-            if it.sink || !all_pause || self.plan.replaced.contains(&it.uid) {
+            if it.sink || !all_pause || plan.replaced.contains(&it.uid) {
                 fresh.insert(it.id);
             }
         }
         paused.retain(|task, _| !fresh.contains(&task.processor));
         for (task, (executor, attempt)) in paused {
-            self.scaling.kept.insert(task, attempt);
-            self.placement.insert(task, executor);
-            self.inheritance.went_on.insert(task.processor);
+            tasks.kept.insert(task, attempt);
+            tasks.placement.insert(task, executor);
+            self.went_on.insert(task.processor);
         }
     }
 
-    /// True if this app master has deployed tasks, or has taken some over.
-    fn has_deployed(&self) -> bool {
-        !self.attempts.is_empty() || self.run.as_ref().is_some_and(|run| run.has_run)
-    }
-
-    /// Lets an executor drop what has paused there, if it comes too late to go on.
-    pub(super) fn drop_paused(&mut self, executor: ExecutorId, out: &mut Vec<Effect>) {
-        let is_late = self.has_deployed();
-        let inherited = self.inheritance.executors.get_mut(&executor).filter(|_| is_late);
-        let paused = inherited.map(|it| core::mem::take(&mut it.tasks)).unwrap_or_default();
-        if paused.is_empty() {
-            return;
-        }
-        let run = self.run.as_mut().expect("the log has been read");
-        run.attempt = run.attempt.next();
-        let attempt = run.attempt;
-        let deployment = self.deployment(attempt, core::iter::empty(), Vec::new());
-        self.send_deployment(executor, deployment, &BTreeMap::new(), out);
-    }
-
-    /// What an executor of the version before has to know about this version.
-    pub(super) fn shape(&self, attempt: Attempt) -> Message {
-        let processors = self.plan.processors.iter().map(|it| (it.uid.clone(), it.parallelism));
-        Message::Shape {
-            term: self.log.term(),
-            attempt,
-            processors: processors.collect(),
-            edges: self.plan.edges.clone(),
-        }
+    /// Forgets the tasks that have paused on an executor, and returns them.
+    pub(super) fn take_paused(&mut self, executor: ExecutorId) -> Vec<PausedTask> {
+        let inherited = self.executors.get_mut(&executor);
+        inherited.map(|it| core::mem::take(&mut it.tasks)).unwrap_or_default()
     }
 }
 

@@ -21,6 +21,8 @@ use super::replays::Replays;
 use super::savepoints::{ENDED_MEANWHILE, Savepoints};
 use super::scale::{ENDS, Scaling};
 use super::takeover::subject;
+use super::tasks::Tasks;
+use super::{epochs, notices};
 use crate::api::sink::ObjectRef;
 use crate::checkpoint::coordinator::{Cause, Coordinator, Ending};
 use crate::checkpoint::history::History;
@@ -42,11 +44,7 @@ use crate::time::{Time, millis, seconds};
 #[derive(Clone, Debug)]
 pub struct AppMaster<F: Faults = NoFaults> {
     pub(super) plan: AppPlan,
-    /// Where each task runs, or where it ran last.
-    pub(super) placement: BTreeMap<TaskId, ExecutorId>,
-    /// The attempt of each deployed task. Messages about any other attempt are ignored.
-    pub(super) attempts: BTreeMap<TaskId, Attempt>,
-    pub(super) regions: Vec<Region>,
+    pub(super) tasks: Tasks,
     pub(super) last_move: LastMove,
     /// None if the executors are fixed.
     pub(super) fleet: Option<Fleet>,
@@ -125,12 +123,6 @@ pub(super) struct Counts {
     pub(super) quarantined: u64,
 }
 
-impl Counts {
-    fn of(snapshot: &TaskSnapshot) -> Self {
-        Self { records: snapshot.records, quarantined: snapshot.quarantined }
-    }
-}
-
 /// A deadline of the app master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timer {
@@ -192,9 +184,7 @@ impl<F: Faults> AppMaster<F> {
         Self {
             scaling: Scaling::new(&plan),
             plan,
-            placement,
-            attempts: BTreeMap::new(),
-            regions,
+            tasks: Tasks { placement, regions, ..Tasks::default() },
             last_move: LastMove::default(),
             fleet,
             log,
@@ -234,7 +224,7 @@ impl<F: Faults> AppMaster<F> {
         let executors = self.fleet.as_ref().and_then(Fleet::until);
         let executors = executors.filter(|_| run.is_some_and(|run| self.waits_for_executors(run)));
         let executors = executors.map(|at| (at, Timer::Executors));
-        let regions = self.regions.iter().filter_map(Region::not_before).min();
+        let regions = self.tasks.regions.iter().filter_map(Region::not_before).min();
         let regions = regions.map(|at| (at, Timer::RegionRetry));
         let savepoints = self.savepoints.next_timeout().map(|at| (at, Timer::Savepoint));
         let replays = self.replays.next_timeout().map(|at| (at, Timer::Replay));
@@ -245,7 +235,7 @@ impl<F: Faults> AppMaster<F> {
     }
 
     fn waits_for_executors(&self, run: &Run) -> bool {
-        let is_down = self.regions.iter().any(Region::is_down);
+        let is_down = self.tasks.regions.iter().any(Region::is_down);
         run.reports.is_some() || is_down || self.scaling.is_under_way()
     }
 
@@ -267,9 +257,13 @@ impl<F: Faults> AppMaster<F> {
                         self.on_log_event(now, event, out);
                     }
                 } else if self.savepoints.owns(token) {
-                    self.on_savepoint_stored(now, token, reply, out);
+                    let started = self.run.as_ref().map(|run| run.coordinator.started());
+                    let step = self.savepoints.handle_stored(now, token, reply, started, out);
+                    self.carry_out(now, step, out);
                 } else if self.replays.owns(token) {
-                    self.on_replay_stored(now, token, reply, out);
+                    let (plan, run) = (&self.plan, self.run.as_ref());
+                    let step = self.replays.handle_stored(now, token, reply, plan, run, out);
+                    self.carry_out(now, step, out);
                 } else if let Some(run) = &mut self.run {
                     let Run { coordinator, retention, .. } = run;
                     let named = names(coordinator.named().chain(self.savepoints.named()));
@@ -305,14 +299,14 @@ impl<F: Faults> AppMaster<F> {
             return;
         }
         if self.outcome.is_none() {
-            self.give_up_epochs();
+            self.run.iter_mut().for_each(Run::give_up_epochs);
             self.go_on_scaling(now, out);
             self.start_all_ready(out);
             self.bring_up(now, out);
         }
         if self.outcome.is_none() {
             self.resume_epochs(now, out);
-            self.order_replays(out);
+            self.replays.send_orders(&self.tasks, self.log.term(), out);
         }
         if let Some(run) = &self.run {
             self.savepoints.visible(run.coordinator.visible(), out);
@@ -326,18 +320,16 @@ impl<F: Faults> AppMaster<F> {
         if let Some(fleet) = &mut self.fleet {
             fleet.handle_timeout(now);
         }
-        self.regions.iter_mut().for_each(|region| region.handle_timeout(now));
+        self.tasks.regions.iter_mut().for_each(|region| region.handle_timeout(now));
         let Some(run) = &mut self.run else { return };
         run.retention.handle_timeout(now, out);
-        let mut steps = Vec::new();
-        run.coordinator.handle_timeout(now, &mut steps);
-        self.perform(steps, out);
+        self.coordinate(out, |coordinator, steps| coordinator.handle_timeout(now, steps));
         self.start_first_epoch(now, out);
     }
 
     fn on_stop(&mut self, now: Time, out: &mut Vec<Effect>) {
         self.stop_asked = true;
-        self.regions.iter_mut().for_each(Region::hurry);
+        self.tasks.regions.iter_mut().for_each(Region::hurry);
         let is_idle = match &self.run {
             // Executors may still run tasks that an earlier app master has deployed.
             None => self.fleet.is_none(),
@@ -345,36 +337,42 @@ impl<F: Faults> AppMaster<F> {
         };
         if is_idle {
             self.end(Outcome::Stopped { epoch: self.recovered() }, out);
-        } else if let Some(run) = &mut self.run {
-            let mut steps = Vec::new();
-            run.coordinator.handle_stop(now, &mut steps);
-            self.perform(steps, out);
+        } else {
+            self.coordinate(out, |coordinator, steps| coordinator.handle_stop(now, steps));
         }
     }
 
     fn on_message(&mut self, now: Time, from: Place, message: Message, out: &mut Vec<Effect>) {
-        let Some(run) = &mut self.run else { return };
-        if let Message::Inherited { term, knows, tasks } = message {
-            return self.on_inherited(from, term, knows, tasks);
-        }
-        if let Message::Progress(report) = message {
-            return self.on_progress(now, from, report, out);
-        }
-        if run.reports.is_some() && !matches!(message, Message::Report { .. }) {
-            return self.amend(from, message);
-        }
-        let subject = subject(&message);
-        let is_known = |(task, attempt)| self.attempts.get(&task) == Some(&attempt);
+        let (Some(run), Place::Executor(executor)) = (&mut self.run, from) else { return };
+        let own = self.log.term();
+        let message = match message {
+            Message::Inherited { term, knows, tasks } if term == own => {
+                return self.inheritance.add(executor, knows, tasks);
+            }
+            Message::Progress(report) => {
+                self.paces.add_report(&self.plan, executor, report, out);
+                // Until it is known which tasks go on, the orders of the last app master stand.
+                if run.reports.is_none() {
+                    self.paces.answer(now, &self.plan, &self.tasks, own, executor, out);
+                }
+                return;
+            }
+            Message::Report { term, tasks } => return self.on_report(executor, term, tasks, out),
+            message if run.reports.is_some() => return self.amend(executor, message),
+            message => message,
+        };
+        // Other messages are not for an app master. A sender with a defect must not end the app.
+        let Some((task, attempt)) = subject(&message) else { return };
         // Where tasks are never rolled back, any failure ends the app.
         let has_failed = matches!(message, Message::Failed { .. } | Message::FailedForGood { .. });
         let ends = self.fleet.is_none() && has_failed;
-        if subject.is_some_and(|subject| !is_known(subject)) && !ends {
+        if !self.tasks.is_current(task, attempt) && !ends {
             return;
         }
         let mut steps = Vec::new();
         match message {
-            Message::Ready { task, .. } => self.on_ready(task, out),
-            Message::Snapshot { task, epoch, snapshot, .. } => {
+            Message::Ready { .. } => self.on_ready(task, out),
+            Message::Snapshot { epoch, snapshot, .. } => {
                 run.count(task, &snapshot);
                 if run.coordinator.is_given_up(epoch) {
                     // The task did not know that yet. Its next snapshot may name this state again,
@@ -385,48 +383,24 @@ impl<F: Faults> AppMaster<F> {
                 }
                 run.coordinator.handle_snapshot(now, task, epoch, snapshot, &mut steps);
             }
-            Message::Finished { task, after, snapshot, .. } => {
+            Message::Finished { after, snapshot, .. } => {
                 run.count(task, &snapshot);
                 run.coordinator.handle_finished(now, task, after, snapshot, &mut steps);
             }
-            Message::SinkCommitted { task, epoch, .. } => {
+            Message::SinkCommitted { epoch, .. } => {
                 run.coordinator.handle_sink_committed(now, task, epoch, &mut steps);
             }
-            Message::Failed { task, reason, .. } => {
-                self.on_failed(now, task, ErrorKind::Retry, reason, out);
+            Message::Failed { reason, .. } => {
+                self.on_failed(now, task, ErrorKind::Retry, reason, out)
             }
-            Message::FailedForGood { task, kind, reason, .. } => {
+            Message::FailedForGood { kind, reason, .. } => {
                 self.on_failed(now, task, kind, reason, out);
             }
-            Message::Replayed { object, ended, .. } => self.on_replayed(now, object, ended, out),
-            Message::Report { term, tasks } => {
-                if let Place::Executor(executor) = from {
-                    self.on_report(executor, term, tasks, out);
-                }
+            Message::Replayed { object, ended, .. } => {
+                let step = self.replays.handle_replayed::<F>(object, ended, out);
+                self.carry_out(now, step, out);
             }
-            Message::Deploy(_)
-            | Message::Run { .. }
-            | Message::StartEpoch { .. }
-            | Message::Committed { .. }
-            | Message::Replay { .. }
-            | Message::ReplayGroup { .. }
-            | Message::Parallelism { .. }
-            | Message::Inherited { .. }
-            | Message::Shape { .. }
-            | Message::Successor { .. }
-            | Message::PauseEpoch { .. }
-            | Message::TakeOver { .. }
-            | Message::Shutdown { .. }
-            | Message::PeerLost { .. }
-            | Message::Pulses { .. }
-            | Message::Figures(_)
-            | Message::Progress(_)
-            | Message::Pace { .. }
-            | Message::Item { .. }
-            | Message::Credit { .. } => {
-                // These messages are not for an app master. A sender with a defect must not end the
-                // app.
-            }
+            _ => {}
         }
         self.perform(steps, out);
     }
@@ -447,13 +421,14 @@ impl<F: Faults> AppMaster<F> {
         }
     }
 
-    pub(super) fn on_opened(&mut self, now: Time, history: &History, out: &mut Vec<Effect>) {
+    fn on_opened(&mut self, now: Time, history: &History, out: &mut Vec<Effect>) {
         let choice = match recovery::choose(history, &self.plan) {
             Ok(choice) => choice,
             Err(error) => return self.fail(error.into(), out),
         };
         let record = choice.record.as_deref();
-        self.follow_parallelism(history, record);
+        let scaled = record.filter(|_| self.fleet.is_some());
+        self.scaling.follow(history, scaled, &mut self.plan, &mut self.tasks);
         if let Some(damaged) = &choice.passed_over {
             let text = format!(
                 "the last record of the commit log, `{}`, is damaged ({}) and passed over",
@@ -470,8 +445,8 @@ impl<F: Faults> AppMaster<F> {
             notice(Level::Info, text, out);
             return self.end(Outcome::AlreadyFinished { epoch }, out);
         }
-        if let (None, Some(folder)) = (record, self.plan.from.clone()) {
-            return self.begin_from(&folder, history.clone(), out);
+        if let (None, Some(folder)) = (record, &self.plan.from) {
+            return self.savepoints.begin_from(folder, history.clone(), out);
         }
         // A record that does not fit the job is found now, and not only when the executors are
         // there.
@@ -486,12 +461,12 @@ impl<F: Faults> AppMaster<F> {
         let found = record.as_ref().map(|it| FoundEpoch { epoch: it.epoch, term: it.term });
         let found = found.unwrap_or_default();
         let only_sinks = record.as_ref().is_some_and(|record| record.finished);
-        let config = self.coordinator_config(record.as_deref());
+        let config = epochs::config(&self.plan, record.as_deref());
         let mut retention = Retention::new(history, found.epoch);
         if self.fleet.is_none() {
             retention.start(self.log.term(), true, out);
         }
-        self.notice_start(record.as_deref(), out);
+        notices::start(&self.plan, record.as_deref(), out);
         let mut coordinator = match only_sinks {
             true => Coordinator::closing(config),
             false if self.plan.guarantee == Guarantee::AtMostOnce => {
@@ -501,6 +476,9 @@ impl<F: Faults> AppMaster<F> {
         };
         coordinator.limit_open(F::choose(Rare::OpenEpochs, EPOCHS_UNCOMMITTED_MAX, &[1, 2]));
         coordinator.limit_last_wait(F::choose(Rare::LastEpochWait, LAST_EPOCH_WAIT, &[millis(0)]));
+        if self.stop_asked {
+            coordinator.handle_stop(now, &mut Vec::new());
+        }
         self.run = Some(Run {
             coordinator,
             retention,
@@ -527,17 +505,13 @@ impl<F: Faults> AppMaster<F> {
         if let Some(fleet) = &mut self.fleet {
             fleet.wait(now);
         }
-        let there: Vec<_> = self.fleet.iter().flat_map(Fleet::everybody).collect();
-        there.into_iter().for_each(|executor| self.ask(executor, out));
-        if self.stop_asked {
-            let run = self.run.as_mut().expect("it was just made");
-            run.coordinator.handle_stop(now, &mut Vec::new());
-        }
+        self.fleet.iter().flat_map(Fleet::everybody).for_each(|executor| self.ask(executor, out));
     }
 
     fn on_appended(&mut self, now: Time, number: LogNumber, out: &mut Vec<Effect>) {
         let Some(run) = &mut self.run else {
-            return self.on_savepoint_adopted(now, number, out);
+            let history = self.savepoints.adopted(number);
+            return self.on_opened(now, &history, out);
         };
         match run.writing.take().expect("it was being written") {
             Record::Epoch(record) => {
@@ -553,7 +527,8 @@ impl<F: Faults> AppMaster<F> {
                 run.last = Some(Box::new(record));
                 run.layout = Layout::Record;
                 self.perform(steps, out);
-                self.replays_committed(now, out);
+                let step = self.run.as_ref().and_then(|run| self.replays.committed(run, out));
+                self.carry_out(now, step, out);
                 if F::choose(Rare::EpochAfterCommit, false, &[true]) {
                     self.start_epoch_now(now, out);
                 }
@@ -622,28 +597,11 @@ impl<F: Faults> AppMaster<F> {
         self.outcome = Some(outcome);
     }
 
-    /// The name of a task's processor, if there is such a task.
-    pub(super) fn uid(&self, task: TaskId) -> Option<String> {
-        let mut processors = self.plan.processors.iter();
-        let processor = processors.find(|processor| processor.id == task.processor)?;
-        (task.index < processor.parallelism).then(|| processor.uid.clone())
-    }
-
-    /// The index of a task's region.
-    pub(super) fn region_of(&self, task: TaskId) -> Option<usize> {
-        self.regions.iter().position(|region| region.tasks.contains(&task))
-    }
-
-    pub(super) fn source_executors(&self) -> BTreeSet<ExecutorId> {
-        let sources = self.plan.tasks().filter(|(_, processor)| processor.source);
-        sources.map(|(task, _)| self.placement[&task]).collect()
-    }
-
     /// Sends a message to every executor in use.
     pub(super) fn broadcast(&self, message: &Message, out: &mut Vec<Effect>) {
         let executors: BTreeSet<ExecutorId> = match &self.fleet {
             Some(fleet) => fleet.usable().collect(),
-            None => self.placement.values().copied().collect(),
+            None => self.tasks.placement.values().copied().collect(),
         };
         out.extend(executors.into_iter().map(|executor| send(executor, message.clone())));
     }
@@ -657,18 +615,24 @@ impl Run {
         !self.has_run && self.coordinator.ending().is_none() && is_visible
     }
 
+    /// Gives up the epochs in flight if a region is down. It waits while an epoch is being
+    /// appended, because the region continues from this epoch if it commits.
+    pub(super) fn give_up_epochs(&mut self) {
+        if !self.lost.is_empty() && !self.coordinator.is_appending() {
+            let objects = self.coordinator.roll_back(&core::mem::take(&mut self.lost));
+            self.retention.give_up(objects, names(self.coordinator.named()));
+        }
+    }
+
     pub(super) fn count(&mut self, task: TaskId, snapshot: &TaskSnapshot) {
         let counts = self.counts.entry(task).or_default();
         // Snapshots may arrive out of order, and both counts only rise.
-        let new = Counts::of(snapshot);
-        counts.records = counts.records.max(new.records);
-        counts.quarantined = counts.quarantined.max(new.quarantined);
+        counts.records = counts.records.max(snapshot.records);
+        counts.quarantined = counts.quarantined.max(snapshot.quarantined);
     }
 }
 
-pub(super) fn names<'a>(
-    objects: impl Iterator<Item = &'a ObjectRef>,
-) -> impl Iterator<Item = &'a str> {
+fn names<'a>(objects: impl Iterator<Item = &'a ObjectRef>) -> impl Iterator<Item = &'a str> {
     objects.map(|object| object.name.as_str())
 }
 

@@ -1,12 +1,14 @@
 //! The master of one app. It leads the app's commit log, its epochs, and the life of its tasks.
 //!
-//! [`master`] takes the inputs and decides what concerns the whole app. `deploy` rolls regions of
-//! tasks back and brings them up again. `takeover` finds out which tasks of an earlier app master
-//! still run. `scale` changes the number of tasks while the app runs, and `handover` goes on with
-//! executors of the version before. `fleet` and `regions` hold the state of executors and regions.
-//! `pace` makes sources wait for each other.
-//! `status` tells how far the app is. `previous_runs` decides what a run has to do before its app
-//! master starts.
+//! [`AppMaster`] takes the inputs ([`master`]) and the requests of users (`requests`). It runs the
+//! epochs (`epochs`), rolls regions of tasks back and brings them up again (`deploy`), finds out
+//! which tasks of an earlier app master still run (`takeover`), and tells how far the app is
+//! (`status`).
+//!
+//! Its parts own their state, and borrow what they need: `Savepoints`, `Replays` of the quarantine,
+//! `Scaling` while the app runs, the `Inheritance` of executors from the version before, and the
+//! `Paces` of sources that wait for each other. `Tasks` and `Fleet` know where the tasks run.
+//! `previous_runs` decides what a run has to do before its app master starts.
 
 mod deploy;
 mod epochs;
@@ -22,10 +24,12 @@ mod previous_runs;
 mod regions;
 mod replays;
 pub mod reports;
+mod requests;
 mod savepoints;
 mod scale;
 mod status;
 mod takeover;
+mod tasks;
 #[cfg(test)]
 mod tests;
 

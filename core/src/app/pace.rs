@@ -5,15 +5,16 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::master::{AppMaster, notice, send};
+use super::master::{notice, send};
+use super::tasks::Tasks;
+use crate::checkpoint::plan::AppPlan;
 use crate::dag::graph::upstream;
 use crate::effect::Effect;
-use crate::fault::Faults;
-use crate::id::{Attempt, ExecutorId, ProcessorId, TaskId};
+use crate::id::{AppTerm, ExecutorId, ProcessorId, TaskId};
 use crate::limits::{ALLOWANCE_PARTS, STALL_NOTICE_AFTER};
 use crate::message::Message;
 use crate::pace::{Limit, PaceOrder, PaceReport, Standing};
-use crate::request::{Level, Place};
+use crate::request::Level;
 use crate::time::{EventTime, Time};
 
 static UNKNOWN: Standing = Standing::UNKNOWN;
@@ -44,47 +45,61 @@ struct Group<'a> {
     members: Vec<(TaskId, &'a Standing)>,
 }
 
-impl<F: Faults> AppMaster<F> {
+impl Paces {
     /// This executor cannot read orders about the pace of sources.
-    pub(crate) fn exempt_from_pace(&mut self, executor: ExecutorId) {
-        self.paces.exempt.insert(executor);
+    pub(super) fn exempt(&mut self, executor: ExecutorId) {
+        self.exempt.insert(executor);
     }
 
-    /// Answers a report, and tells the executors that wait for what it says.
-    pub(super) fn on_progress(
+    /// Keeps the report of an executor, and warns of partitions that are not in time order.
+    pub(super) fn add_report(
         &mut self,
-        now: Time,
-        from: Place,
+        plan: &AppPlan,
+        from: ExecutorId,
         report: PaceReport,
         out: &mut Vec<Effect>,
     ) {
-        let Place::Executor(from) = from else { return };
-        self.warn_of_unsorted(&report, out);
-        let mut reports = core::mem::take(&mut self.paces.reports);
-        reports.insert(from, report);
-        // Until it is known which tasks go on, the orders of the last app master stand.
-        if self.run.as_ref().is_some_and(|run| run.reports.is_none()) {
-            reports.retain(|_, report| self.keep_current(report));
-            let groups = self.groups(&reports);
-            self.warn_of_stalls(now, &groups, out);
-            let orders = self.pace_orders(&groups);
-            self.send_pace(from, orders, &reports, out);
+        for (task, _, standing) in &report.sources {
+            if let (Some(partition), Some(source)) = (&standing.unsorted, plan.uid(*task))
+                && self.named_unsorted.insert(task.processor)
+            {
+                let text = format!(
+                    "{source}: {partition} is not in the order of its time, within the bound of \
+                     the watermarks. No window closes until such partitions have been read. If the \
+                     input is sorted by something else, add `.in_any_order()` to the source; if it \
+                     is nearly in order, raise the bound"
+                );
+                notice(Level::Warning, text, out);
+            }
         }
-        self.paces.reports = reports;
+        self.reports.insert(from, report);
     }
 
-    /// Removes the tasks of earlier attempts from a report. False if nothing is left.
-    fn keep_current(&self, report: &mut PaceReport) -> bool {
-        let is_current = |task: &TaskId, at: &Attempt| self.attempts.get(task) == Some(at);
-        report.sources.retain(|(task, attempt, _)| is_current(task, attempt));
-        report.pressure.take_if(|pressure| {
-            pressure.tasks.retain(|(task, attempt)| is_current(task, attempt));
-            pressure.tasks.is_empty()
-        });
-        report.pressure.is_some() || !report.sources.is_empty()
+    /// Answers the report of an executor, and tells the executors that wait for what it says.
+    pub(super) fn answer(
+        &mut self,
+        now: Time,
+        plan: &AppPlan,
+        tasks: &Tasks,
+        term: AppTerm,
+        from: ExecutorId,
+        out: &mut Vec<Effect>,
+    ) {
+        let mut reports = core::mem::take(&mut self.reports);
+        reports.retain(|_, report| keep_current(tasks, report));
+        let groups = self.groups(plan, tasks, &reports);
+        self.warn_of_stalls(now, plan, &groups, out);
+        let orders = orders(plan, tasks, &groups);
+        self.reports = reports;
+        self.send_orders(term, from, orders, out);
     }
 
-    fn groups<'a>(&self, reports: &'a BTreeMap<ExecutorId, PaceReport>) -> Vec<Group<'a>> {
+    fn groups<'a>(
+        &self,
+        plan: &AppPlan,
+        tasks: &Tasks,
+        reports: &'a BTreeMap<ExecutorId, PaceReport>,
+    ) -> Vec<Group<'a>> {
         let mut groups: BTreeMap<ProcessorId, Group<'a>> = BTreeMap::new();
         for (executor, report) in reports {
             let Some(pressure) = &report.pressure else { continue };
@@ -99,15 +114,15 @@ impl<F: Faults> AppMaster<F> {
         let standings = reports.values().flat_map(|report| &report.sources);
         let standings: BTreeMap<_, _> = standings.map(|(task, _, it)| (*task, it)).collect();
         let takes_part = |task: &TaskId| {
-            let is_heard = |executor| !self.paces.exempt.contains(executor);
-            self.attempts.contains_key(task) && self.placement.get(task).is_some_and(is_heard)
+            let is_heard = |executor| !self.exempt.contains(executor);
+            tasks.attempts.contains_key(task) && tasks.placement.get(task).is_some_and(is_heard)
         };
         for group in groups.values_mut() {
-            let upstream = upstream(&self.plan.edges, group.state);
-            let tasks = self.plan.tasks().filter(|(_, it)| it.source && upstream.contains(&it.id));
-            let tasks = tasks.map(|(task, _)| task).filter(takes_part);
+            let upstream = upstream(&plan.edges, group.state);
+            let sources = plan.tasks().filter(|(_, it)| it.source && upstream.contains(&it.id));
+            let sources = sources.map(|(task, _)| task).filter(takes_part);
             let member = |task| (task, standings.get(&task).copied().unwrap_or(&UNKNOWN));
-            group.members = tasks.map(member).collect();
+            group.members = sources.map(member).collect();
             // Of two equal ones, the one without records holds event time back for longer.
             group
                 .members
@@ -116,65 +131,18 @@ impl<F: Faults> AppMaster<F> {
         groups.into_values().collect()
     }
 
-    /// What holds a task's watermark back, for people.
-    fn holder(&self, task: TaskId, standing: &Standing) -> String {
-        let source = self.uid(task).unwrap_or_default();
-        match standing.partition.as_str() {
-            "" => format!("task {} of {source}", task.index),
-            partition => format!("the partition {partition} of {source}"),
-        }
-    }
-
-    fn pace_orders(&self, groups: &[Group<'_>]) -> BTreeMap<ExecutorId, PaceOrder> {
-        let mut orders: BTreeMap<ExecutorId, PaceOrder> = BTreeMap::new();
-        let mut limits: BTreeMap<TaskId, Limit> = BTreeMap::new();
-        for Group { budgets, is_high, members, .. } in groups {
-            let counting = &members[..members.partition_point(|(_, it)| it.watermark.is_some())];
-            let shares = (ALLOWANCE_PARTS * counting.len().max(1)) as u64;
-            let allowance = budgets.values().fold(0, |sum, it| it.saturating_add(sum)) / shares;
-            for (task, _) in members {
-                let lowest = counting.iter().find(|(other, _)| other != task);
-                let mut limit = Limit {
-                    others: lowest.and_then(|(_, it)| it.watermark).unwrap_or(EventTime::MAX),
-                    holder: lowest.map(|(task, it)| self.holder(*task, it)).unwrap_or_default(),
-                    is_starved: lowest.is_some_and(|(_, it)| it.is_starved),
-                    is_high: *is_high,
-                    allowance,
-                };
-                // A source upstream of several states keeps the strictest of their limits.
-                if let Some(other) = limits.remove(task) {
-                    let is_high = *is_high || other.is_high;
-                    let allowance = allowance.min(other.allowance);
-                    let lower = if other.others < limit.others { other } else { limit };
-                    limit = Limit { is_high, allowance, ..lower };
-                }
-                limits.insert(*task, limit);
-            }
-            if let Some((task, _)) = members.iter().find(|(_, it)| it.is_unordered) {
-                for executor in budgets.keys() {
-                    orders.entry(*executor).or_default().unordered = self.uid(*task);
-                }
-            }
-        }
-        for (task, limit) in limits {
-            let order = orders.entry(self.placement[&task]).or_default();
-            order.limits.push((task, self.attempts[&task], limit));
-        }
-        orders
-    }
-
     /// An executor whose sources read gets the watermarks of the others when it reports its own. So
     /// the number of messages does not grow with the square of the executors. High pressure is told
     /// at once: a task whose lowest partition has nothing to read has nothing new to report, and
     /// would go on reading its other partitions.
-    fn send_pace(
+    fn send_orders(
         &mut self,
+        term: AppTerm,
         from: ExecutorId,
         mut orders: BTreeMap<ExecutorId, PaceOrder>,
-        reports: &BTreeMap<ExecutorId, PaceReport>,
         out: &mut Vec<Effect>,
     ) {
-        let (term, given) = (self.log.term(), &mut self.paces.orders);
+        let (reports, given) = (&self.reports, &mut self.orders);
         let all: BTreeSet<_> = orders.keys().chain(given.keys()).chain([&from]).copied().collect();
         let urgent = |order: &PaceOrder| -> Vec<_> {
             order.limits.iter().map(|(task, attempt, it)| (*task, *attempt, it.is_high)).collect()
@@ -196,43 +164,88 @@ impl<F: Faults> AppMaster<F> {
         }
     }
 
-    fn warn_of_unsorted(&mut self, report: &PaceReport, out: &mut Vec<Effect>) {
-        for (task, _, standing) in &report.sources {
-            if let (Some(partition), Some(source)) = (&standing.unsorted, self.uid(*task))
-                && self.paces.named_unsorted.insert(task.processor)
-            {
-                let text = format!(
-                    "{source}: {partition} is not in the order of its time, within the bound of \
-                     the watermarks. No window closes until such partitions have been read. If the \
-                     input is sorted by something else, add `.in_any_order()` to the source; if it \
-                     is nearly in order, raise the bound"
-                );
-                notice(Level::Warning, text, out);
-            }
-        }
-    }
-
-    fn warn_of_stalls(&mut self, now: Time, groups: &[Group<'_>], out: &mut Vec<Effect>) {
-        let before = core::mem::take(&mut self.paces.stalls);
+    fn warn_of_stalls(
+        &mut self,
+        now: Time,
+        plan: &AppPlan,
+        groups: &[Group<'_>],
+        out: &mut Vec<Effect>,
+    ) {
+        let before = core::mem::take(&mut self.stalls);
         for Group { state, members, .. } in groups {
             let Some((task, lowest)) = members.first() else { continue };
             let stalls = lowest.is_starved && members.iter().any(|(_, it)| it.is_waiting);
             let Some(at) = lowest.watermark.filter(|_| stalls) else { continue };
             let same = before.get(state).filter(|(before, _)| *before == at);
             let since = same.map_or(now, |(_, since)| *since);
-            self.paces.stalls.insert(*state, (at, since));
-            if now.since(since) >= STALL_NOTICE_AFTER
-                && self.paces.named_stalled.insert(task.processor)
-            {
+            self.stalls.insert(*state, (at, since));
+            if now.since(since) >= STALL_NOTICE_AFTER && self.named_stalled.insert(task.processor) {
                 let text = format!(
                     "{} has nothing to read and holds the watermark back. The partitions that are \
                      ahead of it are paused, because `{}` is short of memory. If they may go on \
                      without it, add `.idle_after(..)` to the watermarks; or raise --memory",
-                    self.holder(*task, lowest),
-                    self.plan.processor(*state).map_or("", |it| &it.uid),
+                    holder(plan, *task, lowest),
+                    plan.processor(*state).map_or("", |it| &it.uid),
                 );
                 notice(Level::Warning, text, out);
             }
         }
     }
+}
+
+/// Removes the tasks of earlier attempts from a report. False if nothing is left.
+fn keep_current(tasks: &Tasks, report: &mut PaceReport) -> bool {
+    report.sources.retain(|(task, attempt, _)| tasks.is_current(*task, *attempt));
+    report.pressure.take_if(|pressure| {
+        pressure.tasks.retain(|(task, attempt)| tasks.is_current(*task, *attempt));
+        pressure.tasks.is_empty()
+    });
+    report.pressure.is_some() || !report.sources.is_empty()
+}
+
+/// What holds a task's watermark back, for people.
+fn holder(plan: &AppPlan, task: TaskId, standing: &Standing) -> String {
+    let source = plan.uid(task).unwrap_or_default();
+    match standing.partition.as_str() {
+        "" => format!("task {} of {source}", task.index),
+        partition => format!("the partition {partition} of {source}"),
+    }
+}
+
+fn orders(plan: &AppPlan, tasks: &Tasks, groups: &[Group<'_>]) -> BTreeMap<ExecutorId, PaceOrder> {
+    let mut orders: BTreeMap<ExecutorId, PaceOrder> = BTreeMap::new();
+    let mut limits: BTreeMap<TaskId, Limit> = BTreeMap::new();
+    for Group { budgets, is_high, members, .. } in groups {
+        let counting = &members[..members.partition_point(|(_, it)| it.watermark.is_some())];
+        let shares = (ALLOWANCE_PARTS * counting.len().max(1)) as u64;
+        let allowance = budgets.values().fold(0, |sum, it| it.saturating_add(sum)) / shares;
+        for (task, _) in members {
+            let lowest = counting.iter().find(|(other, _)| other != task);
+            let mut limit = Limit {
+                others: lowest.and_then(|(_, it)| it.watermark).unwrap_or(EventTime::MAX),
+                holder: lowest.map(|(task, it)| holder(plan, *task, it)).unwrap_or_default(),
+                is_starved: lowest.is_some_and(|(_, it)| it.is_starved),
+                is_high: *is_high,
+                allowance,
+            };
+            // A source upstream of several states keeps the strictest of their limits.
+            if let Some(other) = limits.remove(task) {
+                let is_high = *is_high || other.is_high;
+                let allowance = allowance.min(other.allowance);
+                let lower = if other.others < limit.others { other } else { limit };
+                limit = Limit { is_high, allowance, ..lower };
+            }
+            limits.insert(*task, limit);
+        }
+        if let Some((task, _)) = members.iter().find(|(_, it)| it.is_unordered) {
+            for executor in budgets.keys() {
+                orders.entry(*executor).or_default().unordered = plan.uid(*task);
+            }
+        }
+    }
+    for (task, limit) in limits {
+        let order = orders.entry(tasks.placement[&task]).or_default();
+        order.limits.push((task, tasks.attempts[&task], limit));
+    }
+    orders
 }

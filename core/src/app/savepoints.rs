@@ -5,16 +5,17 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::master::{AppMaster, notice};
-use super::outcome::Failure;
+use super::master::notice;
+use super::outcome::{Failure, Stage};
+use super::requests::{STARTING, Step};
 use crate::api::sink::ObjectRef;
 use crate::checkpoint::history::History;
-use crate::checkpoint::log::LogError;
+use crate::checkpoint::log::{Log, LogError};
+use crate::checkpoint::plan::AppPlan;
 use crate::checkpoint::record::{EpochRecord, Record};
 use crate::checkpoint::savepoint::{Beginning, Making, SavepointError, check_name};
 use crate::checkpoint::{LANES, Retention, recovery};
 use crate::effect::Effect;
-use crate::fault::Faults;
 use crate::id::{Attempt, Epoch, LogNumber, Token};
 use crate::limits::SAVEPOINT_DEADLINE;
 use crate::request::{Level, StoreReply};
@@ -113,138 +114,124 @@ impl Savepoints {
             self.made.push((id, result));
         }
     }
-}
 
-impl<F: Faults> AppMaster<F> {
-    /// Makes a savepoint of the next epoch. [`Self::savepoints_made`] returns the result under `id`
-    /// within [`SAVEPOINT_DEADLINE`].
-    pub fn make_savepoint(&mut self, now: Time, id: u64, name: String, out: &mut Vec<Effect>) {
-        let refused = match (&self.run, check_name(&name)) {
-            (_, Err(error)) => Some(error.to_string()),
-            _ if self.outcome().is_some() => Some(ENDED_MEANWHILE.to_string()),
-            (None, _) => Some("the app is still starting: try again when it runs".to_string()),
-            _ if self.savepoints.making.is_some() => {
-                Some("another savepoint is being made: try again when it is done".to_string())
+    /// Makes a savepoint of the next epoch, if the app is at a stage that allows it.
+    pub(super) fn make(
+        &mut self,
+        now: Time,
+        id: u64,
+        name: String,
+        stage: Stage,
+        out: &mut Vec<Effect>,
+    ) {
+        let why = match (check_name(&name), stage) {
+            (Err(error), _) => error.to_string(),
+            (_, Stage::Ended) => ENDED_MEANWHILE.to_string(),
+            (_, Stage::New | Stage::Opening) => STARTING.to_string(),
+            _ if self.making.is_some() => {
+                "another savepoint is being made: try again when it is done".to_string()
             }
-            _ => None,
+            _ => {
+                let making = Making::begin(MAKING, self.issued, name, out);
+                self.making = Some((id, now + SAVEPOINT_DEADLINE, making));
+                return;
+            }
         };
-        if let Some(why) = refused {
-            self.savepoints.made.push((id, Err(why)));
-            return;
-        }
-        let making = Making::begin(MAKING, self.savepoints.issued, name, out);
-        self.savepoints.making = Some((id, now + SAVEPOINT_DEADLINE, making));
+        self.made.push((id, Err(why)));
     }
 
-    /// The savepoints that were finished or have failed since the last call.
-    pub fn savepoints_made(&mut self) -> Vec<Made> {
-        core::mem::take(&mut self.savepoints.made)
+    pub(super) fn take_made(&mut self) -> Vec<Made> {
+        core::mem::take(&mut self.made)
     }
 
-    /// Handles an answer of the store.
-    pub(super) fn on_savepoint_stored(
+    /// Handles an answer of the store. `started` is the last epoch that was started, if the app
+    /// runs.
+    pub(super) fn handle_stored(
         &mut self,
         now: Time,
         token: Token,
         reply: StoreReply,
+        started: Option<Epoch>,
         out: &mut Vec<Effect>,
-    ) {
-        if token.0 % LANES == MAKING {
-            let making = self.savepoints.making.as_mut();
-            let over = making.and_then(|(.., making)| making.handle_stored(now, token, reply, out));
-            match over {
-                Some(result) => {
-                    self.savepoints.finish(result.map_err(|error| error.to_string()));
-                }
-                None => self.start_epoch_if_wanted(now, out),
-            }
-        } else {
-            let beginning = self.savepoints.beginning.as_mut();
-            match beginning.and_then(|it| it.0.handle_stored(now, token, reply, out)) {
-                None => {}
-                Some(Ok(record)) => self.adopt_savepoint(record, out),
-                Some(Err(error)) => self.fail(refusal(error), out),
-            }
+    ) -> Option<Step> {
+        if token.0 % LANES == BEGINNING {
+            return Some(
+                match self.beginning.as_mut()?.0.handle_stored(now, token, reply, out)? {
+                    Ok(record) => Step::Adopt(Box::new(record)),
+                    Err(error) => Step::Fail(refusal(error)),
+                },
+            );
         }
-    }
-
-    /// Starts an epoch if the savepoint needs one.
-    fn start_epoch_if_wanted(&mut self, now: Time, out: &mut Vec<Effect>) {
-        let (Some((.., making)), Some(run)) = (&mut self.savepoints.making, &self.run) else {
-            return;
+        let (.., making) = self.making.as_mut()?;
+        let Some(result) = making.handle_stored(now, token, reply, out) else {
+            return making.wants_epoch(started?).then_some(Step::StartEpoch);
         };
-        if making.wants_epoch(run.coordinator.started()) {
-            self.start_epoch_now(now, out);
-        }
+        self.finish(result.map_err(|error| error.to_string()));
+        None
     }
 
     /// Copies the savepoint into the app's folder. The log of the app is open and contains no
     /// epoch.
     pub(super) fn begin_from(&mut self, folder: &str, history: History, out: &mut Vec<Effect>) {
         let beginning = Beginning::begin(BEGINNING, folder, out);
-        self.savepoints.beginning = Some(Box::new((beginning, history)));
+        self.beginning = Some(Box::new((beginning, history)));
     }
 
     /// All objects are copied: the epoch becomes the first of this app's log. If this app master
     /// dies before that, the next one starts again from the beginning.
-    fn adopt_savepoint(&mut self, mut record: EpochRecord, out: &mut Vec<Effect>) {
-        if let Err(error) = self.inherit(&mut record) {
-            return self.fail(refusal(error), out);
-        }
+    pub(super) fn adopt(
+        &mut self,
+        mut record: EpochRecord,
+        plan: &AppPlan,
+        log: &mut Log,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), Failure> {
+        inherit(plan, &mut record).map_err(refusal)?;
         // An epoch that does not fit the job is found before anything is written.
-        if let Err(error) = recovery::deploy(Some(&record), &self.plan) {
-            return self.fail(error.into(), out);
-        }
+        recovery::deploy(Some(&record), plan)?;
         let text = format!("the app starts from a savepoint of {}", record.epoch);
         notice(Level::Info, text, out);
-        record.term = self.log.term();
-        record.identity = self.plan.identity.clone();
+        record.term = log.term();
+        record.identity = plan.identity.clone();
         record.floor = LogNumber(0);
-        record.dag_version = self.plan.dag_version;
+        record.dag_version = plan.dag_version;
         // These attempts belong to the other app. This app has had none of them.
         record.attempt = Attempt(0);
         record.tasks.values_mut().for_each(|task| task.attempt = Attempt(0));
-        let record = Record::Epoch(record);
-        self.log.append(&record, out);
-        let Record::Epoch(record) = record else { return };
-        if let Some(beginning) = &mut self.savepoints.beginning {
+        log.append(&Record::Epoch(record.clone()), out);
+        if let Some(beginning) = &mut self.beginning {
             // Its number is set when the record exists.
             beginning.1.epochs.push((LogNumber(0), record));
-        }
-    }
-
-    /// Leaves only those accounts in the record that this app's sinks continue. The other app may
-    /// still use the rest.
-    fn inherit(&self, record: &mut EpochRecord) -> Result<(), SavepointError> {
-        let visible = record.sinks_committed >= record.epoch;
-        for (key, task) in record.tasks.iter_mut().filter(|(_, task)| !task.pending.is_empty()) {
-            let inherited = self.plan.heirs.inherit(&key.uid, &task.pending, visible);
-            let inherited = inherited.map_err(|reason| {
-                let object = format!("the account of `{}` (task {})", key.uid, key.index);
-                SavepointError::Damaged { object, reason }
-            })?;
-            if inherited.is_none() {
-                record.output.remove(key);
-            }
-            task.pending = inherited.unwrap_or_default();
         }
         Ok(())
     }
 
-    /// The log contains the savepoint's epoch: the app continues from there.
-    pub(super) fn on_savepoint_adopted(
-        &mut self,
-        now: Time,
-        number: LogNumber,
-        out: &mut Vec<Effect>,
-    ) {
-        let beginning = self.savepoints.beginning.take().expect("a savepoint is being adopted");
-        let (_, mut history) = *beginning;
+    /// The savepoint's epoch is the record with this number. Returns what the log now contains.
+    pub(super) fn adopted(&mut self, number: LogNumber) -> History {
+        let (_, mut history) = *self.beginning.take().expect("a savepoint is being adopted");
         if let Some((stands, _)) = history.epochs.last_mut() {
             *stands = number;
         }
-        self.on_opened(now, &history, out);
+        history
     }
+}
+
+/// Leaves only those accounts in the record that this app's sinks continue. The other app may
+/// still use the rest.
+fn inherit(plan: &AppPlan, record: &mut EpochRecord) -> Result<(), SavepointError> {
+    let visible = record.sinks_committed >= record.epoch;
+    for (key, task) in record.tasks.iter_mut().filter(|(_, task)| !task.pending.is_empty()) {
+        let inherited = plan.heirs.inherit(&key.uid, &task.pending, visible);
+        let inherited = inherited.map_err(|reason| {
+            let object = format!("the account of `{}` (task {})", key.uid, key.index);
+            SavepointError::Damaged { object, reason }
+        })?;
+        if inherited.is_none() {
+            record.output.remove(key);
+        }
+        task.pending = inherited.unwrap_or_default();
+    }
+    Ok(())
 }
 
 /// If the store failed, it may work again for the next app master. The user has to solve anything

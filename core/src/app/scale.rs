@@ -17,21 +17,23 @@ use alloc::vec::Vec;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::fleet::Fleet;
-use super::master::{AppMaster, notice, send};
+use super::epochs;
+use super::master::{Run, notice, send};
 use super::regions::{Region, regions};
+use super::requests::Step;
+use super::tasks::Tasks;
 use crate::checkpoint::coordinator::Config;
 use crate::checkpoint::history::History;
-use crate::checkpoint::plan::{AppPlan, Guarantee, Placement, ProcessorPlan};
+use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
 use crate::checkpoint::record::{EpochRecord, TaskKey};
 use crate::control::AppSpec;
 use crate::dag::graph::add_connected;
 use crate::dag::{Edge, Graph, Partitioner};
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults, Rare};
-use crate::id::{Attempt, Epoch, ExecutorId, ProcessorId, TaskId};
+use crate::id::{AppTerm, Attempt, Epoch, ProcessorId, TaskId};
 use crate::limits::{PAUSE_DEADLINE, SCALE_DEADLINE};
-use crate::message::{Deployment, Message};
+use crate::message::Message;
 use crate::request::Level;
 use crate::time::{Time, millis, seconds};
 
@@ -62,8 +64,6 @@ pub(super) struct Scaling {
     /// [`History::numbers`].
     logged: BTreeMap<String, (u32, Attempt)>,
     change: Option<Change>,
-    /// Tasks of the next deployment that go on with what they hold, with their attempts until now.
-    pub(super) kept: BTreeMap<TaskId, Attempt>,
     scaled: Vec<Scaled>,
 }
 
@@ -71,7 +71,7 @@ pub(super) struct Scaling {
 #[derive(Clone, Debug)]
 struct Change {
     id: u64,
-    step: Step,
+    phase: Phase,
     /// The numbers of tasks that the processors do not have now: up to the exchange those that they
     /// will get, and after it those that they had.
     other: Vec<u32>,
@@ -84,7 +84,7 @@ struct Change {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum Phase {
     Drain,
     Record,
     /// The tasks pause after this epoch.
@@ -93,10 +93,15 @@ enum Step {
     Try(Epoch),
 }
 
-impl Change {
-    fn replaces(&self, region: &Region) -> bool {
-        region.tasks.iter().any(|task| self.replaced.contains(&task.processor))
-    }
+/// What a change of the parallelism borrows from the app master.
+pub(super) struct ScaledApp<'a> {
+    pub(super) plan: &'a mut AppPlan,
+    pub(super) run: &'a mut Run,
+    pub(super) tasks: &'a mut Tasks,
+    pub(super) term: AppTerm,
+    /// True if there is an executor for each task.
+    pub(super) can_place: bool,
+    pub(super) stop_asked: bool,
 }
 
 impl Scaling {
@@ -108,12 +113,11 @@ impl Scaling {
             changed: changed_version(plan.program, asked),
             logged: BTreeMap::new(),
             change: None,
-            kept: BTreeMap::new(),
             scaled: Vec::new(),
         }
     }
 
-    /// When the present step has taken too long.
+    /// When the present phase has taken too long.
     pub(super) fn next_timeout(&self) -> Option<Time> {
         self.change.as_ref().and_then(|change| change.deadline)
     }
@@ -125,12 +129,12 @@ impl Scaling {
 
     /// True while the log writes which tasks will be replaced.
     pub(super) fn is_recording(&self) -> bool {
-        self.change.as_ref().is_some_and(|change| change.step == Step::Record)
+        self.change.as_ref().is_some_and(|change| change.phase == Phase::Record)
     }
 
     /// True while the new tasks have not committed an epoch.
     pub(super) fn is_on_trial(&self) -> bool {
-        self.change.as_ref().is_some_and(|change| matches!(change.step, Step::Try(_)))
+        self.change.as_ref().is_some_and(|change| matches!(change.phase, Phase::Try(_)))
     }
 
     /// True if this processor has new tasks that have not committed an epoch.
@@ -162,343 +166,287 @@ impl Scaling {
             self.scaled.push((change.id, result));
         }
     }
-}
 
-impl<F: Faults> AppMaster<F> {
-    /// Gives processors, by their names, other numbers of tasks. [`Self::scaled`] returns the
-    /// result under `id`. The caller has checked that the job can run with these numbers.
-    pub fn scale(
+    /// Answers a request with an error.
+    pub(super) fn refuse(&mut self, id: u64, why: String) {
+        self.scaled.push((id, Err(why)));
+    }
+
+    pub(super) fn take_scaled(&mut self) -> Vec<Scaled> {
+        core::mem::take(&mut self.scaled)
+    }
+
+    /// True if the plan has other numbers of tasks than the job asks for.
+    pub(super) const fn has_changed(&self, plan: &AppPlan) -> bool {
+        plan.dag_version == self.changed
+    }
+
+    /// Leads as many tasks as the last epoch had, if they were changed while this job ran.
+    pub(super) fn follow(
+        &mut self,
+        history: &History,
+        last: Option<&EpochRecord>,
+        plan: &mut AppPlan,
+        tasks: &mut Tasks,
+    ) {
+        self.logged.clone_from(&history.numbers);
+        let Some(record) = last.filter(|record| record.dag_version == self.changed) else { return };
+        let number = |processor: &ProcessorPlan| {
+            let key = record.tasks.keys().find(|key| key.uid == processor.uid);
+            key.map_or(processor.parallelism, |key| key.parallelism)
+        };
+        let next: Vec<u32> = plan.processors.iter().map(number).collect();
+        self.set_parallelism(plan, tasks, &next, &BTreeSet::new());
+    }
+
+    /// Begins to give processors, by their names, other numbers of tasks. The caller then holds the
+    /// coordinator. An error says why these numbers are not possible.
+    pub(super) fn begin<F: Faults>(
         &mut self,
         now: Time,
         id: u64,
-        tasks: &BTreeMap<String, u32>,
-        out: &mut Vec<Effect>,
-    ) {
-        let other = match self.check_scale(tasks) {
-            Ok(other) => other,
-            Err(why) => return self.scaling.scaled.push((id, Err(why))),
-        };
-        let changes = self.plan.processors.iter().zip(&other);
-        let changes = changes.filter(|(processor, tasks)| processor.parallelism != **tasks);
-        let mut replaced = changes.map(|(processor, _)| processor.id).collect();
-        add_connected(&self.plan.edges, &mut replaced);
-        let most = F::choose(Rare::PauseDeadline, PAUSE_DEADLINE, &[millis(50), seconds(1)]);
-        let (step, deadline) = (Step::Drain, Some(now + most));
-        let trouble = String::new();
-        self.scaling.change = Some(Change { id, step, other, replaced, deadline, trouble });
-        if let Some(run) = &mut self.run {
-            run.coordinator.hold();
-        }
-        self.go_on_scaling(now, out);
-    }
-
-    /// The changes of the parallelism that are complete or were given up since the last call.
-    pub fn scaled(&mut self) -> Vec<Scaled> {
-        core::mem::take(&mut self.scaling.scaled)
-    }
-
-    /// The numbers of tasks with this change, or why it is not possible now.
-    fn check_scale(&self, wanted: &BTreeMap<String, u32>) -> Result<Vec<u32>, String> {
-        let runs = self.run.as_ref().is_some_and(|run| run.coordinator.is_running());
-        let is_elsewhere = self.fleet.is_none() || self.plan.guarantee == Guarantee::AtMostOnce;
-        let hindrances = [
-            (self.outcome().is_some() || self.stop_asked, ENDS),
-            (self.scaling.is_under_way(), "its parallelism is being changed: try again later"),
-            (self.replays.is_busy(), "quarantined records are replayed: try again later"),
-            // Other numbers of tasks may be what lets its tasks run.
-            (is_elsewhere || !runs, ONLY_BY_RESTART),
-        ];
-        if let Some((_, why)) = hindrances.into_iter().find(|(hinders, _)| *hinders) {
-            return Err(why.to_string());
-        }
-        let mut next = self.plan.parallelism();
+        wanted: &BTreeMap<String, u32>,
+        plan: &AppPlan,
+    ) -> Result<(), String> {
+        let mut other = plan.parallelism();
         for (uid, tasks) in wanted {
-            let place = self.plan.processors.iter().position(|processor| processor.uid == *uid);
-            match place.and_then(|place| next.get_mut(place)) {
-                Some(number) if *tasks > 0 => *number = *tasks,
+            match plan.processors.iter().position(|processor| processor.uid == *uid) {
+                Some(place) if *tasks > 0 => other[place] = *tasks,
                 Some(_) => return Err(format!("`{uid}` needs at least one task")),
                 None => return Err(format!("there is no processor `{uid}`")),
             }
         }
-        if next == self.plan.parallelism() {
+        if other == plan.parallelism() {
             return Err("it has this parallelism already".to_string());
         }
-        match self.plan.edges.iter().find(|edge| !fits(&self.plan, &next, edge)) {
-            Some(edge) => {
-                let uid = self.plan.processor(edge.to).map_or("", |processor| &processor.uid);
-                Err(format!("`{uid}` needs as many tasks as another processor of its stream"))
-            }
-            None => Ok(next),
+        if let Some(edge) = plan.edges.iter().find(|edge| !fits(plan, &other, edge)) {
+            let uid = plan.processor(edge.to).map_or("", |processor| &processor.uid);
+            return Err(format!("`{uid}` needs as many tasks as another processor of its stream"));
         }
+        let changes = plan.processors.iter().zip(&other);
+        let changes = changes.filter(|(processor, tasks)| processor.parallelism != **tasks);
+        let mut replaced = changes.map(|(processor, _)| processor.id).collect();
+        add_connected(&plan.edges, &mut replaced);
+        let most = F::choose(Rare::PauseDeadline, PAUSE_DEADLINE, &[millis(50), seconds(1)]);
+        let (phase, deadline, trouble) = (Phase::Drain, Some(now + most), String::new());
+        self.change = Some(Change { id, phase, other, replaced, deadline, trouble });
+        Ok(())
     }
 
-    /// Does the next step of a change, if it can be done now.
-    pub(super) fn go_on_scaling(&mut self, now: Time, out: &mut Vec<Effect>) {
-        let (Some(change), Some(run)) = (&mut self.scaling.change, &self.run) else { return };
+    /// Moves a change to its next phase, if that is possible now.
+    pub(super) fn advance<F: Faults>(
+        &mut self,
+        now: Time,
+        app: &mut ScaledApp<'_>,
+        out: &mut Vec<Effect>,
+    ) -> Option<Step> {
+        let change = self.change.as_mut()?;
         change.deadline = change.deadline.filter(|at| *at > now);
-        let (step, is_late) = (change.step, change.deadline.is_none());
-        let committed = run.coordinator.committed();
-        if let Step::Try(from) = step {
-            let fails = |region: &Region| region.is_down() && change.replaces(region);
-            if committed > from {
-                self.scaling.finish(Ok(committed));
+        let committed = app.run.coordinator.committed();
+        match (change.phase, change.disturbance(app)) {
+            (Phase::Try(from), _) if committed > from => {
+                self.finish(Ok(committed));
                 let text = format!("{committed} is the first one with the new parallelism");
                 notice(Level::Info, text, out);
-            } else if (is_late || self.regions.iter().any(fails)) && !run.coordinator.is_appending()
-            {
-                self.take_change_back(is_late, out);
             }
-            return;
+            (Phase::Try(_), _) => {
+                let fails = |region: &Region| region.is_down() && change.replaces(region);
+                let has_failed = change.deadline.is_none() || app.tasks.regions.iter().any(fails);
+                if has_failed && !app.run.coordinator.is_appending() {
+                    self.take_back::<F>(app, out);
+                }
+            }
+            (Phase::Record, _) if app.run.writing.is_some() => {}
+            (_, Some(why)) => {
+                let step = change.abandon::<F>(now, app);
+                self.over(why);
+                return Some(step);
+            }
+            (Phase::Drain, None) => return change.record::<F>(now, app, out),
+            (Phase::Record, None) => return Some(change.pause_tasks(now, app, out)),
+            (Phase::Pause(epoch), None) => self.exchange_tasks::<F>(now, epoch, app),
         }
-        if step == Step::Record && run.writing.is_some() {
-            return;
-        }
-        if let Some(why) = self.disturbance(is_late) {
-            return self.abandon_change(now, why, out);
-        }
-        match step {
-            Step::Drain => self.record_change(now, out),
-            Step::Record => self.pause_tasks(now, out),
-            Step::Pause(epoch) => self.exchange_tasks(now, epoch),
-            Step::Try(_) => {}
-        }
+        None
     }
 
-    /// Why the old tasks stay; none if the change can go on.
-    fn disturbance(&self, is_late: bool) -> Option<&'static str> {
-        let ends = self.run.as_ref().is_some_and(|run| run.coordinator.ending().is_some());
-        if ends || self.stop_asked {
+    /// Replaces the tasks, as soon as the epoch after which they pause is committed and visible.
+    /// The caller brings the new ones up.
+    fn exchange_tasks<F: Faults>(&mut self, now: Time, epoch: Epoch, app: &mut ScaledApp<'_>) {
+        let coordinator = &app.run.coordinator;
+        let is_ready = |change: &mut Change| {
+            let is_hidden = |sink: TaskId| change.replaced.contains(&sink.processor);
+            let is_settled = coordinator.committed() >= epoch && coordinator.in_flight() == 0;
+            is_settled && app.can_place && !coordinator.silent_sinks().any(is_hidden)
+        };
+        let Some(mut change) = self.change.take_if(is_ready) else { return };
+        // The record names all that are left. Sources may have forgotten others since the start.
+        app.plan.processors.iter_mut().for_each(|it| it.partitions.clear());
+        app.tasks.kept = change.tasks_that_go_on(app);
+        self.replace_tasks(&mut change, app);
+        change.phase = Phase::Try(epoch);
+        let most = F::choose(Rare::ScaleDeadline, SCALE_DEADLINE, &[millis(100), seconds(2)]);
+        change.deadline = Some(now + most);
+        self.change = Some(change);
+    }
+
+    /// The new tasks are given up before their first epoch, and the old ones come back.
+    fn take_back<F: Faults>(&mut self, app: &mut ScaledApp<'_>, out: &mut Vec<Effect>) {
+        let Some(mut change) = self.change.take() else { return };
+        change.take_down::<F>(app);
+        app.tasks.kept.clear();
+        self.replace_tasks(&mut change, app);
+        let seconds = SCALE_DEADLINE.as_secs();
+        let why = match change.deadline {
+            None => format!("the new tasks have not committed an epoch within {seconds} s"),
+            Some(_) => change.trouble,
+        };
+        let why = format!(
+            "the app has its earlier parallelism again: {why}; when the cause is gone, try again"
+        );
+        notice(Level::Warning, why.clone(), out);
+        self.refuse(change.id, why);
+    }
+
+    /// Swaps the present numbers of tasks with the other ones of the change. The replaced tasks are
+    /// down from now on.
+    fn replace_tasks(&self, change: &mut Change, app: &mut ScaledApp<'_>) {
+        let (ScaledApp { plan, run, tasks, .. }, replaced) = (app, &change.replaced);
+        let next = core::mem::replace(&mut change.other, plan.parallelism());
+        self.set_parallelism(plan, tasks, &next, replaced);
+        tasks.attempts.retain(|task, _| !replaced.contains(&task.processor));
+        tasks.placement.retain(|task, _| plan.key(*task).is_some());
+        let Config { tasks, sinks, .. } = epochs::config(plan, None);
+        run.coordinator.pause();
+        run.coordinator.replace(tasks, sinks, replaced);
+        run.counts.retain(|task, _| !replaced.contains(&task.processor));
+    }
+
+    /// Gives the processors these numbers of tasks, and finds the regions again. Those without
+    /// tasks of `replaced` stay as they are.
+    fn set_parallelism(
+        &self,
+        plan: &mut AppPlan,
+        tasks: &mut Tasks,
+        numbers: &[u32],
+        replaced: &BTreeSet<ProcessorId>,
+    ) {
+        plan.set_parallelism(numbers);
+        plan.dag_version = if self.asked == *numbers { self.usual } else { self.changed };
+        let Placement::Executors { channels, .. } = &plan.placement else { return };
+        let mut next = regions(plan.tasks().map(|(task, _)| task), channels);
+        for region in &mut next {
+            let stays = region.tasks.iter().all(|task| !replaced.contains(&task.processor));
+            let before = tasks.regions.iter().find(|before| before.tasks == region.tasks);
+            if let Some(before) = before.filter(|_| stays) {
+                region.clone_from(before);
+            }
+        }
+        tasks.regions = next;
+    }
+}
+
+impl Change {
+    fn replaces(&self, region: &Region) -> bool {
+        region.tasks.iter().any(|task| self.replaced.contains(&task.processor))
+    }
+
+    /// Why the old tasks have to stay, if they have not been replaced yet.
+    fn disturbance(&self, app: &ScaledApp<'_>) -> Option<&'static str> {
+        if app.run.coordinator.ending().is_some() || app.stop_asked {
             return Some(ENDS);
         }
-        if !self.regions.iter().all(Region::is_running) {
+        if !app.tasks.regions.iter().all(Region::is_running) {
             return Some("a task was lost, so the app keeps its parallelism: try again");
         }
-        is_late.then_some(
+        self.deadline.is_none().then_some(
             "an epoch took too long, so the app keeps its parallelism: `gear-node app` shows which \
              task is slow; with --executors, all tasks restart instead",
         )
     }
 
-    /// Writes to the log which tasks there will be, as soon as no epoch is open and all executors
+    /// Has the log record which tasks there will be, as soon as no epoch is open and all executors
     /// are there. So the tasks do not pause for longer than they have to.
-    fn record_change(&mut self, now: Time, out: &mut Vec<Effect>) {
-        let can_place = self.can_place();
-        let (Some(change), Some(run)) = (&mut self.scaling.change, &mut self.run) else { return };
-        if run.coordinator.in_flight() > 0 || run.writing.is_some() || !can_place {
-            return;
+    fn record<F: Faults>(
+        &mut self,
+        now: Time,
+        app: &mut ScaledApp<'_>,
+        out: &mut Vec<Effect>,
+    ) -> Option<Step> {
+        if app.run.coordinator.in_flight() > 0 || app.run.writing.is_some() || !app.can_place {
+            return None;
         }
-        change.step = Step::Record;
+        self.phase = Phase::Record;
         // The log takes one record at a time.
-        run.coordinator.pause();
-        let processors = self.plan.processors.iter().zip(&change.other);
-        let replaced = processors.filter(|(it, _)| change.replaced.contains(&it.id));
+        app.run.coordinator.pause();
+        let processors = app.plan.processors.iter().zip(&self.other);
+        let replaced = processors.filter(|(it, _)| self.replaced.contains(&it.id));
         let tasks = replaced.flat_map(|(processor, tasks)| {
             let (uid, parallelism) = (&processor.uid, *tasks);
             (0..parallelism).map(move |index| TaskKey { uid: uid.clone(), index, parallelism })
         });
         let tasks = tasks.collect();
         if F::has(Fault::ScaleUnrecorded) {
-            run.recorded = tasks;
-            return self.pause_tasks(now, out);
+            app.run.recorded = tasks;
+            return Some(self.pause_tasks(now, app, out));
         }
-        self.write_attempt(tasks, out);
+        Some(Step::RecordAttempt(tasks))
     }
 
     /// Starts the epoch after which the old tasks do nothing more.
-    fn pause_tasks(&mut self, now: Time, out: &mut Vec<Effect>) {
-        let (Some(change), Some(run)) = (&mut self.scaling.change, &mut self.run) else { return };
-        let mut steps = Vec::new();
-        if !run.coordinator.is_running() {
-            run.coordinator.run(now, &mut steps);
+    fn pause_tasks(&mut self, now: Time, app: &mut ScaledApp<'_>, out: &mut Vec<Effect>) -> Step {
+        let (coordinator, mut steps) = (&mut app.run.coordinator, Vec::new());
+        if !coordinator.is_running() {
+            coordinator.run(now, &mut steps);
         }
-        if let Some(start) = run.coordinator.start_held(now) {
-            change.step = Step::Pause(start.epoch);
-            let sources = self.plan.tasks().filter(|(_, processor)| processor.source);
-            let sources = sources.filter(|(_, processor)| change.replaced.contains(&processor.id));
+        if let Some(start) = coordinator.start_held(now) {
+            self.phase = Phase::Pause(start.epoch);
+            let tasks = app.plan.tasks();
+            let sources = tasks.filter(|(_, it)| it.source && self.replaced.contains(&it.id));
             let sources: Vec<TaskId> = sources.map(|(task, _)| task).collect();
-            let term = self.log.term();
-            for executor in self.source_executors() {
-                let sources = sources.clone();
+            for executor in app.tasks.source_executors(app.plan) {
+                let (term, sources) = (app.term, sources.clone());
                 out.push(send(executor, Message::PauseEpoch { term, start, sources }));
             }
         }
-        self.perform(steps, out);
-    }
-
-    /// Replaces the tasks, as soon as the epoch after which they pause is committed and visible.
-    /// The caller brings the new ones up.
-    fn exchange_tasks(&mut self, now: Time, epoch: Epoch) {
-        let (Some(change), Some(run)) = (&self.scaling.change, &self.run) else { return };
-        let waits = run.coordinator.committed() < epoch
-            || run.coordinator.in_flight() > 0
-            || run.coordinator.silent_sinks().any(|it| change.replaced.contains(&it.processor))
-            || !self.can_place();
-        if waits {
-            return;
-        }
-        let Some(mut change) = self.scaling.change.take() else { return };
-        // The record names all that are left. Sources may have forgotten others since the start.
-        self.plan.processors.iter_mut().for_each(|it| it.partitions.clear());
-        self.scaling.kept = self.tasks_that_go_on(&change);
-        change.other = self.replace_tasks(&change.other, &change.replaced);
-        change.step = Step::Try(epoch);
-        let most = F::choose(Rare::ScaleDeadline, SCALE_DEADLINE, &[millis(100), seconds(2)]);
-        change.deadline = Some(now + most);
-        self.scaling.change = Some(change);
-    }
-
-    /// True if tasks can be deployed now.
-    fn can_place(&self) -> bool {
-        let fits = |fleet: &Fleet| self.inheritance.can_place(fleet, &self.plan);
-        self.fleet.as_ref().is_some_and(|fleet| fleet.is_ready() && fits(fleet))
+        Step::Coordinate(steps)
     }
 
     /// The paused tasks that go on with what they hold, each with its attempt: those of the
     /// processors that keep their number of tasks. Sinks are not among them, because what they
     /// write belongs to an attempt.
-    fn tasks_that_go_on(&self, change: &Change) -> BTreeMap<TaskId, Attempt> {
-        let Some(run) = &self.run else { return BTreeMap::new() };
-        let has_ended = |processor: &ProcessorPlan| {
-            let task = |index| TaskId { processor: processor.id, index };
-            (0..processor.parallelism).any(|index| run.coordinator.has_ended(task(index)))
-        };
-        let mut fresh = BTreeSet::new();
-        for (processor, tasks) in self.plan.processors.iter().zip(&change.other) {
-            if processor.parallelism != *tasks || processor.sink || has_ended(processor) {
-                fresh.insert(processor.id);
+    fn tasks_that_go_on(&self, app: &ScaledApp<'_>) -> BTreeMap<TaskId, Attempt> {
+        let mut going_on = self.replaced.clone();
+        for (it, tasks) in app.plan.processors.iter().zip(&self.other) {
+            let has_ended =
+                |index| app.run.coordinator.has_ended(TaskId { processor: it.id, index });
+            if it.parallelism != *tasks || it.sink || (0..it.parallelism).any(has_ended) {
+                going_on.remove(&it.id);
             }
         }
-        let goes_on = |task: &TaskId| {
-            change.replaced.contains(&task.processor) && !fresh.contains(&task.processor)
-        };
-        let kept = self.attempts.iter().filter(|(task, _)| goes_on(task));
+        let kept = app.tasks.attempts.iter().filter(|(task, _)| going_on.contains(&task.processor));
         kept.map(|(task, attempt)| (*task, *attempt)).collect()
     }
 
-    /// Gives the processors these numbers of tasks. The tasks of `replaced` are down from now on.
-    /// Returns the numbers before.
-    fn replace_tasks(&mut self, next: &[u32], replaced: &BTreeSet<ProcessorId>) -> Vec<u32> {
-        let before = self.plan.parallelism();
-        self.set_parallelism(next, replaced);
-        self.attempts.retain(|task, _| !replaced.contains(&task.processor));
-        let plan = &self.plan;
-        self.placement.retain(|task, _| plan.key(*task).is_some());
-        let Config { tasks, sinks, .. } = self.coordinator_config(None);
-        let run = self.run.as_mut().expect("only a running app is scaled");
-        run.coordinator.pause();
-        run.coordinator.replace(tasks, sinks, replaced);
-        run.counts.retain(|task, _| !replaced.contains(&task.processor));
-        before
-    }
-
-    /// Gives the processors these numbers of tasks, and finds the regions again. Those without
-    /// tasks of `replaced` stay as they are.
-    fn set_parallelism(&mut self, tasks: &[u32], replaced: &BTreeSet<ProcessorId>) {
-        self.plan.set_parallelism(tasks);
-        let is_asked = self.scaling.asked == *tasks;
-        self.plan.dag_version = if is_asked { self.scaling.usual } else { self.scaling.changed };
-        let Placement::Executors { channels, .. } = &self.plan.placement else { return };
-        let mut next = regions(self.plan.tasks().map(|(task, _)| task), channels);
-        for region in &mut next {
-            let stays = region.tasks.iter().all(|task| !replaced.contains(&task.processor));
-            let before = self.regions.iter().find(|before| before.tasks == region.tasks);
-            if let Some(before) = before.filter(|_| stays) {
-                region.clone_from(before);
-            }
-        }
-        self.regions = next;
-    }
-
-    /// Leads as many tasks as the last epoch had, if they were changed while this job ran.
-    pub(super) fn follow_parallelism(&mut self, history: &History, record: Option<&EpochRecord>) {
-        self.scaling.logged.clone_from(&history.numbers);
-        let is_changed = |record: &&EpochRecord| record.dag_version == self.scaling.changed;
-        let Some(record) = record.filter(is_changed).filter(|_| self.fleet.is_some()) else {
-            return;
-        };
-        let number = |processor: &ProcessorPlan| {
-            let mut keys = record.tasks.keys();
-            let key = keys.find(|key| key.uid == processor.uid);
-            key.map_or(processor.parallelism, |key| key.parallelism)
-        };
-        let tasks: Vec<u32> = self.plan.processors.iter().map(number).collect();
-        self.set_parallelism(&tasks, &BTreeSet::new());
-    }
-
     /// The old tasks stay, and go on if they pause.
-    fn abandon_change(&mut self, now: Time, why: &str, out: &mut Vec<Effect>) {
-        let Some(change) = self.scaling.change.take() else { return };
-        let ends = self.run.as_ref().is_some_and(|run| run.coordinator.ending().is_some());
-        if matches!(change.step, Step::Pause(_)) && !ends {
-            self.take_down_replaced(&change);
+    fn abandon<F: Faults>(&self, now: Time, app: &mut ScaledApp<'_>) -> Step {
+        if matches!(self.phase, Phase::Pause(_)) && app.run.coordinator.ending().is_none() {
+            self.take_down::<F>(app);
         }
-        self.scaling.scaled.push((change.id, Err(why.to_string())));
-        if let Some(run) = &mut self.run {
-            // These tasks will not be deployed.
-            run.recorded.clear();
-            let mut steps = Vec::new();
-            run.coordinator.release(now, &mut steps);
-            self.perform(steps, out);
-        }
+        // These tasks will not be deployed.
+        app.run.recorded.clear();
+        let mut steps = Vec::new();
+        app.run.coordinator.release(now, &mut steps);
+        Step::Coordinate(steps)
     }
 
-    /// The new tasks are given up before their first epoch, and the old ones come back.
-    fn take_change_back(&mut self, is_late: bool, out: &mut Vec<Effect>) {
-        let Some(change) = self.scaling.change.take() else { return };
-        self.take_down_replaced(&change);
-        self.scaling.kept.clear();
-        self.replace_tasks(&change.other, &change.replaced);
-        let seconds = SCALE_DEADLINE.as_secs();
-        let why = match is_late {
-            true => format!("the new tasks have not committed an epoch within {seconds} s"),
-            false => change.trouble,
-        };
-        let why = format!(
-            "the app has its earlier parallelism again: {why}; when the cause is gone, try again"
-        );
-        notice(Level::Warning, why.clone(), out);
-        self.scaling.scaled.push((change.id, Err(why)));
-    }
-
-    fn take_down_replaced(&mut self, change: &Change) {
-        for place in 0..self.regions.len() {
-            if change.replaces(&self.regions[place]) && !self.regions[place].is_down() {
-                self.take_down(place, None, &BTreeSet::new());
+    /// Takes down the regions whose tasks are replaced.
+    fn take_down<F: Faults>(&self, app: &mut ScaledApp<'_>) {
+        for place in 0..app.tasks.regions.len() {
+            if self.replaces(&app.tasks.regions[place]) && !app.tasks.regions[place].is_down() {
+                app.tasks.take_down::<F>(app.run, place, None, &BTreeSet::new());
             }
         }
-        self.give_up_epochs();
-    }
-
-    /// What the coordinator has to know about the tasks, and about the epoch from which they start.
-    pub(super) fn coordinator_config(&self, record: Option<&EpochRecord>) -> Config {
-        let sinks = self.plan.tasks().filter(|(_, processor)| processor.sink);
-        Config {
-            tasks: self.plan.tasks().map(|(task, processor)| (task, processor.source)).collect(),
-            sinks: sinks.map(|(task, _)| task).collect(),
-            interval: self.plan.epoch_interval,
-            recovered: record.map_or(Epoch(0), |record| record.epoch),
-            sinks_committed: record.map_or(Epoch(0), |record| record.sinks_committed),
-        }
-    }
-
-    /// Sends a deployment to an executor, and before it the numbers of tasks, unless the executor
-    /// knows them from the job. The tasks in `kept` go on with what they hold.
-    pub(super) fn send_deployment(
-        &self,
-        to: ExecutorId,
-        deployment: Deployment,
-        kept: &BTreeMap<TaskId, Attempt>,
-        out: &mut Vec<Effect>,
-    ) {
-        let Deployment { term, attempt, .. } = deployment;
-        if self.inheritance.has(to) {
-            out.push(send(to, self.shape(attempt)));
-        }
-        if self.plan.dag_version == self.scaling.changed || !kept.is_empty() {
-            let (tasks, kept) = (self.plan.parallelism(), kept.clone());
-            out.push(send(to, Message::Parallelism { term, attempt, tasks, kept }));
-        }
-        out.push(send(to, Message::Deploy(deployment)));
+        app.run.give_up_epochs();
     }
 }
 

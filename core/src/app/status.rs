@@ -1,6 +1,9 @@
 //! What an app master says of its app.
 
+use alloc::string::String;
+
 use super::master::AppMaster;
+use super::notices;
 use super::outcome::{OpenEpoch, Outcome, Stage, Status};
 use super::regions::Region;
 use crate::checkpoint::coordinator::Aged;
@@ -31,6 +34,15 @@ impl<F: Faults> AppMaster<F> {
         }
     }
 
+    /// An earlier warning as it holds now. An overdue epoch gets older, may wait for other tasks,
+    /// and needs no warning once it has committed. Other warnings stay as they are.
+    pub(crate) fn current_warning(&self, warning: &str, now: Time) -> Option<String> {
+        if !(warning.starts_with("epoch ") && warning.contains("s old and waits for")) {
+            return Some(warning.into());
+        }
+        Some(notices::overdue(&self.plan, &self.run.as_ref()?.coordinator.overdue(now)?))
+    }
+
     /// [`Status::stage`].
     #[must_use]
     pub fn stage(&self) -> Stage {
@@ -38,7 +50,7 @@ impl<F: Faults> AppMaster<F> {
             _ if self.outcome().is_some() => Stage::Ended,
             _ if !self.started => Stage::New,
             None => Stage::Opening,
-            Some(_) if self.regions.iter().all(Region::is_running) => Stage::Running,
+            Some(_) if self.tasks.regions.iter().all(Region::is_running) => Stage::Running,
             Some(_) => Stage::Deploying,
         }
     }

@@ -12,7 +12,7 @@ use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, TaskId};
 use crate::message::{Deployment, Message, TaskPhase, TaskReport};
-use crate::request::{Level, Place};
+use crate::request::Level;
 use crate::time::Time;
 
 /// The reports of all executors.
@@ -44,8 +44,7 @@ impl<F: Faults> AppMaster<F> {
     /// Updates an executor's report with a message that a task sent after this report, and before
     /// the app master has decided which tasks it takes over. Messages about open epochs and commits
     /// can be ignored: open epochs will be given up, and commits are repeated.
-    pub(super) fn amend(&mut self, from: Place, message: Message) {
-        let Place::Executor(executor) = from else { return };
+    pub(super) fn amend(&mut self, executor: ExecutorId, message: Message) {
         let Some((task, attempt)) = subject(&message) else { return };
         let reports = self.run.as_mut().and_then(|run| run.reports.as_mut());
         let Some(reports) = reports.and_then(|reports| reports.get_mut(&executor)) else { return };
@@ -70,7 +69,7 @@ impl<F: Faults> AppMaster<F> {
     /// Decides which tasks are taken over, as soon as all executors have reported or the wait is
     /// over. True if this is decided.
     pub(super) fn decide(&mut self, now: Time, out: &mut Vec<Effect>) -> bool {
-        let (Some(fleet), Some(run)) = (&self.fleet, &mut self.run) else { return true };
+        let (Some(fleet), Some(run)) = (&mut self.fleet, &mut self.run) else { return true };
         if run.reports.is_none() {
             return true;
         }
@@ -80,11 +79,9 @@ impl<F: Faults> AppMaster<F> {
             return false;
         }
         let reports = run.reports.take().expect("it was just seen");
-        if let Some(fleet) = &mut self.fleet {
-            fleet.seat_again();
-        }
+        fleet.seat_again();
         let mut found: Vec<Option<Found<'_>>> =
-            self.regions.iter().map(|region| self.running(&region.tasks, &reports)).collect();
+            self.tasks.regions.iter().map(|region| self.running(&region.tasks, &reports)).collect();
         let is_evident = found.iter().flatten().flat_map(BTreeMap::values);
         let is_evident = is_evident.into_iter().any(|(_, report)| self.took_part(report));
         let in_part = !is_evident && found.iter().any(Option::is_none);
@@ -174,7 +171,7 @@ impl<F: Faults> AppMaster<F> {
                     unready.insert(*task);
                 }
             }
-            self.regions[place].enter(State::Deploying { unready });
+            self.tasks.regions[place].enter(State::Deploying { unready });
         }
         let run = self.run.as_mut().expect("the log has been read");
         run.retention.start(least, false, out);
@@ -187,7 +184,7 @@ impl<F: Faults> AppMaster<F> {
         let taken = found.iter().flatten().count();
         let text = format!(
             "{taken} of {} regions run and are taken over in {}",
-            self.regions.len(),
+            self.tasks.regions.len(),
             self.log.term()
         );
         notice(Level::Info, text, out);
@@ -198,8 +195,8 @@ impl<F: Faults> AppMaster<F> {
 
     /// Takes over a running task.
     fn adopt(&mut self, now: Time, task: TaskId, executor: ExecutorId, report: &TaskReport) {
-        self.placement.insert(task, executor);
-        self.attempts.insert(task, report.attempt);
+        self.tasks.placement.insert(task, executor);
+        self.tasks.attempts.insert(task, report.attempt);
         let run = self.run.as_mut().expect("the log has been read");
         run.retention.deployed(self.plan.folder(task), report.attempt, report.restored);
         run.coordinator.skip(report.heard);
@@ -236,16 +233,21 @@ impl<F: Faults> AppMaster<F> {
     /// Lets an executor drop tasks that it should not run. Before that it must not learn of a
     /// commit, because a sink that was left behind could make its own output visible.
     fn drop_stale(&mut self, executor: ExecutorId, tasks: &[TaskReport], out: &mut Vec<Effect>) {
-        self.drop_paused(executor, out);
+        let run = self.run.as_mut().expect("the log has been read");
+        // Tasks of the version before that have paused come too late after the first deployment.
+        if self.tasks.has_deployed(run) && !self.inheritance.take_paused(executor).is_empty() {
+            let deployment = self.empty_deployment();
+            self.send_deployment(executor, deployment, &BTreeMap::new(), out);
+        }
         let is_stale = |report: &&TaskReport| {
-            self.attempts.get(&report.task) != Some(&report.attempt)
-                || self.placement.get(&report.task) != Some(&executor)
+            !self.tasks.is_current(report.task, report.attempt)
+                || self.tasks.placement.get(&report.task) != Some(&executor)
         };
         let stale: Vec<TaskId> = tasks.iter().filter(is_stale).map(|report| report.task).collect();
         let mut down = Vec::new();
         let mut regions: BTreeSet<usize> = BTreeSet::new();
         for task in stale {
-            match (self.region_of(task), self.attempts.contains_key(&task)) {
+            match (self.tasks.region_of(task), self.tasks.attempts.contains_key(&task)) {
                 (Some(place), true) => {
                     regions.insert(place);
                 }
@@ -253,30 +255,26 @@ impl<F: Faults> AppMaster<F> {
             }
         }
         for place in regions {
-            let tasks = &self.regions[place].tasks;
-            let attempts = tasks.iter().filter_map(|task| self.attempts.get(task));
-            let attempt: Attempt = attempts.copied().max().unwrap_or_default();
-            let deployment = self.deployment(attempt, tasks.iter().copied(), Vec::new());
+            let region = &self.tasks.regions[place];
+            let attempt = self.tasks.attempt_of(region).unwrap_or_default();
+            let deployment = self.deployment(attempt, region.tasks.iter().copied(), Vec::new());
             self.send_deployment(executor, deployment, &BTreeMap::new(), out);
         }
-        if down.is_empty() {
-            return;
+        if !down.is_empty() {
+            let placement = down.into_iter().map(|task| (task, executor)).collect();
+            let addresses = BTreeMap::new();
+            let deployment = Deployment { placement, addresses, ..self.empty_deployment() };
+            self.send_deployment(executor, deployment, &BTreeMap::new(), out);
         }
+    }
+
+    /// A deployment without tasks. Its attempt is higher than all earlier ones, and lower than the
+    /// one in which regions come up again.
+    fn empty_deployment(&mut self) -> Deployment {
         let run = self.run.as_mut().expect("the log has been read");
-        // Higher than all earlier attempts, and lower than the one in which the regions come up
-        // again.
-        run.attempt = run.attempt.next();
-        let deployment = Deployment {
-            term: self.log.term(),
-            attempt: run.attempt,
-            epoch: run.coordinator.committed(),
-            key_groups: run.key_groups,
-            graph: self.plan.graph,
-            placement: down.into_iter().map(|task| (task, executor)).collect(),
-            addresses: BTreeMap::new(),
-            tasks: Vec::new(),
-        };
-        self.send_deployment(executor, deployment, &BTreeMap::new(), out);
+        let attempt = run.attempt.next();
+        run.attempt = attempt;
+        self.deployment(attempt, core::iter::empty(), Vec::new())
     }
 }
 

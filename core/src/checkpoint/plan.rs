@@ -207,6 +207,11 @@ impl AppPlan {
         (task.index < parallelism).then_some(TaskKey { uid, index: task.index, parallelism })
     }
 
+    /// The name of a task's processor, if there is such a task.
+    pub(crate) fn uid(&self, task: TaskId) -> Option<String> {
+        self.key(task).map(|key| key.uid)
+    }
+
     /// The name of a task's folder in each kind of folder of the store.
     pub(crate) fn folder(&self, task: TaskId) -> String {
         let uid = self.processor(task.processor).map_or("", |processor| &processor.uid);
