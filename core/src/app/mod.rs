@@ -12,7 +12,6 @@
 
 mod deploy;
 mod epochs;
-mod figures;
 mod fleet;
 mod handover;
 mod job;
