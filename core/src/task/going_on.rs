@@ -108,7 +108,8 @@ impl<F: Faults> Task<F> {
         self.clock = self.clock.begun_again(inputs.len());
         self.inputs = inputs.into_iter().map(|(id, port)| Input::new(id, port)).collect();
         self.queued = Queued::default();
-        (self.served, self.aligned_before) = (0, 0);
+        self.served = 0;
+        self.alignment.restart(self.inputs.len());
         (self.idle_sent, self.forward_idle) = (false, false);
         self.logic.outputs().forget_clock();
     }

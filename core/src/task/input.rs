@@ -3,55 +3,28 @@
 use alloc::collections::VecDeque;
 use alloc::string::String;
 
-use super::Task;
-use crate::fault::{Fault, Faults, Rare};
 use crate::id::ChannelId;
-use crate::limits::{ASKED_BYTES_BEFORE_BARRIER_MAX, ASKED_BYTES_MAX, WAITING_ROOM_BYTES};
-use crate::message::{Barrier, EpochStart, Item};
-use crate::time::WallTime;
+use crate::limits::WAITING_ROOM_BYTES;
+use crate::message::{Barrier, Item};
 
-/// The items that wait on a channel, and the state of the channel in its epoch.
+/// The items that wait on a channel.
 #[derive(Debug)]
 pub(crate) struct Input {
     pub(crate) id: ChannelId,
     pub(crate) port: u32,
     pub(crate) queue: VecDeque<Item>,
-    /// True if it is blocked until every other channel has delivered the barrier, too.
-    pub(crate) held: bool,
-    /// The barriers that it has delivered and others have not, and when sources began them. There
-    /// can be several only if the channel is not blocked.
-    pub(crate) aligned: VecDeque<(EpochStart, WallTime)>,
-    pub(crate) ended: bool,
     /// Records since the last barrier.
     pub(crate) records: u64,
 }
 
 impl Input {
     pub(crate) const fn new(id: ChannelId, port: u32) -> Self {
-        Self {
-            id,
-            port,
-            queue: VecDeque::new(),
-            held: false,
-            aligned: VecDeque::new(),
-            ended: false,
-            records: 0,
-        }
+        Self { id, port, queue: VecDeque::new(), records: 0 }
     }
 
-    pub(crate) fn may_serve(&self) -> bool {
-        !self.held && !self.queue.is_empty()
-    }
-
-    /// True if it has delivered a barrier that others have not, or if one is waiting.
-    fn has_barrier(&self) -> bool {
-        let is_barrier = |item: &Item| matches!(item, Item::Barrier(_));
-        !self.aligned.is_empty() || self.queue.iter().any(is_barrier)
-    }
-
-    /// True if no epoch can be aligned before a barrier comes here.
-    fn lacks_barrier(&self) -> bool {
-        !self.ended && self.aligned.is_empty()
+    /// True if a barrier waits in its queue.
+    pub(crate) fn has_barrier(&self) -> bool {
+        self.queue.iter().any(|item| matches!(item, Item::Barrier(_)))
     }
 
     /// Compares the number of records that came over the channel in the epoch with the number that
@@ -103,30 +76,5 @@ fn allocated(item: &Item) -> usize {
     match item {
         Item::Batch(batch) => batch.allocated(),
         _ => 0,
-    }
-}
-
-impl<F: Faults> Task<F> {
-    /// True if an input has still to deliver its next barrier. Most barriers are not the last ones
-    /// of their epoch, and with hundreds of inputs it takes long to look at all of them each time.
-    /// So each search goes on at the input where the last one has ended.
-    pub(super) fn lacks_barriers(&mut self) -> bool {
-        if F::has(Fault::SnapshotBeforeAlignment) {
-            return false;
-        }
-        let rest = self.inputs.iter().skip(self.aligned_before);
-        self.aligned_before += rest.take_while(|input| !input.lacks_barrier()).count();
-        self.aligned_before < self.inputs.len()
-    }
-
-    /// False while its operator waits for a service. Records in front of a barrier have more room,
-    /// so that the epoch does not wait.
-    pub(super) fn takes_input(&self) -> bool {
-        let held = self.logic.held_bytes();
-        if held == 0 {
-            return true;
-        }
-        held < F::choose(Rare::AskedBytes, ASKED_BYTES_MAX, &[1])
-            || self.inputs.iter().any(Input::has_barrier) && held < ASKED_BYTES_BEFORE_BARRIER_MAX
     }
 }

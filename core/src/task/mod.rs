@@ -3,6 +3,7 @@
 //! [`Task::step`] runs a task. A step first finishes what an earlier step has left. Then it writes
 //! a slice of a snapshot, and then it takes one item from an input.
 
+mod alignment;
 mod blocked;
 mod channels;
 mod completion;
@@ -33,11 +34,13 @@ use crate::fault::{Fault, Faults, NoFaults, Rare};
 use crate::flow::chain::push::guarded;
 use crate::flow::logic::{Assignment, Cx, Logic, Polled, TaskInfo, Work};
 use crate::id::{ChannelId, Epoch, TaskId, Token};
+use crate::limits::{ASKED_BYTES_BEFORE_BARRIER_MAX, ASKED_BYTES_MAX};
 pub use crate::message::ReplayCounts;
 use crate::message::{EpochStart, Item, TaskDeployment};
 pub use crate::metrics::{Figures, LATENCY_BOUNDS, Latency};
 use crate::time::{EventTime, Time, WallTime};
 
+use alignment::Alignment;
 use blocked::Blocked;
 use error::TaskError;
 use input::{Input, Queued};
@@ -108,8 +111,7 @@ pub struct Task<F: Faults = NoFaults> {
     outgoing: Vec<ChannelId>,
     /// The input from which the last item was taken.
     served: usize,
-    /// All inputs before this one have delivered their next barrier, or have ended.
-    aligned_before: usize,
+    alignment: Alignment,
     work: Option<Work>,
     clock: InputClock,
     io: IoQueue,
@@ -123,8 +125,6 @@ pub struct Task<F: Faults = NoFaults> {
     finished_before: bool,
     /// A watermark to forward as soon as the output of the logic was emitted.
     forward: Option<EventTime>,
-    /// True if a channel has ended, because the alignment of an epoch may have waited for it.
-    realign: bool,
     /// Epochs that a source has to begin.
     asked: VecDeque<EpochStart>,
     /// True if it has passed the last barrier of a stop. The app would repeat what follows.
@@ -194,7 +194,7 @@ impl<F: Faults> Task<F> {
             queued: Queued::default(),
             outgoing,
             served: 0,
-            aligned_before: 0,
+            alignment: Alignment::new(channels, parts.options.align),
             work: None,
             clock: InputClock::new(channels),
             io: IoQueue::new(Token(parts.tokens), output, epoch),
@@ -218,7 +218,6 @@ impl<F: Faults> Task<F> {
             restored: epoch,
             finished_before: deployment.finished,
             forward: None,
-            realign: false,
             asked: VecDeque::new(),
             stopped: false,
             has_read_on: false,
@@ -467,7 +466,7 @@ impl<F: Faults> Task<F> {
 
     /// Takes one item from the inputs, or continues with the current batch.
     fn serve(&mut self, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Result<Turn, TaskError> {
-        if core::mem::take(&mut self.realign) {
+        if self.alignment.take_new_end() {
             self.try_align(world)?;
             return Ok(Turn::Busy);
         }
@@ -514,11 +513,23 @@ impl<F: Faults> Task<F> {
         if self.queued.items == 0 {
             return None;
         }
-        let next = (first..first + count)
-            .map(|step| (self.served + step) % count)
-            .find(|&input| self.inputs[input].may_serve())?;
+        let next =
+            (first..first + count).map(|step| (self.served + step) % count).find(|&input| {
+                !self.inputs[input].queue.is_empty() && !self.alignment.is_blocked(input)
+            })?;
         self.served = next;
         Some(next)
+    }
+
+    /// False while its operator waits for a service. Records in front of a barrier have more room,
+    /// so that the epoch does not wait.
+    fn takes_input(&self) -> bool {
+        let held = self.logic.held_bytes();
+        let has_barrier =
+            || self.alignment.last_open().is_some() || self.inputs.iter().any(Input::has_barrier);
+        held == 0
+            || held < F::choose(Rare::AskedBytes, ASKED_BYTES_MAX, &[1])
+            || held < ASKED_BYTES_BEFORE_BARRIER_MAX && has_barrier()
     }
 
     fn nothing_waits(
@@ -526,7 +537,7 @@ impl<F: Faults> Task<F> {
         world: &mut World<'_>,
         fx: &mut Vec<Effect>,
     ) -> Result<Turn, TaskError> {
-        if self.inputs.iter().all(|input| input.ended) {
+        if self.alignment.all_ended() {
             self.call(world, |logic, _, cx| logic.on_watermark(EventTime::MAX, cx))?;
             if !self.finished_before {
                 self.call(world, |logic, _, cx| logic.on_end(cx))?;
@@ -575,18 +586,14 @@ impl<F: Faults> Task<F> {
             }
             Item::Barrier(barrier) => {
                 self.inputs[input].audit(&self.info.uid, barrier)?;
-                if self.options.align {
-                    self.inputs[input].held = true;
-                }
                 self.latency.observe(barrier.born, world.wall);
-                self.inputs[input].aligned.push_back((barrier.start, barrier.born));
+                self.alignment.barrier(input, barrier.start, barrier.born);
                 self.try_align(world)
             }
             Item::End => {
-                self.inputs[input].ended = true;
                 // Output that the advance of the clock causes comes before the barrier. So the
                 // alignment waits until this output was emitted.
-                self.realign = true;
+                self.alignment.end(input);
                 let advanced = self.clock.ended(input);
                 // The inputs that are left may all be idle.
                 self.forward_idle = true;
@@ -606,26 +613,11 @@ impl<F: Faults> Task<F> {
 
     /// Forwards each barrier that every channel has delivered, except for ended channels.
     fn try_align(&mut self, world: &mut World<'_>) -> Result<(), TaskError> {
-        while !self.lacks_barriers() {
-            let first = |input: &Input| input.aligned.front().copied();
-            let firsts = self.inputs.iter().filter_map(first);
-            let Some((start, _)) = firsts.clone().min_by_key(|(start, _)| start.epoch) else {
-                break;
-            };
-            let of_it = firsts.filter(|(it, _)| it.epoch == start.epoch);
-            let born = of_it.map(|(_, born)| born).min().unwrap_or(world.wall);
-            for input in &mut self.inputs {
-                while input.aligned.front().is_some_and(|(it, _)| it.epoch <= start.epoch) {
-                    input.aligned.pop_front();
-                    input.held = false;
-                }
-            }
-            self.aligned_before = 0;
-            if F::has(Fault::SnapshotBeforeAlignment) && start.epoch <= self.snapshots.last_epoch()
+        while let Some((start, born)) = self.alignment.next_complete::<F>() {
+            if !F::has(Fault::SnapshotBeforeAlignment) || start.epoch > self.snapshots.last_epoch()
             {
-                continue;
+                self.barrier(start, born, world)?;
             }
-            self.barrier(start, born, world)?;
         }
         Ok(())
     }

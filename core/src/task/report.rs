@@ -18,8 +18,7 @@ impl<F: Faults> Task<F> {
     pub fn report(&self, term: AppTerm) -> TaskReport {
         let passed = self.snapshots.last_epoch();
         let asked = self.asked.back().map(|start| start.epoch);
-        let aligned = self.inputs.iter().filter_map(|input| input.aligned.back());
-        let aligned = aligned.map(|(start, _)| start.epoch).max();
+        let aligned = self.alignment.last_open();
         TaskReport {
             task: self.info.task,
             attempt: self.info.attempt,
