@@ -5,15 +5,16 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::error::{TaskError, kind_of};
+use super::store::{Request, misdirected};
 use super::{Phase, Task, Turn, World};
-use crate::api::sink::{Answered, ObjectRef};
+use crate::api::sink::{Answered, ObjectRef, ObjectRequest};
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
 use crate::flow::logic::TaskInfo;
 use crate::flow::state::SnapshotReader;
 use crate::id::{Epoch, Token};
 use crate::message::Message;
-use crate::request::{IoError, Level, Notice, Place, StoreReply};
+use crate::request::{IoError, IoErrorKind, Level, Notice, Place, StoreReply};
 use crate::time::{Duration, Time};
 
 /// How often a task asks whether it may start, while a slow file system has not answered.
@@ -57,7 +58,12 @@ impl<F: Faults> Task<F> {
             Effect::Notice(Notice { level: Level::Warning, text })
         }));
         for (token, request) in self.io.take_objects() {
-            self.objects.ask(token, request, &mut self.snapshots);
+            let (object, bytes) = match request {
+                ObjectRequest::Keep(object, bytes) => (object, Some(bytes)),
+                ObjectRequest::Fetch(object) => (object, None),
+            };
+            let name = object.name.clone();
+            self.objects.add(self.snapshots.token(), (token, object), name, bytes);
         }
         self.objects.send(now, fx);
         fx.extend(self.io.take().into_iter().map(|(token, request)| Effect::Io {
@@ -106,9 +112,9 @@ impl<F: Faults> Task<F> {
     ) {
         let now = world.now;
         if self.objects.owns(token) {
-            let heard = self.objects.stored(token, reply, now, &mut self.snapshots, fx);
-            if let Some((token, result)) = heard {
-                self.io_done(token, result, world, fx);
+            let ended = self.objects.answer(now, token, &reply, || self.snapshots.token(), fx);
+            if let Some(Request { purpose: (token, object), bytes, .. }) = ended {
+                self.io_done(token, for_sink(&object, bytes.is_some(), reply), world, fx);
             }
             return;
         }
@@ -198,13 +204,22 @@ impl<F: Faults> Task<F> {
     }
 }
 
+/// What the sink gets for the last answer to its write or read of an object.
+fn for_sink(object: &ObjectRef, is_write: bool, reply: StoreReply) -> Result<Vec<u8>, IoError> {
+    let (kind, reason) = match (is_write, reply) {
+        (true, StoreReply::Done) => return Ok(Vec::new()),
+        (false, StoreReply::Bytes(bytes)) if object.is_intact(&bytes) => return Ok(bytes),
+        (false, StoreReply::Bytes(_)) => (IoErrorKind::Damaged, "is not what was written".into()),
+        (false, StoreReply::Missing) => (IoErrorKind::NotFound, "is missing".into()),
+        (_, StoreReply::Failed { reason, .. }) => (IoErrorKind::Other, reason),
+        (_, other) => (IoErrorKind::Other, misdirected(&other)),
+    };
+    Err(IoError { path: format!("the checkpoint object {}", object.name), reason, kind })
+}
+
 fn damaged(object: &ObjectRef, how: &str) -> String {
-    [
-        "the checkpoint object ",
-        &object.name,
-        " ",
-        how,
-        "; restore it from a backup, or start over with --fresh",
-    ]
-    .concat()
+    format!(
+        "the checkpoint object {} {how}; restore it from a backup, or start over with --fresh",
+        object.name
+    )
 }

@@ -11,13 +11,13 @@ pub(crate) mod error;
 mod figures;
 mod going_on;
 mod input;
-mod objects;
 mod pace;
 mod quarantine;
 mod reads;
 mod replay;
 mod report;
 mod snapshot;
+mod store;
 mod world;
 
 use alloc::boxed::Box;
@@ -26,7 +26,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 
-use crate::api::sink::IoQueue;
+use crate::api::sink::{IoQueue, ObjectRef};
 use crate::batch::Batch;
 use crate::clock::InputClock;
 use crate::effect::Effect;
@@ -44,7 +44,6 @@ use alignment::Alignment;
 use blocked::Blocked;
 use error::TaskError;
 use input::{Input, Queued};
-use objects::Objects;
 use pace::Pace;
 pub use quarantine::{
     QuarantineGroup, QuarantinePolicy, decode as decode_quarantine, encode as encode_quarantine,
@@ -52,6 +51,7 @@ pub use quarantine::{
 use reads::Reads;
 use replay::Replays;
 use snapshot::Snapshots;
+use store::Requests;
 pub use world::World;
 
 /// How a task treats barriers and bad records.
@@ -115,7 +115,8 @@ pub struct Task<F: Faults = NoFaults> {
     work: Option<Work>,
     clock: InputClock,
     io: IoQueue,
-    objects: Objects,
+    /// The requests of its sink to the store, each with the token that the sink knows.
+    objects: Requests<(Token, ObjectRef)>,
     snapshots: Snapshots,
     replays: Replays,
     phase: Phase,
@@ -198,7 +199,7 @@ impl<F: Faults> Task<F> {
             work: None,
             clock: InputClock::new(channels),
             io: IoQueue::new(Token(parts.tokens), output, epoch),
-            objects: Objects::default(),
+            objects: Requests::new("output"),
             phase: Phase::Restoring(Reads::new(deployment.restore)),
             assignment: Assignment {
                 partitions: deployment.partitions,

@@ -4,12 +4,12 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use super::snapshot::retry_wait;
+use super::store::Fetch;
 use crate::api::sink::ObjectRef;
 use crate::effect::Effect;
 use crate::id::Token;
-use crate::limits::{RESTORE_BYTES_AHEAD_MAX, RESTORE_OBJECTS_MAX, STORE_RETRIES_MAX};
-use crate::request::{StoreReply, StoreRequest};
+use crate::limits::{RESTORE_BYTES_AHEAD_MAX, RESTORE_OBJECTS_MAX};
+use crate::request::StoreReply;
 use crate::time::Time;
 
 /// What is left to be read.
@@ -26,11 +26,7 @@ pub(super) struct Reads {
 struct OpenRead {
     object: ObjectRef,
     is_last: bool,
-    /// The token of its request; none before that is sent, and after the answer.
-    token: Option<Token>,
-    tries: u32,
-    /// The earliest time for the next try.
-    not_before: Time,
+    fetch: Fetch,
     reply: Option<StoreReply>,
 }
 
@@ -57,13 +53,13 @@ impl Reads {
 
     /// True if this is the token of a request that is under way.
     pub(super) fn owns(&self, token: Token) -> bool {
-        self.open.iter().any(|read| read.token == Some(token))
+        self.open.iter().any(|read| read.fetch.owns(token))
     }
 
     /// When the next request has to be repeated.
     pub(super) fn next_retry(&self) -> Option<Time> {
-        let waits = |read: &&OpenRead| read.token.is_none() && read.reply.is_none();
-        self.open.iter().filter(waits).map(|read| read.not_before).min()
+        let waiting = self.open.iter().filter(|read| read.reply.is_none());
+        waiting.filter_map(|read| read.fetch.next_retry()).min()
     }
 
     /// Requests the next objects, and repeats the requests that are due.
@@ -76,17 +72,10 @@ impl Reads {
         while self.has_room()
             && let Some((object, is_last)) = self.left.pop_front()
         {
-            let (token, tries, not_before, reply) = (None, 0, Time::ZERO, None);
-            self.open.push_back(OpenRead { object, is_last, token, tries, not_before, reply });
+            self.open.push_back(OpenRead { object, is_last, fetch: Fetch::default(), reply: None });
         }
-        for read in &mut self.open {
-            if read.token.is_some() || read.reply.is_some() || read.not_before > now {
-                continue;
-            }
-            let name = read.object.name.clone();
-            let token = token();
-            read.token = Some(token);
-            fx.push(Effect::Store { token, request: StoreRequest::Get { name } });
+        for read in self.open.iter_mut().filter(|read| read.reply.is_none()) {
+            read.fetch.send(now, &read.object.name, &mut token, fx);
         }
     }
 
@@ -101,15 +90,8 @@ impl Reads {
 
     /// Takes the answer to a request. A request that has failed is repeated some times.
     pub(super) fn answer(&mut self, now: Time, token: Token, reply: StoreReply) {
-        let mut open = self.open.iter_mut();
-        let Some(read) = open.find(|read| read.token == Some(token)) else { return };
-        read.token = None;
-        let may_pass = matches!(reply, StoreReply::Failed { retriable: true, .. });
-        if may_pass && read.tries < STORE_RETRIES_MAX {
-            read.tries += 1;
-            read.not_before = now + retry_wait(read.tries);
-        } else {
-            read.reply = Some(reply);
+        if let Some(read) = self.open.iter_mut().find(|read| read.fetch.owns(token)) {
+            read.reply = read.fetch.ends_with(now, &reply).then_some(reply);
         }
     }
 
@@ -128,6 +110,8 @@ mod tests {
     use alloc::string::String;
 
     use super::*;
+    use crate::limits::STORE_RETRIES_MAX;
+    use crate::request::StoreRequest;
 
     /// Objects with these lengths, each named after its number.
     fn chain(lengths: &[u64]) -> Vec<ObjectRef> {

@@ -8,15 +8,15 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::snapshot::{Snapshots, retry_wait};
+use super::snapshot::Snapshots;
+use super::store::Fetch;
 use super::{Phase, QuarantineGroup, Task, World, decode_quarantine};
 use crate::effect::Effect;
 use crate::fault::Faults;
 use crate::flow::chain::push::{Quarantined, ReplayOutcome};
 use crate::id::{Epoch, Token};
-use crate::limits::STORE_RETRIES_MAX;
 use crate::message::{Message, ReplayCounts, Replayed};
-use crate::request::{Place, StoreReply, StoreRequest};
+use crate::request::{Place, StoreReply};
 use crate::time::Time;
 
 /// The objects that a task has to take again, and the results of those that it has taken.
@@ -46,10 +46,7 @@ struct Selection {
 struct Reading {
     object: String,
     only: Option<Selection>,
-    /// None while it waits for the next try.
-    token: Option<Token>,
-    tries: u32,
-    not_before: Time,
+    fetch: Fetch,
 }
 
 struct AtHand {
@@ -94,8 +91,7 @@ impl Replays {
 
     /// When the read of an object is repeated.
     pub(super) fn next_retry(&self) -> Option<Time> {
-        let waiting = self.reading.as_ref().filter(|reading| reading.token.is_none());
-        waiting.map(|reading| reading.not_before)
+        self.reading.as_ref()?.fetch.next_retry()
     }
 
     /// Requests the next object. Objects are read one at a time, because each can be large.
@@ -105,44 +101,29 @@ impl Replays {
         }
         if self.reading.is_none() {
             let Some((object, only)) = self.queue.pop_front() else { return };
-            let not_before = Time::ZERO;
-            self.reading = Some(Reading { object, only, token: None, tries: 0, not_before });
+            self.reading = Some(Reading { object, only, fetch: Fetch::default() });
         }
-        let Some(reading) = self.reading.as_mut() else { return };
-        if reading.token.is_none() && reading.not_before <= now {
-            let token = tokens.token();
-            reading.token = Some(token);
-            let request = StoreRequest::Get { name: reading.object.clone() };
-            fx.push(Effect::Store { token, request });
+        if let Some(Reading { object, fetch, .. }) = &mut self.reading {
+            fetch.send(now, object, || tokens.token(), fx);
         }
     }
 
     /// Handles an answer of the store; false if it was for another request.
     pub(super) fn stored(&mut self, token: Token, reply: &StoreReply, now: Time) -> bool {
-        let is_ours = |reading: &mut Reading| reading.token == Some(token);
-        let Some(mut reading) = self.reading.take_if(is_ours) else { return false };
+        let Some(mut reading) = self.reading.take_if(|it| it.fetch.owns(token)) else {
+            return false;
+        };
+        if !reading.fetch.ends_with(now, reply) {
+            self.reading = Some(reading);
+            return true;
+        }
         let entries = match reply {
-            StoreReply::Failed { retriable: true, .. } if reading.tries < STORE_RETRIES_MAX => {
-                reading.tries += 1;
-                reading.token = None;
-                reading.not_before = now + retry_wait(reading.tries);
-                self.reading = Some(reading);
-                return true;
-            }
             StoreReply::Bytes(bytes) => decode_quarantine(bytes).ok(),
             _ => None,
         };
-        let counts = match &entries {
-            Some(_) => ReplayCounts::default(),
-            None => ReplayCounts { damaged: 1, ..ReplayCounts::default() },
-        };
-        self.at_hand = Some(AtHand {
-            object: reading.object,
-            only: reading.only,
-            entries: entries.unwrap_or_default().into(),
-            counts,
-            back: Vec::new(),
-        });
+        let counts = ReplayCounts { damaged: entries.is_none().into(), ..ReplayCounts::default() };
+        let (Reading { object, only, .. }, entries) = (reading, entries.unwrap_or_default().into());
+        self.at_hand = Some(AtHand { object, only, entries, counts, back: Vec::new() });
         true
     }
 

@@ -8,20 +8,17 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::error::TaskError;
+use super::store::{Request, Requests, misdirected};
 use crate::api::sink::{IoQueue, ObjectRef};
-use crate::backoff::Backoff;
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults, Rare};
 use crate::flow::chain::push::Quarantined;
 use crate::flow::logic::{Cx, Logic, SnapshotOrder, TaskInfo};
 use crate::flow::state::{LastObjects, SnapshotWriter};
 use crate::id::{Attempt, Epoch, TaskId, Token};
-use crate::limits::{
-    QUARANTINED_RECORDS_MAX, SNAPSHOT_ENTRIES_PER_SLICE, STORE_BACKOFF_MAX, STORE_BACKOFF_MIN,
-    STORE_RETRIES_MAX,
-};
+use crate::limits::{QUARANTINED_RECORDS_MAX, SNAPSHOT_ENTRIES_PER_SLICE};
 use crate::message::{EpochStart, Message, Replayed, TaskSnapshot};
-use crate::request::{Blob, Level, Notice, Place, StoreReply, StoreRequest};
+use crate::request::{Blob, Place, StoreReply};
 use crate::task::quarantine;
 use crate::time::{Duration, Time};
 
@@ -37,7 +34,8 @@ pub(crate) struct Snapshots {
     writing: Option<Writing>,
     /// Snapshots that wait for objects or I/O, oldest first.
     pending: VecDeque<PendingSnapshot>,
-    requests: BTreeMap<Token, Request>,
+    /// The objects that are not stored yet, each with its epoch.
+    requests: Requests<Epoch>,
     /// The objects to which later snapshots can add.
     chains: Chains,
     last_epoch: Epoch,
@@ -86,9 +84,8 @@ impl Spare {
     }
 
     /// Takes the buffer of a write that the store has confirmed.
-    fn put(&mut self, request: StoreRequest) {
-        if let StoreRequest::Put { bytes, .. } = request
-            && let Some(buffer) = bytes.into_buffer()
+    fn put(&mut self, bytes: Option<Blob>) {
+        if let Some(buffer) = bytes.and_then(Blob::into_buffer)
             && buffer.capacity() > self.0.capacity()
         {
             self.0 = buffer;
@@ -119,22 +116,6 @@ struct PendingSnapshot {
     io: Token,
 }
 
-/// A write to the store. It is kept until the store answers, so that it can be repeated.
-struct Request {
-    epoch: Epoch,
-    request: StoreRequest,
-    tries: u32,
-    sent: bool,
-    /// The earliest time to repeat the request.
-    not_before: Time,
-}
-
-impl Request {
-    const fn new(epoch: Epoch, request: StoreRequest) -> Self {
-        Self { epoch, request, tries: 0, sent: false, not_before: Time::ZERO }
-    }
-}
-
 impl Snapshots {
     /// Tokens begin above `tokens`, so that an executor knows to which task they belong. `restored`
     /// is the last epoch about which the task does not need to know anything.
@@ -152,7 +133,7 @@ impl Snapshots {
             next_token: tokens,
             writing: None,
             pending: VecDeque::new(),
-            requests: BTreeMap::new(),
+            requests: Requests::new("the epoch"),
             chains: Chains::new::<F>(),
             last_epoch: restored,
             began_at: restored,
@@ -175,8 +156,7 @@ impl Snapshots {
     }
 
     pub(crate) fn token(&mut self) -> Token {
-        self.next_token += 1;
-        Token(self.next_token)
+        next_token(&mut self.next_token)
     }
 
     pub(crate) const fn last_epoch(&self) -> Epoch {
@@ -241,7 +221,7 @@ impl Snapshots {
         self.writing.as_ref().map_or(0, |writing| writing.writer.len())
             + self.spare.0.len()
             + self.chains.allocated()
-            + self.requests.values().map(|request| size(&request.request)).sum::<usize>()
+            + self.requests.allocated()
     }
 
     /// The last reported epoch, the time from its barrier to the report, and the bytes that were
@@ -323,8 +303,7 @@ impl Snapshots {
             let named = ObjectRef { name: name.clone(), len, crc };
             self.uncommitted.insert(epoch, named);
             let token = self.token();
-            let request = StoreRequest::Put { name, bytes: object.into() };
-            self.requests.insert(token, Request::new(epoch, request));
+            self.requests.add(token, epoch, name, Some(object.into()));
             objects += 1;
         }
         snapshot.quarantine = self.uncommitted.values().cloned().collect();
@@ -390,8 +369,7 @@ impl Snapshots {
             }
             chain.meta = meta;
             self.last_len = object.bytes.len();
-            let bytes = self.chains.add(&name, object, &mut growing);
-            stored = Some(StoreRequest::Put { name, bytes });
+            stored = Some(self.chains.add(&name, object, &mut growing));
         }
         let chain = growing.chain;
         self.chains.insert(epoch, chain.clone());
@@ -400,11 +378,11 @@ impl Snapshots {
         let pending = pending.expect("what is written is pending");
         pending.snapshot.chain = chain.objects;
         pending.writing = false;
-        if let Some(request) = stored {
+        if let Some(bytes) = stored {
             pending.objects += 1;
-            pending.bytes += size(&request) as u64;
+            pending.bytes += bytes.len() as u64;
             let token = self.token();
-            self.requests.insert(token, Request::new(epoch, request));
+            self.requests.add(token, epoch, name, Some(bytes));
         }
         true
     }
@@ -418,66 +396,39 @@ impl Snapshots {
         now: Time,
         fx: &mut Vec<Effect>,
     ) -> Result<(), TaskError> {
-        let Some(mut request) = self.requests.remove(&token) else { return Ok(()) };
+        let next = || next_token(&mut self.next_token);
+        let ended = self.requests.answer(now, token, &reply, next, fx);
+        let Some(Request { purpose: epoch, name, bytes }) = ended else { return Ok(()) };
         match reply {
             StoreReply::Done => {
-                let epoch = request.epoch;
-                let pending = self
-                    .pending
-                    .iter_mut()
-                    .find(|pending| pending.epoch == epoch && pending.objects > 0);
+                let pending =
+                    self.pending.iter_mut().find(|it| it.epoch == epoch && it.objects > 0);
                 if self.reports_early && pending.is_none() {
                     return Ok(());
                 }
                 pending.expect("a snapshot waits for its objects").objects -= 1;
                 // It counts towards the memory budget, so it must not add to other snapshots.
                 if self.writing.is_none() && self.requests.is_empty() {
-                    self.spare.put(request.request);
+                    self.spare.put(bytes);
                 }
                 Ok(())
             }
-            StoreReply::Failed { reason, retriable } => {
-                request.tries = request.tries.saturating_add(1);
-                if !retriable {
-                    return Err(TaskError::lasting(format!(
-                        "the checkpoint store refused {}: {reason}; what has committed is safe, \
-                         start again when the store works",
-                        name(&request.request)
-                    )));
-                }
-                // As for the commit log: a store that is full or unreachable may work again later.
-                // Until then, the limit for open epochs applies.
-                if request.tries == STORE_RETRIES_MAX {
-                    let text = format!(
-                        "the checkpoint store has refused {} {} times in a row ({reason}): the \
-                         epoch waits until it is taken",
-                        name(&request.request),
-                        request.tries
-                    );
-                    fx.push(Effect::Notice(Notice { level: Level::Warning, text }));
-                }
-                request.sent = false;
-                request.not_before = now + retry_wait(request.tries);
-                let token = self.token();
-                self.requests.insert(token, request);
-                Ok(())
-            }
-            other => {
-                Err(format!("the checkpoint store gave an answer to another request: {other}")
-                    .into())
-            }
+            StoreReply::Failed { reason, .. } => Err(TaskError::lasting(format!(
+                "the checkpoint store refused {name}: {reason}; what has committed is safe, start \
+                 again when the store works"
+            ))),
+            other => Err(misdirected(&other).into()),
         }
     }
 
     /// When the next write has to be repeated.
     pub(crate) fn next_retry(&self) -> Option<Time> {
-        let waiting = self.requests.values().filter(|request| !request.sent);
-        waiting.map(|request| request.not_before).min()
+        self.requests.next_retry()
     }
 
     /// Sends waiting requests, and reports complete snapshots in order.
     pub(crate) fn collect(&mut self, now: Time, io: &IoQueue, fx: &mut Vec<Effect>) {
-        self.send_requests(now, fx);
+        self.requests.send(now, fx);
         while let Some(pending) = self.pending.front() {
             let stored = pending.objects == 0 || self.reports_early;
             let written = io.is_done(pending.io) || self.reports_unwritten;
@@ -508,15 +459,6 @@ impl Snapshots {
         }
     }
 
-    fn send_requests(&mut self, now: Time, fx: &mut Vec<Effect>) {
-        for (token, request) in &mut self.requests {
-            if !request.sent && request.not_before <= now {
-                request.sent = true;
-                fx.push(Effect::Store { token: *token, request: request.request.clone() });
-            }
-        }
-    }
-
     /// This epoch has committed. Earlier ones cannot become a base any more.
     pub(crate) fn committed(&mut self, epoch: Epoch, io: Option<Token>) {
         self.chains.committed(epoch);
@@ -527,27 +469,9 @@ impl Snapshots {
     }
 }
 
-/// The wait before a request to the store is repeated after this number of tries.
-pub(crate) fn retry_wait(tries: u32) -> Duration {
-    Backoff::new(STORE_BACKOFF_MIN, STORE_BACKOFF_MAX).pause(tries)
-}
-
-fn name(request: &StoreRequest) -> &str {
-    match request {
-        StoreRequest::Put { name, .. }
-        | StoreRequest::Create { name, .. }
-        | StoreRequest::Get { name }
-        | StoreRequest::Delete { name }
-        | StoreRequest::Copy { to: name, .. } => name,
-        StoreRequest::List { prefix } => prefix,
-    }
-}
-
-fn size(request: &StoreRequest) -> usize {
-    match request {
-        StoreRequest::Put { bytes, .. } | StoreRequest::Create { bytes, .. } => bytes.len(),
-        _ => 0,
-    }
+const fn next_token(last: &mut u64) -> Token {
+    *last += 1;
+    Token(*last)
 }
 
 #[cfg(test)]
@@ -561,7 +485,7 @@ mod tests {
         let mut spare = Spare::default();
         let buffer = spare.take(1_000);
         let place = buffer.as_ptr();
-        let request = StoreRequest::Put { name: String::new(), bytes: buffer.into() };
+        let request = Some(Blob::from(buffer));
         let sent = request.clone();
         spare.put(request);
         assert_eq!(spare.0.capacity(), 0, "the store still reads it");
@@ -607,8 +531,7 @@ mod tests {
         let mut snapshots = snapshots();
         for number in 1..3 {
             let bytes = alloc::vec![0_u8; 1_000].into();
-            let request = StoreRequest::Put { name: String::new(), bytes };
-            snapshots.requests.insert(Token(number), Request::new(Epoch(number), request));
+            snapshots.requests.add(Token(number), Epoch(number), String::new(), Some(bytes));
             snapshots.pending.push_back(PendingSnapshot {
                 epoch: Epoch(number),
                 at: Time::ZERO,

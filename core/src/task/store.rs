@@ -1,0 +1,147 @@
+//! How a task repeats requests to the checkpoint store.
+//!
+//! A running task waits for the store without a limit ([`Requests`]), because a store that is full
+//! or unreachable may work again later. A read that a restore or a user waits for is given up after
+//! some tries ([`Fetch`]). Each try has its own token, so that late answers are ignored.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::backoff::Backoff;
+use crate::effect::Effect;
+use crate::id::Token;
+use crate::limits::{STORE_BACKOFF_MAX, STORE_BACKOFF_MIN, STORE_RETRIES_MAX};
+use crate::request::{Blob, Level, Notice, StoreReply, StoreRequest};
+use crate::time::Time;
+
+const BACKOFF: Backoff = Backoff::new(STORE_BACKOFF_MIN, STORE_BACKOFF_MAX);
+
+/// A request for an object, with what its sender needs to handle the answer.
+pub(super) struct Request<P> {
+    pub(super) purpose: P,
+    pub(super) name: String,
+    /// What is written; none for a read.
+    pub(super) bytes: Option<Blob>,
+}
+
+/// Requests that are repeated until the store has answered them for good.
+pub(super) struct Requests<P> {
+    /// Each with its failed tries, and the time of the next try; none while a try is under way.
+    open: BTreeMap<Token, (Request<P>, u32, Option<Time>)>,
+    /// What waits for these requests, for a warning.
+    waiter: &'static str,
+}
+
+impl<P> Requests<P> {
+    pub(super) const fn new(waiter: &'static str) -> Self {
+        Self { open: BTreeMap::new(), waiter }
+    }
+
+    /// Adds a request, which the next [`Self::send`] sends.
+    pub(super) fn add(&mut self, token: Token, purpose: P, name: String, bytes: Option<Blob>) {
+        self.open.insert(token, (Request { purpose, name, bytes }, 0, Some(Time::ZERO)));
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    pub(super) fn owns(&self, token: Token) -> bool {
+        self.open.contains_key(&token)
+    }
+
+    /// The bytes that are not stored yet.
+    pub(super) fn allocated(&self) -> usize {
+        self.open.values().filter_map(|(it, ..)| Some(it.bytes.as_ref()?.len())).sum()
+    }
+
+    pub(super) fn next_retry(&self) -> Option<Time> {
+        self.open.values().filter_map(|(.., due)| *due).min()
+    }
+
+    /// Sends the requests that are due.
+    pub(super) fn send(&mut self, now: Time, fx: &mut Vec<Effect>) {
+        for (&token, (Request { name, bytes, .. }, _, due)) in &mut self.open {
+            if due.take_if(|due| *due <= now).is_some() {
+                let request = match bytes {
+                    Some(bytes) => StoreRequest::Put { name: name.clone(), bytes: bytes.clone() },
+                    None => StoreRequest::Get { name: name.clone() },
+                };
+                fx.push(Effect::Store { token, request });
+            }
+        }
+    }
+
+    /// The request that a reply ends; none if it is repeated under the next token, or unknown.
+    pub(super) fn answer(
+        &mut self,
+        now: Time,
+        token: Token,
+        reply: &StoreReply,
+        next_token: impl FnOnce() -> Token,
+        fx: &mut Vec<Effect>,
+    ) -> Option<Request<P>> {
+        let (request, failed, _) = self.open.remove(&token)?;
+        let StoreReply::Failed { reason, retriable: true } = reply else { return Some(request) };
+        let failed = failed.saturating_add(1);
+        if failed == STORE_RETRIES_MAX {
+            let text = format!(
+                "the checkpoint store has refused {} {failed} times in a row ({reason}): {} waits \
+                 until it is taken",
+                request.name, self.waiter
+            );
+            fx.push(Effect::Notice(Notice { level: Level::Warning, text }));
+        }
+        self.open.insert(next_token(), (request, failed, Some(now + BACKOFF.pause(failed))));
+        None
+    }
+}
+
+/// The tries to read one object.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Fetch {
+    /// The token of the try that is under way.
+    token: Option<Token>,
+    failed: u32,
+    not_before: Time,
+}
+
+impl Fetch {
+    pub(super) fn owns(&self, token: Token) -> bool {
+        self.token == Some(token)
+    }
+
+    pub(super) fn next_retry(&self) -> Option<Time> {
+        self.token.is_none().then_some(self.not_before)
+    }
+
+    /// Requests the object if a try is due.
+    pub(super) fn send(
+        &mut self,
+        now: Time,
+        name: &str,
+        next_token: impl FnOnce() -> Token,
+        fx: &mut Vec<Effect>,
+    ) {
+        if self.next_retry().is_some_and(|due| due <= now) {
+            let token = *self.token.insert(next_token());
+            fx.push(Effect::Store { token, request: StoreRequest::Get { name: name.into() } });
+        }
+    }
+
+    /// Takes the answer to a try. True if no further try follows.
+    pub(super) fn ends_with(&mut self, now: Time, reply: &StoreReply) -> bool {
+        self.token = None;
+        self.failed += 1;
+        self.not_before = now + BACKOFF.pause(self.failed);
+        self.failed > STORE_RETRIES_MAX
+            || !matches!(reply, StoreReply::Failed { retriable: true, .. })
+    }
+}
+
+/// The error for a reply that does not fit its request.
+pub(super) fn misdirected(reply: &StoreReply) -> String {
+    format!("the checkpoint store gave an answer to another request: {reply}")
+}
