@@ -64,7 +64,7 @@ pub struct QuarantineResult {
 pub type QuarantineReply = (u64, QuarantineRequest, Result<QuarantineResult, String>);
 
 /// What a request does, and with which group of records; none means with all.
-pub(super) type RequestKind = (QuarantineRequest, Option<QuarantineGroup>);
+pub(crate) type RequestKind = (QuarantineRequest, Option<QuarantineGroup>);
 
 /// The requests of an app master about the quarantine.
 #[derive(Clone, Debug)]

@@ -93,7 +93,13 @@ impl<F: Faults> AppMaster<F> {
         self.take_out(now, id, (leave, Some(group)), out);
     }
 
-    fn take_out(&mut self, now: Time, id: u64, kind: RequestKind, out: &mut Vec<Effect>) {
+    pub(crate) fn take_out(
+        &mut self,
+        now: Time,
+        id: u64,
+        kind: RequestKind,
+        out: &mut Vec<Effect>,
+    ) {
         let (leave, is_at_most_once) = (kind.0, self.plan.guarantee == Guarantee::AtMostOnce);
         let why = match (self.stage(), self.replays.hindrance(kind, &self.tasks)) {
             (Stage::Ended, _) => "the app has ended",

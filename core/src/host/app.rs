@@ -21,8 +21,7 @@ use crate::control::{
     Address, AppOutcome, AppReport, ControlMessage, LaunchOrder, Peer, Role, Wish,
 };
 use crate::effect::Effect;
-use crate::executor::Activity;
-use crate::id::{AppId, Epoch, ExecutorId, Incarnation, NodeId, ProcessorId};
+use crate::id::{AppId, Epoch, ExecutorId, Incarnation, NodeId};
 use crate::limits::{GRACE, PROGRESS_EPOCHS, SUCCESSOR_INTERVAL};
 use crate::link::handshake::{Purpose, Refusal};
 use crate::link::{Link, LinkEvent};
@@ -148,16 +147,7 @@ impl<F: Faults> AppProcess<F> {
     #[must_use]
     pub fn refusing(mut config: AppConfig, reason: String) -> Self {
         if config.plan.processors.is_empty() {
-            config.plan.processors.push(ProcessorPlan {
-                id: ProcessorId(0),
-                uid: String::new(),
-                parallelism: 1,
-                source: false,
-                sink: false,
-                partitions: Vec::new(),
-                discovers: false,
-                state: None,
-            });
+            config.plan.processors.push(ProcessorPlan { parallelism: 1, ..Default::default() });
             config.plan.placement = Placement::Executors { wanted: 1, channels: Vec::new() };
         }
         let mut process = Self::new(config);
@@ -187,50 +177,27 @@ impl<F: Faults> AppProcess<F> {
     }
 
     fn command(&mut self, now: Time, id: u64, command: Command, out: &mut Vec<ProcessEffect>) {
+        use QuarantineRequest::{Drop, Replay};
+        let (master, fx) = (&mut self.app_master, &mut self.effects);
         let answer = match command {
-            Command::Savepoint { name } => {
-                self.app_master.make_savepoint(now, id, name, &mut self.effects);
-                return;
-            }
-            Command::Replay => {
-                self.app_master.leave_quarantine(
-                    now,
-                    id,
-                    QuarantineRequest::Replay,
-                    &mut self.effects,
-                );
-                return;
-            }
-            Command::Drop => {
-                self.app_master.leave_quarantine(
-                    now,
-                    id,
-                    QuarantineRequest::Drop,
-                    &mut self.effects,
-                );
-                return;
-            }
             Command::ReplayGroup { .. } | Command::DropGroup { .. }
                 if !self.links.all_know(Command::GROUPS_SINCE, &self.sockets) =>
             {
                 Answer::Refused { reason: GROUPS_UNKNOWN.into() }
             }
+            // The app master answers these when it has carried them out.
+            Command::Savepoint { name } => return master.make_savepoint(now, id, name, fx),
+            Command::Replay => return master.take_out(now, id, (Replay, None), fx),
+            Command::Drop => return master.take_out(now, id, (Drop, None), fx),
             Command::ReplayGroup { group } => {
-                let leave = QuarantineRequest::Replay;
-                self.app_master.leave_quarantine_group(now, id, leave, group, &mut self.effects);
-                return;
+                return master.take_out(now, id, (Replay, Some(group)), fx);
             }
             Command::DropGroup { group } => {
-                let leave = QuarantineRequest::Drop;
-                self.app_master.leave_quarantine_group(now, id, leave, group, &mut self.effects);
-                return;
+                return master.take_out(now, id, (Drop, Some(group)), fx);
             }
-            Command::Scale { tasks } => {
-                self.app_master.scale(now, id, &tasks, &mut self.effects);
-                return;
-            }
+            Command::Scale { tasks } => return master.scale(now, id, &tasks, fx),
             Command::Leave => {
-                self.app_master.leave_executors();
+                master.leave_executors();
                 Answer::Done
             }
             Command::Status => Answer::Status(Box::new(self.status(now))),
@@ -286,10 +253,8 @@ impl<F: Faults> AppProcess<F> {
 
     /// Gives up the executors that have not ended in time: a call of the job may hold them up.
     fn give_up_late(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
-        let late = self.ending.iter().filter(|(_, at)| **at <= now);
-        let late: Vec<_> = late.map(|(executor, _)| *executor).collect();
-        for executor in late {
-            self.ending.remove(&executor);
+        let late: Vec<_> = self.ending.extract_if(.., |_, at| *at <= now).collect();
+        for (executor, _) in late {
             self.lose(now, executor, "it did not end in time".into(), out);
         }
     }
@@ -438,26 +403,18 @@ impl<F: Faults> AppProcess<F> {
             }
             self.link_events(now, out);
         }
-        for (id, result) in self.app_master.savepoints_made() {
-            let answer = match result {
-                Ok(epoch) => Answer::Savepoint { epoch },
-                Err(reason) => Answer::Refused { reason },
-            };
+        let mut answer = |id, result: Result<Answer, String>| {
+            let answer = result.unwrap_or_else(|reason| Answer::Refused { reason });
             out.push(ProcessEffect::Answer { id, answer });
+        };
+        for (id, result) in self.app_master.savepoints_made() {
+            answer(id, result.map(|epoch| Answer::Savepoint { epoch }));
         }
         for (id, _, result) in self.app_master.quarantine_replies() {
-            let answer = match result {
-                Ok(left) => Answer::Left(left),
-                Err(reason) => Answer::Refused { reason },
-            };
-            out.push(ProcessEffect::Answer { id, answer });
+            answer(id, result.map(Answer::Left));
         }
         for (id, result) in self.app_master.scaled() {
-            let answer = match result {
-                Ok(epoch) => Answer::Scaled { epoch },
-                Err(reason) => Answer::Refused { reason },
-            };
-            out.push(ProcessEffect::Answer { id, answer });
+            answer(id, result.map(|epoch| Answer::Scaled { epoch }));
         }
         self.check_outcome(out);
         if !self.exits && self.reports.next_timeout() <= now {
@@ -611,10 +568,6 @@ impl<F: Faults> Process for AppProcess<F> {
         }
         self.socket_events(now, out);
         self.settle(now, out);
-    }
-
-    fn turn(&mut self, _: &mut World<'_>, _: &mut Vec<ProcessEffect>) -> Activity {
-        Activity::Idle(None)
     }
 
     fn next_timeout(&self) -> Option<Time> {

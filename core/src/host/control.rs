@@ -12,7 +12,7 @@ use crate::id::ConnectionId;
 use crate::limits::{
     CONTROL_QUEUE_MAX, DIAL_BACKOFF, GRACE, MESSAGE_BYTES_MAX_V2, PING_INTERVAL, SILENCE_MAX,
 };
-use crate::link::handshake::{Purpose, VERSIONS};
+use crate::link::handshake::{Door, Hello, Purpose, Standing, VERSIONS};
 use crate::request::{Level, Notice};
 use crate::time::Time;
 use crate::wire::decode_message;
@@ -33,7 +33,7 @@ struct Line {
 
 /// A peer whose address is known.
 #[derive(Debug)]
-struct Known {
+struct DialedPeer {
     address: Address,
     connection: Option<ConnectionId>,
     /// The messages that wait for the connection. Their bytes depend on the version of the peer,
@@ -59,7 +59,7 @@ pub(crate) struct Ended {
 #[derive(Debug, Default)]
 pub(crate) struct Control {
     lines: BTreeMap<ConnectionId, Line>,
-    known: BTreeMap<Peer, Known>,
+    known: BTreeMap<Peer, DialedPeer>,
     /// The connection on which each peer gets its answers, if the peer dialled. It is the one that
     /// the peer used last, because an older connection may have been accepted after a newer one.
     accepted: BTreeMap<Peer, ConnectionId>,
@@ -71,7 +71,7 @@ impl Control {
         match self.known.get_mut(&peer) {
             Some(known) => known.address = address.clone(),
             None => {
-                let known = Known {
+                let known = DialedPeer {
                     address: address.clone(),
                     connection: None,
                     waiting: VecDeque::new(),
@@ -184,10 +184,7 @@ impl Control {
         sockets: &Sockets,
         out: &mut Vec<ProcessEffect>,
     ) {
-        let mut decoder = Decoder::new();
-        decoder.admit();
-        let line = Line { peer, decoder, dialed: true, heard: now, asked: now };
-        self.lines.insert(connection, line);
+        self.lines.insert(connection, Line::new(now, peer, true));
         if let Some(known) = self.known.get_mut(&peer) {
             known.failed_dials = 0;
             for message in known.waiting.drain(..) {
@@ -197,12 +194,33 @@ impl Control {
         }
     }
 
+    /// Accepts or refuses a peer that wants a control connection. A node serves every peer. A
+    /// process of an app serves app masters and executors that have its token, also those of
+    /// another version of the app.
+    pub(crate) fn accept(
+        &mut self,
+        now: Time,
+        connection: ConnectionId,
+        hello: &Hello,
+        door: &Door,
+        sockets: &mut Sockets,
+        out: &mut Vec<ProcessEffect>,
+    ) {
+        let is_of_app = matches!(hello.from, Peer::AppMaster(..) | Peer::Executor(..));
+        let is_served = is_of_app || matches!(door.here, Peer::Node(_));
+        let is_known = is_served && hello.purpose == Purpose::Control;
+        match door.judge(hello, if is_known { Standing::Known } else { Standing::Unknown }) {
+            Ok(welcome) => {
+                self.welcomed(now, connection, hello.from);
+                sockets.welcome(connection, &welcome, out);
+            }
+            Err(refusal) => sockets.refuse(connection, &refusal, out),
+        }
+    }
+
     /// A peer was accepted.
-    pub(crate) fn welcomed(&mut self, now: Time, connection: ConnectionId, peer: Peer) {
-        let mut decoder = Decoder::new();
-        decoder.admit();
-        self.lines
-            .insert(connection, Line { peer, decoder, dialed: false, heard: now, asked: now });
+    pub(super) fn welcomed(&mut self, now: Time, connection: ConnectionId, peer: Peer) {
+        self.lines.insert(connection, Line::new(now, peer, false));
         self.accepted.insert(peer, connection);
     }
 
@@ -320,6 +338,12 @@ fn encoded(
 }
 
 impl Line {
+    fn new(now: Time, peer: Peer, dialed: bool) -> Self {
+        let mut decoder = Decoder::new();
+        decoder.admit();
+        Self { peer, decoder, dialed, heard: now, asked: now }
+    }
+
     fn deadline(&self) -> Time {
         if self.dialed {
             let ask = self.heard.max(self.asked) + PING_INTERVAL;

@@ -18,7 +18,7 @@ use crate::effect::Effect;
 use crate::executor::{Activity, Executor, PreparedState, Program};
 use crate::id::{AppId, AppTerm, ConnectionId, ExecutorId, Incarnation, TaskId};
 use crate::limits::FIGURES_INTERVAL;
-use crate::link::handshake::{Door, Hello, Purpose, Refusal, Standing, VERSIONS, Welcome};
+use crate::link::handshake::{Door, Hello, Purpose, Refusal, Standing, Welcome};
 use crate::link::{Link, LinkEvent};
 use crate::message::{Input, Message};
 use crate::pace::PACE_SINCE;
@@ -78,21 +78,14 @@ impl<F: Faults> ExecutorProcess<F> {
             panic!("{} is not an executor", order.process)
         };
         let app = order.process.app;
-        let here = Peer::Executor(app, id);
-        let local = Local { cluster, peer: here, token: order.token };
+        let local = Local { cluster, peer: Peer::Executor(app, id), token: order.token };
         Self {
             app,
             id,
             executor: Executor::new(id, program, memory),
             sockets: Sockets::new(local),
             links: Links::new(local, incarnation.0),
-            door: Door {
-                versions: VERSIONS,
-                cluster,
-                here,
-                token: Some(order.token),
-                term: AppTerm(0),
-            },
+            door: local.door(),
             app_master: None,
             lost: LostExecutors::default(),
             failure: None,
@@ -236,9 +229,7 @@ impl<F: Faults> ExecutorProcess<F> {
                     self.links.received(now, connection, &bytes, &mut self.sockets, out);
                     self.spent = Some(bytes);
                 }
-                Heard::Down { connection, gone, .. } => {
-                    self.links.down(now, connection, gone);
-                }
+                Heard::Down { connection, gone, .. } => self.links.down(now, connection, gone),
             }
         }
     }
@@ -416,16 +407,7 @@ impl<F: Faults> Process for ExecutorProcess<F> {
             Some(ProcessInput::Command { id, command }) => {
                 let answer = match command {
                     Command::Status => Answer::Figures(Box::new(self.figures())),
-                    Command::Savepoint { .. }
-                    | Command::Request { .. }
-                    | Command::Readmit
-                    | Command::Voters { .. }
-                    | Command::Replay
-                    | Command::Drop
-                    | Command::Scale { .. }
-                    | Command::Leave
-                    | Command::ReplayGroup { .. }
-                    | Command::DropGroup { .. } => {
+                    _ => {
                         let reason = "this is an executor: ask the app master or a node".into();
                         Answer::Refused { reason }
                     }

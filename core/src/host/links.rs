@@ -115,11 +115,6 @@ impl<F: Faults> Links<F> {
         self.over.contains(&peer)
     }
 
-    /// The purpose in a hello of this process.
-    pub(crate) const fn purpose(&self) -> Purpose {
-        Purpose::Link { session: self.session }
-    }
-
     /// Starts a link, unless there is or was one with this peer. With an address, this process
     /// dials.
     pub(crate) fn open(&mut self, now: Time, remote: Peer, address: Option<Address>) {
@@ -195,11 +190,11 @@ impl<F: Faults> Links<F> {
         }
     }
 
-    /// Sends a message; returns false if there is no such link.
-    pub(crate) fn send(&mut self, now: Time, to: Peer, message: Message) -> bool {
-        let Some(linked) = self.links.get_mut(&to) else { return false };
-        linked.link.send(now, message);
-        true
+    /// Sends a message, if there is such a link.
+    pub(crate) fn send(&mut self, now: Time, to: Peer, message: Message) {
+        if let Some(linked) = self.links.get_mut(&to) {
+            linked.link.send(now, message);
+        }
     }
 
     /// The executors to which tasks should send no more for now.
@@ -218,10 +213,7 @@ impl<F: Faults> Links<F> {
     /// The refusal if it is not.
     pub(crate) fn judge(&self, hello: &Hello) -> Result<(), Refusal> {
         let Purpose::Link { session } = hello.purpose else { return Err(Refusal::Unknown) };
-        match self.links.get(&hello.from) {
-            Some(linked) => linked.link.judge(session),
-            None => Ok(()),
-        }
+        self.links.get(&hello.from).map_or(Ok(()), |linked| linked.link.judge(session))
     }
 
     /// A connection is open, dialled by this process or by the peer. The link continues on it.
@@ -250,18 +242,15 @@ impl<F: Faults> Links<F> {
         self.connections.insert(connection, peer);
     }
 
-    /// A connection has ended; true if it belonged to a link.
-    pub(crate) fn down(&mut self, now: Time, connection: ConnectionId, gone: bool) -> bool {
-        if self.pulses.down(now, connection).is_some() {
-            return true;
-        }
-        let Some(peer) = self.connections.remove(&connection) else { return false };
-        if let Some(linked) = self.links.get_mut(&peer) {
-            linked.connection = None;
-            linked.up = false;
+    /// A connection has ended.
+    pub(crate) fn down(&mut self, now: Time, connection: ConnectionId, gone: bool) {
+        if self.pulses.down(now, connection).is_none()
+            && let Some(peer) = self.connections.remove(&connection)
+            && let Some(linked) = self.links.get_mut(&peer)
+        {
+            (linked.connection, linked.up) = (None, false);
             linked.link.disconnected(now, gone);
         }
-        true
     }
 
     /// Lets the link of a connection keep a buffer that begins with the payload of a frame. What is
@@ -275,7 +264,7 @@ impl<F: Faults> Links<F> {
         }
     }
 
-    /// Handles bytes of a connection; true if it belongs to a link.
+    /// Handles bytes of a connection with a peer or its pulse.
     pub(crate) fn received(
         &mut self,
         now: Time,
@@ -283,16 +272,16 @@ impl<F: Faults> Links<F> {
         bytes: &[u8],
         sockets: &mut Sockets,
         out: &mut Vec<ProcessEffect>,
-    ) -> bool {
+    ) {
         let Some(peer) = self.connections.get(&connection).copied() else {
             let mut said = Vec::new();
-            let is_pulse = self.pulses.received(now, connection, bytes, sockets, &mut said, out);
+            self.pulses.received(now, connection, bytes, sockets, &mut said, out);
             for (peer, said) in said {
                 self.pulse_says(now, peer, &said, out);
             }
-            return is_pulse;
+            return;
         };
-        let Some(linked) = self.links.get_mut(&peer) else { return false };
+        let Some(linked) = self.links.get_mut(&peer) else { return };
         linked.bytes_in += bytes.len() as u64;
         linked.told = false;
         if let Err(error) = linked.link.received(now, bytes) {
@@ -301,7 +290,6 @@ impl<F: Faults> Links<F> {
             sockets.close(connection, out);
             self.down(now, connection, false);
         }
-        true
     }
 
     /// When [`Self::handle_timeout`] is due.
@@ -349,7 +337,7 @@ impl<F: Faults> Links<F> {
         heard: &mut Vec<(Peer, LinkEvent)>,
         out: &mut Vec<ProcessEffect>,
     ) {
-        let purpose = self.purpose();
+        let purpose = Purpose::Link { session: self.session };
         let mut lost = Vec::new();
         for (peer, linked) in &mut self.links {
             if linked.link.wants_close()

@@ -11,9 +11,8 @@ use super::process::{Answer, Command, Process, ProcessEffect, ProcessInput};
 use super::requests::{Ask, Requests};
 use super::sockets::{Heard, Local, Sockets};
 use crate::control::{Address, ControlMessage, Peer, Reply, Resources};
-use crate::executor::Activity;
-use crate::id::{AppTerm, ConnectionId, Incarnation, NodeId};
-use crate::link::handshake::{Door, Hello, Purpose, Refusal, Standing, VERSIONS};
+use crate::id::{ConnectionId, Incarnation, NodeId};
+use crate::link::handshake::{Door, VERSIONS};
 use crate::master::duties::WORKERS_MAX;
 use crate::master::quorum::Formation;
 use crate::master::{Master, MasterConfig, MasterEffect, MasterInput};
@@ -99,13 +98,7 @@ impl<F: Faults> NodeProcess<F> {
             sockets: Sockets::new(local),
             control,
             versions: BTreeMap::new(),
-            door: Door {
-                versions: VERSIONS,
-                cluster,
-                here: Peer::Node(node),
-                token: None,
-                term: AppTerm(0),
-            },
+            door: local.door(),
             master,
             worker: Worker::new(WorkerConfig { node, incarnation, address, capacity, labels }),
             inbox: Vec::new(),
@@ -208,31 +201,18 @@ impl<F: Faults> NodeProcess<F> {
     }
 
     fn command(&mut self, now: Time, id: u64, command: Command, out: &mut Vec<ProcessEffect>) {
-        match command {
+        let answer = match command {
             Command::Request { id: name, request } => {
-                let leader = self.leader(now);
-                self.requests.take(now, id, name, request, leader, out);
+                return self.requests.take(now, id, name, request, self.leader(now), out);
             }
-            Command::Readmit => {
-                let answer = self.readmit(now);
-                out.push(ProcessEffect::Answer { id, answer });
-            }
+            Command::Readmit => self.readmit(now),
             Command::Voters { voters } => {
                 self.know_voters(voters);
-                out.push(ProcessEffect::Answer { id, answer: Answer::Done });
+                Answer::Done
             }
-            Command::Savepoint { .. }
-            | Command::Status
-            | Command::Replay
-            | Command::Drop
-            | Command::Scale { .. }
-            | Command::Leave
-            | Command::ReplayGroup { .. }
-            | Command::DropGroup { .. } => {
-                let reason = "this is a node: ask the app master of the app".into();
-                out.push(ProcessEffect::Answer { id, answer: Answer::Refused { reason } });
-            }
-        }
+            _ => Answer::Refused { reason: "this is a node: ask the app master of the app".into() },
+        };
+        out.push(ProcessEffect::Answer { id, answer });
     }
 
     /// The master that seems to lead.
@@ -291,14 +271,17 @@ impl<F: Faults> NodeProcess<F> {
     fn socket_events(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
         while let Some(heard) = self.sockets.next_heard() {
             match heard {
-                Heard::Asked { connection, hello } => match self.judge(&hello) {
-                    Ok(welcome) => {
-                        self.control.welcomed(now, connection, hello.from);
-                        self.sockets.welcome(connection, &welcome, out);
-                        self.learn_version(hello.from, connection);
-                    }
-                    Err(refusal) => self.sockets.refuse(connection, &refusal, out),
-                },
+                Heard::Asked { connection, hello } => {
+                    self.control.accept(
+                        now,
+                        connection,
+                        &hello,
+                        &self.door,
+                        &mut self.sockets,
+                        out,
+                    );
+                    self.learn_version(hello.from, connection);
+                }
                 Heard::Up { connection, to, .. } => {
                     self.control.dialed(now, connection, to, &self.sockets, out);
                     self.learn_version(to, connection);
@@ -327,14 +310,6 @@ impl<F: Faults> NodeProcess<F> {
             None if was_up => self.tell_master(now, MasterInput::Disconnected { node }),
             None => {}
         }
-    }
-
-    fn judge(&self, hello: &Hello) -> Result<crate::link::handshake::Welcome, Refusal> {
-        let standing = match hello.purpose {
-            Purpose::Control => Standing::Known,
-            Purpose::Link { .. } => Standing::Unknown,
-        };
-        self.door.judge(hello, standing)
     }
 
     /// Carries out the effects of master and worker, until there are none left.
@@ -430,10 +405,6 @@ impl<F: Faults> Process for NodeProcess<F> {
         }
         self.socket_events(now, out);
         self.settle(now, out);
-    }
-
-    fn turn(&mut self, _: &mut World<'_>, _: &mut Vec<ProcessEffect>) -> Activity {
-        Activity::Idle(None)
     }
 
     fn turned_away(&self) -> u64 {

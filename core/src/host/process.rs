@@ -199,7 +199,9 @@ pub trait Process {
     /// Does a part of the waiting work, if the process has any: only executors do. Call it after
     /// every `handle`, again while it returns that there is more, and at the time that it returned
     /// last.
-    fn turn(&mut self, world: &mut World<'_>, out: &mut Vec<ProcessEffect>) -> Activity;
+    fn turn(&mut self, _world: &mut World<'_>, _out: &mut Vec<ProcessEffect>) -> Activity {
+        Activity::Idle(None)
+    }
 
     /// When [`ProcessInput::Timeout`] is due.
     fn next_timeout(&self) -> Option<Time>;

@@ -10,10 +10,8 @@ use super::control::Control;
 use super::process::{Process, ProcessEffect, ProcessInput};
 use super::sockets::{Heard, Local, Sockets};
 use crate::control::{ControlMessage, LaunchOrder, Peer, Role};
-use crate::executor::Activity;
-use crate::id::AppTerm;
 use crate::limits::{FILE_READ_MAX, HEARTBEAT_INTERVAL};
-use crate::link::handshake::{Door, Hello, Purpose, Refusal, Standing, VERSIONS, Welcome};
+use crate::link::handshake::Door;
 use crate::task::World;
 use crate::time::Time;
 
@@ -40,26 +38,14 @@ impl PulseProcess {
         let Role::Executor(executor) = order.process.role else {
             panic!("{} has no pulse", order.process);
         };
-        let here = Peer::Executor(app, executor);
-        let (versions, token_wanted, term) = (VERSIONS, Some(token), AppTerm(0));
+        let local = Local { cluster, peer: Peer::Executor(app, executor), token };
         Self {
-            sockets: Sockets::new(Local { cluster, peer: here, token }),
+            sockets: Sockets::new(local),
             control: Control::default(),
-            door: Door { versions, cluster, here, token: token_wanted, term },
+            door: local.door(),
             turn: (0, Time::ZERO),
             looks_at: Time::ZERO,
         }
-    }
-
-    fn judge(&self, hello: &Hello) -> Result<Welcome, Refusal> {
-        let is_of_app = match hello.from {
-            // Another version of the app may have taken the executor over. The door checks the
-            // token.
-            Peer::AppMaster(..) | Peer::Executor(..) => true,
-            Peer::Node(_) | Peer::Client(_) => false,
-        };
-        let is_known = is_of_app && hello.purpose == Purpose::Control;
-        self.door.judge(hello, if is_known { Standing::Known } else { Standing::Unknown })
     }
 
     /// Says whose turn it is.
@@ -89,13 +75,16 @@ impl Process for PulseProcess {
         let mut messages = Vec::new();
         while let Some(heard) = self.sockets.next_heard() {
             match heard {
-                Heard::Asked { connection, hello } => match self.judge(&hello) {
-                    Ok(welcome) => {
-                        self.control.welcomed(now, connection, hello.from);
-                        self.sockets.welcome(connection, &welcome, out);
-                    }
-                    Err(refusal) => self.sockets.refuse(connection, &refusal, out),
-                },
+                Heard::Asked { connection, hello } => {
+                    self.control.accept(
+                        now,
+                        connection,
+                        &hello,
+                        &self.door,
+                        &mut self.sockets,
+                        out,
+                    );
+                }
                 Heard::Bytes { connection, bytes } => {
                     let sockets = &mut self.sockets;
                     self.control.received(now, connection, &bytes, sockets, &mut messages, out);
@@ -111,10 +100,6 @@ impl Process for PulseProcess {
                 self.control.send(now, from, &answer, &mut self.sockets, out);
             }
         }
-    }
-
-    fn turn(&mut self, _: &mut World<'_>, _: &mut Vec<ProcessEffect>) -> Activity {
-        Activity::Idle(None)
     }
 
     fn next_timeout(&self) -> Option<Time> {

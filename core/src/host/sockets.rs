@@ -7,9 +7,9 @@ use alloc::vec::Vec;
 
 use super::process::{ACCEPTED, ProcessEffect, ProcessInput};
 use crate::control::{Address, Peer};
-use crate::id::ConnectionId;
+use crate::id::{AppTerm, ConnectionId};
 use crate::limits::{DIAL_TIMEOUT, HANDSHAKE_TIMEOUT, REFUSALS_TOLD_MAX, STRANGERS_MAX};
-use crate::link::handshake::{Hello, Purpose, Refusal, VERSIONS, Welcome};
+use crate::link::handshake::{Door, Hello, Purpose, Refusal, VERSIONS, Welcome};
 use crate::request::{Level, Notice};
 use crate::time::Time;
 use crate::wire::decode_message;
@@ -23,6 +23,14 @@ pub(crate) struct Local {
     pub(crate) peer: Peer,
     /// The secret of the processes of an app; 0 for a node.
     pub(crate) token: u64,
+}
+
+impl Local {
+    /// What this process checks in a hello. Only the processes of an app demand their token.
+    pub(crate) fn door(self) -> Door {
+        let token = (!matches!(self.peer, Peer::Node(_))).then_some(self.token);
+        Door { versions: VERSIONS, cluster: self.cluster, here: self.peer, token, term: AppTerm(0) }
+    }
 }
 
 /// An event of a connection.
@@ -254,32 +262,27 @@ impl Sockets {
 
     fn received(&mut self, connection: ConnectionId, bytes: Vec<u8>, out: &mut Vec<ProcessEffect>) {
         let Some(socket) = self.sockets.get_mut(&connection) else { return };
-        let step = match &mut socket.stage {
-            Stage::Up(_) => {
-                self.heard.push_back(Heard::Bytes { connection, bytes });
-                return;
-            }
-            Stage::Asked(rest) => {
-                rest.extend_from_slice(&bytes);
-                return;
-            }
-            Stage::Accepted(decoder) => asked(decoder, &bytes),
-            Stage::Greeting(hello, decoder) => answered(hello, decoder, &bytes),
-            Stage::Dialing(_) => Err(unreadable(&"it sent data before it was connected")),
+        let mut rest = bytes.as_slice();
+        let next = match &mut socket.stage {
+            Stage::Up(_) => return self.heard.push_back(Heard::Bytes { connection, bytes }),
+            Stage::Asked(waiting) => return waiting.extend_from_slice(&bytes),
+            Stage::Accepted(decoder) => asked(decoder, &mut rest).map(|hello| {
+                Some((Stage::Asked(rest.to_vec()), Heard::Asked { connection, hello: hello? }))
+            }),
+            Stage::Greeting(hello, decoder) => answered(hello, decoder, &mut rest).map(|version| {
+                let Hello { to, purpose, .. } = *hello;
+                Some((Stage::Up(version?), Heard::Up { connection, to, purpose }))
+            }),
+            Stage::Dialing(_) => Err(unreadable("it sent data before it was connected")),
         };
-        match step {
+        match next {
             Ok(None) => {}
-            Ok(Some(Step::Asked(hello, rest))) => {
-                socket.stage = Stage::Asked(rest);
-                self.heard.push_back(Heard::Asked { connection, hello });
-            }
-            Ok(Some(Step::Welcomed(hello, version, rest))) => {
-                socket.stage = Stage::Up(version);
-                let Hello { to, purpose, .. } = hello;
-                self.heard.push_back(Heard::Up { connection, to, purpose });
-                if !rest.is_empty() {
-                    self.heard.push_back(Heard::Bytes { connection, bytes: rest });
+            Ok(Some((stage, heard))) => {
+                self.heard.push_back(heard);
+                if matches!(stage, Stage::Up(_)) && !rest.is_empty() {
+                    self.heard.push_back(Heard::Bytes { connection, bytes: rest.to_vec() });
                 }
+                socket.stage = stage;
             }
             Err(Fault::Unreadable(reason)) => self.drop_socket(connection, false, &reason, out),
             Err(Fault::Refused(to, refusal)) => {
@@ -291,12 +294,6 @@ impl Sockets {
     }
 }
 
-/// The result of a step of the handshake.
-enum Step {
-    Asked(Hello, Vec<u8>),
-    Welcomed(Hello, u16, Vec<u8>),
-}
-
 /// Why the handshake has failed.
 enum Fault {
     Unreadable(String),
@@ -304,37 +301,35 @@ enum Fault {
     Refused(Peer, Refusal),
 }
 
-type Stepped = Result<Option<Step>, Fault>;
-
-fn unreadable(error: &dyn core::fmt::Display) -> Fault {
+fn unreadable(error: impl core::fmt::Display) -> Fault {
     Fault::Unreadable(error.to_string())
 }
 
-fn asked(decoder: &mut Decoder, mut bytes: &[u8]) -> Stepped {
-    let entry = match decoder.next(&mut bytes).map_err(|error| unreadable(&error))? {
-        None => return Ok(None),
-        Some(Entry::Message(entry)) => entry,
-        Some(Entry::Frame { .. }) => return Err(unreadable(&"it did not say hello")),
-    };
-    let hello = decode_message(kind::HELLO, entry).map_err(|error| unreadable(&error))?;
-    Ok(Some(Step::Asked(hello, bytes.to_vec())))
+/// The hello of a peer, as soon as it is complete.
+fn asked(decoder: &mut Decoder, bytes: &mut &[u8]) -> Result<Option<Hello>, Fault> {
+    match decoder.next(bytes).map_err(unreadable)? {
+        None => Ok(None),
+        Some(Entry::Message(entry)) => {
+            decode_message(kind::HELLO, entry).map(Some).map_err(unreadable)
+        }
+        Some(Entry::Frame { .. }) => Err(unreadable("it did not say hello")),
+    }
 }
 
-fn answered(hello: &Hello, decoder: &mut Decoder, mut bytes: &[u8]) -> Stepped {
-    let entry = match decoder.next(&mut bytes).map_err(|error| unreadable(&error))? {
+/// The version of the protocol that a peer has chosen, as soon as its answer is complete.
+fn answered(hello: &Hello, decoder: &mut Decoder, bytes: &mut &[u8]) -> Result<Option<u16>, Fault> {
+    let entry = match decoder.next(bytes).map_err(unreadable)? {
         None => return Ok(None),
         Some(Entry::Message(entry)) => entry,
-        Some(Entry::Frame { .. }) => return Err(unreadable(&"it did not answer")),
+        Some(Entry::Frame { .. }) => return Err(unreadable("it did not answer")),
     };
-    if message_kind(entry).map_err(|error| unreadable(&error))? == kind::REFUSAL {
-        let refusal: Refusal =
-            decode_message(kind::REFUSAL, entry).map_err(|error| unreadable(&error))?;
+    if message_kind(entry).map_err(unreadable)? == kind::REFUSAL {
+        let refusal = decode_message(kind::REFUSAL, entry).map_err(unreadable)?;
         return Err(Fault::Refused(hello.to, refusal));
     }
-    let welcome: Welcome =
-        decode_message(kind::WELCOME, entry).map_err(|error| unreadable(&error))?;
+    let welcome: Welcome = decode_message(kind::WELCOME, entry).map_err(unreadable)?;
     hello.check(&welcome).map_err(|refusal| Fault::Refused(hello.to, refusal))?;
-    Ok(Some(Step::Welcomed(*hello, welcome.version, bytes.to_vec())))
+    Ok(Some(welcome.version))
 }
 
 /// A message on a connection.
