@@ -9,7 +9,7 @@ use super::epochs::FIRST_EPOCH_WAIT;
 use super::fleet::Fleet;
 use super::handover::Room;
 use super::master::{AppMaster, Layout, notice, send};
-use super::notices;
+use super::notices::{self, Topic};
 use super::outcome::Failure;
 use super::regions::{LastFailure, RETRY_BACKOFF_MIN, Region, State, TASK_RETRIES_MAX};
 use crate::checkpoint::plan::Guarantee;
@@ -139,7 +139,7 @@ impl<F: Faults> AppMaster<F> {
         };
         self.tasks.regions[place].last_failure =
             Some(LastFailure { task, reached, text: failure_text });
-        notice(Level::Warning, text, out);
+        self.last_warning.give(Topic::Failure(task), text, out);
         let executor = self.tasks.placement[&task];
         let run = self.run.as_mut().expect("the log has been read");
         self.tasks.take_down::<F>(run, place, Some(now + wait), &[task].into());
@@ -148,15 +148,18 @@ impl<F: Faults> AppMaster<F> {
         }
     }
 
-    /// Why a task has failed last whose region has not made progress since.
-    pub(crate) fn last_failure(&self, now: Time) -> Option<&str> {
+    /// Why a task has failed last whose region has not made progress since. None if `warning`,
+    /// the last one, is about this failure.
+    pub(crate) fn last_failure(&self, now: Time, warning: Option<&str>) -> Option<&str> {
         let without_progress = |place: usize| {
             let failure = self.tasks.regions[place].last_failure.as_ref()?;
             let reached = self.reached(now, failure.task, place);
             (!reached.is_progress_since(failure.reached)).then_some(failure)
         };
         let failures = (0..self.tasks.regions.len()).filter_map(without_progress);
-        failures.max_by_key(|failure| failure.reached.at).map(|failure| failure.text.as_str())
+        let last = failures.max_by_key(|failure| failure.reached.at)?;
+        let topic = warning.and_then(|warning| self.last_warning.topic_of(warning));
+        (topic != Some(Topic::Failure(last.task))).then_some(last.text.as_str())
     }
 
     /// What the region at this place has reached. The records are those of the task if it is a

@@ -3,8 +3,8 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::master::{AppMaster, notice, send};
-use super::notices;
+use super::master::{AppMaster, send};
+use super::notices::{self, Topic};
 use super::outcome::Outcome;
 use crate::checkpoint::coordinator::{Collected, Config, Coordinator, Ending, Step};
 use crate::checkpoint::plan::AppPlan;
@@ -14,7 +14,6 @@ use crate::fault::Faults;
 use crate::id::{AppTerm, Epoch};
 use crate::master::duties::TERMS_PER_APP;
 use crate::message::Message;
-use crate::request::Level;
 use crate::time::{Duration, Time, millis};
 
 /// An app that continues from another version or from a savepoint starts its first own epoch after
@@ -37,7 +36,11 @@ impl<F: Faults> AppMaster<F> {
                 Step::Committed(epoch) => self.broadcast(&Message::Committed { term, epoch }, out),
                 Step::Over(ending) => self.on_over(ending, out),
                 Step::Aged(aged) => {
-                    notice(Level::Warning, notices::overdue(&self.plan, &aged), out)
+                    self.last_warning.give(
+                        Topic::Overdue,
+                        notices::overdue(&self.plan, &aged),
+                        out,
+                    );
                 }
             }
         }

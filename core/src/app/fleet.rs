@@ -42,22 +42,16 @@ struct Up {
 }
 
 impl Fleet {
-    pub(super) fn new(wanted: u32) -> Self {
+    pub(super) fn new(wanted: u32, executors_wait: Duration, replacement_wait: Duration) -> Self {
         Self {
             granted: None,
             up: BTreeMap::new(),
             lost: BTreeSet::new(),
             seats: vec![None; wanted.max(1) as usize],
             until: None,
-            executors_wait: EXECUTORS_WAIT,
-            replacement_wait: REPLACEMENT_WAIT,
+            executors_wait,
+            replacement_wait,
         }
-    }
-
-    /// The same fleet with other times to wait for executors and for replacements.
-    pub(super) const fn waiting(mut self, executors: Duration, replacement: Duration) -> Self {
-        (self.executors_wait, self.replacement_wait) = (executors, replacement);
-        self
     }
 
     pub(super) fn grant(&mut self, granted: BTreeSet<ExecutorId>) {
@@ -206,7 +200,7 @@ mod tests {
     use crate::time::seconds;
 
     fn fleet(wanted: u32, there: u32) -> Fleet {
-        let mut fleet = Fleet::new(wanted);
+        let mut fleet = Fleet::new(wanted, EXECUTORS_WAIT, REPLACEMENT_WAIT);
         fleet.wait(Time::ZERO);
         for executor in (0..there).map(ExecutorId) {
             assert!(fleet.up(executor, Address::default()));
@@ -237,7 +231,7 @@ mod tests {
 
     #[test]
     fn executors_sit_in_the_order_of_their_ids() {
-        let mut fleet = Fleet::new(3);
+        let mut fleet = Fleet::new(3, EXECUTORS_WAIT, REPLACEMENT_WAIT);
         for executor in [5, 1, 2].map(ExecutorId) {
             assert!(fleet.up(executor, Address::default()) && fleet.reported(executor));
         }
@@ -261,7 +255,7 @@ mod tests {
 
     #[test]
     fn everybody_who_was_granted_is_heard_or_lost() {
-        let mut fleet = Fleet::new(2);
+        let mut fleet = Fleet::new(2, EXECUTORS_WAIT, REPLACEMENT_WAIT);
         assert!(fleet.is_unheard());
         fleet.grant([ExecutorId(0), ExecutorId(1)].into());
         fleet.up(ExecutorId(0), Address::default());

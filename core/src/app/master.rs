@@ -56,6 +56,7 @@ pub struct AppMaster<F: Faults = NoFaults> {
     pub(super) scaling: Scaling,
     pub(super) inheritance: Inheritance,
     pub(super) paces: Paces,
+    pub(super) last_warning: notices::LastWarning,
     pub(super) started: bool,
     pub(super) stop_asked: bool,
     outcome: Option<Outcome>,
@@ -173,7 +174,8 @@ impl<F: Faults> AppMaster<F> {
             }
             Placement::Executors { wanted, channels } => {
                 let regions = regions(tasks.into_iter(), channels);
-                let fleet = Fleet::new(*wanted).waiting(
+                let fleet = Fleet::new(
+                    *wanted,
                     F::choose(Rare::ExecutorsWait, EXECUTORS_WAIT, &[millis(100), seconds(1)]),
                     F::choose(Rare::ReplacementWait, REPLACEMENT_WAIT, &[millis(10)]),
                 );
@@ -193,6 +195,7 @@ impl<F: Faults> AppMaster<F> {
             replays: Replays::new(),
             inheritance: Inheritance::default(),
             paces: Paces::default(),
+            last_warning: notices::LastWarning::default(),
             started: false,
             stop_asked: false,
             outcome: None,

@@ -16,6 +16,31 @@ use crate::request::Level;
 /// The most tasks that a notice names. It only counts the others.
 const NAMED_MAX: usize = 5;
 
+/// What a warning is about, if it can change after it was given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Topic {
+    /// The oldest epoch is overdue.
+    Overdue,
+    /// This task has failed.
+    Failure(TaskId),
+}
+
+/// The last warning that has a topic. A notice carries only its text, so the text identifies it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LastWarning(Option<(String, Topic)>);
+
+impl LastWarning {
+    pub(super) fn give(&mut self, topic: Topic, text: String, out: &mut Vec<Effect>) {
+        self.0 = Some((text.clone(), topic));
+        notice(Level::Warning, text, out);
+    }
+
+    /// The topic of a notice; none for any other than this warning.
+    pub(super) fn topic_of(&self, notice: &str) -> Option<Topic> {
+        self.0.as_ref().filter(|(text, _)| text == notice).map(|(_, topic)| *topic)
+    }
+}
+
 /// Says from which epoch the app starts.
 pub(super) fn start(plan: &AppPlan, record: Option<&EpochRecord>, out: &mut Vec<Effect>) {
     let app = &plan.identity.app;

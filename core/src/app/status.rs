@@ -6,7 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::master::{AppMaster, Run};
-use super::notices;
+use super::notices::{self, Topic};
 use super::outcome::{OpenEpoch, Outcome, Stage, Status};
 use super::regions::{Region, State};
 use crate::checkpoint::coordinator::Aged;
@@ -60,10 +60,10 @@ impl<F: Faults> AppMaster<F> {
         }
     }
 
-    /// An earlier warning as it holds now. An overdue epoch gets older, may wait for other tasks,
+    /// The last warning as it holds now. An overdue epoch gets older, may wait for other tasks,
     /// and needs no warning once it has committed. Other warnings stay as they are.
     pub(crate) fn current_warning(&self, warning: &str, now: Time) -> Option<String> {
-        if !(warning.starts_with("epoch ") && warning.contains("s old and waits for")) {
+        if self.last_warning.topic_of(warning) != Some(Topic::Overdue) {
             return Some(warning.into());
         }
         Some(notices::overdue(&self.plan, &self.run.as_ref()?.coordinator.overdue(now)?))

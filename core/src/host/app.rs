@@ -439,10 +439,10 @@ impl<F: Faults> AppProcess<F> {
     /// Sends a report to every master.
     fn send_report(&mut self, now: Time, report: AppReport, out: &mut Vec<ProcessEffect>) {
         let records = self.app_master.committed_records();
-        let warning = self.trouble.as_ref().map(|(text, _)| text);
+        let warning = self.trouble.as_ref().map(|(text, _)| text.as_str());
+        let failure = self.app_master.last_failure(now, warning).map(shortened);
         let warning = warning.and_then(|text| self.app_master.current_warning(text, now));
-        let warning = warning.as_deref().map(shortened);
-        let trouble = shown(warning, self.app_master.last_failure(now).map(shortened));
+        let trouble = shown(warning.as_deref().map(shortened), failure);
         let (trouble, found) = (trouble.unwrap_or_default(), self.app_master.found());
         let message = ControlMessage::OriginReport { report, records, trouble, found };
         for master in &self.masters {
@@ -504,7 +504,7 @@ impl<F: Faults> AppProcess<F> {
                 Effect::Notice(notice) => {
                     if notice.level == Level::Warning {
                         let committed = self.app_master.committed().unwrap_or_default();
-                        self.trouble = Some((shortened(&notice.text), committed));
+                        self.trouble = Some((notice.text.clone(), committed));
                         self.reports.hurry();
                     }
                     out.push(ProcessEffect::Notice(notice));
@@ -536,9 +536,7 @@ pub(super) fn advised(failure: &Failure, name: &str) -> String {
 /// warning, such as one about a slow epoch, must not hide the failure.
 pub(super) fn shown(warning: Option<String>, failure: Option<String>) -> Option<String> {
     match (warning, failure) {
-        (Some(warning), Some(failure)) if !warning.starts_with(&failure) => {
-            Some(format!("{warning}; before that, {failure}"))
-        }
+        (Some(warning), Some(failure)) => Some(format!("{warning}; before that, {failure}")),
         (warning, failure) => warning.or(failure),
     }
 }

@@ -458,7 +458,6 @@ fn reports(version: u16) -> ControlMessage {
 #[test]
 fn another_warning_does_not_hide_why_a_task_has_failed() {
     let some = |text: &str| Some(String::from(text));
-    assert_eq!(shown(some("it failed; again"), some("it failed")), some("it failed; again"));
     assert_eq!(shown(None, some("it failed")), some("it failed"));
     assert_eq!(shown(some("slow"), some("it failed")), some("slow; before that, it failed"));
     assert_eq!(shown(some("slow"), None), some("slow"));

@@ -194,7 +194,7 @@ impl Led {
 
     /// True if the masters hear that a task fails in each try.
     fn is_in_outage(&self) -> bool {
-        self.master.last_failure(self.now).is_some_and(|why| why.starts_with(MAY_PASS))
+        self.master.last_failure(self.now, None).is_some_and(|why| why.starts_with(MAY_PASS))
     }
 
     fn runs(&self, executor: ExecutorId, attempt: Attempt) -> bool {
@@ -218,6 +218,24 @@ fn a_region_that_is_ready_does_not_wait_for_one_that_has_gone_down() {
     let (second, _) = led.given(comes);
     assert!(second > first && led.runs(comes, second));
     assert_eq!(led.master.status(Time::ZERO).stage, Stage::Running);
+}
+
+#[test]
+fn a_failure_is_not_repeated_after_the_warning_about_it() {
+    let mut led = Led::first(1);
+    led.ready(ExecutorId(0));
+    let (task, (executor, attempt)) = led.places().pop_first().expect("it has tasks");
+    let message = Message::Failed { task, attempt, reason: "the disk is full".into() };
+    let (from, mut out) = (crate::request::Place::Executor(executor), Vec::new());
+    led.master.handle(led.now, Input::Message { from, message }, &mut out);
+    let warning = out.iter().find_map(|effect| match effect {
+        crate::effect::Effect::Notice(notice) => Some(notice.text.as_str()),
+        _ => None,
+    });
+    assert!(warning.is_some_and(|text| text.contains("the disk is full")), "{out:?}");
+    assert_eq!(led.master.last_failure(led.now, warning), None);
+    let failure = led.master.last_failure(led.now, Some("an epoch is slow"));
+    assert!(failure.is_some_and(|text| text.ends_with("the disk is full")), "{failure:?}");
 }
 
 #[test]
@@ -392,7 +410,7 @@ fn an_app_that_has_worked_goes_on_after_hours_in_which_a_task_has_failed() {
     for _ in 0..PROGRESS_EPOCHS {
         led.commit(|_| 2);
     }
-    assert_eq!(led.master.last_failure(led.now), None);
+    assert_eq!(led.master.last_failure(led.now, None), None);
 }
 
 #[test]
@@ -423,17 +441,17 @@ fn why_a_task_has_failed_is_known_until_its_region_has_read_records() {
         }
     };
     commit(&mut led, 5);
-    assert_eq!(led.master.last_failure(led.now), None);
+    assert_eq!(led.master.last_failure(led.now, None), None);
     let (task, (executor, attempt)) = led.places().pop_first().expect("it has tasks");
     let reason = "its first record is broken".into();
     led.hear_from(executor, Message::Failed { task, attempt, reason });
     led.now = led.now + RETRY_BACKOFF_MAX;
     led.hear(Input::Timeout);
     commit(&mut led, 5);
-    let why = led.master.last_failure(led.now).expect("only epochs have committed");
+    let why = led.master.last_failure(led.now, None).expect("only epochs have committed");
     assert!(why.contains("its first record is broken"), "{why}");
     commit(&mut led, 6);
-    assert_eq!(led.master.last_failure(led.now), None);
+    assert_eq!(led.master.last_failure(led.now, None), None);
 }
 
 #[test]
