@@ -3,3 +3,4 @@
 pub(crate) mod activity;
 mod bundle;
 pub(crate) mod pages;
+pub(crate) mod query;

@@ -1,12 +1,16 @@
 //! Endpoints that show what apps do, whatever their size, what they did, and what they wait for.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::extract::{Path, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse as _, Response};
 use gear_core::control::AppStatus;
+use gear_core::dag::Edge;
 use gear_core::id::NodeId;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::TAG;
@@ -15,10 +19,10 @@ use crate::cluster::api::Api;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::http::extract::{Forwarded, Params};
 use crate::cluster::api::types::{
-    AppActivity, AppHistory, AppState, AppSummary, AppView, AppWhy, HistoryQuery, TaskInfo,
-    ViewQuery,
+    AppActivity, AppHistory, AppState, AppSummary, AppView, AppWhy, HistoryQuery, ViewQuery,
 };
 use crate::cluster::client::with_parameter;
+use crate::dashboard::query::{AppQuery, Unanswered};
 
 /// Time limit for a node that is asked what its apps do. People wait for the list.
 const NODE_TIME_MAX: Duration = Duration::from_secs(1);
@@ -85,6 +89,49 @@ impl Api {
         let path = format!("/api/v1/apps/{}/{path}", app.app.0);
         self.0.peers.get(&self.http_of(node)?, &path).await.map(Some)
     }
+
+    /// Answers a query, or lets the node of the app master answer it. `T` is the type of the
+    /// answer: a node of an earlier version leaves out some of its fields.
+    pub(super) async fn query<T: DeserializeOwned + Serialize>(
+        &self,
+        app: &AppStatus,
+        query: AppQuery,
+        forwarded: Forwarded,
+    ) -> Result<Response, Problem> {
+        let (path, parameter, processor) = match &query {
+            AppQuery::View(processor) => ("view", "tasks", processor.as_deref()),
+            AppQuery::History(processor) => ("history", "processor", processor.as_deref()),
+            AppQuery::Live => ("live", "", None),
+            AppQuery::Stalling => ("stalling", "", None),
+            AppQuery::Why => ("why", "", None),
+        };
+        let path = with_parameter(path, parameter, processor);
+        if let Some(answer) = self.ask_node_of::<T>(app, forwarded, &path).await? {
+            return Ok(Json(answer).into_response());
+        }
+        let word = |why: Unanswered| match (why, processor) {
+            (Unanswered::NoProcessor, Some(name)) => {
+                Problem::not_found(format!("{} has no processor `{name}`", app.app))
+            }
+            _ => not_reported(app),
+        };
+        let (recorder, figures) = (self.backend().recorder(), self.figures_here(app));
+        let answer = query.answer(app.app, recorder.as_deref(), figures, self.edges(app), word);
+        Ok(([(CONTENT_TYPE, "application/json")], answer.await?).into_response())
+    }
+
+    /// The edges of an app's graph.
+    async fn edges(&self, app: &AppStatus) -> Result<Vec<Edge>, Problem> {
+        let description = self.describe_app(app).await.ok();
+        description.and_then(|it| Some(it.graph.as_ref()?.edges.clone())).ok_or_else(|| {
+            let what = format!(
+                "the program of {} does not show its graph: build it with this version of Gear; \
+                 `gear-node app {}` names the partition that holds event time back",
+                app.app, app.app.0
+            );
+            Problem::new(Code::Refused, what)
+        })
+    }
 }
 
 /// The problem of a request that needs the report of an app master which is still starting.
@@ -95,10 +142,6 @@ pub(super) fn not_reported(app: &AppStatus) -> Problem {
         app.app, app.app.0
     );
     Problem::new(Code::Refused, what)
-}
-
-fn no_processor(app: &AppStatus, name: &str) -> Problem {
-    Problem::not_found(format!("{} has no processor `{name}`", app.app))
 }
 
 /// Lists what the running apps do. Between nodes, only what those do whose app masters run on the
@@ -126,22 +169,8 @@ pub(crate) async fn view(
     Path(app): Path<String>,
     Params(query): Params<ViewQuery>,
     forwarded: Forwarded,
-) -> Result<Json<AppView>, Problem> {
-    let app = api.app(&app).await?;
-    let path = with_parameter("view", "tasks", query.tasks.as_deref());
-    if let Some(view) = api.ask_node_of(&app, forwarded, &path).await? {
-        return Ok(Json(view));
-    }
-    let view = api.backend().recorder().and_then(|recorder| recorder.view(app.app));
-    let mut view = view.ok_or_else(|| not_reported(&app))?;
-    if let Some(name) = &query.tasks {
-        if !view.processors.iter().any(|it| it.name == *name) {
-            return Err(no_processor(&app, name));
-        }
-        let figures = api.figures_here(&app).await?;
-        view.tasks = TaskInfo::of_processor(&figures, name);
-    }
-    Ok(Json(view))
+) -> Result<Response, Problem> {
+    api.query::<AppView>(&api.app(&app).await?, AppQuery::View(query.tasks), forwarded).await
 }
 
 /// Shows what an app or one of its processors did during the last two hours. The history begins
@@ -154,19 +183,9 @@ pub(crate) async fn history(
     Path(app): Path<String>,
     Params(query): Params<HistoryQuery>,
     forwarded: Forwarded,
-) -> Result<Json<AppHistory>, Problem> {
-    let app = api.app(&app).await?;
-    let processor = query.processor.as_deref();
-    let path = with_parameter("history", "processor", processor);
-    if let Some(history) = api.ask_node_of(&app, forwarded, &path).await? {
-        return Ok(Json(history));
-    }
-    let recorder = api.backend().recorder().ok_or_else(|| not_reported(&app))?;
-    let history = recorder.history(app.app, processor);
-    history.map(Json).ok_or_else(|| match processor {
-        Some(name) if recorder.view(app.app).is_some() => no_processor(&app, name),
-        _ => not_reported(&app),
-    })
+) -> Result<Response, Problem> {
+    let query = AppQuery::History(query.processor);
+    api.query::<AppHistory>(&api.app(&app).await?, query, forwarded).await
 }
 
 /// Says which window of an app gives no result yet, and which partition it waits for.
@@ -177,32 +196,15 @@ pub(crate) async fn why(
     State(api): State<Api>,
     Path(app): Path<String>,
     forwarded: Forwarded,
-) -> Result<Json<AppWhy>, Problem> {
+) -> Result<Response, Problem> {
     let app = api.app(&app).await?;
-    let state = AppState::of(&app);
-    if state.has_ended() {
-        return Ok(Json(AppWhy::text(format!("nothing waits: {} is {state}", app.app))));
-    }
-    if state == AppState::Waiting {
-        let what = match app.waiting.as_str() {
-            "" => "they are starting",
-            reason => reason,
-        };
-        return Ok(Json(AppWhy::text(format!("{} waits for its processes: {what}", app.app))));
-    }
-    if let Some(why) = api.ask_node_of(&app, forwarded, "why").await? {
-        return Ok(Json(why));
-    }
-    let figures = api.figures_here(&app).await?;
-    let description = api.describe_app(&app).await.ok();
-    let graph = description.as_ref().and_then(|it| it.graph.as_ref());
-    let graph = graph.ok_or_else(|| {
-        let what = format!(
-            "the program of {} does not show its graph: build it with this version of Gear; \
-             `gear-node app {}` names the partition that holds event time back",
-            app.app, app.app.0
-        );
-        Problem::new(Code::Refused, what)
-    })?;
-    Ok(Json(AppWhy::new(&figures, &graph.edges, SystemTime::now())))
+    let text = match (AppState::of(&app), app.waiting.as_str()) {
+        (state, _) if state.has_ended() => format!("nothing waits: {} is {state}", app.app),
+        (AppState::Waiting, "") => {
+            format!("{} waits for its processes: they are starting", app.app)
+        }
+        (AppState::Waiting, reason) => format!("{} waits for its processes: {reason}", app.app),
+        _ => return api.query::<AppWhy>(&app, AppQuery::Why, forwarded).await,
+    };
+    Ok(Json(AppWhy::text(text)).into_response())
 }

@@ -14,6 +14,8 @@ use tokio::io::{
 use tokio::time::timeout;
 use url::form_urlencoded;
 
+use crate::dashboard::query::json;
+
 /// Maximum size of a request in bytes: a browser sends less than 1 KiB.
 const REQUEST_BYTES_MAX: u64 = 64 * 1_024;
 /// Time within which a client has to take what was written.
@@ -131,7 +133,11 @@ impl Response {
 
     /// A success with this value.
     pub(super) fn json(value: &impl Serialize) -> Self {
-        let body = serde_json::to_vec(value).expect("answers are plain data");
+        Self::encoded(json(value))
+    }
+
+    /// A success with this JSON.
+    pub(super) fn encoded(body: Vec<u8>) -> Self {
         Self::new(200, vec![("content-type", "application/json".into())], body.into())
     }
 

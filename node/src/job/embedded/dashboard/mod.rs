@@ -46,14 +46,14 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Serves the dashboard of a job until it is dropped.
 pub(super) struct Dashboard {
     address: SocketAddr,
-    shared: Arc<Shared>,
+    shared: Arc<ServedJob>,
     /// Tells the pages when something has changed. The thread ends when this is gone.
     changes: Option<watch::Sender<AppSummary>>,
     thread: Option<JoinHandle<()>>,
 }
 
 /// What the threads of the app master and of the server share.
-struct Shared {
+struct ServedJob {
     token: String,
     name: String,
     /// When the job started, in seconds since 1970.
@@ -67,12 +67,12 @@ struct Shared {
     figures: Mutex<Option<Arc<AppFigures>>>,
     /// Requests that the app master has not seen yet. Each belongs to a connection, whose number is
     /// limited.
-    asked: Mutex<Vec<Asked>>,
+    asked: Mutex<Vec<QueuedRequest>>,
     stops: AtomicBool,
 }
 
 /// A request about the quarantine, and where to send the result.
-struct Asked {
+struct QueuedRequest {
     request: QuarantineRequest,
     /// The only records that are meant; none if all are.
     group: Option<QuarantineGroup>,
@@ -97,7 +97,7 @@ fn check_address(at: SocketAddr) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::InvalidInput, reason))
 }
 
-impl Shared {
+impl ServedJob {
     /// True if this is the token. It compares all characters, so that the time does not tell how
     /// many of them are right.
     fn is_token(&self, given: &str) -> bool {
@@ -142,7 +142,7 @@ impl Dashboard {
         let address = listener.local_addr().map_err(failed)?;
         let mut secret = [0; 16];
         getrandom(&mut secret, GetRandomFlags::empty()).map_err(|error| failed(error.into()))?;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(ServedJob {
             token: hex(&secret),
             name: job.graph.name.clone(),
             began: date(),
@@ -252,7 +252,7 @@ impl<'a> Reporter<'a> {
         if now >= self.next_look {
             self.next_look = now + TICK;
             let asked = std::mem::take(&mut *lock(&self.to.shared.asked));
-            for Asked { request, group, reply } in asked {
+            for QueuedRequest { request, group, reply } in asked {
                 self.requests += 1;
                 let id = self.requests;
                 self.replies.insert(id, reply);

@@ -1,13 +1,13 @@
 //! The answers to requests: the pages, and those of a node's REST API that they need for one app.
 
+use std::future::ready;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use gear_core::app::{QuarantineRequest, QuarantineResult};
-use gear_core::host::figures::AppFigures;
 use gear_core::task::QuarantineGroup;
 use serde::Serialize;
 use serde_json::json;
@@ -16,12 +16,13 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use super::http::{Chunks, Request, Response};
-use super::{APP, Asked, Shared, lock};
+use super::{APP, QueuedRequest, ServedJob, lock};
 use crate::dashboard::activity::quarantine::{all_lines, group_of, objects};
 use crate::dashboard::activity::{
-    AppLive, AppSummary, AppWhy, QuarantineDropped, QuarantineReplayed, QuarantineSummary, TaskInfo,
+    AppSummary, QuarantineDropped, QuarantineReplayed, QuarantineSummary,
 };
 use crate::dashboard::pages::{File, INDEX, POLICY};
+use crate::dashboard::query::{AppQuery, Unanswered};
 
 /// The prefix of the endpoints that require a token.
 const PREFIX: &str = "/api/v1/";
@@ -56,7 +57,7 @@ impl Code {
 /// Answers the requests.
 #[derive(Clone)]
 pub(super) struct Server {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<ServedJob>,
     /// The app in short. The last value says how the job has ended.
     pub(super) changes: watch::Receiver<AppSummary>,
 }
@@ -117,7 +118,7 @@ impl Server {
         match (&*request.method, path) {
             ("GET", "events") => Ok(Answer::Events),
             ("GET", "whoami") => whole(&json!({ "name": "", "role": "operator" })),
-            ("GET", "apps") => whole(&[self.summary()]),
+            ("GET", "apps") => whole(&[&*self.changes.borrow()]),
             _ => match path.strip_prefix("apps/").and_then(|rest| rest.split_once('/')) {
                 Some((app, what)) => self.about_app(request, app, what).await,
                 None => Err(unknown(request)),
@@ -132,39 +133,21 @@ impl Server {
         app: &str,
         what: &str,
     ) -> Result<Answer, Response> {
-        let Shared { name, graph, edges, objects: store, recorder, .. } = &*self.shared;
+        let ServedJob { name, graph, edges, objects: store, recorder, .. } = &*self.shared;
         if app.parse::<u64>() != Ok(APP.0) && app != name {
             let text = format!("there is no app `{app}`: the job is app {}, `{name}`", APP.0);
             return Err(NOT_FOUND.because(text));
         }
-        let missing = || NOT_FOUND.because("the job does not have this processor");
+        let query = AppQuery::parse(what, |name| request.parameter(name));
+        if let Some(query) = query.filter(|_| request.method == "GET") {
+            let figures = lock(&self.shared.figures).clone();
+            let figures = ready(figures.ok_or_else(|| worded(Unanswered::NotReported)));
+            let answer =
+                query.answer(APP, Some(recorder), figures, ready(Ok(edges.clone())), worded);
+            return Ok(Answer::Whole(Response::encoded(answer.await?)));
+        }
         match (&*request.method, what) {
             ("GET", "dag") => whole(graph),
-            ("GET", "view") => {
-                let figures = self.figures()?;
-                let mut view = recorder.view(APP).unwrap_or_default();
-                if let Some(name) = request.parameter("tasks") {
-                    if !view.processors.iter().any(|it| it.name == name) {
-                        return Err(missing());
-                    }
-                    view.tasks = TaskInfo::of_processor(&figures, &name);
-                }
-                whole(&view)
-            }
-            ("GET", "history") => {
-                self.figures()?;
-                let history = recorder.history(APP, request.parameter("processor").as_deref());
-                whole(&history.ok_or_else(missing)?)
-            }
-            ("GET", "live" | "stalling") => {
-                let mut live = AppLive::from(&*self.figures()?);
-                recorder.date(APP, &mut live.epochs);
-                if what == "live" { whole(&live) } else { whole(&live.min_clock.as_slice()) }
-            }
-            ("GET", "why") => {
-                let figures = self.figures()?;
-                whole(&AppWhy::new(&figures, edges, SystemTime::now()))
-            }
             ("GET", "quarantine") => match QuarantineSummary::read(&**store, true).await {
                 Ok(summary) => whole(&summary),
                 Err(error) => Err(INTERNAL.because(error)),
@@ -193,26 +176,13 @@ impl Server {
         };
         match what {
             "replay" => {
-                let left = self.ask(QuarantineRequest::Replay, group).await?;
-                whole(&QuarantineReplayed::from(left))
+                whole(&QuarantineReplayed::from(self.ask(QuarantineRequest::Replay, group).await?))
             }
             "drop" => {
-                let left = self.ask(QuarantineRequest::Drop, group).await?;
-                whole(&QuarantineDropped::from(left))
+                whole(&QuarantineDropped::from(self.ask(QuarantineRequest::Drop, group).await?))
             }
             _ => Err(unknown(request)),
         }
-    }
-
-    /// The app in short.
-    fn summary(&self) -> AppSummary {
-        self.changes.borrow().clone()
-    }
-
-    /// The last report of the app master.
-    fn figures(&self) -> Result<Arc<AppFigures>, Response> {
-        let figures = lock(&self.shared.figures).clone();
-        figures.ok_or_else(|| REFUSED.because("the job is starting: try again in a second"))
     }
 
     /// Lets the app master carry out a request about the quarantine.
@@ -222,7 +192,7 @@ impl Server {
         group: Option<QuarantineGroup>,
     ) -> Result<QuarantineResult, Response> {
         let (reply, answer) = oneshot::channel();
-        lock(&self.shared.asked).push(Asked { request, group, reply });
+        lock(&self.shared.asked).push(QueuedRequest { request, group, reply });
         match answer.await {
             Ok(result) => result.map_err(|reason| REFUSED.because(reason)),
             Err(_) => Err(REFUSED.because("the job has ended")),
@@ -259,6 +229,13 @@ impl Server {
             answer.send(&text.map_err(io::Error::other)?).await?;
         }
         answer.end().await
+    }
+}
+
+fn worded(why: Unanswered) -> Response {
+    match why {
+        Unanswered::NotReported => REFUSED.because("the job is starting: try again in a second"),
+        Unanswered::NoProcessor => NOT_FOUND.because("the job does not have this processor"),
     }
 }
 
