@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use gear_core::host::figures::{AppFigures, Stage};
+use gear_core::host::figures::{AppFigures, ProcessorKind, Stage};
 use gear_core::id::{AppId, AppTerm, Epoch};
 
 use super::rates::Rates;
@@ -344,8 +344,8 @@ fn point(of: &ProcessorView, at: f64) -> Point {
 /// The point of a whole app.
 fn total(of: &AppView) -> Point {
     let all = || of.processors.iter();
-    let sinks = all().filter(|it| it.kind == "sink");
-    let sources = all().filter(|it| it.kind == "source");
+    let sinks = all().filter(|it| it.is(ProcessorKind::Sink));
+    let sources = all().filter(|it| it.is(ProcessorKind::Source));
     let most =
         |figure: fn(&ProcessorView) -> Option<f64>| all().filter_map(figure).reduce(f64::max);
     let clock = of.min_clock.as_ref().and_then(|it| it.event_time_us);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use gear_core::host::figures::{AppFigures, ProcessorFigures, RegionState};
+use gear_core::host::figures::{AppFigures, ProcessorFigures, ProcessorKind, RegionState};
 use gear_core::id::{AppId, ProcessorId};
 use serde::{Deserialize, Serialize};
 
@@ -141,7 +141,7 @@ impl AppView {
             ProcessorView::new(figures, rates, stopped)
         };
         let processors: Vec<_> = of.processors.iter().zip(rates).map(processor).collect();
-        let sources = processors.iter().filter(|it| it.kind == "source");
+        let sources = processors.iter().filter(|it| it.is(ProcessorKind::Source));
         let regions = of.regions.iter().filter(|it| it.state != RegionState::Running);
         let regions = regions.take(REGIONS_MAX).map(|region| RegionView {
             state: region_name(region.state).into(),
@@ -231,6 +231,10 @@ fn stopped(of: &AppFigures) -> BTreeMap<ProcessorId, Stopped> {
 }
 
 impl ProcessorView {
+    pub(super) fn is(&self, kind: ProcessorKind) -> bool {
+        self.kind == kind_name(kind)
+    }
+
     fn new(of: &ProcessorFigures, rates: &ProcessorRates, stopped: Stopped) -> Self {
         let known = |value: f64| (rates.rated > 0).then_some(value);
         let rated = f64::from(rates.rated.max(1));

@@ -83,6 +83,15 @@ impl Report {
     /// The run in one line.
     #[must_use]
     pub fn summary(&self) -> String {
+        match self.outcome {
+            Outcome::AlreadyFinished { .. } => self.details(),
+            Outcome::Stopped { .. } => format!("stopped: {}", self.details()),
+            _ => format!("finished: {}", self.details()),
+        }
+    }
+
+    /// The summary without the word that says how the run has ended.
+    pub(crate) fn details(&self) -> String {
         if let Outcome::AlreadyFinished { epoch } = self.outcome {
             return format!(
                 "finished before, at {epoch}, so this run has read and written nothing; to run the \
@@ -92,16 +101,12 @@ impl Report {
         let seconds = self.took.as_secs_f64();
         let rate = self.records_this_run as f64 / seconds.max(1e-9);
         let committed = self.committed.map_or(0, |epoch| epoch.0);
-        let how = match self.outcome {
-            Outcome::Stopped { .. } => "stopped",
-            _ => "finished",
-        };
         let more = match self.recovered {
             Some(epoch) => format!(" ({} in this run, from {epoch})", self.records_this_run),
             None => String::new(),
         };
         let mut line = format!(
-            "{how}: {} records{more}, {seconds:.2} s, {rate:.0} records/s, {committed} epochs \
+            "{} records{more}, {seconds:.2} s, {rate:.0} records/s, {committed} epochs \
              committed, {} quarantined",
             self.records, self.quarantined
         );

@@ -185,9 +185,8 @@ impl Dashboard {
                     Outcome::Stopped { .. } => AppState::Stopped,
                     _ => AppState::Finished,
                 };
-                let text = report.summary();
                 // The page shows the state beside the reason.
-                let reason = text.split_once(": ").map_or(&*text, |(_, rest)| rest).to_owned();
+                let reason = report.details();
                 let committed = report.committed.map_or(0, |epoch| epoch.0);
                 AppSummary { reason, committed, ..self.shared.summary(state) }
             }
