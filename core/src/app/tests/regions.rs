@@ -226,10 +226,10 @@ fn a_failure_is_not_repeated_after_the_warning_about_it() {
     led.ready(ExecutorId(0));
     let (task, (executor, attempt)) = led.places().pop_first().expect("it has tasks");
     let message = Message::Failed { task, attempt, reason: "the disk is full".into() };
-    let (from, mut out) = (crate::request::Place::Executor(executor), Vec::new());
+    let (from, mut out) = (Place::Executor(executor), Vec::new());
     led.master.handle(led.now, Input::Message { from, message }, &mut out);
     let warning = out.iter().find_map(|effect| match effect {
-        crate::effect::Effect::Notice(notice) => Some(notice.text.as_str()),
+        Effect::Notice(notice) => Some(notice.text.as_str()),
         _ => None,
     });
     assert!(warning.is_some_and(|text| text.contains("the disk is full")), "{out:?}");

@@ -116,7 +116,7 @@ impl Api {
             _ => not_reported(app),
         };
         let (recorder, figures) = (self.backend().recorder(), self.figures_here(app));
-        let answer = query.answer(app.app, recorder.as_deref(), figures, self.edges(app), word);
+        let answer = query.answer(app.app, recorder, figures, self.edges(app), word);
         Ok(([(CONTENT_TYPE, "application/json")], answer.await?).into_response())
     }
 
