@@ -2,7 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::epochs::FIRST_EPOCH_WAIT;
@@ -16,6 +16,7 @@ use crate::checkpoint::plan::Guarantee;
 use crate::checkpoint::read_out;
 use crate::checkpoint::record::TaskKey;
 use crate::checkpoint::recovery::{self, RecoveryError};
+use crate::compat::{Reason, ReasonKind};
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults, Rare};
 use crate::id::{Attempt, ExecutorId, TaskId};
@@ -23,7 +24,6 @@ use crate::message::{Deployment, ErrorKind, Message, TaskDeployment, TaskSnapsho
 use crate::progress::Reached;
 use crate::request::Level;
 use crate::time::Time;
-use crate::worker::MAY_PASS;
 
 impl<F: Faults> AppMaster<F> {
     /// An executor is lost for good, and its tasks with it.
@@ -125,9 +125,9 @@ impl<F: Faults> AppMaster<F> {
         let moves = kind == ErrorKind::Retry && self.last_move.allows_next(failures, of_app);
         let text = if is_outage {
             let index = task.index;
-            failure_text = format!(
-                "{MAY_PASS}`{uid}` (task {index}) has failed {failures} times in a row: {reason}"
-            );
+            let text =
+                format!("`{uid}` (task {index}) has failed {failures} times in a row: {reason}");
+            failure_text = Reason::new(ReasonKind::Outage, &text).to_string();
             // If the masters end the app, this is the reason that they give.
             failure_text.clone()
         } else {

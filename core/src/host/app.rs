@@ -17,6 +17,7 @@ use crate::app::reports::{Change, Reports};
 use crate::app::{AppMaster, Failure, Outcome, QuarantineRequest};
 use crate::checkpoint::LogError;
 use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
+use crate::compat::{Reason, ReasonKind};
 use crate::control::{
     Address, AppOutcome, AppReport, ControlMessage, LaunchOrder, Peer, Role, Wish,
 };
@@ -30,7 +31,6 @@ use crate::pace::PACE_SINCE;
 use crate::request::{Level, Notice, Place};
 use crate::task::World;
 use crate::time::Time;
-use crate::worker::MAY_PASS;
 
 /// Most characters of a warning in a report to the masters. The log of the app master has all of
 /// them.
@@ -460,7 +460,7 @@ impl<F: Faults> AppProcess<F> {
             // The store may work again for the next app master. The masters start one, and show the
             // reason.
             Some(Outcome::Failed(failure @ Failure::Log(LogError::Store { .. }))) => {
-                let reason = format!("{MAY_PASS}{failure}");
+                let reason = Reason::new(ReasonKind::Outage, failure).to_string();
                 self.exit(&reason, out);
             }
             Some(Outcome::Failed(
