@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Path, State};
+use axum::response::Response;
 use gear_core::control::{AppOutcome, AppStatus, Request, Wish};
 use gear_core::host::figures::AppFigures;
 use gear_core::host::process::{Answer, Command};
@@ -29,6 +30,7 @@ use super::types::{
     AppDetail, AppErrors, AppFailure, AppLive, AppSummary, ClockHolder, Dag, Done, ExecutorInfo,
     PlacedProcess, Spec, Submitted,
 };
+use crate::dashboard::query::{self, AppQuery};
 use activity::not_reported;
 use dates::dated;
 
@@ -73,11 +75,7 @@ impl Api {
         if let Some(live) = self.ask_node_of(app, Forwarded(forwarded), "live").await? {
             return Ok(live);
         }
-        let mut live = AppLive::from(&*self.figures_here(app).await?);
-        if let Some(recorder) = self.backend().recorder() {
-            recorder.date(app.app, &mut live.epochs);
-        }
-        Ok(live)
+        Ok(query::live(&*self.figures_here(app).await?, self.backend().recorder()))
     }
 
     /// Says which version takes the place of an app that ends: a user can name the app by its
@@ -163,10 +161,9 @@ pub(super) async fn detail(
 pub(super) async fn live(
     State(api): State<Api>,
     Path(app): Path<String>,
-    Forwarded(forwarded): Forwarded,
-) -> Result<Json<AppLive>, Problem> {
-    let app = api.app(&app).await?;
-    api.live(&app, forwarded).await.map(Json)
+    forwarded: Forwarded,
+) -> Result<Response, Problem> {
+    api.query::<AppLive>(&api.app(&app).await?, AppQuery::Live, forwarded).await
 }
 
 /// Lists the executors of an app.
@@ -244,10 +241,9 @@ pub(super) async fn dag(
 pub(super) async fn stalling(
     State(api): State<Api>,
     Path(app): Path<String>,
-    Forwarded(forwarded): Forwarded,
-) -> Result<Json<Vec<ClockHolder>>, Problem> {
-    let app = api.app(&app).await?;
-    Ok(Json(api.live(&app, forwarded).await?.min_clock.into_iter().collect()))
+    forwarded: Forwarded,
+) -> Result<Response, Problem> {
+    api.query::<Vec<ClockHolder>>(&api.app(&app).await?, AppQuery::Stalling, forwarded).await
 }
 
 /// Shows the errors of an app.
