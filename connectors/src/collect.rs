@@ -109,6 +109,10 @@ impl<T: Record, O> Debug for CollectSink<T, O> {
 impl<T: Record, O: Send + 'static> SinkConnector for CollectSink<T, O> {
     type Sink = Collector<T, O>;
 
+    fn kind(&self) -> Option<&'static str> {
+        Some("collect")
+    }
+
     fn sink(&self, task: &SinkTask) -> Collector<T, O> {
         Collector {
             index: task.index,

@@ -187,6 +187,10 @@ impl Generate<Keys> {
 impl<M: Make> SourceConnector for Generate<M> {
     type Source = Generator<M>;
 
+    fn kind(&self) -> Option<&'static str> {
+        Some("generate")
+    }
+
     fn partitions(&self, _: &mut dyn Files) -> Result<Vec<String>, IoError> {
         let all = self.settings.partitions;
         Ok((0..all).map(|number| format!("generated {number}/{all}")).collect())

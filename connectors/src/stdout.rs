@@ -71,6 +71,10 @@ impl<T: Record> Stdout<T> {
 impl<T: Record> SinkConnector for Stdout<T> {
     type Sink = Printer<T>;
 
+    fn kind(&self) -> Option<&'static str> {
+        Some("stdout")
+    }
+
     fn sink(&self, _: &SinkTask) -> Printer<T> {
         Printer {
             format: self.format.clone(),

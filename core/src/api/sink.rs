@@ -36,6 +36,13 @@ pub trait SinkConnector: Send + Sync + 'static {
     /// True if output becomes visible only when its epoch commits. Other sinks are at least once.
     fn transactional(&self) -> bool;
 
+    /// The kind of connector, such as `kafka`. An update is refused if a sink of another kind would
+    /// get what this one has saved, so keep the word from one version to the next. `None` if the
+    /// connector ignores what others have saved, or checks that itself.
+    fn kind(&self) -> Option<&'static str> {
+        None
+    }
+
     /// True if it writes to standard output, which may be a terminal.
     fn writes_stdout(&self) -> bool {
         false

@@ -37,6 +37,13 @@ pub trait SourceConnector: Send + Sync + 'static {
     /// A reader for one task.
     fn source(&self) -> Self::Source;
 
+    /// The kind of connector, such as `kafka`. An update is refused if a source of another kind would
+    /// get what this one has saved, so keep the word from one version to the next. `None` if the
+    /// connector ignores what others have saved, or checks that itself.
+    fn kind(&self) -> Option<&'static str> {
+        None
+    }
+
     /// True if it also reads partitions that appear after the first start.
     fn discovers(&self) -> bool {
         false

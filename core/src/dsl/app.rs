@@ -212,6 +212,11 @@ pub trait SinkAdmin: Send + Sync {
     /// The Rust type of the connector.
     fn type_name(&self) -> &'static str;
 
+    /// See [`SinkConnector::kind`].
+    fn kind(&self) -> Option<&'static str> {
+        None
+    }
+
     /// See [`SinkConnector::transactional`].
     fn transactional(&self) -> bool;
 
@@ -257,6 +262,10 @@ fn only_task(name: &str) -> SinkTask {
 impl<S: SinkConnector> SinkAdmin for S {
     fn type_name(&self) -> &'static str {
         core::any::type_name::<S>()
+    }
+
+    fn kind(&self) -> Option<&'static str> {
+        SinkConnector::kind(self)
     }
 
     fn transactional(&self) -> bool {
@@ -326,6 +335,12 @@ const CONTENT_MAX: usize = 10_000_000;
 pub trait SourceAdmin: Send + Sync {
     /// The Rust type of the connector.
     fn type_name(&self) -> &'static str;
+
+    /// See [`SourceConnector::kind`].
+    fn kind(&self) -> Option<&'static str> {
+        None
+    }
+
     /// See [`SourceConnector::partitions`].
     ///
     /// # Errors
@@ -364,6 +379,10 @@ pub trait SourceAdmin: Send + Sync {
 impl<S: SourceConnector> SourceAdmin for S {
     fn type_name(&self) -> &'static str {
         core::any::type_name::<S>()
+    }
+
+    fn kind(&self) -> Option<&'static str> {
+        SourceConnector::kind(self)
     }
 
     fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {

@@ -74,6 +74,10 @@ impl<T: Record, F: Faults> fmt::Debug for FoldersSink<T, F> {
 impl<T: Record, F: Faults> SinkConnector for FoldersSink<T, F> {
     type Sink = FoldersWriter<T, F>;
 
+    fn kind(&self) -> Option<&'static str> {
+        Some("files")
+    }
+
     fn sink(&self, task: &SinkTask) -> FoldersWriter<T, F> {
         FoldersWriter {
             root: self.files.sink(task),

@@ -120,6 +120,10 @@ impl<T: Record, F: Faults> fmt::Debug for FilesSink<T, F> {
 impl<T: Record, F: Faults> SinkConnector for FilesSink<T, F> {
     type Sink = FilesWriter<T, F>;
 
+    fn kind(&self) -> Option<&'static str> {
+        Some("files")
+    }
+
     fn sink(&self, task: &SinkTask) -> FilesWriter<T, F> {
         FilesWriter {
             names: self.names.clone(),

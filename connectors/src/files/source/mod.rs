@@ -331,6 +331,10 @@ impl<L: Line + ?Sized, F: Faults> fmt::Debug for FilesSource<L, F> {
 impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
     type Source = FilesReader<L, F>;
 
+    fn kind(&self) -> Option<&'static str> {
+        Some("files")
+    }
+
     fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {
         if self.follow {
             return self.followed(files);

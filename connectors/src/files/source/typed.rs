@@ -129,6 +129,10 @@ impl<T, F> fmt::Debug for RecordsSource<T, F> {
 impl<T: Owned + DeserializeOwned, F: RecordFormat> SourceConnector for RecordsSource<T, F> {
     type Source = RecordsReader<T, F>;
 
+    fn kind(&self) -> Option<&'static str> {
+        Some("files")
+    }
+
     fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {
         self.files.partitions(files)
     }

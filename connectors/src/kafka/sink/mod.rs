@@ -355,6 +355,10 @@ impl<T: Record, F: Faults> fmt::Debug for KafkaSink<T, F> {
 impl<T: Record, F: Faults> SinkConnector for KafkaSink<T, F> {
     type Sink = KafkaWriter<T, F>;
 
+    fn kind(&self) -> Option<&'static str> {
+        Some("kafka")
+    }
+
     fn sink(&self, task: &SinkTask) -> KafkaWriter<T, F> {
         if self.transactional { self.writer(task, None) } else { self.plain(task, false) }
     }

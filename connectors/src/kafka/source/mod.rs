@@ -300,6 +300,10 @@ pub(super) fn consumers(files: &mut dyn Files) -> Result<&mut Box<dyn Consumers>
 impl<S: Shape, F: Faults> SourceConnector for KafkaSource<S, F> {
     type Source = KafkaReader<S, F>;
 
+    fn kind(&self) -> Option<&'static str> {
+        Some("kafka")
+    }
+
     fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {
         self.plan.partitions(files).map_err(|error| {
             let kind = match error {

@@ -32,8 +32,6 @@ pub(crate) const MISFITS: &str = "gear-misfits: ";
 pub(crate) const OBSTACLE: &str = "gear-obstacle: ";
 /// Time limit for this check. If a file system is slower, the app itself finds out.
 const OUTPUT_TIME_MAX: Duration = Duration::from_secs(5);
-/// Kinds of connectors that ignore what another one has saved, so they can take its place.
-const INDIFFERENT: [&str; 3] = ["blackhole", "socket", "stdin"];
 /// The prefix of a description, which distinguishes it from other lines that the job prints.
 pub(crate) const MARK: &str = "gear-description: ";
 
@@ -71,9 +69,8 @@ pub struct Description {
     /// not say it.
     #[serde(default)]
     pub output: BTreeMap<String, String>,
-    /// The kind of connector of each source and sink, such as `kafka`. Those of the user's own are
-    /// left out, and so are kinds that ignore what was saved. Binaries of earlier versions do not
-    /// say it.
+    /// The kind of connector of each source and sink, such as `kafka`, if it names one.
+    /// Binaries of earlier versions do not say it.
     #[serde(default)]
     pub connectors: BTreeMap<String, String>,
 }
@@ -144,15 +141,12 @@ pub(crate) fn describe(name: &str, called: &ParsedCommand<'_>) -> ExitCode {
     print_answer(MARK, &description)
 }
 
-/// The kinds of these connectors, as far as they are Gear's own and read what was saved.
+/// The kinds of these connectors, as far as they have one.
 fn connectors(sources: &[SourceInfo], sinks: &[SinkInfo]) -> BTreeMap<String, String> {
-    let sources = sources.iter().map(|it| (&it.name, it.connector.type_name()));
-    let sinks = sinks.iter().map(|it| (&it.name, it.connector.type_name()));
-    let kind = |(name, connector): (&String, &str)| {
-        let (kind, _) = connector.strip_prefix("gear_connectors::")?.split_once("::")?;
-        (!INDIFFERENT.contains(&kind)).then(|| (name.clone(), kind.to_owned()))
-    };
-    sources.chain(sinks).filter_map(kind).collect()
+    let sources = sources.iter().map(|it| (&it.name, it.connector.kind()));
+    let sinks = sinks.iter().map(|it| (&it.name, it.connector.kind()));
+    let kinds = sources.chain(sinks);
+    kinds.filter_map(|(name, kind)| Some((name.clone(), kind?.to_owned()))).collect()
 }
 
 /// True if this process was started to answer this question, a value of [`DESCRIBE`].
@@ -188,7 +182,9 @@ fn without_panic<T: Default>(call: impl FnOnce() -> T) -> T {
 mod tests {
     use std::sync::Arc;
 
-    use gear_connectors::{blackhole, stdout};
+    use gear_connectors::formats::json;
+    use gear_connectors::{blackhole, collect, files, generate, kafka, socket, stdin, stdout};
+    use gear_core::dsl::{SinkAdmin, SourceAdmin};
 
     use super::*;
 
@@ -200,5 +196,29 @@ mod tests {
         let printed = SinkInfo { name, connector: printed };
         let kinds = connectors(&[], &[dropped, printed]);
         assert_eq!(kinds, [("printed".to_owned(), "stdout".to_owned())].into());
+    }
+
+    #[test]
+    fn connectors_keep_the_kinds_that_earlier_versions_have_reported() {
+        let sources: [(&dyn SourceAdmin, _); 6] = [
+            (&files::source(["in"]), Some("files")),
+            (&json::source::<u64>(["in"]), Some("files")),
+            (&generate::source(), Some("generate")),
+            (&kafka::source("brokers", ["in"]), Some("kafka")),
+            (&socket::lines("127.0.0.1:1"), None),
+            (&stdin::lines(), None),
+        ];
+        for (source, kind) in sources {
+            assert_eq!(source.kind(), kind, "{}", source.type_name());
+        }
+        let sinks: [(&dyn SinkAdmin, _); 4] = [
+            (&collect::sink::<u64>().1, "collect"),
+            (&files::lines_sink::<u64>("out"), "files"),
+            (&files::lines_sink::<u64>("out").folder_by(|number| number % 2), "files"),
+            (&kafka::sink::<String>("brokers", "out"), "kafka"),
+        ];
+        for (sink, kind) in sinks {
+            assert_eq!(sink.kind(), Some(kind), "{}", sink.type_name());
+        }
     }
 }
