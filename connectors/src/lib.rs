@@ -3,7 +3,8 @@
 //! A connector is a pure machine: it reads through the `Files` of its context and asks for I/O
 //! through the `IoQueue`. The drivers that carry out this I/O are [`os`] for local files, [`hdfs`]
 //! for HDFS (feature `hdfs`), and [`model`] for an in-memory disk that a simulator can crash;
-//! [`schemes`] chooses the file system by the path.
+//! [`schemes`] chooses the file system by the path. A connector with a server of its own brings its
+//! driver, which the [`driver::Registry`] of the process holds.
 //!
 //! [`formats`] has the functions that decode and encode records.
 
@@ -11,6 +12,7 @@
 
 pub mod blackhole;
 pub mod collect;
+pub mod driver;
 pub mod faults;
 pub mod files;
 mod format;

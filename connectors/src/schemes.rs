@@ -14,6 +14,7 @@ use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest, Level, Notice};
 use gear_core::id::TaskId;
 
+use crate::driver::Registry;
 use crate::fs::local::{Claims, find};
 use crate::fs::{Performer, SYSTEMS, index_of};
 use crate::services::{Answer, Services};
@@ -34,6 +35,7 @@ const LIST_KEPT: Duration = Duration::from_secs(60);
 pub struct AnyFiles {
     /// The reader of each file system; the first is that of this machine.
     systems: Vec<Box<dyn Files + Send>>,
+    registry: Registry,
     tell: Tell,
     /// The lists that other threads are making: at most one for each request, and
     /// [`LISTS_MAX`] altogether.
@@ -67,12 +69,18 @@ enum ListRequest {
 }
 
 impl AnyFiles {
-    /// `tell` shows notices to the user.
+    /// The files for code without a job. `tell` shows notices to the user.
     #[must_use]
     pub fn new(tell: Tell) -> Self {
-        let systems = SYSTEMS.iter().map(|system| system.files(tell)).collect();
+        Self::with(Registry::default(), tell)
+    }
+
+    /// The files of a job, and the clients of its drivers.
+    #[must_use]
+    pub fn with(registry: Registry, tell: Tell) -> Self {
+        let systems = SYSTEMS.iter().map(|system| system.files(&registry, tell)).collect();
         let waited = (Instant::now(), Duration::ZERO);
-        Self { systems, tell, lists: BTreeMap::new(), waited, globs: BTreeSet::new() }
+        Self { systems, registry, tell, lists: BTreeMap::new(), waited, globs: BTreeSet::new() }
     }
 
     /// For a process that only looks at the output of a job whose tasks can run on other machines:
@@ -119,7 +127,8 @@ impl AnyFiles {
                 if self.lists.len() >= LISTS_MAX {
                     return Ok(None);
                 }
-                (answer_apart(request.clone(), self.tell), self.patience(at))
+                let list = answer_apart(request.clone(), self.registry.clone(), self.tell);
+                (list, self.patience(at))
             }
         };
         let answer = list.recv_timeout(wait);
@@ -169,6 +178,10 @@ impl Files for AnyFiles {
         })
     }
 
+    fn beside_blocking(&mut self, path: &str) -> Result<Vec<FileInfo>, IoError> {
+        self.of(path).beside(path)
+    }
+
     fn stat(&mut self, path: &str) -> Result<FileInfo, IoError> {
         self.of(path).stat(path)
     }
@@ -191,11 +204,15 @@ impl Files for AnyFiles {
 }
 
 /// Lists files in a thread of its own.
-fn answer_apart(request: ListRequest, tell: Tell) -> Receiver<Result<Vec<FileInfo>, IoError>> {
+fn answer_apart(
+    request: ListRequest,
+    registry: Registry,
+    tell: Tell,
+) -> Receiver<Result<Vec<FileInfo>, IoError>> {
     let (sender, list) = channel();
     let thread = Builder::new().name("gear-list".into());
     // The caller may have ended by then. If there is no thread, the caller notices that.
-    let _ = thread.spawn(move || sender.send(AnyFiles::new(tell).answer(&request)));
+    let _ = thread.spawn(move || sender.send(AnyFiles::with(registry, tell).answer(&request)));
     list
 }
 
@@ -285,11 +302,19 @@ impl IoThreads {
     /// # Errors
     /// If the thread cannot be started.
     pub fn start(tell: Tell) -> io::Result<(IoEnd, Self)> {
+        Self::start_with(Registry::default(), tell)
+    }
+
+    /// As [`Self::start`], with the drivers of a job.
+    ///
+    /// # Errors
+    /// If the thread cannot be started.
+    pub fn start_with(registry: Registry, tell: Tell) -> io::Result<(IoEnd, Self)> {
         let (work, incoming) = channel();
         let ended = Arc::new(AtomicBool::new(false));
         let end = Arc::clone(&ended);
         let thread = Builder::new().name("gear-io".into());
-        let thread = thread.spawn(move || serve(&incoming, tell, &end))?;
+        let thread = thread.spawn(move || serve(&incoming, registry, tell, &end))?;
         Ok((IoEnd { ended, thread: Some(thread) }, Self(work)))
     }
 
@@ -314,9 +339,9 @@ impl Drop for IoEnd {
 
 /// Carries out local requests, and passes on the requests to servers and those of tasks that write
 /// remote files. This has to be one thread, because only it knows the order of a task's requests.
-fn serve(incoming: &Receiver<Work>, tell: Tell, ended: &Arc<AtomicBool>) {
+fn serve(incoming: &Receiver<Work>, registry: Registry, tell: Tell, ended: &Arc<AtomicBool>) {
     let mut local = SYSTEMS[0].performer(tell, Arc::clone(ended));
-    let mut services = Services::default();
+    let mut services = Services::new(registry);
     let mut apart: BTreeMap<TaskId, Sender<Work>> = BTreeMap::new();
     while let Ok(Work { task, request, answer }) = incoming.recv() {
         let work = match request {

@@ -1,23 +1,42 @@
-//! The servers that connectors write to. They carry out [`gear_core::effect::IoRequest::Call`].
+//! Carries out the calls of sinks, [`gear_core::effect::IoRequest::Call`], with the drivers of a
+//! [`Registry`].
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SendError, Sender, channel};
+use std::thread::Builder;
+use std::time::Duration;
 
 use gear_core::effect::{Blob, IoError, IoErrorKind, Question};
 use gear_core::id::TaskId;
 
+use crate::driver::Registry;
+
 /// Receives the answer of a server.
 pub type Answer = Box<dyn FnOnce(Result<Vec<u8>, IoError>) + Send>;
 
-/// The kinds of servers that connectors can use; each has a cargo feature with the same name.
+/// The drivers that a build can lack; each has a cargo feature with the same name.
 const KNOWN: [&str; 1] = ["kafka"];
 
-/// All kinds of servers. Calls of one task to one server are carried out in order, independently of
-/// the calls of other tasks.
+/// How long a thread waits for a call before it tells its connection that it is idle.
+const IDLE: Duration = Duration::from_millis(500);
+
+/// A command, its data, and who gets the answer.
+type Call = (Vec<u8>, Blob, Answer);
+
+/// The connections of a process, each on its own thread. Calls of one task to one driver are
+/// carried out in order, independently of the calls of other tasks.
 #[derive(Debug, Default)]
 pub struct Services {
-    #[cfg(feature = "kafka")]
-    kafka: crate::kafka::driver::Producers,
+    registry: Registry,
+    threads: BTreeMap<(TaskId, String), Sender<Call>>,
 }
 
 impl Services {
+    pub(crate) const fn new(registry: Registry) -> Self {
+        Self { registry, threads: BTreeMap::new() }
+    }
+
     /// Makes a call. Another thread gives the answer.
     pub fn call(
         &mut self,
@@ -27,13 +46,51 @@ impl Services {
         body: Blob,
         answer: Answer,
     ) {
-        match service {
-            #[cfg(feature = "kafka")]
-            crate::kafka::sink::SERVICE => self.kafka.call(task, command, body, answer),
-            _ => {
-                let _ = (task, command, body);
-                answer(Err(missing(service)));
+        let (key, mut call) = ((task, service.to_owned()), (command, body, answer));
+        if let Some(thread) = self.threads.get(&key) {
+            // If the thread has ended, a new one takes the call.
+            let Err(SendError(unsent)) = thread.send(call) else { return };
+            call = unsent;
+        }
+        let (sender, calls) = channel();
+        let (registry, name) = (self.registry.clone(), service.to_owned());
+        let thread = Builder::new().name(format!("gear-call-{}.{}", task.processor.0, task.index));
+        match thread.spawn(move || serve(&registry, &name, &calls)) {
+            Ok(_) => {
+                // Sending cannot fail, because the thread lives as long as its sender.
+                let _ = sender.send(call);
+                self.threads.insert(key, sender);
             }
+            Err(error) => {
+                let reason = format!("cannot start a thread to write: {error}");
+                call.2(Err(IoError { path: key.1, reason, kind: IoErrorKind::Unavailable }));
+            }
+        }
+    }
+}
+
+/// Carries out the calls of one task. Each gets an answer, also if the driver panics.
+fn serve(registry: &Registry, name: &str, calls: &Receiver<Call>) {
+    let mut connection = None;
+    loop {
+        match calls.recv_timeout(IDLE) {
+            Ok((command, body, answer)) => {
+                let call = || {
+                    if connection.is_none() {
+                        connection = registry.connect(name);
+                    }
+                    connection.as_mut().ok_or_else(|| missing(name))?.call(&command, &body)
+                };
+                answer(catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|_| {
+                    let reason = "the driver has panicked".to_owned();
+                    Err(IoError { path: name.to_owned(), reason, kind: IoErrorKind::Other })
+                }));
+            }
+            Err(RecvTimeoutError::Timeout) => {
+                // After a panic here, the next call opens a new connection.
+                connection.take_if(|open| catch_unwind(AssertUnwindSafe(|| open.idle())).is_err());
+            }
+            Err(RecvTimeoutError::Disconnected) => return,
         }
     }
 }
@@ -47,7 +104,9 @@ pub fn missing(service: &str) -> IoError {
              --features gear-node/{service}`"
         )
     } else {
-        "no connector of this program can talk to this kind of server".to_owned()
+        "no connector of this job has a driver with this name; a sink brings it with \
+         `SinkConnector::driver`"
+            .to_owned()
     };
     IoError { path: service.to_owned(), reason, kind: IoErrorKind::Other }
 }
@@ -61,7 +120,49 @@ pub(crate) fn misdirected(question: &Question) -> IoError {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use gear_core::api::{Connection, Driver};
+
     use super::*;
+
+    /// Answers each call with its number on this connection, and panics if it has no command.
+    struct Counter(u8);
+
+    impl Driver for Counter {
+        fn name(&self) -> &'static str {
+            "counter"
+        }
+
+        fn connect(&self) -> Option<Box<dyn Connection>> {
+            Some(Box::new(Self(0)))
+        }
+    }
+
+    impl Connection for Counter {
+        fn call(&mut self, command: &[u8], _: &[u8]) -> Result<Vec<u8>, IoError> {
+            assert!(!command.is_empty());
+            self.0 += 1;
+            Ok(vec![self.0])
+        }
+    }
+
+    #[test]
+    fn each_task_has_a_connection_and_a_panic_fails_one_call() {
+        let mut registry = Registry::empty();
+        registry.add(Arc::new(Counter(0)));
+        let mut services = Services::new(registry);
+        let mut call = |index, command: &str| {
+            let (sender, answer) = channel();
+            let task = TaskId { index, ..TaskId::default() };
+            let answer_to = Box::new(move |result| sender.send(result).unwrap());
+            services.call(task, "counter", command.into(), Blob::default(), answer_to);
+            answer.recv().unwrap().map_err(|error| error.reason)
+        };
+        assert_eq!([call(0, "a"), call(0, "b"), call(1, "c")], [1, 2, 1].map(|it| Ok(vec![it])));
+        assert_eq!(call(0, ""), Err("the driver has panicked".to_owned()));
+        assert_eq!(call(0, "d"), Ok(vec![3]));
+    }
 
     #[test]
     fn a_server_that_this_build_lacks_is_named_with_its_feature() {

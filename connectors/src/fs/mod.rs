@@ -15,6 +15,8 @@ use std::sync::atomic::AtomicBool;
 use gear_core::api::Files;
 use gear_core::effect::{IoError, IoRequest, Notice};
 
+use crate::driver::Registry;
+
 /// Shows a notice to the user.
 pub type Tell = fn(Notice);
 
@@ -34,8 +36,8 @@ pub(crate) trait FileSystem: Sync {
         folder
     }
 
-    /// Reads its files for one thread.
-    fn files(&self, tell: Tell) -> Box<dyn Files + Send>;
+    /// Reads its files for one thread. Lists leave out the output folders of the registry.
+    fn files(&self, registry: &Registry, tell: Tell) -> Box<dyn Files + Send>;
 
     /// Writes its files for one thread. Once `ended` is true, nothing is retried any more.
     fn performer(&self, tell: Tell, ended: Arc<AtomicBool>) -> Performer;

@@ -14,6 +14,10 @@ mod settings;
 pub mod sink;
 mod source;
 
+use std::sync::Arc;
+
+use gear_core::api::Driver;
+
 /// The earlier name of [`OffsetSpec`].
 #[deprecated(note = "use `OffsetSpec`")]
 pub type Place = OffsetSpec;
@@ -38,3 +42,11 @@ pub use source::{
     Bytes, DISCOVER_EVERY_DEFAULT, FETCHED_AHEAD_KIB, KafkaReader, KafkaSource, Shape, Start, Text,
     WhenGone, Whole, read_up_to, source,
 };
+
+/// The drivers of the source and of the sink; none in a build without the feature `kafka`.
+pub(crate) fn drivers() -> [Option<Arc<dyn Driver>>; 2] {
+    #[cfg(feature = "kafka")]
+    return [Some(Arc::new(driver::RdConsumers)), Some(Arc::new(driver::Producers))];
+    #[cfg(not(feature = "kafka"))]
+    [None, None]
+}

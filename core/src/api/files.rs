@@ -36,6 +36,15 @@ pub trait Files {
         Ok(found)
     }
 
+    /// As [`Self::beside`], but waits for a slow file system, as [`Self::list`] does. For the start
+    /// of a job, which has nothing else to do.
+    ///
+    /// # Errors
+    /// As [`Self::list`].
+    fn beside_blocking(&mut self, path: &str) -> Result<Vec<FileInfo>, IoError> {
+        self.beside(path)
+    }
+
     /// The present state of a file.
     ///
     /// # Errors
@@ -74,8 +83,8 @@ pub trait Files {
         None
     }
 
-    /// A service that the driver offers besides files, such as a client of another system. The
-    /// connector chooses its name and its type, so the core does not need to know it.
+    /// The [client](crate::api::Driver::client) of the driver with this name, for a source that
+    /// reads from a server. `None` if the process has no such driver.
     fn service(&mut self, kind: &str) -> Option<&mut dyn Any> {
         let _ = kind;
         None

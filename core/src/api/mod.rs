@@ -5,6 +5,7 @@ pub mod conversion;
 pub mod dead_letter;
 #[doc(hidden)]
 pub mod derived;
+pub mod driver;
 pub mod either;
 pub mod files;
 pub mod key;
@@ -18,6 +19,7 @@ mod text;
 pub mod window;
 
 pub use dead_letter::DeadLetter;
+pub use driver::{Connection, Driver};
 pub use either::Either;
 pub use files::{FileInfo, Files};
 pub use gear_derive::{Key, Record};

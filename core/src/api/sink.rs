@@ -2,10 +2,12 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::driver::Driver;
 use crate::api::files::Files;
 use crate::api::record::{Meta, Record};
 use crate::id::{Attempt, Epoch, Token};
@@ -35,6 +37,12 @@ pub trait SinkConnector: Send + Sync + 'static {
 
     /// True if output becomes visible only when its epoch commits. Other sinks are at least once.
     fn transactional(&self) -> bool;
+
+    /// The driver that carries out the calls of its writers. Each process that runs the job
+    /// registers it. A connector that wraps another one returns the driver of that one.
+    fn driver(&self) -> Option<Arc<dyn Driver>> {
+        None
+    }
 
     /// The kind of connector, such as `kafka`. An update is refused if a sink of another kind would
     /// get what this one has saved, so keep the word from one version to the next. `None` if the

@@ -2,10 +2,12 @@
 
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::driver::Driver;
 use crate::api::files::{FileInfo, Files};
 use crate::api::record::{Meta, Record};
 use crate::request::IoError;
@@ -37,9 +39,15 @@ pub trait SourceConnector: Send + Sync + 'static {
     /// A reader for one task.
     fn source(&self) -> Self::Source;
 
-    /// The kind of connector, such as `kafka`. An update is refused if a source of another kind would
-    /// get what this one has saved, so keep the word from one version to the next. `None` if the
-    /// connector ignores what others have saved, or checks that itself.
+    /// The driver that gives its readers their client. Each process that runs the job registers it.
+    /// A connector that wraps another one returns the driver of that one.
+    fn driver(&self) -> Option<Arc<dyn Driver>> {
+        None
+    }
+
+    /// The kind of connector, such as `kafka`. An update is refused if a source of another kind
+    /// would get what this one has saved, so keep the word from one version to the next. `None` if
+    /// the connector ignores what others have saved, or checks that itself.
     fn kind(&self) -> Option<&'static str> {
         None
     }

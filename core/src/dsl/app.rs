@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use core::cell::RefCell;
 use core::marker::PhantomData;
 
+use crate::api::driver::Driver;
 use crate::api::files::{FileInfo, Files};
 use crate::api::operator::StateScope;
 use crate::api::record::{Meta, Record, encoded};
@@ -212,6 +213,11 @@ pub trait SinkAdmin: Send + Sync {
     /// The Rust type of the connector.
     fn type_name(&self) -> &'static str;
 
+    /// See [`SinkConnector::driver`].
+    fn driver(&self) -> Option<Arc<dyn Driver>> {
+        None
+    }
+
     /// See [`SinkConnector::kind`].
     fn kind(&self) -> Option<&'static str> {
         None
@@ -266,6 +272,10 @@ impl<S: SinkConnector> SinkAdmin for S {
 
     fn kind(&self) -> Option<&'static str> {
         SinkConnector::kind(self)
+    }
+
+    fn driver(&self) -> Option<Arc<dyn Driver>> {
+        SinkConnector::driver(self)
     }
 
     fn transactional(&self) -> bool {
@@ -336,6 +346,11 @@ pub trait SourceAdmin: Send + Sync {
     /// The Rust type of the connector.
     fn type_name(&self) -> &'static str;
 
+    /// See [`SourceConnector::driver`].
+    fn driver(&self) -> Option<Arc<dyn Driver>> {
+        None
+    }
+
     /// See [`SourceConnector::kind`].
     fn kind(&self) -> Option<&'static str> {
         None
@@ -383,6 +398,10 @@ impl<S: SourceConnector> SourceAdmin for S {
 
     fn kind(&self) -> Option<&'static str> {
         SourceConnector::kind(self)
+    }
+
+    fn driver(&self) -> Option<Arc<dyn Driver>> {
+        SourceConnector::driver(self)
     }
 
     fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {

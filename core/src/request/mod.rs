@@ -253,7 +253,7 @@ pub enum IoRequest {
     },
     /// Send a request to a server. The answer has bytes that only the connector understands.
     Call {
-        /// The kind of server. The driver knows under this name how to talk to it.
+        /// The name of the driver that talks to the server.
         service: String,
         /// The command, as the connector encoded it.
         command: Vec<u8>,

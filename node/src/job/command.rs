@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, ValueEnum as _};
+use gear_connectors::driver::Registry;
 use gear_connectors::os::is_unread;
-use gear_connectors::schemes::AnyFiles;
 use gear_core::app::{AppPlan, Placement};
 use gear_core::dag::{explain_dot, explain_text, scale};
 use gear_core::dsl::{App, Job, Settings};
@@ -255,8 +255,13 @@ impl<'a> ParsedCommand<'a> {
     }
 
     /// How an app master runs the job on a cluster.
-    pub(crate) fn plan(&self, job: &Job, executors: u32) -> Result<AppPlan, embedded::RunError> {
-        let mut files = AnyFiles::new(crate::job::drivers::notice);
+    pub(crate) fn plan(
+        &self,
+        job: &Job,
+        registry: &Registry,
+        executors: u32,
+    ) -> Result<AppPlan, embedded::RunError> {
+        let mut files = crate::job::drivers::files(registry);
         let identity = self.options.identity(&job.graph.name);
         let mut plan = embedded::plan(job, identity, &self.runtime, &mut files)?;
         plan.placement = Placement::on_executors(&job.graph, executors);

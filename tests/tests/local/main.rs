@@ -10,6 +10,7 @@ mod examples;
 mod fuzz_corpus;
 mod harness;
 mod nexmark_queries;
+mod own_driver;
 mod prints;
 mod references;
 mod released;

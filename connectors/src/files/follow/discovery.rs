@@ -19,7 +19,7 @@ use super::rotation::{
     Age, ListingCache, compressed, is_one_of_log, is_written_after, numbered, plain, rotated,
     uncompressed,
 };
-use crate::files::sink::own_folders::leave_out;
+use crate::files::sink::own_folders::leave_out_output;
 use crate::files::source::partition::{ONCE, name};
 use crate::files::source::patterns::Patterns;
 use crate::files::source::position::{Fact, PathFacts, of_path};
@@ -436,7 +436,7 @@ impl Lister {
         }
         self.next = 0;
         let (mut found, mut trouble) = std::mem::take(&mut self.found);
-        let has_own = leave_out(patterns, &mut found);
+        let has_own = leave_out_output(patterns, &mut found, files);
         if found.is_empty() && trouble.is_empty() && (has_own || self.is_first) {
             let what = if has_own {
                 "there is only output of this job, which the source leaves out; if it is input \

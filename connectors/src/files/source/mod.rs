@@ -37,7 +37,7 @@ use super::follow::only_old::is_only_old;
 use super::follow::reconcile::reconcile;
 use super::follow::rotation::{Age, ListingCache, numbered, uncompressed};
 use super::follow::start::name_at_start;
-use super::sink::own_folders::leave_out;
+use super::sink::own_folders::leave_out_output;
 use super::text::kind::Encoding;
 use super::text::lines::Line;
 use super::text::records::Framing;
@@ -290,7 +290,7 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
             is_complete &= matches!(&listed[..], [file] if file.path == *pattern);
             found.extend(listed);
         }
-        leave_out(&self.patterns, &mut found);
+        leave_out_output(&self.patterns, &mut found, files);
         let patterns = Patterns::new(&self.patterns);
         // Another file can soon have the name of an old file, such as `app.1.log`, and has to be
         // found then.
@@ -392,7 +392,7 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
             return Ok(None);
         }
         let mut found = self.files(files)?;
-        leave_out(&self.patterns, &mut found);
+        leave_out_output(&self.patterns, &mut found, files);
         Ok(Changes::of(read, &found, finished, files).text())
     }
 

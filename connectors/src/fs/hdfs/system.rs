@@ -8,6 +8,7 @@ use gear_core::api::Files;
 
 use super::CONTINUED_FILES_MAX;
 use super::location::{Location, SCHEME};
+use crate::driver::Registry;
 use crate::fs::{Capabilities, FileSystem, Performer, Tell};
 
 /// The file system of the paths that begin with `hdfs://`.
@@ -36,8 +37,10 @@ impl FileSystem for HdfsSystem {
     }
 
     #[cfg(feature = "hdfs")]
-    fn files(&self, tell: Tell) -> Box<dyn Files + Send> {
-        Box::new(super::HdfsFiles::new(tell))
+    fn files(&self, registry: &Registry, tell: Tell) -> Box<dyn Files + Send> {
+        let mut files = super::HdfsFiles::new(tell);
+        files.outputs.clone_from(&registry.outputs);
+        Box::new(files)
     }
 
     #[cfg(feature = "hdfs")]
@@ -47,7 +50,7 @@ impl FileSystem for HdfsSystem {
     }
 
     #[cfg(not(feature = "hdfs"))]
-    fn files(&self, _: Tell) -> Box<dyn Files + Send> {
+    fn files(&self, _: &Registry, _: Tell) -> Box<dyn Files + Send> {
         Box::new(absent::Absent)
     }
 

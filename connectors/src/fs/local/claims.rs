@@ -27,25 +27,27 @@ const LOCK_POLL: Duration = Duration::from_millis(20);
 /// The longest name of an owner, in bytes.
 const OWNER_BYTES_MAX: u64 = 4_096;
 
-/// The owner of this process's output.
-static OWNER: Mutex<String> = Mutex::new(String::new());
+/// What [`set_owner`] has set.
+static DEFAULT_OWNER: Mutex<String> = Mutex::new(String::new());
 /// The claims of this process, which its tasks share.
 static CLAIMS: Mutex<BTreeMap<PathBuf, Weak<Claim>>> = Mutex::new(BTreeMap::new());
 
-/// Names the owner of the output that this process writes: where the state of its job is. Call it
-/// before the job starts.
+/// Names the owner of output whose [`Registry`](crate::driver::Registry) names none: where the
+/// state of its job is. Call it before the job starts.
 pub fn set_owner(owner: impl Into<String>) {
-    *OWNER.lock().unwrap_or_else(PoisonError::into_inner) = owner.into();
+    *DEFAULT_OWNER.lock().unwrap_or_else(PoisonError::into_inner) = owner.into();
 }
 
-fn owner() -> String {
-    let owner = OWNER.lock().unwrap_or_else(PoisonError::into_inner).clone();
+fn default_owner() -> String {
+    let owner = DEFAULT_OWNER.lock().unwrap_or_else(PoisonError::into_inner).clone();
     if owner.is_empty() { format!("process {}", std::process::id()) } else { owner }
 }
 
 /// Takes claims for sinks.
 #[derive(Debug, Default)]
 pub(crate) struct Claims {
+    /// In whose name the claims are taken; `None` for the default.
+    owner: Option<String>,
     /// The folders and prefixes that hold no output of another run: at most one for each sink of
     /// the process.
     clean: BTreeSet<(String, String)>,
@@ -64,6 +66,10 @@ pub(crate) struct Claim {
 }
 
 impl Claims {
+    pub(super) fn new(owner: Option<String>) -> Self {
+        Self { owner, ..Self::default() }
+    }
+
     /// The claims of a driver of files. A simulator has none.
     pub(crate) fn of(files: &mut dyn Files) -> Option<&mut Self> {
         files.service(SERVICE)?.downcast_mut()
@@ -101,7 +107,7 @@ impl Claims {
         if let Some(claim) = named.ok().and_then(|path| claims.get(&path)?.upgrade()) {
             return Ok(Some(claim));
         }
-        let owner = owner();
+        let owner = self.owner.clone().unwrap_or_else(default_owner);
         let until = Instant::now() + LOCK_WAIT;
         let cannot = |error: &io::Error| {
             if self.only_looks {

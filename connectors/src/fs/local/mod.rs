@@ -15,6 +15,7 @@ use gear_core::time::WallTime;
 use rustix::fs::{CWD, RenameFlags, major, minor, renameat_with};
 use rustix::io::Errno;
 
+use crate::driver::Registry;
 use crate::files::ONCE;
 use crate::files::follow::identity;
 use crate::fs::stale_copies::Continued;
@@ -58,8 +59,7 @@ pub struct OsFiles {
     /// Pipes that are being read: at most one for each pattern of a source.
     once: BTreeMap<String, Once>,
     claims: Claims,
-    #[cfg(feature = "kafka")]
-    kafka: crate::kafka::driver::Offer,
+    registry: Registry,
 }
 
 /// Carries out the requests of sinks, in the order of the calls.
@@ -134,7 +134,7 @@ impl Handles {
 
 impl Files for OsFiles {
     fn list(&mut self, pattern: &str) -> Result<Vec<FileInfo>, IoError> {
-        let (paths, is_named) = find::find(pattern)?;
+        let (paths, is_named) = find::find(pattern, &self.registry.outputs, LISTED_FILES_MAX)?;
         let mut found = Vec::with_capacity(paths.len());
         for path in &paths {
             match info(utf8(path)?) {
@@ -227,16 +227,15 @@ impl Files for OsFiles {
     }
 
     fn service(&mut self, kind: &str) -> Option<&mut dyn std::any::Any> {
-        match kind {
-            claims::SERVICE => Some(&mut self.claims),
-            #[cfg(feature = "kafka")]
-            crate::kafka::CONSUMERS => Some(self.kafka.consumers()),
-            _ => None,
-        }
+        if kind == claims::SERVICE { Some(&mut self.claims) } else { self.registry.service(kind) }
     }
 }
 
 impl OsFiles {
+    fn new(registry: Registry) -> Self {
+        Self { claims: Claims::new(registry.owner.clone()), registry, ..Self::default() }
+    }
+
     fn read_once(&mut self, path: &str, buffer: &mut [u8]) -> io::Result<usize> {
         if !self.once.contains_key(path) {
             self.once.insert(path.to_owned(), Once::open(path)?);

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 use gear_core::api::Files;
 
 use super::{IoPerformer, OsFiles};
+use crate::driver::Registry;
 use crate::fs::{Capabilities, FileSystem, Performer, Tell};
 
 /// Local disks and mounted folders.
@@ -28,8 +29,8 @@ impl FileSystem for Local {
         }
     }
 
-    fn files(&self, _: Tell) -> Box<dyn Files + Send> {
-        Box::new(OsFiles::default())
+    fn files(&self, registry: &Registry, _: Tell) -> Box<dyn Files + Send> {
+        Box::new(OsFiles::new(registry.clone()))
     }
 
     fn performer(&self, _: Tell, _: Arc<AtomicBool>) -> Performer {

@@ -6,15 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 
+use crate::driver::Registry;
 use crate::files::follow::identity::identity;
 use crate::files::source::hidden::{is_below_hidden, is_skipped};
-use crate::kafka::CONSUMERS;
-use crate::kafka::model::{ModelConsumers, ModelOffer};
+use crate::kafka::model::ModelConsumers;
 use crate::random::{SplitMix, mix};
 
 mod leases;
+mod servers;
 
 use leases::Leases;
+use servers::Connections;
 
 /// Files in memory. A crash may lose what was not synced.
 ///
@@ -48,7 +50,8 @@ pub struct ModelDisk {
     /// Of 1,000 reads, this many are delayed; the others may return fewer bytes.
     late: u64,
     leases: Option<Leases>,
-    kafka: Option<ModelOffer>,
+    registry: Registry,
+    connections: Connections,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -82,7 +85,8 @@ impl ModelDisk {
             shown: 1_000,
             late: 0,
             leases: None,
-            kafka: None,
+            registry: Registry::empty(),
+            connections: Connections::new(),
         }
     }
 
@@ -99,7 +103,7 @@ impl ModelDisk {
 
     /// Lets the readers of this disk also read from this Kafka cluster.
     pub fn offer_kafka(&mut self, consumers: ModelConsumers) {
-        self.kafka = Some(ModelOffer::new(consumers));
+        self.offer(consumers);
     }
 
     /// Creates a whole, synced file. It replaces a file with the same name and has another
@@ -521,8 +525,7 @@ impl Files for ModelDisk {
     }
 
     fn service(&mut self, kind: &str) -> Option<&mut dyn Any> {
-        let kafka = self.kafka.as_mut().filter(|_| kind == CONSUMERS)?;
-        Some(kafka.consumers())
+        self.registry.service(kind)
     }
 }
 

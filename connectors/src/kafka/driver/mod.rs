@@ -13,32 +13,20 @@ mod pauses;
 mod producer;
 mod topic_settings;
 
-use std::any::Any;
-use std::fmt;
+use gear_core::api::driver::{Client, Driver};
 
 pub use connection::{START_TIMEOUT, TOPIC_TIMEOUT};
 pub use consumer::RdConsumers;
 pub(crate) use producer::Producers;
 
-use super::port::Consumers;
+use super::port::{CONSUMERS, Consumers};
 
-/// The consumers that the driver for files offers to the Kafka source.
-pub(crate) struct Offer(Box<dyn Consumers>);
-
-impl Offer {
-    pub(crate) fn consumers(&mut self) -> &mut dyn Any {
-        &mut self.0
+impl Driver for RdConsumers {
+    fn name(&self) -> &str {
+        CONSUMERS
     }
-}
 
-impl Default for Offer {
-    fn default() -> Self {
-        Self(Box::new(RdConsumers))
-    }
-}
-
-impl fmt::Debug for Offer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Offer")
+    fn client(&self) -> Option<Client> {
+        Some(Box::new(Box::new(*self) as Box<dyn Consumers>))
     }
 }

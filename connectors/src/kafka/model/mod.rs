@@ -12,7 +12,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub use log::{Log, ModelRecord, Read};
 pub use producer::{ModelProducers, ProducerFaults, ProducerFaultsMet};
 pub use reader::ModelConsumers;
-pub(crate) use reader::ModelOffer;
 
 use super::error::KafkaError;
 use super::sink::{Stored, TopicSettings};

@@ -1,14 +1,14 @@
 //! Consumers of the cluster in memory.
 
-use std::any::Any;
 use std::collections::VecDeque;
-use std::fmt;
+
+use gear_core::api::driver::{Client, Driver};
 
 use super::{ModelCluster, State, unreachable};
 use crate::kafka::error::KafkaError;
 use crate::kafka::port::{
-    Batch, Consumer, Consumers, Entry, Event, Fetch, FoundOffset, OffsetSpec, Parts, Request,
-    TopicPartition,
+    Batch, CONSUMERS, Consumer, Consumers, Entry, Event, Fetch, FoundOffset, OffsetSpec, Parts,
+    Request, TopicPartition,
 };
 use crate::kafka::settings::ClientSettings;
 use crate::random::SplitMix;
@@ -42,32 +42,13 @@ impl ModelConsumers {
     }
 }
 
-/// The consumers that a simulated disk offers in addition to its files.
-pub(crate) struct ModelOffer {
-    offered: Box<dyn Consumers>,
-    /// The same consumers, for clones.
-    consumers: ModelConsumers,
-}
-
-impl ModelOffer {
-    pub(crate) fn new(consumers: ModelConsumers) -> Self {
-        Self { offered: Box::new(consumers.clone()), consumers }
+impl Driver for ModelConsumers {
+    fn name(&self) -> &str {
+        CONSUMERS
     }
 
-    pub(crate) fn consumers(&mut self) -> &mut dyn Any {
-        &mut self.offered
-    }
-}
-
-impl Clone for ModelOffer {
-    fn clone(&self) -> Self {
-        Self::new(self.consumers.clone())
-    }
-}
-
-impl fmt::Debug for ModelOffer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.consumers.fmt(f)
+    fn client(&self) -> Option<Client> {
+        Some(Box::new(Box::new(self.clone()) as Box<dyn Consumers>))
     }
 }
 

@@ -20,6 +20,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use gear_core::api::Record;
+use gear_core::api::driver::Driver;
 use gear_core::api::sink::{Answered, Sink, SinkConnector, SinkContext, SinkTask, Waiting};
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
@@ -357,6 +358,11 @@ impl<T: Record, F: Faults> SinkConnector for KafkaSink<T, F> {
 
     fn kind(&self) -> Option<&'static str> {
         Some("kafka")
+    }
+
+    fn driver(&self) -> Option<Arc<dyn Driver>> {
+        let [_, producers] = super::drivers();
+        producers
     }
 
     fn sink(&self, task: &SinkTask) -> KafkaWriter<T, F> {

@@ -15,6 +15,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use gear_core::api::driver::Driver;
 use gear_core::api::{Files, SourceConnector};
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::{Duration, EventTime, WallTime};
@@ -302,6 +303,11 @@ impl<S: Shape, F: Faults> SourceConnector for KafkaSource<S, F> {
 
     fn kind(&self) -> Option<&'static str> {
         Some("kafka")
+    }
+
+    fn driver(&self) -> Option<Arc<dyn Driver>> {
+        let [consumers, _] = super::drivers();
+        consumers
     }
 
     fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {

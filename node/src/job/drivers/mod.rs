@@ -6,7 +6,8 @@ pub(crate) mod transport;
 
 use std::sync::Arc;
 
-use gear_connectors::schemes::{IoEnd, IoThreads};
+use gear_connectors::driver::Registry;
+use gear_connectors::schemes::{AnyFiles, IoEnd, IoThreads};
 use gear_core::control::{LaunchOrder, ProcessId};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest, Notice, StoreReply, StoreRequest};
 use gear_core::host::process::{DiskReply, DiskRequest};
@@ -47,13 +48,18 @@ pub(crate) fn of_job(
         transport,
         disk: Nothing,
         store,
+        files: guard.files(files(&io.registry)),
         io,
         children: Nothing,
         clock: SystemClock::default(),
-        files: guard.files(),
         guard,
         notice: Box::new(notice),
     }
+}
+
+/// The files of a job, and the clients of its drivers, for one thread.
+pub(crate) fn files(registry: &Registry) -> AnyFiles {
+    AnyFiles::with(registry.clone(), notice)
 }
 
 pub(crate) fn notice(notice: Notice) {
@@ -113,15 +119,16 @@ impl Store for RemoteStore {
 pub(crate) struct IoThread {
     threads: IoThreads,
     questions: Questions,
+    registry: Registry,
     /// Declared after `threads`, so that it is dropped last: it waits until the threads have ended.
     _end: Arc<IoEnd>,
 }
 
 impl IoThread {
     /// Starts the threads.
-    pub(crate) fn start() -> std::io::Result<Self> {
-        let (end, threads) = IoThreads::start(notice)?;
-        Ok(Self { threads, questions: Questions::default(), _end: Arc::new(end) })
+    pub(crate) fn start(registry: Registry) -> std::io::Result<Self> {
+        let (end, threads) = IoThreads::start_with(registry.clone(), notice)?;
+        Ok(Self { threads, questions: Questions::default(), registry, _end: Arc::new(end) })
     }
 }
 

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use gear_connectors::schemes::AnyFiles;
 use gear_core::effect::{Effect, Notice, Place};
 use gear_core::executor::Executor;
 use gear_core::flow::outputs::dead_letters::DeadLetters;
@@ -81,7 +80,7 @@ pub(crate) fn run(
     status: &ExecutorStatus,
 ) {
     inbox.receive_here();
-    let mut files = AnyFiles::new(crate::job::drivers::notice);
+    let mut files = crate::job::drivers::files(&channels.registry);
     let mut guard = CatchPanic::new();
     let mut mail = Vec::new();
     let mut fx = Vec::new();

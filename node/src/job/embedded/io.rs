@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use gear_connectors::driver::Registry;
 use gear_connectors::schemes::{IoEnd, IoThreads};
 use gear_core::effect::IoRequest;
 use gear_core::id::{TaskId, Token};
@@ -48,8 +49,8 @@ pub(crate) struct IoDriver {
 }
 
 impl IoDriver {
-    pub(crate) fn start() -> std::io::Result<Self> {
-        let (end, threads) = IoThreads::start(notice)?;
+    pub(crate) fn start(registry: &Registry) -> std::io::Result<Self> {
+        let (end, threads) = IoThreads::start_with(registry.clone(), notice)?;
         Ok(Self { threads, _end: end })
     }
 

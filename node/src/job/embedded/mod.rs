@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use gear_connectors::driver::Registry;
 use gear_connectors::schemes::AnyFiles;
 use gear_core::api::files::Files;
 use gear_core::app::{AppPlan, Guarantee, NextRun, Outcome, Placement, SourceError, plan_job};
@@ -63,6 +64,7 @@ struct ThreadChannels {
     executors: Vec<Arc<Inbox>>,
     store: UnboundedSender<store::Request>,
     io: io::IoSender,
+    registry: Registry,
 }
 
 impl ThreadChannels {
@@ -240,7 +242,11 @@ pub(crate) fn run_with(
     }
     let name = &job.graph.name;
     let folder = state_folder(name, options);
-    check_output(job, &folder, options)?;
+    let registry = registry(job, &folder, options);
+    // A job without state makes sure that it can write to its places, before it creates anything.
+    if options.checkpoints.is_none() && !folder.join("log").exists() {
+        check_new_output(job, &mut crate::job::drivers::files(&registry), None)?;
+    }
     let lock = lock::StateLock::take(&folder, options.take_over)?;
     let objects = open_store(name, &folder, options)?;
     // If its address is in use, the output of the earlier runs must still be there.
@@ -253,7 +259,7 @@ pub(crate) fn run_with(
     if let Some(target) = &options.quarantine {
         crate::job::quarantine::check(target).map_err(RunError::Quarantine)?;
     }
-    let mut files = AnyFiles::new(crate::job::drivers::notice);
+    let mut files = crate::job::drivers::files(&registry);
     let start_over = |identity: &Identity, incarnation| {
         fresh::remove(objects.as_ref(), &lock, identity, incarnation).map_err(RunError::Fresh)
     };
@@ -278,7 +284,7 @@ pub(crate) fn run_with(
         NextRun::StartOver => start_over(&plan.identity, incarnation())?,
         NextRun::CloseThenStartOver => {
             let closing = AppPlan { incarnation: incarnation(), ..plan.clone() };
-            execute(job, closing, None, &objects, options, None)?;
+            execute(job, &registry, closing, None, &objects, options, None)?;
             // If this output is in files, only the user can decide what happens to it.
             Earlier::read(objects.as_ref())?.next(job, &mut files)?;
             start_over(&plan.identity, incarnation())?;
@@ -288,7 +294,7 @@ pub(crate) fn run_with(
     if let Some(dashboard) = &dashboard {
         print::tell(format_args!("dashboard: {}", dashboard.url()));
     }
-    let ended = execute(job, plan, total, &objects, options, dashboard.as_ref());
+    let ended = execute(job, &registry, plan, total, &objects, options, dashboard.as_ref());
     if let Some(dashboard) = dashboard {
         dashboard.end(&ended);
     }
@@ -360,13 +366,14 @@ fn sweep(folder: &Path) {
 /// Runs the app master on this thread and the executors on others, until the app has ended.
 fn execute(
     job: &Job,
+    registry: &Registry,
     plan: AppPlan,
     total: Option<u64>,
     objects: &Arc<dyn ObjectStore>,
     options: &RuntimeOptions,
     dashboard: Option<&Dashboard>,
 ) -> Result<Report, RunError> {
-    let mut threads = Threads::start(objects, options.threads() as usize)?;
+    let mut threads = Threads::start(objects, registry, options.threads() as usize)?;
     let program = Arc::new(program(job, options));
     let count = threads.channels.executors.len();
     let memory = usize::try_from(options.memory()).unwrap_or(usize::MAX) / count;
@@ -460,18 +467,12 @@ const EXECUTOR_STACK_BYTES: usize = 8 * 1_024 * 1_024;
 /// How often a job asks whether a slow file system has listed its output folder.
 const OUTPUT_POLL: Duration = Duration::from_millis(20);
 
-/// Claims the output for this job. If it starts without state, this also makes sure that the job
-/// can write to its places, before it creates anything.
-fn check_output(job: &Job, state: &Path, options: &RuntimeOptions) -> Result<(), RunError> {
-    let owner = match &options.checkpoints {
+/// The registry of a job, in which its state is the owner of its output.
+fn registry(job: &Job, state: &Path, options: &RuntimeOptions) -> Registry {
+    Registry::of(job).owned_by(match &options.checkpoints {
         Some(url) => format!("{url}, {}", job.graph.name),
         None => std::path::absolute(state).unwrap_or_else(|_| state.into()).display().to_string(),
-    };
-    gear_connectors::files::set_owner(owner);
-    if options.checkpoints.is_some() || state.join("log").exists() {
-        return Ok(());
-    }
-    check_new_output(job, &mut AnyFiles::new(crate::job::drivers::notice), None)
+    })
 }
 
 /// Makes sure that a job without state can write to the places of its sinks. What a slow file

@@ -29,8 +29,9 @@ fn a_panic_of_the_app_master_leaves_no_thread_behind() {
     plan.processors.clear();
     let objects = crate::job::drivers::store::local(folder.path()).expect("the folder exists");
     let began = Instant::now();
-    let ended =
-        catch_unwind(AssertUnwindSafe(|| execute(&job, plan, None, &objects, &options, None)));
+    let ended = catch_unwind(AssertUnwindSafe(|| {
+        execute(&job, &Registry::of(&job), plan, None, &objects, &options, None)
+    }));
     assert!(ended.is_err(), "the panic has to reach the program");
     assert!(began.elapsed() < Duration::from_secs(10));
 }

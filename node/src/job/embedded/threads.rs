@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use gear_connectors::driver::Registry;
 use gear_core::effect::Place;
 use gear_core::id::AppTerm;
 use gear_core::message::{Input, Message};
@@ -30,15 +31,17 @@ impl Threads {
     /// Starts the drivers, and makes inboxes for this number of executors.
     pub(super) fn start(
         objects: &Arc<dyn ObjectStore>,
+        registry: &Registry,
         executors: usize,
     ) -> Result<Self, RunError> {
         let store = store::StoreDriver::start(Arc::clone(objects)).map_err(RunError::Thread)?;
-        let io = io::IoDriver::start().map_err(RunError::Thread)?;
+        let io = io::IoDriver::start(registry).map_err(RunError::Thread)?;
         let channels = ThreadChannels {
             master: Arc::new(Inbox::new()),
             executors: (0..executors).map(|_| Arc::new(Inbox::new())).collect(),
             store: store.sender(),
             io: io.sender(),
+            registry: registry.clone(),
         };
         Ok(Self { channels, executors: Vec::new(), drivers: Some((store, io)) })
     }

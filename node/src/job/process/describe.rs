@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use gear_connectors::schemes::AnyFiles;
+use gear_connectors::driver::Registry;
 use gear_core::dag::{Graph, explain_dot, explain_text};
 use gear_core::dsl::{SinkInfo, SourceInfo};
 use gear_core::executor::Program;
@@ -86,7 +86,7 @@ pub(crate) fn describe(name: &str, called: &ParsedCommand<'_>) -> ExitCode {
     };
     if is_asked(WITH_OUTPUT) {
         // If this node cannot write there, others may run the app.
-        let mut files = AnyFiles::new(crate::job::drivers::notice).only_look();
+        let mut files = crate::job::drivers::files(&Registry::of(&built)).only_look();
         if let Err(obstacle) = check_new_output(&built, &mut files, Some(OUTPUT_TIME_MAX)) {
             return print_answer(OBSTACLE, &obstacle.to_string());
         }

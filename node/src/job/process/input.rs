@@ -4,8 +4,8 @@
 use std::cmp::Reverse;
 use std::process::ExitCode;
 
+use gear_connectors::driver::Registry;
 use gear_connectors::hdfs::{Location, web_addresses};
-use gear_connectors::schemes::AnyFiles;
 use gear_core::api::FileInfo;
 use gear_core::dsl::Job;
 use serde::{Deserialize, Serialize};
@@ -31,7 +31,7 @@ pub(crate) struct InputFile {
 
 /// Prints the files on HDFS that a job reads.
 pub(super) fn print_input(job: &Job) -> ExitCode {
-    let mut files = AnyFiles::new(crate::job::drivers::notice);
+    let mut files = crate::job::drivers::files(&Registry::of(job));
     let mut found: Vec<FileInfo> = Vec::new();
     for source in &job.sources {
         found.extend(source.connector.distributed_files(&mut files));

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Instant;
 
+use gear_connectors::driver::Registry;
 use gear_core::checkpoint::plan::AppPlan;
 use gear_core::checkpoint::record::{FOLDER, Identity};
 use gear_core::compat::Reason;
@@ -200,10 +201,11 @@ fn run_role(
     let job = called.build(name).map_err(|error| error.to_string())?;
     let store = CheckpointStore::open(&launch.checkpoints).map_err(|error| error.to_string())?;
     // All processes of an app write to its output, and an app that replaces it has the same state.
-    gear_connectors::files::set_owner(format!("{}, {}", launch.checkpoints, spec.state));
+    let registry = Registry::of(&job).owned_by(format!("{}, {}", launch.checkpoints, spec.state));
     let objects = store.app(&spec.state);
     let store = RemoteStore::new(services.handle().clone(), &store, &spec.state);
-    let io = IoThread::start().map_err(|error| format!("a thread cannot be started: {error}"))?;
+    let io = IoThread::start(registry.clone())
+        .map_err(|error| format!("a thread cannot be started: {error}"))?;
     let Launch { order, cluster, incarnation, masters, bind, wiring, .. } = launch;
     let at = Address(format!("{bind}:0"));
     let guard = WatchedGuard::new();
@@ -213,7 +215,7 @@ fn run_role(
     let run = ProcessDrivers { wiring, folder, at, store, io, guard };
     match order.process.role {
         Role::AppMaster(term) => {
-            let planned = called.plan(&job, order.spec.executors);
+            let planned = called.plan(&job, &registry, order.spec.executors);
             let (plan, refusal) = match planned {
                 Ok(plan) => (plan, None),
                 Err(error) => {

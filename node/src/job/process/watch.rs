@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use gear_connectors::hdfs::is_hdfs;
-use gear_connectors::schemes::AnyFiles;
+use gear_connectors::schemes::{AnyFiles, capabilities};
 use gear_core::api::files::{FileInfo, FileTimes, Files};
 use gear_core::effect::IoError;
 use gear_core::executor::{Program, TurnWatch};
@@ -16,7 +15,6 @@ use gear_core::id::{ProcessorId, TaskId};
 use gear_core::time::Time;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::job::drivers::notice;
 use crate::job::embedded::{CatchPanic, TICK, now, warn_of_slow_call};
 
 /// Stands for no task.
@@ -78,8 +76,8 @@ impl WatchedGuard {
     }
 
     /// The files that the tasks read.
-    pub(crate) fn files(&self) -> WatchedFiles {
-        WatchedFiles { files: AnyFiles::new(notice), turn: Arc::clone(&self.turn), reads: 0 }
+    pub(crate) fn files(&self, files: AnyFiles) -> WatchedFiles {
+        WatchedFiles { files, turn: Arc::clone(&self.turn), reads: 0 }
     }
 
     /// Warns about slow calls until the guard is dropped. The future must run on another thread.
@@ -137,8 +135,8 @@ pub(crate) struct WatchedFiles {
 
 impl WatchedFiles {
     fn read<R>(&mut self, path: &str, read: impl FnOnce(&mut AnyFiles) -> R) -> R {
-        // Calls of HDFS have time limits.
-        if is_hdfs(path) {
+        // Calls for remote files have time limits.
+        if capabilities(path).is_remote {
             return read(&mut self.files);
         }
         self.reads += 1;
@@ -160,6 +158,10 @@ impl Files for WatchedFiles {
 
     fn beside(&mut self, path: &str) -> Result<Vec<FileInfo>, IoError> {
         self.files.beside(path)
+    }
+
+    fn beside_blocking(&mut self, path: &str) -> Result<Vec<FileInfo>, IoError> {
+        self.read(path, |files| files.beside_blocking(path))
     }
 
     fn stat(&mut self, path: &str) -> Result<FileInfo, IoError> {
@@ -219,7 +221,8 @@ mod tests {
     #[test]
     fn the_pulse_learns_of_each_read_of_a_local_file() {
         let mut guard = WatchedGuard::new();
-        let (pulse, mut files) = (guard.for_pulse(), guard.files());
+        let (pulse, mut files) =
+            (guard.for_pulse(), guard.files(AnyFiles::new(crate::job::drivers::notice)));
         guard.turn_of(Some(TaskId { processor: ProcessorId(3), index: 1 }));
         let mut during = |path| files.read(path, |_| pulse.current_turn()).unwrap();
         let (one, other) = (during("in/a"), during("in/a"));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use gear_connectors::model::ModelDisk;
+use gear_core::api::Driver;
 use gear_core::app::{AppMaster, Outcome, Stage};
 use gear_core::checkpoint::record::{EpochRecord, Record};
 use gear_core::dsl::{App, Job, Settings};
@@ -97,6 +98,14 @@ impl<O: Clone + 'static, F: Fn(&mut App<O>) -> Result<()> + 'static> Setup<O, F>
         self
     }
 
+    /// A model of a server, which stands in for the driver with the same name. The job never uses
+    /// the real one.
+    #[must_use]
+    pub fn driver(mut self, model: impl Driver) -> Self {
+        self.disk.offer(model);
+        self
+    }
+
     /// The wall-clock time at the beginning; 1970 by default.
     #[must_use]
     pub const fn wall(mut self, wall: WallTime) -> Self {
@@ -151,6 +160,7 @@ impl Harness {
         wall: WallTime,
     ) -> Result<Self> {
         let job = describe(options.parallelism())?;
+        disk.note_output_of(&job);
         let (master, executor) = machines(&job, &options, 1, &mut disk)?;
         let mut harness = Self {
             describe,
@@ -396,7 +406,7 @@ impl Harness {
                     let result = match request {
                         // Nothing else happens meanwhile, so that each run is the same.
                         IoRequest::Ask(question) => self.questions.wait(question),
-                        request => self.disk.perform(&request).map(|()| Vec::new()),
+                        request => self.disk.answer(self.starts, task, &request),
                     };
                     self.mail.push_back((from, Input::IoDone { task, token, result }));
                 }

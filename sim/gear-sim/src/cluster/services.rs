@@ -241,10 +241,10 @@ impl World<'_> {
                     return;
                 }
             },
-            IoRequest::Call { service, command, body } => {
+            IoRequest::Call { service, command, body } if services.brokers.is_some() => {
                 self.call(process, home, service, command, body)
             }
-            _ => services.disk.perform(request).map(|()| Vec::new()),
+            _ => services.disk.answer(process as u64, task, request),
         };
         if result.is_ok() && matches!(request, IoRequest::Publish { .. }) {
             self.reached(process, CommitStep::OutputPublished);

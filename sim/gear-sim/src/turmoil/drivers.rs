@@ -236,16 +236,16 @@ impl SimIo {
         travel(&self.shared, most, rate, FaultKind::SlowIo, |random| &mut random.io).await;
     }
 
-    fn reach(&self, request: &IoRequest) -> Result<(), IoError> {
+    fn reach(&self, task: TaskId, request: &IoRequest) -> Result<Vec<u8>, IoError> {
         let simulation = &mut *self.shared.simulation();
         if !simulation.processes[self.process].alive {
             if !simulation.random.io.permille(self.shared.setup.rates.zombie_io) {
-                return Ok(());
+                return Ok(Vec::new());
             }
             simulation.count(FaultKind::ZombieIo);
         }
         match simulation.services.get_mut(&self.app) {
-            Some(services) => services.disk.perform(request),
+            Some(services) => services.disk.answer(self.process as u64, task, request),
             None => Err(no_file("there is no such app")),
         }
     }
@@ -259,13 +259,13 @@ impl SimIo {
 }
 
 impl Io for SimIo {
-    async fn perform(&self, _: TaskId, request: IoRequest) -> Result<Vec<u8>, IoError> {
+    async fn perform(&self, task: TaskId, request: IoRequest) -> Result<Vec<u8>, IoError> {
         let this = self.clone();
         let result = elsewhere(&self.shared, async move {
             this.travel().await;
             let result = match &request {
                 IoRequest::Ask(question) => this.answer(question),
-                _ => this.reach(&request).map(|()| Vec::new()),
+                _ => this.reach(task, &request),
             };
             this.travel().await;
             result

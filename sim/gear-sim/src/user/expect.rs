@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use gear_connectors::model::ModelDisk;
 use gear_core::dsl::{Content, Job};
+use gear_core::id::TaskId;
 
 use crate::cluster::Output;
 use crate::model::{self, Known};
@@ -135,7 +136,7 @@ pub fn modelled(job: &Job, files: &ModelDisk) -> Result<Lines, String> {
     for sink in &job.sinks {
         let records = expected.sinks.get(&sink.name).map_or(&[] as &[_], Vec::as_slice);
         for request in sink.connector.write_all(&sink.name, records)? {
-            disk.perform(&request).map_err(|error| error.to_string())?;
+            disk.answer(0, TaskId::default(), &request).map_err(|error| error.to_string())?;
         }
     }
     Ok(lines(&disk, files))

@@ -16,6 +16,7 @@
 
 #[cfg(test)]
 mod at_most_once;
+mod drivers;
 mod expect;
 mod seeds;
 #[cfg(test)]
@@ -38,6 +39,7 @@ use crate::seeded::Seeded;
 use crate::shrink::shrink;
 use crate::sweep::{Limits, sweep};
 use crate::turmoil;
+use drivers::ServerModel;
 use expect::Expect;
 pub use expect::{Difference, Lines, compare, modelled};
 pub use seeds::{Replay, Seeds};
@@ -77,6 +79,7 @@ pub struct Cluster<'a, O = ()> {
     guarantee: Guarantee,
     faults: Faults,
     files: ModelDisk,
+    servers: Vec<Box<dyn ServerModel + 'a>>,
     expect: Expect<'a>,
     trace: Option<PathBuf>,
     turmoil: bool,
@@ -111,6 +114,7 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
             guarantee: Guarantee::ExactlyOnce,
             faults: Faults::all(),
             files: ModelDisk::new(0),
+            servers: Vec::new(),
             expect: Expect::Model,
             trace: None,
             turmoil: false,

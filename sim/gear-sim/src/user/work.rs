@@ -19,6 +19,8 @@ const NEXT: &[u8] = b"next";
 /// What a cluster runs, and the expected output.
 pub(super) struct UserWork<'a, O> {
     cluster: &'a Cluster<'a, O>,
+    /// The input files, without models of servers: each run needs its own.
+    files: ModelDisk,
     /// The output of the reference model, if that is expected.
     modelled: Lines,
     records_per_turn: usize,
@@ -27,12 +29,14 @@ pub(super) struct UserWork<'a, O> {
 impl<'a, O: Clone + Sync> UserWork<'a, O> {
     /// Builds each version of the job once, to check it and to get the model's output.
     pub(super) fn new(cluster: &'a Cluster<'a, O>) -> Result<Self, String> {
-        let mut work = Self { cluster, modelled: Lines::new(), records_per_turn: 1 };
+        let files = cluster.files.clone();
+        let mut work = Self { cluster, files, modelled: Lines::new(), records_per_turn: 1 };
         let job = work.build(&cluster.describe)?;
         let next = cluster.next.as_ref().map(|next| work.build(next)).transpose()?;
+        std::iter::once(&job).chain(&next).for_each(|job| work.files.note_output_of(job));
         if let Expect::Model = cluster.expect {
-            work.modelled = modelled(&job, &cluster.files)?;
-            let next = next.map(|next| modelled(&next, &cluster.files)).transpose()?;
+            work.modelled = work.model_output(&job)?;
+            let next = next.map(|next| work.model_output(&next)).transpose()?;
             let differs = |next: &Lines| !all_differences(&work.modelled, next).is_empty();
             if next.as_ref().is_some_and(differs) {
                 return Err("the two versions write different lines, and the time of the change \
@@ -40,8 +44,20 @@ impl<'a, O: Clone + Sync> UserWork<'a, O> {
                     .into());
             }
         }
-        work.records_per_turn = records(&job, &cluster.files)?.div_ceil(TURNS).max(1);
+        work.records_per_turn = records(&job, &work.files())?.div_ceil(TURNS).max(1);
         Ok(work)
+    }
+
+    /// The output of a job according to the reference model.
+    fn model_output(&self, job: &Job) -> Result<Lines, String> {
+        let disk = self.files();
+        Ok(self.with_servers(modelled(job, &disk)?, &disk))
+    }
+
+    /// Adds the output on the servers beside a disk to the lines of its files.
+    fn with_servers(&self, mut lines: Lines, disk: &ModelDisk) -> Lines {
+        self.cluster.servers.iter().for_each(|server| server.add_output(disk, &mut lines));
+        lines
     }
 
     fn build(&self, describe: &Describe<'a, O>) -> Result<Job, String> {
@@ -86,7 +102,9 @@ impl<O: Clone + Sync> Work for UserWork<'_, O> {
     }
 
     fn files(&self) -> ModelDisk {
-        self.cluster.files.clone()
+        let mut disk = self.files.clone();
+        self.cluster.servers.iter().for_each(|server| server.offer(&mut disk));
+        disk
     }
 
     fn records_per_turn(&self) -> usize {
@@ -100,7 +118,7 @@ impl<O: Clone + Sync> Work for UserWork<'_, O> {
     }
 
     fn judge(&self, output: &Output<'_>) -> (Vec<String>, u64) {
-        let found = lines(output.disk, &self.cluster.files);
+        let found = self.with_servers(lines(output.disk, &self.files), output.disk);
         let count = found.values().map(|lines| lines.len() as u64).sum();
         let wrong = match &self.cluster.expect {
             Expect::Model => all_differences(&self.modelled, &found),

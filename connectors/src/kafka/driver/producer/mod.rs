@@ -6,13 +6,11 @@ mod questions;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use gear_core::effect::{Blob, IoError, IoErrorKind};
-use gear_core::id::TaskId;
+use gear_core::api::{Connection, Driver};
+use gear_core::effect::{IoError, IoErrorKind};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::{KafkaError as Client, RDKafkaErrorCode as Code};
@@ -29,7 +27,6 @@ use super::outlet::Outlet;
 use crate::kafka::sink::{
     Command, Mark, Records, Reply, SERVICE, Session, Stored, Values, decode, encode,
 };
-use crate::services::Answer;
 
 /// Timeout of a command. The sink then hears that it was not carried out.
 pub(super) const COMMAND_TIME: Duration = Duration::from_secs(1);
@@ -50,71 +47,31 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// How long the thread waits in a poll, and between two attempts to add a record to a full queue. A
 /// loop over polls without a wait used up processor time that the broker needs.
 pub(super) const LOOK: Duration = Duration::from_micros(500);
-/// How long the thread waits for a command before it runs the library's callbacks.
-const IDLE: Duration = Duration::from_millis(500);
 /// After this many records, the thread releases those that were delivered.
 const SENDS_PER_POLL: u32 = 1_024;
 
-type Work = (Vec<u8>, Blob, Answer);
+/// The driver of the Kafka sink.
+pub(crate) struct Producers;
 
-/// The producers of a process.
-#[derive(Default)]
-pub(crate) struct Producers {
-    threads: BTreeMap<TaskId, Sender<Work>>,
-}
+impl Driver for Producers {
+    fn name(&self) -> &str {
+        SERVICE
+    }
 
-impl fmt::Debug for Producers {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Producers").field("tasks", &self.threads.keys()).finish()
+    fn connect(&self) -> Option<Box<dyn Connection>> {
+        Some(Box::new(Worker::default()))
     }
 }
 
-impl Producers {
-    /// Carries out a command on the thread of the task.
-    pub(crate) fn call(&mut self, task: TaskId, command: Vec<u8>, body: Blob, answer: Answer) {
-        let mut work = (command, body, answer);
-        if let Some(thread) = self.threads.get(&task) {
-            match thread.send(work) {
-                Ok(()) => return,
-                // The thread has panicked and its producers are lost; the sink gets an error.
-                Err(error) => work = error.0,
-            }
-        }
-        let (sender, incoming) = channel();
-        let named = thread::Builder::new().name("gear-kafka-write".to_owned());
-        match named.spawn(move || serve(&incoming)) {
-            Ok(_) => {
-                // Sending cannot fail, because the thread lives as long as its sender.
-                let _ = sender.send(work);
-                self.threads.insert(task, sender);
-            }
-            Err(error) => {
-                let reason = format!("cannot start a thread to write: {error}");
-                work.2(Err(failed(reason, IoErrorKind::Unavailable)));
-            }
-        }
+impl Connection for Worker {
+    fn call(&mut self, command: &[u8], body: &[u8]) -> Result<Vec<u8>, IoError> {
+        Ok(encode(&self.perform(decode(command)?, body)?))
     }
-}
 
-fn serve(incoming: &Receiver<Work>) {
-    let mut worker = Worker::default();
-    loop {
-        match incoming.recv_timeout(IDLE) {
-            Ok((command, body, answer)) => {
-                let perform =
-                    || decode(&command).and_then(|command| worker.perform(command, &body));
-                let reply = catch_unwind(AssertUnwindSafe(perform)).unwrap_or_else(|_| {
-                    let reason = "the thread that writes to Kafka has panicked".to_owned();
-                    Err(failed(reason, IoErrorKind::Other))
-                });
-                answer(reply.map(|reply| encode(&reply)));
-            }
-            Err(RecvTimeoutError::Timeout) => {
-                for handle in worker.producers.values() {
-                    handle.outlet.poll_deliveries();
-                }
-            }
-            Err(RecvTimeoutError::Disconnected) => return,
+    /// Runs the callbacks of the library.
+    fn idle(&mut self) {
+        for handle in self.producers.values() {
+            handle.outlet.poll_deliveries();
         }
     }
 }

@@ -1,6 +1,7 @@
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 
+use gear_connectors::driver::Registry;
 use gear_connectors::schemes::AnyFiles;
 use gear_connectors::{blackhole, generate};
 use gear_core::app::AppPlan;
@@ -138,7 +139,8 @@ fn the_app_master_reports_while_the_job_runs() {
     let (job, options) = (job(), options());
     let objects = &dashboard.shared.objects;
     let plan = planned(&job, &options);
-    let report = execute(&job, plan, None, objects, &options, Some(&dashboard));
+    let report =
+        execute(&job, &Registry::of(&job), plan, None, objects, &options, Some(&dashboard));
     assert_eq!(report.expect("the job finishes").records, 10);
     let view: AppView = get(&dashboard, "view");
     assert!(view.processors.iter().any(|it| it.name == "numbers"), "{view:?}");

@@ -1,0 +1,103 @@
+//! The registry of a process: the drivers that the connectors of its job have brought, and what the
+//! file systems have to know about that job.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use gear_core::api::driver::{Client, Connection, Driver};
+use gear_core::dsl::Job;
+
+use crate::files::sink::own_folders::{self, OutputFolder};
+
+/// The drivers of a job by their names, where the job writes files, and who owns that output.
+///
+/// Each thread has a clone. Clones share the drivers, and create their own clients.
+pub struct Registry {
+    drivers: BTreeMap<String, Arc<dyn Driver>>,
+    clients: BTreeMap<String, Client>,
+    pub(crate) outputs: Vec<OutputFolder>,
+    /// `None` stands for the owner that [`crate::files::set_owner`] has named.
+    pub(crate) owner: Option<String>,
+}
+
+impl Registry {
+    /// A registry without any driver.
+    pub(crate) const fn empty() -> Self {
+        Self {
+            drivers: BTreeMap::new(),
+            clients: BTreeMap::new(),
+            outputs: Vec::new(),
+            owner: None,
+        }
+    }
+
+    /// The registry of a process that runs this job.
+    #[must_use]
+    pub fn of(job: &Job) -> Self {
+        let mut registry = Self::default();
+        let sources = job.sources.iter().filter_map(|source| source.connector.driver());
+        let sinks = job.sinks.iter().filter_map(|sink| sink.connector.driver());
+        sources.chain(sinks).for_each(|driver| registry.add(driver));
+        registry.outputs = own_folders::of_job(job);
+        registry
+    }
+
+    /// Names the owner of the job's output, which is where the job has its state. A folder belongs
+    /// to one owner at a time.
+    #[must_use]
+    pub fn owned_by(mut self, owner: impl Into<String>) -> Self {
+        self.owner = Some(owner.into());
+        self
+    }
+
+    /// Adds a driver, in place of one with the same name.
+    pub(crate) fn add(&mut self, driver: Arc<dyn Driver>) {
+        self.clients.remove(driver.name());
+        self.drivers.insert(driver.name().to_owned(), driver);
+    }
+
+    pub(crate) fn driver(&self, name: &str) -> Option<&Arc<dyn Driver>> {
+        self.drivers.get(name)
+    }
+
+    /// Opens a connection, if there is a driver for sinks with this name.
+    pub(crate) fn connect(&self, name: &str) -> Option<Box<dyn Connection>> {
+        self.driver(name)?.connect()
+    }
+
+    /// What [`gear_core::api::Files::service`] offers under a name.
+    pub(crate) fn service(&mut self, name: &str) -> Option<&mut dyn Any> {
+        if name == own_folders::SERVICE {
+            return Some(&mut self.outputs);
+        }
+        if !self.clients.contains_key(name) {
+            self.clients.insert(name.to_owned(), self.driver(name)?.client()?);
+        }
+        Some(&mut **self.clients.get_mut(name)?)
+    }
+}
+
+impl Default for Registry {
+    /// The drivers for Kafka, if this build has them. Code without a job needs them, and so does a
+    /// connector that wraps one of Kafka without passing its driver on.
+    fn default() -> Self {
+        let mut registry = Self::empty();
+        crate::kafka::drivers().into_iter().flatten().for_each(|driver| registry.add(driver));
+        registry
+    }
+}
+
+impl Clone for Registry {
+    fn clone(&self) -> Self {
+        let (outputs, owner) = (self.outputs.clone(), self.owner.clone());
+        Self { drivers: self.drivers.clone(), clients: BTreeMap::new(), outputs, owner }
+    }
+}
+
+impl fmt::Debug for Registry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Registry").field("drivers", &self.drivers.keys()).finish_non_exhaustive()
+    }
+}

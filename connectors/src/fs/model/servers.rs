@@ -1,0 +1,83 @@
+//! The models of servers that a simulated disk has beside its files, under the names of the real
+//! drivers.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use gear_core::api::driver::{Connection, Driver};
+use gear_core::dsl::Job;
+use gear_core::effect::{IoError, IoErrorKind, IoRequest};
+use gear_core::id::TaskId;
+
+use super::{ModelDisk, error};
+use crate::files::sink::own_folders;
+
+/// A process, one of its tasks, and the name of a driver.
+type Caller = (u64, TaskId, String);
+
+/// The open connections; a clone has none. The mutex only lets threads share a disk to clone it.
+pub(super) struct Connections(Mutex<BTreeMap<Caller, Box<dyn Connection>>>);
+
+impl Connections {
+    pub(super) const fn new() -> Self {
+        Self(Mutex::new(BTreeMap::new()))
+    }
+}
+
+impl Clone for Connections {
+    fn clone(&self) -> Self {
+        Self::new()
+    }
+}
+
+impl fmt::Debug for Connections {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connections").finish_non_exhaustive()
+    }
+}
+
+impl ModelDisk {
+    /// Lets this model of a server stand in for the driver with the same name. Clones of the disk
+    /// share the model.
+    pub fn offer(&mut self, model: impl Driver) {
+        self.registry.add(Arc::new(model));
+    }
+
+    /// The model that was offered under this name.
+    #[must_use]
+    pub fn model<D: Driver>(&self, name: &str) -> Option<&D> {
+        (&**self.registry.driver(name)? as &dyn std::any::Any).downcast_ref()
+    }
+
+    /// Notes where a job writes files, so that its sources do not take them for input.
+    pub fn note_output_of(&mut self, job: &Job) {
+        self.registry.outputs.extend(own_folders::of_job(job));
+    }
+
+    /// Carries out a request of a task in a process: a call goes to the model of its server, and
+    /// any other request to [`Self::perform`].
+    ///
+    /// # Errors
+    /// The error of the model or the disk, or that no model has the name in the call.
+    pub fn answer(
+        &mut self,
+        process: u64,
+        task: TaskId,
+        request: &IoRequest,
+    ) -> Result<Vec<u8>, IoError> {
+        let IoRequest::Call { service, command, body } = request else {
+            return self.perform(request).map(|()| Vec::new());
+        };
+        let connections = self.connections.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let connection = match connections.entry((process, task, service.clone())) {
+            Entry::Occupied(open) => open.into_mut(),
+            Entry::Vacant(new) => new.insert(self.registry.connect(service).ok_or_else(|| {
+                let reason = "the test has no model of this server: give it one with `.driver(..)`";
+                error(service, reason, IoErrorKind::Other)
+            })?),
+        };
+        connection.call(command, body)
+    }
+}
