@@ -175,4 +175,6 @@ pub mod pages {
     pub struct FollowingLogs;
     #[doc = include_str!("../../docs/connectors/hdfs.md")]
     pub struct Hdfs;
+    #[doc = include_str!("../../docs/connectors/your-own.md")]
+    pub struct YourOwn;
 }
