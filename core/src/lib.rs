@@ -1,17 +1,18 @@
-//! Every decision of the Gear streaming engine, as pure state machines.
-//!
-//! Nothing in this crate can read a clock, open a socket, start a thread or draw random numbers.
-//! Time, randomness and bytes are arguments, and everything that has to happen outside is an
-//! [`effect`]. The drivers in `node` and the simulators in `sim` run the same machines.
+//! The types and traits of the Gear streaming engine.
 //!
 //! The author of a job needs only what `gear_node::prelude` has. These modules have the rest that a
-//! job can use:
+//! job, a connector or a test can use:
 //!
 //! * [`api`]: the traits of records, keys, state, sources, sinks and operators, to write your own
 //! * [`dsl`]: streams, and what can be called on them
 //! * [`clock`]: watermarks, and the trait of generators that compute them
 //! * [`time`]: event time, the time of calendars, and durations
 //! * [`scheduler`]: the trait of strategies by which a cluster chooses nodes
+//!
+//! The other modules are the engine, and this documentation hides them. They make every decision of
+//! Gear, as pure state machines: nothing in this crate can read a clock, open a socket, start a
+//! thread or draw random numbers. The drivers in `node` and the simulators in `sim` run the same
+//! machines.
 #![no_std]
 #![deny(unsafe_code)]
 
@@ -20,34 +21,60 @@ extern crate alloc;
 extern crate self as gear_core;
 
 pub mod api;
+#[doc(hidden)]
 pub mod app;
+#[doc(hidden)]
 pub mod backoff;
+#[doc(hidden)]
 pub mod batch;
+#[doc(hidden)]
 pub mod change;
+#[doc(hidden)]
 pub mod checkpoint;
 pub mod clock;
+#[doc(hidden)]
 pub mod compat;
+#[doc(hidden)]
 pub mod control;
+#[doc(hidden)]
 pub mod crdt;
+#[doc(hidden)]
 pub mod dag;
 pub mod dsl;
+#[doc(hidden)]
 pub mod effect;
+#[doc(hidden)]
 pub mod executor;
+#[doc(hidden)]
 pub mod fault;
+#[doc(hidden)]
 pub mod flow;
+#[doc(hidden)]
 pub mod host;
+#[doc(hidden)]
 pub mod id;
+#[doc(hidden)]
 pub mod limits;
+#[doc(hidden)]
 pub mod link;
+#[doc(hidden)]
 pub mod master;
+#[doc(hidden)]
 pub mod message;
+#[doc(hidden)]
 pub mod metrics;
+#[doc(hidden)]
 pub mod pace;
 mod progress;
+#[doc(hidden)]
 pub mod random;
+#[doc(hidden)]
 pub mod request;
 pub mod scheduler;
+#[doc(hidden)]
 pub mod task;
 pub mod time;
+#[doc(hidden)]
 pub mod wire;
+#[doc(hidden)]
 pub mod worker;

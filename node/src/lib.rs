@@ -21,6 +21,13 @@
 //! `gear-node submit` runs the same program on a cluster. In a test, a [`testing::Harness`] runs it
 //! step by step. [`JobMain`] adds more to the program, and [`run()`] runs a job inside another one.
 //!
+//! | To write | Read |
+//! |---|---|
+//! | a job | [`prelude`], and [`Stream`](prelude::Stream) for the operators |
+//! | its input and output | [`connectors`] |
+//! | a source, a sink or an operator of your own | [`core::api`](gear_core::api) |
+//! | a test | [`testing`], and the package `gear-sim` for a simulated cluster |
+//!
 //! If a job fails, it prints the reason on standard error, and what to do. Started again, it
 //! continues from its last epoch, which is a checkpoint.
 //!
@@ -37,10 +44,22 @@ mod cluster;
 mod dashboard;
 mod job;
 
+/// Needs the feature `server`.
 #[cfg(feature = "server")]
-pub use cluster::{api, binaries, cli, client, gossip, metrics, security, server};
+pub use cluster::cli;
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub use cluster::{api, binaries, client, gossip, metrics, security, server};
+#[doc(inline)]
 pub use gear_connectors as connectors;
+#[doc(inline)]
 pub use gear_core as core;
+#[doc(inline)]
+pub use gear_core::app::{Guarantee, Outcome};
+#[doc(inline)]
+pub use gear_core::id::TaskId;
+#[doc(inline)]
+pub use gear_core::metrics::Figures;
 pub use job::clock::now;
 pub use job::command::{JobMain, NoOptions, Result, build, main, main_with};
 pub use job::drivers::store;
@@ -53,6 +72,7 @@ pub use job::testing;
 pub(crate) use job::embedded::notice as embedded_notice;
 
 /// The processes of jobs: how a worker launches and watches them, and what such a process does.
+#[doc(hidden)]
 pub mod child {
     #[cfg(feature = "server")]
     pub use crate::cluster::supervisor::{ChildInfo, ChildState, ChildTable, DescribeError};
@@ -62,27 +82,32 @@ pub mod child {
 /// Everything that the author of a job needs, for one `use` line.
 pub mod prelude {
     pub use gear_connectors::formats::access_log;
+    /// Needs the feature `avro`.
     #[cfg(feature = "avro")]
     pub use gear_connectors::formats::avro;
+    /// Needs the feature `csv`.
     #[cfg(feature = "csv")]
     pub use gear_connectors::formats::csv;
     pub use gear_connectors::formats::json;
+    /// Needs the feature `protobuf`.
     #[cfg(feature = "protobuf")]
     pub use gear_connectors::formats::protobuf;
-    pub use gear_connectors::{
-        blackhole, collect, files, generate, hdfs, kafka, socket, stdin, stdout,
-    };
+    /// Needs the feature `hdfs`, except in simulations.
+    pub use gear_connectors::hdfs;
+    /// Needs the feature `kafka`, except in simulations.
+    pub use gear_connectors::kafka;
+    pub use gear_connectors::{blackhole, collect, files, generate, socket, stdin, stdout};
     pub use gear_core::api::{
         Calendar, DeadLetter, Either, Firing, Key, ListState, MapState, Operator, OperatorContext,
-        Owned, Process, ProcessContext, Record, Ref, StateScope, States, ValueState,
+        Owned, Process, ProcessContext, Record, Ref, StateScope, States, ValueState, Window,
     };
     pub use gear_core::clock::Watermarks;
+    #[doc(inline)]
     pub use gear_core::dag::Partitioner;
     pub use gear_core::dsl::{
         AsOf, Days, Flow, GraphBuilder, LocalTime, Months, Records, Session, Sliding, Stream,
         TimeWindows, Tumbling, Weeks, Within,
     };
-    pub use gear_core::flow::operators::window::Window;
     pub use gear_core::time::{Duration, EventTime, WallTime, hours, millis, minutes, seconds};
 
     pub use crate::{NoOptions, Result, now};

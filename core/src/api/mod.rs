@@ -1,4 +1,6 @@
 //! The traits for authors of records, keys, state, sources, sinks and operators.
+//!
+//! Every type that these traits mention is here, in a submodule, or in [`time`](crate::time).
 
 mod collections;
 pub mod conversion;
@@ -31,3 +33,11 @@ pub use sink::{Sink, SinkConnector, SinkContext, SinkTask};
 pub use source::{Advance, ConnectorFigure, Source, SourceConnector, SourceContext};
 pub use state::State;
 pub use window::{Calendar, Firing, Window};
+
+#[doc(inline)]
+pub use crate::id::{Attempt, Epoch, Token};
+#[doc(inline)]
+pub use crate::request::{
+    AnswerFuture, Answering, Blob, BlockingCall, IoError, IoErrorKind, IoRequest, Kept, Question,
+    Service,
+};

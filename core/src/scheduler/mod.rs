@@ -19,8 +19,10 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::fmt;
 
-use crate::control::Resources;
-use crate::id::{AppId, NodeId};
+#[doc(inline)]
+pub use crate::control::Resources;
+#[doc(inline)]
+pub use crate::id::{AppId, NodeId};
 pub use strategies::{LocalityFirst, Pack, Spread};
 
 /// Most processes on a worker. Each is a process of the operating system with its own connections,

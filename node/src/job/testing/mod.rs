@@ -45,6 +45,10 @@ mod input;
 mod output;
 mod state;
 
+#[doc(inline)]
+pub use gear_core::flow::chain::push::Quarantined;
+#[doc(inline)]
+pub use gear_core::request::{Level, Notice};
 pub use harness::{Harness, Setup};
 pub use input::{Input, InputReader, InputSource, input};
 pub use output::{Output, OutputSink, OutputWriter, output, output_with};
