@@ -1,0 +1,50 @@
+//! Lists the public paths of Gear's libraries, hidden ones included.
+//!
+//! `cargo run -p gear-public-paths` rewrites `present.txt`. With the folder of another checkout as
+//! its argument, it prints the list of that checkout. The tests demand that `present.txt` is up to
+//! date, and that every path in `released/` still exists.
+//!
+//! A line of a list has the path of a module, type or trait, and the names in it. `name?` needs a
+//! feature. What has several paths gets one line, under the shortest. A type that users get from a
+//! function but cannot name is listed as `package::_`.
+//!
+//! The lists hold only names: not signatures, and not the traits that a type implements.
+
+mod macros;
+mod paths;
+mod source;
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+
+use paths::Paths;
+
+/// The libraries that users can depend on, and their folders. `gear_core` exports the derives.
+const LIBRARIES: [(&str, &str); 5] = [
+    ("gear_connectors", "connectors"),
+    ("gear_core", "core"),
+    ("gear_net", "net"),
+    ("gear_node", "node"),
+    ("gear_sim", "sim/gear-sim"),
+];
+
+fn here() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+fn paths_of(checkout: &Path) -> Paths {
+    let mut paths = Paths::default();
+    for (name, folder) in LIBRARIES {
+        source::read_library(&mut paths, name, &checkout.join(folder).join("src"));
+    }
+    paths
+}
+
+fn main() -> io::Result<()> {
+    if let Some(checkout) = env::args_os().nth(1).map(PathBuf::from) {
+        return io::Write::write_all(&mut io::stdout(), paths_of(&checkout).list().as_bytes());
+    }
+    fs::write(here().join("present.txt"), paths_of(&here().join("../..")).list())
+}
