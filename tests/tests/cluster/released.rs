@@ -1,6 +1,7 @@
-//! A node of the present version opens the data folder and the checkpoint store that the first
-//! release has written, and apps continue from there. `tests/upgrade/fixtures` has made the files.
+//! A node of the present version opens the data folder and the checkpoint store that a release
+//! has written, and apps continue from there. The scripts in `tests/upgrade` have made the files.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -12,6 +13,7 @@ use gear_tests::rest;
 
 const NODE: &str = env!("CARGO_BIN_EXE_node_program");
 const JOB: &str = env!("CARGO_BIN_EXE_job_released");
+const OPERATORS: &str = env!("CARGO_BIN_EXE_job_operators");
 
 /// Runs a command of `gear-node`, and returns its output.
 fn gear(cluster: &Cluster, command: &str, arguments: &[&str]) -> String {
@@ -78,6 +80,37 @@ fn masters_open_an_earlier_disk_and_apps_continue_from_its_checkpoints() {
             let expected = lines(&cluster.path("expected/out").join(sink));
             assert!(!expected.is_empty(), "{sink}");
             assert!(lines(&cluster.path(&out).join(sink)) == expected, "{sink} of {app}");
+        }
+    }
+}
+
+#[test]
+fn every_keyed_operator_continues_from_a_savepoint_and_an_epoch_of_the_second_release() {
+    let mut cluster = Cluster::new(NODE, 1);
+    let node = cluster.add();
+    unpack("de59f94f/cluster", &cluster.path(""));
+    unpack("de59f94f/expected", &cluster.path("expected"));
+    fs::rename(cluster.path("node"), cluster.data(node)).expect("the fixture has a node");
+    cluster.start_node(node);
+    cluster.wait_for("the node is ready", |cluster| cluster.is_ready(node));
+    assert_eq!(cluster.app(AppId(1)).outcome, Some(AppOutcome::Stopped));
+    assert_eq!(cluster.app(AppId(2)).outcome, Some(AppOutcome::Killed));
+    gear(&cluster, "savepoint", &["killed", "last"]);
+
+    let expected = fs::read_to_string(cluster.path("expected/all.txt")).expect("it is there");
+    let mut sinks = BTreeMap::<&str, Vec<&str>>::new();
+    // What these sinks get depends on the machine's clock.
+    for line in expected.lines().filter(|line| !line.starts_with("wall-")) {
+        let (sink, result) = line.split_once(' ').expect("a sink and a result");
+        sinks.entry(sink).or_default().push(result);
+    }
+    for (number, app, from) in [(3, "stopped", "earlier"), (4, "killed", "last")] {
+        let out = format!("out/{app}");
+        let arguments = ["--name", app, "--executors", "2", "--from", from, OPERATORS, "--"];
+        gear(&cluster, "submit", &[&arguments[..], &["--out", &out]].concat());
+        assert_eq!(cluster.outcome(AppId(number)), AppOutcome::Finished, "{}", cluster.logs());
+        for (sink, expected) in &sinks {
+            assert_eq!(lines(&cluster.path(&out).join(sink)), *expected, "{sink} of {app}");
         }
     }
 }

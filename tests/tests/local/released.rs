@@ -1,8 +1,10 @@
-//! What the first release has written is read, and jobs continue from it. `tests/upgrade/fixtures`
-//! has made the files with the programs of that release.
+//! What the releases have written is read, and jobs continue from it. The scripts `fixtures` and
+//! `fixtures-de59f94f` in `tests/upgrade` have made the files with the programs of these releases.
 
 use std::fmt::Debug;
-use std::fs;
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::ops::RangeInclusive;
 use std::process::Command;
 
 use gear_core::control::{ControlMessage, LaunchOrder};
@@ -16,6 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 const JOB: &str = env!("CARGO_BIN_EXE_job_released");
+const OPERATORS: &str = env!("CARGO_BIN_EXE_job_operators");
 
 /// A folder with the files of a fixture.
 fn room(program: &'static str, fixture: &str) -> Room {
@@ -40,7 +43,7 @@ fn sorted(room: &Room, folder: &str) -> Vec<String> {
 const SINKS: [&str; 6] = ["minutes", "regular", "texts", "total", "windows", "words"];
 
 #[test]
-fn messages_of_the_first_release_are_read_and_written_unchanged() {
+fn messages_of_the_releases_are_read_and_written_unchanged() {
     fn check<T: Serialize + DeserializeOwned + Debug>(content: &[u8]) {
         let mut message = vec![1, 0, 0, 0];
         let sum = crc32c::crc32c_append(crc32c::crc32c(&message), content);
@@ -50,8 +53,11 @@ fn messages_of_the_first_release_are_read_and_written_unchanged() {
         let again = encode_message(0, &value).expect("it is written");
         assert_eq!(&again[HEADER_BYTES..], content, "{value:?}");
     }
-    let path = gear_tests::root().join("tests/fixtures/released/messages.txt");
-    let messages = fs::read_to_string(path).expect("the fixture is there");
+    let read = |name: &str| {
+        let path = gear_tests::root().join("tests/fixtures/released").join(name);
+        fs::read_to_string(path).expect("the fixture is there")
+    };
+    let messages = read("messages.txt") + &read("de59f94f/messages.txt");
     for line in messages.lines() {
         println!("{line}");
         let (name, digits) = line.split_once(' ').expect("a name and a value");
@@ -90,4 +96,129 @@ fn a_job_with_all_kinds_of_state_continues() {
         assert!(sorted(&half, &folder) == expected, "{sink} after the upgrade");
         assert!(sorted(&fresh, &folder) == expected, "{sink} of the present version");
     }
+}
+
+/// The visible lines of the sinks that `is_chosen` names, each after the name of its sink.
+fn results(room: &Room, is_chosen: impl Fn(&str) -> bool) -> Vec<String> {
+    let sinks = fs::read_dir(room.path("out")).expect("the fixture has output").flatten();
+    let sinks = sinks.map(|sink| sink.file_name().to_string_lossy().into_owned());
+    let mut lines = Vec::new();
+    for sink in sinks.filter(|sink| is_chosen(sink)) {
+        lines.extend(visible(room, &format!("out/{sink}")).iter().map(|it| format!("{sink} {it}")));
+    }
+    lines.sort_unstable();
+    lines
+}
+
+/// The visible lines below a folder, to which a job may be writing.
+fn visible(room: &Room, folder: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+    for entry in fs::read_dir(room.path(folder)).into_iter().flatten().flatten() {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with('.') {
+            continue;
+        }
+        if entry.path().is_dir() {
+            lines.extend(visible(room, &format!("{folder}/{name}")));
+        } else {
+            let text = fs::read_to_string(entry.path()).expect("a visible file stays");
+            lines.extend(text.lines().map(str::to_owned));
+        }
+    }
+    lines
+}
+
+/// The lines that the second release has written after it continued from the fixture `operators`.
+fn expected(file: &str, is_chosen: impl Fn(&str) -> bool) -> Vec<String> {
+    let text = fs::read_to_string(room(OPERATORS, "de59f94f/expected").path(file));
+    let text = text.expect("the fixture has the file");
+    text.lines().filter(|line| is_chosen(line)).map(str::to_owned).collect()
+}
+
+fn assert_same(found: &[String], expected: &[String]) {
+    let only = |one: &[String], other: &[String]| -> Vec<String> {
+        one.iter().filter(|line| other.binary_search(line).is_err()).take(30).cloned().collect()
+    };
+    assert!(
+        found == expected,
+        "{} lines instead of {}\nmissing: {:#?}\nunexpected: {:#?}",
+        found.len(),
+        expected.len(),
+        only(expected, found),
+        only(found, expected)
+    );
+}
+
+/// True for the sinks, and their lines, whose operators wait for the machine's clock.
+fn is_wall(sink: &str) -> bool {
+    sink.starts_with("wall-")
+}
+
+#[test]
+fn every_keyed_operator_of_the_second_release_continues_with_fewer_or_more_tasks() {
+    for parallelism in ["1", "3"] {
+        let room = room(OPERATORS, "de59f94f/operators");
+        let _ = room.run(&["--parallelism", parallelism]).ok();
+        assert_same(&results(&room, |it| !is_wall(it)), &expected("all.txt", |it| !is_wall(it)));
+    }
+}
+
+#[test]
+fn timers_of_the_second_release_fire_and_its_state_survives_further_epochs() {
+    let room = room(OPERATORS, "de59f94f/operators");
+    let due = expected("due.txt", is_wall);
+    let mut paused = room.start(&["--pause", "--parallelism", "2", "--epoch-interval", "200ms"]);
+    let has_fired = paused.wait_until(|| results(&room, is_wall).len() >= due.len());
+    assert!(has_fired, "{}", paused.kill().err);
+    let _ = paused.kill();
+    assert_same(&results(&room, is_wall), &due);
+
+    let _ = room.run(&["--parallelism", "2"]).ok();
+    assert_same(&results(&room, |_| true), &expected("all.txt", |_| true));
+}
+
+fn assert_each_once(lines: &[String], last: u32) {
+    let mut numbers: Vec<u32> = lines.iter().map(|it| it.parse().expect("a number")).collect();
+    numbers.sort_unstable();
+    assert_eq!(numbers, Vec::from_iter(1..=last));
+}
+
+#[test]
+fn files_that_the_second_release_has_partly_read_are_read_to_their_ends() {
+    let room = room(OPERATORS, "de59f94f/files");
+    let _ = room.run(&["--read", "in", "--parallelism", "3"]).ok();
+    for sink in ["split", "gzip", "json", "csv"] {
+        // Most records have no number, and give an empty line.
+        let mut lines = visible(&room, &format!("out/{sink}"));
+        assert_eq!(lines.len(), 100_000, "{sink}");
+        lines.retain(|line| !line.is_empty());
+        assert_each_once(&lines, 200);
+    }
+}
+
+#[test]
+fn logs_that_the_second_release_has_followed_are_followed_through_a_rotation() {
+    let room = room(OPERATORS, "de59f94f/logs");
+    let numbers =
+        |all: RangeInclusive<u32>| all.map(|it| it.to_string() + "\n").collect::<String>();
+    let append = |log: &str, text: &str| {
+        let file = OpenOptions::new().append(true).create(true).open(room.path(log));
+        file.and_then(|mut file| file.write_all(text.as_bytes())).expect("the log can grow");
+    };
+    // The log ends with the first two digits of 401.
+    append("logs/other.log", "1\n");
+    append("logs/app.log", &numbers(402..=500));
+    let mut job = room.start(&["--follow", "logs", "--epoch-interval", "100ms"]);
+    assert!(job.wait_until(|| visible(&room, "out").len() >= 500), "{}", job.kill().err);
+
+    for (from, to) in [(".2", ".3"), (".1", ".2"), ("", ".1")] {
+        let path = |suffix| room.path(&format!("logs/app.log{suffix}"));
+        fs::rename(path(from), path(to)).expect("the fixture has the log");
+    }
+    append("logs/app.log", &numbers(501..=600));
+    let has_all = job.wait_until(|| visible(&room, "out").iter().any(|line| line == "600"));
+    assert!(has_all, "{}", job.kill().err);
+    job.interrupt();
+    let _ = job.wait();
+    assert_each_once(&visible(&room, "out"), 600);
 }
