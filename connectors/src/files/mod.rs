@@ -2,6 +2,7 @@
 //! when their epoch commits.
 
 pub(crate) mod follow;
+mod partition;
 pub(crate) mod sink;
 pub(crate) mod source;
 pub(crate) mod text;
@@ -9,14 +10,14 @@ pub(crate) mod text;
 pub use crate::os::set_owner;
 pub use sink::account::{Written, written};
 pub use sink::{FilesSink, FilesWriter, FoldersSink, FoldersWriter};
-pub use source::FilesSource;
+pub use source::connector::FilesSource;
 pub use source::reader::FilesReader;
 #[cfg(any(feature = "csv", feature = "json"))]
 pub use source::typed::{RecordsReader, RecordsSource};
 pub use text::kind::Encoding;
 pub use text::lines::Line;
 
-pub(crate) use source::partition::ONCE;
+pub(crate) use partition::ONCE;
 
 use gear_core::api::Record;
 

@@ -6,50 +6,29 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use gear_core::api::source::SourceContext;
 use gear_core::api::{FileInfo, Files};
-use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::Time;
-use serde::{Deserialize, Serialize};
 
-use super::beside::Owner;
-use super::copied::is_foreign;
+use super::facts::{Fact, PathFacts, had_number, of_path};
+use super::fingerprint::TAIL_BYTES;
 use super::identity::{self, earlier, elsewhere, file_system, is_of};
-use super::reconcile::Follower;
-use super::rotation::{
-    Age, ListingCache, compressed, is_one_of_log, is_written_after, numbered, plain, rotated,
-    uncompressed,
-};
-use crate::files::sink::own_folders::leave_out_output;
-use crate::files::source::partition::{ONCE, name};
-use crate::files::source::patterns::Patterns;
-use crate::files::source::position::{Fact, PathFacts, of_path};
-use crate::hdfs::is_hdfs;
+use super::lister::Lister;
+use super::listing::{ListingCache, Log, LogFile};
+use super::names::{Age, LogName, compressed, plain, uncompressed};
+use super::patterns::Patterns;
+use super::tail::{Tail, WasRead};
+use crate::faults::{Fault, Faults};
+use crate::files::partition::{ONCE, name};
+use crate::files::text::access::{bytes_at, is_written_after};
+use crate::fs::capabilities;
 
-/// How often the patterns are listed, if they stand for few files.
-pub(super) const LIST_EVERY: Duration = Duration::from_secs(1);
-/// Each time there are this many files more, the interval grows by the same time: listing them may
-/// take a tenth of it.
-const LISTED_PER_SECOND: usize = 10_000;
-/// How often to ask for a list that is not complete.
-const LIST_POLL: Duration = Duration::from_millis(50);
 /// A file that has been gone for this long does not come back under another name.
-pub(super) const GONE_FOR: Duration = Duration::from_secs(600);
+pub(crate) const GONE_FOR: Duration = Duration::from_secs(600);
 /// When a file was seen last, if another process saw it.
 pub(crate) const UNKNOWN: Time = Time::MAX;
 /// Only files that are still missing have a lower identity.
 pub(crate) const IDENTITY_MIN: u64 = 1 << 32;
-
-/// How far a file was read that has no partition any more.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct WasRead {
-    /// The length that the file had.
-    pub(crate) len: u64,
-    pub(crate) offset: u64,
-    /// True if the offset is one in decoded text.
-    pub(crate) is_coded: bool,
-    /// The checksum of the last bytes before the offset.
-    pub(crate) tail: u32,
-}
 
 /// A file that needs a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +51,41 @@ impl New {
         let end = (self.file.len == ONCE).then_some(ONCE);
         name(&self.file.path, if self.is_alone { self.file.identity } else { 0 }, end)
     }
+}
+
+/// A file that has followed another one under the name of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Follower {
+    /// Its identity.
+    pub(crate) file: u64,
+    /// Its length in the last list.
+    pub(crate) len: u64,
+}
+
+/// Who reads a new file such as `app.1.log` if there is an `app.log`.
+///
+/// Rotations of some programs give such names to old files, but these can also be the logs of other
+/// programs. So the file has a partition of its own, unless that of the log certainly reads it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Owner {
+    /// The partition of the log: a rotation has moved the file there.
+    Log,
+    /// A partition of its own.
+    Itself,
+    /// The same, although the partition of the log may read the file too.
+    InDoubt,
+    /// The folder has to be listed first.
+    Unknown,
+}
+
+/// The files beside a log that have a number before their extension, and the same mark before that.
+struct OldFiles {
+    /// They have dates, and keep their names.
+    are_dated: bool,
+    /// Rotations of this log give such names to its files.
+    are_own: bool,
+    /// The identities of those that the partition of the log reads before the log's present file.
+    unread: BTreeSet<u64>,
 }
 
 /// The files that have been found, as hashes.
@@ -169,8 +183,8 @@ impl DiscoveredFiles {
     /// Takes the present identities of files that were known by others: an earlier version of Gear
     /// has saved those, or the file system had another number then.
     pub(crate) fn recognise(&mut self, found: &[FileInfo]) {
-        // On HDFS, an identity is the same everywhere, and has no such number.
-        let local = found.iter().filter(|file| !is_hdfs(&file.path));
+        // An identity that is made from the path is the same everywhere, and has no such number.
+        let local = found.iter().filter(|file| capabilities(&file.path).keeps_identity);
         let (known, new): (Vec<&FileInfo>, Vec<&FileInfo>) =
             local.partition(|file| self.identities.contains_key(&file.identity));
         if new.is_empty() {
@@ -263,37 +277,42 @@ impl DiscoveredFiles {
             };
             let was_there = |path: &str| self.listed.contains(&of_path(path));
             let before = uncompressed(&file.path);
-            let is_of_log = rotated(&file.path).is_some_and(|(log, age)| {
-                // A rotation adds a file only in front of the others. But it may have compressed
-                // one, and a person may have expanded one.
-                let is_rotated =
-                    !is_listed.contains(&of_path(log)) || replaced.contains(&of_path(log));
-                let is_expanded =
-                    compressed(&file.path).any(|path| is_there(&path) || was_there(&path));
-                let may_be_new = before.is_none() && !is_expanded;
-                let is_new = may_be_new
-                    && known.get(plain(log)).is_some_and(|[(oldest, first), (youngest, last)]| {
-                        if !age.is_older(youngest) {
-                            return false;
-                        }
-                        // If the program counts up, a rotation gives its file the highest number.
-                        // A file with a date does not tell which way the numbers go.
-                        let is_next = is_rotated
-                            && matches!(age, Age::Counter(_))
-                            && is_written_after(&file.path, last, files)
-                            && !(oldest.is_older(youngest) && is_written_after(last, first, files));
-                        !is_next
-                    });
-                // At the start of the job, the partition of the log reads all of them.
-                let may_be_foreign = may_be_new && now != UNKNOWN;
-                is_there(log) && !is_new && !(may_be_foreign && is_foreign(&file, log, files))
-            });
+            let is_of_log =
+                LogName::suffixed(&file.path).is_some_and(|LogName { log, age, .. }| {
+                    let log = log.as_str();
+                    // A rotation adds a file only in front of the others. But it may have compressed
+                    // one, and a person may have expanded one.
+                    let is_rotated =
+                        !is_listed.contains(&of_path(log)) || replaced.contains(&of_path(log));
+                    let is_expanded =
+                        compressed(&file.path).any(|path| is_there(&path) || was_there(&path));
+                    let may_be_new = before.is_none() && !is_expanded;
+                    let is_new = may_be_new
+                        && known.get(plain(log)).is_some_and(
+                            |[(oldest, first), (youngest, last)]| {
+                                if !age.is_older(youngest) {
+                                    return false;
+                                }
+                                // If the program counts up, a rotation gives its file the highest number.
+                                // A file with a date does not tell which way the numbers go.
+                                let is_next = is_rotated
+                                    && matches!(age, Age::Counter(_))
+                                    && is_written_after(&file.path, last, files)
+                                    && !(oldest.is_older(youngest)
+                                        && is_written_after(last, first, files));
+                                !is_next
+                            },
+                        );
+                    // At the start of the job, the partition of the log reads all of them.
+                    let may_be_foreign = may_be_new && now != UNKNOWN;
+                    is_there(log) && !is_new && !(may_be_foreign && is_foreign(&file, log, files))
+                });
             let is_copy = before.is_some_and(|before| is_there(before) || was_there(before));
-            if is_hdfs(&file.path) || !is_of_log && !is_copy {
+            if !capabilities(&file.path).keeps_identity || !is_of_log && !is_copy {
                 let is_file = file.identity >= IDENTITY_MIN && file.len != ONCE;
-                let is_one = owner.is_some() || is_one_of_log(patterns, &file.path);
+                let is_one = owner.is_some() || patterns.have_log_of(&file.path);
                 let is_alone = is_file && is_one;
-                if is_alone || numbered(&file.path).is_some() {
+                if is_alone || LogName::numbered(&file.path).is_some() {
                     // Its partition has it from now on, and that of its log begins after it.
                     self.fresh.remove(&file.identity);
                 }
@@ -327,7 +346,7 @@ impl DiscoveredFiles {
     fn keep(&mut self, new: &[New], is_listed: BTreeSet<u64>, now: Time) {
         self.add_paths(new.iter().map(|new| new.file.path.as_str()));
         for New { file, .. } in new.iter().filter(|new| new.is_alone) {
-            let is_numbered = numbered(&file.path).is_some();
+            let is_numbered = LogName::numbered(&file.path).is_some();
             let fact = if is_numbered { Fact::BesideLog } else { Fact::OneFileEach };
             self.paths.insert(of_path(&file.path), fact);
         }
@@ -346,11 +365,11 @@ impl DiscoveredFiles {
     fn known_rotated(&self, found: &[FileInfo]) -> BTreeMap<String, [(Age, String); 2]> {
         let mut known: BTreeMap<String, [(Age, String); 2]> = BTreeMap::new();
         for file in found.iter().filter(|file| self.identities.contains_key(&file.identity)) {
-            let Some((log, age)) = rotated(&file.path) else { continue };
+            let Some(LogName { log, age, .. }) = LogName::suffixed(&file.path) else { continue };
             let this = || (age.clone(), file.path.clone());
-            match known.get_mut(plain(log)) {
+            match known.get_mut(plain(&log)) {
                 None => {
-                    known.insert(plain(log).to_owned(), [this(), this()]);
+                    known.insert(plain(&log).to_owned(), [this(), this()]);
                 }
                 Some([oldest, _]) if age < oldest.0 => *oldest = this(),
                 Some([_, youngest]) if youngest.0 < age => *youngest = this(),
@@ -358,6 +377,225 @@ impl DiscoveredFiles {
             }
         }
         known
+    }
+
+    /// Who reads the new files that have a number before their extension, if their logs are there.
+    /// The keys are the identities of the files.
+    fn owners(
+        &mut self,
+        found: &[FileInfo],
+        is_listed: &BTreeSet<u64>,
+        now: Time,
+        folders: &mut ListingCache,
+        files: &mut dyn Files,
+    ) -> BTreeMap<u64, Owner> {
+        self.note_renumbered(found, is_listed, now);
+        let is_known = |file: &FileInfo| self.identities.contains_key(&file.identity);
+        let is_beside = |file: &FileInfo, log: &str| {
+            let has_log = is_listed.contains(&of_path(log))
+                || self.paths.has(of_path(log), Fact::HasPartition);
+            has_log || self.paths.has(of_path(&file.path), Fact::BesideLog)
+        };
+        let new = found
+            .iter()
+            .filter(|file| capabilities(&file.path).keeps_identity && self.is_news(file));
+        let new = new.filter_map(|file| Some((file, LogName::numbered(&file.path)?)));
+        let new: Vec<(&FileInfo, LogName)> =
+            new.filter(|(file, name)| is_beside(file, &name.log)).collect();
+        if new.is_empty() {
+            return BTreeMap::new();
+        }
+        // Whether each name still has the file that it had.
+        let names: BTreeMap<u64, bool> =
+            found.iter().map(|file| (of_path(&file.path), is_known(file))).collect();
+        let is_before_start = now == UNKNOWN;
+        let at = if is_before_start { Time::ZERO } else { now };
+        let (mut owners, mut logs) = (BTreeMap::new(), BTreeMap::new());
+        for (file, name) in new {
+            let (mark, LogName { log, age, is_compressed, .. }) = (name.mark(), name);
+            let owner = match folders.log_of(&file.path, at, files) {
+                Ok(None) => None,
+                // Each file that is there at the start has a partition of its own. A file with a
+                // date keeps its name, so its partition is like any other.
+                _ if is_before_start => {
+                    (!is_compressed && matches!(age, Age::Counter(_))).then_some(Owner::Itself)
+                }
+                Err(_) => Some(Owner::Unknown),
+                Ok(Some(_)) => {
+                    let old = logs.entry((log.clone(), mark)).or_insert_with(|| {
+                        let found = folders.log(&log, None, at, files).unwrap_or_default();
+                        self.old_files(&log, mark, &found, files)
+                    });
+                    let here = names.get(&of_path(&log)).copied();
+                    self.owner(file, &log, here, old)
+                }
+            };
+            owners.extend(owner.map(|owner| (file.identity, owner)));
+        }
+        owners
+    }
+
+    /// Notes the logs whose old files get a number before their extension: a known file has got its
+    /// first such name since the last list, and its log has another file now.
+    fn note_renumbered(&mut self, found: &[FileInfo], is_listed: &BTreeSet<u64>, now: Time) {
+        let mut logs = BTreeMap::new();
+        for file in found.iter().filter(|file| capabilities(&file.path).keeps_identity) {
+            let Some(name) = LogName::numbered(&file.path) else { continue };
+            let log = of_path(&name.log);
+            let has_partition = self.paths.has(log, Fact::HasPartition);
+            if !has_partition && !is_listed.contains(&log) {
+                continue;
+            }
+            let is_known = self.identities.contains_key(&file.identity);
+            let is_first = self.identities.insert(had_number(file.identity), now).is_none();
+            if has_partition && is_known && is_first {
+                logs.extend(name.mark().map(|mark| (log, mark)));
+            }
+        }
+        if logs.is_empty() {
+            return;
+        }
+        for file in found.iter().filter(|file| self.identities.contains_key(&file.identity)) {
+            logs.remove(&of_path(&file.path));
+        }
+        for (log, mark) in logs {
+            self.paths.insert(log, Fact::Renumbered(mark));
+        }
+    }
+
+    /// The files beside a log that have this mark before their numbers.
+    fn old_files(
+        &self,
+        path: &str,
+        mark: Option<char>,
+        log: &Log,
+        files: &mut dyn Files,
+    ) -> OldFiles {
+        let is_known = |log: &LogFile| self.identities.contains_key(&log.file.identity);
+        let alike = log.rotated().iter().filter(|log| log.mark() == mark);
+        let alike: Vec<&LogFile> = alike.collect();
+        let from = alike.iter().rposition(|log| is_known(log)).map_or(0, |last| last + 1);
+        // The order is that of the names, or a guess by times that a new file can turn round. So
+        // what is known has to agree with it.
+        let first = alike[..from].iter().find(|log| is_known(log));
+        let order = [first, alike[..from].last(), alike.get(from)];
+        let order: Vec<&&LogFile> = order.into_iter().flatten().collect();
+        let is_sure = order
+            .windows(2)
+            .all(|pair| !is_written_after(&pair[0].file.path, &pair[1].file.path, files));
+        // The partition of the log lists the folder before it goes on with the log's present file.
+        // It leaves out what gets a name there after that.
+        let created = files.times(path).and_then(|times| times.created);
+        let mut is_in_time = |log: &LogFile| {
+            let named = files.times(&log.file.path).map(|times| times.changed);
+            named.zip(created).is_none_or(|(named, created)| named <= created)
+        };
+        let unread = alike[from..].iter().filter(|log| is_sure && is_in_time(log));
+        let unread = unread.map(|log| log.file.identity).collect();
+        let is_own = |mark: &char| self.paths.has(of_path(path), Fact::Renumbered(*mark));
+        let are_own = if self.paths.mark(of_path(path)).is_some() {
+            mark.as_ref().is_some_and(is_own)
+        } else {
+            mark.is_some() && mark == log.compressed_mark()
+        };
+        OldFiles { are_dated: log.is_dated(), are_own, unread }
+    }
+
+    /// Who reads a new file. `here` says whether the log still has the file that it had.
+    fn owner(
+        &self,
+        file: &FileInfo,
+        log: &str,
+        here: Option<bool>,
+        old: &OldFiles,
+    ) -> Option<Owner> {
+        let has_partition = self.paths.has(of_path(log), Fact::HasPartition);
+        if uncompressed(&file.path).is_some() {
+            return has_partition.then_some(Owner::Log);
+        }
+        if has_partition && old.are_own && here != Some(true) {
+            let is_unread = old.unread.contains(&file.identity);
+            return Some(if is_unread { Owner::Log } else { Owner::InDoubt });
+        }
+        let is_new_name = !self.paths.has(of_path(&file.path), Fact::HasPartition);
+        match here {
+            Some(_) if old.are_dated && is_new_name => None,
+            Some(_) => Some(Owner::Itself),
+            // The partition of this name may go on with the file.
+            None => {
+                let is_apart = is_new_name || self.paths.has(of_path(&file.path), Fact::BesideLog);
+                is_apart.then_some(Owner::Itself)
+            }
+        }
+    }
+
+    /// Leaves a new file to the partition of its log, or to the next list.
+    fn leave_to(&mut self, owner: Owner, file: &FileInfo) {
+        if owner == Owner::Unknown {
+            self.late = true;
+            if !self.read.contains_key(&file.identity) {
+                self.identities.remove(&file.identity);
+            }
+        } else if uncompressed(&file.path).is_none() {
+            // If the file grows after all, another program writes to it, and it gets a partition.
+            let tail = crc32c::crc32c(&[]);
+            let unread = WasRead { len: file.len, offset: 0, is_coded: false, tail };
+            self.read.entry(file.identity).or_insert(unread);
+        }
+    }
+
+    /// The tail for a new file. `None` if the file has to wait for the next list.
+    pub(crate) fn new_tail<F: Faults>(
+        &mut self,
+        new: &New,
+        patterns: &Patterns,
+        folders: &mut ListingCache,
+        cx: &mut SourceContext<'_>,
+    ) -> Option<Tail> {
+        let New { ref file, read, is_alone, .. } = *new;
+        let mut tail = if is_alone {
+            Tail::alone(&file.path, file.identity)
+        } else {
+            Tail::new(&new.name(), &file.path)
+        };
+        tail.polling.note_data(cx.now);
+        if capabilities(&file.path).keeps_identity && !is_alone {
+            let log = folders.log(&file.path, Some(file), cx.now, cx.files);
+            // If its folder has not been listed yet, the file is looked at again with the next list
+            // of the patterns.
+            let Ok(mut log) = log else { return None };
+            log.keep_own(patterns, None, false, Some(file));
+            // Rotated files that have or had a partition were read there.
+            let rotated = log.rotated();
+            let last = rotated.iter().rposition(|log| self.is_old(&log.file));
+            if let Some(last) = last {
+                tail.history.set_before(log.before(last + 1));
+            }
+            // The log had a partition, and has got more lines before it was rotated. A file with a
+            // number before its extension gets one again.
+            if let Some(last) = last.filter(|_| read.is_none() && !log.is_numbered)
+                && let Some(read) = self.was_read(&rotated[last].file)
+                && read.len != rotated[last].file.len
+                && tail.resume(&rotated[last].file, read, cx.files)
+            {
+                tail.history.set_before(log.before(last));
+                self.resume(rotated[last].file.identity);
+            } else if read.is_none()
+                && folders.has(&file.path, file.identity)
+                && !F::has(Fault::BeginAtEnd)
+            {
+                let first = || log.first(patterns, Some(file));
+                tail.begin_with(&log, last.map_or_else(first, |last| last + 1));
+            }
+        }
+        if let Some(read) = read {
+            if !tail.resume(file, read, cx.files) {
+                return None;
+            }
+            tail.history.begin();
+            self.resume(file.identity);
+        }
+        Some(tail)
     }
 }
 
@@ -375,197 +613,16 @@ impl Discovery {
     }
 }
 
-/// Lists the patterns of a source now and then.
-#[derive(Debug)]
-pub(crate) struct Lister {
-    /// When to list next.
-    at: Time,
-    is_first: bool,
-    /// The last trouble that the user was told of.
-    trouble: String,
-    /// What the patterns before `next` have given, and what is wrong with one of them.
-    found: (Vec<FileInfo>, String),
-    /// The pattern to list next.
-    next: usize,
-}
-
-impl Lister {
-    const fn new() -> Self {
-        let found = (Vec::new(), String::new());
-        Self { at: Time::ZERO, is_first: true, trouble: String::new(), found, next: 0 }
+/// True if a new file with the name of a rotated one belongs to another program: it was created
+/// after the last change of its log, and is not a copy that is still being made.
+fn is_foreign(file: &FileInfo, log: &str, files: &mut dyn Files) -> bool {
+    let (created, changed) = (files.times(&file.path), files.times(log));
+    let created = created.and_then(|times| times.created);
+    if created.zip(changed).is_none_or(|(created, log)| created <= log.changed) {
+        return false;
     }
-
-    /// True if [`Self::list`] has returned the files that were there at the start.
-    pub(crate) const fn has_listed(&self) -> bool {
-        !self.is_first
-    }
-
-    /// When [`Self::list`] has something to do.
-    pub(crate) const fn next_due(&self) -> Time {
-        self.at
-    }
-
-    /// The files of all patterns, if it is time to list them and the list is complete.
-    pub(crate) fn list(
-        &mut self,
-        patterns: &[String],
-        now: Time,
-        files: &mut dyn Files,
-        notices: &mut Vec<String>,
-    ) -> Option<Vec<FileInfo>> {
-        if now < self.at {
-            return None;
-        }
-        while let Some(pattern) = patterns.get(self.next) {
-            match files.list_soon(pattern) {
-                Ok(Some(listed)) => self.found.0.extend(listed),
-                Ok(None) => {
-                    self.at = now + LIST_POLL;
-                    return None;
-                }
-                Err(error) if is_missing(&error) => {}
-                Err(error) if error.kind == IoErrorKind::Unavailable => {
-                    self.at = now + LIST_EVERY;
-                    return None;
-                }
-                Err(error) => {
-                    self.found.1 = format!("{error}; meanwhile {pattern} gives no new files");
-                }
-            }
-            self.next += 1;
-        }
-        self.next = 0;
-        let (mut found, mut trouble) = std::mem::take(&mut self.found);
-        let has_own = leave_out_output(patterns, &mut found, files);
-        if found.is_empty() && trouble.is_empty() && (has_own || self.is_first) {
-            let what = if has_own {
-                "there is only output of this job, which the source leaves out; if it is input \
-                 too, name the files, as in `out/part-*`"
-            } else {
-                "there is no file yet; the source waits for one"
-            };
-            trouble = format!("{}: {what}", patterns.join(", "));
-        }
-        self.is_first = false;
-        if !trouble.is_empty() && trouble != self.trouble {
-            notices.push(trouble.clone());
-        }
-        self.trouble = trouble;
-        self.at = now + LIST_EVERY * (1 + found.len() / LISTED_PER_SECOND) as u32;
-        Some(found)
-    }
-}
-
-/// True if there is nothing that a pattern stands for.
-pub(crate) fn is_missing(error: &IoError) -> bool {
-    error.kind == IoErrorKind::NotFound
-}
-
-#[cfg(test)]
-mod tests {
-    use gear_core::api::files::FileTimes;
-    use gear_core::time::WallTime;
-
-    use crate::model::ModelDisk;
-
-    use super::*;
-
-    /// A disk whose files were all created at 2. The other number says when they got their names.
-    struct Named(ModelDisk, i64);
-
-    impl Files for Named {
-        fn list(&mut self, pattern: &str) -> Result<Vec<FileInfo>, IoError> {
-            self.0.list(pattern)
-        }
-
-        fn stat(&mut self, path: &str) -> Result<FileInfo, IoError> {
-            self.0.stat(path)
-        }
-
-        fn read_at(
-            &mut self,
-            path: &str,
-            offset: u64,
-            buffer: &mut [u8],
-        ) -> Result<usize, IoError> {
-            self.0.read_at(path, offset, buffer)
-        }
-
-        fn times(&mut self, _: &str) -> Option<FileTimes> {
-            let (written, changed, created) = (WallTime(0), WallTime(self.1), Some(WallTime(2)));
-            Some(FileTimes { written, changed, created })
-        }
-    }
-
-    #[test]
-    fn a_file_that_was_not_there_before_its_log_was_begun_again_has_a_partition() {
-        for (named, expected) in [(1, &[][..]), (3, &["logs/app.1.log"][..])] {
-            let mut disk = Named(ModelDisk::new(0), named);
-            disk.0.put("logs/app.log", "one\n");
-            let (patterns, mut folders) =
-                (Patterns::new(&["logs".to_owned()]), ListingCache::default());
-            let mut known = DiscoveredFiles::default();
-            let found = disk.list("logs").unwrap();
-            known.add(&patterns, found, UNKNOWN, &mut folders, &mut disk);
-            // Two rotations, or one and a file of another program.
-            disk.0.rename("logs/app.log", "logs/app.2.log");
-            disk.0.put("logs/app.1.log", "two\n");
-            disk.0.put("logs/app.log", "three\n");
-            let (found, now) = (disk.list("logs").unwrap(), Time::ZERO + LIST_EVERY);
-            let new = known.add(&patterns, found, now, &mut folders, &mut disk);
-            let paths: Vec<&str> = new.iter().map(|new| new.file.path.as_str()).collect();
-            assert_eq!(paths, expected);
-            assert!(new.iter().all(|new| new.in_doubt));
-        }
-    }
-
-    #[test]
-    fn a_file_that_was_created_after_the_last_change_of_its_log_is_not_a_copy() {
-        for (changed, text, expected) in [(1, "two\n", 1), (1, "one\n", 0), (3, "two\n", 0)] {
-            let mut disk = Named(ModelDisk::new(0), changed);
-            disk.0.put("in/data.csv", "one\n");
-            let (patterns, mut folders) =
-                (Patterns::new(&["in".to_owned()]), ListingCache::default());
-            let mut known = DiscoveredFiles::default();
-            let found = disk.list("in").unwrap();
-            known.add(&patterns, found, UNKNOWN, &mut folders, &mut disk);
-            // `wget` gives such names to what it fetches again.
-            disk.0.put("in/data.csv.1", text);
-            let (found, now) = (disk.list("in").unwrap(), Time::ZERO + LIST_EVERY);
-            let new = known.add(&patterns, found, now, &mut folders, &mut disk);
-            assert_eq!(new.len(), expected, "{changed} {text}");
-        }
-    }
-
-    #[test]
-    fn a_log_that_was_rotated_after_its_folder_was_listed_keeps_its_partition() {
-        let mut disk = ModelDisk::new(0);
-        disk.put("logs/node.1.log", "one\n");
-        disk.put("logs/node.log", "two\n");
-        let (patterns, mut folders) =
-            (Patterns::new(&["logs".to_owned()]), ListingCache::default());
-        let mut known = DiscoveredFiles::default();
-        let found = disk.list("logs").unwrap();
-        assert_eq!(known.add(&patterns, found, UNKNOWN, &mut folders, &mut disk).len(), 2);
-        let now = Time::ZERO + LIST_EVERY;
-        folders.log("logs/node.log", None, now, &mut disk).unwrap();
-        disk.rename("logs/node.1.log", "logs/node.1.log.1");
-        disk.put("logs/node.1.log", "three\n");
-        let found = disk.list("logs").unwrap();
-        let now = now + Duration::from_millis(50);
-        assert_eq!(known.add(&patterns, found, now, &mut folders, &mut disk), []);
-    }
-
-    #[test]
-    fn files_on_hdfs_say_nothing_about_the_disks_of_this_machine() {
-        let file =
-            |path: &str, identity| FileInfo { path: path.to_owned(), len: 1, identity, version: 0 };
-        // The number of the disk was 6, and is 7 now.
-        let (remote, before, now) = (0x5000_0000_0007, 0x9000_0000_0006, 0x9000_0000_0007);
-        let other = 0x6000_0000_0006;
-        let mut known = DiscoveredFiles::of(vec![remote, other, before], 0).unwrap();
-        let found = [file("hdfs://h:1/a", remote), file("hdfs://h:1/c", other), file("b", now)];
-        known.recognise(&found);
-        assert_eq!(known.identities.into_keys().collect::<Vec<_>>(), [remote, other, now]);
-    }
+    let len = file.len.min(TAIL_BYTES as u64);
+    let mut tail =
+        |path: &str| bytes_at(path, file.len - len, len as usize, files).unwrap_or_default();
+    len == 0 || tail(&file.path) != tail(log)
 }

@@ -3,16 +3,23 @@
 //! The last bytes alone are not enough. If lines have one width and end alike, each file of a log
 //! has the same bytes before each line.
 
-use gear_core::api::Files;
+use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 
-use super::rotation::LogFile;
-use super::tail::Tail;
-use super::{bytes_at, is_at, look};
+use super::listing::LogFile;
+use crate::files::text::access::{bytes_at, is_at, look};
+use crate::files::text::cursor::Cursor;
 use crate::files::text::decoded::{Coded, CodedError, Piece};
 use crate::files::text::kind::{Encoding, marked};
 use crate::files::text::records::Framing;
 
+/// How many bytes before the offset are compared.
+pub(crate) const TAIL_BYTES: usize = 64;
+/// How many bytes at the beginning of a log are compared with those of its copy.
+const BEGINNING_BYTES: usize = 64;
+/// How many of the bytes that were read last are compared with those of a longer file that replaces
+/// a log. A program may also write all its values again, and only some of them are others.
+const REPLACED_BYTES: u64 = 1_024 * 1_024;
 /// A fingerprint stands for at most this many bytes.
 pub(crate) const FINGERPRINT_BYTES: u16 = 1_024;
 
@@ -91,7 +98,7 @@ fn expand(
 
 /// The search for the compressed file that has what a partition has read up to an offset.
 #[derive(Default)]
-pub(crate) struct Search {
+struct Search {
     offset: u64,
     /// The files that do not have it, with their lengths: a program may still be writing them.
     others: Vec<(u64, u64)>,
@@ -99,56 +106,136 @@ pub(crate) struct Search {
     now: Option<(u64, Coded, Vec<u8>)>,
 }
 
-impl Tail {
+/// What was read of the current file of a log. Its methods get the cursor in that file.
+#[derive(Default)]
+pub(crate) struct ReadBytes {
+    /// The last bytes before the offset. They show whether the file was truncated and has grown
+    /// again.
+    last_bytes: Vec<u8>,
+    /// The beginning of the file, which tells it from others with the same last bytes.
+    fingerprint: Fingerprint,
+    /// True if the open file did not fit the fingerprint.
+    is_changed: bool,
+    search: Option<Box<Search>>,
+}
+
+impl ReadBytes {
+    pub(crate) const fn new(fingerprint: Fingerprint, last_bytes: Vec<u8>) -> Self {
+        Self { last_bytes, fingerprint, is_changed: false, search: None }
+    }
+
+    pub(crate) fn last_bytes(&self) -> &[u8] {
+        &self.last_bytes
+    }
+
+    /// True if enough was read to tell a copy from a file that happens to begin alike.
+    pub(crate) const fn is_telling(&self) -> bool {
+        self.last_bytes.len() == TAIL_BYTES
+    }
+
+    /// Notes the length of the byte-order mark of a file that has not been read.
+    pub(crate) const fn set_mark(&mut self, mark: usize) {
+        if self.fingerprint.len == 0 {
+            self.fingerprint.mark = mark as u8;
+        }
+    }
+
+    /// Ends the search for a file with these bytes. It has found the open file, or `is_other`.
+    pub(crate) fn end_search(&mut self, is_other: bool) {
+        self.search = None;
+        self.is_changed &= !is_other;
+    }
+
+    /// Adds a line that was skipped, of which only the first and the last bytes are known.
+    pub(crate) fn note_skipped(&mut self, cursor: &Cursor, first: &[u8], last: &[u8]) {
+        self.fingerprint = self.fingerprint_with(cursor, first);
+        self.note_read(cursor, last);
+    }
+
+    /// Adds what was read to the bytes before the offset.
+    pub(crate) fn note_read(&mut self, cursor: &Cursor, read: &[u8]) {
+        self.last_bytes = self.last_bytes_with(cursor, read);
+        self.fingerprint = self.fingerprint_with(cursor, read);
+    }
+
+    /// The fingerprint after more was read. Decoded text adds nothing to it.
+    pub(crate) fn fingerprint_with(&self, cursor: &Cursor, read: &[u8]) -> Fingerprint {
+        let Cursor { is_coded, offset, .. } = *cursor;
+        if is_coded { self.fingerprint } else { self.fingerprint.with(offset, read) }
+    }
+
+    /// The bytes before the offset after more was read. For decoded text they are not known.
+    pub(crate) fn last_bytes_with(&self, cursor: &Cursor, read: &[u8]) -> Vec<u8> {
+        if cursor.coded.is_some() {
+            return Vec::new();
+        }
+        let read = &read[read.len().saturating_sub(TAIL_BYTES)..];
+        let kept = (TAIL_BYTES - read.len()).min(self.last_bytes.len());
+        [&self.last_bytes[self.last_bytes.len() - kept..], read].concat()
+    }
+
     /// True if the open file still has what was read before the offset.
-    pub(super) fn is_as_read(&self, files: &mut dyn Files) -> Result<bool, IoError> {
+    pub(crate) fn is_as_read(
+        &self,
+        cursor: &Cursor,
+        files: &mut dyn Files,
+    ) -> Result<bool, IoError> {
         let len = self.last_bytes.len();
-        Ok(bytes_at(&self.cursor.at, self.cursor.offset - len as u64, len, files)?
-            == self.last_bytes)
+        Ok(bytes_at(&cursor.at, cursor.offset - len as u64, len, files)? == self.last_bytes)
     }
 
     /// False if the open file has another beginning than the one that was read, so that the reader
     /// has to look for its file. The log may have been truncated, or its program may have changed a
     /// header. Or it is another file: open files are known by their paths, which rotations pass on.
-    pub(super) fn begins_as_read(&mut self, files: &mut dyn Files) -> Result<bool, IoError> {
+    pub(crate) fn begins_as_read(
+        &mut self,
+        cursor: &Cursor,
+        files: &mut dyn Files,
+    ) -> Result<bool, IoError> {
         // A file that was removed can be read only as long as it stays open.
-        self.is_changed = !self.cursor.is_coded
-            && !self.fingerprint.is_of(&self.cursor.at, files)?
-            && look(&self.cursor.at, files)?.is_some();
+        self.is_changed = !cursor.is_coded
+            && !self.fingerprint.is_of(&cursor.at, files)?
+            && look(&cursor.at, files)?.is_some();
         Ok(!self.is_changed)
     }
 
     /// Takes the present beginning of a file that has turned out to be the partition's after all.
-    pub(super) fn renew_fingerprint(&mut self, files: &mut dyn Files) -> Result<(), IoError> {
+    pub(crate) fn renew_fingerprint(
+        &mut self,
+        cursor: &Cursor,
+        files: &mut dyn Files,
+    ) -> Result<(), IoError> {
         if self.is_changed {
-            self.fingerprint = Fingerprint::read(&self.cursor.at, self.cursor.offset, files)?;
+            self.fingerprint = Fingerprint::read(&cursor.at, cursor.offset, files)?;
         }
         self.is_changed = false;
         Ok(())
     }
 
     /// The offset in the text of a compressed copy, which has no byte-order mark.
-    pub(super) fn offset_in_text(&self) -> u64 {
-        self.cursor.offset.saturating_sub(if self.cursor.is_coded {
-            0
-        } else {
-            self.fingerprint.mark.into()
-        })
+    pub(crate) fn offset_in_text(&self, cursor: &Cursor) -> u64 {
+        cursor.offset.saturating_sub(if cursor.is_coded { 0 } else { self.fingerprint.mark.into() })
     }
 
     /// True if a file has what was read before the offset, which is known. To expand a large file
     /// takes several calls; until then the error says that the file is unavailable.
-    pub(super) fn is_in(&mut self, log: &LogFile, files: &mut dyn Files) -> Result<bool, IoError> {
+    pub(crate) fn is_in(
+        &mut self,
+        cursor: &Cursor,
+        log: &LogFile,
+        files: &mut dyn Files,
+    ) -> Result<bool, IoError> {
         let (path, len) = (&log.file.path, self.last_bytes.len());
         if !is_at(&log.file, files)? {
             return Ok(false);
         }
         if !log.is_compressed {
             let has_tail =
-                bytes_at(path, self.cursor.offset - len as u64, len, files)? == self.last_bytes;
+                bytes_at(path, cursor.offset - len as u64, len, files)? == self.last_bytes;
             return Ok(has_tail && self.fingerprint.is_of(path, files)?);
         }
-        let (from, offset) = (self.offset_in_text().saturating_sub(len as u64), self.cursor.offset);
+        let (from, offset) =
+            (self.offset_in_text(cursor).saturating_sub(len as u64), cursor.offset);
         let identity = log.file.identity;
         self.search.take_if(|search| search.offset != offset);
         let search = self.search.get_or_insert_default();
@@ -185,4 +272,41 @@ impl Tail {
     pub(crate) fn is_searching(&self) -> bool {
         self.search.as_ref().is_some_and(|search| search.now.is_some())
     }
+
+    /// True if the file that now has the name of the current one is a copy of it. From then on the
+    /// old file cannot be read.
+    pub(crate) fn is_copied_to(
+        &mut self,
+        cursor: &Cursor,
+        log: &LogFile,
+        files: &mut dyn Files,
+    ) -> Result<bool, IoError> {
+        let old = pieces(&cursor.at, cursor.offset, files)?;
+        let is_copy = self.is_in(cursor, log, files)?;
+        // If there are many files, the old one may have been closed before.
+        let is_closed = old.iter().all(Vec::is_empty);
+        Ok(is_copy && (is_closed || pieces(&log.file.path, cursor.offset, files)? == old))
+    }
+}
+
+/// The first bytes of a file, and the last ones before an offset.
+fn pieces(path: &str, offset: u64, files: &mut dyn Files) -> Result<[Vec<u8>; 2], IoError> {
+    let from = offset.saturating_sub(REPLACED_BYTES);
+    let last = bytes_at(path, from, (offset - from) as usize, files)?;
+    Ok([bytes_at(path, 0, BEGINNING_BYTES, files)?, last])
+}
+
+/// True if a log does not begin like its copy, because it was truncated afterwards.
+pub(crate) fn is_younger(
+    here: &FileInfo,
+    copy: &LogFile,
+    files: &mut dyn Files,
+) -> Result<bool, IoError> {
+    // A copy that has just been renamed is looked for again.
+    if here.len < copy.file.len || !is_at(&copy.file, files)? {
+        return Ok(true);
+    }
+    let len = BEGINNING_BYTES.min(copy.file.len as usize);
+    let beginning = bytes_at(&copy.file.path, 0, len, files)?;
+    Ok(bytes_at(&here.path, 0, len, files)? != beginning)
 }

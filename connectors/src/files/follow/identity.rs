@@ -10,7 +10,9 @@ use std::ops::RangeInclusive;
 
 use gear_core::api::FileInfo;
 
-use crate::hdfs::is_hdfs;
+use crate::files::text::cursor::Cursor;
+use crate::files::text::error::ReadError;
+use crate::fs::capabilities;
 
 /// The bits of the file system's number. A machine counts its mounts, so these are different.
 const FILE_SYSTEM: u64 = 0xfff;
@@ -37,8 +39,8 @@ pub(crate) const fn earlier(file: &FileInfo) -> u64 {
 
 /// True if a position with this identity is one in this file.
 pub(crate) fn is_of(saved: u64, file: &FileInfo) -> bool {
-    // On HDFS, an identity is the same everywhere.
-    let is_same = if is_hdfs(&file.path) {
+    // An identity that is made from the path is the same on every machine.
+    let is_same = if !capabilities(&file.path).keeps_identity {
         saved == file.identity
     } else {
         elsewhere(file.identity).contains(&saved)
@@ -46,9 +48,51 @@ pub(crate) fn is_of(saved: u64, file: &FileInfo) -> bool {
     is_same || saved == earlier(file)
 }
 
-/// True if one of these positions is in a file, which is not on HDFS.
+/// True if one of these positions is in a file that keeps its identity when it is renamed.
 pub(crate) fn is_among(saved: &BTreeSet<u64>, file: &FileInfo) -> bool {
     saved.contains(&earlier(file)) || saved.range(elsewhere(file.identity)).next().is_some()
+}
+
+/// Rejects a file that is not the one of the saved position. Without a saved identity, the
+/// first file seen is the right one. `end` is that of a partition which is not followed.
+pub(crate) fn check(
+    cursor: &mut Cursor,
+    info: &FileInfo,
+    end: Option<u64>,
+) -> Result<(), ReadError> {
+    let (path, len, is_known) = (&cursor.path, info.len, cursor.identity.is_some());
+    // A local path can be another file on another node, which may be the right one.
+    let changed = |reason, is_seen| {
+        if is_seen || capabilities(path).is_remote {
+            ReadError::Final(reason)
+        } else {
+            ReadError::Failed(reason)
+        }
+    };
+    if cursor.identity.is_some_and(|saved| !is_of(saved, info)) {
+        let reason = format!(
+            "{path} was replaced by another file, and the job has read the old one only up to \
+             byte {}; put the old file back under this name, or start over with --fresh",
+            cursor.offset
+        );
+        return Err(changed(reason, cursor.is_seen));
+    }
+    // A file that is not followed must not change at all, so its version counts too if its
+    // identity is made from its path.
+    let has_version = end.is_some() && !capabilities(&info.path).keeps_identity;
+    cursor.identity = Some(if has_version { info.identity ^ info.version } else { info.identity });
+    // An offset in decoded text says nothing about the length of the file.
+    let offset = if cursor.is_coded { 0 } else { cursor.offset };
+    let known = end.unwrap_or(0).max(offset);
+    if len < known {
+        let reason = format!(
+            "{path} shrank to {len} bytes: it had at least {known} before; restore its \
+             content, or start over with --fresh"
+        );
+        return Err(changed(reason, is_known));
+    }
+    cursor.is_seen = true;
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,22 +1,20 @@
 //! A partition that follows a log: the file that it reads, and what it knows of the log's others.
 
-use gear_core::api::FileInfo;
-use gear_core::time::{Duration, Time, WallTime};
+use gear_core::api::{FileInfo, Files};
+use gear_core::time::WallTime;
+use serde::{Deserialize, Serialize};
 
-use super::fingerprint::{Fingerprint, Search};
-use super::rotation::{LogFile, numbered};
-use crate::files::FOLLOW_POLL;
-use crate::files::source::cursor::Cursor;
-use crate::files::source::partition::{ReadError, name};
+use super::fingerprint::{Fingerprint, ReadBytes, TAIL_BYTES};
+use super::history::History;
+use super::listing::{Log, LogFile};
+use super::names::LogName;
+use super::polling::Polling;
+use crate::files::partition::name;
+use crate::files::text::access::{bytes_at, is_at};
+use crate::files::text::cursor::Cursor;
+use crate::files::text::error::ReadError;
 use crate::files::text::kind::{Encoding, Form};
 use crate::files::text::records::Framing;
-
-/// How many bytes before the offset are compared.
-pub(crate) const TAIL_BYTES: usize = 64;
-/// A followed file is looked at again after this part of the time for which it has been quiet.
-const QUIET_SHARE: u32 = 32;
-/// How many files of a log before the current one are remembered.
-pub(crate) const BEFORE_MAX: usize = 4;
 
 /// A question for the files of a log, which only a later list of its folder can answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,13 +26,13 @@ pub(crate) struct PendingListing {
 }
 
 /// The next file of a log.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Next {
     pub(crate) file: LogFile,
     /// The identities of the files before it.
     pub(crate) before: Vec<u64>,
     /// True if it may be a longer copy of the current file, which is gone.
-    pub(super) may_be_copy: bool,
+    pub(crate) may_be_copy: bool,
     /// True if the current file cannot be read any more.
     pub(crate) is_due: bool,
 }
@@ -136,58 +134,31 @@ impl Scope {
     pub(crate) const BESIDE_LOG: Self = Self::BesideLog { in_doubt: false, is_let_go: false };
 }
 
-/// The warnings about a tail that the user has got. Each is given once.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Warned {
-    /// This user may not read the file.
-    pub(crate) denied: bool,
-    /// The last line of the file has no end.
-    pub(crate) unfinished: bool,
-}
-
 /// A followed log, and how far it has been read.
 pub(crate) struct Tail {
     pub(crate) cursor: Cursor,
     pub(crate) state: TailState,
     pub(crate) scope: Scope,
-    /// The machine on which the start of the job has seen the file, as a number. `None` once a task
-    /// has looked for it.
-    pub(crate) listed_on: Option<u64>,
-    /// The identities of the youngest files of a log that were written before the current one. They
-    /// show which files have been added since. `None` if an earlier version of Gear wrote the
-    /// position.
-    pub(crate) before: Option<Vec<u64>>,
-    /// Rotations give the old files of this log a number before their extension, with this mark.
-    /// Until one has done so, files with such names count as those of other programs.
-    pub(crate) mark: Option<char>,
+    pub(crate) history: History,
     /// True if the current file is compressed: such a file gets no more data.
     pub(crate) is_compressed: bool,
     /// True if the current file holds what was read from another one before: a copy, or the same
     /// data compressed.
     is_copy: bool,
-    /// The last bytes before the offset. They show whether the file was truncated and has grown
-    /// again.
-    pub(crate) last_bytes: Vec<u8>,
-    /// The beginning of the file, which tells it from others with the same last bytes.
-    pub(crate) fingerprint: Fingerprint,
-    /// True if the open file did not fit the fingerprint.
-    pub(crate) is_changed: bool,
+    pub(crate) read: ReadBytes,
     /// True if an unread file has been compared with the copies of its log since its last end.
     pub(crate) is_compared: bool,
     /// The length of the file at its last end.
     pub(crate) end_len: u64,
     /// When the file had been written to last, as far as its ends have shown.
     pub(crate) end_written: Option<WallTime>,
-    pub(crate) warned: Warned,
-    pub(crate) search: Option<Box<Search>>,
+    /// True once the user knows that the file may not be read.
+    pub(crate) warned_of_denial: bool,
+    /// True once the user knows that the last line has no end.
+    pub(crate) warned_of_last_line: bool,
     /// The question that waits for the next list of the folder.
     pub(crate) missed: Option<PendingListing>,
-    /// When the file had its last text, or when the task began to follow it.
-    pub(crate) last_data_at: Time,
-    /// When the file was last written to, if all of its lines have been given.
-    pub(crate) silent_since: Option<WallTime>,
-    /// When to look for new lines.
-    pub(crate) look_at: Time,
+    pub(crate) polling: Polling,
 }
 
 impl Tail {
@@ -197,23 +168,17 @@ impl Tail {
             cursor: Cursor::new(name, path, 0),
             state: TailState::Searching,
             scope: Scope::Log,
-            listed_on: None,
-            before: None,
-            mark: None,
+            history: History::default(),
             is_compressed: false,
             is_copy: false,
-            last_bytes: Vec::new(),
-            fingerprint: Fingerprint::default(),
-            is_changed: false,
+            read: ReadBytes::default(),
             is_compared: false,
             end_len: 0,
             end_written: None,
-            warned: Warned::default(),
-            search: None,
+            warned_of_denial: false,
+            warned_of_last_line: false,
             missed: None,
-            last_data_at: Time::ZERO,
-            silent_since: None,
-            look_at: Time::ZERO,
+            polling: Polling::default(),
         }
     }
 
@@ -223,7 +188,7 @@ impl Tail {
         let mut tail = Self::new(&name(path, identity, None), path);
         tail.cursor.identity = Some(identity);
         tail.keep_to_one_file();
-        if numbered(path).is_some() {
+        if LogName::numbered(path).is_some() {
             tail.scope = Scope::BESIDE_LOG;
         }
         tail
@@ -232,7 +197,7 @@ impl Tail {
     /// Ends the partition with its file, whatever name that gets.
     pub(crate) fn keep_to_one_file(&mut self) {
         self.scope = Scope::OneFile;
-        self.before.get_or_insert_default();
+        self.history.begin();
     }
 
     pub(crate) const fn is_alone(&self) -> bool {
@@ -241,43 +206,6 @@ impl Tail {
 
     pub(crate) const fn is_beside_log(&self) -> bool {
         matches!(self.scope, Scope::BesideLog { .. })
-    }
-
-    /// Decides when to look again at a followed file that has no new line. `slowest` is the longest
-    /// time between two looks.
-    pub(crate) fn rest(&mut self, now: Time, slowest: Duration) {
-        let quiet = now.since(self.last_data_at) / QUIET_SHARE;
-        self.look_at = now + quiet.clamp(FOLLOW_POLL, slowest.max(FOLLOW_POLL));
-    }
-
-    /// Where the file that this partition was reading is among the rotated files of its log. If it
-    /// has not been rotated, this is how many there are.
-    pub(crate) fn place(&self, rotated: &[LogFile]) -> usize {
-        let Some(before) = &self.before else { return rotated.len() };
-        if self.has_lost_all(rotated) {
-            return 0;
-        }
-        let mut lost = 0;
-        let mut from = 0;
-        for identity in before.iter().rev() {
-            if let Some(known) = rotated.iter().position(|log| log.file.identity == *identity) {
-                from = known + 1;
-                break;
-            }
-            lost += 1;
-        }
-        // A file has another identity once it is compressed.
-        let is_compressed = |log: &&LogFile| log.is_compressed;
-        from + rotated[from..].iter().take(lost).take_while(is_compressed).count()
-    }
-
-    /// True if all files are gone that the partition remembers. Rotations compress one file at a
-    /// time, so these were removed.
-    pub(crate) fn has_lost_all(&self, rotated: &[LogFile]) -> bool {
-        let is_there = |identity: &u64| rotated.iter().any(|log| log.file.identity == *identity);
-        self.before
-            .as_ref()
-            .is_some_and(|before| before.len() == BEFORE_MAX && !before.iter().any(is_there))
     }
 
     /// True if more has been read than a file has.
@@ -306,10 +234,8 @@ impl Tail {
             // Earlier versions of Gear followed compressed files, which are skipped now.
             self.cursor.done = true;
         }
-        if let Form::Plain { mark } = form
-            && self.fingerprint.len == 0
-        {
-            self.fingerprint.mark = mark as u8;
+        if let Form::Plain { mark } = form {
+            self.read.set_mark(mark);
         }
         self.cursor.set_form(form, encoding, framing);
         Ok(())
@@ -322,36 +248,29 @@ impl Tail {
         self.read_in(log);
     }
 
-    /// Remembers the youngest of the files that were written before the current one.
-    pub(crate) fn set_before(&mut self, before: impl IntoIterator<Item = u64>) {
-        let mut before: Vec<u64> = before.into_iter().collect();
-        before.drain(..before.len().saturating_sub(BEFORE_MAX));
-        self.before = Some(before);
-    }
-
     /// Waits for the file that follows these ones.
     pub(crate) fn forget(&mut self, before: impl IntoIterator<Item = u64>) {
-        self.set_before(before);
+        self.history.set_before(before);
         self.state = TailState::Searching;
         self.cursor.forget_text();
         (self.cursor.identity, self.cursor.offset, self.cursor.is_coded) = (None, 0, false);
         (self.is_compressed, self.is_copy) = (false, false);
-        (self.end_len, self.search) = (0, None);
-        self.last_bytes.clear();
-        (self.fingerprint, self.is_changed) = (Fingerprint::default(), false);
+        (self.end_len, self.read) = (0, ReadBytes::default());
     }
 
     /// Goes on behind what was read in the file that now has the data.
     pub(crate) fn go_on_in(&mut self, log: LogFile) {
-        if self.cursor.identity != Some(log.file.identity) {
+        let is_other = self.cursor.identity != Some(log.file.identity);
+        if is_other {
             self.cursor.forget_text();
-            (self.is_copy, self.is_changed) = (true, false);
+            self.is_copy = true;
             if log.is_compressed {
                 // The offset is now one in decoded text, also if it is saved before the next read.
-                (self.cursor.offset, self.cursor.is_coded) = (self.offset_in_text(), true);
+                (self.cursor.offset, self.cursor.is_coded) =
+                    (self.read.offset_in_text(&self.cursor), true);
             }
         }
-        self.search = None;
+        self.read.end_search(is_other);
         self.read_in(log);
     }
 
@@ -360,25 +279,60 @@ impl Tail {
         (self.is_compressed, self.state) = (log.is_compressed, TailState::Reading);
     }
 
-    /// Adds what was read to the bytes before the offset.
-    pub(crate) fn note_read(&mut self, read: &[u8]) {
-        self.last_bytes = self.last_bytes_with(read);
-        self.fingerprint = self.fingerprint_with(read);
-    }
-
-    /// The fingerprint after more was read. Decoded text adds nothing to it.
-    pub(crate) fn fingerprint_with(&self, read: &[u8]) -> Fingerprint {
-        let Cursor { is_coded, offset, .. } = self.cursor;
-        if is_coded { self.fingerprint } else { self.fingerprint.with(offset, read) }
-    }
-
-    /// The bytes before the offset after more was read. For decoded text they are not known.
-    pub(crate) fn last_bytes_with(&self, read: &[u8]) -> Vec<u8> {
-        if self.cursor.coded.is_some() {
-            return Vec::new();
+    /// Goes on where an earlier partition has ended, or at the beginning if the file was truncated
+    /// since. False if the file cannot be read now.
+    pub(crate) fn resume(&mut self, file: &FileInfo, read: WasRead, files: &mut dyn Files) -> bool {
+        if !is_at(file, files).unwrap_or(false) {
+            return false;
         }
-        let read = &read[read.len().saturating_sub(TAIL_BYTES)..];
-        let kept = (TAIL_BYTES - read.len()).min(self.last_bytes.len());
-        [&self.last_bytes[self.last_bytes.len() - kept..], read].concat()
+        let len = if read.is_coded { 0 } else { read.offset.min(TAIL_BYTES as u64) };
+        let Ok(tail) = bytes_at(&file.path, read.offset - len, len as usize, files) else {
+            return false;
+        };
+        if crc32c::crc32c(&tail) == read.tail {
+            let raw = if read.is_coded { 0 } else { read.offset };
+            let Ok(fingerprint) = Fingerprint::read(&file.path, raw, files) else { return false };
+            self.read = ReadBytes::new(fingerprint, tail);
+            (self.cursor.identity, self.cursor.offset) = (Some(file.identity), read.offset);
+            self.cursor.is_coded = read.is_coded;
+        }
+        true
     }
+
+    /// Begins with this file of a log, whatever name it gets before it is read.
+    pub(crate) fn begin_with(&mut self, log: &Log, first: usize) {
+        self.cursor.identity = log.files.get(first).map(|log| log.file.identity);
+        self.history.set_before(log.before(first));
+    }
+
+    /// How far the file was read, if it is still there; `None` if this is not known for sure.
+    pub(crate) fn was_read(&self) -> Option<(u64, WasRead)> {
+        let is_it = matches!(self.state, TailState::Reading)
+            && self.cursor.at == self.cursor.path
+            && !self.cursor.done;
+        // The bytes before the offset are not all known if the file has a byte-order mark.
+        let is_whole = self.cursor.is_coded
+            || self.read.last_bytes().len() as u64 == self.cursor.offset.min(TAIL_BYTES as u64);
+        let tail = crc32c::crc32c(self.read.last_bytes());
+        let (len, offset, is_coded) = (self.end_len, self.cursor.offset, self.cursor.is_coded);
+        let identity = self.cursor.identity.filter(|_| is_it && is_whole)?;
+        Some((identity, WasRead { len, offset, is_coded, tail }))
+    }
+
+    /// True if the file may still get text in the place of the zeros at its end.
+    pub(crate) fn waits_for_text(&self) -> bool {
+        self.state.next().is_none()
+    }
+}
+
+/// How far a file was read that has no partition any more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WasRead {
+    /// The length that the file had.
+    pub(crate) len: u64,
+    pub(crate) offset: u64,
+    /// True if the offset is one in decoded text.
+    pub(crate) is_coded: bool,
+    /// The checksum of the last bytes before the offset.
+    pub(crate) tail: u32,
 }

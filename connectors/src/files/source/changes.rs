@@ -7,9 +7,9 @@ use gear_core::effect::IoErrorKind;
 use gear_core::message::Partition;
 use gear_core::time::WallTime;
 
-use super::partition::{ONCE, parse};
 use super::position::identity_in;
 use crate::files::follow::identity::is_of;
+use crate::files::partition::{ONCE, parse};
 
 /// Linux takes the times of files from a clock that is up to this much behind, so a file that was
 /// written right after a moment can have a time before it.

@@ -1,59 +1,73 @@
 //! Fills the buffer of a reader with whole lines from its current partition.
+//!
+//! The first bytes of a file decide how it is read. Bytes that are not a line of the partition,
+//! lines that are too long, and files that cannot be followed are skipped.
 
-use gear_core::api::source::{Advance, SourceContext};
-use gear_core::effect::IoErrorKind;
+use std::marker::PhantomData;
 
-use super::partition::{Part, ReadError, read_error};
-use super::reader::FilesReader;
+use gear_core::api::Files;
+use gear_core::api::source::SourceContext;
+use gear_core::effect::{IoError, IoErrorKind};
+
+use super::part::Part;
+use super::parts::Parts;
 use crate::faults::Faults;
-use crate::files::follow::discovery::is_missing;
-use crate::files::text::decoded::{CodedError, Piece};
+use crate::files::follow::fingerprint::TAIL_BYTES;
+use crate::files::follow::following::Fill;
+use crate::files::follow::names::uncompressed;
+use crate::files::follow::tail::Tail;
+use crate::files::text::access::bytes_at;
+use crate::files::text::cursor::Passing;
+use crate::files::text::decoded::{
+    Coded, CodedError, Piece, READ_BYTES_MIN, not_followed, refused,
+};
+use crate::files::text::error::{ReadError, is_missing, read_error};
+use crate::files::text::kind::{
+    ARCHIVE_MARK, ARCHIVE_MARK_AT, Form, HEAD_BYTES, unmarked, without_data,
+};
 use crate::files::text::lines::{Line, is_end_mark, room, zeros};
+use crate::files::text::options::TextOptions;
+use crate::files::text::preallocated::{has_only_zeros, read_written};
 use crate::files::text::records::Framing;
-use crate::files::{CHUNK_BYTES, PASSED_PER_TURN};
+use crate::files::text::warnings::Warnings;
+use crate::files::{CHUNK_BYTES, MALFORMED_BYTES_KEPT, PASSED_PER_TURN};
 
-/// The fewest bytes that are asked for.
-pub(crate) const READ_BYTES_MIN: usize = 4 * 1_024;
-
-/// Result of an attempt to fill the buffer from a partition.
-pub(crate) enum Fill {
-    /// The buffer has lines.
-    Lines,
-    /// The partition has no more lines at the moment.
-    Nothing,
-    /// The partition continues in another file, or at another place.
-    Again,
-    /// There is more to do before the next line, and other tasks should have a turn.
-    Later,
-    /// There was a line longer than the limit; it has been skipped.
-    Passed(Advance),
+/// The parts of a reader that filling its buffer can change.
+pub(super) struct Filler<'a, L: ?Sized, F> {
+    pub(super) parts: &'a mut Parts,
+    pub(super) options: &'a mut TextOptions,
+    pub(super) warnings: &'a mut Warnings,
+    /// The count of bytes that were read and are not in the buffer.
+    pub(super) read: &'a mut u64,
+    /// About how much text the buffer gets.
+    pub(super) piece_bytes: usize,
+    pub(super) kind: PhantomData<fn() -> (*const L, F)>,
 }
 
-impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
+impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
     /// Reads from the partition's offset until the buffer has at least one whole line.
     pub(crate) fn fill(
         &mut self,
         buffer: &mut Vec<u8>,
         cx: &mut SourceContext<'_>,
     ) -> Result<Fill, ReadError> {
-        let number = self.part;
-        match &mut self.parts[number] {
+        match self.parts.current_mut() {
             Part::Tail(tail) if !tail.state.is_found() => return self.find_again(cx),
             Part::Split(split) if !split.is_once() => split.check(split.cursor.offset, cx.files)?,
             _ => {}
         }
-        if self.parts[number].cursor().form.is_none()
+        if self.parts.current().cursor().form.is_none()
             && let Some(fill) = self.look(cx)?
         {
             return Ok(fill);
         }
-        if self.parts[number].is_once() {
+        if self.parts.current().is_once() {
             self.find_layout(cx)?;
         }
-        if self.has_header && !self.read_header(cx)? {
+        if self.options.has_header && !self.read_header(cx)? {
             return self.at_end(&[], cx);
         }
-        let part = &mut self.parts[number];
+        let part = self.parts.current_mut();
         if part.cursor().coded.is_some() {
             return self.fill_coded(buffer, cx);
         }
@@ -67,24 +81,24 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         if part.split().is_some_and(|split| !split.begun) && !self.begin(buffer, cx)? {
             return Ok(Fill::Nothing);
         }
-        let part = &mut self.parts[number];
+        let part = self.parts.current_mut();
         if part.end().is_some_and(|end| part.cursor().offset >= end) {
             return Ok(Fill::Nothing);
         }
         let mut passed = 0;
         loop {
             let from = buffer.len();
-            let part = &self.parts[number];
+            let part = self.parts.current();
             let ended =
                 append(part, part.cursor().offset + part.cursor().zeros + from as u64, buffer, cx)?;
             if !buffer.is_empty() && !self.is_as_before(cx)? {
                 buffer.clear();
                 return self.find_again(cx);
             }
-            let part = &mut self.parts[number];
+            let part = self.parts.current_mut();
             if L::IS_TEXT && from == 0 && buffer.first() == Some(&0) {
                 let zeros = zeros(buffer);
-                self.read += zeros as u64;
+                *self.read += zeros as u64;
                 passed += zeros as u64;
                 if part.tail().is_some() {
                     part.pass(&buffer[..zeros]);
@@ -111,7 +125,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
                 let filled = self.at_end(buffer, cx)?;
                 return Ok(if self.has_only_mark(buffer) { Fill::Nothing } else { filled });
             }
-            if buffer.len() > self.line_bytes_max {
+            if buffer.len() > self.options.line_bytes_max {
                 part.cursor_mut().pass_zeros();
                 return self.pass_line(buffer, cx);
             }
@@ -124,21 +138,21 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         buffer: &mut Vec<u8>,
         cx: &mut SourceContext<'_>,
     ) -> Result<Fill, ReadError> {
-        let part = &mut self.parts[self.part];
+        let part = self.parts.current_mut();
         let (is_followed, path, from) =
-            (part.may_grow(), part.cursor().at.clone(), part.cursor().offset);
+            (part.input().may_grow(), part.cursor().at.clone(), part.cursor().offset);
         let is_draining = part.tail().is_some_and(|tail| tail.state.next().is_some());
         let Some(coded) = &mut part.cursor_mut().coded else { return Ok(Fill::Nothing) };
         coded.piece_bytes = self.piece_bytes;
         let before = coded.bytes_read();
-        let max = self.line_bytes_max;
+        let max = self.options.line_bytes_max;
         let mut piece = coded.fill(&path, from, is_followed, max, buffer, cx.files);
         if is_draining && matches!(piece, Ok(Piece::Nothing)) {
             // The old file gets no more data, so its unfinished last line is a line.
             coded.set_complete(true);
             piece = coded.fill(&path, from, is_followed, max, buffer, cx.files);
         }
-        self.read += coded.bytes_read() - before;
+        *self.read += coded.bytes_read() - before;
         let (offset, read, is_in_list) = (coded.offset(), coded.bytes_read(), coded.is_in_list());
         let piece = match piece {
             // The file was renamed, and was closed before that because others were read.
@@ -158,8 +172,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             }
             Piece::TooLong(at, kept) => {
                 part.cursor_mut().offset = offset;
-                let reason = self.too_long(&kept);
-                Ok(Fill::Passed(self.malformed_at(at, kept, reason)))
+                Ok(self.too_long(at, kept))
             }
             Piece::Later => Ok(Fill::Later),
             Piece::Nothing if part.tail().is_some() => self.at_end(buffer, cx),
@@ -169,7 +182,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
                     split.check_readable(read)?;
                 }
                 if is_in_list {
-                    self.tell_of_open_list();
+                    self.warnings.open_list(part.cursor());
                 }
                 Ok(Fill::Nothing)
             }
@@ -178,37 +191,279 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
 
     /// True if nothing is left of a text but the mark at its end, which is not a line.
     fn has_only_mark(&self, buffer: &[u8]) -> bool {
-        let is_whole = self.parts[self.part].split().is_some() && self.framing() == Framing::Lines;
+        let is_whole = self.parts.current().split().is_some() && self.framing() == Framing::Lines;
         L::IS_TEXT && is_whole && is_end_mark(buffer)
     }
 
     /// Looks for the file of a tail, because it was missing or has changed.
     fn find_again(&mut self, cx: &mut SourceContext<'_>) -> Result<Fill, ReadError> {
-        self.following().map_or(Ok(Fill::Nothing), |mut log| log.find_again(cx))
+        self.parts
+            .following::<F>(self.warnings)
+            .map_or(Ok(Fill::Nothing), |mut log| log.find_again(cx))
     }
 
     /// False if the open file of a tail is not as it was read.
     fn is_as_before(&mut self, cx: &mut SourceContext<'_>) -> Result<bool, ReadError> {
-        self.following().map_or(Ok(true), |mut log| log.is_as_before(cx))
+        self.parts.following::<F>(self.warnings).map_or(Ok(true), |mut log| log.is_as_before(cx))
     }
 
     /// Handles the end of the file; the buffer is empty or has an unfinished line.
-    pub(crate) fn at_end(
-        &mut self,
-        buffer: &[u8],
-        cx: &mut SourceContext<'_>,
-    ) -> Result<Fill, ReadError> {
-        let Part::Split(split) = &mut self.parts[self.part] else {
-            return self.following().map_or(Ok(Fill::Nothing), |mut log| log.at_end(buffer, cx));
+    fn at_end(&mut self, buffer: &[u8], cx: &mut SourceContext<'_>) -> Result<Fill, ReadError> {
+        let Part::Split(split) = self.parts.current_mut() else {
+            return self
+                .parts
+                .following::<F>(self.warnings)
+                .map_or(Ok(Fill::Nothing), |mut log| log.at_end(buffer, cx));
         };
         split.check(split.cursor.offset, cx.files)?;
         split.check_readable(split.cursor.offset + buffer.len() as u64)?;
         Ok(if buffer.is_empty() { Fill::Nothing } else { Fill::Lines })
     }
+
+    /// Looks at the first bytes of the file. `None` if the partition has to be read.
+    fn look(&mut self, cx: &mut SourceContext<'_>) -> Result<Option<Fill>, ReadError> {
+        let part = self.parts.current_mut();
+        if part.is_once() {
+            // The first bytes of a pipe cannot be read again, so its decoder looks at them.
+            part.cursor_mut().coded =
+                Some(Box::new(Coded::new(self.options.encoding, self.options.framing)));
+            part.cursor_mut().form = Some(Form::Coded { compression: None });
+            return Ok(None);
+        }
+        let mut head = Vec::new();
+        while head.len() < HEAD_BYTES {
+            let from = head.len();
+            head.resize(HEAD_BYTES, 0);
+            let read = match cx.files.read_at(&part.cursor().at, from as u64, &mut head[from..]) {
+                Err(error) if error.kind == IoErrorKind::NotFound && part.tail().is_some() => 0,
+                read => read.map_err(|error| read_error(error, part.cursor().offset))?,
+            };
+            head.truncate(from + read);
+            if read == 0 {
+                break;
+            }
+        }
+        let is_blank = !head.is_empty() && head.iter().all(|byte| *byte == 0);
+        if is_blank
+            && part.tail().is_some_and(Tail::waits_for_text)
+            && has_only_zeros(&part.cursor().at, 0, cx.files)
+                .map_err(|error| read_error(error, part.cursor().offset))?
+        {
+            head.clear();
+        }
+        if head.is_empty()
+            && part.tail().is_some()
+            && (part.cursor().offset == 0 || part.cursor().is_coded)
+        {
+            // The first line of a followed file is still to come, or another file has its name.
+            return self.at_end(&[], cx).map(Some);
+        }
+        add_archive_mark(&part.cursor().at, &mut head, cx.files)
+            .map_err(|error| read_error(error, part.cursor().offset))?;
+        let may_skip = self.parts.may_skip();
+        let path = &self.parts.current().cursor().at;
+        let form = Form::of(&head, self.options.encoding);
+        let kind = match form {
+            Err(kind) => Some(kind),
+            Ok(Form::Plain { .. }) => {
+                unmarked(path, &head).or_else(|| without_data(&head).filter(|_| may_skip))
+            }
+            Ok(Form::Coded { .. }) => None,
+        };
+        if let Some(kind) = kind {
+            if may_skip {
+                return self.skip_refused(kind, cx).map(Some);
+            }
+            return Err(ReadError::Final(format!("{path}: {}", refused(kind))));
+        }
+        let cursor = self.parts.current().cursor();
+        let is_skipped = matches!(form, Ok(Form::Coded { compression: Some(_) }))
+            && (self.parts.current().start() > 0
+                || self.parts.current().tail().is_some() && cursor.at == cursor.path);
+        if !is_skipped && !self.find_layout(cx)? {
+            return self.at_end(&[], cx).map(Some);
+        }
+        let framing = self.framing();
+        let part = self.parts.current_mut();
+        part.set_form(&head, self.options.encoding, framing)?;
+        let is_entered = match (part, form, framing) {
+            (Part::Split(split), Ok(Form::Plain { mark }), Framing::Csv { .. })
+                if self.options.detect.is_some() =>
+            {
+                let is_exact = !self.options.takes_samples;
+                split.enter(mark, is_exact.then_some(self.options.line_bytes_max));
+                true
+            }
+            _ => false,
+        };
+        self.check_first_bytes(&head, cx.files);
+        let part = self.parts.current_mut();
+        match part.cursor().form {
+            Some(Form::Coded { compression: Some(compression) })
+                if part.tail().is_some()
+                    && (part.cursor().at == part.cursor().path || part.cursor().done) =>
+            {
+                self.warnings.push(not_followed(&part.cursor().path, compression));
+                part.cursor_mut().done = true;
+                Ok(Some(Fill::Nothing))
+            }
+            // The first partition reads the whole file, because it can only be decoded in order.
+            Some(Form::Coded { .. }) if part.start() > 0 && !is_entered => Ok(Some(Fill::Nothing)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Skips a followed file that is not text. After a rotated one, the log goes on.
+    fn skip_refused(&mut self, kind: &str, cx: &mut SourceContext<'_>) -> Result<Fill, ReadError> {
+        let cursor = self.parts.current_mut().cursor_mut();
+        let path = &cursor.at;
+        self.warnings
+            .push(format!("{path} is {kind}. It has no lines to follow, so it is skipped"));
+        if cursor.at == cursor.path {
+            cursor.done = true;
+            return Ok(Fill::Nothing);
+        }
+        let file = cx.files.stat(&cursor.at).map_err(|error| read_error(error, 0))?;
+        (cursor.offset, cursor.form) = (file.len, Some(Form::Plain { mark: 0 }));
+        self.at_end(&[], cx)
+    }
+
+    /// Skips the line that belongs to the previous partition. False if that line reaches to the end
+    /// of this partition.
+    fn begin(
+        &mut self,
+        buffer: &mut Vec<u8>,
+        cx: &mut SourceContext<'_>,
+    ) -> Result<bool, ReadError> {
+        let part = self.parts.current_mut();
+        let (start, end) = (part.start(), part.end().unwrap_or(u64::MAX));
+        // If the byte before the partition is a line break, a line begins exactly at its start.
+        let mut at = start.saturating_sub(1);
+        while at + 1 < end {
+            buffer.clear();
+            let ended = append(part, at, buffer, cx)?;
+            let Part::Split(split) = part else { break };
+            if let Some(newline) = memchr::memchr(b'\n', buffer) {
+                let offset = at + newline as u64 + 1;
+                *self.read += offset.min(end) - start.min(offset);
+                (split.cursor.offset, split.begun) = (offset, true);
+                buffer.clear();
+                return Ok(offset < end);
+            }
+            if ended {
+                split.check(at, cx.files)?;
+                split.check_readable(at)?;
+                break;
+            }
+            at += buffer.len() as u64;
+        }
+        buffer.clear();
+        *self.read += end.saturating_sub(start);
+        Ok(false)
+    }
+
+    /// Skips a line that is too long, and keeps its beginning for the report. This may take several
+    /// turns.
+    fn pass_line(
+        &mut self,
+        buffer: &mut Vec<u8>,
+        cx: &mut SourceContext<'_>,
+    ) -> Result<Fill, ReadError> {
+        let start = self.parts.current().cursor().offset;
+        let mut passing =
+            self.parts.current_mut().cursor_mut().passing.take().unwrap_or_else(|| Passing {
+                at: start + buffer.len() as u64,
+                kept: buffer[..buffer.len().min(MALFORMED_BYTES_KEPT)].to_vec(),
+                tail: buffer[buffer.len().saturating_sub(TAIL_BYTES)..].to_vec(),
+            });
+        let until = passing.at + PASSED_PER_TURN;
+        loop {
+            buffer.clear();
+            let part = self.parts.current_mut();
+            if passing.at >= until {
+                part.cursor_mut().passing = Some(passing);
+                return Ok(Fill::Later);
+            }
+            let ended = append(part, passing.at, buffer, cx)?;
+            let newline = memchr::memchr(b'\n', buffer);
+            let read = newline.map_or(buffer.len(), |newline| newline + 1);
+            passing.at += read as u64;
+            // The last piece of the line may be shorter than the tail.
+            let tail = &mut passing.tail;
+            tail.extend_from_slice(&buffer[read.saturating_sub(TAIL_BYTES)..read]);
+            tail.drain(..tail.len().saturating_sub(TAIL_BYTES));
+            if newline.is_some() {
+                break;
+            }
+            if let Some(split) = part.split().filter(|_| ended) {
+                split.check_readable(passing.at)?;
+                break;
+            }
+            if ended {
+                // The line has no end yet, or it was the last one before a rotation.
+                let kept = passing.kept.clone();
+                part.cursor_mut().passing = Some(passing);
+                match self.at_end(&kept, cx)? {
+                    Fill::Lines => {}
+                    other => return Ok(other),
+                }
+                let Some(rest) = self.parts.current_mut().cursor_mut().passing.take() else {
+                    return Ok(Fill::Again);
+                };
+                passing = rest;
+                break;
+            }
+        }
+        let Passing { at, kept, tail } = passing;
+        let part = self.parts.current_mut();
+        if let Some(log) = part.tail_mut() {
+            log.read.note_skipped(&log.cursor, &kept, &tail);
+        }
+        part.cursor_mut().offset = at;
+        *self.read += at - start;
+        Ok(self.too_long(start, kept))
+    }
+
+    /// Warns of a file that is most likely not what the source takes it for.
+    fn check_first_bytes(&mut self, head: &[u8], files: &mut dyn Files) {
+        let part = self.parts.current();
+        if part.start() > 0 {
+            return;
+        }
+        if self.framing() == Framing::Lines {
+            self.warnings.check_json(part.cursor(), head);
+        }
+        let path = &part.cursor().path;
+        let original = uncompressed(path).or_else(|| path.strip_suffix('~'));
+        let is_input = |original: &&str| self.parts.patterns().stand_for(original);
+        if let Some(original) = original.filter(|_| part.split().is_some()).filter(is_input) {
+            self.warnings.check_copy(path, original, files);
+        }
+    }
+
+    fn framing(&self) -> Framing {
+        self.options.framing_of(self.parts.current().cursor())
+    }
+
+    fn find_layout(&mut self, cx: &mut SourceContext<'_>) -> Result<bool, ReadError> {
+        let input = self.parts.current().input();
+        self.options.find_layout(self.parts.current_mut().cursor_mut(), input, cx.files)
+    }
+
+    fn read_header(&mut self, cx: &mut SourceContext<'_>) -> Result<bool, ReadError> {
+        let input = self.parts.current().input();
+        self.options.read_header::<L>(self.parts.current_mut().cursor_mut(), input, cx.files)
+    }
+
+    /// Reports the line at this offset, which is too long and begins with `kept`.
+    fn too_long(&self, at: u64, kept: Vec<u8>) -> Fill {
+        let reason = self.options.too_long(self.parts.current().cursor(), &kept);
+        Fill::Passed(self.parts.malformed(at, kept, reason))
+    }
 }
 
 /// Appends the bytes at `offset` to the buffer; true if there were none.
-pub(crate) fn append(
+fn append(
     part: &Part,
     offset: u64,
     buffer: &mut Vec<u8>,
@@ -224,7 +479,12 @@ pub(crate) fn append(
     let rest = part.end().and_then(|end| end.checked_sub(offset)).unwrap_or(u64::MAX);
     let rest = usize::try_from(if is_end { 0 } else { rest }).unwrap_or(CHUNK_BYTES);
     let wanted = rest.clamp(READ_BYTES_MIN, CHUNK_BYTES);
-    let result = part.read_at(offset, room(buffer, wanted), cx.files);
+    let (path, room) = (&part.cursor().at, room(buffer, wanted));
+    let result = if part.tail().is_some_and(Tail::waits_for_text) {
+        read_written(path, offset, room, 1, cx.files)
+    } else {
+        cx.files.read_at(path, offset, room)
+    };
     let read = match result {
         Ok(read) => read.min(CHUNK_BYTES),
         Err(error) if error.kind == IoErrorKind::NotFound && part.tail().is_some() => 0,
@@ -232,4 +492,19 @@ pub(crate) fn append(
     };
     buffer.truncate(from + read);
     Ok(read == 0)
+}
+
+/// Adds the mark of a tar archive to the first bytes of a file that has one. Such an archive begins
+/// with the name of a file, so it looks like text.
+fn add_archive_mark(path: &str, head: &mut Vec<u8>, files: &mut dyn Files) -> Result<(), IoError> {
+    // An archive is longer, and the name at its beginning has no line break.
+    if head.len() < HEAD_BYTES || head.contains(&b'\n') {
+        return Ok(());
+    }
+    let mark = bytes_at(path, ARCHIVE_MARK_AT as u64, ARCHIVE_MARK.len(), files)?;
+    if mark == ARCHIVE_MARK {
+        head.resize(ARCHIVE_MARK_AT, 0);
+        head.extend(mark);
+    }
+    Ok(())
 }

@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 use gear_core::api::source::ReadOrder;
 use gear_core::time::Time;
 
-use super::partition::Part;
+use super::part::Part;
 use crate::files::CHUNK_BYTES;
 use crate::files::text::kind::{Compression, Form};
-use crate::hdfs::is_hdfs;
+use crate::files::text::warnings::Warnings;
+use crate::fs::capabilities;
 
 /// Each half-read file is up to one piece of text ahead of its time, and its records wait in the
 /// job's state. Pieces get shorter than a chunk so that they are this many bytes together.
@@ -62,7 +63,7 @@ impl Order {
 
     /// True for a followed file that may have lines, and has had to wait for others.
     pub(super) fn has_passed_over(&self, part: &Part) -> bool {
-        part.tail().is_some_and(|tail| tail.look_at <= self.looked_at)
+        part.tail().is_some_and(|tail| tail.polling.look_at() <= self.looked_at)
     }
 
     /// The partition to read in place of this one. A half-read file cannot give up its decoder,
@@ -72,7 +73,7 @@ impl Order {
         &mut self,
         number: usize,
         part: &Part,
-        notices: &mut Vec<String>,
+        warnings: &mut Warnings,
     ) -> usize {
         let is_new = part.split().is_some_and(|split| split.cursor.form.is_none());
         if !is_new || self.decoder_bytes < DECODER_BYTES_MAX {
@@ -80,7 +81,7 @@ impl Order {
         }
         let mut decoded = self.half_read.iter().filter(|(_, file)| file.decoder_bytes > 0);
         if !std::mem::replace(&mut self.is_told, true) {
-            notices.push(format!(
+            warnings.push(format!(
                 "{} compressed files of one task overlap in event time, and it cannot decompress \
                  more at once. It reads some to their end ahead of the watermark, so the job keeps \
                  more state; a higher parallelism, or files that are not compressed, avoid that",
@@ -93,7 +94,7 @@ impl Order {
     /// How much text to take from a partition next. The pieces of a file begin short and double,
     /// because it is not known at first how many files overlap, or how far ahead a new one is.
     pub(crate) fn piece_bytes(&self, number: usize, part: &Part) -> usize {
-        if is_hdfs(&part.cursor().path) {
+        if capabilities(&part.cursor().path).is_remote {
             // Its client reads ahead anyway, and each change of the file can cost a connection.
             return CHUNK_BYTES;
         }

@@ -1,21 +1,19 @@
 //! The bytes with which an epoch saves how far a partition of a file source has been read. No other
-//! file knows their flags, or the numbers that stand for facts about paths and files.
+//! file knows their flags.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use gear_core::api::source::{WHOLE_SOURCE, growing, grows};
-use gear_core::api::{Key, Ref};
 use gear_core::message::Partition;
 
-use super::cursor::Cursor;
-use super::partition::Part;
 use super::split::Split;
-use crate::files::follow::discovery::{DiscoveredFiles, IDENTITY_MIN, UNKNOWN, WasRead};
-use crate::files::follow::fingerprint::{FINGERPRINT_BYTES, Fingerprint};
-use crate::files::follow::identity::{file_system, identity};
-use crate::files::follow::reconcile::Follower;
-use crate::files::follow::rotation::{MARKS, plain};
-use crate::files::follow::tail::{BEFORE_MAX, Scope, TAIL_BYTES, Tail};
+use crate::files::follow::discovery::{DiscoveredFiles, Follower, IDENTITY_MIN, UNKNOWN};
+use crate::files::follow::facts::PathFacts;
+use crate::files::follow::fingerprint::{FINGERPRINT_BYTES, Fingerprint, ReadBytes, TAIL_BYTES};
+use crate::files::follow::history::{BEFORE_MAX, History};
+use crate::files::follow::names::MARKS;
+use crate::files::follow::tail::{Scope, Tail, WasRead};
+use crate::files::text::cursor::Cursor;
 
 /// The format of a position: version, flags, identity and offset, little endian.
 const POSITION_VERSION: u8 = 3;
@@ -110,185 +108,112 @@ const fn flag(is_set: bool, flag: u8) -> u8 {
     if is_set { flag } else { 0 }
 }
 
-impl Part {
-    /// False if these bytes are not a position in this partition.
-    pub(super) fn set_position(&mut self, bytes: &[u8]) -> bool {
-        match self {
-            Self::Split(split) => split.set_position(bytes),
-            Self::Tail(tail) => tail.set_position(bytes),
-            Self::Discovery(discovery) => discovery.known.set_position(bytes),
-            Self::Free => false,
-        }
+/// False if these bytes are not a position in this split.
+pub(crate) fn restore_split(split: &mut Split, bytes: &[u8]) -> bool {
+    let Some((head, rest)) = Head::parse(bytes) else { return false };
+    let is_known = matches!(head.version, POSITION_VERSION | POSITION_VERSION_BEFORE);
+    if !is_known || !head.is_plain(rest) || head.offset < split.start {
+        return false;
     }
+    head.restore(&mut split.cursor);
+    split.begun = head.flags & BEGUN != 0;
+    if split.is_once() {
+        // What was read is gone, and the next bytes are the ones that follow.
+        (split.begun, split.cursor.offset, split.cursor.is_coded) = (true, 0, false);
+    }
+    true
 }
 
-impl Split {
-    fn set_position(&mut self, bytes: &[u8]) -> bool {
-        let Some((head, rest)) = Head::parse(bytes) else { return false };
-        let is_known = matches!(head.version, POSITION_VERSION | POSITION_VERSION_BEFORE);
-        if !is_known || !head.is_plain(rest) || head.offset < self.start {
-            return false;
-        }
-        head.restore(&mut self.cursor);
-        self.begun = head.flags & BEGUN != 0;
-        if self.is_once() {
-            // What was read is gone, and the next bytes are the ones that follow.
-            (self.begun, self.cursor.offset, self.cursor.is_coded) = (true, 0, false);
-        }
-        true
-    }
-
-    /// The position after `read`, which follows the offset.
-    pub(crate) fn position(&self, read: &[u8]) -> Vec<u8> {
-        Head::of(POSITION_VERSION, flag(self.begun, BEGUN), &self.cursor, read).bytes()
-    }
+/// The position after `read`, which follows the offset.
+pub(crate) fn split_position(split: &Split, read: &[u8]) -> Vec<u8> {
+    Head::of(POSITION_VERSION, flag(split.begun, BEGUN), &split.cursor, read).bytes()
 }
 
-impl Tail {
-    fn set_position(&mut self, bytes: &[u8]) -> bool {
-        let Some((head, rest)) = Head::parse(bytes) else { return false };
-        let Head { flags, offset, .. } = head;
-        let is_known = match head.version {
-            POSITION_VERSION_BEFORE => head.is_plain(rest),
-            POSITION_VERSION_FOLLOWED | POSITION_VERSION_FOLLOWED_BEFORE => {
-                self.set_context(flags, offset, rest)
-            }
-            POSITION_VERSION_FINGERPRINT => {
-                self.set_fingerprint(rest).is_some_and(|rest| self.set_context(flags, offset, rest))
-            }
-            _ => false,
-        };
-        if !is_known || flags >= FLAGS_MAX {
-            return false;
+/// False if these bytes are not a position in this tail.
+pub(crate) fn restore_tail(tail: &mut Tail, bytes: &[u8]) -> bool {
+    let Some((head, rest)) = Head::parse(bytes) else { return false };
+    let flags = head.flags;
+    let is_known = match head.version {
+        POSITION_VERSION_BEFORE => head.is_plain(rest),
+        POSITION_VERSION_FOLLOWED | POSITION_VERSION_FOLLOWED_BEFORE => {
+            set_context(tail, &head, Fingerprint::default(), rest)
         }
-        head.restore(&mut self.cursor);
-        self.mark = (flags & RENUMBERED != 0).then(|| MARKS[usize::from(flags >> MARK_AT)]);
-        if flags & BESIDE_LOG != 0 && !self.is_alone() {
-            self.scope = Scope::BESIDE_LOG;
+        POSITION_VERSION_FINGERPRINT => {
+            parse_fingerprint(rest).is_some_and(|(it, rest)| set_context(tail, &head, it, rest))
         }
-        true
+        _ => false,
+    };
+    if !is_known || flags >= FLAGS_MAX {
+        return false;
     }
-
-    /// Restores the fingerprint, and returns the bytes behind it. `None` if it is damaged.
-    fn set_fingerprint<'a>(&mut self, bytes: &'a [u8]) -> Option<&'a [u8]> {
-        let (&mark, rest) = bytes.split_first()?;
-        let (len, rest) = rest.split_first_chunk()?;
-        let (checksum, rest) = rest.split_first_chunk()?;
-        let (len, checksum) = (u16::from_le_bytes(*len), u32::from_le_bytes(*checksum));
-        self.fingerprint = Fingerprint { mark, len, checksum };
-        (len <= FINGERPRINT_BYTES).then_some(rest)
+    head.restore(&mut tail.cursor);
+    if flags & RENUMBERED != 0 {
+        tail.history.set_mark(MARKS[usize::from(flags >> MARK_AT)]);
     }
-
-    /// Restores what surrounds a position in a followed file.
-    fn set_context(&mut self, flags: u8, offset: u64, bytes: &[u8]) -> bool {
-        let Some((len, rest)) = bytes.split_first() else { return false };
-        let len = usize::from(*len);
-        if len > TAIL_BYTES || len as u64 > offset || len > rest.len() {
-            return false;
-        }
-        let (tail, before) = rest.split_at(len);
-        let (before, odd) = before.as_chunks();
-        let mut before: Vec<u64> = before.iter().map(|it| u64::from_le_bytes(*it)).collect();
-        self.listed_on = before.pop_if(|last| *last < IDENTITY_MIN);
-        let is_sound = odd.is_empty()
-            && before.len() <= BEFORE_MAX
-            && (flags & BEFORE != 0 || before.is_empty());
-        self.last_bytes = tail.to_vec();
-        self.before = (flags & BEFORE != 0).then_some(before);
-        is_sound
+    if flags & BESIDE_LOG != 0 && !tail.is_alone() {
+        tail.scope = Scope::BESIDE_LOG;
     }
-
-    /// The position after `read`, which follows the offset.
-    pub(crate) fn position(&self, read: &[u8]) -> Vec<u8> {
-        let fingerprint = self.fingerprint_with(read);
-        let version = match fingerprint.end() {
-            0 => POSITION_VERSION_FOLLOWED,
-            _ => POSITION_VERSION_FINGERPRINT,
-        };
-        let flags = BEGUN
-            | flag(self.before.is_some(), BEFORE)
-            | MARKS.iter().zip(0_u8..).fold(0, |flags, (mark, number)| {
-                flags | flag(self.mark == Some(*mark), RENUMBERED | (number << MARK_AT))
-            })
-            | flag(self.is_beside_log(), BESIDE_LOG);
-        let mut position = Head::of(version, flags, &self.cursor, read).bytes();
-        if version == POSITION_VERSION_FINGERPRINT {
-            position.push(fingerprint.mark);
-            position.extend_from_slice(&fingerprint.len.to_le_bytes());
-            position.extend_from_slice(&fingerprint.checksum.to_le_bytes());
-        }
-        let last =
-            if read.is_empty() { self.last_bytes.clone() } else { self.last_bytes_with(read) };
-        position.push(last.len() as u8);
-        position.extend_from_slice(&last);
-        let before = self.before.iter().flatten().chain(&self.listed_on);
-        before.for_each(|identity| position.extend_from_slice(&identity.to_le_bytes()));
-        position
-    }
+    true
 }
 
-/// Hashes a path, however a list of files writes it.
-pub(crate) fn of_path(path: &str) -> u64 {
-    <Ref<str> as Key>::hash(&plain(path), 0)
+/// Restores what surrounds a position in a followed file.
+fn set_context(tail: &mut Tail, head: &Head, fingerprint: Fingerprint, bytes: &[u8]) -> bool {
+    let Head { flags, offset, .. } = *head;
+    let Some((len, rest)) = bytes.split_first() else { return false };
+    let len = usize::from(*len);
+    if len > TAIL_BYTES || len as u64 > offset || len > rest.len() {
+        return false;
+    }
+    let (last, before) = rest.split_at(len);
+    let (before, odd) = before.as_chunks();
+    let mut before: Vec<u64> = before.iter().map(|it| u64::from_le_bytes(*it)).collect();
+    let listed_on = before.pop_if(|last| *last < IDENTITY_MIN);
+    let is_sound =
+        odd.is_empty() && before.len() <= BEFORE_MAX && (flags & BEFORE != 0 || before.is_empty());
+    tail.read = ReadBytes::new(fingerprint, last.to_vec());
+    tail.history = History::new((flags & BEFORE != 0).then_some(before), None, listed_on);
+    is_sound
 }
 
-/// What can be known about a path.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fact {
-    /// A partition has this path in its name.
-    HasPartition,
-    /// The partitions of this path have one file each.
-    OneFileEach,
-    /// The path is one such as `app.1.log` beside `app.log`. Its partition ends if another file
-    /// gets this name, unless that file turns out to be a log.
-    BesideLog,
-    /// The old files of this log get this mark and a number before their extension.
-    Renumbered(char),
+/// The position after `read`, which follows the offset.
+pub(crate) fn tail_position(tail: &Tail, read: &[u8]) -> Vec<u8> {
+    let fingerprint = tail.read.fingerprint_with(&tail.cursor, read);
+    let version = match fingerprint.end() {
+        0 => POSITION_VERSION_FOLLOWED,
+        _ => POSITION_VERSION_FINGERPRINT,
+    };
+    let flags = BEGUN
+        | flag(tail.history.before().is_some(), BEFORE)
+        | MARKS.iter().zip(0_u8..).fold(0, |flags, (mark, number)| {
+            flags | flag(tail.history.mark() == Some(*mark), RENUMBERED | (number << MARK_AT))
+        })
+        | flag(tail.is_beside_log(), BESIDE_LOG);
+    let mut position = Head::of(version, flags, &tail.cursor, read).bytes();
+    if version == POSITION_VERSION_FINGERPRINT {
+        position.push(fingerprint.mark);
+        position.extend_from_slice(&fingerprint.len.to_le_bytes());
+        position.extend_from_slice(&fingerprint.checksum.to_le_bytes());
+    }
+    let last = if read.is_empty() {
+        tail.read.last_bytes().to_vec()
+    } else {
+        tail.read.last_bytes_with(&tail.cursor, read)
+    };
+    position.push(last.len() as u8);
+    position.extend_from_slice(&last);
+    let before =
+        tail.history.before().unwrap_or_default().iter().copied().chain(tail.history.listed_on());
+    before.for_each(|identity| position.extend_from_slice(&identity.to_le_bytes()));
+    position
 }
 
-/// Facts about paths, which are given as hashes by [`of_path`].
-///
-/// A position has one number for each fact, and the number does not show its kind to anyone who
-/// lacks the path. So restored facts cannot be sorted by their kinds, and all stay in one set.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct PathFacts(BTreeSet<u64>);
-
-impl PathFacts {
-    const fn number(path: u64, fact: Fact) -> u64 {
-        match fact {
-            Fact::HasPartition => path,
-            Fact::OneFileEach => !path,
-            Fact::BesideLog => path.rotate_left(1),
-            Fact::Renumbered(mark) => path.rotate_left(2) ^ mark as u64,
-        }
-    }
-
-    pub(crate) fn has(&self, path: u64, fact: Fact) -> bool {
-        self.0.contains(&Self::number(path, fact))
-    }
-
-    pub(crate) fn insert(&mut self, path: u64, fact: Fact) {
-        self.0.insert(Self::number(path, fact));
-    }
-
-    /// Forgets all facts about a path.
-    pub(crate) fn forget(&mut self, path: u64) {
-        let kinds = [Fact::HasPartition, Fact::OneFileEach, Fact::BesideLog];
-        for fact in kinds.into_iter().chain(MARKS.map(Fact::Renumbered)) {
-            self.0.remove(&Self::number(path, fact));
-        }
-    }
-
-    /// Which mark rotations of a log put before the numbers of its old files.
-    pub(crate) fn mark(&self, log: u64) -> Option<char> {
-        MARKS.into_iter().find(|mark| self.has(log, Fact::Renumbered(*mark)))
-    }
-}
-
-/// The entry among the known identities which says that a file has had a number before its
-/// extension.
-pub(crate) const fn had_number(file: u64) -> u64 {
-    identity(!file, file_system(file))
+/// A fingerprint, and the bytes behind it. `None` if it is damaged.
+fn parse_fingerprint(bytes: &[u8]) -> Option<(Fingerprint, &[u8])> {
+    let (&mark, rest) = bytes.split_first()?;
+    let (len, rest) = rest.split_first_chunk()?;
+    let (checksum, rest) = rest.split_first_chunk()?;
+    let (len, checksum) = (u16::from_le_bytes(*len), u32::from_le_bytes(*checksum));
+    (len <= FINGERPRINT_BYTES).then_some((Fingerprint { mark, len, checksum }, rest))
 }
 
 /// Stands for the follower of a log, given as a hash, where a position has identities.
@@ -296,104 +221,100 @@ const fn follower_of(log: u64) -> u64 {
     log.rotate_left(3)
 }
 
-impl DiscoveredFiles {
-    /// Reads the name of the partition that stands for later files. `None` for any other name.
-    pub(crate) fn parse(name: &str) -> Option<Self> {
-        let (group, paths) = grows(name)?;
-        let digits = group.strip_prefix(WHOLE_SOURCE)?;
-        let number = |at| u64::from_str_radix(digits.get(at..at + DIGITS)?, 16).ok();
-        let numbers: Option<Vec<u64>> = (0..digits.len()).step_by(DIGITS).map(number).collect();
-        Self::of(numbers?, paths as usize)
-    }
+/// Reads the name of the partition that stands for later files. `None` for any other name.
+pub(crate) fn parse_discovery_name(name: &str) -> Option<DiscoveredFiles> {
+    let (group, paths) = grows(name)?;
+    let digits = group.strip_prefix(WHOLE_SOURCE)?;
+    let number = |at| u64::from_str_radix(digits.get(at..at + DIGITS)?, 16).ok();
+    let numbers: Option<Vec<u64>> = (0..digits.len()).step_by(DIGITS).map(number).collect();
+    known_of(numbers?, paths as usize)
+}
 
-    pub(crate) fn of(mut numbers: Vec<u64>, paths: usize) -> Option<Self> {
-        let identities =
-            if paths <= numbers.len() { numbers.split_off(paths) } else { return None };
-        let mut known = Self::default();
-        known.identities = identities.into_iter().map(|identity| (identity, UNKNOWN)).collect();
-        known.paths = PathFacts(numbers.into_iter().collect());
-        Some(known)
-    }
+fn known_of(mut numbers: Vec<u64>, paths: usize) -> Option<DiscoveredFiles> {
+    let identities = if paths <= numbers.len() { numbers.split_off(paths) } else { return None };
+    let mut known = DiscoveredFiles::default();
+    known.identities = identities.into_iter().map(|identity| (identity, UNKNOWN)).collect();
+    known.paths = PathFacts::of(numbers);
+    Some(known)
+}
 
-    /// The name of the partition that stands for the files which appear after these.
-    pub(crate) fn name(&self) -> String {
-        let numbers = self.paths.0.iter().chain(self.identities.keys());
-        let digits: String = numbers.map(|number| format!("{number:0DIGITS$x}")).collect();
-        growing(&format!("{WHOLE_SOURCE}{digits}"), self.paths.0.len() as u32)
-    }
+/// The name of the partition that stands for the files which appear after these.
+pub(crate) fn discovery_name(known: &DiscoveredFiles) -> String {
+    let numbers = known.paths.numbers().chain(known.identities.keys());
+    let digits: String = numbers.map(|number| format!("{number:0DIGITS$x}")).collect();
+    growing(&format!("{WHOLE_SOURCE}{digits}"), known.paths.numbers().len() as u32)
+}
 
-    /// The name of the partition as soon as it has a position.
-    pub(crate) fn short_name() -> String {
-        growing(&WHOLE_SOURCE.to_string(), 0)
-    }
+/// The name of the partition as soon as it has a position.
+pub(crate) fn short_discovery_name() -> String {
+    growing(&WHOLE_SOURCE.to_string(), 0)
+}
 
-    pub(crate) fn position(&self) -> Vec<u8> {
-        let identities =
-            self.identities.keys().filter(|identity| !self.read.contains_key(identity));
-        let numbers: Vec<u64> = self.paths.0.iter().chain(identities).copied().collect();
-        let followers = self.saved_followers();
-        let mut position = vec![KNOWN_VERSION];
-        if !self.read.is_empty() || !followers.is_empty() {
-            position[0] = KNOWN_VERSION_READ;
-            position.extend_from_slice(&(numbers.len() as u64).to_le_bytes());
+pub(crate) fn discovery_position(known: &DiscoveredFiles) -> Vec<u8> {
+    let identities = known.identities.keys().filter(|identity| !known.read.contains_key(identity));
+    let numbers: Vec<u64> = known.paths.numbers().chain(identities).copied().collect();
+    let followers = saved_followers(known);
+    let mut position = vec![KNOWN_VERSION];
+    if !known.read.is_empty() || !followers.is_empty() {
+        position[0] = KNOWN_VERSION_READ;
+        position.extend_from_slice(&(numbers.len() as u64).to_le_bytes());
+    }
+    position.extend_from_slice(&(known.paths.numbers().len() as u64).to_le_bytes());
+    numbers.iter().for_each(|number| position.extend_from_slice(&number.to_le_bytes()));
+    for (identity, read) in known.read.iter().chain(&followers) {
+        // A hash is shorter without the encoding of numbers.
+        let entry = (identity.to_le_bytes(), read);
+        position = postcard::to_extend(&entry, position).expect("it is a few numbers");
+    }
+    position
+}
+
+/// False if these bytes are not what [`discovery_position`] returned.
+pub(crate) fn restore_discovery(known: &mut DiscoveredFiles, bytes: &[u8]) -> bool {
+    parse_known(bytes).map(|saved| *known = saved).is_some()
+}
+
+fn parse_known(bytes: &[u8]) -> Option<DiscoveredFiles> {
+    let (version, rest) = bytes.split_first()?;
+    let (numbers, mut read) = match *version {
+        KNOWN_VERSION | KNOWN_VERSION_BEFORE => (rest, &[][..]),
+        KNOWN_VERSION_READ | KNOWN_VERSION_READ_BEFORE => {
+            let (count, rest) = rest.split_first_chunk()?;
+            let count = usize::try_from(u64::from_le_bytes(*count)).ok()?;
+            rest.split_at_checked(count.checked_add(1)?.checked_mul(size_of::<u64>())?)?
         }
-        position.extend_from_slice(&(self.paths.0.len() as u64).to_le_bytes());
-        numbers.iter().for_each(|number| position.extend_from_slice(&number.to_le_bytes()));
-        for (identity, read) in self.read.iter().chain(&followers) {
-            // A hash is shorter without the encoding of numbers.
-            let entry = (identity.to_le_bytes(), read);
-            position = postcard::to_extend(&entry, position).expect("it is a few numbers");
-        }
-        position
+        _ => return None,
+    };
+    let (numbers, odd) = numbers.as_chunks();
+    let mut numbers = numbers.iter().map(|number| u64::from_le_bytes(*number));
+    let paths = numbers.next().filter(|_| odd.is_empty())?;
+    let mut known = known_of(numbers.collect(), usize::try_from(paths).ok()?)?;
+    while !read.is_empty() {
+        let ((identity, entry), rest) = postcard::take_from_bytes(read).ok()?;
+        let identity = u64::from_le_bytes(identity);
+        known.identities.insert(identity, UNKNOWN);
+        known.read.insert(identity, entry);
+        read = rest;
     }
+    Some(known)
+}
 
-    /// False if these bytes are not what [`Self::position`] returned.
-    fn set_position(&mut self, bytes: &[u8]) -> bool {
-        Self::of_position(bytes).map(|known| *self = known).is_some()
-    }
+/// The followers as a position has them: like files that were read, so that earlier versions of
+/// Gear can read it too. Once it is known which names the old files of a log get, its partition
+/// finds all of them.
+fn saved_followers(known: &DiscoveredFiles) -> BTreeMap<u64, WasRead> {
+    let unsure = known.followers.iter().filter(|(log, _)| known.paths.mark(**log).is_none());
+    let entry = |(log, follower): (&u64, &Follower)| {
+        let Follower { file, len } = *follower;
+        (follower_of(*log), WasRead { len: file, offset: len, is_coded: false, tail: 0 })
+    };
+    unsure.map(entry).collect()
+}
 
-    fn of_position(bytes: &[u8]) -> Option<Self> {
-        let (version, rest) = bytes.split_first()?;
-        let (numbers, mut read) = match *version {
-            KNOWN_VERSION | KNOWN_VERSION_BEFORE => (rest, &[][..]),
-            KNOWN_VERSION_READ | KNOWN_VERSION_READ_BEFORE => {
-                let (count, rest) = rest.split_first_chunk()?;
-                let count = usize::try_from(u64::from_le_bytes(*count)).ok()?;
-                rest.split_at_checked(count.checked_add(1)?.checked_mul(size_of::<u64>())?)?
-            }
-            _ => return None,
-        };
-        let (numbers, odd) = numbers.as_chunks();
-        let mut numbers = numbers.iter().map(|number| u64::from_le_bytes(*number));
-        let paths = numbers.next().filter(|_| odd.is_empty())?;
-        let mut known = Self::of(numbers.collect(), usize::try_from(paths).ok()?)?;
-        while !read.is_empty() {
-            let ((identity, entry), rest) = postcard::take_from_bytes(read).ok()?;
-            let identity = u64::from_le_bytes(identity);
-            known.identities.insert(identity, UNKNOWN);
-            known.read.insert(identity, entry);
-            read = rest;
-        }
-        Some(known)
-    }
-
-    /// The followers as a position has them: like files that were read, so that earlier versions of
-    /// Gear can read it too. Once it is known which names the old files of a log get, its partition
-    /// finds all of them.
-    fn saved_followers(&self) -> BTreeMap<u64, WasRead> {
-        let unsure = self.followers.iter().filter(|(log, _)| self.paths.mark(**log).is_none());
-        let entry = |(log, follower): (&u64, &Follower)| {
-            let Follower { file, len } = *follower;
-            (follower_of(*log), WasRead { len: file, offset: len, is_coded: false, tail: 0 })
-        };
-        unsure.map(entry).collect()
-    }
-
-    /// Removes the follower of a log that a restored position has, and returns it.
-    pub(crate) fn take_saved_follower(&mut self, log: u64) -> Option<Follower> {
-        let entry = follower_of(log);
-        let WasRead { len: file, offset: len, .. } = self.read.remove(&entry)?;
-        self.identities.remove(&entry);
-        Some(Follower { file, len })
-    }
+/// Removes the follower of a log that a restored position has, and returns it.
+pub(crate) fn take_saved_follower(known: &mut DiscoveredFiles, log: u64) -> Option<Follower> {
+    let entry = follower_of(log);
+    let WasRead { len: file, offset: len, .. } = known.read.remove(&entry)?;
+    known.identities.remove(&entry);
+    Some(Follower { file, len })
 }

@@ -5,25 +5,24 @@
 //! samples are framed, decoded and put behind their header like all records, and the reader of the
 //! task keeps its positions and its notices.
 
-use gear_core::api::source::{Advance, Probed, Source as _, SourceContext};
+use gear_core::api::source::{Advance, Probed, Source, SourceContext};
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::flow::chain::push::Meta;
 use gear_core::message::Partition;
+use gear_core::time::EventTime;
 
-use super::partition::{Part, name};
-use super::reader::FilesReader;
+use super::part::Part;
 use super::short_reads::ShortReads;
-use crate::faults::Faults;
 use crate::files::UNAVAILABLE_POLL;
 use crate::files::follow::identity::is_of;
-use crate::files::follow::look;
-use crate::files::follow::rotation::{ListingCache, LogFile};
+use crate::files::follow::listing::{ListingCache, LogFile};
 use crate::files::follow::tail::Tail;
-use crate::files::text::lines::Line;
-use crate::hdfs::is_hdfs;
+use crate::files::partition::name;
+use crate::files::text::access::look;
+use crate::fs::capabilities;
 
 /// Bytes per read: a few dozen records of the usual size.
-const READ_BYTES: usize = 8 * 1_024;
+pub(super) const READ_BYTES: usize = 8 * 1_024;
 /// How many places are probed behind the first one.
 const FURTHER_PLACES: u32 = 4;
 /// The most bytes of records that are given from one place.
@@ -31,13 +30,23 @@ const GIVEN_BYTES_MAX: usize = 256 * 1_024;
 /// A place is left when this much was read there: more than a block of bzip2 or the longest line.
 const READ_BYTES_MAX: u64 = 2 * 1_024 * 1_024;
 
+/// A reader from which samples are taken.
+pub(crate) trait Sampled: Source {
+    /// The offset behind the current record in the current file.
+    fn offset(&self) -> u64;
+
+    /// The length of the current record.
+    fn record_bytes(&self) -> usize;
+}
+
 /// Takes the current record of a reader as a sample from a place. True if it wants the next one
 /// too.
-pub(crate) type TakeSample<'a, L, F> = dyn FnMut(u32, Meta, &FilesReader<L, F>) -> bool + 'a;
+pub(crate) type TakeSample<'a, R> = dyn FnMut(u32, Meta, &R) -> bool + 'a;
 
 /// Takes samples from one partition after the other.
-pub(crate) struct Prober<L: Line + ?Sized, F: Faults> {
-    reader: FilesReader<L, F>,
+pub(crate) struct Prober<R> {
+    reader: R,
+    folders: ListingCache,
     /// The probe that had to wait.
     waiting: Option<Probe>,
 }
@@ -91,11 +100,10 @@ impl Probe {
     }
 }
 
-impl<L: Line + ?Sized, F: Faults> Prober<L, F> {
+impl<R: Sampled> Prober<R> {
     /// `reader` has the options of the source, and no partitions.
-    pub(crate) const fn new(mut reader: FilesReader<L, F>) -> Self {
-        reader.piece_bytes = READ_BYTES;
-        Self { reader, waiting: None }
+    pub(crate) fn new(reader: R) -> Self {
+        Self { reader, folders: ListingCache::default(), waiting: None }
     }
 
     /// Gives samples of the partition with this number, or goes on with them.
@@ -103,7 +111,7 @@ impl<L: Line + ?Sized, F: Faults> Prober<L, F> {
         &mut self,
         number: u32,
         part: &Part,
-        take: &mut TakeSample<'_, L, F>,
+        take: &mut TakeSample<'_, R>,
         cx: &mut SourceContext<'_>,
     ) -> Probed {
         let waiting = self.waiting.take().filter(|probe| probe.partition == number);
@@ -148,7 +156,7 @@ impl<L: Line + ?Sized, F: Faults> Prober<L, F> {
                 (Probe::new(number, path, from, split.end, false), part.partition(&[]))
             }
             Part::Tail(tail) => {
-                let log = match first_file(tail, &mut self.reader.folders, cx) {
+                let log = match first_file(tail, &mut self.folders, cx) {
                     Err(error) if error.kind == IoErrorKind::Unavailable => {
                         return Err(Probed::Later(cx.now + UNAVAILABLE_POLL));
                     }
@@ -164,7 +172,7 @@ impl<L: Line + ?Sized, F: Faults> Prober<L, F> {
     }
 
     fn open(&mut self, split: Partition, cx: &mut SourceContext<'_>) -> bool {
-        self.reader.notices.clear();
+        while self.reader.notice().is_some() {}
         self.reader.open(&[split], cx).is_ok()
     }
 
@@ -172,7 +180,7 @@ impl<L: Line + ?Sized, F: Faults> Prober<L, F> {
     fn sample(
         &mut self,
         probe: &mut Probe,
-        take: &mut TakeSample<'_, L, F>,
+        take: &mut TakeSample<'_, R>,
         cx: &mut SourceContext<'_>,
     ) -> Left {
         let (place, now, wall) = (&mut probe.place, cx.now, cx.wall);
@@ -182,7 +190,7 @@ impl<L: Line + ?Sized, F: Faults> Prober<L, F> {
             place.read += files.read;
             match advance {
                 Ok(Advance::Record) => {
-                    let meta = Meta { partition: probe.partition, ..self.reader.meta() };
+                    let meta = Meta { at: EventTime::MIN, partition: probe.partition };
                     probe.has_sample = true;
                     if !take(place.number, meta, &self.reader) {
                         break;
@@ -194,7 +202,7 @@ impl<L: Line + ?Sized, F: Faults> Prober<L, F> {
                 Ok(Advance::PartitionEnd(_) | Advance::End) => return Left::AtEnd,
                 Err(_) => return Left::Stopped(Probed::Unknown),
             }
-            place.given += self.reader.lines.line().len() + 1;
+            place.given += self.reader.record_bytes() + 1;
         }
         Left::Enough
     }
@@ -211,7 +219,7 @@ fn first_file(
         return Ok(None);
     }
     let here = look(path, cx.files)?;
-    if is_hdfs(path) {
+    if !capabilities(path).keeps_identity {
         return Ok(here.map(LogFile::plain));
     }
     let Some(identity) = tail.cursor.identity else { return Ok(None) };
@@ -220,7 +228,8 @@ fn first_file(
         return Ok(Some(old.clone()));
     }
     // If the log has been copied and truncated, its first lines are in the copy.
-    let has_own_old_files = !log.is_numbered || tail.mark.is_some();
-    let may_be_copied = has_own_old_files && tail.place(log.rotated()) < log.rotated().len();
+    let has_own_old_files = !log.is_numbered || tail.history.mark().is_some();
+    let may_be_copied =
+        has_own_old_files && tail.history.place(log.rotated()) < log.rotated().len();
     Ok(here.filter(|here| is_of(identity, here) && !may_be_copied).map(LogFile::named))
 }

@@ -2,9 +2,11 @@
 
 use gear_core::api::Files;
 
-use super::cursor::Cursor;
-use super::entry::Entry;
-use super::partition::{ONCE, ReadError, read_error};
+use crate::files::follow::identity::check;
+use crate::files::partition::ONCE;
+use crate::files::text::cursor::Cursor;
+use crate::files::text::entry::Entry;
+use crate::files::text::error::{ReadError, read_error};
 use crate::files::text::kind::{Encoding, Form};
 use crate::files::text::records::Framing;
 
@@ -65,7 +67,7 @@ impl Split {
     /// Rejects a file that was replaced or has shrunk. `at` is the offset that an error names.
     pub(crate) fn check(&mut self, at: u64, files: &mut dyn Files) -> Result<(), ReadError> {
         let info = files.stat(&self.cursor.path).map_err(|error| read_error(error, at))?;
-        self.cursor.check(&info, Some(self.end))
+        check(&mut self.cursor, &info, Some(self.end))
     }
 
     /// Rejects a file whose last bytes cannot be read, because its last lines would be missing

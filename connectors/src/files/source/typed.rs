@@ -16,10 +16,10 @@ use gear_core::message::Partition;
 use gear_core::time::WallTime;
 use serde::de::DeserializeOwned;
 
-use super::FilesSource;
-use super::partition::ReadError;
+use super::connector::FilesSource;
 use super::reader::FilesReader;
 use crate::files::MALFORMED_BYTES_KEPT;
+use crate::files::text::error::ReadError;
 use crate::files::text::kind::Encoding;
 use crate::files::text::layout::{Layout, Rest};
 
@@ -138,10 +138,13 @@ impl<T: Owned + DeserializeOwned, F: RecordFormat> SourceConnector for RecordsSo
     }
 
     fn source(&self) -> RecordsReader<T, F> {
-        let (mut lines, format) = (self.files.source(), self.format.clone());
-        lines.has_header = F::HAS_HEADER;
-        lines.detect = Some(Arc::new(move |text, rest| format.detect::<T>(text, rest)));
-        RecordsReader { lines, format: self.format.clone(), record: Cell::new(None) }
+        let (mut options, format) = (self.files.text_options(), self.format.clone());
+        options.has_header = F::HAS_HEADER;
+        options.detect = Some(Arc::new(move |text, rest| format.detect::<T>(text, rest)));
+        let (kept_max, patterns) =
+            (MALFORMED_BYTES_KEPT.min(options.line_bytes_max), &self.files.patterns);
+        let lines = FilesReader::new(patterns, options);
+        RecordsReader { lines, kept_max, format: self.format.clone(), record: Cell::new(None) }
     }
 
     fn discovers(&self) -> bool {
@@ -189,6 +192,8 @@ impl<T: Owned + DeserializeOwned, F: RecordFormat> SourceConnector for RecordsSo
 /// Reads the partitions of a [`RecordsSource`] that one task has.
 pub struct RecordsReader<T, F> {
     lines: FilesReader,
+    /// The quarantine has the whole line if it is shorter than this.
+    kept_max: usize,
     format: F,
     /// The current record, until the engine takes it.
     record: Cell<Option<T>>,
@@ -206,14 +211,15 @@ fn decode<T: DeserializeOwned>(
     lines: &FilesReader,
     format: &mut impl RecordFormat,
 ) -> Result<T, NoRecord> {
-    let layout = lines.layout().expect("a file has its layout before it has a line");
+    let layout =
+        lines.cursor().layout.as_deref().expect("a file has its layout before it has a line");
     guarded(|| format.decode(lines.current().1, layout)).map_err(NoRecord::Malformed)?
 }
 
 impl<T, F> RecordsReader<T, F> {
     /// What the quarantine keeps of the current line: the line behind the header of its file.
     fn kept(&self) -> Vec<u8> {
-        let header = self.lines.layout().and_then(|layout| layout.header.as_ref());
+        let header = self.lines.cursor().layout.as_ref().and_then(|layout| layout.header.as_ref());
         let mut kept = header.map(|header| header.row().to_vec()).unwrap_or_default();
         kept.extend((!kept.is_empty()).then_some(b'\n'));
         kept.extend_from_slice(self.lines.current().1.as_bytes());
@@ -234,12 +240,12 @@ impl<T, F> RecordsReader<T, F> {
         let number = (at <= NUMBERED_BYTES_MAX).then(|| self.lines.line_number(at, cx)).flatten();
         let place = number.map_or_else(|| format!("byte {at}"), |number| format!("line {number}"));
         // In backquotes, the name does not make a group of its own in the quarantine.
-        let path = &self.lines.parts[self.lines.part].cursor().path;
+        let path = &self.lines.cursor().path;
         let reason = format!("{place} of `{path}`: {reason}");
         if matches!(why, NoRecord::WholeFile(_)) {
             return Err(self.lines.failed(ReadError::Final(reason)));
         }
-        Ok(Some(self.lines.malformed_at(at, self.kept(), reason)))
+        Ok(Some(self.lines.parts().malformed(at, self.kept(), reason)))
     }
 }
 
@@ -283,7 +289,7 @@ impl<T: Owned + DeserializeOwned, F: RecordFormat> Source for RecordsReader<T, F
 
     fn decode_again(&self, bytes: &[u8]) -> Option<Result<T, String>> {
         // The beginning of a long line could be taken for a whole row.
-        let is_whole = bytes.len() < MALFORMED_BYTES_KEPT.min(self.lines.line_bytes_max);
+        let is_whole = bytes.len() < self.kept_max;
         let text = str::from_utf8(bytes).ok().filter(|_| is_whole)?;
         Some(guarded(|| self.format.decode_kept(text)).flatten())
     }

@@ -7,15 +7,17 @@ use gear_core::api::Files;
 use gear_core::effect::IoError;
 
 use super::decode::{ContentError, Decoder};
+use super::entry::Entry;
+use super::error::{ReadError, read_error};
 use super::kind::{Compression, Encoding, Form, HEAD_BYTES};
 use super::layout::Rest;
 use super::lines::room;
+use super::preallocated::read_written;
 use super::records::{Cutter, Framing, Step};
-use crate::files::follow::preallocated::read_written;
-use crate::files::source::entry::Entry;
-use crate::files::source::fill::READ_BYTES_MIN;
-use crate::files::source::partition::{ReadError, read_error};
 use crate::files::{CHUNK_BYTES, MALFORMED_BYTES_KEPT, PASSED_PER_TURN};
+
+/// The fewest bytes that are asked for.
+pub(crate) const READ_BYTES_MIN: usize = 4 * 1_024;
 
 /// The decoded text of one partition. It keeps an unfinished line, so that a file which is
 /// unavailable for a moment is not decoded again.

@@ -1,11 +1,17 @@
 //! From the bytes of a file to its records: compression, encodings, lines, and headers.
 
+pub(super) mod access;
+pub(super) mod cursor;
 mod decode;
 pub(super) mod decoded;
+pub(super) mod entry;
+pub(super) mod error;
 pub(crate) mod header;
 pub(super) mod kind;
 pub(crate) mod layout;
 pub(crate) mod lines;
+pub(super) mod options;
+pub(super) mod preallocated;
 pub(crate) mod records;
 pub(crate) mod stream;
 #[cfg(test)]

@@ -1,15 +1,10 @@
 //! Tells the user of files that are most likely not the lines for which the source takes them.
 
 use gear_core::api::Files;
-use gear_core::time::{Duration, Time};
 
+use super::cursor::Cursor;
 use super::lines::Line;
 use super::records::{Framing, is_json_on_lines};
-use crate::faults::Faults;
-use crate::files::follow::Following;
-use crate::files::follow::rotation::{numbered, uncompressed};
-use crate::files::source::cursor::Cursor;
-use crate::files::source::reader::FilesReader;
 
 /// The longest byte-order mark of a file that is not decoded.
 const MARK_BYTES: u64 = 3;
@@ -17,24 +12,8 @@ const MARK_BYTES: u64 = 3;
 /// How many bytes of a file show whether it is text.
 const BEGINNING_BYTES: usize = 4 * 1_024;
 
-/// How long the last line of a followed file may have no end before the user is told.
-const UNFINISHED_FOR: Duration = Duration::from_secs(60);
 /// How many files are named whose last line has no end. An export can write thousands of them.
 const UNFINISHED_MAX: usize = 10;
-
-/// What the user was told. There may be very many such files, so most hints are given once.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct WarningsGiven {
-    json: bool,
-    copy: bool,
-    fields: bool,
-    returns: bool,
-    zeros: bool,
-    numbers: bool,
-    /// How many files were named whose last line has no end.
-    unfinished: usize,
-    list: bool,
-}
 
 /// What helps if a line is too long because it has many records; to be put behind the reason.
 pub(crate) fn hint_for_long(line: &[u8], framing: Framing) -> &'static str {
@@ -51,14 +30,6 @@ pub(crate) fn hint_for_long(line: &[u8], framing: Framing) -> &'static str {
     }
 }
 
-/// The warning about a file that another partition may have read too, at least in part.
-pub(crate) fn doubt(path: &str) -> String {
-    format!(
-        "{path} may be an old file of a log that the source has read. The source reads it, because \
-         a line could be missing otherwise, and some lines may come twice"
-    )
-}
-
 /// True if there are zeros behind other letters of a line. Those in front of a line are what a
 /// truncation or a loss of power leaves.
 fn has_zeros_inside(lines: &[u8]) -> bool {
@@ -67,54 +38,68 @@ fn has_zeros_inside(lines: &[u8]) -> bool {
     memchr::memchr_iter(0, lines).any(is_inside)
 }
 
-impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
-    /// Looks at the first bytes of the current file.
-    pub(crate) fn tell_of_json(&mut self, head: &[u8]) {
-        let part = &self.parts[self.part];
-        let is_read_by_lines = self.framing() == Framing::Lines && part.start() == 0;
-        if is_read_by_lines && !self.told.json && is_json_on_lines(head) {
-            self.told.json = true;
+/// What the user was told. There may be very many such files, so most hints are given once.
+#[derive(Clone, Copy, Debug, Default)]
+struct WarningsGiven {
+    json: bool,
+    copy: bool,
+    fields: bool,
+    returns: bool,
+    zeros: bool,
+    numbers: bool,
+    /// How many files were named whose last line has no end.
+    unfinished: usize,
+    list: bool,
+}
+
+/// What the user has to know of the files of one reader.
+#[derive(Debug, Default)]
+pub(crate) struct Warnings {
+    notices: Vec<String>,
+    given: WarningsGiven,
+}
+
+impl Warnings {
+    pub(crate) fn push(&mut self, notice: String) {
+        self.notices.push(notice);
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<String> {
+        self.notices.pop()
+    }
+
+    /// Looks at the first bytes of a file that is read line by line.
+    pub(crate) fn check_json(&mut self, cursor: &Cursor, head: &[u8]) {
+        if !self.given.json && is_json_on_lines(head) {
+            self.given.json = true;
             self.notices.push(format!(
                 "{} has JSON values over several lines, and the source reads it line by line; with \
                  `.json()` it reads whole values",
-                part.cursor().path
+                cursor.path
             ));
         }
     }
 
-    /// Names a row of the current file that has more or fewer fields than the first one. If the
-    /// columns have names, such rows are refused.
-    pub(crate) fn tell_of_fields(&mut self) {
-        let part = &self.parts[self.part];
-        if let Some(row) = part.cursor().coded.as_ref().and_then(|coded| coded.uneven())
-            && !self.has_header
-            && !self.told.fields
+    /// Names a row of the current file that has more or fewer fields than the first one.
+    pub(crate) fn check_fields(&mut self, cursor: &Cursor) {
+        if let Some(row) = cursor.coded.as_ref().and_then(|coded| coded.uneven())
+            && !self.given.fields
         {
-            self.told.fields = true;
+            self.given.fields = true;
             self.notices.push(format!(
                 "line {} of {} has another number of fields than the first row: {} instead of {}; \
                  a text needs quotes if it has a separator in it, or else the fields behind it \
                  get wrong values",
-                row.line,
-                part.cursor().path,
-                row.fields,
-                row.columns
+                row.line, cursor.path, row.fields, row.columns
             ));
         }
     }
 
     /// Names the current file if it is read beside the one from which a compressor or an editor has
     /// made it.
-    pub(crate) fn tell_of_copy(&mut self, files: &mut dyn Files) {
-        let part = &self.parts[self.part];
-        let path = &part.cursor().path;
-        let original = uncompressed(path).or_else(|| path.strip_suffix('~'));
-        if let Some(original) = original.filter(|_| part.end().is_some() && part.start() == 0)
-            && !self.told.copy
-            && self.patterns.stand_for(original)
-            && files.stat(original).is_ok()
-        {
-            self.told.copy = true;
+    pub(crate) fn check_copy(&mut self, path: &str, original: &str, files: &mut dyn Files) {
+        if !self.given.copy && files.stat(original).is_ok() {
+            self.given.copy = true;
             self.notices.push(format!(
                 "the source reads both {original} and {path}; if one is a copy of the other, each \
                  line counts twice: remove the copy, or choose patterns that leave it out, and \
@@ -124,25 +109,29 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     }
 
     /// Names the current file, which has ended inside a list of JSON values.
-    pub(crate) fn tell_of_open_list(&mut self) {
-        if !std::mem::replace(&mut self.told.list, true) {
+    pub(crate) fn open_list(&mut self, cursor: &Cursor) {
+        if !std::mem::replace(&mut self.given.list, true) {
             self.notices.push(format!(
                 "{} has a list of JSON values without its end `]`; if the file is not complete, \
                  the last values are missing",
-                self.parts[self.part].cursor().path
+                cursor.path
             ));
         }
     }
 
     /// Looks at the first lines of the current file.
-    pub(crate) fn tell_of_beginning(&mut self, lines: &[u8]) {
-        let part = &self.parts[self.part];
-        if part.start() > 0 || part.cursor().offset > MARK_BYTES {
+    pub(crate) fn check_beginning<L: Line + ?Sized>(
+        &mut self,
+        cursor: &Cursor,
+        framing: Framing,
+        lines: &[u8],
+    ) {
+        if cursor.offset > MARK_BYTES {
             return;
         }
-        let path = &part.cursor().path;
-        if !self.told.zeros && L::IS_TEXT && has_zeros_inside(lines) {
-            self.told.zeros = true;
+        let path = &cursor.path;
+        if !self.given.zeros && L::IS_TEXT && has_zeros_inside(lines) {
+            self.given.zeros = true;
             self.notices.push(format!(
                 "{path} has zero bytes inside of its lines, so it may not be text; if its encoding \
                  is UTF-16, name that with `.encoding(..)` of the source, and otherwise leave the \
@@ -150,51 +139,51 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             ));
         }
         let inside = lines.len().saturating_sub(1);
-        if !self.told.returns
-            && self.framing() == Framing::Lines
+        if !self.given.returns
+            && framing == Framing::Lines
             && memchr::memchr(b'\n', lines).is_none()
             && memchr::memchr(b'\r', &lines[..inside]).is_some()
         {
-            self.told.returns = true;
+            self.given.returns = true;
             self.notices.push(format!(
                 "{path} has `\\r` and no `\\n`, so the source takes it for one line; if its lines \
                  end with `\\r`, convert them: `tr '\\r' '\\n'`"
             ));
         }
     }
-}
 
-impl<F: Faults> Following<'_, F> {
-    /// Names a followed file of this length whose last line has had no end for long. The program
-    /// that has written the whole file may never write one.
-    pub(crate) fn tell_of_unfinished(&mut self, len: u64, now: Time) {
-        let tail = &mut *self.tail;
-        if tail.end_len != len {
-            // The program is writing the line.
-            tail.last_data_at = now;
-        } else if !tail.warned.unfinished
-            && self.told.unfinished < UNFINISHED_MAX
-            && now.since(tail.last_data_at) >= UNFINISHED_FOR
-        {
-            tail.warned.unfinished = true;
-            self.told.unfinished += 1;
-            let is_last = self.told.unfinished == UNFINISHED_MAX;
+    /// Names a file that another partition may have read too, at least in part.
+    pub(crate) fn doubt(&mut self, path: &str) {
+        self.notices.push(format!(
+            "{path} may be an old file of a log that the source has read. The source reads it, \
+             because a line could be missing otherwise, and some lines may come twice"
+        ));
+    }
+
+    /// Names a log whose file is gone before its end was read. `what` has happened to it.
+    pub(crate) fn lost(&mut self, Cursor { path, offset, .. }: &Cursor, what: &str) {
+        self.notices.push(format!(
+            "{path} was {what}; the source had read it up to byte {offset}. Lines that followed \
+             there are missing, unless a rotated file has them"
+        ));
+    }
+
+    /// Names a followed file whose last line has had no end for long.
+    pub(crate) fn unfinished(&mut self, path: &str) {
+        if self.given.unfinished < UNFINISHED_MAX {
+            self.given.unfinished += 1;
+            let is_last = self.given.unfinished == UNFINISHED_MAX;
             self.notices.push(format!(
-                "{} ends in the middle of a line, which the source reads when its line break is \
-                 written; if the file is complete, add the line break{}",
-                tail.cursor.path,
+                "{path} ends in the middle of a line, which the source reads when its line break \
+                 is written; if the file is complete, add the line break{}",
                 if is_last { "; further files like this are not named" } else { "" }
             ));
         }
     }
 
-    /// Looks at the new name of a file whose partition goes on with the next file of the old name.
-    pub(crate) fn tell_of_numbers(&mut self) {
-        let Cursor { path, at, .. } = &self.tail.cursor;
-        let log = |path: &str| Some(numbered(path)?.0);
-        let is_other_number = path != at && log(path).is_some() && log(path) == log(at);
-        if !self.told.numbers && is_other_number && self.patterns.stand_for(at) {
-            self.told.numbers = true;
+    /// Names a file that has got another number, under which the source reads it again.
+    pub(crate) fn renumbered(&mut self, Cursor { path, at, .. }: &Cursor) {
+        if !std::mem::replace(&mut self.given.numbers, true) {
             self.notices.push(format!(
                 "{path} has become {at}. If its program gives a number to the file that it writes \
                  too, the source reads old files again under their next names: follow only the \
@@ -208,6 +197,7 @@ impl<F: Faults> Following<'_, F> {
 mod tests {
     use gear_core::api::source::Source as _;
 
+    use crate::files::follow::following::UNFINISHED_FOR;
     use crate::files::follow::tests::rotation::{more, start};
     use crate::files::source;
     use crate::files::source::tests::reading::pass;

@@ -7,7 +7,7 @@ use gear_core::api::source::{Source, SourceConnector};
 use gear_core::message::Partition;
 
 use super::rotation::{LOG, ROTATION, Rotation, lines, more, sorted, start};
-use crate::files::follow::rotation::LogFile;
+use crate::files::follow::listing::LogFile;
 use crate::files::follow::tail::Tail;
 use crate::files::source::tests::reading::{cx, saved};
 use crate::files::text::tests::decoded::gzip;
@@ -164,14 +164,17 @@ fn the_search_in_a_compressed_file_survives_other_files_and_an_outage() {
     };
     let (own, other) = (compressed("own.gz", &long), compressed("other.gz", "other\n"));
     let mut part = Tail::new("log#0-", "log");
-    part.note_read(long.as_bytes());
+    part.read.note_read(&part.cursor, long.as_bytes());
     part.cursor.offset = long.len() as u64;
     disk.read_late(1_000);
-    assert_eq!(part.is_in(&own, &mut disk).unwrap_err().reason, "the data has not arrived yet");
+    assert_eq!(
+        part.read.is_in(&part.cursor, &own, &mut disk).unwrap_err().reason,
+        "the data has not arrived yet"
+    );
     disk.read_late(0);
     let turns = (1..20).find(|_| {
-        assert!(!part.is_in(&other, &mut disk).unwrap());
-        part.is_in(&own, &mut disk).is_ok_and(|is_it| is_it)
+        assert!(!part.read.is_in(&part.cursor, &other, &mut disk).unwrap());
+        part.read.is_in(&part.cursor, &own, &mut disk).is_ok_and(|is_it| is_it)
     });
     assert!(turns.is_some_and(|turns| turns > 1), "{turns:?}");
 }

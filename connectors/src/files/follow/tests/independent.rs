@@ -204,3 +204,32 @@ fn another_program_may_begin_its_log_at_any_moment() {
         assert_eq!(found, lines("a b c more other"), "{moment}");
     }
 }
+
+#[test]
+fn a_log_that_gets_the_name_of_an_old_file_is_read_once() {
+    for (old, is_stopped) in [
+        ("logs/app.log.old", false),
+        ("logs/app.log.old", true),
+        ("logs/app-prev.log", false),
+        ("logs/app.log~", true),
+    ] {
+        let mut disk = ModelDisk::new(0);
+        disk.put(old, "zero\n");
+        disk.put(LOG, "one\n");
+        let connector = source([LOG, old]).follow();
+        let mut reader = start(&connector, &[], &mut disk);
+        assert_eq!(sorted(&mut reader, &mut disk), lines("one zero"));
+        for text in ["two\n", "three\n"] {
+            let positions = saved(&reader);
+            disk.rename(LOG, old);
+            disk.put(LOG, text);
+            if is_stopped {
+                reader = start(&connector, &positions, &mut disk);
+            }
+            assert_eq!(sorted(&mut reader, &mut disk), lines(text), "{old}");
+        }
+        // Another file of this name is read.
+        disk.put(old, "other\n");
+        assert_eq!(sorted(&mut reader, &mut disk), lines("other"), "{old}");
+    }
+}

@@ -1,8 +1,10 @@
 //! Tests of following logs.
 
+mod discovery;
 mod early;
 mod fingerprint;
 mod independent;
 mod moment;
 mod numbered;
+mod plan;
 pub(crate) mod rotation;

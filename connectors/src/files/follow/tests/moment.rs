@@ -7,7 +7,8 @@ use gear_core::message::Partition;
 use proptest::prelude::*;
 
 use super::rotation::{LOG, ROTATION, Rotation, lines, more, recovered, start};
-use crate::files::follow::rotation::{MACHINE, numbered, rotated};
+use crate::files::follow::listing::MACHINE;
+use crate::files::follow::names::LogName;
 use crate::files::source::tests::reading::{Read, cx, line, new, read, saved, text};
 use crate::files::text::tests::decoded::gzip;
 use crate::files::{FilesReader, FilesSource, source};
@@ -226,7 +227,7 @@ fn compress(disk: &mut ModelDisk, plain: usize) {
         let is_plain = name.starts_with("logs/app") && !name.ends_with(".gz");
         is_plain && *name != LOG
     };
-    let age = |name: &str| rotated(name).map(|(_, age)| age).or_else(|| Some(numbered(name)?.1));
+    let age = |name: &str| LogName::parse(name).map(|name| name.age);
     let mut names: Vec<String> = disk.names().filter(is_old).map(str::to_owned).collect();
     names.sort_by_key(|name| std::cmp::Reverse(age(name)));
     for name in names.into_iter().skip(plain) {

@@ -1,5 +1,6 @@
 //! Tests of the file source.
 
+mod imports;
 mod order;
 mod probe;
 pub(crate) mod reading;

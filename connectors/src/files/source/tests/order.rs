@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use super::probe::{Counted, probe};
 use super::reading::{ComesAndGoes, cx, new, saved};
 use crate::files::follow::tests::rotation::start;
-use crate::files::source::partition::parse;
+use crate::files::partition::parse;
 use crate::files::text::tests::decoded::gzip;
 use crate::files::{FilesReader, source};
 use crate::model::ModelDisk;
@@ -122,7 +122,7 @@ fn a_reader_with_too_many_decoders_finishes_one_before_it_begins_another() {
     while let Some(lowest) = (0..10).filter(|it| read[*it] < 400).min_by_key(|it| read[*it]) {
         reader.set_order(ReadOrder::only(&[lowest as u32]));
         read[next(&mut reader, &mut disk).unwrap() as usize] += 1;
-        let decoders = reader.parts.iter().filter(|part| part.cursor().coded.is_some());
+        let decoders = reader.parts().iter().filter(|part| part.cursor().coded.is_some());
         most = most.max(decoders.count());
     }
     assert_eq!((read, most), ([400; 10], 8));

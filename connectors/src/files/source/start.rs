@@ -9,12 +9,15 @@ use gear_core::api::Files;
 use gear_core::api::source::begins_at;
 use gear_core::time::Time;
 
-use super::discovery::{IDENTITY_MIN, New};
-use super::rotation::{ListingCache, numbered};
-use super::tail::{Scope, Tail};
-use crate::files::source::partition::{ONCE, name};
-use crate::files::source::patterns::Patterns;
-use crate::hdfs::is_hdfs;
+use super::position::tail_position;
+use crate::files::follow::discovery::{IDENTITY_MIN, New};
+use crate::files::follow::history::History;
+use crate::files::follow::listing::ListingCache;
+use crate::files::follow::names::LogName;
+use crate::files::follow::patterns::Patterns;
+use crate::files::follow::tail::{Scope, Tail};
+use crate::files::partition::{ONCE, name};
+use crate::fs::capabilities;
 
 /// The name of the partition of a file that is there when the job starts, with the position at
 /// which it begins.
@@ -27,7 +30,7 @@ pub(crate) fn name_at_start(
     let file = &new.file;
     // Earlier versions gave the same names, so a job goes on with its positions.
     let name = name(&file.path, 0, (file.len == ONCE).then_some(ONCE));
-    if file.len == ONCE || is_hdfs(&file.path) {
+    if file.len == ONCE || !capabilities(&file.path).keeps_identity {
         return name;
     }
     // A file that the user has named can be missing.
@@ -36,10 +39,10 @@ pub(crate) fn name_at_start(
     let Ok(mut log) = folders.log(&file.path, here, Time::ZERO, files) else { return name };
     log.keep_own(patterns, None, false, here);
     let mut tail = Tail::new(&name, &file.path);
-    if new.is_alone && numbered(&file.path).is_some() {
+    if new.is_alone && LogName::numbered(&file.path).is_some() {
         tail.scope = Scope::BESIDE_LOG;
     }
+    tail.history = History::new(None, None, Some(folders.machine(files)));
     tail.begin_with(&log, log.first(patterns, here));
-    tail.listed_on = Some(folders.machine(files));
-    begins_at(&name, &tail.position(&[]))
+    begins_at(&name, &tail_position(&tail, &[]))
 }

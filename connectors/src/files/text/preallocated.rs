@@ -7,39 +7,10 @@
 use gear_core::api::Files;
 use gear_core::effect::IoError;
 
-use super::{bytes_at, look};
-use crate::files::source::partition::Part;
+use super::access::{bytes_at, look};
 
 /// How many of the last bytes of a file show whether its text is still to come.
 const LAST_BYTES: u64 = 64;
-
-impl Part {
-    /// True if all of the text of a followed file is still to come.
-    pub(crate) fn is_unwritten(&self, files: &mut dyn Files) -> Result<bool, IoError> {
-        Ok(self.waits_for_text() && has_only_zeros(&self.cursor().at, 0, files)?)
-    }
-
-    /// False if everything that is in the file is read: it is not followed, or is about to be left.
-    fn waits_for_text(&self) -> bool {
-        self.tail().is_some_and(|tail| tail.state.next().is_none())
-    }
-
-    /// Reads from the file of this partition, but not the zeros in whose place its text is still to
-    /// come.
-    pub(crate) fn read_at(
-        &self,
-        offset: u64,
-        buffer: &mut [u8],
-        files: &mut dyn Files,
-    ) -> Result<usize, IoError> {
-        let path = &self.cursor().at;
-        if self.waits_for_text() {
-            read_written(path, offset, buffer, 1, files)
-        } else {
-            files.read_at(path, offset, buffer)
-        }
-    }
-}
 
 /// Reads from a followed file, but not the zeros in whose place its text is still to come. Fewer
 /// than `zeros_min` zeros belong to the text: a letter of UTF-16 can end with one.
@@ -65,7 +36,11 @@ pub(crate) fn read_written(
 }
 
 /// True if a file has zeros from this offset to its end, as far as its last bytes show.
-fn has_only_zeros(path: &str, offset: u64, files: &mut dyn Files) -> Result<bool, IoError> {
+pub(crate) fn has_only_zeros(
+    path: &str,
+    offset: u64,
+    files: &mut dyn Files,
+) -> Result<bool, IoError> {
     let Some(file) = look(path, files)? else { return Ok(false) };
     let from = offset.max(file.len.saturating_sub(LAST_BYTES));
     let last = bytes_at(path, from, file.len.saturating_sub(from) as usize, files)?;

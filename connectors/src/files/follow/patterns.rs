@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use glob::Pattern;
 
-use crate::files::follow::rotation::plain;
+use super::names::{LogName, plain};
+use crate::fs::capabilities;
 
 /// The patterns of a source. A shell may have expanded one into thousands of names, so a file is
 /// not compared with each of them.
@@ -40,6 +41,13 @@ impl Patterns {
         let is_whole = ["", "."].iter().any(|folder| self.names.contains(*folder));
         let mut folders = path.match_indices('/').map(|(end, _)| &path[..end]);
         is_whole || is_one(path) || folders.any(is_one)
+    }
+
+    /// True for an old file such as `app.log.1` or `app.log.old` that is not compressed, if they
+    /// stand for its log too. Another file soon has that name.
+    pub(crate) fn have_log_of(&self, path: &str) -> bool {
+        let name = LogName::parse(path).filter(|it| it.mark().is_none() && !it.is_compressed);
+        capabilities(path).keeps_identity && name.is_some_and(|name| self.stand_for(&name.log))
     }
 }
 

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use gear_core::api::FileInfo;
+use gear_core::api::Files;
 
-use super::partition::ReadError;
-use crate::files::follow::identity;
-use crate::files::text::decoded::{Coded, refused};
-use crate::files::text::header::Header;
-use crate::files::text::kind::{Encoding, Form};
-use crate::files::text::layout::Layout;
-use crate::files::text::records::Framing;
-use crate::hdfs::is_hdfs;
+use super::decoded::{Coded, refused};
+use super::error::ReadError;
+use super::header::Header;
+use super::kind::{Encoding, Form};
+use super::layout::Layout;
+use super::lines::Lines;
+use super::records::Framing;
+use crate::files::{CHUNK_BYTES, COUNTED_BYTES_MAX};
 
 /// A line that is too long and is being skipped.
 pub(crate) struct Passing {
@@ -34,7 +34,7 @@ pub(crate) struct Cursor {
     /// Identifies the file that is being read; `None` until the file has been seen.
     pub(crate) identity: Option<u64>,
     /// True once this task has found that file.
-    is_seen: bool,
+    pub(crate) is_seen: bool,
     /// Where to continue.
     pub(crate) offset: u64,
     pub(crate) done: bool,
@@ -52,7 +52,7 @@ pub(crate) struct Cursor {
     /// How many zeros have been skipped in front of the line at the offset.
     pub(crate) zeros: u64,
     /// An offset in the file and the number of line breaks before it, from the last message.
-    pub(crate) counted: (u64, u64),
+    counted: (u64, u64),
 }
 
 impl Cursor {
@@ -131,41 +131,35 @@ impl Cursor {
         (self.passing, self.zeros, self.counted) = (None, 0, (0, 0));
     }
 
-    /// Rejects a file that is not the one of the saved position. Without a saved identity, the
-    /// first file seen is the right one. `end` is that of a partition which is not followed.
-    pub(crate) fn check(&mut self, info: &FileInfo, end: Option<u64>) -> Result<(), ReadError> {
-        let (path, len, is_known) = (&self.path, info.len, self.identity.is_some());
-        // A local path can be another file on another node, which may be the right one.
-        let changed = |reason, is_seen| {
-            if is_seen || is_hdfs(path) {
-                ReadError::Final(reason)
-            } else {
-                ReadError::Failed(reason)
+    /// The number of the line at this offset, counted from 1. `None` if too much of the file would
+    /// have to be read for it, or if the file is unavailable.
+    pub(crate) fn line_number(
+        &mut self,
+        at: u64,
+        lines: &mut Lines,
+        files: &mut dyn Files,
+    ) -> Option<u64> {
+        let coded = self.coded.as_deref();
+        if let Some(before) = coded.and_then(Coded::lines_before) {
+            return Some(before + lines.breaks_before() + 1);
+        }
+        let at = at + coded.map_or(0, Coded::mark);
+        let (mut offset, mut breaks) = if self.counted.0 > at { (0, 0) } else { self.counted };
+        if at - offset > COUNTED_BYTES_MAX {
+            return None;
+        }
+        let most = |offset| usize::try_from(at - offset).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
+        let mut buffer = vec![0; most(offset)];
+        while offset < at {
+            let wanted = most(offset);
+            let read = files.read_at(&self.at, offset, &mut buffer[..wanted]).ok()?;
+            if read == 0 {
+                return None;
             }
-        };
-        if self.identity.is_some_and(|saved| !identity::is_of(saved, info)) {
-            let reason = format!(
-                "{path} was replaced by another file, and the job has read the old one only up to \
-                 byte {}; put the old file back under this name, or start over with --fresh",
-                self.offset
-            );
-            return Err(changed(reason, self.is_seen));
+            breaks += memchr::memchr_iter(b'\n', &buffer[..read]).count() as u64;
+            offset += read as u64;
         }
-        // A file that is not followed must not change at all, so on HDFS its version counts too.
-        let has_version = end.is_some() && is_hdfs(&info.path);
-        self.identity =
-            Some(if has_version { info.identity ^ info.version } else { info.identity });
-        // An offset in decoded text says nothing about the length of the file.
-        let offset = if self.is_coded { 0 } else { self.offset };
-        let known = end.unwrap_or(0).max(offset);
-        if len < known {
-            let reason = format!(
-                "{path} shrank to {len} bytes: it had at least {known} before; restore its \
-                 content, or start over with --fresh"
-            );
-            return Err(changed(reason, is_known));
-        }
-        self.is_seen = true;
-        Ok(())
+        self.counted = (offset, breaks);
+        Some(breaks + 1)
     }
 }

@@ -9,9 +9,9 @@
 use gear_core::api::Files;
 use gear_core::effect::IoError;
 
+use super::lines::room;
+use super::records::Cutter;
 use crate::files::CHUNK_BYTES;
-use crate::files::text::lines::room;
-use crate::files::text::records::Cutter;
 
 /// How much text is tried first. In a file with quotes, this has some.
 const NEAR_BYTES: u64 = 4 * 1_024;

@@ -1,28 +1,27 @@
-//! The partitions of a file source, and their names.
+//! The partitions of a file source.
 //!
 //! A [`Split`] has a range of a file that does not change. A [`Tail`] follows a log through its
 //! rotations. Both read their current file through a [`Cursor`]. The [`Discovery`] has no lines: it
 //! stands for the files that appear later.
 
 use std::fmt;
-use std::ops::Range;
 
 use gear_core::api::Files;
-use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::message::Partition;
 
-use super::cursor::Cursor;
+use super::position::{
+    discovery_position, parse_discovery_name, restore_discovery, restore_split, restore_tail,
+    short_discovery_name, split_position, tail_position,
+};
 use super::split::Split;
-use crate::files::follow::discovery::{DiscoveredFiles, Discovery};
+use crate::files::follow::discovery::Discovery;
 use crate::files::follow::tail::Tail;
+use crate::files::partition::parse;
+use crate::files::text::cursor::Cursor;
+use crate::files::text::error::ReadError;
 use crate::files::text::kind::Encoding;
+use crate::files::text::options::Input;
 use crate::files::text::records::Framing;
-
-/// The length of a pipe or of standard input, which is unknown and can be read only once.
-pub(crate) const ONCE: u64 = u64::MAX;
-/// The first partition of a file has at least this many bytes, so that a byte-order mark does not
-/// hide the first line from it.
-const FIRST_BYTES_MIN: u64 = 4;
 
 /// A partition that one task reads, and how far it has read.
 pub(crate) enum Part {
@@ -43,34 +42,6 @@ impl fmt::Debug for Part {
     }
 }
 
-/// The name of a partition. A followed file begins at 0; another number is the identity of the only
-/// file that the partition has.
-pub(crate) fn name(path: &str, start: u64, end: Option<u64>) -> String {
-    end.map_or_else(|| format!("{path}#{start}-"), |end| format!("{path}#{start}-{end}"))
-}
-
-/// The ranges of the splits of a file.
-pub(crate) fn ranges(len: u64, split_bytes: u64) -> impl Iterator<Item = Range<u64>> {
-    let from = move |start: u64, bytes: u64| start..start.saturating_add(bytes).min(len);
-    let next =
-        move |last: &Range<u64>| (last.end < len).then(|| from(last.end, split_bytes.max(1)));
-    std::iter::successors(Some(from(0, split_bytes.max(FIRST_BYTES_MIN))), next)
-}
-
-/// The name of a split of a file of `len` bytes, with zeros in front of its start. The engine deals
-/// partitions to tasks in the order of their names, which is then the order in the file.
-pub(crate) fn sortable_name(path: &str, range: &Range<u64>, len: u64) -> String {
-    let digits = len.checked_ilog10().unwrap_or(0) as usize + 1;
-    format!("{path}#{:0digits$}-{}", range.start, range.end)
-}
-
-pub(crate) fn parse(name: &str) -> Option<(&str, u64, Option<u64>)> {
-    let (path, range) = name.rsplit_once('#')?;
-    let (start, end) = range.split_once('-')?;
-    let end = if end.is_empty() { None } else { Some(end.parse().ok()?) };
-    Some((path, start.parse().ok()?, end))
-}
-
 impl From<Split> for Part {
     fn from(split: Split) -> Self {
         Self::Split(Box::new(split))
@@ -86,7 +57,7 @@ impl From<Tail> for Part {
 impl Part {
     /// The partition of this name, before it is read.
     fn named(name: &str) -> Option<Self> {
-        if let Some(known) = DiscoveredFiles::parse(name) {
+        if let Some(known) = parse_discovery_name(name) {
             return Some(Self::Discovery(Box::new(Discovery::new(known))));
         }
         Some(match parse(name)? {
@@ -197,9 +168,29 @@ impl Part {
         self.split().is_some_and(Split::is_once)
     }
 
-    /// True if the current file can get more data, so that its last line may be unfinished.
-    pub(crate) fn may_grow(&self) -> bool {
-        self.tail().is_some_and(|tail| !tail.is_compressed)
+    /// True for a pipe of which something was read before the task started.
+    pub(crate) fn has_lost_header(&self) -> bool {
+        self.is_once() && self.cursor().identity.is_some() && !self.is_done()
+    }
+
+    pub(crate) fn input(&self) -> Input {
+        match self.tail() {
+            None if self.is_once() => Input::Pipe,
+            None => Input::Split,
+            Some(tail) if tail.is_compressed => Input::CompressedLog,
+            Some(tail) if tail.waits_for_text() => Input::GrowingLog,
+            Some(_) => Input::DrainingLog,
+        }
+    }
+
+    /// False if these bytes are not a position in this partition.
+    fn set_position(&mut self, bytes: &[u8]) -> bool {
+        match self {
+            Self::Split(split) => restore_split(split, bytes),
+            Self::Tail(tail) => restore_tail(tail, bytes),
+            Self::Discovery(discovery) => restore_discovery(&mut discovery.known, bytes),
+            Self::Free => false,
+        }
     }
 
     /// The name for messages: that of a partition for later files is long.
@@ -230,7 +221,7 @@ impl Part {
         match self {
             Self::Split(split) => split.cursor.offset += read.len() as u64,
             Self::Tail(tail) => {
-                tail.note_read(read);
+                tail.read.note_read(&tail.cursor, read);
                 tail.cursor.offset += read.len() as u64;
             }
             Self::Discovery(_) | Self::Free => {}
@@ -240,67 +231,14 @@ impl Part {
     /// The partition with its position after `read`, which follows the offset.
     pub(crate) fn partition(&self, read: &[u8]) -> Partition {
         let (name, position) = match self {
-            Self::Split(split) => (split.cursor.name.clone(), Some(split.position(read))),
-            Self::Tail(tail) => (tail.cursor.name.clone(), Some(tail.position(read))),
+            Self::Split(split) => (split.cursor.name.clone(), Some(split_position(split, read))),
+            Self::Tail(tail) => (tail.cursor.name.clone(), Some(tail_position(tail, read))),
             // From now on the position has the files that the name has, which can be very many.
             Self::Discovery(discovery) => {
-                (DiscoveredFiles::short_name(), Some(discovery.known.position()))
+                (short_discovery_name(), Some(discovery_position(&discovery.known)))
             }
             Self::Free => (String::new(), None),
         };
         Partition { name, position, done: self.is_done() }
-    }
-}
-
-/// Why a partition cannot be read.
-#[derive(Debug)]
-pub(crate) enum ReadError {
-    /// A server is away: the source waits for it.
-    Unavailable(IoError),
-    /// This user may not read the file.
-    Denied(IoError),
-    /// The task fails, with the text for the user. Another try may help: another node may have the
-    /// file, or its writer may not have finished it.
-    Failed(String),
-    /// The same, and each further try would fail too.
-    Final(String),
-}
-
-impl ReadError {
-    /// The text for the user.
-    pub(crate) fn text(self) -> String {
-        match self {
-            Self::Unavailable(error) => error.to_string(),
-            Self::Denied(error) => {
-                format!("{error}; give this user the right to read it, then start the job again")
-            }
-            Self::Failed(reason) | Self::Final(reason) => reason,
-        }
-    }
-}
-
-impl From<String> for ReadError {
-    fn from(reason: String) -> Self {
-        Self::Failed(reason)
-    }
-}
-
-/// Decides whether an error is retried or fails the task.
-pub(crate) fn read_error(error: IoError, offset: u64) -> ReadError {
-    match error.kind {
-        IoErrorKind::Unavailable => ReadError::Unavailable(error),
-        IoErrorKind::Denied => ReadError::Denied(error),
-        _ => ReadError::Failed(explain(&error, offset)),
-    }
-}
-
-/// The text for the user about a file that cannot be read.
-fn explain(error: &IoError, offset: u64) -> String {
-    match error.kind {
-        IoErrorKind::NotFound => format!(
-            "{error}: the file disappeared before the job had read it from byte {offset} on; put \
-             it back, or start over with --fresh"
-        ),
-        _ => format!("{error}; start the job again when the file can be read"),
     }
 }

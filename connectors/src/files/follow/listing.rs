@@ -1,30 +1,21 @@
-//! The files of a log: the rotated ones, which have a counter or a date at the end of their name or
-//! before its extension, and the one that is being written.
+//! The files of a folder at one moment, and those among them that make up a log.
 
 use std::cell::OnceCell;
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::thread;
 use std::time::Duration;
 
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::Time;
 
-use super::bytes_at;
 use super::identity::{earlier, elsewhere, is_of};
-use super::only_old::is_only_old;
-use crate::files::source::patterns::Patterns;
-use crate::hdfs::is_hdfs;
+use super::names::{Age, LogName, Style, above, plain, uncompressed};
+use super::patterns::Patterns;
+use crate::files::text::access::{bytes_at, is_written_after};
 
 /// How long the list of a folder is used, so that many logs of one folder can rotate together. It
 /// is far shorter than the time between two rotations.
 const LISTED_FOR: Duration = Duration::from_millis(100);
-
-/// How often the start of a job asks whether a slow file system has listed a folder.
-const LIST_POLL: Duration = Duration::from_millis(2);
-/// How often it asks, for all folders together. This takes about a minute.
-const LIST_POLLS_MAX: u32 = 30_000;
 
 /// Where Linux has the name of a machine or a container, and a number that it draws when it starts.
 /// Machines can have the same name, and the containers of a machine have the same number.
@@ -33,125 +24,8 @@ pub(super) const MACHINE: [&str; 2] =
 /// Each of them has at most this many bytes.
 const MACHINE_BYTES: usize = 64;
 
-/// A counter in the name of a rotated file has at most this many digits.
-const COUNTER_DIGITS: usize = 4;
-/// A number before an extension has at most this many digits. The port of a server has more.
-const NUMBER_DIGITS: usize = 3;
-/// What can be between the name of a log and the number or date of an old file; `0` stands for
-/// nothing. Each program always writes the same mark.
-pub(crate) const MARKS: [char; 4] = ['.', '-', '_', '0'];
-/// One of the numbers before an extension is at least this high if they are a date. Those of an
-/// address are lower.
-const YEAR_MIN: u64 = 1_900;
-/// A date in the name of a rotated file has at least this many digits.
-const DATE_DIGITS: usize = 8;
-/// What compressors add to the name of a rotated file.
-const COMPRESSED: [&str; 6] = [".gz", ".zst", ".bz2", ".xz", ".lz4", ".Z"];
-/// Those of them that a source cannot read.
+/// The endings of compressed files that a source cannot read.
 const UNREADABLE: [&str; 3] = [".xz", ".lz4", ".Z"];
-
-/// The order of rotated files; the oldest is the lowest.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Age {
-    /// `app.log-20240102` or `app.log.2024-01-02.10`: its numbers, and the text that has them.
-    Date(Vec<u64>, String),
-    /// `app.log.1`, which is younger than `app.log.2` unless their times say otherwise.
-    Counter(Reverse<u32>),
-}
-
-impl Age {
-    fn has_year(&self) -> bool {
-        matches!(self, Self::Date(numbers, _) if numbers.iter().any(|it| *it >= YEAR_MIN))
-    }
-
-    /// True if one file was written before another one, and their names show that.
-    pub(crate) fn is_older(&self, than: &Self) -> bool {
-        std::mem::discriminant(self) == std::mem::discriminant(than) && self < than
-    }
-}
-
-/// The names that a file can have when it is compressed.
-pub(crate) fn compressed(path: &str) -> impl Iterator<Item = String> {
-    COMPRESSED.iter().map(move |suffix| format!("{path}{suffix}"))
-}
-
-/// The name that a file had before it was compressed. `None` if it is not compressed.
-pub(crate) fn uncompressed(path: &str) -> Option<&str> {
-    COMPRESSED.iter().find_map(|suffix| path.strip_suffix(suffix))
-}
-
-/// The name that a rotated file had when it was written, and its age. `None` if the name is not
-/// that of a rotated file.
-pub(crate) fn rotated(path: &str) -> Option<(&str, Age)> {
-    let path = uncompressed(path).unwrap_or(path);
-    let is_suffix = |byte: u8| byte.is_ascii_digit() || b"-._:T".contains(&byte);
-    let digits = |text: &str| text.bytes().filter(u8::is_ascii_digit).count();
-    if let Some((base, counter)) = path.rsplit_once('.')
-        && (1..=COUNTER_DIGITS).contains(&counter.len())
-        && digits(counter) == counter.len()
-        && !base.is_empty()
-        && !base.ends_with(|last: char| last.is_ascii_digit() || last == '/')
-    {
-        return Some((base, Age::Counter(Reverse(counter.parse().ok()?))));
-    }
-    let from = path.len() - path.bytes().rev().take_while(|byte| is_suffix(*byte)).count();
-    let (base, date) = path.split_at(from);
-    let is_date = date.starts_with(['-', '.', '_']) && digits(date) >= DATE_DIGITS;
-    let is_name = !base.is_empty() && !base.ends_with('/');
-    let numbers = date.split(|c: char| !c.is_ascii_digit());
-    let numbers = numbers.filter_map(|number| number.parse::<u64>().ok());
-    (is_date && is_name && date.ends_with(|last: char| last.is_ascii_digit()))
-        .then(|| (base, Age::Date(numbers.collect(), date.to_owned())))
-}
-
-/// The log of which a file can be an old one because it has a number or a date before its
-/// extension, and the file's age. For `app.1.log`, `app-1.log`, `app1.log` and
-/// `app-2024-01-02.1.log` it is `app.log`. Other programs can also write to files with such names.
-pub(crate) fn numbered(path: &str) -> Option<(String, Age)> {
-    let (stem, extension) = uncompressed(path).unwrap_or(path).rsplit_once('.')?;
-    let is_extension = extension.starts_with(|first: char| first.is_ascii_alphabetic())
-        && !extension.contains('/');
-    if !is_extension || rotated(path).is_some() {
-        return None;
-    }
-    let dated = rotated(stem).filter(|(_, age)| age.has_year());
-    let (log, age) = dated.or_else(|| counted(stem))?;
-    Some((format!("{log}.{extension}"), age))
-}
-
-/// Which of the [`MARKS`] is in the name of a file that can be an old one.
-pub(crate) fn mark_of(path: &str) -> Option<char> {
-    let (log, _) = numbered(path)?;
-    let (name, _) = log.rsplit_once('.')?;
-    let mark = path[name.len()..].chars().next()?;
-    Some(if mark.is_ascii_digit() { '0' } else { mark })
-}
-
-/// The name before a number, and the age that the number gives.
-fn counted(name: &str) -> Option<(&str, Age)> {
-    let log = name.trim_end_matches(|c: char| c.is_ascii_digit());
-    let number = &name[log.len()..];
-    let mark = log.chars().next_back().filter(|last| MARKS.contains(last));
-    let log = mark.and_then(|mark| log.strip_suffix(mark)).unwrap_or(log);
-    // `app.1.2.log` has a version in its name.
-    let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    let parts = mark.and_then(|mark| log.rsplit_once(mark));
-    let has_version = parts.is_some_and(|(_, last)| is_number(last));
-    let is_name = !log.is_empty() && !log.ends_with('/') && !has_version;
-    let is_short = (1..=NUMBER_DIGITS).contains(&number.len());
-    (is_name && is_short).then_some((log, Age::Counter(Reverse(number.parse().ok()?))))
-}
-
-/// The log of a rotated file and the file's age, if the patterns of a source stand for the log too.
-pub(crate) fn followed_log<'a>(patterns: &Patterns, path: &'a str) -> Option<(&'a str, Age)> {
-    rotated(path).filter(|(log, _)| patterns.stand_for(log))
-}
-
-/// True for a rotated file that is not compressed, if the source follows its log too.
-pub(crate) fn is_one_of_log(patterns: &Patterns, path: &str) -> bool {
-    let is_old = || followed_log(patterns, path).is_some() || is_only_old(patterns, path);
-    !is_hdfs(path) && uncompressed(path).is_none() && is_old()
-}
 
 /// A file of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -174,6 +48,11 @@ impl LogFile {
     /// The path of the file before it was compressed.
     fn plain_name(&self) -> &str {
         uncompressed(&self.file.path).unwrap_or(&self.file.path)
+    }
+
+    /// The mark in front of the number before its extension.
+    pub(crate) fn mark(&self) -> Option<char> {
+        LogName::parse(&self.file.path)?.mark()
     }
 
     /// True if the file is compressed in a way that a source cannot read.
@@ -241,14 +120,14 @@ impl Log {
     /// The mark of the rotated file with this identity.
     pub(crate) fn mark(&self, identity: u64) -> Option<char> {
         let log = self.rotated().iter().find(|log| log.file.identity == identity)?;
-        mark_of(&log.file.path)
+        log.mark()
     }
 
     /// The mark of the compressed files, if all have the same one. Other programs do not compress
     /// the files to which they write.
     pub(crate) fn compressed_mark(&self) -> Option<char> {
         let compressed = self.rotated().iter().filter(|log| log.is_compressed);
-        let mut marks = compressed.map(|log| mark_of(&log.file.path));
+        let mut marks = compressed.map(LogFile::mark);
         let mark = marks.next()?;
         if marks.all(|it| it == mark) { mark } else { None }
     }
@@ -256,7 +135,7 @@ impl Log {
     /// Leaves out rotated files with another mark: those of other programs.
     pub(crate) fn keep_mark(&mut self, mark: char, files: &mut dyn Files) {
         let here = self.files.split_off(self.rotated);
-        self.files.retain(|log| mark_of(&log.file.path) == Some(mark));
+        self.files.retain(|log| log.mark() == Some(mark));
         self.rotated = self.files.len();
         self.dated = self.dated.min(self.rotated);
         in_order(&mut self.files[self.dated..], files);
@@ -343,12 +222,14 @@ impl Folder {
     fn new(found: Vec<FileInfo>) -> Self {
         let mut folder = Self::default();
         for file in found {
-            if let Some((log, age)) = rotated(&file.path) {
-                let entry = (age, LogFile::named(file.clone()));
-                folder.logs.entry(plain(log).to_owned()).or_default().push(entry);
-            } else if let Some((log, age)) = numbered(&file.path) {
-                let entry = (age, LogFile::named(file.clone()));
-                folder.numbered.entry(plain(&log).to_owned()).or_default().push(entry);
+            if let Some(name) = LogName::parse(&file.path).filter(|it| it.style != Style::OnlyOld) {
+                let logs = if name.style == Style::Suffix {
+                    &mut folder.logs
+                } else {
+                    &mut folder.numbered
+                };
+                let entry = (name.age, LogFile::named(file.clone()));
+                logs.entry(plain(&name.log).to_owned()).or_default().push(entry);
             }
             folder.files.insert(file.identity, file);
         }
@@ -386,8 +267,8 @@ pub(crate) struct ListingCache {
     lists: u64,
     /// The lists that a slow file system has not finished yet, by folder.
     begun: BTreeMap<String, Begun>,
-    /// How often the caller may still be held up because a list is not finished.
-    polls: u32,
+    /// True if the caller waits until a slow file system has finished a list.
+    blocks: bool,
     /// The number of this machine, once it was needed.
     machine: Option<u64>,
 }
@@ -408,7 +289,7 @@ const ASKED_AGAIN: Duration = Duration::from_secs(1);
 impl ListingCache {
     /// For the start of a job, which waits for slow folders. A task reads other files meanwhile.
     pub(crate) fn at_start() -> Self {
-        Self { polls: LIST_POLLS_MAX, ..Self::default() }
+        Self { blocks: true, ..Self::default() }
     }
 
     /// A number that stands for this machine. It is lower than any identity of a file.
@@ -447,25 +328,11 @@ impl ListingCache {
         read: u64,
         files: &mut dyn Files,
     ) -> Option<Log> {
-        let (log, age) = numbered(path)?;
+        let LogName { log, age, .. } = LogName::numbered(path)?;
         let found = self.folders.get(above(path))?.numbered.get(plain(&log))?;
         let old = &found[..found.partition_point(|(other, _)| *other < age)];
         let is_old = old.iter().any(|(_, log)| log.file.identity == read);
         is_old.then(|| Log { is_numbered: true, ..Log::new(old, here, files) })
-    }
-
-    /// The log of which a file is an old one if that log is there: `app.log` for `app.1.log`.
-    /// `None` if one of the two has old files such as `app.log.1`, because each is a log then.
-    pub(crate) fn log_of(
-        &mut self,
-        path: &str,
-        now: Time,
-        files: &mut dyn Files,
-    ) -> Result<Option<String>, IoError> {
-        let Some((log, _)) = numbered(path) else { return Ok(None) };
-        let folder = self.folder(path, now, files)?;
-        let is_rotated = |path: &str| folder.logs.contains_key(plain(path));
-        Ok((!is_rotated(&log) && !is_rotated(path)).then_some(log))
     }
 
     /// Lists each folder again when it is needed next.
@@ -473,34 +340,45 @@ impl ListingCache {
         self.folders.clear();
     }
 
-    /// The file beside this path that has this identity, whatever its name is.
-    pub(crate) fn find(
+    /// The log of which a file such as `app.1.log` is an old one: see [`Self::listed_log_of`].
+    pub(crate) fn log_of(
         &mut self,
         path: &str,
-        identity: u64,
         now: Time,
         files: &mut dyn Files,
-    ) -> Result<Option<FileInfo>, IoError> {
-        Ok(self.folder(path, now, files)?.files.get(&identity).cloned())
+    ) -> Result<Option<String>, IoError> {
+        self.folder(path, now, files)?;
+        Ok(self.listed_log_of(path))
+    }
+
+    /// The log of which a file is an old one if that log is there: `app.log` for `app.1.log`.
+    /// `None` if one of the two has old files such as `app.log.1`, because each is a log then.
+    pub(crate) fn listed_log_of(&self, path: &str) -> Option<String> {
+        let (log, folder) = (LogName::numbered(path)?.log, self.folders.get(above(path))?);
+        let is_rotated = |path: &str| folder.logs.contains_key(plain(path));
+        (!is_rotated(&log) && !is_rotated(path)).then_some(log)
+    }
+
+    /// The file in the last list of the folder of this path that has this identity.
+    pub(crate) fn find(&self, path: &str, identity: u64) -> Option<&FileInfo> {
+        self.folders.get(above(path))?.files.get(&identity)
     }
 
     /// The compressed files in the last list of a folder that can have the content of an old file
     /// which had this path, the youngest first. The number of an old file `may_change`.
-    pub(crate) fn compressed(&self, path: &str, may_change: bool) -> Vec<LogFile> {
-        let Some(folder) = self.folders.get(above(path)) else { return Vec::new() };
-        let (files, age, is_numbered) = match (rotated(path), numbered(path)) {
-            (Some((log, age)), _) => (folder.logs.get(plain(log)), age, false),
-            (None, Some((log, age))) => (folder.numbered.get(plain(&log)), age, true),
-            (None, None) => return Vec::new(),
+    pub(crate) fn compressed(&self, path: &str, may_change: bool) -> Vec<&LogFile> {
+        let name = LogName::parse(path).filter(|name| name.style != Style::OnlyOld);
+        let Some((folder, name)) = self.folders.get(above(path)).zip(name) else {
+            return Vec::new();
         };
-        let is_moved = is_numbered && matches!(age, Age::Counter(_));
+        let logs = if name.style == Style::Suffix { &folder.logs } else { &folder.numbered };
+        let is_moved = name.mark().is_some() && matches!(name.age, Age::Counter(_));
         let can_be =
-            |other: &Age| if is_moved { may_change && *other <= age } else { *other == age };
-        let is_one = |(other, log): &&(Age, LogFile)| {
-            log.is_compressed && !log.is_unreadable() && can_be(other)
-        };
-        let found = files.into_iter().flatten().rev().filter(is_one);
-        found.map(|(_, log)| log.clone()).collect()
+            |age: &Age| if is_moved { may_change && *age <= name.age } else { *age == name.age };
+        let found = logs.get(plain(&name.log)).into_iter().flatten().rev();
+        let found =
+            found.filter(|(age, it)| it.is_compressed && !it.is_unreadable() && can_be(age));
+        found.map(|(_, file)| file).collect()
     }
 
     fn folder(&mut self, path: &str, now: Time, files: &mut dyn Files) -> Result<&Folder, IoError> {
@@ -514,15 +392,7 @@ impl ListingCache {
             let Begun { number, waited, asked } = self.begun.remove(name).unwrap_or(new);
             let waited = waited + now.since(asked).min(ASKED_AGAIN);
             self.lists = self.lists.max(number);
-            let mut found = files.beside(path);
-            while let Err(error) = &found
-                && error.kind == IoErrorKind::Unavailable
-                && self.polls > 0
-            {
-                self.polls -= 1;
-                thread::sleep(LIST_POLL);
-                found = files.beside(path);
-            }
+            let found = if self.blocks { files.beside_blocking(path) } else { files.beside(path) };
             let found = match found {
                 Err(error) if error.kind == IoErrorKind::Unavailable => {
                     self.begun.insert(name.to_owned(), Begun { number, waited, asked: now });
@@ -571,7 +441,7 @@ impl ListingCache {
 
     /// True if the list of the folder of this path has this file.
     pub(crate) fn has(&self, path: &str, identity: u64) -> bool {
-        self.folders.get(above(path)).is_some_and(|folder| folder.files.contains_key(&identity))
+        self.find(path, identity).is_some()
     }
 }
 
@@ -585,88 +455,9 @@ fn in_order(found: &mut [LogFile], files: &mut dyn Files) {
     }
 }
 
-/// True if a file was written to after another one. False if the file system does not tell.
-pub(crate) fn is_written_after(path: &str, other: &str, files: &mut dyn Files) -> bool {
-    let mut written = |path: &str| files.times(path).map(|times| times.written);
-    let (this, other) = (written(path), written(other));
-    this.zip(other).is_some_and(|(this, other)| this > other)
-}
-
-/// The folder of a path, with its `/`.
-pub(crate) fn above(path: &str) -> &str {
-    path.rfind('/').map_or("", |end| &path[..=end])
-}
-
-/// The path without `./`, which a list of files may leave out.
-pub(crate) fn plain(path: &str) -> &str {
-    path.trim_start_matches("./").trim_end_matches('/')
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn names_of_rotated_files() {
-        for (path, base) in [
-            ("a/app.log.1", Some("a/app.log")),
-            ("a/app.log.12", Some("a/app.log")),
-            ("app.log-20240102", Some("app.log")),
-            ("app.log.2024-01-02", Some("app.log")),
-            ("app.log-20240102-1704153600", Some("app.log")),
-            ("app.log", None),
-            ("app.log.1.gz", Some("app.log")),
-            ("app.log-20240102.zst", Some("app.log")),
-            ("app.log.gz", None),
-            ("data-1", None),
-            ("2024-01-02", None),
-            ("a/2024-01-02", None),
-            ("a/.1", None),
-            (".1", None),
-        ] {
-            assert_eq!(rotated(path).map(|(base, _)| base), base, "{path}");
-        }
-        let age = |path| rotated(path).unwrap().1;
-        assert!(age("a.10") < age("a.2") && age("a.2") < age("a.1"));
-        assert!(age("a-20240102") < age("a-20240103.gz"));
-        // Programs that rotate a log by its size number the files of a day.
-        assert!(age("a.2024-01-02.9.gz") < age("a.2024-01-02.10.gz"));
-        assert!(age("a.2024-01-02.10") < age("a.2024-01-03.0"));
-    }
-
-    #[test]
-    fn names_with_a_number_before_their_extension() {
-        for (path, log) in [
-            ("logs/app.1.log", Some("logs/app.log")),
-            ("app.12.log.gz", Some("app.log")),
-            ("app.log.1", None),
-            ("app.1", None),
-            ("web1.2.log", Some("web1.log")),
-            ("app.1.2", None),
-            ("app.1.2.log", None),
-            ("app-1.log", Some("app.log")),
-            ("app_12.log.gz", Some("app.log")),
-            ("logs/app1.log", Some("logs/app.log")),
-            ("app-1-2.log", None),
-            ("app-2024-01-02.1.log", Some("app.log")),
-            ("app.2024-01-02.log.gz", Some("app.log")),
-            ("app-20240102.log", Some("app.log")),
-            ("node.1.log-20240102", None),
-            ("10.0.0.1.log", None),
-            ("host-192-168-10-12.log", None),
-            ("redis.7000.log", None),
-            ("logs/1.log", None),
-            ("a/.1.log", None),
-            ("logs.1.d/app", None),
-        ] {
-            assert_eq!(numbered(path).map(|(log, _)| log).as_deref(), log, "{path}");
-        }
-        let marks = ["a/app.1.log", "app-20240102.log.gz", "app_1.log", "app12.log", "app.log"];
-        assert_eq!(marks.map(mark_of), [Some('.'), Some('-'), Some('_'), Some('0'), None]);
-        let age = |path| numbered(path).unwrap().1;
-        assert!(age("a.10.log") < age("a.2.log.gz") && age("a.2.log") < age("a1.log"));
-        assert!(age("a-2024-01-02.9.log") < age("a-2024-01-02.10.log.gz"));
-    }
 
     #[test]
     fn a_file_that_is_being_compressed_is_one_file() {

@@ -1,0 +1,397 @@
+//! The file source: its options, and how it finds the partitions.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::marker::PhantomData;
+
+use gear_core::api::source::{SourceConnector, TimeOrder};
+use gear_core::api::{FileInfo, Files};
+use gear_core::effect::{IoError, IoErrorKind};
+use gear_core::message::Partition;
+use gear_core::time::{Time, WallTime};
+
+use super::changes::Changes;
+use super::position::discovery_name;
+use super::reader::FilesReader;
+use super::reconcile::reconcile;
+use super::start::name_at_start;
+use crate::faults::{Faults, NoFaults};
+use crate::files::SPLIT_BYTES_DEFAULT;
+use crate::files::follow::discovery::DiscoveredFiles;
+use crate::files::follow::listing::ListingCache;
+use crate::files::follow::names::{LogName, Style, uncompressed};
+use crate::files::follow::patterns::Patterns;
+use crate::files::partition::{self, ONCE};
+use crate::files::sink::own_folders::leave_out_output;
+use crate::files::text::error::is_missing;
+use crate::files::text::kind::Encoding;
+use crate::files::text::lines::Line;
+use crate::files::text::options::TextOptions;
+use crate::files::text::records::Framing;
+use crate::fs::capabilities;
+use crate::os::once::{is_once, is_stdin};
+
+/// The smallest default size of a partition of files in time order. Tasks read neighbouring
+/// partitions at once, so each is up to one partition ahead of the watermark, and the job keeps
+/// that much as state. Probes cost about a hundredth of the time at this size.
+const SPLIT_BYTES_MIN: u64 = 8 * 1_024 * 1_024;
+/// Partitions of files in time order get larger beyond this number, because each epoch saves about
+/// 100 bytes for each. A terabyte has partitions of 64 MB.
+const SPLITS_WANTED: u64 = 16 * 1_024;
+
+/// A source of lines; made by [`source`](crate::files::source()) and [`bytes_source`](crate::files::bytes_source).
+///
+/// A large file is split into byte ranges, which are the partitions. Each partition has the lines
+/// that begin in its range, so every line is read exactly once, whatever the size of the ranges. A
+/// line ends before `\n` (a `\r` before it is kept) or at the end of the file.
+pub struct FilesSource<L: Line + ?Sized = str, F: Faults = NoFaults> {
+    pub(super) patterns: Vec<String>,
+    follow: bool,
+    is_in_time_order: bool,
+    /// The size of a partition, if the job has chosen one.
+    split_bytes: Option<u64>,
+    /// The size of a partition otherwise, for files in any order.
+    split_bytes_default: u64,
+    text: TextOptions,
+    escape: Option<u8>,
+    kind: PhantomData<fn() -> (*const L, F)>,
+}
+
+impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
+    pub(crate) const fn new(patterns: Vec<String>) -> Self {
+        Self {
+            patterns,
+            follow: false,
+            is_in_time_order: false,
+            split_bytes: None,
+            split_bytes_default: SPLIT_BYTES_DEFAULT,
+            text: TextOptions::new(),
+            escape: None,
+            kind: PhantomData,
+        }
+    }
+
+    /// Keeps reading what is appended to the files, like `tail -F`, and files that appear later. A
+    /// line is read once its line break is written.
+    ///
+    /// A file is known by its identity, so a log can be rotated while the job runs and while it
+    /// does not, by renaming or by copying and truncating. Rotated files (`app.log.1`, `app.1.log`,
+    /// `app-1.log`, `app.log-20240102.gz`) belong to their log: they are read too if the patterns
+    /// stand for them, and never again after a rotation. What is appended to a file after the next
+    /// one has a line is not read.
+    #[must_use]
+    pub const fn follow(mut self) -> Self {
+        self.follow = true;
+        self
+    }
+
+    /// Says that each file is in the order of its event time, like a log, within the bound that the
+    /// job declares for its watermarks. The files may have any names, and may overlap in time.
+    ///
+    /// The job then reads the earliest records first, and windows close while later files are still
+    /// unread. So a backfill of any length needs little memory. Before it reads, the source looks
+    /// at a few records of each partition. One that is clearly not in order holds the watermark
+    /// back until it has been read. Other records that break the bound are late, as in any stream.
+    #[must_use]
+    pub const fn in_time_order(mut self) -> Self {
+        self.is_in_time_order = true;
+        self
+    }
+
+    /// Says that nothing is known about the order of the records, as in files that are sorted by
+    /// key. A partition that has not been begun holds the watermark back, so the job keeps the
+    /// state of nearly all windows until the end. This is the default of [`source`](crate::files::source()).
+    #[must_use]
+    pub const fn in_any_order(mut self) -> Self {
+        self.is_in_time_order = false;
+        self
+    }
+
+    /// Size of a partition in bytes, at least 1. A followed file is not split. By default it is
+    /// [`SPLIT_BYTES_DEFAULT`]; [in time order](Self::in_time_order) it depends on the size of all
+    /// files.
+    #[must_use]
+    pub const fn split_bytes(mut self, bytes: u64) -> Self {
+        self.split_bytes = Some(bytes);
+        self
+    }
+
+    /// Another default for the size of a partition of files in any order.
+    pub(crate) const fn split_bytes_default(mut self, bytes: u64) -> Self {
+        self.split_bytes_default = bytes;
+        self
+    }
+
+    /// Longest line in bytes. A longer line is quarantined, cut to its beginning.
+    #[must_use]
+    pub const fn line_bytes_max(mut self, bytes: usize) -> Self {
+        self.text.line_bytes_max = bytes;
+        self
+    }
+
+    /// The encoding of files without a byte-order mark, by default UTF-8. The lines are converted
+    /// to UTF-8. A file in another encoding is not split.
+    #[must_use]
+    pub const fn encoding(mut self, encoding: Encoding) -> Self {
+        self.text.encoding = encoding;
+        self
+    }
+
+    /// Reads JSON values instead of lines: a value may have several lines, and the elements of an
+    /// array around all of them are records of their own. One task reads each file. Files that have
+    /// one value on each line are read faster without this option.
+    #[must_use]
+    pub const fn json(mut self) -> Self {
+        self.text.framing = Framing::Json;
+        self
+    }
+
+    /// Reads rows of CSV instead of lines: quoted fields may have line breaks. One task reads each
+    /// file. The fields are separated by `delimiter`, such as `b','`. Empty rows are skipped.
+    #[must_use]
+    pub const fn csv(mut self, delimiter: u8) -> Self {
+        self.text.framing =
+            Framing::Csv { delimiter, quote: Some(b'"'), escape: None, skips_spaces: false };
+        self
+    }
+
+    /// With [`Self::csv`], the character in front of a quote inside of a quoted field, as `escape`
+    /// of [`formats::csv::rows`](crate::formats) has it.
+    #[must_use]
+    pub const fn escape(mut self, escape: Option<u8>) -> Self {
+        self.escape = escape;
+        self
+    }
+
+    /// The first row of each file names its columns. The source gives this header with each of the
+    /// other rows: a record is the header, a line break, and the row. `header` of
+    /// [`formats::csv::rows`](crate::formats) reads such records.
+    ///
+    /// Empty rows are skipped, also those that only have separators, such as `;;;`, and so is the
+    /// header where it comes again, as after `cat`. Only below names such as `0,1`, which pandas
+    /// writes if columns have none, the same numbers are a row.
+    #[must_use]
+    pub const fn header(mut self) -> Self {
+        self.text.has_header = true;
+        self
+    }
+
+    /// Gives the lines as `Ref<[u8]>`, also those that are not UTF-8.
+    #[must_use]
+    pub fn bytes(self) -> FilesSource<[u8], F> {
+        self.of_kind()
+    }
+
+    /// The same source with other seeded bugs, for a simulator.
+    #[must_use]
+    pub fn with_faults<G: Faults>(self) -> FilesSource<L, G> {
+        self.of_kind()
+    }
+
+    fn of_kind<M: Line + ?Sized, G: Faults>(self) -> FilesSource<M, G> {
+        FilesSource {
+            patterns: self.patterns,
+            follow: self.follow,
+            is_in_time_order: self.is_in_time_order,
+            split_bytes: self.split_bytes,
+            split_bytes_default: self.split_bytes_default,
+            text: self.text,
+            escape: self.escape,
+            kind: PhantomData,
+        }
+    }
+
+    pub(super) fn text_options(&self) -> TextOptions {
+        let mut options = self.text.clone();
+        if let Framing::Csv { escape, .. } = &mut options.framing {
+            *escape = self.escape;
+        }
+        options
+    }
+
+    /// All files. A file that several patterns match, or that has several names, is listed once.
+    fn files(&self, files: &mut dyn Files) -> Result<Vec<FileInfo>, IoError> {
+        let (mut paths, mut identities) = (BTreeSet::new(), BTreeSet::new());
+        let mut found = Vec::new();
+        for pattern in &self.patterns {
+            let listed = files.list(pattern).map_err(with_advice)?;
+            found.extend(listed.into_iter().filter(|file| {
+                // On some file systems an identity is a short hash of the path, and a path is the
+                // only name of its file there. Elsewhere, two files can have the same identity. But
+                // then they have different versions.
+                let is_new = !capabilities(&file.path).keeps_identity
+                    || identities.insert((file.identity, file.version));
+                paths.insert(file.path.clone()) && is_new
+            }));
+        }
+        Ok(found)
+    }
+
+    /// The size of the partitions of a file. `total` is the size of all files.
+    fn split_bytes_of(&self, path: &str, total: u64) -> u64 {
+        // Only lines can be told apart without what is before them.
+        if self.text.framing != Framing::Lines {
+            return u64::MAX;
+        }
+        if !self.is_in_time_order {
+            return self.split_bytes.unwrap_or(self.split_bytes_default);
+        }
+        // The first partition reads all of such a file. The empty ones behind it could make the
+        // engine deal all first ones to the same task.
+        if uncompressed(path).is_some() {
+            return u64::MAX;
+        }
+        let least = SPLIT_BYTES_MIN.max(capabilities(path).split_bytes_min);
+        self.split_bytes.unwrap_or_else(|| total.div_ceil(SPLITS_WANTED).max(least))
+    }
+
+    /// The partitions of a followed source: one for each log, and one for the files that appear
+    /// later.
+    fn followed(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {
+        let (mut found, mut is_complete) = (Vec::new(), true);
+        for pattern in &self.patterns {
+            let listed = match files.list(pattern) {
+                Err(error) if is_missing(&error) => {
+                    is_complete = false;
+                    // A log that is being renamed may have been read before.
+                    let is_path = !pattern.contains(['*', '?', '[', '{']);
+                    let missing = is_path.then(|| {
+                        // No file has such a small identity.
+                        let (path, identity) = (pattern.clone(), found.len() as u64);
+                        FileInfo { path, len: 0, identity, version: 0 }
+                    });
+                    missing.into_iter().collect()
+                }
+                listed => listed.map_err(with_advice)?,
+            };
+            // The pattern is the path of one file.
+            is_complete &= matches!(&listed[..], [file] if file.path == *pattern);
+            found.extend(listed);
+        }
+        leave_out_output(&self.patterns, &mut found, files);
+        let patterns = Patterns::new(&self.patterns);
+        // Another file can soon have the name of an old file, such as `app.1.log`, and has to be
+        // found then.
+        let may_change = |file: &FileInfo| {
+            let name = LogName::parse(&file.path).filter(|name| name.style != Style::Suffix);
+            capabilities(&file.path).keeps_identity
+                && name.is_some_and(|name| patterns.stand_for(&name.log))
+        };
+        is_complete &= !found.iter().any(may_change);
+        let (mut known, mut folders) = (DiscoveredFiles::default(), ListingCache::at_start());
+        let new = known.add(&patterns, found, Time::MAX, &mut folders, files);
+        let name = |new| name_at_start(new, &patterns, &mut folders, files);
+        let mut names: Vec<String> = new.iter().map(name).collect();
+        if !is_complete {
+            names.push(discovery_name(&known));
+        }
+        Ok(names)
+    }
+}
+
+/// Says what helps if this user may not look into a local folder.
+fn with_advice(mut error: IoError) -> IoError {
+    if error.kind == IoErrorKind::Denied && !capabilities(&error.path).is_remote {
+        error.reason.push_str(
+            "; give this user the right to read the folder, or choose patterns that leave it out",
+        );
+    }
+    error
+}
+
+impl<L: Line + ?Sized, F: Faults> fmt::Debug for FilesSource<L, F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FilesSource").field("patterns", &self.patterns).finish_non_exhaustive()
+    }
+}
+
+impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
+    type Source = FilesReader<L, F>;
+
+    fn kind(&self) -> Option<&'static str> {
+        Some("files")
+    }
+
+    fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {
+        if self.follow {
+            return self.followed(files);
+        }
+        let found = self.files(files)?;
+        let total = found.iter().map(|file| file.len).filter(|len| *len != ONCE).sum();
+        let mut names = Vec::new();
+        for file in &found {
+            let FileInfo { path, len, .. } = file;
+            if *len == ONCE {
+                names.push(partition::name(path, 0, Some(ONCE)));
+                continue;
+            }
+            names.extend(partition::ranges(*len, self.split_bytes_of(path, total)).map(|range| {
+                if self.is_in_time_order {
+                    partition::sortable_name(path, &range, *len)
+                } else {
+                    partition::name(path, range.start, Some(range.end))
+                }
+            }));
+        }
+        Ok(names)
+    }
+
+    fn source(&self) -> FilesReader<L, F> {
+        FilesReader::new(&self.patterns, self.text_options())
+    }
+
+    fn discovers(&self) -> bool {
+        self.follow
+    }
+
+    fn has_event_time(&self) -> bool {
+        false
+    }
+
+    fn time_order(&self) -> TimeOrder {
+        if self.is_in_time_order { TimeOrder::Sorted } else { TimeOrder::Any }
+    }
+
+    fn changed(
+        &self,
+        read: &[Partition],
+        finished: WallTime,
+        files: &mut dyn Files,
+    ) -> Result<Option<String>, IoError> {
+        if self.follow {
+            return Ok(None);
+        }
+        let mut found = self.files(files)?;
+        leave_out_output(&self.patterns, &mut found, files);
+        Ok(Changes::of(read, &found, finished, files).text())
+    }
+
+    fn reconcile(&self, partitions: &mut [Partition]) {
+        reconcile(partitions);
+    }
+
+    fn distributed_files(&self, files: &mut dyn Files) -> Vec<FileInfo> {
+        if !self.patterns.iter().any(|pattern| capabilities(pattern).is_remote) {
+            return Vec::new();
+        }
+        let found = self.files(files).unwrap_or_default();
+        found.into_iter().filter(|file| capabilities(&file.path).is_remote).collect()
+    }
+
+    fn total_bytes(&self, files: &mut dyn Files) -> Option<u64> {
+        if self.follow {
+            return None;
+        }
+        let found = self.files(files).ok()?;
+        // The length of a pipe is unknown.
+        found.iter().map(|file| (file.len != ONCE).then_some(file.len)).sum()
+    }
+
+    fn rewinds(&self) -> bool {
+        !self.patterns.iter().any(|pattern| is_once(pattern))
+    }
+
+    fn reads_stdin(&self) -> bool {
+        self.patterns.iter().any(|pattern| is_stdin(pattern))
+    }
+}

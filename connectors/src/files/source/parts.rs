@@ -1,0 +1,297 @@
+//! The partitions of one task, which begin and end as files appear and become quiet.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::marker::PhantomData;
+use std::ops::Deref;
+
+use gear_core::api::FileInfo;
+use gear_core::api::source::{Advance, SourceContext};
+use gear_core::time::Time;
+
+use super::part::Part;
+use super::split::Split;
+use crate::faults::{Fault, Faults};
+use crate::files::FOLLOWED_FILES_KEPT;
+use crate::files::follow::discovery::{DiscoveredFiles, GONE_FOR, New};
+use crate::files::follow::following::Following;
+use crate::files::follow::lister::Lister;
+use crate::files::follow::listing::ListingCache;
+use crate::files::follow::patterns::Patterns;
+use crate::files::follow::tail::{Scope, Tail};
+use crate::files::partition::ONCE;
+use crate::files::text::warnings::Warnings;
+use crate::fs::capabilities;
+
+/// The partitions by their numbers, and what the followed ones among them share.
+pub(crate) struct Parts {
+    parts: Vec<Part>,
+    /// The number of the partition whose lines are in the buffer.
+    current: usize,
+    patterns: Patterns,
+    folders: ListingCache,
+    /// The files in the positions of the first version of Gear, which had no partition for some old
+    /// files.
+    earlier: BTreeSet<u64>,
+    /// The number of the partition that stands for later files, if this task has it.
+    discovery: Option<usize>,
+    /// What the engine has to know before the next record. A new partition may take the number of
+    /// one that is forgotten.
+    pending: VecDeque<(Advance, Option<u32>)>,
+    /// The number that the last new partition has taken.
+    taken: Option<u32>,
+    /// The numbers of forgotten partitions.
+    free: Vec<u32>,
+}
+
+impl Deref for Parts {
+    type Target = [Part];
+
+    #[inline]
+    fn deref(&self) -> &[Part] {
+        &self.parts
+    }
+}
+
+impl Parts {
+    pub(crate) fn new(patterns: &[String]) -> Self {
+        Self {
+            parts: Vec::new(),
+            current: 0,
+            patterns: Patterns::new(patterns),
+            folders: ListingCache::default(),
+            earlier: BTreeSet::new(),
+            discovery: None,
+            pending: VecDeque::new(),
+            taken: None,
+            free: Vec::new(),
+        }
+    }
+
+    pub(crate) fn open(&mut self, parts: Vec<Part>, now: Time) {
+        (self.parts, self.current) = (parts, 0);
+        self.open_tails(now);
+        self.open_discovery();
+    }
+
+    /// The number of the current partition.
+    #[inline]
+    pub(crate) const fn number(&self) -> usize {
+        self.current
+    }
+
+    pub(crate) const fn turn_to(&mut self, number: usize) {
+        self.current = number;
+    }
+
+    #[inline]
+    pub(crate) fn current(&self) -> &Part {
+        &self.parts[self.current]
+    }
+
+    pub(crate) fn current_mut(&mut self) -> &mut Part {
+        &mut self.parts[self.current]
+    }
+
+    pub(crate) const fn patterns(&self) -> &Patterns {
+        &self.patterns
+    }
+
+    pub(crate) const fn taken_number(&self) -> Option<u32> {
+        self.taken
+    }
+
+    /// The report of a malformed record at this offset of the current file.
+    pub(crate) fn malformed(&self, at: u64, bytes: Vec<u8>, reason: String) -> Advance {
+        let position = format!("{}:{at}", self.current().cursor().path);
+        Advance::Malformed { partition: self.current as u32, position, bytes, reason }
+    }
+
+    /// When the folders are listed again at the earliest.
+    pub(crate) fn next_list(&self) -> Time {
+        self.folders.next_list()
+    }
+
+    /// False if files may not be known yet, or wait until their folder has been listed.
+    pub(crate) fn are_all_known(&self) -> bool {
+        let is_known = |part: &Part| match part {
+            Part::Tail(tail) => tail.missed.is_none(),
+            Part::Discovery(it) => it.lister.has_listed() && it.known.is_complete(),
+            Part::Split(_) | Part::Free => true,
+        };
+        self.pending.is_empty() && self.parts.iter().all(is_known)
+    }
+
+    /// True if the current file is a followed one that the user has not named: it is in a folder,
+    /// or it is a rotated one. If it cannot be read, the job goes on with the others.
+    pub(crate) fn may_skip(&self) -> bool {
+        let cursor = self.current().tail().map(|tail| &tail.cursor);
+        cursor.is_some_and(|it| it.at != it.path || !self.patterns.name(&it.path))
+    }
+
+    /// Prepares the followed files whose positions have been restored.
+    fn open_tails(&mut self, now: Time) {
+        for tail in self.parts.iter_mut().filter_map(Part::tail_mut) {
+            tail.polling.note_data(now);
+            // The source follows the log too, and another file soon has the name of a rotated one.
+            if self.patterns.have_log_of(&tail.cursor.path) {
+                tail.keep_to_one_file();
+            }
+        }
+        let is_earlier = |tail: &&Tail| {
+            tail.history.before().is_none()
+                && !tail.cursor.done
+                && capabilities(&tail.cursor.path).keeps_identity
+        };
+        let earlier = self.parts.iter().filter_map(Part::tail).filter(is_earlier);
+        self.earlier = earlier.filter_map(|tail| tail.cursor.identity).collect();
+        for tail in self.parts.iter_mut().filter_map(Part::tail_mut) {
+            if let Scope::BesideLog { in_doubt, .. } = &mut tail.scope {
+                *in_doubt = !self.earlier.is_empty() && tail.cursor.offset == 0;
+            }
+        }
+    }
+
+    /// Prepares the search for later files, if this task has the partition that stands for them.
+    fn open_discovery(&mut self) {
+        self.discovery = self.parts.iter().position(|part| matches!(part, Part::Discovery(_)));
+        let Some(number) = self.discovery else { return };
+        // This partition never has lines, so it must not hold back the watermark.
+        self.pending.push_back((Advance::PartitionEnd(number as u32), None));
+        // Earlier versions of Gear read some files that the list does not have.
+        let others = self.parts.iter().filter(|part| !part.tail().is_some_and(Tail::is_alone));
+        let paths: Vec<String> = others.filter_map(Part::file).map(|it| it.path.clone()).collect();
+        if let Part::Discovery(discovery) = &mut self.parts[number] {
+            discovery.known.add_paths(paths.iter().map(String::as_str));
+        }
+    }
+
+    pub(crate) fn lister(&self) -> Option<&Lister> {
+        match &self.parts[self.discovery?] {
+            Part::Discovery(discovery) => Some(&discovery.lister),
+            _ => None,
+        }
+    }
+
+    /// What follows the log of the current partition; `None` unless that is a tail.
+    pub(super) fn following<'a, F>(
+        &'a mut self,
+        warnings: &'a mut Warnings,
+    ) -> Option<Following<'a, F>> {
+        Some(Following {
+            number: self.current,
+            tail: self.parts[self.current].tail_mut()?,
+            patterns: &self.patterns,
+            folders: &mut self.folders,
+            earlier: &self.earlier,
+            pending: &mut self.pending,
+            warnings,
+            faults: PhantomData,
+        })
+    }
+
+    /// Looks for files that have appeared, and returns what the engine has to know.
+    pub(crate) fn appeared<F: Faults>(
+        &mut self,
+        warnings: &mut Warnings,
+        cx: &mut SourceContext<'_>,
+    ) -> Option<Advance> {
+        if let Some(number) = self.discovery
+            && self.pending.is_empty()
+            && let Part::Discovery(discovery) = &mut self.parts[number]
+            && let Some(found) =
+                discovery.lister.list(&self.patterns.texts, cx.now, cx.files, warnings)
+        {
+            let mut known = std::mem::take(&mut discovery.known);
+            self.add_found::<F>(found, &mut known, warnings, cx);
+            if let Part::Discovery(discovery) = &mut self.parts[number] {
+                discovery.known = known;
+            }
+        }
+        let (advance, taken) = self.pending.pop_front()?;
+        self.taken = taken;
+        Some(advance)
+    }
+
+    /// Begins and ends partitions, as a new list of the patterns demands.
+    fn add_found<F: Faults>(
+        &mut self,
+        found: Vec<FileInfo>,
+        known: &mut DiscoveredFiles,
+        warnings: &mut Warnings,
+        cx: &mut SourceContext<'_>,
+    ) {
+        if F::has(Fault::TakeRenamedForNew) {
+            known.forget_identities();
+        }
+        // If all files are gone at once, their folder is away and will return.
+        if found.is_empty() {
+            return;
+        }
+        if !F::has(Fault::CompareFileSystems) {
+            known.recognise(&found);
+        }
+        for new in known.add(&self.patterns, found, cx.now, &mut self.folders, cx.files) {
+            if self.begin_part::<F>(&new, known, cx) && new.in_doubt {
+                warnings.doubt(&new.file.path);
+            }
+        }
+        self.end_parts(known, cx.now);
+    }
+
+    /// Begins a partition for a file that has appeared, or that has grown after its partition had
+    /// ended. False if it does not get one now.
+    fn begin_part<F: Faults>(
+        &mut self,
+        new: &New,
+        known: &mut DiscoveredFiles,
+        cx: &mut SourceContext<'_>,
+    ) -> bool {
+        let (name, file) = (new.name(), &new.file);
+        let mut cursors = self.parts.iter().filter_map(Part::file);
+        if new.in_doubt && cursors.any(|cursor| cursor.identity == Some(file.identity)) {
+            return false;
+        }
+        let part = if file.len == ONCE {
+            Split::new(&name, &file.path, 0, ONCE).into()
+        } else {
+            let Some(tail) = known.new_tail::<F>(new, &self.patterns, &mut self.folders, cx) else {
+                known.put_off(file);
+                return false;
+            };
+            tail.into()
+        };
+        let taken = self.free.pop();
+        match taken.and_then(|number| self.parts.get_mut(number as usize)) {
+            Some(free) => *free = part,
+            None => self.parts.push(part),
+        }
+        self.pending.push_back((Advance::NewPartition(name), taken));
+        true
+    }
+
+    /// Ends the partitions of files that will most likely have no further line, so that a folder
+    /// costs no more with each file that it has ever had. If such a file grows after all, it gets a
+    /// partition again.
+    fn end_parts(&mut self, known: &mut DiscoveredFiles, now: Time) {
+        let read = self.parts.iter().filter_map(Part::tail).filter(|it| !it.cursor.done).count();
+        let mut excess = read.saturating_sub(FOLLOWED_FILES_KEPT);
+        for (number, part) in self.parts.iter_mut().enumerate() {
+            // The lines of the current partition may not have been given yet.
+            let Some(tail) = part.tail().filter(|_| number != self.current) else { continue };
+            let (path, done) = (&tail.cursor.path, tail.cursor.done);
+            let is_quiet = !done && tail.polling.quiet_for(now) >= GONE_FOR;
+            let read = tail.was_read().filter(|_| is_quiet && excess > 0);
+            let is_gone = tail.state.is_gone() && !known.is_listed(path);
+            if !done && read.is_none() && !(is_quiet && is_gone) {
+                continue;
+            }
+            if !done {
+                excess = excess.saturating_sub(1);
+                self.pending.push_back((Advance::PartitionEnd(number as u32), None));
+            }
+            known.end(path, read);
+            *part = Part::Free;
+            self.free.push(number as u32);
+        }
+    }
+}
