@@ -280,8 +280,8 @@ impl DiscoveredFiles {
             let is_of_log =
                 LogName::suffixed(&file.path).is_some_and(|LogName { log, age, .. }| {
                     let log = log.as_str();
-                    // A rotation adds a file only in front of the others. But it may have compressed
-                    // one, and a person may have expanded one.
+                    // A rotation adds a file only in front of the others. But it may have
+                    // compressed one, and a person may have expanded one.
                     let is_rotated =
                         !is_listed.contains(&of_path(log)) || replaced.contains(&of_path(log));
                     let is_expanded =
@@ -293,8 +293,8 @@ impl DiscoveredFiles {
                                 if !age.is_older(youngest) {
                                     return false;
                                 }
-                                // If the program counts up, a rotation gives its file the highest number.
-                                // A file with a date does not tell which way the numbers go.
+                                // If the program counts up, a rotation gives its file the highest
+                                // number. A file with a date does not tell the direction.
                                 let is_next = is_rotated
                                     && matches!(age, Age::Counter(_))
                                     && is_written_after(&file.path, last, files)

@@ -10,7 +10,7 @@ use crate::files::text::cursor::Cursor;
 /// How many files of a log before the current one are remembered.
 pub(crate) const BEFORE_MAX: usize = 4;
 
-/// What tells the files of a log from others in its folder, and the new ones from those that were read.
+/// What tells the files of a log from others in its folder, and new ones from those read.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     /// The machine on which the start of the job has seen the file, as a number. `None` once a task

@@ -348,7 +348,10 @@ impl Situation<'_> {
 
     fn check_copied<F: Faults>(&self) -> Known<Vec<Step>> {
         let place = self.place::<F>()?;
-        let is_it = |here: &&FileInfo| matches!(&place, Place::In(it, _) if it.file.identity == here.identity);
+        let is_it = |here: &&FileInfo| match &place {
+            Place::In(it, _) => it.file.identity == here.identity,
+            _ => false,
+        };
         let Some(here) = self.here.filter(is_it) else {
             return Ok(vec![Step::KeepQuestion(self.asked)]);
         };

@@ -39,7 +39,8 @@ const SPLIT_BYTES_MIN: u64 = 8 * 1_024 * 1_024;
 /// 100 bytes for each. A terabyte has partitions of 64 MB.
 const SPLITS_WANTED: u64 = 16 * 1_024;
 
-/// A source of lines; made by [`source`](crate::files::source()) and [`bytes_source`](crate::files::bytes_source).
+/// A source of lines; made by [`source`](crate::files::source()) and
+/// [`bytes_source`](crate::files::bytes_source).
 ///
 /// A large file is split into byte ranges, which are the partitions. Each partition has the lines
 /// that begin in its range, so every line is read exactly once, whatever the size of the ranges. A
@@ -100,7 +101,8 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
 
     /// Says that nothing is known about the order of the records, as in files that are sorted by
     /// key. A partition that has not been begun holds the watermark back, so the job keeps the
-    /// state of nearly all windows until the end. This is the default of [`source`](crate::files::source()).
+    /// state of nearly all windows until the end. This is the default of
+    /// [`source`](crate::files::source()).
     #[must_use]
     pub const fn in_any_order(mut self) -> Self {
         self.is_in_time_order = false;

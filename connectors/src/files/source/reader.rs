@@ -223,8 +223,8 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         }
     }
 
-    /// False if the current line is blank, a hint, a title, or the header. A header in another order
-    /// is an error, because a partition that begins behind it cannot know it.
+    /// False if the current line is blank, a hint, a title, or the header. A header in another
+    /// order is an error, because a partition that begins after it cannot know it.
     #[cold]
     fn has_values(&mut self, cx: &mut SourceContext<'_>) -> Result<bool, String> {
         let (at, framing) = (self.line_offset(), self.options.framing_of(self.cursor()));
