@@ -9,15 +9,12 @@ use std::sync::Arc;
 use gear_core::api::driver::{Client, Connection, Driver};
 use gear_core::dsl::Job;
 
-use crate::files::sink::own_folders::{self, OutputFolder};
-
-/// The drivers of a job by their names, where the job writes files, and who owns that output.
+/// The drivers of a job by their names, and who owns its output.
 ///
 /// Each thread has a clone. Clones share the drivers, and create their own clients.
 pub struct Registry {
     drivers: BTreeMap<String, Arc<dyn Driver>>,
     clients: BTreeMap<String, Client>,
-    pub(crate) outputs: Vec<OutputFolder>,
     /// `None` stands for the owner that [`crate::files::set_owner`] has named.
     pub(crate) owner: Option<String>,
 }
@@ -25,12 +22,7 @@ pub struct Registry {
 impl Registry {
     /// A registry without any driver.
     pub(crate) const fn empty() -> Self {
-        Self {
-            drivers: BTreeMap::new(),
-            clients: BTreeMap::new(),
-            outputs: Vec::new(),
-            owner: None,
-        }
+        Self { drivers: BTreeMap::new(), clients: BTreeMap::new(), owner: None }
     }
 
     /// The registry of a process that runs this job.
@@ -40,7 +32,6 @@ impl Registry {
         let sources = job.sources.iter().filter_map(|source| source.connector.driver());
         let sinks = job.sinks.iter().filter_map(|sink| sink.connector.driver());
         sources.chain(sinks).for_each(|driver| registry.add(driver));
-        registry.outputs = own_folders::of_job(job);
         registry
     }
 
@@ -69,9 +60,6 @@ impl Registry {
 
     /// What [`gear_core::api::Files::service`] offers under a name.
     pub(crate) fn service(&mut self, name: &str) -> Option<&mut dyn Any> {
-        if name == own_folders::SERVICE {
-            return Some(&mut self.outputs);
-        }
         if !self.clients.contains_key(name) {
             self.clients.insert(name.to_owned(), self.driver(name)?.client()?);
         }
@@ -91,8 +79,8 @@ impl Default for Registry {
 
 impl Clone for Registry {
     fn clone(&self) -> Self {
-        let (outputs, owner) = (self.outputs.clone(), self.owner.clone());
-        Self { drivers: self.drivers.clone(), clients: BTreeMap::new(), outputs, owner }
+        let owner = self.owner.clone();
+        Self { drivers: self.drivers.clone(), clients: BTreeMap::new(), owner }
     }
 }
 

@@ -21,7 +21,7 @@ use crate::driver::Registry;
 pub type Tell = fn(Notice);
 
 /// Carries out the requests of sinks, one after the other. It blocks.
-pub(crate) type Performer = Box<dyn FnMut(&IoRequest) -> Result<(), IoError> + Send>;
+pub(crate) type Performer = Box<dyn FnMut(&IoRequest) -> Result<(), IoError> + Send + Sync>;
 
 /// A kind of place for files.
 pub(crate) trait FileSystem: Sync {

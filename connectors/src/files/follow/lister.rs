@@ -6,7 +6,7 @@ use gear_core::api::{FileInfo, Files};
 use gear_core::effect::IoErrorKind;
 use gear_core::time::Time;
 
-use crate::files::sink::own_folders::leave_out_output;
+use crate::files::sink::own_folders::leave_out;
 use crate::files::text::error::is_missing;
 use crate::files::text::warnings::Warnings;
 
@@ -79,7 +79,7 @@ impl Lister {
         }
         self.next = 0;
         let (mut found, mut trouble) = std::mem::take(&mut self.found);
-        let has_own = leave_out_output(patterns, &mut found, files);
+        let has_own = leave_out(patterns, &mut found);
         if found.is_empty() && trouble.is_empty() && (has_own || self.is_first) {
             let what = if has_own {
                 "there is only output of this job, which the source leaves out; if it is input \

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write as _};
 use std::sync::Arc;
 
-use gear_core::api::driver::Driver;
 use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::{Files, Record};
 use gear_core::effect::IoRequest;
@@ -16,6 +15,7 @@ use super::{FilesSink, FilesWriter, complete};
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::files::sink::account::{Account, Closed, Divided, Names, Open};
 use crate::files::sink::at_most_once::DirectFile;
+use crate::files::sink::own_folders::OutputFolder;
 use crate::files::source::hidden::is_hidden;
 use crate::files::{FOLDERS_MAX, WRITE_BYTES};
 use crate::fs::capabilities;
@@ -54,7 +54,8 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
             // error.
             let _ = write!(folder, "{}", f(view));
         });
-        FoldersSink { files: self, choose }
+        let output = OutputFolder::new(&self.names, true);
+        FoldersSink { files: Self { output, ..self }, choose }
     }
 }
 
@@ -75,10 +76,6 @@ impl<T: Record, F: Faults> SinkConnector for FoldersSink<T, F> {
 
     fn kind(&self) -> Option<&'static str> {
         Some("files")
-    }
-
-    fn driver(&self) -> Option<Arc<dyn Driver>> {
-        Some(self.files.output(true))
     }
 
     fn sink(&self, task: &SinkTask) -> FoldersWriter<T, F> {

@@ -12,7 +12,6 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gear_core::api::driver::Driver;
 use gear_core::api::sink::{IoQueue, Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::{Files, Record};
 use gear_core::effect::IoRequest;
@@ -41,9 +40,6 @@ mod tests;
 
 pub use folders::{FoldersSink, FoldersWriter};
 
-/// How the names of files begin, unless the job chooses otherwise.
-const PREFIX_DEFAULT: &str = "part";
-
 /// Writes files that become visible when their epoch commits; made by [`super::sink`] and
 /// [`super::lines_sink`].
 ///
@@ -51,6 +47,8 @@ const PREFIX_DEFAULT: &str = "part";
 /// it was closed. Files that are not visible yet are in `<folder>/.staged`.
 pub struct FilesSink<T: Record, F: Faults = NoFaults> {
     names: Names,
+    /// Keeps the job from reading this folder as input.
+    output: OutputFolder,
     roll_bytes: u64,
     roll_after: Duration,
     format: Format<T>,
@@ -63,19 +61,11 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
         let trimmed = folder.trim_end_matches('/');
         let folder = if trimmed.is_empty() && !folder.is_empty() { "/" } else { trimmed };
         let folder = if folder.is_empty() { "." } else { folder };
-        let names = Names {
-            folder: folder.to_owned(),
-            prefix: PREFIX_DEFAULT.to_owned(),
-            suffix: String::new(),
-        };
+        let names =
+            Names { folder: folder.to_owned(), prefix: "part".to_owned(), suffix: String::new() };
+        let output = OutputFolder::new(&names, false);
         let (roll_bytes, roll_after) = (ROLL_BYTES_DEFAULT, ROLL_AFTER_DEFAULT);
-        Self { names, roll_bytes, roll_after, format, faults: PhantomData }
-    }
-
-    /// Keeps the job from reading this sink's files as input.
-    fn output(&self, is_divided: bool) -> Arc<OutputFolder> {
-        let Names { folder, prefix, .. } = self.names.clone();
-        Arc::new(OutputFolder { folder, prefix, is_divided })
+        Self { names, output, roll_bytes, roll_after, format, faults: PhantomData }
     }
 
     /// Prefix of the file names, by default `part`. Two sinks that share a folder need different
@@ -83,6 +73,7 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
     #[must_use]
     pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
         self.names.prefix = prefix.into();
+        self.output = OutputFolder::new(&self.names, false);
         self
     }
 
@@ -112,14 +103,17 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
     /// The same sink with other seeded bugs, for a simulator.
     #[must_use]
     pub fn with_faults<G: Faults>(self) -> FilesSink<T, G> {
-        let Self { names, roll_bytes, roll_after, format, .. } = self;
-        FilesSink { names, roll_bytes, roll_after, format, faults: PhantomData }
+        let Self { names, output, roll_bytes, roll_after, format, .. } = self;
+        FilesSink { names, output, roll_bytes, roll_after, format, faults: PhantomData }
     }
 }
 
 impl<T: Record, F: Faults> fmt::Debug for FilesSink<T, F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FilesSink").field("names", &self.names).finish_non_exhaustive()
+        f.debug_struct("FilesSink")
+            .field("names", &self.names)
+            .field("output", &self.output)
+            .finish_non_exhaustive()
     }
 }
 
@@ -128,10 +122,6 @@ impl<T: Record, F: Faults> SinkConnector for FilesSink<T, F> {
 
     fn kind(&self) -> Option<&'static str> {
         Some("files")
-    }
-
-    fn driver(&self) -> Option<Arc<dyn Driver>> {
-        Some(self.output(false))
     }
 
     fn sink(&self, task: &SinkTask) -> FilesWriter<T, F> {

@@ -1,66 +1,73 @@
-//! The folders to which a job writes. A source does not read them if it only finds them below its
-//! own folder: a job that runs in the folder of its input would otherwise read its own output.
+//! The folders to which the jobs of this process write. A source does not read them if it only
+//! finds them below its own folder: a job that runs in the folder of its input would otherwise read
+//! its own output.
 //!
 //! If the source's own folder is one of them, it may have other files too. Then a source that looks
 //! for new files leaves out those that have the names of a sink's.
 
-use std::any::Any;
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
-use gear_core::api::{Driver, FileInfo, Files};
-use gear_core::dsl::{Job, SinkInfo};
+use gear_core::api::FileInfo;
 
-use super::PREFIX_DEFAULT;
-use super::account::epoch_in;
+use super::account::{Names, epoch_in};
 
-/// The name under which [`Files::service`] offers the job's `Vec<OutputFolder>`.
-pub(crate) const SERVICE: &str = "output of the job";
+/// Where each sink writes. Each removes its entry when it is dropped, which bounds the list by the
+/// sinks of the running jobs. The list is not in the registry of a job, because a connector that
+/// wraps a file sink hides that sink from the job.
+static SINKS: Mutex<Vec<Place>> = Mutex::new(Vec::new());
 
-/// The files of a sink. This is also the sink's driver, which only tells the registry where the
-/// files are: the file systems carry out its requests.
-#[derive(Clone, Debug)]
-pub(crate) struct OutputFolder {
-    pub(crate) folder: String,
+/// The files of a sink.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Place {
+    folder: String,
     /// How the names of the files begin, in the folder or below it.
-    pub(super) prefix: String,
+    prefix: String,
     /// The files are in folders that the records choose.
-    pub(super) is_divided: bool,
+    is_divided: bool,
 }
 
-impl Driver for OutputFolder {
-    fn name(&self) -> &str {
-        SERVICE
+/// A folder that is an output for as long as this value lives.
+#[derive(Debug)]
+pub(crate) struct OutputFolder(Place);
+
+impl OutputFolder {
+    pub(crate) fn new(names: &Names, is_divided: bool) -> Self {
+        let Names { folder, prefix, .. } = names.clone();
+        let place = Place { folder, prefix, is_divided };
+        SINKS.lock().unwrap_or_else(PoisonError::into_inner).push(place.clone());
+        Self(place)
     }
 }
 
-/// Where the sinks of a job write files. A sink without a driver may write files to its place, too,
-/// for example if it wraps a file sink.
-pub(crate) fn of_job(job: &Job) -> Vec<OutputFolder> {
-    let output = |sink: &SinkInfo| match sink.connector.driver() {
-        Some(driver) => (&*driver as &dyn Any).downcast_ref().cloned(),
-        None => {
-            let (folder, prefix) = (sink.connector.place()?, PREFIX_DEFAULT.to_owned());
-            Some(OutputFolder { folder, prefix, is_divided: false })
+impl Drop for OutputFolder {
+    fn drop(&mut self) {
+        let mut sinks = SINKS.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(at) = sinks.iter().position(|place| *place == self.0) {
+            sinks.swap_remove(at);
         }
-    };
-    job.sinks.iter().filter_map(output).collect()
+    }
 }
 
-/// Leaves out the files that the job's sinks write, unless a pattern names them, as `out/part-*`
-/// does. True if there were some.
-pub(crate) fn leave_out_output(
-    patterns: &[String],
-    found: &mut Vec<FileInfo>,
-    files: &mut dyn Files,
-) -> bool {
-    let outputs = files.service(SERVICE).and_then(|it| it.downcast_ref::<Vec<OutputFolder>>());
+fn sinks() -> Vec<Place> {
+    SINKS.lock().unwrap_or_else(PoisonError::into_inner).clone()
+}
+
+/// All output folders of the process, as the jobs name them.
+pub(crate) fn folders() -> BTreeSet<String> {
+    sinks().into_iter().map(|place| place.folder).collect()
+}
+
+/// Leaves out the files that sinks of this process write, unless a pattern names them, as
+/// `out/part-*` does. True if there were some.
+pub(crate) fn leave_out(patterns: &[String], found: &mut Vec<FileInfo>) -> bool {
     // Most sources find no such names, and then no folder is looked at.
-    let is_like = |output: &&OutputFolder| {
-        let prefix = last_name(&output.prefix);
-        found.iter().any(|file| epoch_in(last_name(&file.path), prefix).is_some())
+    let is_like = |place: &Place| {
+        found.iter().any(|file| epoch_in(last_name(&file.path), last_name(&place.prefix)).is_some())
     };
-    let sinks: Vec<Sink> = outputs.into_iter().flatten().filter(is_like).map(Sink::new).collect();
+    let sinks: Vec<Sink> = sinks().into_iter().filter(is_like).map(Sink::new).collect();
     let before = found.len();
     // The files of a folder follow each other in a list.
     let mut last = (String::new(), PathBuf::new());
@@ -86,8 +93,7 @@ struct Sink {
 }
 
 impl Sink {
-    fn new(output: &OutputFolder) -> Self {
-        let OutputFolder { folder, prefix, is_divided } = output.clone();
+    fn new(Place { folder, prefix, is_divided }: Place) -> Self {
         // The prefix may itself have a folder.
         let (above, name) = prefix.rsplit_once('/').unwrap_or(("", prefix.as_str()));
         let folder = Path::new(&folder);
@@ -117,10 +123,8 @@ fn is_named(pattern: &str, name: &str) -> bool {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use gear_core::api::source::{Source as _, SourceConnector as _};
-    use gear_core::api::{Sink, SinkConnector};
-    use gear_core::dsl::{App, Job, Settings};
     use gear_core::time::WallTime;
 
     use crate::files::follow::tests::rotation::{lines, sorted, start};
@@ -128,17 +132,10 @@ pub(crate) mod tests {
     use crate::files::{lines_sink, source};
     use crate::model::ModelDisk;
 
-    /// A job that writes to this sink.
-    pub(crate) fn job_with(sink: impl SinkConnector<Sink: Sink<In = u64>>) -> Job {
-        let mut app = App::new("job", (), Settings::default());
-        app.source("in", crate::generate::from_fn(1, 1, |number| number)).sink("out", sink);
-        app.finish().unwrap()
-    }
-
     #[test]
     fn a_job_does_not_read_what_it_writes_to_the_folder_of_its_input() {
+        let _sink = lines_sink::<u64>("desk").prefix("sum");
         let mut disk = ModelDisk::new(0);
-        disk.note_output_of(&job_with(lines_sink::<u64>("desk").prefix("sum")));
         disk.put("desk/a.log", "one\n");
         let (once, followed) = (source(["desk"]), source(["desk"]).follow());
         let mut finished = start(&once, &[], &mut disk);
@@ -161,8 +158,8 @@ pub(crate) mod tests {
 
     #[test]
     fn a_folder_that_has_only_own_output_is_told() {
+        let _sink = lines_sink::<u64>("shelf").folder_by(|number| number % 2);
         let mut disk = ModelDisk::new(0);
-        disk.note_output_of(&job_with(lines_sink::<u64>("shelf").folder_by(|number| number % 2)));
         disk.put("shelf/1/part-00000-000001.txt", "1\n");
         let mut reader = start(&source(["shelf"]).follow(), &[], &mut disk);
         assert_eq!(sorted(&mut reader, &mut disk), []);

@@ -22,7 +22,7 @@ use crate::files::follow::listing::ListingCache;
 use crate::files::follow::names::{LogName, Style, uncompressed};
 use crate::files::follow::patterns::Patterns;
 use crate::files::partition::{self, ONCE};
-use crate::files::sink::own_folders::leave_out_output;
+use crate::files::sink::own_folders::leave_out;
 use crate::files::text::error::is_missing;
 use crate::files::text::kind::Encoding;
 use crate::files::text::lines::Line;
@@ -270,7 +270,7 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
             is_complete &= matches!(&listed[..], [file] if file.path == *pattern);
             found.extend(listed);
         }
-        leave_out_output(&self.patterns, &mut found, files);
+        leave_out(&self.patterns, &mut found);
         let patterns = Patterns::new(&self.patterns);
         // Another file can soon have the name of an old file, such as `app.1.log`, and has to be
         // found then.
@@ -364,7 +364,7 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
             return Ok(None);
         }
         let mut found = self.files(files)?;
-        leave_out_output(&self.patterns, &mut found, files);
+        leave_out(&self.patterns, &mut found);
         Ok(Changes::of(read, &found, finished, files).text())
     }
 

@@ -14,7 +14,7 @@ use super::client::{Hdfs, Pending, Tell, retry};
 use super::error::Fault;
 use super::location::Location;
 use super::{AHEAD_BYTES, BLOCK_MAX, OPEN_READS_MAX};
-use crate::files::sink::own_folders::OutputFolder;
+use crate::files::sink::own_folders;
 use crate::files::source::hidden::{is_below_hidden, is_skipped};
 use crate::os::LISTED_FILES_MAX;
 use crate::random::mix;
@@ -32,8 +32,6 @@ type Listing = Pending<Result<Vec<FileStatus>, Fault>>;
 /// a moment and then returns an error that asks the caller to try again.
 pub struct HdfsFiles {
     tell: Tell,
-    /// Where the job writes.
-    pub(super) outputs: Vec<OutputFolder>,
     reads: BTreeMap<String, Read>,
     seen: BTreeMap<String, (FileInfo, Instant)>,
     asked: BTreeMap<String, Pending<Result<FileStatus, Fault>>>,
@@ -57,7 +55,6 @@ impl HdfsFiles {
     pub const fn new(tell: Tell) -> Self {
         Self {
             tell,
-            outputs: Vec::new(),
             reads: BTreeMap::new(),
             seen: BTreeMap::new(),
             asked: BTreeMap::new(),
@@ -147,7 +144,7 @@ impl Files for HdfsFiles {
         let mut found: Vec<_> = found.iter().map(|file| info(&at.url(&file.path), file)).collect();
         // The job's own output is not input, unless the pattern names it.
         let named = at.url(&at.path);
-        for folder in self.outputs.iter().map(|output| format!("{}/", output.folder)) {
+        for folder in own_folders::folders().into_iter().map(|folder| format!("{folder}/")) {
             if !format!("{named}/").starts_with(&folder) {
                 found.retain(|file| !file.path.starts_with(&folder));
             }

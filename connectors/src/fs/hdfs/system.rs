@@ -37,10 +37,8 @@ impl FileSystem for HdfsSystem {
     }
 
     #[cfg(feature = "hdfs")]
-    fn files(&self, registry: &Registry, tell: Tell) -> Box<dyn Files + Send> {
-        let mut files = super::HdfsFiles::new(tell);
-        files.outputs.clone_from(&registry.outputs);
-        Box::new(files)
+    fn files(&self, _: &Registry, tell: Tell) -> Box<dyn Files + Send> {
+        Box::new(super::HdfsFiles::new(tell))
     }
 
     #[cfg(feature = "hdfs")]

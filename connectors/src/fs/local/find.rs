@@ -11,7 +11,7 @@ use gear_core::effect::{IoError, IoErrorKind};
 
 use super::once::is_stdin;
 use super::{cannot_read, failed};
-use crate::files::sink::own_folders::OutputFolder;
+use crate::files::sink::own_folders;
 use crate::files::source::hidden::{is_hidden, is_skipped};
 use crate::fs::not_local::not_local;
 
@@ -29,13 +29,9 @@ const ONE_FOLDER: glob::MatchOptions = glob::MatchOptions {
 /// The files of a pattern, in the order of their names, and whether the pattern is the path of one
 /// file.
 ///
-/// Hidden names, state folders of jobs and the `outputs` of this job are skipped, unless the
+/// Hidden names, state folders of jobs and output folders of this process are skipped, unless the
 /// pattern names them. More than `files_max` files are an error.
-pub(super) fn find(
-    pattern: &str,
-    outputs: &[OutputFolder],
-    files_max: usize,
-) -> Result<(Vec<PathBuf>, bool), IoError> {
+pub(super) fn find(pattern: &str, files_max: usize) -> Result<(Vec<PathBuf>, bool), IoError> {
     if is_stdin(pattern) {
         return Ok((vec![PathBuf::from(pattern)], true));
     }
@@ -50,7 +46,7 @@ pub(super) fn find(
         let (path, kind) = (pattern.to_owned(), IoErrorKind::Other);
         return Err(IoError { path, reason, kind });
     }
-    let mut found = Found::new(pattern, outputs, files_max);
+    let mut found = Found::new(pattern, files_max);
     match metadata {
         Ok(_) => found.walk(Path::new(pattern))?,
         Err(error) if !is_glob(pattern) => {
@@ -172,14 +168,14 @@ struct Found<'a> {
 }
 
 impl<'a> Found<'a> {
-    fn new(pattern: &'a str, outputs: &[OutputFolder], files_max: usize) -> Self {
+    fn new(pattern: &'a str, files_max: usize) -> Self {
         let literal: PathBuf =
             pattern.split('/').take_while(|part| !is_glob(part)).fold(
                 PathBuf::from(if pattern.starts_with('/') { "/" } else { "." }),
                 |path, part| path.join(part.trim_start_matches('/')),
             );
         let named = fs::canonicalize(&literal).unwrap_or(literal.clone());
-        let outputs = outputs.iter().filter_map(|it| fs::canonicalize(&it.folder).ok());
+        let outputs = own_folders::folders().into_iter().filter_map(|it| fs::canonicalize(it).ok());
         let outputs = outputs.filter(|folder| !named.starts_with(folder)).collect();
         // What the pattern names itself is read, whatever it is.
         let own = literal.ancestors().map(|folder| (folder.to_owned(), false)).collect();

@@ -134,7 +134,7 @@ impl Handles {
 
 impl Files for OsFiles {
     fn list(&mut self, pattern: &str) -> Result<Vec<FileInfo>, IoError> {
-        let (paths, is_named) = find::find(pattern, &self.registry.outputs, LISTED_FILES_MAX)?;
+        let (paths, is_named) = find::find(pattern, LISTED_FILES_MAX)?;
         let mut found = Vec::with_capacity(paths.len());
         for path in &paths {
             match info(utf8(path)?) {

@@ -165,8 +165,8 @@ fn a_pattern_with_more_files_than_the_limit_is_refused_with_the_limit() {
         fs::write(folder.path().join(number.to_string()), "").unwrap();
     }
     for pattern in [text(folder.path(), ""), text(folder.path(), "*")] {
-        assert_eq!(find::find(&pattern, &[], 5).unwrap().0.len(), 5);
-        let error = find::find(&pattern, &[], 4).unwrap_err().to_string();
+        assert_eq!(find::find(&pattern, 5).unwrap().0.len(), 5);
+        let error = find::find(&pattern, 4).unwrap_err().to_string();
         assert!(error.starts_with(&pattern), "{error}");
         assert!(error.contains("there are more than 4 files; choose fewer"), "{error}");
     }
@@ -310,8 +310,7 @@ fn what_jobs_write_below_the_folder_is_not_input_unless_it_is_named() {
         perform(&write(&text(folder.path(), name), 0, content.as_bytes())).unwrap();
     }
     let sink = crate::files::lines_sink::<u64>(text(folder.path(), "./out/"));
-    let job = crate::files::sink::own_folders::tests::job_with(sink);
-    let mut files = OsFiles::new(Registry::of(&job));
+    let mut files = OsFiles::default();
     let mut names = |pattern: &str| -> Vec<String> {
         let found = files.list(&text(folder.path(), pattern)).unwrap();
         let root = text(folder.path(), "");
@@ -331,8 +330,8 @@ fn what_jobs_write_below_the_folder_is_not_input_unless_it_is_named() {
     assert_eq!(names("out"), ["out/part-00000-000001"]);
     assert_eq!(names("out/part*"), ["out/part-00000-000001"]);
     assert_eq!(names(state).len(), 2);
-    let of_another_job = OsFiles::default().list(&text(folder.path(), "*")).unwrap();
-    assert_eq!(of_another_job.len(), input.len() + 1);
+    drop(sink);
+    assert_eq!(names("*").len(), input.len() + 1);
 }
 
 #[test]

@@ -7,12 +7,10 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use gear_core::api::driver::{Connection, Driver};
-use gear_core::dsl::Job;
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 use gear_core::id::TaskId;
 
 use super::{ModelDisk, error};
-use crate::files::sink::own_folders;
 
 /// A process, one of its tasks, and the name of a driver.
 type Caller = (u64, TaskId, String);
@@ -49,11 +47,6 @@ impl ModelDisk {
     #[must_use]
     pub fn model<D: Driver>(&self, name: &str) -> Option<&D> {
         (&**self.registry.driver(name)? as &dyn std::any::Any).downcast_ref()
-    }
-
-    /// Notes where a job writes files, so that its sources do not take them for input.
-    pub fn note_output_of(&mut self, job: &Job) {
-        self.registry.outputs.extend(own_folders::of_job(job));
     }
 
     /// Carries out a request of a task in a process: a call goes to the model of its server, and

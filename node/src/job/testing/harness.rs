@@ -160,7 +160,6 @@ impl Harness {
         wall: WallTime,
     ) -> Result<Self> {
         let job = describe(options.parallelism())?;
-        disk.note_output_of(&job);
         let (master, executor) = machines(&job, &options, 1, &mut disk)?;
         let mut harness = Self {
             describe,

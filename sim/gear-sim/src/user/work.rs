@@ -33,7 +33,6 @@ impl<'a, O: Clone + Sync> UserWork<'a, O> {
         let mut work = Self { cluster, files, modelled: Lines::new(), records_per_turn: 1 };
         let job = work.build(&cluster.describe)?;
         let next = cluster.next.as_ref().map(|next| work.build(next)).transpose()?;
-        std::iter::once(&job).chain(&next).for_each(|job| work.files.note_output_of(job));
         if let Expect::Model = cluster.expect {
             work.modelled = work.model_output(&job)?;
             let next = next.map(|next| work.model_output(&next)).transpose()?;
