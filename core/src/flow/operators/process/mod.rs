@@ -229,12 +229,7 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
         let store = &mut self.states.store;
         // An object with values of these states ends the chain: see `DeclaredType::conversion`.
         if !self.removed.is_empty() && !store.continues_chain() {
-            for entry in store.entries() {
-                let ((state, _), _) = store.key(entry);
-                if self.removed.contains(&state) {
-                    store.discard(entry);
-                }
-            }
+            store.discard_where(|((state, _), _)| self.removed.contains(&state));
         }
     }
 

@@ -522,7 +522,7 @@ where
         let bounds = self.bounds;
         if matches!(bounds, Bounds::Records(_)) && self.rows.has_gap() {
             // A window with these records may have become full, and may have been emitted.
-            self.rows.entries().into_iter().for_each(|entry| self.rows.discard(entry));
+            self.rows.discard_where(|_| true);
         }
         self.rows.wake_restored(|_, row, _| Some(wake(bounds, &row.value.0, EventTime::MIN)));
         self.rows.note_restored(|row| row.value.0.iter().any(|open| open.emission.unseen > 0));

@@ -315,6 +315,14 @@ impl<K: Key, V: State, M, T: Key> PerKey<K, V, M, T> {
         self.storage.discard(entry.0);
     }
 
+    /// Discards the entries of the keys for which `is_gone` is true.
+    pub(crate) fn discard_where(&mut self, is_gone: impl Fn(K::View<'_>) -> bool) {
+        self.storage.start();
+        let entries = self.storage.ids().filter_map(|id| self.live(id));
+        let gone: Vec<Handle> = entries.filter(|entry| is_gone(self.key(*entry))).collect();
+        gone.into_iter().for_each(|entry| self.discard(entry));
+    }
+
     /// From now on, [`Self::next_of_pass`] gives each entry once.
     pub(crate) fn begin_pass(&mut self) {
         self.pass = Some(Cursor::default());

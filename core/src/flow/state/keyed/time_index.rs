@@ -71,7 +71,8 @@ impl TimeIndex {
     }
 
     pub(super) fn allocated(&self) -> usize {
-        (self.events.len() + self.walls.len()) * size_of::<(EventTime, EntryId)>()
+        (self.events.len() + self.walls.len() + self.overdue.len())
+            * size_of::<(EventTime, EntryId)>()
     }
 }
 
