@@ -77,10 +77,6 @@ impl Api {
             Ok(planned) => planned,
             Err(problem) => return self.repeated(id, app, problem).await,
         };
-        if !plan.refusals.is_empty() {
-            let all: Vec<String> = plan.refusals.iter().map(|it| refused(it).detail).collect();
-            return self.repeated(id, app, Problem::new(Code::Refused, all.join("\n"))).await;
-        }
         if let ChangeRequest::Scale { tasks, executors } = request {
             if let Replaces::Tasks(all) = &plan.replaces {
                 let asked = ScaleRequest { parallelism: tasks.clone(), executors: *executors };
@@ -93,6 +89,11 @@ impl Api {
             if forwarded.0 {
                 return Err(Problem::new(Code::Refused, ONLY_BY_RESTART));
             }
+        }
+        // A scale in place has returned by now: it starts no version that reads saved state.
+        if !plan.refusals.is_empty() {
+            let all: Vec<String> = plan.refusals.iter().map(|it| refused(it).detail).collect();
+            return self.repeated(id, app, Problem::new(Code::Refused, all.join("\n"))).await;
         }
         self.make_ready(digest, &plan.spec).await?;
         // A repeated request may mean the version that it has started, which need not run yet. The
