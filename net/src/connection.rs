@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::rc::Rc;
 use std::time::Duration;
 
+use gear_core::host::process::ProcessInput;
 use gear_core::id::ConnectionId;
 use gear_core::wire::follower::Follower;
 use tokio::sync::Notify;
@@ -12,7 +13,7 @@ use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::driver::{ReadHalf, WriteHalf};
-use crate::event_loop::{Completion, SocketEvent};
+use crate::event_loop::SocketEvent;
 use crate::halves;
 use crate::outbox::{Chunk, Outbox};
 use crate::pool::Pool;
@@ -141,7 +142,7 @@ pub(crate) async fn write<W: WriteHalf>(
     connection: ConnectionId,
     outbox: Rc<Outbox>,
     pool: Rc<Pool>,
-    completions: UnboundedSender<Completion>,
+    completions: UnboundedSender<ProcessInput>,
 ) {
     let (mut written, mut spare) = (0, Vec::new());
     while let Some(mut chunk) = outbox.next(written).await {
@@ -154,7 +155,7 @@ pub(crate) async fn write<W: WriteHalf>(
             // The last data of the peer may still be unread, so the reader gets this much time to
             // end the connection itself.
             sleep(LINGER).await;
-            let _ = completions.send(Completion::Broken { connection });
+            let _ = completions.send(ProcessInput::Closed { connection });
             return;
         }
         if let Chunk::Bytes(bytes) = chunk {

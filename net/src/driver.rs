@@ -11,12 +11,10 @@ use gear_core::api::Files;
 use gear_core::control::{Address, LaunchOrder, ProcessId};
 use gear_core::effect::{IoError, IoRequest, Notice, StoreReply, StoreRequest};
 use gear_core::flow::chain::push::Guard;
-use gear_core::host::process::{DiskReply, DiskRequest};
+use gear_core::host::process::{DiskReply, DiskRequest, ProcessInput};
 use gear_core::id::TaskId;
 use gear_core::time::{Time, WallTime};
 use tokio::sync::mpsc::UnboundedSender;
-
-use crate::event_loop::Completion;
 
 /// The reading and the writing half of a connection. Each can be used while the other waits.
 ///
@@ -153,18 +151,18 @@ pub trait Children: 'static {
 
 /// The channel through which [`Children`] report the state of a child process.
 #[derive(Clone, Debug)]
-pub struct ChildEvents(pub(crate) UnboundedSender<Completion>);
+pub struct ChildEvents(pub(crate) UnboundedSender<ProcessInput>);
 
 impl ChildEvents {
     /// Reports that the child listens.
     pub fn running(&self, process: ProcessId, address: Address) {
         // This fails if the loop of the parent has ended, which does no harm.
-        let _ = self.0.send(Completion::ChildRunning { process, address });
+        let _ = self.0.send(ProcessInput::ChildRunning { process, address });
     }
 
     /// Reports that the child has ended, or could not be launched.
     pub fn exited(&self, process: ProcessId, reason: String) {
-        let _ = self.0.send(Completion::ChildExited { process, reason });
+        let _ = self.0.send(ProcessInput::ChildExited { process, reason });
     }
 }
 

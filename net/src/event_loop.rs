@@ -7,12 +7,10 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use gear_core::control::{Address, ProcessId};
-use gear_core::effect::{IoError, IoRequest, Level, Notice, StoreReply};
+use gear_core::control::Address;
+use gear_core::effect::{IoRequest, Level, Notice};
 use gear_core::executor::Activity;
-use gear_core::host::process::{
-    ACCEPTED, DiskReply, DiskRequest, Process, ProcessEffect, ProcessInput,
-};
+use gear_core::host::process::{ACCEPTED, DiskRequest, Process, ProcessEffect, ProcessInput};
 use gear_core::id::{ConnectionId, TaskId, Token};
 use gear_core::limits::RECORD_BYTES_MAX;
 use gear_core::task::World;
@@ -96,17 +94,6 @@ pub(crate) enum SocketEvent<T: Transport> {
 /// Both ends of the queue of socket events.
 type SocketQueue<T> = (Sender<SocketEvent<T>>, Receiver<SocketEvent<T>>);
 
-/// Results of requests. Their queue needs no limit, because the process limits its requests.
-#[derive(Debug)]
-pub(crate) enum Completion {
-    Disk { token: Token, reply: DiskReply },
-    Stored { token: Token, reply: StoreReply },
-    Io { task: TaskId, token: Token, result: Result<Vec<u8>, IoError> },
-    ChildRunning { process: ProcessId, address: Address },
-    ChildExited { process: ProcessId, reason: String },
-    Broken { connection: ConnectionId },
-}
-
 /// A connection of the process.
 enum ConnectionState {
     Dialing(AbortHandle),
@@ -137,7 +124,8 @@ pub struct EventLoop<P: Process, E: Platform> {
     /// The writers are separate, because they may still run after the process has asked to exit.
     writers: JoinSet<()>,
     events: SocketQueue<E::Transport>,
-    completions: (UnboundedSender<Completion>, UnboundedReceiver<Completion>),
+    /// Results of requests. Their queue needs no limit, because the process limits its requests.
+    completions: (UnboundedSender<ProcessInput>, UnboundedReceiver<ProcessInput>),
     commands: Commands,
     disk: UnboundedSender<(Token, DiskRequest)>,
     io: BTreeMap<TaskId, UnboundedSender<(Token, IoRequest)>>,
@@ -412,25 +400,14 @@ impl<P: Process, E: Platform> EventLoop<P, E> {
         activity
     }
 
-    fn on_completion(&mut self, completion: Completion) {
-        let input = match completion {
-            Completion::Disk { token, reply } => ProcessInput::Disk { token, reply },
-            Completion::Stored { token, reply } => ProcessInput::Stored { token, reply },
-            Completion::Io { task, token, result } => ProcessInput::IoDone { task, token, result },
-            Completion::ChildRunning { process, address } => {
-                ProcessInput::ChildRunning { process, address }
-            }
-            Completion::ChildExited { process, reason } => {
-                ProcessInput::ChildExited { process, reason }
-            }
-            Completion::Broken { connection } => {
-                if !self.forget(connection) {
-                    return;
-                }
-                ProcessInput::Closed { connection }
-            }
-        };
-        self.handle_input(input);
+    fn on_completion(&mut self, completion: ProcessInput) {
+        // The process hears only once that a connection has ended.
+        if let ProcessInput::Closed { connection } = completion
+            && !self.forget(connection)
+        {
+            return;
+        }
+        self.handle_input(completion);
     }
 
     fn on_handle_message(&mut self, message: HandleMessage) {
@@ -558,7 +535,7 @@ impl<P: Process, E: Platform> EventLoop<P, E> {
                     spawn(&mut self.tasks, async move {
                         let reply = store.perform(request).await;
                         // This fails if the loop has ended, which does no harm.
-                        let _ = done.send(Completion::Stored { token, reply });
+                        let _ = done.send(ProcessInput::Stored { token, reply });
                     });
                 }
                 ProcessEffect::Io { task, token, request } => self.ask_io(task, token, request),
@@ -601,7 +578,7 @@ impl<P: Process, E: Platform> EventLoop<P, E> {
         reader.abort();
         writer.abort();
         *open = ConnectionState::Broken;
-        let completion = Completion::Broken { connection };
+        let completion = ProcessInput::Closed { connection };
         self.completions.0.send(completion).expect("the loop has the other end");
         self.warn(format!(
             "{connection} was closed because its peer does not read: more than the {most} bytes of \

@@ -2,7 +2,7 @@
 
 use gear_core::control::Address;
 use gear_core::effect::IoRequest;
-use gear_core::host::process::DiskRequest;
+use gear_core::host::process::{DiskRequest, ProcessInput};
 use gear_core::id::{ConnectionId, TaskId, Token};
 use gear_core::limits::DIAL_TIMEOUT;
 use std::io::ErrorKind;
@@ -11,7 +11,7 @@ use tokio::sync::mpsc::{Sender, UnboundedReceiver, UnboundedSender};
 use tokio::time::{sleep, timeout};
 
 use crate::driver::{Disk, Io, Listener, Transport};
-use crate::event_loop::{Completion, SocketEvent};
+use crate::event_loop::SocketEvent;
 
 /// Time between a failed accept and the next attempt: the missing resource, such as a file
 /// descriptor, must first be released elsewhere.
@@ -21,11 +21,11 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) async fn disk<D: Disk>(
     mut disk: D,
     mut requests: UnboundedReceiver<(Token, DiskRequest)>,
-    completions: UnboundedSender<Completion>,
+    completions: UnboundedSender<ProcessInput>,
 ) {
     while let Some((token, request)) = requests.recv().await {
         let reply = disk.perform(request).await;
-        if completions.send(Completion::Disk { token, reply }).is_err() {
+        if completions.send(ProcessInput::Disk { token, reply }).is_err() {
             return;
         }
     }
@@ -36,11 +36,11 @@ pub(crate) async fn io<I: Io>(
     io: I,
     task: TaskId,
     mut requests: UnboundedReceiver<(Token, IoRequest)>,
-    completions: UnboundedSender<Completion>,
+    completions: UnboundedSender<ProcessInput>,
 ) {
     while let Some((token, request)) = requests.recv().await {
         let result = io.perform(task, request).await;
-        if completions.send(Completion::Io { task, token, result }).is_err() {
+        if completions.send(ProcessInput::IoDone { task, token, result }).is_err() {
             return;
         }
     }
@@ -52,11 +52,11 @@ pub(crate) async fn question<I: Io>(
     task: TaskId,
     token: Token,
     request: IoRequest,
-    completions: UnboundedSender<Completion>,
+    completions: UnboundedSender<ProcessInput>,
 ) {
     let result = io.perform(task, request).await;
     // This fails if the loop has ended, which does no harm.
-    let _ = completions.send(Completion::Io { task, token, result });
+    let _ = completions.send(ProcessInput::IoDone { task, token, result });
 }
 
 /// Dials an address once.
