@@ -19,7 +19,7 @@ use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
-use duties::{AppNews, Hearing, Leader, LeaderEffect};
+use duties::{AppNews, Hearing, Leader};
 pub use quorum::QuorumMessage;
 use quorum::{
     Formation, Quorum, QuorumConfig, QuorumEffect, QuorumInput, QuorumRole, UpdateNumber,
@@ -283,21 +283,20 @@ impl<F: Faults> Master<F> {
         let mut voters = None;
         let mut voters = || voters.get_or_insert_with(|| self.voters()).clone();
         out.extend(said.into_iter().map(|said| match said {
-            LeaderEffect::Send { to, message: ControlMessage::WorkerOrders(orders) } => {
+            MasterEffect::Send { to, message: ControlMessage::WorkerOrders(orders) } => {
                 let orders = WorkerOrders { voters: voters(), ..orders };
                 MasterEffect::Send { to, message: ControlMessage::WorkerOrders(orders) }
             }
-            LeaderEffect::Send { to, message: ControlMessage::AppOrders(orders) } => {
+            MasterEffect::Send { to, message: ControlMessage::AppOrders(orders) } => {
                 let orders = AppOrders { voters: voters(), ..orders };
                 MasterEffect::Send { to, message: ControlMessage::AppOrders(orders) }
             }
-            LeaderEffect::Send { to, message } => MasterEffect::Send { to, message },
-            LeaderEffect::Notice(notice) => MasterEffect::Notice(notice),
+            other => other,
         }));
     }
 
     /// Starts or stops the duties of the leader, as the quorum has decided.
-    fn start_or_stop_leading(&mut self, now: Time, said: &mut Vec<LeaderEffect>) {
+    fn start_or_stop_leading(&mut self, now: Time, said: &mut Vec<MasterEffect>) {
         let serves = self.quorum.may_serve(now);
         let term = self.quorum.term();
         let leads = self.quorum.role() == QuorumRole::Leader;
@@ -334,7 +333,7 @@ impl<F: Faults> Master<F> {
         from: Peer,
         message: ControlMessage,
         asked: &mut Vec<QuorumEffect>,
-        said: &mut Vec<LeaderEffect>,
+        said: &mut Vec<MasterEffect>,
     ) {
         match message {
             ControlMessage::WorkerReport(report) if from == Peer::Node(report.worker) => {
@@ -377,7 +376,7 @@ impl<F: Faults> Master<F> {
         now: Time,
         from: Peer,
         news: AppNews,
-        said: &mut Vec<LeaderEffect>,
+        said: &mut Vec<MasterEffect>,
     ) {
         if from != Peer::AppMaster(news.report.app, news.report.term) {
             return;
@@ -405,7 +404,7 @@ impl<F: Faults> Master<F> {
         id: RequestId,
         request: Request,
         asked: &mut Vec<QuorumEffect>,
-        said: &mut Vec<LeaderEffect>,
+        said: &mut Vec<MasterEffect>,
     ) {
         let hint = self.hint(now);
         let voter = match &request {
@@ -510,7 +509,7 @@ impl<F: Faults> Master<F> {
     }
 
     /// If this master leads, decides the next change of the state and sends what is due.
-    fn lead(&mut self, now: Time, asked: &mut Vec<QuorumEffect>, said: &mut Vec<LeaderEffect>) {
+    fn lead(&mut self, now: Time, asked: &mut Vec<QuorumEffect>, said: &mut Vec<MasterEffect>) {
         if self.active_leader().is_none() {
             return;
         }
@@ -555,7 +554,7 @@ impl<F: Faults> Master<F> {
     /// while the voters changed only reports to the voters that it knows, so a new voter would
     /// never hear from it. And if the process of a worker has ended, its host refuses the
     /// connection, which tells the leader so.
-    fn send_voters_to_silent(&mut self, now: Time, said: &mut Vec<LeaderEffect>) {
+    fn send_voters_to_silent(&mut self, now: Time, said: &mut Vec<MasterEffect>) {
         if now < self.send_voters_at {
             return;
         }
@@ -569,7 +568,7 @@ impl<F: Faults> Master<F> {
 
     /// The connection with a worker broke. The leader dials it to learn whether its process has
     /// ended.
-    fn dial_worker(&mut self, now: Time, node: NodeId, said: &mut Vec<LeaderEffect>) {
+    fn dial_worker(&mut self, now: Time, node: NodeId, said: &mut Vec<MasterEffect>) {
         let heard = |leader: &Leader<F>, state: &State| {
             state.worker(node).is_some() && !leader.is_worker_silent(now, node)
         };
@@ -579,21 +578,21 @@ impl<F: Faults> Master<F> {
     }
 
     /// Sends the list of voters to these peers.
-    fn send_voters(&self, to: impl IntoIterator<Item = Peer>, said: &mut Vec<LeaderEffect>) {
+    fn send_voters(&self, to: impl IntoIterator<Item = Peer>, said: &mut Vec<MasterEffect>) {
         let mut to = to.into_iter().peekable();
         if to.peek().is_some() {
             let message = ControlMessage::Voters { voters: self.voters() };
-            said.extend(to.map(|to| LeaderEffect::Send { to, message: message.clone() }));
+            said.extend(to.map(|to| MasterEffect::Send { to, message: message.clone() }));
         }
     }
 
-    fn acknowledge(&mut self, now: Time, number: UpdateNumber, said: &mut Vec<LeaderEffect>) {
+    fn acknowledge(&mut self, now: Time, number: UpdateNumber, said: &mut Vec<MasterEffect>) {
         if let Some((leader, state)) = self.active_leader() {
             leader.acknowledged(now, number, state, said);
         }
     }
 }
 
-fn reply(to: Peer, id: RequestId, reply: Reply, said: &mut Vec<LeaderEffect>) {
-    said.push(LeaderEffect::Send { to, message: ControlMessage::Reply { id, reply } });
+fn reply(to: Peer, id: RequestId, reply: Reply, said: &mut Vec<MasterEffect>) {
+    said.push(MasterEffect::Send { to, message: ControlMessage::Reply { id, reply } });
 }

@@ -6,11 +6,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::versions::attribution::Origin;
-use super::{COMMITTED_INTERVAL, Change, Leader, LeaderEffect};
+use super::{COMMITTED_INTERVAL, Change, Leader};
 use crate::control::{AppOutcome, AppReport, FoundEpoch, ProcessId, Role};
 use crate::crdt::{Max, Register};
 use crate::fault::Faults;
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId};
+use crate::master::MasterEffect;
 use crate::master::state::{App, State};
 use crate::request::{Level, Notice};
 use crate::time::Time;
@@ -57,7 +58,7 @@ impl<F: Faults> Leader<F> {
         now: Time,
         news: AppNews,
         state: &State,
-        out: &mut Vec<LeaderEffect>,
+        out: &mut Vec<MasterEffect>,
     ) {
         let AppNews { report, records, trouble, found } = news;
         let AppReport { app: id, term, number, lost, committed, outcome } = report;
@@ -85,7 +86,7 @@ impl<F: Faults> Leader<F> {
                 app.spec().name,
                 app.committed.0
             );
-            out.push(LeaderEffect::Notice(Notice { level: Level::Warning, text }));
+            out.push(MasterEffect::Notice(Notice { level: Level::Warning, text }));
         }
         let misses_none = match last {
             Some(heard) => heard.term == term && heard.number + 1 == number,

@@ -43,6 +43,7 @@ use crate::crdt::{Register, Stamp};
 use crate::fault::Faults;
 use crate::id::{AppId, ExecutorId, MasterTerm, NodeId, RequestId};
 use crate::limits::{HEARTBEAT_INTERVAL, LEADER_LEASE};
+use crate::master::MasterEffect;
 use crate::request::{Level, Notice};
 use crate::scheduler::Scheduler;
 use crate::time::{Duration, Time};
@@ -73,13 +74,6 @@ pub use crate::limits::RESTARTS_MAX;
 pub const ENDED_APPS_KEPT: usize = 200;
 /// Time between two updates of the committed epochs in the state. They are for display only.
 pub const COMMITTED_INTERVAL: Duration = Duration::from_secs(1);
-
-/// What a leader sends: messages, and notices for the user.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) enum LeaderEffect {
-    Send { to: Peer, message: ControlMessage },
-    Notice(Notice),
-}
 
 /// A change of the state, with what to send when a majority has it on disk.
 #[derive(Clone, Debug)]
@@ -283,7 +277,7 @@ impl<F: Faults> Leader<F> {
     }
 
     /// The quorum has not accepted a change. Its clients have to repeat their requests.
-    pub(super) fn withdraw(&mut self, change: Change, out: &mut Vec<LeaderEffect>) {
+    pub(super) fn withdraw(&mut self, change: Change, out: &mut Vec<MasterEffect>) {
         self.needs_decision = true;
         refer(change.replies.into_iter().map(|(to, id, _)| (to, id)), None, out);
     }
@@ -294,14 +288,14 @@ impl<F: Faults> Leader<F> {
         now: Time,
         number: UpdateNumber,
         state: &State,
-        out: &mut Vec<LeaderEffect>,
+        out: &mut Vec<MasterEffect>,
     ) {
         let Some(done) = self.outstanding.take_if(|it| it.number <= number) else { return };
         self.needs_decision = true;
         let Change { delta, replies, notices, .. } = done.change;
-        out.extend(notices.into_iter().map(LeaderEffect::Notice));
+        out.extend(notices.into_iter().map(MasterEffect::Notice));
         for (to, id, reply) in replies {
-            out.push(LeaderEffect::Send { to, message: ControlMessage::Reply { id, reply } });
+            out.push(MasterEffect::Send { to, message: ControlMessage::Reply { id, reply } });
         }
         self.date_assignments(now, &delta);
         self.forget_strangers(state);
@@ -309,7 +303,7 @@ impl<F: Faults> Leader<F> {
     }
 
     /// Stops leading. Clients that still wait for an answer are referred to the new leader.
-    pub(super) fn resign(self, leader: Option<NodeId>, out: &mut Vec<LeaderEffect>) {
+    pub(super) fn resign(self, leader: Option<NodeId>, out: &mut Vec<MasterEffect>) {
         let waiting = self.requests.into_iter().map(|asked| (asked.from, asked.id));
         let outstanding = self.outstanding.into_iter().flat_map(|it| it.change.replies);
         let outstanding = outstanding.map(|(to, id, _)| (to, id));
@@ -367,7 +361,7 @@ impl<F: Faults> Leader<F> {
         now: Time,
         report: WorkerReport,
         state: &State,
-        out: &mut Vec<LeaderEffect>,
+        out: &mut Vec<MasterEffect>,
     ) {
         let worker = report.worker;
         let Some(changed) = self.take_worker_report(now, report, out) else { return };
@@ -382,7 +376,7 @@ impl<F: Faults> Leader<F> {
         now: Time,
         news: AppNews,
         state: &State,
-        out: &mut Vec<LeaderEffect>,
+        out: &mut Vec<MasterEffect>,
     ) {
         let (app, term) = (news.report.app, news.report.term);
         self.take_app_report(now, news, state, out);
@@ -394,10 +388,10 @@ impl<F: Faults> Leader<F> {
 fn refer(
     asked: impl Iterator<Item = (Peer, RequestId)>,
     leader: Option<NodeId>,
-    out: &mut Vec<LeaderEffect>,
+    out: &mut Vec<MasterEffect>,
 ) {
     for (to, id) in asked {
         let reply = Reply::NotLeader { leader };
-        out.push(LeaderEffect::Send { to, message: ControlMessage::Reply { id, reply } });
+        out.push(MasterEffect::Send { to, message: ControlMessage::Reply { id, reply } });
     }
 }

@@ -4,15 +4,16 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use super::Leader;
 use super::placement::UNPLACED;
 use super::versions::prepare::runs_on;
-use super::{Leader, LeaderEffect};
 use crate::control::{
     AppOrders, ControlMessage, Grant, LaunchOrder, Peer, ProcessId, ProcessState, Role, Wish,
     WorkerOrders,
 };
 use crate::fault::Faults;
 use crate::id::{AppId, AppTerm, ExecutorId, NodeId};
+use crate::master::MasterEffect;
 use crate::master::state::{App, Place, State};
 
 /// The orders of a leader.
@@ -88,7 +89,7 @@ impl<F: Faults> Leader<F> {
     }
 
     /// Sends new orders to the workers and app masters that a change of the state affects.
-    pub(super) fn order_everybody(&mut self, state: &State, out: &mut Vec<LeaderEffect>) {
+    pub(super) fn order_everybody(&mut self, state: &State, out: &mut Vec<MasterEffect>) {
         self.orders.plan = plan(state);
         self.orders.followed = followed(state);
         let running: BTreeSet<AppId> = state.running().map(|(id, _)| id).collect();
@@ -114,7 +115,7 @@ impl<F: Faults> Leader<F> {
         &mut self,
         worker: NodeId,
         state: &State,
-        out: &mut Vec<LeaderEffect>,
+        out: &mut Vec<MasterEffect>,
     ) {
         let Some(heard) = self.workers.get(&worker) else { return };
         let incarnation = heard.record.incarnation;
@@ -130,7 +131,7 @@ impl<F: Faults> Leader<F> {
         let orders =
             WorkerOrders { term: self.term, number, incarnation, launch, voters: BTreeMap::new() };
         let message = ControlMessage::WorkerOrders(orders);
-        out.push(LeaderEffect::Send { to: Peer::Node(worker), message });
+        out.push(MasterEffect::Send { to: Peer::Node(worker), message });
         self.orders.workers.insert(place, processes);
     }
 
@@ -140,7 +141,7 @@ impl<F: Faults> Leader<F> {
         &mut self,
         worker: NodeId,
         state: &State,
-        out: &mut Vec<LeaderEffect>,
+        out: &mut Vec<MasterEffect>,
     ) {
         let Some(heard) = self.workers.get(&worker) else { return };
         let apps: BTreeSet<AppId> = heard.processes.keys().map(|process| process.app).collect();
@@ -155,14 +156,14 @@ impl<F: Faults> Leader<F> {
         id: AppId,
         term: AppTerm,
         state: &State,
-        out: &mut Vec<LeaderEffect>,
+        out: &mut Vec<MasterEffect>,
     ) {
         match state.app(id) {
             Some(app) if app.outcome.is_none() && app.term() == term => {
                 self.order_app(id, state, true, out);
                 if self.orders.followed.contains(&id) {
                     let to = Peer::AppMaster(id, term);
-                    out.push(LeaderEffect::Send { to, message: ControlMessage::Successor });
+                    out.push(MasterEffect::Send { to, message: ControlMessage::Successor });
                 }
             }
             app => {
@@ -180,13 +181,13 @@ impl<F: Faults> Leader<F> {
                     voters: BTreeMap::new(),
                 };
                 let message = ControlMessage::AppOrders(orders);
-                out.push(LeaderEffect::Send { to: Peer::AppMaster(id, term), message });
+                out.push(MasterEffect::Send { to: Peer::AppMaster(id, term), message });
             }
         }
     }
 
     /// Sends the app master of an app its orders, if they have changed or `repeat` is set.
-    fn order_app(&mut self, id: AppId, state: &State, repeat: bool, out: &mut Vec<LeaderEffect>) {
+    fn order_app(&mut self, id: AppId, state: &State, repeat: bool, out: &mut Vec<MasterEffect>) {
         let Some(app) = state.app(id).filter(|app| app.outcome.is_none()) else { return };
         let app_term = app.term();
         if self.heard_master(id, app_term).is_none() {
@@ -212,7 +213,7 @@ impl<F: Faults> Leader<F> {
         self.orders.apps.insert(id, orders.clone());
         let orders = AppOrders { number: self.orders.next_number(), ..orders };
         let message = ControlMessage::AppOrders(orders);
-        out.push(LeaderEffect::Send { to: Peer::AppMaster(id, app_term), message });
+        out.push(MasterEffect::Send { to: Peer::AppMaster(id, app_term), message });
     }
 
     /// Why an app has fewer executors than it wants; empty if it has all.

@@ -11,12 +11,13 @@ use super::versions::handover::numbers;
 use super::versions::restart::outranking;
 use super::versions::update::NewVersion;
 use super::workers::forget_drain;
-use super::{Change, Leader, LeaderEffect};
+use super::{Change, Leader};
 use crate::control::{AppOutcome, AppSpec, ControlMessage, Peer, Reply, Request, Wish};
 use crate::crdt::{Lattice, Max, Register};
 use crate::fault::{Fault, Faults};
 use crate::id::{AppId, AppTerm, NodeId, RequestId};
 use crate::limits::GRACE;
+use crate::master::MasterEffect;
 use crate::master::state::{App, AppMasterRecord, Assignment, State, Submission};
 use crate::request::Level;
 use crate::scheduler::Scheduler;
@@ -57,7 +58,7 @@ impl<F: Faults> Leader<F> {
         from: Peer,
         id: RequestId,
         request: Request,
-        out: &mut Vec<LeaderEffect>,
+        out: &mut Vec<MasterEffect>,
     ) {
         let repeated = |asked: &QueuedRequest| asked.from == from && asked.id == id;
         if self.requests.iter().any(repeated) {
@@ -66,7 +67,7 @@ impl<F: Faults> Leader<F> {
         if self.requests.len() >= REQUESTS_WAITING_MAX {
             let reason = format!("{REQUESTS_WAITING_MAX} requests are waiting: try again later");
             let message = ControlMessage::Reply { id, reply: Reply::Refused { reason } };
-            out.push(LeaderEffect::Send { to: from, message });
+            out.push(MasterEffect::Send { to: from, message });
             return;
         }
         self.requests.push_back(QueuedRequest { from, id, request });

@@ -4,12 +4,13 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::{Change, Leader, LeaderEffect};
+use super::{Change, Leader};
 use crate::control::{ProcessId, ProcessState, WorkerReport};
 use crate::crdt::{Lattice, Register, Removable};
 use crate::fault::Faults;
 use crate::id::{Incarnation, NodeId};
 use crate::limits::{GRACE, HEARTBEAT_INTERVAL};
+use crate::master::MasterEffect;
 use crate::master::state::{State, WorkerRecord};
 use crate::request::{Level, Notice};
 use crate::scheduler::PROCESSES_PER_WORKER_MAX;
@@ -65,7 +66,7 @@ impl<F: Faults> Leader<F> {
         &mut self,
         now: Time,
         report: WorkerReport,
-        out: &mut Vec<LeaderEffect>,
+        out: &mut Vec<MasterEffect>,
     ) -> Option<bool> {
         if report.processes.len() > PROCESSES_PER_WORKER_MAX as usize {
             return None;
@@ -86,7 +87,7 @@ impl<F: Faults> Leader<F> {
                 let text = format!(
                     "{worker} is ignored: a cluster can have {WORKERS_MAX} workers at most"
                 );
-                out.push(LeaderEffect::Notice(Notice { level: Level::Warning, text }));
+                out.push(MasterEffect::Notice(Notice { level: Level::Warning, text }));
             }
             return None;
         }
