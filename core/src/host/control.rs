@@ -12,7 +12,7 @@ use crate::id::ConnectionId;
 use crate::limits::{
     CONTROL_QUEUE_MAX, DIAL_BACKOFF, GRACE, MESSAGE_BYTES_MAX_V2, PING_INTERVAL, SILENCE_MAX,
 };
-use crate::link::handshake::{Door, Hello, Purpose, Standing, VERSIONS};
+use crate::link::handshake::{Hello, Purpose, Standing, VERSIONS};
 use crate::request::{Level, Notice};
 use crate::time::Time;
 use crate::wire::decode_message;
@@ -202,10 +202,10 @@ impl Control {
         now: Time,
         connection: ConnectionId,
         hello: &Hello,
-        door: &Door,
         sockets: &mut Sockets,
         out: &mut Vec<ProcessEffect>,
     ) {
+        let door = sockets.door();
         let is_of_app = matches!(hello.from, Peer::AppMaster(..) | Peer::Executor(..));
         let is_served = is_of_app || matches!(door.here, Peer::Node(_));
         let is_known = is_served && hello.purpose == Purpose::Control;

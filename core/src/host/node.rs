@@ -12,7 +12,7 @@ use super::requests::{Ask, Requests};
 use super::sockets::{Heard, Local, Sockets};
 use crate::control::{Address, ControlMessage, Peer, Reply, Resources};
 use crate::id::{ConnectionId, Incarnation, NodeId};
-use crate::link::handshake::{Door, VERSIONS};
+use crate::link::handshake::VERSIONS;
 use crate::master::duties::WORKERS_MAX;
 use crate::master::quorum::Formation;
 use crate::master::{Master, MasterConfig, MasterEffect, MasterInput};
@@ -57,7 +57,6 @@ pub struct NodeProcess<F: Faults> {
     control: Control,
     /// The version of the protocol on the last connection with each other node.
     versions: BTreeMap<NodeId, u16>,
-    door: Door,
     master: Option<Master<F>>,
     worker: Worker<F>,
     /// Messages from this node to itself.
@@ -98,7 +97,6 @@ impl<F: Faults> NodeProcess<F> {
             sockets: Sockets::new(local),
             control,
             versions: BTreeMap::new(),
-            door: local.door(),
             master,
             worker: Worker::new(WorkerConfig { node, incarnation, address, capacity, labels }),
             inbox: Vec::new(),
@@ -272,14 +270,7 @@ impl<F: Faults> NodeProcess<F> {
         while let Some(heard) = self.sockets.next_heard() {
             match heard {
                 Heard::Asked { connection, hello } => {
-                    self.control.accept(
-                        now,
-                        connection,
-                        &hello,
-                        &self.door,
-                        &mut self.sockets,
-                        out,
-                    );
+                    self.control.accept(now, connection, &hello, &mut self.sockets, out);
                     self.learn_version(hello.from, connection);
                 }
                 Heard::Up { connection, to, .. } => {

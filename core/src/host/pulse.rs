@@ -11,7 +11,6 @@ use super::process::{Process, ProcessEffect, ProcessInput};
 use super::sockets::{Heard, Local, Sockets};
 use crate::control::{ControlMessage, LaunchOrder, Peer, Role};
 use crate::limits::{FILE_READ_MAX, HEARTBEAT_INTERVAL};
-use crate::link::handshake::Door;
 use crate::task::World;
 use crate::time::Time;
 
@@ -20,7 +19,6 @@ use crate::time::Time;
 pub struct PulseProcess {
     sockets: Sockets,
     control: Control,
-    door: Door,
     /// The number of the last turn that was seen, and when it was seen first.
     turn: (u64, Time),
     /// When it looks again whose turn it is.
@@ -42,7 +40,6 @@ impl PulseProcess {
         Self {
             sockets: Sockets::new(local),
             control: Control::default(),
-            door: local.door(),
             turn: (0, Time::ZERO),
             looks_at: Time::ZERO,
         }
@@ -76,14 +73,7 @@ impl Process for PulseProcess {
         while let Some(heard) = self.sockets.next_heard() {
             match heard {
                 Heard::Asked { connection, hello } => {
-                    self.control.accept(
-                        now,
-                        connection,
-                        &hello,
-                        &self.door,
-                        &mut self.sockets,
-                        out,
-                    );
+                    self.control.accept(now, connection, &hello, &mut self.sockets, out);
                 }
                 Heard::Bytes { connection, bytes } => {
                     let sockets = &mut self.sockets;

@@ -93,6 +93,11 @@ impl Sockets {
         }
     }
 
+    /// What this process checks in a hello.
+    pub(crate) fn door(&self) -> Door {
+        self.local.door()
+    }
+
     /// This process has another name from now on.
     pub(crate) fn rename(&mut self, here: Peer) {
         self.local.peer = here;
