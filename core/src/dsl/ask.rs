@@ -39,38 +39,37 @@ impl<T: Record, O: Record> Flow for Asked<T, O> {
     }
 }
 
-/// An async function that answers questions of type `Q`.
-struct AsyncService<Q, U, E, F> {
-    f: Arc<F>,
-    types: PhantomData<fn(Q, U, E)>,
+/// A function that begins to answer each question.
+struct FnService<F>(F);
+
+impl<F: Fn(&Blob) -> Answering + Send + Sync> Service for FnService<F> {
+    fn begin(&self, question: &Blob) -> Answering {
+        (self.0)(question)
+    }
 }
 
-impl<Q, U, E, F> Service for AsyncService<Q, U, E, F>
+/// The service of [`Stream::ask`]: an async function that answers questions of type `Q`.
+fn by_future<Q, U, E, F>(f: F) -> Arc<dyn Service>
 where
     Q: Record,
     U: Owned,
     E: Display + 'static,
     F: AsyncFn(Q::View<'_>) -> Result<U, E> + Send + Sync + 'static,
 {
-    fn begin(&self, question: &Blob) -> Answering {
-        let (f, question) = (Arc::clone(&self.f), question.clone());
+    let f = Arc::new(f);
+    Arc::new(FnService(move |question: &Blob| {
+        let (f, question) = (Arc::clone(&f), question.clone());
         Answering::Future(Box::pin(async move {
             let mut bytes: &[u8] = &question;
             let view = Q::decode(&mut bytes).map_err(|malformed| malformed.to_string())?;
             let answer = (*f)(view).await.map_err(|error| error.to_string())?;
             Ok::<_, String>(encoded::<U>(&answer))
         }))
-    }
+    }))
 }
 
-/// A blocking function that answers questions of type `Q` over a connection `D`.
-struct BlockingService<D, Q, U, E, G, F> {
-    connect: Arc<G>,
-    f: Arc<F>,
-    types: PhantomData<fn(D, Q, U, E)>,
-}
-
-impl<D, Q, U, E, G, F> Service for BlockingService<D, Q, U, E, G, F>
+/// The service of [`Stream::ask_with`]: a blocking function that answers over a connection `D`.
+fn by_call<D, Q, U, E, G, F>(connect: G, f: F) -> Arc<dyn Service>
 where
     D: Send + 'static,
     Q: Record,
@@ -79,8 +78,9 @@ where
     G: Fn() -> Result<D, E> + Send + Sync + 'static,
     F: Fn(&mut D, Q::View<'_>) -> Result<U, E> + Send + Sync + 'static,
 {
-    fn begin(&self, question: &Blob) -> Answering {
-        let (connect, f) = (Arc::clone(&self.connect), Arc::clone(&self.f));
+    let (connect, f) = (Arc::new(connect), Arc::new(f));
+    Arc::new(FnService(move |question: &Blob| {
+        let (connect, f) = (Arc::clone(&connect), Arc::clone(&f));
         let question = question.clone();
         Answering::Call(Box::new(move |kept: &mut Option<Kept>| {
             let open = kept.take().and_then(|kept| kept.downcast::<D>().ok());
@@ -95,32 +95,7 @@ where
             *kept = Some(Box::new(connection));
             Ok::<_, String>(encoded::<U>(&answer))
         }))
-    }
-}
-
-/// The service of [`Stream::ask`].
-fn by_future<Q, U, E, F>(f: F) -> Arc<dyn Service>
-where
-    Q: Record,
-    U: Owned,
-    E: Display + 'static,
-    F: AsyncFn(Q::View<'_>) -> Result<U, E> + Send + Sync + 'static,
-{
-    Arc::new(AsyncService::<Q, U, E, F> { f: Arc::new(f), types: PhantomData })
-}
-
-/// The service of [`Stream::ask_with`].
-fn by_call<D, Q, U, E, G, F>(connect: G, f: F) -> Arc<dyn Service>
-where
-    D: Send + 'static,
-    Q: Record,
-    U: Owned,
-    E: Display + 'static,
-    G: Fn() -> Result<D, E> + Send + Sync + 'static,
-    F: Fn(&mut D, Q::View<'_>) -> Result<U, E> + Send + Sync + 'static,
-{
-    let (connect, f) = (Arc::new(connect), Arc::new(f));
-    Arc::new(BlockingService::<D, Q, U, E, G, F> { connect, f, types: PhantomData })
+    }))
 }
 
 impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
