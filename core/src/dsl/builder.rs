@@ -3,7 +3,6 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::rc::Rc;
 use alloc::string::{String, ToString};
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cell::RefCell;
 use core::sync::atomic::Ordering;
@@ -188,6 +187,31 @@ pub(crate) struct Draft {
     pub(crate) node: (usize, u32),
 }
 
+impl Draft {
+    /// A processor that reads this stream of `T`, and has no operators yet.
+    pub(crate) fn reader<T: Record>(
+        &self,
+        id: ProcessorId,
+        uid: String,
+        upstream: Vec<Upstream>,
+    ) -> Self {
+        Self {
+            id,
+            uid,
+            kind: Kind::Operator,
+            operators: Vec::new(),
+            input: Some(port::<T>("in")),
+            extra: Vec::new(),
+            dead_letters: Vec::new(),
+            upstream,
+            parallelism: None,
+            timed: self.timed,
+            has_times: self.has_times,
+            node: self.node,
+        }
+    }
+}
+
 impl Builder {
     pub(crate) fn new(parallelism: u32) -> Self {
         Self { parallelism, ..Self::default() }
@@ -258,20 +282,8 @@ impl Builder {
         // An operator written by hand can give times to its records.
         let has_times = before.has_times || matches!(op, ModelOp::Opaque);
         let node = self.node(name, Vec::from([before.node]), type_name::<T>(), op);
-        Draft {
-            id: self.reserve(),
-            uid: name.to_string(),
-            kind: Kind::Operator,
-            operators: Vec::from([name.to_string()]),
-            input: Some(port::<T>("in")),
-            extra: Vec::new(),
-            dead_letters: Vec::new(),
-            upstream,
-            parallelism: None,
-            timed: before.timed,
-            has_times,
-            node,
-        }
+        let draft = before.reader::<T>(self.reserve(), name.to_string(), upstream);
+        Draft { operators: Vec::from([name.to_string()]), has_times, node, ..draft }
     }
 
     /// Notes that a union has watermarks only on one side: `without` is the other one.
@@ -601,17 +613,4 @@ pub(crate) fn left_out(model: &Model, given: &BTreeSet<String>, graph: &Graph) -
         given.contains(&node.name) && is_left_out(node) && !read.contains(place)
     });
     last.map(|(_, node)| node.name.clone()).collect()
-}
-
-/// Makes a factory of a function.
-pub(crate) fn factory(
-    make: impl Fn(
-        &crate::flow::logic::TaskInfo,
-        crate::flow::outputs::Outputs,
-    ) -> alloc::boxed::Box<dyn crate::flow::logic::Logic>
-    + Send
-    + Sync
-    + 'static,
-) -> Factory {
-    Arc::new(make)
 }

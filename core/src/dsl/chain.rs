@@ -116,20 +116,10 @@ impl<S: SourceConnector> Flow for FromSource<S> {
     }
 }
 
-/// Declares a chain that consists of an earlier chain and one more stage.
-macro_rules! stage {
-    ($(#[$doc:meta])* $name:ident<$($extra:ident),*> => $stage:ident) => {
-        chain! {
-            $(#[$doc])*
-            $name<C, F $(, $extra)*> { before: C, name: Arc<str>, f: F }
-            types (C, F $(, $extra)*)
-        }
-    };
-}
-
-stage! {
+chain! {
     /// A chain, then a map.
-    Mapped<U> => Map
+    Mapped<C, F, U> { before: C, name: Arc<str>, f: F }
+    types (C, F, U)
 }
 
 impl<C, F, U> Flow for Mapped<C, F, U>
@@ -160,9 +150,10 @@ impl<C: Flow, S: Tag<C::Out>> Flow for Tagged<C, S> {
     }
 }
 
-stage! {
+chain! {
     /// A chain, then a map that can fail.
-    TryMapped<U, E> => TryMap
+    TryMapped<C, F, U, E> { before: C, name: Arc<str>, f: F }
+    types (C, F, U, E)
 }
 
 impl<C, F, U, E> Flow for TryMapped<C, F, U, E>
@@ -204,9 +195,10 @@ where
     }
 }
 
-stage! {
+chain! {
     /// A chain, then a map that can drop records.
-    FilterMapped<U> => FilterMap
+    FilterMapped<C, F, U> { before: C, name: Arc<str>, f: F }
+    types (C, F, U)
 }
 
 impl<C, F, U> Flow for FilterMapped<C, F, U>
@@ -223,9 +215,10 @@ where
     }
 }
 
-stage! {
+chain! {
     /// A chain, then an operator that emits any number of records for each.
-    FlatMapped<U> => FlatMap
+    FlatMapped<C, F, U> { before: C, name: Arc<str>, f: F }
+    types (C, F, U)
 }
 
 impl<C, F, U> Flow for FlatMapped<C, F, U>
@@ -246,9 +239,10 @@ where
     }
 }
 
-stage! {
+chain! {
     /// A chain that sets the event times of its records.
-    Timed<> => Timestamp
+    Timed<C, F> { before: C, name: Arc<str>, f: F }
+    types (C, F)
 }
 
 impl<C, F> Flow for Timed<C, F>

@@ -14,7 +14,7 @@ use crate::api::sink::{Sink, SinkConnector, SinkTask};
 use crate::clock::{Strategy, Watermarks};
 use crate::dag::{GraphWarning, Kind, Partitioner, Port};
 use crate::dsl::app::SinkInfo;
-use crate::dsl::builder::{Connect, Draft, JobError, Shared, Upstream, factory};
+use crate::dsl::builder::{Connect, Draft, JobError, Shared, Upstream};
 use crate::dsl::chain::{
     FilterMapped, Filtered, FlatMapped, Flow, FromInput, Mapped, Timed, TryMapped, Watched,
 };
@@ -24,8 +24,8 @@ use crate::flow::chain::stages::Emitter;
 use crate::flow::chain::tail::{
     BorrowedKey, ByFunction, Emit, KeyFn, OneLane, OwnedKey, Route, Split, no_branch,
 };
-use crate::flow::logic::TaskInfo;
 use crate::flow::logic::sink::SinkLogic;
+use crate::flow::logic::{Factory, TaskInfo};
 use crate::id::ProcessorId;
 use crate::time::EventTime;
 
@@ -411,7 +411,7 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
         dead_letters.extend(of_last.map(|(_, port)| (name.to_string(), *port)));
         let mut outputs = Vec::from([port::<T>("out")]);
         outputs.extend(draft.extra.iter().cloned());
-        let make = factory(move |task, mut outputs| {
+        let make: Factory = Arc::new(move |task, mut outputs| {
             outputs.give_dead_letters(&dead_letters);
             let name = Arc::clone(&name);
             flow.build(task, Emit { name, route: route(task), outputs, types: PhantomData })
@@ -509,7 +509,7 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
         let shared: Arc<str> = Arc::from(name);
         let outputs = (0..branches).map(|branch| port::<T>(&alloc::format!("branch{branch}")));
         let outputs = outputs.collect();
-        let make = factory(move |task, outputs| {
+        let make: Factory = Arc::new(move |task, outputs| {
             let (name, f) = (Arc::clone(&shared), f.clone());
             flow.build(task, Split { name, f, ports: branches, outputs, types: PhantomData })
         });
@@ -616,7 +616,7 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
         let admin = Arc::clone(&connector);
         builder.sinks.push(SinkInfo { name: name.to_string(), connector: admin });
         let shared: Arc<str> = Arc::from(name);
-        let make = factory(move |task, outputs| {
+        let make: Factory = Arc::new(move |task, outputs| {
             let task = SinkTask {
                 app: task.app.clone(),
                 name: task.uid.clone(),
@@ -642,20 +642,7 @@ pub(crate) fn input<T: Record>(
         builder.reads::<T>();
         (builder.reserve(), builder.invent(&alloc::format!("{}.{name}", before.uid)))
     };
-    let draft = Draft {
-        id,
-        uid,
-        kind: Kind::Operator,
-        operators: Vec::new(),
-        input: Some(port::<T>("in")),
-        extra: Vec::new(),
-        dead_letters: Vec::new(),
-        upstream,
-        parallelism: None,
-        timed: before.timed,
-        has_times: before.has_times,
-        node: before.node,
-    };
+    let draft = before.reader::<T>(id, uid, upstream);
     Stream { builder, flow: FromInput(PhantomData), draft }
 }
 
