@@ -67,19 +67,15 @@ impl Serialize for DeadLetter<'_> {
         let payload = self.payload();
         match core::str::from_utf8(payload) {
             Ok(text) => letter.serialize_field("record", text)?,
-            Err(_) => letter.serialize_field("record_hex", &Hexadecimal(payload))?,
+            Err(_) => {
+                letter.serialize_field("record_hex", &format_args!("{}", Hexadecimal(payload)))?;
+            }
         }
         letter.end()
     }
 }
 
 struct Hexadecimal<'a>(&'a [u8]);
-
-impl Serialize for Hexadecimal<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
 
 impl core::fmt::Display for Hexadecimal<'_> {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {

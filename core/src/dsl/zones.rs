@@ -7,7 +7,6 @@
 use alloc::borrow::ToOwned as _;
 use alloc::format;
 use alloc::string::{String, ToString as _};
-use core::fmt;
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
@@ -141,7 +140,12 @@ pub fn zones_version() -> &'static str {
 }
 
 /// A name that the time zone database does not have.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "`{name}` is not in the time zone database {}: write {}",
+    zones_version(),
+    .meant.unwrap_or("a name from there, such as Europe/Berlin")
+)]
 pub struct UnknownZone {
     name: String,
     /// A zone that was probably meant.
@@ -157,19 +161,6 @@ impl UnknownZone {
         Self { name: name.to_owned(), meant }
     }
 }
-
-impl fmt::Display for UnknownZone {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, meant } = self;
-        write!(f, "`{name}` is not in the time zone database {}: write ", zones_version())?;
-        match meant {
-            Some(zone) => f.write_str(zone),
-            None => f.write_str("a name from there, such as Europe/Berlin"),
-        }
-    }
-}
-
-impl core::error::Error for UnknownZone {}
 
 /// What a window of a zone is.
 #[derive(Clone, Copy, Debug)]

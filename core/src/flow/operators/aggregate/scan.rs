@@ -18,20 +18,13 @@ pub struct Scan<K, T, S, U, F> {
 }
 
 /// The state of a key.
+#[derive(Clone)]
 enum Memory<S> {
     /// It is kept for ever.
     Lasting(ValueState<S>),
     /// It is forgotten when no record has come for a time.
     Expiring(Values<S>),
 }
-
-impl<S> Clone for Memory<S> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<S> Copy for Memory<S> {}
 
 impl<S: Owned> Memory<S> {
     /// A state that is forgotten when no record has come for this time.
@@ -69,7 +62,7 @@ impl<K, T, S: Owned, U, F> Scan<K, T, S, U, F> {
 impl<K, T, S: Clone, U, F: Clone> Clone for Scan<K, T, S, U, F> {
     fn clone(&self) -> Self {
         let (initial, f) = (self.initial.clone(), self.f.clone());
-        Self { initial, f, memory: self.memory, types: PhantomData }
+        Self { initial, f, memory: self.memory.clone(), types: PhantomData }
     }
 }
 
@@ -131,10 +124,10 @@ impl<K, T, R: Owned, F> Highest<K, T, R, F> {
     }
 }
 
-impl<K, T, R, F: Clone> Clone for Highest<K, T, R, F> {
+impl<K, T, R: Clone, F: Clone> Clone for Highest<K, T, R, F> {
     fn clone(&self) -> Self {
-        let Self { most, ranks, .. } = *self;
-        Self { most, rank: self.rank.clone(), ranks, types: PhantomData }
+        let (rank, ranks) = (self.rank.clone(), self.ranks.clone());
+        Self { most: self.most, rank, ranks, types: PhantomData }
     }
 }
 

@@ -47,6 +47,7 @@ pub(crate) use on_any_timer;
 /// The values of a key, and when each of them expires.
 ///
 /// The names and the order of the states are stored with every checkpoint.
+#[derive(Clone, Copy)]
 pub(crate) struct Values<V> {
     time_to_live: Duration,
     timed: bool,
@@ -59,14 +60,6 @@ pub(crate) struct Values<V> {
     /// The newest value and the older ones; none if they are only about time.
     stored: Option<(ValueState<V>, MapState<i64, V>)>,
 }
-
-impl<V> Clone for Values<V> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<V> Copy for Values<V> {}
 
 impl<V: Owned> Values<V> {
     pub(crate) fn new(time_to_live: Duration, timed: bool) -> Self {
@@ -264,7 +257,11 @@ where
 
 impl<K, T: Record, A: Aggregator<T>> Clone for Expiring<K, T, A> {
     fn clone(&self) -> Self {
-        Self { aggregator: self.aggregator.clone(), values: self.values, types: PhantomData }
+        Self {
+            aggregator: self.aggregator.clone(),
+            values: self.values.clone(),
+            types: PhantomData,
+        }
     }
 }
 

@@ -73,6 +73,7 @@ impl Expiry {
 }
 
 /// The left rows by their own key.
+#[derive(Clone)]
 pub(crate) struct Moves<P, T, F, G> {
     foreign: G,
     expiry: Expiry,
@@ -87,13 +88,6 @@ impl<P, T, F, G> Moves<P, T, F, G> {
     pub(crate) fn new(foreign: G, time_to_live: Option<Duration>) -> Self {
         let (waiting, last) = (MapState::default(), ValueState::default());
         Self { foreign, expiry: Expiry::new(time_to_live), waiting, last, types: PhantomData }
-    }
-}
-
-impl<P, T, F, G: Clone> Clone for Moves<P, T, F, G> {
-    fn clone(&self) -> Self {
-        let Self { expiry, waiting, last, .. } = *self;
-        Self { foreign: self.foreign.clone(), expiry, waiting, last, types: PhantomData }
     }
 }
 

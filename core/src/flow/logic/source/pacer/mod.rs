@@ -14,9 +14,10 @@ use crate::pace::Limit;
 use crate::time::{EventTime, Time};
 
 /// In which ways a source task can wait.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Patience {
     /// It reads in any order, or its records have no event times of their own.
+    #[default]
     Never,
     /// It reads a pipe. One program may write this pipe and the lowest partition, and it writes
     /// neither while one is full. So the task waits only for a partition that has records.
@@ -35,7 +36,7 @@ struct Told {
 }
 
 /// The order of reading of one source task.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Pacer {
     /// The source reads its lowest partition first, even without pressure.
     is_sorted: bool,
@@ -77,23 +78,7 @@ impl Pacer {
         Self {
             is_sorted: follows_records && order == TimeOrder::Sorted,
             patience: if waits { Patience::ByPartition } else { Patience::Never },
-            limit: None,
-            ranking: Ranking::default(),
-            idle: Vec::new(),
-            touched: Vec::new(),
-            reading: 0,
-            lead: Lead::default(),
-            sent: 0,
-            reported: 0,
-            told: Told::default(),
-            next: Told::default(),
-            with_idle: (Vec::new(), false),
-            pauses_all: false,
-            waits_since: None,
-            is_dry: false,
-            starved: None,
-            has_news: false,
-            passed_until: Time::ZERO,
+            ..Self::default()
         }
     }
 
