@@ -30,7 +30,15 @@ pub struct Different<K, T, V, F, KF> {
     types: PhantomData<fn() -> (K, T)>,
 }
 
-impl<K, T, V, F, KF> Different<K, T, V, F, KF> {
+impl<K, T, V, F: Clone, KF: Clone> Clone for Different<K, T, V, F, KF> {
+    fn clone(&self) -> Self {
+        let Self { updates, timed, begun, counts, seen, types, .. } = *self;
+        let (of, key) = (self.of.clone(), self.key.clone());
+        Self { of, key, updates, timed, begun, counts, seen, types }
+    }
+}
+
+impl<K: Key, T, V: Owned, F, KF> Different<K, T, V, F, KF> {
     /// `of` gives the value of a record, and `key` its key.
     pub(crate) fn new(of: F, key: KF, time_to_live: Duration, timed: bool) -> Self {
         Self {
@@ -44,21 +52,7 @@ impl<K, T, V, F, KF> Different<K, T, V, F, KF> {
             types: PhantomData,
         }
     }
-}
 
-impl<K, T, V, F: Clone, KF: Clone> Clone for Different<K, T, V, F, KF> {
-    fn clone(&self) -> Self {
-        let Self { updates, timed, begun, counts, seen, types, .. } = *self;
-        let (of, key) = (self.of.clone(), self.key.clone());
-        Self { of, key, updates, timed, begun, counts, seen, types }
-    }
-}
-
-impl<K, T, V, F, KF> Different<K, T, V, F, KF>
-where
-    K: Key,
-    V: Owned,
-{
     /// A timer of the time `at` is due: removes the counts that have expired, and their values.
     fn expire(&self, at: i64, key: &K::View<'_>, cx: &mut ProcessContext<'_, (K, u64), ()>) {
         for begun in self.begun.expire(at, cx).into_iter().flatten() {

@@ -23,13 +23,6 @@ pub struct Pacing<K, T: Record, A: Aggregator<T>> {
     types: PhantomData<fn() -> (K, T)>,
 }
 
-impl<K, T: Record, A: Aggregator<T>> Pacing<K, T, A> {
-    pub(crate) fn new(aggregator: A, span: Duration) -> Self {
-        let (value, changed) = (ValueState::default(), ValueState::default());
-        Self { aggregator, span, value, changed, types: PhantomData }
-    }
-}
-
 impl<K, T: Record, A: Aggregator<T>> Clone for Pacing<K, T, A> {
     fn clone(&self) -> Self {
         let Self { span, value, changed, types, .. } = *self;
@@ -41,6 +34,11 @@ impl<K: Key, T: Record, A: Aggregator<T>> Pacing<K, T, A>
 where
     A::Value: Owned,
 {
+    pub(crate) fn new(aggregator: A, span: Duration) -> Self {
+        let (value, changed) = (ValueState::default(), ValueState::default());
+        Self { aggregator, span, value, changed, types: PhantomData }
+    }
+
     fn emit(&self, key: K::View<'_>, cx: &mut ProcessContext<'_, (K, A::Value), ()>) {
         let (Some(at), Some(value)) = (cx.get(self.changed), cx.get(self.value)) else { return };
         cx.clear(self.changed);

@@ -239,7 +239,14 @@ pub struct Expiring<K, T: Record, A: Aggregator<T>> {
     types: PhantomData<fn() -> (K, T)>,
 }
 
-impl<K, T: Record, A: Aggregator<T>> Expiring<K, T, A>
+impl<K, T: Record, A: Aggregator<T>> Clone for Expiring<K, T, A> {
+    fn clone(&self) -> Self {
+        let (aggregator, values) = (self.aggregator.clone(), self.values.clone());
+        Self { aggregator, values, types: PhantomData }
+    }
+}
+
+impl<K: Key, T: Record, A: Aggregator<T>> Expiring<K, T, A>
 where
     A::Value: Owned,
 {
@@ -253,22 +260,7 @@ where
         self.aggregator.add(&mut value, record);
         value
     }
-}
 
-impl<K, T: Record, A: Aggregator<T>> Clone for Expiring<K, T, A> {
-    fn clone(&self) -> Self {
-        Self {
-            aggregator: self.aggregator.clone(),
-            values: self.values.clone(),
-            types: PhantomData,
-        }
-    }
-}
-
-impl<K: Key, T: Record, A: Aggregator<T>> Expiring<K, T, A>
-where
-    A::Value: Owned,
-{
     fn expire(&self, at: i64, key: &K::View<'_>, cx: &mut ProcessContext<'_, (K, A::Value), ()>) {
         for value in self.values.expire(at, cx).into_iter().flatten() {
             cx.emit((key.clone(), value));

@@ -164,7 +164,7 @@ pub struct Lookup<F, P, T, U, M> {
     types: PhantomData<fn() -> (F, M)>,
 }
 
-impl<F, P, T, U, M> Lookup<F, P, T, U, M> {
+impl<F, P: Owned, T: Owned, U: Owned, M> Lookup<F, P, T, U, M> {
     pub(crate) fn new(time_to_live: Option<Duration>) -> Self {
         Self {
             expiry: Expiry::new(time_to_live),
@@ -175,9 +175,7 @@ impl<F, P, T, U, M> Lookup<F, P, T, U, M> {
             types: PhantomData,
         }
     }
-}
 
-impl<F, P: Owned, T: Owned, U: Owned, M> Lookup<F, P, T, U, M> {
     /// Applies all changes of a time, and notes the left rows that have new results.
     fn apply<O: Record, S: Record>(&mut self, at: EventTime, cx: &mut ProcessContext<'_, O, S>) {
         let before = cx.get(self.other);
