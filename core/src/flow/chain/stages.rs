@@ -265,7 +265,12 @@ pub struct Emitter<'e, 'a, U: Record> {
 /// Takes the records of an emitter.
 trait Sink<U: Record> {
     fn take(&mut self, view: U::View<'_>);
-    fn take_all(&mut self, views: &mut ArrayVec<U::View<'_>, EMITTER_VIEWS>);
+
+    fn take_all(&mut self, views: &mut ArrayVec<U::View<'_>, EMITTER_VIEWS>) {
+        for view in views.drain(..) {
+            self.take(view);
+        }
+    }
 }
 
 impl<'e, 'a, U: Record> Emitter<'e, 'a, U> {
@@ -318,14 +323,10 @@ struct Onward<'p, P> {
 }
 
 impl<U: Record, P: Push<U>> Sink<U> for Onward<'_, P> {
+    // Inlined, so that the next operator is one loop in `take_all`.
+    #[inline(always)]
     fn take(&mut self, view: U::View<'_>) {
         self.next.push(self.meta, view);
-    }
-
-    fn take_all(&mut self, views: &mut ArrayVec<U::View<'_>, EMITTER_VIEWS>) {
-        for view in views.drain(..) {
-            self.next.push(self.meta, view);
-        }
     }
 }
 
@@ -340,12 +341,6 @@ impl<U: Record, P: Push<U>> Sink<U> for Probing<'_, P> {
     fn take(&mut self, view: U::View<'_>) {
         self.next.probe(self.meta, view, self.times);
     }
-
-    fn take_all(&mut self, views: &mut ArrayVec<U::View<'_>, EMITTER_VIEWS>) {
-        for view in views.drain(..) {
-            self.next.probe(self.meta, view, self.times);
-        }
-    }
 }
 
 /// Keeps what an operator emits until its call has returned without a panic.
@@ -357,12 +352,6 @@ struct HeldOutput {
 impl<U: Record> Sink<U> for HeldOutput {
     fn take(&mut self, view: U::View<'_>) {
         self.batch.push::<U>(self.at, &view);
-    }
-
-    fn take_all(&mut self, views: &mut ArrayVec<U::View<'_>, EMITTER_VIEWS>) {
-        for view in views.drain(..) {
-            self.batch.push::<U>(self.at, &view);
-        }
     }
 }
 
