@@ -1,6 +1,7 @@
 //! Tails: the end of a chain, which puts each record into a lane of the outputs.
 
-use alloc::string::{String, ToString};
+use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use core::marker::PhantomData;
 
@@ -221,9 +222,5 @@ impl<T: Record, F: FnMut(&T::View<'_>) -> usize + Send> Push<T> for Split<T, F> 
 }
 
 pub(crate) fn no_branch(port: usize, ports: usize) -> String {
-    let mut text = "chose branch ".to_string();
-    text.push_str(&port.to_string());
-    text.push_str(" of ");
-    text.push_str(&ports.to_string());
-    text
+    format!("chose branch {port} of {ports}")
 }

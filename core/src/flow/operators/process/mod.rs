@@ -302,32 +302,17 @@ fn compare(
             // Its type is compared when its values are read.
             Some((other, _)) if other == name => {}
             Some((other, found)) => {
-                return Err([
-                    operator,
-                    ": state ",
-                    name,
-                    " was saved as ",
-                    types,
-                    ", and is now declared as ",
-                    other,
-                    ": ",
-                    found,
-                    "; declare it as it was, or call `removed` in its place, and put new states \
-                     behind the others; or start with --fresh",
-                ]
-                .concat());
+                return Err(format!(
+                    "{operator}: state {name} was saved as {types}, and is now declared as \
+                     {other}: {found}; declare it as it was, or call `removed` in its place, and \
+                     put new states behind the others; or start with --fresh"
+                ));
             }
             None => {
-                return Err([
-                    operator,
-                    ": state ",
-                    name,
-                    " (",
-                    types,
-                    ") was saved and is no longer declared; declare it, or call `removed` in its \
-                     place, or start with --fresh",
-                ]
-                .concat());
+                return Err(format!(
+                    "{operator}: state {name} ({types}) was saved and is no longer declared; \
+                     declare it, or call `removed` in its place, or start with --fresh"
+                ));
             }
         }
     }
