@@ -108,6 +108,9 @@ pub enum Polled {
 /// After a call that panicked, [`Self::rerun`] makes the state consistent again and repeats the
 /// record that was being processed, with a guard around every operator. A call that finds no room
 /// in the outputs leaves the rest to [`Self::drain`].
+///
+/// An error says what went wrong, for the user, and the task fails with it.
+#[allow(clippy::missing_errors_doc, reason = "the trait says it for all methods")]
 pub trait Logic: Send {
     /// The task's outputs.
     fn outputs(&mut self) -> &mut Outputs;
@@ -144,42 +147,27 @@ pub trait Logic: Send {
     }
 
     /// Called before [`Self::start`] until it is true.
-    ///
-    /// # Errors
-    /// What went wrong, for the user: the task fails with it.
     fn may_start(&mut self, assignment: &Assignment, cx: &mut Cx<'_>) -> Result<bool, String> {
         let _ = (assignment, cx);
         Ok(true)
     }
 
     /// Starts the operators. All calls of [`Self::restore`] come before.
-    ///
-    /// # Errors
-    /// What went wrong, for the user: the task fails with it.
     fn start(&mut self, assignment: &Assignment, cx: &mut Cx<'_>) -> Result<(), String>;
 
     /// Continues what earlier calls left unfinished; true if nothing is left.
-    ///
-    /// # Errors
-    /// What went wrong, for the user: the task fails with it.
     fn drain(&mut self, cx: &mut Cx<'_>) -> Result<bool, String> {
         let _ = cx;
         Ok(true)
     }
 
     /// Processes a batch, or as much of it as the outputs have room for.
-    ///
-    /// # Errors
-    /// What went wrong, for the user: the task fails with it.
     fn work(&mut self, work: &mut Work, cx: &mut Cx<'_>) -> Result<(), String> {
         let _ = (work, cx);
         Err("a source has no input".into())
     }
 
     /// Lets a source read.
-    ///
-    /// # Errors
-    /// What went wrong, for the user: the task fails with it.
     fn poll(&mut self, cx: &mut Cx<'_>) -> Result<Polled, String> {
         let _ = cx;
         Err("only a source is polled".into())
@@ -231,9 +219,6 @@ pub trait Logic: Send {
 
     /// Gives a record from the quarantine to the operator that refused it. If that quarantines it
     /// again, it is in the outputs. It is called only when nothing is left to drain.
-    ///
-    /// # Errors
-    /// What went wrong, for the user: the task fails with it.
     fn replay(
         &mut self,
         entry: &Quarantined,
@@ -242,9 +227,6 @@ pub trait Logic: Send {
     ) -> Result<ReplayOutcome, String>;
 
     /// The task's watermark has advanced.
-    ///
-    /// # Errors
-    /// What went wrong, for the user: the task fails with it.
     fn on_watermark(&mut self, at: EventTime, cx: &mut Cx<'_>) -> Result<(), String> {
         let _ = (at, cx);
         Ok(())
@@ -256,9 +238,6 @@ pub trait Logic: Send {
     }
 
     /// A processing-time timer is due.
-    ///
-    /// # Errors
-    /// What went wrong, for the user: the task fails with it.
     fn on_timer(&mut self, cx: &mut Cx<'_>) -> Result<(), String> {
         let _ = cx;
         Ok(())
@@ -270,9 +249,6 @@ pub trait Logic: Send {
     }
 
     /// The inputs have ended.
-    ///
-    /// # Errors
-    /// What went wrong, for the user: the task fails with it.
     fn on_end(&mut self, cx: &mut Cx<'_>) -> Result<(), String> {
         let _ = cx;
         Ok(())
@@ -285,9 +261,6 @@ pub trait Logic: Send {
 
     /// Reads state from an object of the restored epoch. The objects of a chain come in their
     /// order. Only an operator with state has any.
-    ///
-    /// # Errors
-    /// What went wrong, for the user: the task fails with it.
     fn restore(&mut self, object: &SnapshotReader<'_>, epoch: Epoch) -> Result<(), String> {
         let _ = (object, epoch);
         Err("the operator has saved state, and its new version keeps no state; take the earlier \
@@ -308,9 +281,6 @@ pub trait Logic: Send {
     }
 
     /// The barrier has arrived: what is written from here on belongs to the next epoch.
-    ///
-    /// # Errors
-    /// What went wrong, for the user: the task fails with it.
     fn begin_snapshot(
         &mut self,
         snapshot: SnapshotOrder,
@@ -324,18 +294,12 @@ pub trait Logic: Send {
     }
 
     /// This epoch has committed.
-    ///
-    /// # Errors
-    /// What went wrong, for the user: the task fails with it.
     fn committed(&mut self, epoch: Epoch, cx: &mut Cx<'_>) -> Result<(), String> {
         let _ = (epoch, cx);
         Ok(())
     }
 
     /// An I/O request of the operator was performed, or it failed.
-    ///
-    /// # Errors
-    /// What went wrong, for the user: the task fails with it.
     fn answered(
         &mut self,
         token: Token,
