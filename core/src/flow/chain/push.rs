@@ -26,9 +26,7 @@ pub trait Push<T: Record>: Send {
     /// Takes a sample record, and gives `times` the event time of each record that would reach the
     /// watermarks of this chain. Nothing is emitted, counted or quarantined. Each stage that can
     /// come before the watermarks passes its results on to this method of the next one.
-    fn probe(&mut self, meta: Meta, view: T::View<'_>, times: &mut dyn FnMut(EventTime)) {
-        let _ = (meta, view, times);
-    }
+    fn probe(&mut self, _meta: Meta, _view: T::View<'_>, _times: &mut dyn FnMut(EventTime)) {}
 
     /// Gives a record from the quarantine to its operator, if that is this one or behind it.
     fn enter(&mut self, entry: &Quarantined, guard: &mut dyn Guard) -> ReplayOutcome;

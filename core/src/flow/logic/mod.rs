@@ -147,8 +147,7 @@ pub trait Logic: Send {
     }
 
     /// Called before [`Self::start`] until it is true.
-    fn may_start(&mut self, assignment: &Assignment, cx: &mut Cx<'_>) -> Result<bool, String> {
-        let _ = (assignment, cx);
+    fn may_start(&mut self, _assignment: &Assignment, _cx: &mut Cx<'_>) -> Result<bool, String> {
         Ok(true)
     }
 
@@ -156,34 +155,28 @@ pub trait Logic: Send {
     fn start(&mut self, assignment: &Assignment, cx: &mut Cx<'_>) -> Result<(), String>;
 
     /// Continues what earlier calls left unfinished; true if nothing is left.
-    fn drain(&mut self, cx: &mut Cx<'_>) -> Result<bool, String> {
-        let _ = cx;
+    fn drain(&mut self, _cx: &mut Cx<'_>) -> Result<bool, String> {
         Ok(true)
     }
 
     /// Processes a batch, or as much of it as the outputs have room for.
-    fn work(&mut self, work: &mut Work, cx: &mut Cx<'_>) -> Result<(), String> {
-        let _ = (work, cx);
+    fn work(&mut self, _work: &mut Work, _cx: &mut Cx<'_>) -> Result<(), String> {
         Err("a source has no input".into())
     }
 
     /// Lets a source read.
-    fn poll(&mut self, cx: &mut Cx<'_>) -> Result<Polled, String> {
-        let _ = cx;
+    fn poll(&mut self, _cx: &mut Cx<'_>) -> Result<Polled, String> {
         Err("only a source is polled".into())
     }
 
     /// Lets a source find out where its partitions begin in event time. Called before the first
     /// [`Self::poll`] until it returns none.
-    fn probe(&mut self, guard: &mut dyn Guard, cx: &mut Cx<'_>) -> Option<Polled> {
-        let _ = (guard, cx);
+    fn probe(&mut self, _guard: &mut dyn Guard, _cx: &mut Cx<'_>) -> Option<Polled> {
         None
     }
 
     /// How far a source may be ahead of the others from now on; none if it reads freely.
-    fn set_limit(&mut self, limit: Option<Limit>) {
-        let _ = limit;
-    }
+    fn set_limit(&mut self, _limit: Option<Limit>) {}
 
     /// How far a source is in event time.
     fn standing(&mut self) -> Standing {
@@ -227,8 +220,7 @@ pub trait Logic: Send {
     ) -> Result<ReplayOutcome, String>;
 
     /// The task's watermark has advanced.
-    fn on_watermark(&mut self, at: EventTime, cx: &mut Cx<'_>) -> Result<(), String> {
-        let _ = (at, cx);
+    fn on_watermark(&mut self, _at: EventTime, _cx: &mut Cx<'_>) -> Result<(), String> {
         Ok(())
     }
 
@@ -238,19 +230,15 @@ pub trait Logic: Send {
     }
 
     /// A processing-time timer is due.
-    fn on_timer(&mut self, cx: &mut Cx<'_>) -> Result<(), String> {
-        let _ = cx;
+    fn on_timer(&mut self, _cx: &mut Cx<'_>) -> Result<(), String> {
         Ok(())
     }
 
     /// All inputs are empty: send partly filled buffers now.
-    fn idle(&mut self, cx: &mut Cx<'_>) {
-        let _ = cx;
-    }
+    fn idle(&mut self, _cx: &mut Cx<'_>) {}
 
     /// The inputs have ended.
-    fn on_end(&mut self, cx: &mut Cx<'_>) -> Result<(), String> {
-        let _ = cx;
+    fn on_end(&mut self, _cx: &mut Cx<'_>) -> Result<(), String> {
         Ok(())
     }
 
@@ -261,8 +249,7 @@ pub trait Logic: Send {
 
     /// Reads state from an object of the restored epoch. The objects of a chain come in their
     /// order. Only an operator with state has any.
-    fn restore(&mut self, object: &SnapshotReader<'_>, epoch: Epoch) -> Result<(), String> {
-        let _ = (object, epoch);
+    fn restore(&mut self, _object: &SnapshotReader<'_>, _epoch: Epoch) -> Result<(), String> {
         Err("the operator has saved state, and its new version keeps no state; take the earlier \
              one again, or give the operator another name and start with --drop-state"
             .into())
@@ -276,9 +263,7 @@ pub trait Logic: Send {
 
     /// What was read is the state of this epoch, and not of the one that [`Self::restore`] got.
     /// Only called if [`Self::continues_chain`].
-    fn restored(&mut self, epoch: Epoch) {
-        let _ = epoch;
-    }
+    fn restored(&mut self, _epoch: Epoch) {}
 
     /// The barrier has arrived: what is written from here on belongs to the next epoch.
     fn begin_snapshot(
@@ -288,25 +273,22 @@ pub trait Logic: Send {
     ) -> Result<Captured, String>;
 
     /// Writes a part of the snapshot; true when it is complete.
-    fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {
-        let _ = (entries, out);
+    fn write_snapshot(&mut self, _entries: usize, _out: &mut SnapshotWriter) -> bool {
         true
     }
 
     /// This epoch has committed.
-    fn committed(&mut self, epoch: Epoch, cx: &mut Cx<'_>) -> Result<(), String> {
-        let _ = (epoch, cx);
+    fn committed(&mut self, _epoch: Epoch, _cx: &mut Cx<'_>) -> Result<(), String> {
         Ok(())
     }
 
     /// An I/O request of the operator was performed, or it failed.
     fn answered(
         &mut self,
-        token: Token,
+        _token: Token,
         result: Result<Vec<u8>, IoError>,
-        cx: &mut Cx<'_>,
+        _cx: &mut Cx<'_>,
     ) -> Result<Answered, String> {
-        let _ = (token, cx);
         result.map(|_| Answered::Done).map_err(|error| describe(&error))
     }
 

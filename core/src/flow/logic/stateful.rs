@@ -104,10 +104,9 @@ pub(crate) trait StatefulOperator: Send {
     #[inline(always)]
     fn due(
         &mut self,
-        out: &mut Emitted<Self::Out, Self::Side>,
-        cx: &Cx<'_>,
+        _out: &mut Emitted<Self::Out, Self::Side>,
+        _cx: &Cx<'_>,
     ) -> Result<bool, String> {
-        let _ = (out, cx);
         Ok(false)
     }
 
@@ -122,28 +121,21 @@ pub(crate) trait StatefulOperator: Send {
 
     /// Hands over what the operator itself has quarantined.
     #[inline(always)]
-    fn flush(&mut self, outputs: &mut Outputs) {
-        let _ = outputs;
-    }
+    fn flush(&mut self, _outputs: &mut Outputs) {}
 
     /// A seeded bug spoils what the operator has restored. Comes before [`Self::start`].
-    fn spoil(&mut self, fault: Fault) {
-        let _ = fault;
-    }
+    fn spoil(&mut self, _fault: Fault) {}
 
     /// As [`Logic::start`].
-    fn start(&mut self, out: &mut Emitted<Self::Out, Self::Side>, cx: &Cx<'_>) {
-        let _ = (out, cx);
-    }
+    fn start(&mut self, _out: &mut Emitted<Self::Out, Self::Side>, _cx: &Cx<'_>) {}
 
     /// As [`Logic::on_watermark`].
     fn on_watermark(
         &mut self,
         at: EventTime,
-        out: &mut Emitted<Self::Out, Self::Side>,
-        cx: &Cx<'_>,
+        _out: &mut Emitted<Self::Out, Self::Side>,
+        _cx: &Cx<'_>,
     ) {
-        let _ = (out, cx);
         self.store_mut().advance(at);
     }
 
@@ -166,14 +158,10 @@ pub(crate) trait StatefulOperator: Send {
     }
 
     /// As [`Logic::on_timer`].
-    fn on_timer(&mut self, out: &mut Emitted<Self::Out, Self::Side>, cx: &Cx<'_>) {
-        let _ = (out, cx);
-    }
+    fn on_timer(&mut self, _out: &mut Emitted<Self::Out, Self::Side>, _cx: &Cx<'_>) {}
 
     /// As [`Logic::on_end`].
-    fn on_end(&mut self, out: &mut Emitted<Self::Out, Self::Side>, cx: &Cx<'_>) {
-        let _ = (out, cx);
-    }
+    fn on_end(&mut self, _out: &mut Emitted<Self::Out, Self::Side>, _cx: &Cx<'_>) {}
 
     /// The end of the earliest window that waits for event time, and how many keys have a value in
     /// it, if that is known.

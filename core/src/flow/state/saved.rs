@@ -17,9 +17,7 @@ use crate::time::{EventTime, WallTime};
 /// without keys.
 pub(crate) trait Snapshotted {
     /// The task's event time has advanced.
-    fn advance(&mut self, at: EventTime) {
-        let _ = at;
-    }
+    fn advance(&mut self, _at: EventTime) {}
 
     /// Takes an object of the restored epoch. `name` is the operator's, for messages.
     ///
@@ -52,9 +50,7 @@ pub(crate) trait Snapshotted {
 
     /// Comes before [`Self::begin_snapshot`] if the job runs at most once. An operator that
     /// continues from this snapshot takes everything up to this event time for done.
-    fn claim(&mut self, at: EventTime) {
-        let _ = at;
-    }
+    fn claim(&mut self, _at: EventTime) {}
 
     /// The barrier has arrived: what changes from here on belongs to the next epoch.
     fn begin_snapshot(&mut self, snapshot: SnapshotOrder) -> Captured;
@@ -63,9 +59,7 @@ pub(crate) trait Snapshotted {
     fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool;
 
     /// This epoch has committed.
-    fn committed(&mut self, epoch: Epoch) {
-        let _ = epoch;
-    }
+    fn committed(&mut self, _epoch: Epoch) {}
 
     /// Bytes of memory.
     fn allocated(&self) -> usize;

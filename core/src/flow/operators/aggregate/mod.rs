@@ -55,25 +55,19 @@ pub trait Aggregator<T: Record>: Clone + Send + Sync + 'static {
     /// What [`Self::cut`] needs to take back the records that are added from now on. None if it
     /// cannot: then the engine copies the value.
     #[inline(always)]
-    fn mark(&self, value: &Self::Value) -> Option<usize> {
-        let _ = value;
+    fn mark(&self, _value: &Self::Value) -> Option<usize> {
         None
     }
 
     /// Takes back what was added since the mark.
-    fn cut(&self, value: &mut Self::Value, mark: usize) {
-        let _ = (value, mark);
-    }
+    fn cut(&self, _value: &mut Self::Value, _mark: usize) {}
 
     /// Adds the value of other records.
     #[inline(always)]
-    fn combine(&self, value: &mut Self::Value, others: &Self::Value) {
-        let _ = (value, others);
-    }
+    fn combine(&self, _value: &mut Self::Value, _others: &Self::Value) {}
 
     /// For how many records of the job this one stands, if it comes too late.
-    fn records(&self, view: &T::View<'_>) -> u64 {
-        let _ = view;
+    fn records(&self, _view: &T::View<'_>) -> u64 {
         1
     }
 }

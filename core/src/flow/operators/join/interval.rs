@@ -124,14 +124,12 @@ pub trait Matching<T: Record, U: Record>: Send + Sync + 'static {
     fn pair<'a>(left: T::View<'a>, right: U::View<'a>) -> <Self::Out as Record>::View<'a>;
 
     /// A left record without a partner; none if it has no result.
-    fn left(left: T::View<'_>) -> Option<<Self::Out as Record>::View<'_>> {
-        let _ = left;
+    fn left(_left: T::View<'_>) -> Option<<Self::Out as Record>::View<'_>> {
         None
     }
 
     /// A right record without a partner; none if it has no result.
-    fn right(right: U::View<'_>) -> Option<<Self::Out as Record>::View<'_>> {
-        let _ = right;
+    fn right(_right: U::View<'_>) -> Option<<Self::Out as Record>::View<'_>> {
         None
     }
 

@@ -37,14 +37,12 @@ pub trait Results<K: Record, V: Owned>: Clone + Send + Sync + 'static {
     }
 
     /// True if an early result is due after this number of records.
-    fn is_enough(&self, records: u32) -> bool {
-        let _ = records;
+    fn is_enough(&self, _records: u32) -> bool {
         false
     }
 
     /// True if the author's condition holds for a value. An early result is due when it begins to.
-    fn holds(&self, value: &V) -> bool {
-        let _ = value;
+    fn holds(&self, _value: &V) -> bool {
         false
     }
 }

@@ -30,8 +30,7 @@ pub(crate) trait RowValue<K: Key>: State {
     ///
     /// # Errors
     /// [`Malformed`] if they are not of the stored type.
-    fn convert(self, key: &K::View<'_>, records: &Conversion) -> Result<Self, Malformed> {
-        let _ = (key, records);
+    fn convert(self, _key: &K::View<'_>, _records: &Conversion) -> Result<Self, Malformed> {
         Ok(self)
     }
 }
