@@ -92,11 +92,7 @@ pub(super) struct Wanted {
 impl Wanted {
     #[inline(always)]
     pub(super) const fn live(self, stamp: Stamp) -> bool {
-        stamp <= self.epoch
-            && match self.base {
-                Some(base) => stamp > base,
-                None => true,
-            }
+        stamp <= self.epoch && self.touched(stamp)
     }
 
     #[inline(always)]
