@@ -10,10 +10,11 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::output::{Output, bytes, count, staleness, table, warning};
-use super::{CliError, savepoints};
+use super::{CliError, CliResult, savepoints};
 use crate::cluster::api::types::{
-    AppDetail, AppState, AppSummary, AppView, ClockHolder, Dag, Done, LogEnd, Logs as LogEnds,
-    QuarantineDropped, QuarantineGroup, QuarantineReplayed, QuarantineSummary, Submitted,
+    AppDetail, AppState, AppSummary, AppView, AppWhy, ClockHolder, Dag, Done, LogEnd,
+    Logs as LogEnds, QuarantineDropped, QuarantineGroup, QuarantineReplayed, QuarantineSummary,
+    Submitted,
 };
 use crate::cluster::api::{Code, Problem, SAVEPOINT_TIME_MAX};
 use crate::cluster::client::{Client, ClientError, with_parameter};
@@ -63,20 +64,12 @@ pub(super) struct Stop {
     savepoint: Option<String>,
 }
 
-/// Kills an app.
+/// The argument of a command that only names an app.
 #[derive(Args, Debug)]
-pub(super) struct Kill {
+pub(super) struct AppName {
     /// Number or name of the app
     #[arg(value_name = "ID")]
-    app: String,
-}
-
-/// Restarts an app.
-#[derive(Args, Debug)]
-pub(super) struct Restart {
-    /// Number or name of the app
-    #[arg(value_name = "ID")]
-    app: String,
+    pub(super) app: String,
 }
 
 /// Quarantined records of an app.
@@ -135,7 +128,7 @@ fn escaped(name: &str) -> String {
     path
 }
 
-pub(super) async fn list(client: &Client, what: Apps, mut out: Output<'_>) -> Result<(), CliError> {
+pub(super) async fn list(client: &Client, what: &Apps, mut out: Output<'_>) -> CliResult {
     let mut apps: Vec<AppSummary> = client.get("/api/v1/apps").await?;
     if !what.all {
         keep_current(&mut apps);
@@ -174,7 +167,7 @@ pub(super) fn rows(apps: &[AppSummary]) -> String {
     table(&head, apps.iter().map(row))
 }
 
-pub(super) async fn show(client: &Client, what: &App, mut out: Output<'_>) -> Result<(), CliError> {
+pub(super) async fn show(client: &Client, what: &App, mut out: Output<'_>) -> CliResult {
     if what.dot {
         let dag: Dag = client.get(&(path(&what.app) + "/dag")).await?;
         return out.show(&dag, || dag.dot.clone());
@@ -287,8 +280,13 @@ fn tasks(live: &crate::cluster::api::types::AppLive) -> String {
     table(&head, live.tasks.iter().map(row))
 }
 
+pub(super) async fn why(client: &Client, what: &AppName, mut out: Output<'_>) -> CliResult {
+    let why: AppWhy = client.get(&(path(&what.app) + "/why")).await?;
+    out.show(&why, || why.text.clone())
+}
+
 /// Waits until an app has ended.
-async fn ended(client: &Client, app: u64) -> Result<AppSummary, CliError> {
+async fn ended(client: &Client, app: u64) -> CliResult<AppSummary> {
     let has_ended = |detail: &AppDetail| detail.summary.state.has_ended();
     Ok(look_until(client, &path(&app.to_string()), has_ended).await?.summary)
 }
@@ -298,7 +296,7 @@ pub(super) async fn look_until<T: DeserializeOwned>(
     client: &Client,
     path: &str,
     is_wanted: impl Fn(&T) -> bool,
-) -> Result<T, CliError> {
+) -> CliResult<T> {
     let mut unreachable = 0;
     loop {
         match client.get::<T>(path).await {
@@ -323,11 +321,7 @@ pub(super) fn may_pass(error: &ClientError) -> bool {
     }
 }
 
-pub(super) async fn stop(
-    client: &Client,
-    what: &Stop,
-    mut out: Output<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn stop(client: &Client, what: &Stop, mut out: Output<'_>) -> CliResult {
     let detail: AppDetail = client.get(&path(&what.app)).await?;
     // A name also stops the version that runs on while this one prepares, and that one takes the
     // last epoch.
@@ -344,7 +338,7 @@ pub(super) async fn stop(
     if !has_ended || what.savepoint.is_none() {
         let done: Done = client.post(&(path(&what.app) + "/stop"), &json!({})).await?;
         if what.no_wait {
-            return out.show(&done, || done.done.clone());
+            return out.done(&done);
         }
         if let Some(next) = followed_by(&what.app, &all) {
             crate::job::print::tell(format_args!(
@@ -392,7 +386,7 @@ fn end_of(summary: &AppSummary) -> String {
 ///
 /// # Errors
 /// If the app has failed.
-pub(super) fn show_end(summary: &AppSummary, out: &mut Output<'_>) -> Result<(), CliError> {
+pub(super) fn show_end(summary: &AppSummary, out: &mut Output<'_>) -> CliResult {
     out.show(summary, || end_of(summary))?;
     match summary.state {
         AppState::Failed => Err(CliError::Failed(summary.reason.clone())),
@@ -409,20 +403,11 @@ pub(super) const fn past(state: AppState) -> &'static str {
     }
 }
 
-pub(super) async fn kill(
-    client: &Client,
-    what: &Kill,
-    mut out: Output<'_>,
-) -> Result<(), CliError> {
-    let done: Done = client.delete(&path(&what.app)).await?;
-    out.show(&done, || done.done.clone())
+pub(super) async fn kill(client: &Client, what: &AppName, mut out: Output<'_>) -> CliResult {
+    out.done(&client.delete(&path(&what.app)).await?)
 }
 
-pub(super) async fn restart(
-    client: &Client,
-    what: &Restart,
-    mut out: Output<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn restart(client: &Client, what: &AppName, mut out: Output<'_>) -> CliResult {
     let client = client.clone().keyed(super::submit::key());
     let new: Submitted = client.post(&(path(&what.app) + "/restart"), &json!({})).await?;
     out.show(&new, || format!("`{}` continues as app {}", new.name, new.app))
@@ -432,7 +417,7 @@ pub(super) async fn quarantine(
     client: &Client,
     what: &Quarantine,
     mut out: Output<'_>,
-) -> Result<(), CliError> {
+) -> CliResult {
     let path = path(&what.app) + "/quarantine";
     let of = what.group.as_deref().map(|group| format!("{path}/groups/{}", escaped(group)));
     let of = of.as_ref().unwrap_or(&path);
@@ -456,7 +441,7 @@ pub(super) async fn quarantine(
         };
         let count = client.receive(&format!("{path}/records"), keep).await?;
         let done = Done { done: format!("{} in {}", bytes(count), file.display()) };
-        return out.show(&done, || done.done.clone());
+        return out.done(&done);
     }
     let summary: QuarantineSummary = client.get(&path).await?;
     let row = |it: &crate::cluster::api::types::QuarantinedObject| {
@@ -518,11 +503,7 @@ fn kept(reasons: &BTreeMap<String, u64>) -> String {
     reasons.iter().map(line).collect()
 }
 
-pub(super) async fn logs(
-    client: &Client,
-    what: &Logs,
-    mut out: Output<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn logs(client: &Client, what: &Logs, mut out: Output<'_>) -> CliResult {
     let path = |bytes: u64| {
         let path = format!("{}/logs?bytes={bytes}", path(&what.app));
         with_parameter(&path, "process", what.process.as_deref())

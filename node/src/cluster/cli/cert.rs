@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::CliError;
+use super::CliResult;
 use super::output::Output;
 use crate::cluster::security::certificates::{
     AUTHORITY_DAYS, CertificateError, CertificateFiles, NODE_DAYS, init_authority, node,
@@ -55,7 +55,7 @@ enum Command {
     },
 }
 
-pub(super) fn run(what: Cert, to: &mut dyn Write) -> Result<(), CliError> {
+pub(super) fn run(what: Cert, to: &mut dyn Write) -> CliResult {
     let mut out = Output::new(to, what.json);
     match what.command {
         Command::InitCa { dir, days } => {

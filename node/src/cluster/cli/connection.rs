@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::CliError;
+use super::CliResult;
 use crate::cluster::client::{Client, Http, Token};
 use crate::cluster::security::tokens::read_secret;
 
@@ -41,7 +41,7 @@ impl Connection {
     ///
     /// # Errors
     /// If the token's file or the authority's certificate cannot be used.
-    pub(super) fn client(&self) -> Result<Client, CliError> {
+    pub(super) fn client(&self) -> CliResult<Client> {
         let token = match (&self.token_file, &self.token) {
             (Some(path), _) => Some(read_secret(path)?),
             (None, Some(token)) => Some(token.clone()),

@@ -3,7 +3,7 @@
 use clap::Args;
 use gear_core::time::WallTime;
 
-use super::CliError;
+use super::CliResult;
 use super::output::{Output, table};
 use crate::cluster::api::types::{Incident, Incidents as Found};
 use crate::cluster::client::{Client, with_parameter};
@@ -16,11 +16,7 @@ pub(super) struct Incidents {
     app: Option<String>,
 }
 
-pub(super) async fn list(
-    client: &Client,
-    what: &Incidents,
-    mut out: Output<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn list(client: &Client, what: &Incidents, mut out: Output<'_>) -> CliResult {
     let path = with_parameter("/api/v1/incidents", "app", what.app.as_deref());
     let found: Found = client.get(&path).await?;
     out.show(&found, || text(&found))

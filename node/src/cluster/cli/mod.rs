@@ -16,7 +16,6 @@ mod tests;
 mod token;
 mod top;
 mod versions;
-mod why;
 
 use std::io::Write;
 use std::pin::Pin;
@@ -27,7 +26,7 @@ use clap_complete::Shell;
 use gear_core::scheduler::Scheduler;
 
 use crate::cluster::api::Code;
-use crate::cluster::client::ClientError;
+use crate::cluster::client::{Client, ClientError};
 use crate::cluster::security::certificates::CertificateError;
 use crate::cluster::security::tls::TlsError;
 use crate::cluster::security::tokens::TokenError;
@@ -66,13 +65,13 @@ enum Command {
     /// Show everything about an app
     App(ClusterCommand<apps::App>),
     /// Say which window of an app gives no result yet, and what it waits for
-    Why(ClusterCommand<why::Why>),
+    Why(ClusterCommand<apps::AppName>),
     /// Stop an app after one last epoch
     Stop(ClusterCommand<apps::Stop>),
     /// Kill an app at once, without a last epoch
-    Kill(ClusterCommand<apps::Kill>),
+    Kill(ClusterCommand<apps::AppName>),
     /// Restart an app from its last epoch, under a new number
-    Restart(ClusterCommand<apps::Restart>),
+    Restart(ClusterCommand<apps::AppName>),
     /// Continue an app with another binary or other arguments
     Update(ClusterCommand<versions::Update>),
     /// Change the parallelism of an app
@@ -80,7 +79,7 @@ enum Command {
     /// Return to an earlier version of an app, or call off a change that is being prepared
     Rollback(ClusterCommand<versions::Rollback>),
     /// List the versions of an app
-    Versions(ClusterCommand<versions::Versions>),
+    Versions(ClusterCommand<apps::AppName>),
     /// Take, list or delete savepoints of an app
     Savepoint(ClusterCommand<savepoints::Savepoint>),
     /// Delete the state of an app that has ended
@@ -99,11 +98,11 @@ enum Command {
     /// Show or change which masters vote
     Voters(ClusterCommand<nodes::Voters>),
     /// Move all work away from a node, and give it no new work
-    Drain(ClusterCommand<nodes::Drain>),
+    Drain(ClusterCommand<nodes::NodeName>),
     /// Let a node accept work again
-    Undrain(ClusterCommand<nodes::Undrain>),
+    Undrain(ClusterCommand<nodes::NodeName>),
     /// Remove a lost node from the lists
-    Forget(ClusterCommand<nodes::Forget>),
+    Forget(ClusterCommand<nodes::NodeName>),
     /// Show nodes and apps again and again, until you press q
     Top(ClusterCommand<top::Top>),
     /// Create certificates for the nodes of a cluster
@@ -128,6 +127,20 @@ struct ClusterCommand<C: clap::Args> {
     #[arg(long)]
     json: bool,
 }
+
+impl<C: clap::Args> ClusterCommand<C> {
+    /// Calls the function of the command with a client of the cluster.
+    async fn run(
+        &self,
+        command: impl AsyncFnOnce(&Client, &C, Output<'_>) -> CliResult,
+        to: &mut dyn Write,
+    ) -> CliResult {
+        let client = self.connection.client()?;
+        command(&client, &self.what, Output::new(to, self.json)).await
+    }
+}
+
+type CliResult<T = ()> = Result<T, CliError>;
 
 /// Why a command has failed.
 #[derive(Debug, thiserror::Error)]
@@ -222,71 +235,28 @@ pub async fn run(cli: Cli, to: &mut dyn Write) -> Result<(), CliError> {
         Command::Start(_) => Err(CliError::Usage(
             "a node cannot be started here: it needs a process of its own".into(),
         )),
-        Command::Submit(it) => {
-            submit::run(&it.connection.client()?, it.what, Output::new(to, it.json)).await
-        }
-        Command::Apps(it) => {
-            apps::list(&it.connection.client()?, it.what, Output::new(to, it.json)).await
-        }
-        Command::App(it) => {
-            apps::show(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Why(it) => {
-            why::show(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Stop(it) => {
-            apps::stop(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Kill(it) => {
-            apps::kill(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Restart(it) => {
-            apps::restart(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Update(it) => {
-            versions::update(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Scale(it) => {
-            versions::scale(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Rollback(it) => {
-            versions::rollback(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Versions(it) => {
-            versions::list(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Savepoint(it) => {
-            savepoints::savepoint(&it.connection.client()?, &it.what, Output::new(to, it.json))
-                .await
-        }
-        Command::Delete(it) => {
-            savepoints::delete(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Quarantine(it) => {
-            apps::quarantine(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Logs(it) => {
-            apps::logs(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Incidents(it) => {
-            incidents::list(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Nodes(it) => nodes::list(&it.connection.client()?, Output::new(to, it.json)).await,
-        Command::Voters(it) => {
-            nodes::voters(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Drain(it) => {
-            nodes::drain(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Undrain(it) => {
-            nodes::undrain(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Forget(it) => {
-            nodes::forget(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
-        Command::Top(it) => {
-            top::run(&it.connection.client()?, &it.what, Output::new(to, it.json)).await
-        }
+        Command::Submit(it) => it.run(submit::run, to).await,
+        Command::Apps(it) => it.run(apps::list, to).await,
+        Command::App(it) => it.run(apps::show, to).await,
+        Command::Why(it) => it.run(apps::why, to).await,
+        Command::Stop(it) => it.run(apps::stop, to).await,
+        Command::Kill(it) => it.run(apps::kill, to).await,
+        Command::Restart(it) => it.run(apps::restart, to).await,
+        Command::Update(it) => it.run(versions::update, to).await,
+        Command::Scale(it) => it.run(versions::scale, to).await,
+        Command::Rollback(it) => it.run(versions::rollback, to).await,
+        Command::Versions(it) => it.run(versions::list, to).await,
+        Command::Savepoint(it) => it.run(savepoints::savepoint, to).await,
+        Command::Delete(it) => it.run(savepoints::delete, to).await,
+        Command::Quarantine(it) => it.run(apps::quarantine, to).await,
+        Command::Logs(it) => it.run(apps::logs, to).await,
+        Command::Incidents(it) => it.run(incidents::list, to).await,
+        Command::Nodes(it) => it.run(nodes::list, to).await,
+        Command::Voters(it) => it.run(nodes::voters, to).await,
+        Command::Drain(it) => it.run(nodes::drain, to).await,
+        Command::Undrain(it) => it.run(nodes::undrain, to).await,
+        Command::Forget(it) => it.run(nodes::forget, to).await,
+        Command::Top(it) => it.run(top::run, to).await,
         Command::Cert(it) => cert::run(it, to),
         Command::Token(it) => token::run(it, to),
         Command::Completions { shell } => {

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::json;
 
-use super::CliError;
+use super::CliResult;
 use super::output::{Output, bytes, staleness, table, warning};
 use crate::cluster::api::types::{Done, NodeEntry, Voter, Voters as Voting, VotersRequest};
 use crate::cluster::api::{Code, Problem};
@@ -34,28 +34,14 @@ pub(super) struct Voters {
     readmit: Option<String>,
 }
 
-/// Drains a node.
+/// The argument of a command that only names a node.
 #[derive(Args, Debug)]
-pub(super) struct Drain {
+pub(super) struct NodeName {
     /// Number of the node, or an address of it
     node: String,
 }
 
-/// Ends the drain of a node.
-#[derive(Args, Debug)]
-pub(super) struct Undrain {
-    /// Number of the node, or an address of it
-    node: String,
-}
-
-/// Forgets a node.
-#[derive(Args, Debug)]
-pub(super) struct Forget {
-    /// Number of the node, or an address of it
-    node: String,
-}
-
-pub(super) async fn list(client: &Client, mut out: Output<'_>) -> Result<(), CliError> {
+pub(super) async fn list(client: &Client, _: &Nodes, mut out: Output<'_>) -> CliResult {
     let nodes: Vec<NodeEntry> = client.get("/api/v1/nodes").await?;
     let warning = if out.json { String::new() } else { warning(client).await };
     let stale = staleness(client, out.json);
@@ -111,11 +97,7 @@ pub(super) fn rows(nodes: &[NodeEntry], is_stale: bool) -> String {
 ///
 /// A node that has lost its data folder comes back with its old addresses, but as another node: the
 /// old one has the vote.
-fn change_one(
-    nodes: &[NodeEntry],
-    name: &str,
-    votes: bool,
-) -> Result<Option<VotersRequest>, CliError> {
+fn change_one(nodes: &[NodeEntry], name: &str, votes: bool) -> CliResult<Option<VotersRequest>> {
     let is_named = |it: &&NodeEntry| [&it.node, &it.listen, &it.http].iter().any(|at| *at == name);
     let mut named: Vec<&NodeEntry> = nodes.iter().filter(is_named).collect();
     if named.is_empty() {
@@ -133,11 +115,7 @@ fn change_one(
     Ok(Some(VotersRequest { voters: voters.map(voter).collect() }))
 }
 
-pub(super) async fn voters(
-    client: &Client,
-    what: &Voters,
-    mut out: Output<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn voters(client: &Client, what: &Voters, mut out: Output<'_>) -> CliResult {
     let added = what.add.iter().map(|name| (name, true));
     if let Some((name, votes)) = added.chain(what.remove.iter().map(|name| (name, false))).next() {
         let nodes: Vec<NodeEntry> = client.get("/api/v1/nodes").await?;
@@ -146,7 +124,7 @@ pub(super) async fn voters(
             None if votes => Done { done: format!("the master of {name} votes already") },
             None => Done { done: format!("the master of {name} has no vote") },
         };
-        return out.show(&done, || done.done.clone());
+        return out.done(&done);
     }
     if !what.set.is_empty() {
         let voter = |text: &String| {
@@ -154,12 +132,10 @@ pub(super) async fn voters(
             Voter { node: node.into(), address: address.into(), leads: false }
         };
         let request = VotersRequest { voters: what.set.iter().map(voter).collect() };
-        let done: Done = client.put("/api/v1/voters", &request).await?;
-        return out.show(&done, || done.done.clone());
+        return out.done(&client.put("/api/v1/voters", &request).await?);
     }
     if let Some(node) = &what.readmit {
-        let done: Done = client.post(&format!("/api/v1/nodes/{node}/readmit"), &json!({})).await?;
-        return out.show(&done, || done.done.clone());
+        return out.done(&client.post(&format!("/api/v1/nodes/{node}/readmit"), &json!({})).await?);
     }
     let voting: Voting = client.get("/api/v1/voters").await?;
     let row = |it: &Voter| {
@@ -171,33 +147,17 @@ pub(super) async fn voters(
     out.show(&voting, || stale + &table(&["NODE#", "LISTENS", "MASTER"], rows))
 }
 
-pub(super) async fn drain(
-    client: &Client,
-    what: &Drain,
-    mut out: Output<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn drain(client: &Client, what: &NodeName, mut out: Output<'_>) -> CliResult {
     let done: Done = client.post(&format!("/api/v1/nodes/{}/drain", what.node), &json!({})).await?;
     out.show(&done, || format!("{}; `gear-node nodes` shows when it is drained", done.done))
 }
 
-pub(super) async fn undrain(
-    client: &Client,
-    what: &Undrain,
-    mut out: Output<'_>,
-) -> Result<(), CliError> {
-    let done: Done =
-        client.post(&format!("/api/v1/nodes/{}/undrain", what.node), &json!({})).await?;
-    out.show(&done, || done.done.clone())
+pub(super) async fn undrain(client: &Client, what: &NodeName, mut out: Output<'_>) -> CliResult {
+    out.done(&client.post(&format!("/api/v1/nodes/{}/undrain", what.node), &json!({})).await?)
 }
 
-pub(super) async fn forget(
-    client: &Client,
-    what: &Forget,
-    mut out: Output<'_>,
-) -> Result<(), CliError> {
-    let done: Done =
-        client.post(&format!("/api/v1/nodes/{}/forget", what.node), &json!({})).await?;
-    out.show(&done, || done.done.clone())
+pub(super) async fn forget(client: &Client, what: &NodeName, mut out: Output<'_>) -> CliResult {
+    out.done(&client.post(&format!("/api/v1/nodes/{}/forget", what.node), &json!({})).await?)
 }
 
 #[cfg(test)]

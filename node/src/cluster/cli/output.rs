@@ -7,8 +7,8 @@ use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use serde::Serialize;
 
-use super::CliError;
-use crate::cluster::api::types::ClusterInfo;
+use super::CliResult;
+use crate::cluster::api::types::{ClusterInfo, Done};
 use crate::cluster::client::Client;
 
 /// The width of the terminal to which this process prints; not set if it prints to something else.
@@ -39,7 +39,7 @@ impl<'a> Output<'a> {
         &mut self,
         value: &impl Serialize,
         text: impl FnOnce() -> String,
-    ) -> Result<(), CliError> {
+    ) -> CliResult {
         if self.json {
             let mut json = serde_json::to_string_pretty(value).map_err(io::Error::other)?;
             json.push('\n');
@@ -51,7 +51,12 @@ impl<'a> Output<'a> {
         }
     }
 
-    pub(super) fn raw(&mut self, bytes: &[u8]) -> Result<(), CliError> {
+    /// Prints what was done.
+    pub(super) fn done(&mut self, done: &Done) -> CliResult {
+        self.show(done, || done.done.clone())
+    }
+
+    pub(super) fn raw(&mut self, bytes: &[u8]) -> CliResult {
         self.to.write_all(bytes)?;
         Ok(self.to.flush()?)
     }

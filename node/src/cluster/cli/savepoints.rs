@@ -3,13 +3,11 @@
 use clap::Args;
 use serde::Serialize;
 
-use super::CliError;
 use super::apps::path;
 use super::output::{Output, bytes, count, table};
+use super::{CliError, CliResult};
 use crate::cluster::api::SAVEPOINT_TIME_MAX;
-use crate::cluster::api::types::{
-    AppSummary, Done, SavepointInfo, SavepointRequest, SavepointTaken,
-};
+use crate::cluster::api::types::{AppSummary, SavepointInfo, SavepointRequest, SavepointTaken};
 use crate::cluster::client::Client;
 
 /// Savepoints of an app.
@@ -42,18 +40,13 @@ pub(super) struct Stopped<'a> {
     pub(super) savepoint: &'a SavepointTaken,
 }
 
-pub(super) async fn savepoint(
-    client: &Client,
-    what: &Savepoint,
-    mut out: Output<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn savepoint(client: &Client, what: &Savepoint, mut out: Output<'_>) -> CliResult {
     let app = path(&what.app);
     if let Some(name) = what.name.as_ref().filter(|_| what.delete) {
         gear_core::checkpoint::savepoint::check_name(name)
             .map_err(|error| CliError::Usage(error.to_string()))?;
         let client = client.clone().within(SAVEPOINT_TIME_MAX);
-        let done: Done = client.delete(&format!("{app}/savepoints/{name}")).await?;
-        return out.show(&done, || done.done.clone());
+        return out.done(&client.delete(&format!("{app}/savepoints/{name}")).await?);
     }
     if let Some(name) = &what.name {
         let taken = take(client, &app, name).await?;
@@ -67,33 +60,24 @@ pub(super) async fn savepoint(
     out.show(&list, || table(&["NAME", "OBJECTS#", "SIZE#", "FROM"], list.iter().map(row)))
 }
 
-pub(super) async fn delete(
-    client: &Client,
-    what: &Delete,
-    mut out: Output<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn delete(client: &Client, what: &Delete, mut out: Output<'_>) -> CliResult {
     let client = client.clone().within(SAVEPOINT_TIME_MAX);
-    let done: Done = client.delete(&(path(&what.app) + "/state")).await?;
-    out.show(&done, || done.done.clone())
+    out.done(&client.delete(&(path(&what.app) + "/state")).await?)
 }
 
-async fn list(client: &Client, app: &str) -> Result<Vec<SavepointInfo>, CliError> {
+async fn list(client: &Client, app: &str) -> CliResult<Vec<SavepointInfo>> {
     Ok(client.get(&format!("{app}/savepoints")).await?)
 }
 
 /// Takes a savepoint of the app at this path.
-pub(super) async fn take(
-    client: &Client,
-    app: &str,
-    name: &str,
-) -> Result<SavepointTaken, CliError> {
+pub(super) async fn take(client: &Client, app: &str, name: &str) -> CliResult<SavepointTaken> {
     let client = client.clone().within(SAVEPOINT_TIME_MAX);
     let request = SavepointRequest { name: name.to_owned() };
     Ok(client.post(&format!("{app}/savepoints"), &request).await?)
 }
 
 /// Makes sure that a savepoint can get this name, before the app stops for it.
-pub(super) async fn check_free(client: &Client, app: &str, name: &str) -> Result<(), CliError> {
+pub(super) async fn check_free(client: &Client, app: &str, name: &str) -> CliResult {
     let usage = |error: gear_core::checkpoint::savepoint::SavepointError| {
         CliError::Usage(format!("--savepoint: {error}"))
     };

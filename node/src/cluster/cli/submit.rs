@@ -9,7 +9,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::output::Output;
 use super::versions::QUIET_MAX;
-use super::{CliError, apps};
+use super::{CliError, CliResult, apps};
 use crate::cluster::api::Digest;
 use crate::cluster::api::types::{AppDetail, AppState, AppSummary, Done, SubmitRequest, Submitted};
 use crate::cluster::client::{Client, ClientError};
@@ -67,7 +67,7 @@ pub(super) fn key() -> String {
 }
 
 impl Submit {
-    fn request(&self, digest: Digest) -> Result<SubmitRequest, CliError> {
+    fn request(&self, digest: Digest) -> CliResult<SubmitRequest> {
         let label = |text: &String| {
             let parts = text.split_once('=').filter(|(key, _)| !key.is_empty());
             let parts = parts.map(|(key, value)| (key.to_owned(), value.to_owned()));
@@ -156,11 +156,7 @@ pub(super) async fn upload(
     uploaded.map(drop).map_err(|error| with_path(error, digest, path))
 }
 
-pub(super) async fn run(
-    client: &Client,
-    what: Submit,
-    mut out: Output<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, what: &Submit, mut out: Output<'_>) -> CliResult {
     let digest = digest(&what.path)?;
     let request = what.request(digest)?;
     warn_of_paths(&what.arguments);
@@ -188,7 +184,7 @@ pub(super) async fn run(
 
 /// Waits until an app has ended. Tells the user once if it lacks processes for long, because the
 /// masters may wait for a machine or a disk without end.
-async fn ended(client: &Client, app: u64) -> Result<AppSummary, CliError> {
+async fn ended(client: &Client, app: u64) -> CliResult<AppSummary> {
     let patience = RefCell::new(Patience::default());
     let has_ended = |detail: &AppDetail| {
         if let Some(notice) = patience.borrow_mut().notice(Instant::now(), &detail.summary) {

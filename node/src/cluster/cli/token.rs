@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::CliError;
 use super::output::{Output, table};
+use super::{CliError, CliResult};
 use crate::cluster::security::{Role, TokenFile};
 
 /// Tokens for people and programs. Give the same file to every node.
@@ -48,7 +48,7 @@ enum Command {
     },
 }
 
-pub(super) fn run(what: Token, to: &mut dyn Write) -> Result<(), CliError> {
+pub(super) fn run(what: Token, to: &mut dyn Write) -> CliResult {
     let file = TokenFile::at(&what.file);
     let mut out = Output::new(to, what.json);
     match what.command {

@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::sync::oneshot;
 
 use super::output::{Output, staleness, warning};
-use super::{CliError, apps, nodes};
+use super::{CliError, CliResult, apps, nodes};
 use crate::cluster::api::types::{AppSummary, ClusterInfo, NodeEntry};
 use crate::cluster::client::Client;
 
@@ -27,7 +27,7 @@ pub(super) struct Top {
     once: bool,
 }
 
-pub(super) async fn run(client: &Client, what: &Top, mut out: Output<'_>) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, what: &Top, mut out: Output<'_>) -> CliResult {
     if !(0.1..=3_600.0).contains(&what.interval) {
         return Err(CliError::Usage("--interval takes 0.1 to 3600 seconds".into()));
     }
@@ -82,7 +82,7 @@ async fn quit_key() {
     }
 }
 
-async fn look(client: &Client) -> Result<(serde_json::Value, String), CliError> {
+async fn look(client: &Client) -> CliResult<(serde_json::Value, String)> {
     let cluster: ClusterInfo = client.get("/api/v1/cluster").await?;
     let nodes: Vec<NodeEntry> = client.get("/api/v1/nodes").await?;
     let mut apps: Vec<AppSummary> = client.get("/api/v1/apps").await?;

@@ -9,9 +9,9 @@ use clap::Args;
 use gear_core::compat::{DROP_STATE, Reason, Remedy};
 use serde::Serialize;
 
-use super::apps::{dated, look_until, may_pass, past, path};
+use super::apps::{AppName, dated, look_until, may_pass, past, path};
 use super::output::{Output, bytes, count, staleness, table};
-use super::{CliError, savepoints, submit};
+use super::{CliError, CliResult, savepoints, submit};
 use crate::cluster::api::types::{
     AppDetail, AppState, AppSummary, ChangePreview, QuarantineSummary, RollbackRequest, SavedState,
     ScaleRequest, Submitted, UpdateRequest, VersionInfo,
@@ -92,19 +92,7 @@ pub(super) struct Rollback {
     dry_run: bool,
 }
 
-/// The versions of an app.
-#[derive(Args, Debug)]
-pub(super) struct Versions {
-    /// Number or name of the app
-    #[arg(value_name = "ID")]
-    app: String,
-}
-
-pub(super) async fn update(
-    client: &Client,
-    what: &Update,
-    out: Output<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn update(client: &Client, what: &Update, out: Output<'_>) -> CliResult {
     let changes_arguments = what.no_arguments || !what.arguments.is_empty();
     if what.binary.is_none() && !changes_arguments {
         let text = "give the new binary, new arguments after `--`, or --no-arguments; `gear-node \
@@ -142,12 +130,7 @@ pub(super) async fn update(
 }
 
 /// Takes a savepoint of an app, unless this update is not possible.
-async fn keep_state(
-    client: &Client,
-    app: &str,
-    request: &UpdateRequest,
-    name: &str,
-) -> Result<(), CliError> {
+async fn keep_state(client: &Client, app: &str, request: &UpdateRequest, name: &str) -> CliResult {
     let path = path(app);
     let preview: ChangePreview = client.post(&format!("{path}/update/preview"), request).await?;
     if !preview.problems.is_empty() {
@@ -158,7 +141,7 @@ async fn keep_state(
     Ok(())
 }
 
-pub(super) async fn scale(client: &Client, what: &Scale, out: Output<'_>) -> Result<(), CliError> {
+pub(super) async fn scale(client: &Client, what: &Scale, out: Output<'_>) -> CliResult {
     if what.parallelism.is_empty() && what.executors.is_none() {
         let text = "give an operator and its number of tasks, such as count=8, or --executors";
         return Err(CliError::Usage(text.into()));
@@ -173,11 +156,7 @@ pub(super) async fn scale(client: &Client, what: &Scale, out: Output<'_>) -> Res
     change(&patient, &what.app, "scale", &request, what.dry_run, what.no_wait, out).await
 }
 
-pub(super) async fn rollback(
-    client: &Client,
-    what: &Rollback,
-    out: Output<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn rollback(client: &Client, what: &Rollback, out: Output<'_>) -> CliResult {
     let request = RollbackRequest { to: what.to };
     let app = &what.app;
     let changed = change(client, app, "rollback", &request, what.dry_run, what.no_wait, out).await;
@@ -217,7 +196,7 @@ async fn change(
     dry_run: bool,
     no_wait: bool,
     out: Output<'_>,
-) -> Result<(), CliError> {
+) -> CliResult {
     let path = format!("{}/{action}", path(app));
     if dry_run {
         let preview: ChangePreview = client.post(&format!("{path}/preview"), request).await?;
@@ -243,7 +222,7 @@ async fn change(
 ///
 /// # Errors
 /// If it is not possible.
-fn show_preview(preview: &ChangePreview, mut out: Output<'_>) -> Result<(), CliError> {
+fn show_preview(preview: &ChangePreview, mut out: Output<'_>) -> CliResult {
     let ChangePreview { graph, state, problems, notes, .. } = preview;
     out.show(preview, || {
         let mut text = verdict(preview) + "\n";
@@ -281,7 +260,7 @@ async fn show_start(
     no_wait: bool,
     may_refuse_more: bool,
     mut out: Output<'_>,
-) -> Result<(), CliError> {
+) -> CliResult {
     let Submitted { app, name, note, .. } = new;
     let note = if note.is_empty() { String::new() } else { format!("\n{note}") };
     if no_wait {
@@ -398,11 +377,7 @@ fn failure(name: &str, version: &VersionInfo, all: &[VersionInfo]) -> String {
     }
 }
 
-pub(super) async fn list(
-    client: &Client,
-    what: &Versions,
-    mut out: Output<'_>,
-) -> Result<(), CliError> {
+pub(super) async fn list(client: &Client, what: &AppName, mut out: Output<'_>) -> CliResult {
     let all: Vec<VersionInfo> = client.get(&(path(&what.app) + "/versions")).await?;
     // Programs find the dates in the list of apps.
     let apps: Vec<AppSummary> = match out.json {
