@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use gear_connectors::driver::Registry;
 use gear_connectors::schemes::{AnyFiles, IoEnd, IoThreads};
+use gear_connectors::services::Answer;
 use gear_core::control::{LaunchOrder, ProcessId};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest, Notice, StoreReply, StoreRequest};
 use gear_core::host::process::{DiskReply, DiskRequest};
@@ -119,7 +120,7 @@ impl Store for RemoteStore {
 pub(crate) struct IoThread {
     threads: IoThreads,
     questions: Questions,
-    registry: Registry,
+    pub(super) registry: Registry,
     /// Declared after `threads`, so that it is dropped last: it waits until the threads have ended.
     _end: Arc<IoEnd>,
 }
@@ -129,6 +130,20 @@ impl IoThread {
     pub(crate) fn start(registry: Registry) -> std::io::Result<Self> {
         let (end, threads) = IoThreads::start_with(registry.clone(), notice)?;
         Ok(Self { threads, questions: Questions::default(), registry, _end: Arc::new(end) })
+    }
+
+    /// Performs a request, and then calls `answer`. Returns it instead if the threads have ended.
+    pub(crate) fn send(
+        &self,
+        task: TaskId,
+        request: IoRequest,
+        answer: Answer,
+    ) -> Result<(), Answer> {
+        match request {
+            IoRequest::Ask(question) => self.questions.ask(question, answer),
+            request => self.threads.perform(task, request, answer)?,
+        }
+        Ok(())
     }
 }
 
@@ -142,10 +157,7 @@ impl Io for IoThread {
         };
         // The send fails if the caller no longer waits, which does no harm.
         let answer = Box::new(move |result| drop(asker.send(result)));
-        match request {
-            IoRequest::Ask(question) => self.questions.ask(question, answer),
-            request => self.threads.perform(task, request, answer).map_err(|_| gone())?,
-        }
+        self.send(task, request, answer).map_err(|_| gone())?;
         done.await.unwrap_or_else(|_| Err(gone()))
     }
 }

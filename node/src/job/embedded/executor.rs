@@ -17,7 +17,6 @@ use gear_core::time::Time;
 
 use super::clock;
 use super::guard::CatchPanic;
-use super::io::IoWork;
 use super::store::Request;
 use super::{Inbox, ThreadChannels};
 
@@ -80,7 +79,7 @@ pub(crate) fn run(
     status: &ExecutorStatus,
 ) {
     inbox.receive_here();
-    let mut files = crate::job::drivers::files(&channels.registry);
+    let mut files = crate::job::drivers::files(&channels.io.registry);
     let mut guard = CatchPanic::new();
     let mut mail = Vec::new();
     let mut fx = Vec::new();
@@ -208,7 +207,9 @@ fn perform(
             }
             Effect::Io { task, token, request } => {
                 let reply_to = Arc::clone(inbox);
-                channels.io.send(IoWork { reply_to, task, token, request });
+                let answer = move |result| reply_to.send(Input::IoDone { task, token, result });
+                // This cannot fail, because the threads run until the process ends.
+                let _ = channels.io.send(task, request, Box::new(answer));
             }
             Effect::Notice(Notice { level, text }) => super::notice(level, &text),
         }

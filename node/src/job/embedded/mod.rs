@@ -8,7 +8,6 @@ mod earlier;
 mod executor;
 mod fresh;
 mod guard;
-mod io;
 mod lock;
 mod mailbox;
 mod master;
@@ -38,6 +37,7 @@ use gear_core::task::{QuarantinePolicy, TaskOptions};
 use object_store::ObjectStore;
 use tokio::sync::mpsc::UnboundedSender;
 
+use crate::job::drivers::IoThread;
 use crate::job::drivers::store::{CheckpointStore, StoreError};
 use crate::job::options::{BadRecord, GuaranteeOption, RuntimeOptions};
 use crate::job::print;
@@ -63,8 +63,7 @@ struct ThreadChannels {
     master: Arc<Inbox>,
     executors: Vec<Arc<Inbox>>,
     store: UnboundedSender<store::Request>,
-    io: io::IoSender,
-    registry: Registry,
+    io: IoThread,
 }
 
 impl ThreadChannels {

@@ -11,7 +11,8 @@ use gear_core::id::AppTerm;
 use gear_core::message::{Input, Message};
 use object_store::ObjectStore;
 
-use super::{Inbox, RunError, ThreadChannels, io, store};
+use super::{Inbox, RunError, ThreadChannels, store};
+use crate::job::drivers::IoThread;
 
 /// How long the executors may take to end after the app has failed or its master has panicked. One
 /// that still runs a function of the job is left behind, and ends with the process.
@@ -24,7 +25,7 @@ pub(super) struct Threads {
     pub(super) channels: ThreadChannels,
     pub(super) executors: Vec<JoinHandle<()>>,
     /// Each waits for its thread when it is dropped, which ends when no channel leads to it.
-    drivers: Option<(store::StoreDriver, io::IoDriver)>,
+    drivers: Option<(store::StoreDriver, IoThread)>,
 }
 
 impl Threads {
@@ -35,13 +36,12 @@ impl Threads {
         executors: usize,
     ) -> Result<Self, RunError> {
         let store = store::StoreDriver::start(Arc::clone(objects)).map_err(RunError::Thread)?;
-        let io = io::IoDriver::start(registry).map_err(RunError::Thread)?;
+        let io = IoThread::start(registry.clone()).map_err(RunError::Thread)?;
         let channels = ThreadChannels {
             master: Arc::new(Inbox::new()),
             executors: (0..executors).map(|_| Arc::new(Inbox::new())).collect(),
             store: store.sender(),
-            io: io.sender(),
-            registry: registry.clone(),
+            io: io.clone(),
         };
         Ok(Self { channels, executors: Vec::new(), drivers: Some((store, io)) })
     }
