@@ -69,8 +69,6 @@ pub use job::report::Report;
 pub use job::report::refused::RefusedRecords;
 pub use job::testing;
 
-pub(crate) use job::embedded::notice as embedded_notice;
-
 /// The processes of jobs: how a worker launches and watches them, and what such a process does.
 #[doc(hidden)]
 pub mod child {

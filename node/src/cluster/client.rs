@@ -184,6 +184,7 @@ pub struct Client {
     is_stale: Arc<AtomicBool>,
 }
 
+#[allow(clippy::missing_errors_doc, reason = "`ClientError` says why a request can fail")]
 impl Client {
     /// Marks the requests as forwarded by another node.
     #[must_use]
@@ -232,17 +233,11 @@ impl Client {
     }
 
     /// Sends a GET request.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
         self.json(self.request(Method::GET, path)).await
     }
 
     /// Sends a POST request.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn post<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -252,9 +247,6 @@ impl Client {
     }
 
     /// Sends a PUT request.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn put<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -264,17 +256,11 @@ impl Client {
     }
 
     /// Sends a DELETE request.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn delete<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
         self.json(self.request(Method::DELETE, path)).await
     }
 
     /// Sends a HEAD request; tells whether the resource exists.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn has(&self, path: &str) -> Result<bool, ClientError> {
         let response = self.send(self.request(Method::HEAD, path)).await?;
         match response.status() {
@@ -292,9 +278,6 @@ impl Client {
     }
 
     /// Uploads a file. `sent` is called with the number of bytes of each part that was read.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn send_file<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -335,9 +318,6 @@ impl Client {
     }
 
     /// Begins to download data, and returns it in parts.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn stream(
         &self,
         path: &str,

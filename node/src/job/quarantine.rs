@@ -116,7 +116,7 @@ pub(crate) fn line(entry: &Quarantined) -> serde_json::Value {
     })
 }
 
-/// Bytes as hexadecimal digits.
+/// Bytes as lower-case hexadecimal digits.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -167,20 +167,10 @@ pub trait Backend: Send + Sync + 'static {
 
 /// The backend of a real node.
 pub(crate) struct ThisNode {
-    cluster: Cluster,
-    warning: Option<&'static str>,
-    ends: KnownExpiry,
-}
-
-impl ThisNode {
-    /// The backend of this node of a cluster; every user sees `warning`.
-    pub(crate) const fn new(
-        cluster: Cluster,
-        warning: Option<&'static str>,
-        ends: KnownExpiry,
-    ) -> Self {
-        Self { cluster, warning, ends }
-    }
+    pub(crate) cluster: Cluster,
+    /// Every user sees it.
+    pub(crate) warning: Option<&'static str>,
+    pub(crate) ends: KnownExpiry,
 }
 
 impl From<NodeInfo> for KnownNode {

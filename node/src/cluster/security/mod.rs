@@ -6,6 +6,7 @@ pub mod own;
 pub mod tls;
 pub mod tokens;
 
+pub(crate) use crate::job::quarantine::hex;
 pub use exposure::{Exposure, ExposureError, Listening};
 pub use own::{CertificateExpiry, OwnError};
 pub use tokens::{Access, ClusterKey, NodeToken, Principal, Role, TokenError, TokenFile};
@@ -13,16 +14,6 @@ pub use tokens::{Access, ClusterKey, NodeToken, Principal, Role, TokenError, Tok
 /// The former name of [`CertificateExpiry`].
 #[deprecated(note = "use `CertificateExpiry`")]
 pub type Ends = CertificateExpiry;
-
-/// Bytes as lower-case hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        write!(text, "{byte:02x}").expect("a string takes everything");
-    }
-    text
-}
 
 /// The bytes of a hexadecimal text; none if it is not valid.
 pub(crate) fn unhex(text: &str) -> Option<Vec<u8>> {

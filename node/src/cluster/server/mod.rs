@@ -362,7 +362,8 @@ fn serve_rest(
     let (me, nodes) = (cluster.node(), cluster.clone());
     let others = move || nodes.nodes().into_iter().filter(|it| it.node != me).collect();
     cluster.binaries().set_source(Arc::new(PeerBinaries::new(peers.clone(), others)));
-    let backend = Arc::new(ThisNode::new(cluster.clone(), exposure.warning(), ends));
+    let backend =
+        Arc::new(ThisNode { cluster: cluster.clone(), warning: exposure.warning(), ends });
     let origins = cluster.config().origins.clone();
     let api = Api::with_origins(backend, access, peers, origins);
     Ok(crate::cluster::api::serve(api, listener, files.as_ref())?)

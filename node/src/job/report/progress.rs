@@ -70,9 +70,9 @@ impl Progress {
     pub(crate) fn notice(&self, level: Level, text: &str) {
         match level {
             Level::Info => self.say(text),
-            Level::Warning => self.bar.suspend(|| crate::embedded_notice(level, text)),
+            Level::Warning => self.bar.suspend(|| crate::job::embedded::notice(level, text)),
             // An error ends the job, and is printed at the end.
-            Level::Error => crate::embedded_notice(Level::Info, text),
+            Level::Error => crate::job::embedded::notice(Level::Info, text),
         }
     }
 
