@@ -279,7 +279,7 @@ struct Work {
 
 /// Carries out the requests of tasks; those of one task stay in order. A task that writes remote
 /// files gets its own thread, so that it does not delay other tasks.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct IoThreads(Sender<Work>);
 
 /// Stops the threads of an [`IoThreads`]. Requests for remote files are no longer retried.
@@ -287,12 +287,6 @@ pub struct IoThreads(Sender<Work>);
 pub struct IoEnd {
     ended: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
-}
-
-impl fmt::Debug for IoThreads {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("IoThreads").finish_non_exhaustive()
-    }
 }
 
 impl IoThreads {

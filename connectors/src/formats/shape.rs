@@ -47,16 +47,9 @@ impl PartialEq for Shape {
 }
 
 /// There is no value.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("there is no value")]
 pub(super) struct Stop;
-
-impl fmt::Display for Stop {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("there is no value")
-    }
-}
-
-impl std::error::Error for Stop {}
 
 impl Error for Stop {
     fn custom<T: fmt::Display>(_: T) -> Self {

@@ -28,7 +28,8 @@ pub(super) fn decode<'r, V: Deserialize<'r>>(plan: &Plan, bytes: &'r [u8]) -> Re
 }
 
 /// What is wrong with a value, and the names of the fields that lead to it, innermost first.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{what}")]
 struct DecodeError {
     what: String,
     path: Vec<String>,
@@ -48,14 +49,6 @@ impl DecodeError {
         Error::At { place, what: self.what }
     }
 }
-
-impl fmt::Display for DecodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.what)
-    }
-}
-
-impl std::error::Error for DecodeError {}
 
 impl serde::de::Error for DecodeError {
     fn custom<T: fmt::Display>(what: T) -> Self {

@@ -33,7 +33,8 @@ pub(super) struct RowFields<'r> {
 }
 
 /// Why a row cannot be decoded.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{what}")]
 pub(super) struct Refused {
     /// The field that is wrong, if that is known. The first one is 0.
     pub(super) field: Option<usize>,
@@ -53,14 +54,6 @@ pub(super) enum Cause {
     NoValues,
     Other,
 }
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.what)
-    }
-}
-
-impl std::error::Error for Refused {}
 
 impl Error for Refused {
     #[cold]

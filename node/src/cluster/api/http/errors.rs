@@ -89,7 +89,8 @@ impl Code {
 }
 
 /// Why a request failed, as `application/problem+json`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, thiserror::Error)]
+#[error("{}", if detail.is_empty() { title } else { detail })]
 pub struct Problem {
     /// `urn:gear:problem:` and the code.
     #[serde(rename = "type", default)]
@@ -161,15 +162,6 @@ impl Problem {
         )
     }
 }
-
-impl std::fmt::Display for Problem {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let text = if self.detail.is_empty() { &self.title } else { &self.detail };
-        f.write_str(text)
-    }
-}
-
-impl std::error::Error for Problem {}
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
