@@ -342,32 +342,13 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
     /// A writer with the same settings, for a folder below this one. It is the one with this number
     /// since the start.
     fn below(&self, folder: &str, number: u64) -> Self {
-        let Self { roll_bytes, roll_after, index, attempt, generation, barrier, faults, .. } =
-            *self;
+        let Self { roll_bytes, roll_after, index, attempt, generation, barrier, .. } = *self;
         let prefix = format!("{folder}/{}", self.names.prefix);
-        Self {
-            names: Names { prefix, ..self.names.clone() },
-            root: Some(self.names.clone()),
-            roll_bytes,
-            roll_after,
-            format: self.format.clone(),
-            index,
-            attempt,
-            generation,
-            // The staged files of all writers are in one folder.
-            staged: number << 32,
-            barrier,
-            open: None,
-            adopted: Vec::new(),
-            closed: Vec::new(),
-            superseded: Vec::new(),
-            unsynced: false,
-            claim: None,
-            direct: None,
-            buffer: Vec::new(),
-            buffered: 0,
-            faults,
-        }
+        let names = Names { prefix, ..self.names.clone() };
+        let new = Self::new(names, self.format.clone(), index, attempt);
+        // The staged files of all writers are in one folder.
+        let (root, staged) = (Some(self.names.clone()), number << 32);
+        Self { root, roll_bytes, roll_after, generation, staged, barrier, ..new }
     }
 
     /// Closes the open file before the next barrier.

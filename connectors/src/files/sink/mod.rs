@@ -125,28 +125,9 @@ impl<T: Record, F: Faults> SinkConnector for FilesSink<T, F> {
     }
 
     fn sink(&self, task: &SinkTask) -> FilesWriter<T, F> {
-        FilesWriter {
-            names: self.names.clone(),
-            root: None,
-            roll_bytes: self.roll_bytes,
-            roll_after: self.roll_after,
-            format: self.format.clone(),
-            index: task.index,
-            attempt: task.attempt,
-            generation: 0,
-            staged: 0,
-            barrier: None,
-            open: None,
-            adopted: Vec::new(),
-            closed: Vec::new(),
-            superseded: Vec::new(),
-            unsynced: false,
-            claim: None,
-            direct: None,
-            buffer: Vec::new(),
-            buffered: 0,
-            faults: PhantomData,
-        }
+        let new =
+            FilesWriter::new(self.names.clone(), self.format.clone(), task.index, task.attempt);
+        FilesWriter { roll_bytes: self.roll_bytes, roll_after: self.roll_after, ..new }
     }
 
     /// On a file system with leases, only the epochs close files, and others see an open one as
@@ -322,6 +303,32 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
 }
 
 impl<T: Record, F: Faults> FilesWriter<T, F> {
+    /// A writer that has no files yet.
+    fn new(names: Names, format: Format<T>, index: u32, attempt: Attempt) -> Self {
+        Self {
+            names,
+            root: None,
+            roll_bytes: ROLL_BYTES_DEFAULT,
+            roll_after: ROLL_AFTER_DEFAULT,
+            format,
+            index,
+            attempt,
+            generation: 0,
+            staged: 0,
+            barrier: None,
+            open: None,
+            adopted: Vec::new(),
+            closed: Vec::new(),
+            superseded: Vec::new(),
+            unsynced: false,
+            claim: None,
+            direct: None,
+            buffer: Vec::new(),
+            buffered: 0,
+            faults: PhantomData,
+        }
+    }
+
     /// Makes sure that the folder is the job's own. `is_divided` says that the files are in folders
     /// below it, too.
     fn check_folder(
