@@ -16,7 +16,7 @@ use super::location::Location;
 use super::{AHEAD_BYTES, BLOCK_MAX, OPEN_READS_MAX};
 use crate::files::sink::own_folders;
 use crate::files::source::hidden::{is_below_hidden, is_skipped};
-use crate::os::LISTED_FILES_MAX;
+use crate::os::{LISTED_FILES_MAX, too_many_files};
 use crate::random::mix;
 
 /// How long the status of a file is cached, so that a large file does not need a call for each
@@ -133,11 +133,7 @@ impl Files for HdfsFiles {
             found => found.map_err(|fault| fault.error(pattern))?,
         };
         if found.len() > LISTED_FILES_MAX {
-            return Err(IoError {
-                path: pattern.to_owned(),
-                reason: format!("there are more than {LISTED_FILES_MAX} files; choose fewer"),
-                kind: IoErrorKind::Other,
-            });
+            return Err(too_many_files(pattern, LISTED_FILES_MAX));
         }
         found.sort_by(|one, other| one.path.cmp(&other.path));
         found.dedup_by(|one, other| one.path == other.path);

@@ -14,7 +14,7 @@ use super::error::Fault;
 use super::location::Location;
 use crate::fs::leftovers;
 use crate::fs::stale_copies::Continued;
-use crate::os::taken;
+use crate::os::{damaged, occupied, taken};
 
 /// How many complete files are remembered, in some hundred bytes each. Publishing another one takes
 /// two calls more.
@@ -81,8 +81,7 @@ impl HdfsPerformer {
                 let at = Location::parse(path)?;
                 let hdfs = Hdfs::of(&at)?;
                 let bytes = Bytes::copy_from_slice(bytes);
-                let handle = hdfs.handle().clone();
-                handle.block_on(async {
+                hdfs.handle().block_on(async {
                     if *offset == 0 {
                         self.start(&hdfs, path, &at, &bytes).await
                     } else if bytes.is_empty() {
@@ -96,22 +95,19 @@ impl HdfsPerformer {
             IoRequest::Sync { path } => {
                 let at = Location::parse(path)?;
                 let hdfs = Hdfs::of(&at)?;
-                let handle = hdfs.handle().clone();
-                handle.block_on(self.sync(&hdfs, path))
+                hdfs.handle().block_on(self.sync(&hdfs, path))
             }
             IoRequest::CopyPrefix { from, to, len, crc } => {
                 // A sink with a new folder can have it on another HDFS.
                 let (source, target) = (Location::parse(from)?, Location::parse(to)?);
                 let (old, hdfs) = (Hdfs::of(&source)?, Hdfs::of(&target)?);
-                let handle = hdfs.handle().clone();
                 let copy = Copy { old, source, target, len: *len, crc: *crc };
-                handle.block_on(self.copy(&hdfs, from, to, &copy))
+                hdfs.handle().block_on(self.copy(&hdfs, from, to, &copy))
             }
             IoRequest::Publish { from, to } => {
                 let (source, target) = pair(from, to)?;
                 let hdfs = Hdfs::of(&source)?;
-                let handle = hdfs.handle().clone();
-                handle.block_on(self.publish(&hdfs, from, to, &source, &target))
+                hdfs.handle().block_on(self.publish(&hdfs, from, to, &source, &target))
             }
             IoRequest::Remove { path } => {
                 if let Some(common) = leftovers::common(path) {
@@ -123,9 +119,8 @@ impl HdfsPerformer {
                 self.continued.forget(path);
                 let total = hdfs.limits().wait;
                 let remove = || hdfs.remove(&at.path);
-                let handle = hdfs.handle().clone();
                 let removed = retry(path, total, self.tell, self.ended(), remove);
-                handle.block_on(removed).map_err(|fault| fault.error(path))
+                hdfs.handle().block_on(removed).map_err(|fault| fault.error(path))
             }
             IoRequest::Print { .. } | IoRequest::Call { .. } | IoRequest::Ask(_) => Err(IoError {
                 path: "standard output, or a server".to_owned(),
@@ -239,7 +234,7 @@ impl HdfsPerformer {
         if writer.written != offset {
             let reason =
                 format!("the next write is for byte {offset}, but {} are written", writer.written);
-            return Err(IoError { path: url.to_owned(), reason, kind: IoErrorKind::Damaged });
+            return Err(damaged(url, reason));
         }
         match hdfs.write(writer, bytes).await {
             (Some(writer), Ok(())) => {
@@ -312,7 +307,7 @@ impl HdfsPerformer {
             }
         }
         let reason = format!("the first {} bytes are not the ones that the job wrote", copy.len);
-        Err(IoError { path: from.to_owned(), reason, kind: IoErrorKind::Damaged })
+        Err(damaged(from, reason))
     }
 
     async fn publish(
@@ -448,8 +443,7 @@ async fn publish(
         let len = hdfs.stat(from).await.map_err(renamed_since)?.length as u64;
         if len != known {
             let reason = format!("the file has {len} bytes, but the job had written {known}");
-            let (path, kind) = (from_url.to_owned(), IoErrorKind::Damaged);
-            return Err(Failure::Final(IoError { path, reason, kind }));
+            return Err(Failure::Final(damaged(from_url, reason)));
         }
     }
     let mut renamed = hdfs.rename(from, to, false).await;
@@ -463,9 +457,7 @@ async fn publish(
             if !is_there(hdfs, from).await? {
                 return Ok(());
             }
-            let reason = "a file of this name exists that this job did not write; move it away";
-            let (path, kind) = (to_url.to_owned(), IoErrorKind::Other);
-            Err(Failure::Final(IoError { path, reason: reason.to_owned(), kind }))
+            Err(Failure::Final(occupied(to_url)))
         }
         Err(fault @ Fault::Missing) => Err(renamed_since(fault).into()),
         // The rename may have succeeded although its answer was lost; the next attempt finds out.

@@ -10,7 +10,7 @@ use gear_core::api::FileInfo;
 use gear_core::effect::{IoError, IoErrorKind};
 
 use super::once::is_stdin;
-use super::{cannot_read, failed};
+use super::{cannot_read, failed, too_many_files};
 use crate::files::sink::own_folders;
 use crate::files::source::hidden::{is_hidden, is_skipped};
 use crate::fs::not_local::not_local;
@@ -311,13 +311,8 @@ impl<'a> Found<'a> {
     }
 
     fn push(&mut self, path: PathBuf) -> Result<(), IoError> {
-        let max = self.files_max;
-        if self.paths.len() >= max {
-            return Err(IoError {
-                path: self.pattern.to_owned(),
-                reason: format!("there are more than {max} files; choose fewer"),
-                kind: IoErrorKind::Other,
-            });
+        if self.paths.len() >= self.files_max {
+            return Err(too_many_files(self.pattern, self.files_max));
         }
         self.paths.push(path);
         Ok(())

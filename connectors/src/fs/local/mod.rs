@@ -372,7 +372,19 @@ fn cannot_read(path: &str, error: &io::Error) -> IoError {
     IoError { kind, ..failed }
 }
 
-fn damaged(path: &str, reason: String) -> IoError {
+/// The error of a visible name that another file has.
+pub(crate) fn occupied(path: &str) -> IoError {
+    let reason = "a file of this name exists that this job did not write; move it away";
+    IoError { path: path.to_owned(), reason: reason.to_owned(), kind: IoErrorKind::Other }
+}
+
+/// The error of a pattern that matches more than `max` files.
+pub(crate) fn too_many_files(pattern: &str, max: usize) -> IoError {
+    let reason = format!("there are more than {max} files; choose fewer");
+    IoError { path: pattern.to_owned(), reason, kind: IoErrorKind::Other }
+}
+
+pub(crate) fn damaged(path: &str, reason: String) -> IoError {
     IoError { path: path.to_owned(), reason, kind: IoErrorKind::Damaged }
 }
 
@@ -583,9 +595,7 @@ fn publish(from: &str, to: &str, is_staged: bool) -> Result<(), IoError> {
                 // An earlier version of Gear was stopped between its two steps.
                 return fs::remove_file(from).map_err(|error| failed(from, &error));
             }
-            let reason = "a file of this name exists that this job did not write; move it away";
-            let (path, kind) = (to.to_owned(), IoErrorKind::Other);
-            Err(IoError { path, reason: reason.to_owned(), kind })
+            Err(occupied(to))
         }
         renamed => renamed.map_err(|error| not_renamed(from, to, &error)),
     }

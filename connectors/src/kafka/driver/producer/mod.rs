@@ -137,28 +137,24 @@ impl Worker {
                 described
             }
             Command::Open { session, settings, id } => self.open(session, settings, id),
-            Command::Look { session, id, topic } => match self.of(Some(id), session) {
-                Some(handle) => handle.read_mark(&topic),
-                None => Ok(unknown()),
-            },
+            Command::Look { session, id, topic } => {
+                let Some(handle) = self.of(Some(id), session) else { return Ok(unknown()) };
+                handle.read_mark(&topic)
+            }
             Command::Peek { settings, id, topic } => self.peek(&settings, &id, &topic),
             Command::Send { session, id, topic, number } => {
                 let transactional = id.is_some();
-                match self.of(id, session) {
-                    Some(handle) => handle.send(&topic, number, transactional, body, deadline),
-                    None => Ok(unknown()),
-                }
+                let Some(handle) = self.of(id, session) else { return Ok(unknown()) };
+                handle.send(&topic, number, transactional, body, deadline)
             }
             Command::Commit { session, id, topic, mark, number } => {
-                match self.of(Some(id), session) {
-                    Some(handle) => handle.commit(&topic, mark, number, deadline),
-                    None => Ok(unknown()),
-                }
+                let Some(handle) = self.of(Some(id), session) else { return Ok(unknown()) };
+                handle.commit(&topic, mark, number, deadline)
             }
-            Command::Flush { session } => match self.of(None, session) {
-                Some(handle) => handle.flush(deadline),
-                None => Ok(unknown()),
-            },
+            Command::Flush { session } => {
+                let Some(handle) = self.of(None, session) else { return Ok(unknown()) };
+                handle.flush(deadline)
+            }
         }
     }
 
@@ -280,17 +276,14 @@ impl ProducerHandle {
     /// The error for a command that was not done in time. If the cluster denies access, a retry
     /// cannot help.
     fn timed_out(&self, reason: &str) -> IoError {
-        match self.producer().client().context().cluster_error() {
-            Some((code, said)) if is_refusal(code) => error_for(self.address(), code, &said),
-            Some((_, said)) => {
-                let reason = format!("{reason}; {}", with_advice(self.address(), &said));
-                IoError { path: self.address().to_owned(), reason, kind: IoErrorKind::Unavailable }
+        let reason = match self.producer().client().context().cluster_error() {
+            Some((code, said)) if is_refusal(code) => {
+                return error_for(self.address(), code, &said);
             }
-            None => {
-                let (path, reason) = (self.address().to_owned(), reason.to_owned());
-                IoError { path, reason, kind: IoErrorKind::Unavailable }
-            }
-        }
+            Some((_, said)) => format!("{reason}; {}", with_advice(self.address(), &said)),
+            None => reason.to_owned(),
+        };
+        IoError { path: self.address().to_owned(), reason, kind: IoErrorKind::Unavailable }
     }
 
     fn group(&mut self) -> Result<&BaseConsumer<ClientEvents>, IoError> {
