@@ -285,6 +285,14 @@ impl Hdfs {
         .await
     }
 
+    pub(crate) async fn is_there(&self, path: &str) -> Result<bool, Fault> {
+        match self.stat(path).await {
+            Ok(_) => Ok(true),
+            Err(Fault::Missing) => Ok(false),
+            Err(fault) => Err(fault),
+        }
+    }
+
     /// The files and folders in a folder; with `is_deep`, also those in the folders below it. Each
     /// folder is a call of its own, so that the timeout does not limit how many there are.
     pub(crate) async fn list(&self, path: &str, is_deep: bool) -> Result<Vec<FileStatus>, Fault> {

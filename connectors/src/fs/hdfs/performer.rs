@@ -432,9 +432,9 @@ async fn publish(
     to: &str,
     known: &Cell<Option<u64>>,
 ) -> Result<(), Failure> {
-    if !is_there(hdfs, from).await? {
+    if !hdfs.is_there(from).await? {
         // If another process has published it, its reader may have taken it since.
-        let done = known.get().is_none() || is_there(hdfs, to).await?;
+        let done = known.get().is_none() || hdfs.is_there(to).await?;
         return if done { Ok(()) } else { Err(Failure::Final(taken(from_url))) };
     }
     // The file may still be open, because its process is gone or because closing it failed.
@@ -454,7 +454,7 @@ async fn publish(
     match renamed {
         Ok(()) => Ok(()),
         Err(Fault::Exists(_)) => {
-            if !is_there(hdfs, from).await? {
+            if !hdfs.is_there(from).await? {
                 return Ok(());
             }
             Err(Failure::Final(occupied(to_url)))
@@ -474,14 +474,6 @@ fn renamed_since(fault: Fault) -> Fault {
     match fault {
         Fault::Missing => Fault::passing("another process has renamed or removed it".to_owned()),
         other => other,
-    }
-}
-
-async fn is_there(hdfs: &Hdfs, path: &str) -> Result<bool, Fault> {
-    match hdfs.stat(path).await {
-        Ok(_) => Ok(true),
-        Err(Fault::Missing) => Ok(false),
-        Err(fault) => Err(fault),
     }
 }
 

@@ -81,16 +81,7 @@ impl ModelDisk {
                 }
                 let id = self.id(from)?;
                 self.recover(id);
-                let content = self.files.get(&id).map(|content| content.now.as_slice());
-                let prefix = usize::try_from(*len).ok().and_then(|len| content?.get(..len));
-                let prefix = prefix.filter(|prefix| crc32c::crc32c(prefix) == *crc);
-                let Some(prefix) = prefix.map(<[u8]>::to_vec) else {
-                    return Err(error(
-                        from,
-                        "the content is not what was written",
-                        IoErrorKind::Damaged,
-                    ));
-                };
+                let prefix = self.checked_prefix(from, *len, *crc)?;
                 self.append_to(to, 0, &prefix)?;
                 let id = self.id(to)?;
                 self.files.entry(id).or_default().sync();

@@ -279,9 +279,7 @@ impl ModelDisk {
         if let Some(kind) = self.faults.remove(&self.requests) {
             return Err(error("model", "the model was told to fail this request", kind));
         }
-        if !self.available {
-            return Err(error("model", "no server answers", IoErrorKind::Unavailable));
-        }
+        self.check_available("model")?;
         let result = match self.leases {
             None => self.perform_locally(request),
             Some(_) => self.perform_remotely(request),
@@ -306,16 +304,7 @@ impl ModelDisk {
                 Ok(())
             }
             IoRequest::CopyPrefix { from, to, len, crc } => {
-                let content = self.content(from).ok_or_else(|| missing(from))?;
-                let prefix = usize::try_from(*len).ok().and_then(|len| content.get(..len));
-                let prefix = prefix.filter(|prefix| crc32c::crc32c(prefix) == *crc);
-                let Some(prefix) = prefix.map(<[u8]>::to_vec) else {
-                    return Err(error(
-                        from,
-                        "the content is not what was written",
-                        IoErrorKind::Damaged,
-                    ));
-                };
+                let prefix = self.checked_prefix(from, *len, *crc)?;
                 self.write(to, 0, &prefix)?;
                 let id = self.id(to)?;
                 self.sync(to, id);
@@ -335,6 +324,15 @@ impl ModelDisk {
                 Err(error(service, "a disk is not a server", IoErrorKind::Other))
             }
             IoRequest::Ask(question) => Err(crate::services::misdirected(question)),
+        }
+    }
+
+    /// The first `len` bytes of a file, if they have this checksum.
+    fn checked_prefix(&self, path: &str, len: u64, crc: u32) -> Result<Vec<u8>, IoError> {
+        let content = self.content(path).ok_or_else(|| missing(path))?;
+        match usize::try_from(len).ok().and_then(|len| content.get(..len)) {
+            Some(prefix) if crc32c::crc32c(prefix) == crc => Ok(prefix.to_vec()),
+            _ => Err(error(path, "the content is not what was written", IoErrorKind::Damaged)),
         }
     }
 

@@ -73,7 +73,7 @@ impl Objects {
         let path = self.path(name);
         self.run(|own| async move {
             // This finds most existing objects without writing anything.
-            if retry_briefly(&path, || own.is_there(&path)).await? {
+            if retry_briefly(&path, || own.hdfs.is_there(&path)).await? {
                 return Ok(Created::Exists);
             }
             own.write(&path, &bytes, false).await
@@ -260,10 +260,12 @@ impl Objects {
         for _ in 0..2 {
             match self.hdfs.rename(from, to, overwrite).await {
                 Ok(()) => return Ok(Created::Done),
-                Err(Fault::Exists(_)) if self.is_there(from).await? => return Ok(Created::Exists),
+                Err(Fault::Exists(_)) if self.hdfs.is_there(from).await? => {
+                    return Ok(Created::Exists);
+                }
                 Err(Fault::Exists(_)) => return Ok(Created::Done),
-                Err(Fault::Missing) if !self.is_there(from).await? => {
-                    let done = self.is_there(to).await?;
+                Err(Fault::Missing) if !self.hdfs.is_there(from).await? => {
+                    let done = self.hdfs.is_there(to).await?;
                     return if done { Ok(Created::Done) } else { Err(Fault::Missing) };
                 }
                 Err(Fault::Missing) => self.hdfs.make_parent(to).await?,
@@ -271,14 +273,6 @@ impl Objects {
             }
         }
         Err(Fault::Missing)
-    }
-
-    async fn is_there(&self, path: &str) -> Result<bool, Fault> {
-        match self.hdfs.stat(path).await {
-            Ok(_) => Ok(true),
-            Err(Fault::Missing) => Ok(false),
-            Err(fault) => Err(fault),
-        }
     }
 }
 
