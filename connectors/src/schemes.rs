@@ -16,7 +16,7 @@ use gear_core::id::TaskId;
 
 use crate::driver::Registry;
 use crate::fs::local::{Claims, find};
-use crate::fs::{Performer, SYSTEMS, index_of};
+use crate::fs::{Performer, SYSTEMS, index_of, io_error};
 use crate::services::{Answer, Services};
 
 pub use crate::fs::{Capabilities, Tell, capabilities};
@@ -171,11 +171,8 @@ impl Files for AnyFiles {
         let folder = path.rfind('/').map_or("", |end| &path[..=end]);
         let found = self.answer_soon(ListRequest::Beside(folder.to_owned()))?;
         // The source asks again, and meanwhile it reads other files.
-        found.ok_or_else(|| IoError {
-            path: path.to_owned(),
-            reason: "its folder is still being listed".to_owned(),
-            kind: IoErrorKind::Unavailable,
-        })
+        let reason = "its folder is still being listed";
+        found.ok_or_else(|| io_error(path, reason, IoErrorKind::Unavailable))
     }
 
     fn beside_blocking(&mut self, path: &str) -> Result<Vec<FileInfo>, IoError> {
@@ -363,9 +360,7 @@ fn serve(incoming: &Receiver<Work>, registry: Registry, tell: Tell, ended: &Arc<
             // Later requests of the task get the same error, so none is carried out out of order.
             let reason = "the thread that writes for this task could not be started, or it has \
                           panicked; start the job again";
-            let path = subject(&request).to_owned();
-            let kind = IoErrorKind::Other;
-            answer(Err(IoError { path, reason: reason.to_owned(), kind }));
+            answer(Err(io_error(subject(&request), reason, IoErrorKind::Other)));
         }
     }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use gear_core::api::Files;
-use gear_core::effect::{IoError, IoRequest, Notice};
+use gear_core::effect::{IoError, IoErrorKind, IoRequest, Notice};
 
 use crate::driver::Registry;
 
@@ -83,4 +83,9 @@ pub(crate) fn of(path: &str) -> &'static dyn FileSystem {
 #[must_use]
 pub fn capabilities(path: &str) -> &'static Capabilities {
     of(path).capabilities()
+}
+
+/// The error for a file, a folder or a server.
+pub(crate) fn io_error(path: &str, reason: impl Into<String>, kind: IoErrorKind) -> IoError {
+    IoError { path: path.to_owned(), reason: reason.into(), kind }
 }

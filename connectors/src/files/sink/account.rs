@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::at_most_once::DirectFile;
 use crate::files::source::hidden::is_hidden;
+use crate::fs::io_error;
 use crate::versioned;
 
 const TAG: u8 = b'F';
@@ -225,12 +226,8 @@ pub fn written<'a>(
         if !is_divided && bytes.first() != Some(&TAG) {
             continue;
         }
-        let account = Divided::decode(bytes).map_err(|reason| IoError {
-            path: "commit log".to_owned(),
-            reason,
-            kind: IoErrorKind::Damaged,
-        })?;
-        let account = account.root;
+        let damaged = |reason| io_error("commit log", reason, IoErrorKind::Damaged);
+        let account = Divided::decode(bytes).map_err(damaged)?.root;
         let names = &account.names;
         let mut found = Vec::new();
         // Folders are listed without hidden names, so `.staged` is listed separately, and so are

@@ -24,7 +24,7 @@ use super::error::{self, Fault};
 use super::location::Location;
 use super::new_files::NewFiles;
 use super::retry::{Limits, Retries};
-use crate::fs::leftovers;
+use crate::fs::{io_error, leftovers};
 
 /// How many threads the clients share: enough to send and receive for two tasks, which need a third
 /// of a core each.
@@ -96,11 +96,7 @@ pub(crate) struct Writer {
 impl Hdfs {
     /// Creates a client for a location, without any call yet.
     pub(crate) fn of(location: &Location) -> Result<Self, IoError> {
-        let other = |reason: String| IoError {
-            path: location.authority.clone(),
-            reason,
-            kind: IoErrorKind::Other,
-        };
+        let other = |reason: String| io_error(&location.authority, reason, IoErrorKind::Other);
         let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
         if shared.is_none() {
             let runtime = Builder::new_multi_thread()

@@ -16,6 +16,7 @@ use super::location::Location;
 use super::{AHEAD_BYTES, BLOCK_MAX, OPEN_READS_MAX};
 use crate::files::sink::own_folders;
 use crate::files::source::hidden::{is_below_hidden, is_skipped};
+use crate::fs::io_error;
 use crate::os::{LISTED_FILES_MAX, too_many_files};
 use crate::random::mix;
 
@@ -121,13 +122,9 @@ impl Files for HdfsFiles {
         self.waited += began.elapsed();
         let mut found = match found {
             Err(Fault::Missing) => {
-                return Err(IoError {
-                    path: pattern.to_owned(),
-                    reason: "there is no such file, and no file matches; names that begin with \
-                             `.` or `_` are skipped"
-                        .to_owned(),
-                    kind: IoErrorKind::NotFound,
-                });
+                let reason = "there is no such file, and no file matches; names that begin with \
+                              `.` or `_` are skipped";
+                return Err(io_error(pattern, reason, IoErrorKind::NotFound));
             }
             // An empty folder has no lines, and is not an error.
             found => found.map_err(|fault| fault.error(pattern))?,

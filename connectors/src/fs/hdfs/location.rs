@@ -2,6 +2,8 @@
 
 use gear_core::effect::{IoError, IoErrorKind};
 
+use crate::fs::io_error;
+
 pub(super) const SCHEME: &str = "hdfs://";
 
 /// True if a path is on HDFS.
@@ -25,8 +27,7 @@ impl Location {
     /// # Errors
     /// [`IoError`] if it is not such a URL, or has a part that is not supported.
     pub fn parse(url: &str) -> Result<Self, IoError> {
-        let wrong =
-            |reason: String| IoError { path: url.to_owned(), reason, kind: IoErrorKind::Other };
+        let wrong = |reason: String| io_error(url, reason, IoErrorKind::Other);
         let Some(rest) = url.strip_prefix(SCHEME) else {
             return Err(wrong("the URL does not begin with hdfs://".to_owned()));
         };
@@ -72,14 +73,11 @@ impl Location {
     /// The errors of [`Self::parse`].
     pub fn parse_folder(url: &str) -> Result<Self, IoError> {
         if let Some((path, options)) = url.split_once('?') {
-            return Err(IoError {
-                path: path.to_owned(),
-                reason: format!(
-                    "the option `{options}` is unknown; set options of HDFS in the configuration \
-                     files in HADOOP_CONF_DIR"
-                ),
-                kind: IoErrorKind::Other,
-            });
+            let reason = format!(
+                "the option `{options}` is unknown; set options of HDFS in the configuration files \
+                 in HADOOP_CONF_DIR"
+            );
+            return Err(io_error(path, reason, IoErrorKind::Other));
         }
         Self::parse(url)
     }

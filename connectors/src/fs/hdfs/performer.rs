@@ -12,8 +12,8 @@ use super::OPEN_FILES_MAX;
 use super::client::{Hdfs, Tell, Writer, retry};
 use super::error::Fault;
 use super::location::Location;
-use crate::fs::leftovers;
 use crate::fs::stale_copies::Continued;
+use crate::fs::{io_error, leftovers};
 use crate::os::{damaged, occupied, taken};
 
 /// How many complete files are remembered, in some hundred bytes each. Publishing another one takes
@@ -122,11 +122,10 @@ impl HdfsPerformer {
                 let removed = retry(path, total, self.tell, self.ended(), remove);
                 hdfs.handle().block_on(removed).map_err(|fault| fault.error(path))
             }
-            IoRequest::Print { .. } | IoRequest::Call { .. } | IoRequest::Ask(_) => Err(IoError {
-                path: "standard output, or a server".to_owned(),
-                reason: "it is not on HDFS; this is a defect of Gear: please report it".to_owned(),
-                kind: IoErrorKind::Other,
-            }),
+            IoRequest::Print { .. } | IoRequest::Call { .. } | IoRequest::Ask(_) => {
+                let reason = "it is not on HDFS; this is a defect of Gear: please report it";
+                Err(io_error("standard output, or a server", reason, IoErrorKind::Other))
+            }
         }
     }
 
@@ -482,11 +481,8 @@ fn pair(from: &str, to: &str) -> Result<(Location, Location), IoError> {
     if source.authority == target.authority {
         return Ok((source, target));
     }
-    Err(IoError {
-        path: to.to_owned(),
-        reason: format!("{from} is on another HDFS; keep all files of a sink on the same one"),
-        kind: IoErrorKind::Other,
-    })
+    let reason = format!("{from} is on another HDFS; keep all files of a sink on the same one");
+    Err(io_error(to, reason, IoErrorKind::Other))
 }
 
 pub(super) fn lost() -> Fault {
@@ -494,11 +490,7 @@ pub(super) fn lost() -> Fault {
 }
 
 fn given_up(url: &str) -> IoError {
-    IoError {
-        path: url.to_owned(),
-        reason: "writing to the file was given up after an error; the task goes on with a new \
-                 file when it restarts"
-            .to_owned(),
-        kind: IoErrorKind::Unavailable,
-    }
+    let reason = "writing to the file was given up after an error; the task goes on with a new \
+                  file when it restarts";
+    io_error(url, reason, IoErrorKind::Unavailable)
 }

@@ -13,6 +13,7 @@ use super::once::is_stdin;
 use super::{cannot_read, failed, too_many_files};
 use crate::files::sink::own_folders;
 use crate::files::source::hidden::{is_hidden, is_skipped};
+use crate::fs::io_error;
 use crate::fs::not_local::not_local;
 
 /// What is in a state folder of a job.
@@ -43,8 +44,7 @@ pub(super) fn find(pattern: &str, files_max: usize) -> Result<(Vec<PathBuf>, boo
     if metadata.is_err()
         && let Some(reason) = not_local(pattern)
     {
-        let (path, kind) = (pattern.to_owned(), IoErrorKind::Other);
-        return Err(IoError { path, reason, kind });
+        return Err(io_error(pattern, reason, IoErrorKind::Other));
     }
     let mut found = Found::new(pattern, files_max);
     match metadata {
@@ -267,11 +267,10 @@ impl<'a> Found<'a> {
     }
 
     fn expand(&mut self, pattern: &str) -> Result<(), IoError> {
-        let wrong = |reason: String, kind| IoError { path: pattern.to_owned(), reason, kind };
         let invalid = |error: glob::PatternError| {
             let reason =
                 format!("the pattern is invalid: {error}; write special characters as in `[*]`");
-            wrong(reason, IoErrorKind::Other)
+            io_error(pattern, reason, IoErrorKind::Other)
         };
         let (start, below) = split_at_folders(pattern);
         let below = below.map(glob::Pattern::new).transpose().map_err(invalid)?;
@@ -305,7 +304,7 @@ impl<'a> Found<'a> {
                 )
             });
             let reason = format!("no file matches the pattern{}; {advice}", braces(pattern));
-            return Err(wrong(reason, IoErrorKind::NotFound));
+            return Err(io_error(pattern, reason, IoErrorKind::NotFound));
         }
         Ok(())
     }

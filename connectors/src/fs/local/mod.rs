@@ -18,6 +18,7 @@ use rustix::io::Errno;
 use crate::driver::Registry;
 use crate::files::ONCE;
 use crate::files::follow::identity;
+use crate::fs::io_error;
 use crate::fs::stale_copies::Continued;
 use crate::random::mix;
 
@@ -250,11 +251,8 @@ impl OsFiles {
 }
 
 fn utf8(path: &Path) -> Result<&str, IoError> {
-    path.to_str().ok_or_else(|| IoError {
-        path: path.to_string_lossy().into_owned(),
-        reason: "the file's name is not UTF-8; rename it".to_owned(),
-        kind: IoErrorKind::Other,
-    })
+    let reason = "the file's name is not UTF-8; rename it";
+    path.to_str().ok_or_else(|| io_error(&path.to_string_lossy(), reason, IoErrorKind::Other))
 }
 
 fn info(path: &str) -> Result<FileInfo, IoError> {
@@ -265,12 +263,8 @@ fn info(path: &str) -> Result<FileInfo, IoError> {
         return Ok(FileInfo { path: path.to_owned(), len: ONCE, identity, version: 0 });
     };
     if !metadata.is_file() {
-        return Err(IoError {
-            path: path.to_owned(),
-            reason: "this is neither a file nor a pipe; name a file, a folder or a pattern"
-                .to_owned(),
-            kind: IoErrorKind::Other,
-        });
+        let reason = "this is neither a file nor a pipe; name a file, a folder or a pattern";
+        return Err(io_error(path, reason, IoErrorKind::Other));
     }
     let file = of_file(path, &metadata);
     Ok(if once::is_from_kernel(&metadata) { FileInfo { len: ONCE, ..file } } else { file })
@@ -375,13 +369,13 @@ fn cannot_read(path: &str, error: &io::Error) -> IoError {
 /// The error of a visible name that another file has.
 pub(crate) fn occupied(path: &str) -> IoError {
     let reason = "a file of this name exists that this job did not write; move it away";
-    IoError { path: path.to_owned(), reason: reason.to_owned(), kind: IoErrorKind::Other }
+    io_error(path, reason, IoErrorKind::Other)
 }
 
 /// The error of a pattern that matches more than `max` files.
 pub(crate) fn too_many_files(pattern: &str, max: usize) -> IoError {
     let reason = format!("there are more than {max} files; choose fewer");
-    IoError { path: pattern.to_owned(), reason, kind: IoErrorKind::Other }
+    io_error(pattern, reason, IoErrorKind::Other)
 }
 
 pub(crate) fn damaged(path: &str, reason: String) -> IoError {

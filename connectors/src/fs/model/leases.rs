@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 
-use super::{ModelDisk, error, missing};
-use crate::fs::leftovers;
+use super::{ModelDisk, missing};
 use crate::fs::stale_copies::Continued;
+use crate::fs::{io_error, leftovers};
 
 /// The open files and their writers.
 #[derive(Clone, Debug)]
@@ -46,7 +46,7 @@ impl Leases {
 }
 
 fn given_up(path: &str) -> IoError {
-    error(path, "writing to the file was given up", IoErrorKind::Unavailable)
+    io_error(path, "writing to the file was given up", IoErrorKind::Unavailable)
 }
 
 impl ModelDisk {
@@ -134,7 +134,7 @@ impl ModelDisk {
         }
         let content = self.files.entry(id).or_default();
         if content.now.len() as u64 != offset {
-            return Err(error(path, "the file has another length", IoErrorKind::Damaged));
+            return Err(io_error(path, "the file has another length", IoErrorKind::Damaged));
         }
         content.now.extend_from_slice(bytes);
         Ok(())
@@ -182,7 +182,7 @@ impl ModelDisk {
         }
         self.recover(id);
         if self.names.contains_key(to) {
-            return Err(error(to, "a file of this name exists", IoErrorKind::Other));
+            return Err(io_error(to, "a file of this name exists", IoErrorKind::Other));
         }
         self.names.remove(from);
         self.names.insert(to.to_owned(), id);

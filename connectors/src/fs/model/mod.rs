@@ -9,6 +9,7 @@ use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 use crate::driver::Registry;
 use crate::files::follow::identity::identity;
 use crate::files::source::hidden::{is_below_hidden, is_skipped};
+use crate::fs::io_error;
 use crate::kafka::model::ModelConsumers;
 use crate::random::{SplitMix, mix};
 
@@ -277,7 +278,7 @@ impl ModelDisk {
     pub fn perform(&mut self, request: &IoRequest) -> Result<(), IoError> {
         self.requests += 1;
         if let Some(kind) = self.faults.remove(&self.requests) {
-            return Err(error("model", "the model was told to fail this request", kind));
+            return Err(io_error("model", "the model was told to fail this request", kind));
         }
         self.check_available("model")?;
         let result = match self.leases {
@@ -287,7 +288,7 @@ impl ModelDisk {
         if let Some(requests) = self.loses_answer_in.take() {
             let Some(fewer) = requests.checked_sub(1) else {
                 result?;
-                return Err(error("model", "the answer was lost", IoErrorKind::Unavailable));
+                return Err(io_error("model", "the answer was lost", IoErrorKind::Unavailable));
             };
             self.loses_answer_in = Some(fewer);
         }
@@ -321,7 +322,7 @@ impl ModelDisk {
                 Ok(())
             }
             IoRequest::Call { service, .. } => {
-                Err(error(service, "a disk is not a server", IoErrorKind::Other))
+                Err(io_error(service, "a disk is not a server", IoErrorKind::Other))
             }
             IoRequest::Ask(question) => Err(crate::services::misdirected(question)),
         }
@@ -332,7 +333,7 @@ impl ModelDisk {
         let content = self.content(path).ok_or_else(|| missing(path))?;
         match usize::try_from(len).ok().and_then(|len| content.get(..len)) {
             Some(prefix) if crc32c::crc32c(prefix) == crc => Ok(prefix.to_vec()),
-            _ => Err(error(path, "the content is not what was written", IoErrorKind::Damaged)),
+            _ => Err(io_error(path, "the content is not what was written", IoErrorKind::Damaged)),
         }
     }
 
@@ -340,7 +341,7 @@ impl ModelDisk {
         if self.available {
             return Ok(());
         }
-        Err(error(path, "no server answers", IoErrorKind::Unavailable))
+        Err(io_error(path, "no server answers", IoErrorKind::Unavailable))
     }
 
     fn create(&mut self, path: &str) -> u64 {
@@ -377,18 +378,15 @@ impl ModelDisk {
         }
         let from = usize::try_from(offset).unwrap_or(usize::MAX);
         if from > content.now.len() {
-            return Err(error(
-                path,
-                "the file is shorter than what was written",
-                IoErrorKind::Damaged,
-            ));
+            let reason = "the file is shorter than what was written";
+            return Err(io_error(path, reason, IoErrorKind::Damaged));
         }
         let overlap = fits.min(content.now.len() - from);
         content.now[from..from + overlap].copy_from_slice(&bytes[..overlap]);
         content.now.extend_from_slice(&bytes[overlap..fits]);
         content.clean = content.clean.min(from);
         if fits < bytes.len() {
-            return Err(error(path, "no space left on the device", IoErrorKind::Full));
+            return Err(io_error(path, "no space left on the device", IoErrorKind::Full));
         }
         Ok(())
     }
@@ -399,7 +397,7 @@ impl ModelDisk {
             // An earlier attempt has published it, and its reader may have taken it since.
             (None, _) => Ok(()),
             (Some(from_id), Some(to_id)) if from_id != to_id => {
-                Err(error(to, "a file of this name exists", IoErrorKind::Other))
+                Err(io_error(to, "a file of this name exists", IoErrorKind::Other))
             }
             (Some(id), _) => {
                 self.names.remove(from);
@@ -453,12 +451,8 @@ impl Content {
     }
 }
 
-fn error(path: &str, reason: &str, kind: IoErrorKind) -> IoError {
-    IoError { path: path.to_owned(), reason: reason.to_owned(), kind }
-}
-
 fn missing(path: &str) -> IoError {
-    error(path, "no such file", IoErrorKind::NotFound)
+    io_error(path, "no such file", IoErrorKind::NotFound)
 }
 
 impl Files for ModelDisk {
@@ -481,7 +475,7 @@ impl Files for ModelDisk {
         if found.is_empty() && !is_folder {
             // The author of a test may have this file on the disk of the machine.
             let reason = "the disk of the test has no such file: give it one with `.file(..)`";
-            return Err(error(pattern, reason, IoErrorKind::NotFound));
+            return Err(io_error(pattern, reason, IoErrorKind::NotFound));
         }
         Ok(found)
     }
@@ -511,7 +505,7 @@ impl Files for ModelDisk {
         let from = usize::try_from(offset).unwrap_or(usize::MAX).min(content.now.len());
         let is_late = self.late > 0 && self.random.below(1_000) < self.late;
         if is_late || from >= shown && from < content.now.len() {
-            return Err(error(path, "the data has not arrived yet", IoErrorKind::Unavailable));
+            return Err(io_error(path, "the data has not arrived yet", IoErrorKind::Unavailable));
         }
         let rest = &content.now[from..shown.max(from)];
         let mut len = rest.len().min(buffer.len());

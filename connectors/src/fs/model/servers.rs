@@ -10,7 +10,8 @@ use gear_core::api::driver::{Connection, Driver};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 use gear_core::id::TaskId;
 
-use super::{ModelDisk, error};
+use super::ModelDisk;
+use crate::fs::io_error;
 
 /// A process, one of its tasks, and the name of a driver.
 type Caller = (u64, TaskId, String);
@@ -68,7 +69,7 @@ impl ModelDisk {
             Entry::Occupied(open) => open.into_mut(),
             Entry::Vacant(new) => new.insert(self.registry.connect(service).ok_or_else(|| {
                 let reason = "the test has no model of this server: give it one with `.driver(..)`";
-                error(service, reason, IoErrorKind::Other)
+                io_error(service, reason, IoErrorKind::Other)
             })?),
         };
         connection.call(command, body)
