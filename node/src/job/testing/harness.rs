@@ -63,20 +63,7 @@ pub struct Setup<O, F> {
     wall: WallTime,
 }
 
-impl<F: Fn(&mut App<NoOptions>) -> Result<()> + 'static> Setup<NoOptions, F> {
-    fn new(describe: F) -> Self {
-        Self::with(NoOptions {}, describe)
-    }
-}
-
 impl<O: Clone + 'static, F: Fn(&mut App<O>) -> Result<()> + 'static> Setup<O, F> {
-    fn with(job_options: O, describe: F) -> Self {
-        let parallelism = Some(1);
-        let options = RuntimeOptions { parallelism, threads: Some(1), ..RuntimeOptions::default() };
-        let (disk, wall) = (ModelDisk::new(0), WallTime(0));
-        Self { job_options, describe, options, disk, wall }
-    }
-
     /// Number of tasks of each processor that does not set its own; 1 by default.
     #[must_use]
     pub const fn parallelism(mut self, parallelism: u32) -> Self {
@@ -118,50 +105,14 @@ impl<O: Clone + 'static, F: Fn(&mut App<O>) -> Result<()> + 'static> Setup<O, F>
     /// # Errors
     /// What is wrong with the job, or why it cannot start.
     pub fn start(self) -> Result<Harness> {
-        let Self { job_options, describe, options, disk, wall } = self;
+        let Self { job_options, describe, options, mut disk, wall } = self;
         let describe = Box::new(move |parallelism| {
             let settings = Settings { parallelism, ..Settings::default() };
             command::build(NAME, job_options.clone(), settings, &describe)
         });
-        Harness::start(describe, options, disk, wall)
-    }
-}
-
-impl Harness {
-    /// A job without options, with one task for each processor, started.
-    ///
-    /// # Errors
-    /// What is wrong with the job, or why it cannot start.
-    pub fn new(describe: impl Fn(&mut App<NoOptions>) -> Result<()> + 'static) -> Result<Self> {
-        Self::setup(describe).start()
-    }
-
-    /// A job without options of its own.
-    pub fn setup<F>(describe: F) -> Setup<NoOptions, F>
-    where
-        F: Fn(&mut App<NoOptions>) -> Result<()> + 'static,
-    {
-        Setup::new(describe)
-    }
-
-    /// A job with its options.
-    pub fn setup_with<O, F>(options: O, describe: F) -> Setup<O, F>
-    where
-        O: Clone + 'static,
-        F: Fn(&mut App<O>) -> Result<()> + 'static,
-    {
-        Setup::with(options, describe)
-    }
-
-    fn start(
-        describe: Box<dyn Fn(u32) -> Result<Job>>,
-        options: RuntimeOptions,
-        mut disk: ModelDisk,
-        wall: WallTime,
-    ) -> Result<Self> {
         let job = describe(options.parallelism())?;
         let (master, executor) = machines(&job, &options, 1, &mut disk)?;
-        let mut harness = Self {
+        let mut harness = Harness {
             describe,
             options,
             job,
@@ -180,6 +131,35 @@ impl Harness {
         };
         harness.begin()?;
         Ok(harness)
+    }
+}
+
+impl Harness {
+    /// A job without options, with one task for each processor, started.
+    ///
+    /// # Errors
+    /// What is wrong with the job, or why it cannot start.
+    pub fn new(describe: impl Fn(&mut App<NoOptions>) -> Result<()> + 'static) -> Result<Self> {
+        Self::setup(describe).start()
+    }
+
+    /// A job without options of its own.
+    pub fn setup<F>(describe: F) -> Setup<NoOptions, F>
+    where
+        F: Fn(&mut App<NoOptions>) -> Result<()> + 'static,
+    {
+        Self::setup_with(NoOptions {}, describe)
+    }
+
+    /// A job with its options.
+    pub fn setup_with<O, F>(options: O, describe: F) -> Setup<O, F>
+    where
+        O: Clone + 'static,
+        F: Fn(&mut App<O>) -> Result<()> + 'static,
+    {
+        let (job_options, parallelism) = (options, Some(1));
+        let options = RuntimeOptions { parallelism, threads: Some(1), ..RuntimeOptions::default() };
+        Setup { job_options, describe, options, disk: ModelDisk::new(0), wall: WallTime(0) }
     }
 
     fn begin(&mut self) -> Result<()> {
