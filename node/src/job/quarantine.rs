@@ -14,7 +14,7 @@ use object_store::ObjectStore;
 use serde_json::json;
 
 use crate::job::commit_log;
-use crate::job::drivers::store::perform;
+use crate::job::drivers::store::{local_runtime, perform};
 use crate::job::report::refused::{Kinds, RefusedRecords};
 
 /// The name of the file with the quarantined records.
@@ -67,29 +67,20 @@ pub(crate) fn kinds(store: &dyn ObjectStore) -> Result<Vec<RefusedRecords>, Stri
 
 /// Reads one object after the other, because all records may not fit into memory.
 fn read(store: &dyn ObjectStore, mut each: impl FnMut(Quarantined)) -> Result<(), String> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| error.to_string())?;
+    let runtime = local_runtime().map_err(|error| error.to_string())?;
     runtime.block_on(async {
         let names = match perform(store, StoreRequest::List { prefix: QUARANTINE.into() }).await {
             StoreReply::Names(names) => names,
-            other => {
-                return Err(format!("the quarantine cannot be listed: {other}"));
-            }
+            other => return Err(format!("the quarantine cannot be listed: {other}")),
         };
         let index = index(store).await?;
         for name in names.into_iter().filter(|name| index.holds(name)) {
-            match perform(store, StoreRequest::Get { name: name.clone() }).await {
-                StoreReply::Bytes(bytes) => {
-                    let found = decode_quarantine(&bytes);
-                    found
-                        .map_err(|error| format!("{name} {error}"))?
-                        .into_iter()
-                        .for_each(&mut each);
-                }
+            let bytes = match perform(store, StoreRequest::Get { name: name.clone() }).await {
+                StoreReply::Bytes(bytes) => bytes,
                 other => return Err(format!("{name} cannot be read: {other}")),
-            }
+            };
+            let found = decode_quarantine(&bytes).map_err(|error| format!("{name} {error}"))?;
+            found.into_iter().for_each(&mut each);
         }
         Ok(())
     })

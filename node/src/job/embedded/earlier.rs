@@ -10,6 +10,7 @@ use object_store::ObjectStore;
 
 use super::{RunError, fresh};
 use crate::job::commit_log;
+use crate::job::drivers::store::local_runtime;
 
 /// The earlier runs, and when the last one has finished.
 #[derive(Debug)]
@@ -24,8 +25,7 @@ impl Earlier {
     /// # Errors
     /// [`RunError::HalfRemoved`] if the job cannot continue from it, or that of the store.
     pub(super) fn read(store: &dyn ObjectStore) -> Result<Self, RunError> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.map_err(RunError::Thread)?.block_on(async {
+        local_runtime().map_err(RunError::Thread)?.block_on(async {
             let records = commit_log::records(store).await.map_err(RunError::Log)?;
             if fresh::is_half_done(&records) {
                 return Err(RunError::HalfRemoved);

@@ -20,7 +20,7 @@ use object_store::ObjectStore;
 use super::lock::StateLock;
 use crate::job::commit_log;
 use crate::job::drivers::notice;
-use crate::job::drivers::store::perform;
+use crate::job::drivers::store::{local_runtime, perform};
 
 /// The incarnation in the fence if the user has asked for the removal. Any other fence has a random
 /// one.
@@ -42,10 +42,7 @@ pub(super) fn remove(
     identity: &Identity,
     incarnation: u64,
 ) -> Result<(), String> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| error.to_string())?;
+    let runtime = local_runtime().map_err(|error| error.to_string())?;
     let records = runtime.block_on(commit_log::records(store))?;
     let found = records.values().rev().find_map(|record| record.as_ref().ok());
     if let Some(found) = found.map(Record::identity).filter(|found| found.app != identity.app) {

@@ -38,7 +38,7 @@ use object_store::ObjectStore;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::job::drivers::IoThread;
-use crate::job::drivers::store::{CheckpointStore, StoreError};
+use crate::job::drivers::store::{CheckpointStore, StoreError, local_runtime};
 use crate::job::options::{BadRecord, GuaranteeOption, RuntimeOptions};
 use crate::job::print;
 use crate::job::report::progress::Progress;
@@ -432,8 +432,7 @@ fn spawn(
 /// needs.
 fn remote(url: &str, job: &str) -> Result<Arc<dyn ObjectStore>, RunError> {
     let store = CheckpointStore::open(url)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(RunError::Thread)?;
+    let runtime = local_runtime().map_err(RunError::Thread)?;
     runtime.block_on(store.probe(&format!("{:016x}", incarnation())))?;
     Ok(store.job(job))
 }

@@ -10,7 +10,7 @@ use object_store::ObjectStore;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::Inbox;
-use crate::job::drivers::store::perform_for_job;
+use crate::job::drivers::store::{local_runtime, perform_for_job};
 
 /// A request, and the inbox for the answer.
 pub(crate) struct Request {
@@ -28,7 +28,7 @@ pub(crate) struct StoreDriver {
 impl StoreDriver {
     pub(crate) fn start(store: Arc<dyn ObjectStore>) -> std::io::Result<Self> {
         let (requests, incoming) = unbounded_channel();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = local_runtime()?;
         let thread = std::thread::Builder::new()
             .name("gear-store".into())
             .spawn(move || runtime.block_on(serve(store, incoming)))?;

@@ -180,8 +180,7 @@ pub(crate) async fn replay(
 ) -> Result<Json<QuarantineReplayed>, Problem> {
     let app = api.working_app(&app).await?;
     check_runs(&api, &app).await?;
-    let replayed: QuarantineReplayed =
-        command(&api, &app, forwarded, "replay", Command::Replay).await?;
+    let replayed = command(&api, &app, forwarded, "replay", Command::Replay).await?;
     log(principal, "replayed", &app);
     Ok(Json(replayed))
 }

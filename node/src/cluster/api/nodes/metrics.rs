@@ -36,12 +36,8 @@ fn current(all: &[AppStatus]) -> Vec<AppSummary> {
 }
 
 impl Api {
-    /// The current values of everything that this node measures.
-    async fn scrape(&self) -> Scrape {
-        self.scrape_within(MASTERS_TIME_MAX).await
-    }
-
-    /// The same, with this time limit for what the masters know.
+    /// The current values of everything that this node measures, with this time limit for what the
+    /// masters know.
     async fn scrape_within(&self, most: Duration) -> Scrape {
         let backend = self.backend();
         let here = backend.here().node;
@@ -69,7 +65,7 @@ impl Api {
     (status = 200, body = String, content_type = "text/plain"),
     (status = "default", body = Problem)))]
 pub(crate) async fn text(State(api): State<Api>) -> Result<Response, Problem> {
-    let scrape = api.scrape().await;
+    let scrape = api.scrape_within(MASTERS_TIME_MAX).await;
     let text = api.0.metrics.text(scrape).map_err(|error| {
         Problem::new(Code::Internal, format!("the metrics cannot be written: {error}"))
     })?;
@@ -83,7 +79,7 @@ pub(crate) async fn query(
     State(api): State<Api>,
     Params(query): Params<MetricsQuery>,
 ) -> Result<Json<Vec<MetricFamily>>, Problem> {
-    let scrape = api.scrape().await;
+    let scrape = api.scrape_within(MASTERS_TIME_MAX).await;
     Ok(Json(api.0.metrics.query(scrape, &query)))
 }
 

@@ -9,7 +9,7 @@ use gear_core::id::NodeId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{AppLive, AppState, AppSummary, ResourcesInfo, TaskInfo, node_text, process_state};
+use super::{AppLive, AppState, AppSummary, ResourcesInfo, TaskInfo, node_text};
 use crate::cluster::security::hex;
 
 impl AppState {
@@ -53,14 +53,7 @@ impl From<&AppStatus> for AppSummary {
             executors: of.spec.executors,
             restarts: of.restarts,
             priority: of.spec.priority,
-            submitted_at: None,
-            by: None,
-            ended_at: None,
-            records_per_second: None,
-            clock_lag_seconds: None,
-            epoch_age_seconds: None,
-            quarantined: None,
-            quarantined_at: None,
+            ..Self::default()
         }
     }
 }
@@ -164,7 +157,11 @@ impl PlacedProcess {
             Role::AppMaster(term) => (None, Some(term.0)),
             Role::Executor(executor) => (Some(executor.0), None),
         };
-        let (state, detail) = process_state(state);
+        let (state, detail) = match state {
+            ProcessState::Starting => ("starting", None),
+            ProcessState::Running { address } => ("running", Some(address.0.clone())),
+            ProcessState::Exited { reason } => ("exited", Some(reason.clone())),
+        };
         let (node, state) = (node_text(node), state.into());
         Self { app: process.app.0, executor, term, node, state, detail }
     }

@@ -29,7 +29,6 @@ pub use input::{
 pub use jobs::{DescribeRequest, JobDescription, Uploaded};
 pub use processes::{NodeProcesses, ProcessUsage};
 
-use gear_core::control::{Address, ProcessState};
 use gear_core::id::NodeId;
 
 pub use crate::dashboard::activity::{
@@ -49,13 +48,4 @@ pub fn node_text(node: NodeId) -> String {
 #[must_use]
 pub fn node_number(text: &str) -> Option<NodeId> {
     text.parse().ok().map(NodeId)
-}
-
-/// The name of a process's state, and its detail.
-pub(crate) fn process_state(state: &ProcessState) -> (&'static str, Option<String>) {
-    match state {
-        ProcessState::Starting => ("starting", None),
-        ProcessState::Running { address: Address(address) } => ("running", Some(address.clone())),
-        ProcessState::Exited { reason } => ("exited", Some(reason.clone())),
-    }
 }

@@ -347,6 +347,11 @@ fn at(path: &Path) -> impl Fn(std::io::Error) -> std::io::Error {
     move |error| std::io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
+/// A runtime that performs requests on the thread which waits for them.
+pub(crate) fn local_runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
+}
+
 /// Performs one request.
 pub(crate) async fn perform(store: &dyn ObjectStore, request: StoreRequest) -> StoreReply {
     attempt(store, request).await.unwrap_or_else(|error| failed(&error))
