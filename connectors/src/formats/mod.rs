@@ -44,11 +44,11 @@ pub mod csv;
 pub mod json;
 #[cfg(feature = "protobuf")]
 pub mod protobuf;
-#[cfg(test)]
-#[cfg(any(feature = "csv", feature = "json"))]
-mod read_all;
 #[cfg(any(feature = "csv", feature = "json"))]
 mod shape;
+#[cfg(test)]
+#[cfg(any(feature = "csv", feature = "json"))]
+mod tests;
 
 #[cfg(any(feature = "avro", feature = "csv", feature = "json", feature = "protobuf"))]
 use bounds::{bounded, reason};

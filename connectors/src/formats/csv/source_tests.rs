@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::source;
 use crate::files::CHUNK_BYTES;
-use crate::formats::read_all::{PATH, disk, follow, read, read_with_stops, replayed};
+use crate::formats::tests::{PATH, disk, follow, read, read_with_stops, replayed};
 
 #[derive(Clone, Debug, PartialEq, Deserialize, Record)]
 struct Sale {

@@ -4,7 +4,7 @@ use gear_core::api::Record;
 use serde::{Deserialize, Deserializer};
 
 use super::source;
-use crate::formats::read_all::{PATH, disk, follow, read, read_with_stops, replayed};
+use crate::formats::tests::{PATH, disk, follow, read, read_with_stops, replayed};
 
 #[derive(Clone, Debug, PartialEq, Deserialize, Record)]
 struct Click {

@@ -340,7 +340,7 @@ mod tests {
     use gear_core::id::ProcessorId;
 
     use super::*;
-    use crate::dashboard::activity::sample::figures;
+    use crate::dashboard::activity::tests::figures;
 
     /// A task of a source, whose watermark a partition holds back. `since` is the time of the last
     /// record of this partition, and `idle` the number of partitions that are idle.

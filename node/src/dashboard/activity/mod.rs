@@ -17,10 +17,10 @@ mod graph;
 pub(crate) mod quarantine;
 mod rates;
 mod recorder;
-#[cfg(test)]
-pub(crate) mod sample;
 mod summary;
 mod tasks;
+#[cfg(test)]
+pub(crate) mod tests;
 mod view;
 mod why;
 

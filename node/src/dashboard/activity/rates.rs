@@ -210,7 +210,7 @@ mod tests {
     use gear_core::id::{ExecutorId, ProcessorId};
 
     use super::*;
-    use crate::dashboard::activity::sample::figures;
+    use crate::dashboard::activity::tests::figures;
 
     /// A report of an app with two tasks, whose counters are those of `seconds` at 100 and 300
     /// records per second.

@@ -383,7 +383,7 @@ mod tests {
     use gear_core::id::{ExecutorId, ProcessorId, TaskId};
 
     use super::*;
-    use crate::dashboard::activity::sample::{RUNNING, figures};
+    use crate::dashboard::activity::tests::{RUNNING, figures};
 
     /// A report of an app whose source has read 100 records in each of these seconds.
     fn report(seconds: u64) -> AppFigures {

@@ -219,7 +219,7 @@ mod tests {
     use gear_core::id::ProcessorId;
 
     use super::*;
-    use crate::dashboard::activity::sample::figures;
+    use crate::dashboard::activity::tests::figures;
 
     #[test]
     fn a_task_says_whether_it_runs() {

@@ -161,7 +161,7 @@ mod tests {
     use gear_core::time::EventTime;
 
     use super::*;
-    use crate::dashboard::activity::sample::figures;
+    use crate::dashboard::activity::tests::figures;
 
     fn task(uid: &str, connector: &[(&str, &str, u64)]) -> TaskFigures {
         let connector = connector.iter().map(|(name, of, value)| ConnectorFigure {

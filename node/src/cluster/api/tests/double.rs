@@ -27,7 +27,7 @@ use crate::cluster::api::{
 };
 use crate::cluster::binaries::Binaries;
 use crate::cluster::security::{Access, NodeToken};
-pub(crate) use crate::dashboard::activity::sample::{RUNNING, figures};
+pub(crate) use crate::dashboard::activity::tests::{RUNNING, figures};
 use crate::job::drivers::store::CheckpointStore;
 use crate::job::process::Description;
 

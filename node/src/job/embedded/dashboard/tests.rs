@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use super::super::{Arguments, execute, plan, run};
 use super::*;
-use crate::dashboard::activity::{AppHistory, AppLive, AppView, AppWhy, QuarantineSummary, sample};
+use crate::dashboard::activity::{AppHistory, AppLive, AppView, AppWhy, QuarantineSummary, tests};
 use crate::{NoOptions, RuntimeOptions};
 
 fn job() -> Job {
@@ -110,7 +110,7 @@ fn the_answers_are_those_of_a_node() {
         parallelism: 1,
         kind: ProcessorKind::Source,
     };
-    let figures = AppFigures { processors: vec![lines], ..sample::figures() };
+    let figures = AppFigures { processors: vec![lines], ..tests::figures() };
     dashboard.shared.recorder.take(&figures);
     *lock(&dashboard.shared.figures) = Some(Arc::new(figures));
 
