@@ -123,7 +123,8 @@ mod tests {
         for (node, is_stale, expected) in [(1, false, 1), (1, true, 0), (2, false, 0)] {
             let double = Arc::new(Double::new(node));
             double.is_stale.store(is_stale, Ordering::Relaxed);
-            let apps = api(&double, Access::everybody(), None).scrape().await.apps;
+            let api = api(&double, Access::everybody(), None);
+            let apps = api.scrape_within(MASTERS_TIME_MAX).await.apps;
             assert_eq!(apps.len(), expected, "node {node}, {is_stale}");
         }
     }
