@@ -137,7 +137,7 @@ impl Swarm {
         let sources = 0..if self.has_marks() { self.config.sources.len() } else { 0 };
         let sinks = sources.flat_map(|source| [0, 1].map(|code| mark(code, source)));
         let marks = sinks.flat_map(|sink| [format!("{sink}m"), sink]);
-        let mut random = Part::ReplacedPart.random(self.config.seed ^ mix(Version::of(spec).code));
+        let mut random = Part::Replaced.random(self.config.seed ^ mix(Version::of(spec).code));
         match self.changes? {
             Replaces::Marks => Some(marks.collect()),
             Replaces::Any if random.permille(IN_PART) => {

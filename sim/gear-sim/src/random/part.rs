@@ -113,7 +113,7 @@ pub(crate) enum Part {
     /// The script of a scenario.
     Script = 130,
     /// The part of an app that a version replaces.
-    ReplacedPart = 131,
+    Replaced = 131,
     /// Whether the apps of the scenario `changes` use Kafka or an HDFS.
     ChangedServices = 133,
     /// The settings of turmoil's network.
