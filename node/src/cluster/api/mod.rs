@@ -18,21 +18,20 @@ use gear_core::checkpoint::history::{History, settle};
 use gear_core::control::{AppStatus, ClusterStatus, ProcessId, Reply, Request, Role};
 use gear_core::host::process::Answer;
 use gear_core::id::{AppId, AppTerm, NodeId, RequestId};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use crate::cluster::metrics::Metrics;
 use crate::cluster::security::{Access, NodeToken, random};
 use crate::job::commit_log;
 pub use apps::binaries::{Digest, PeerBinaries};
 pub use apps::dates::DateNotes;
+use apps::describe::Describer;
 pub(crate) use apps::submit::APP_MASTER_MEMORY;
 pub use backend::{
     Backend, KnownNode, LocalProcess, LogTail, NodeProperties, ProcessExit, TurnedAway,
 };
 pub use http::errors::{Code, Problem};
-use http::extract::Forwarded;
 pub use http::origins::WebOrigins;
+use http::peers::OtherNodes;
 pub use http::peers::{HOP_HEADER, Peers};
 pub use http::serve::{RestServer, ServeError, listen, serve};
 pub use http::staleness::STALE_HEADER;
@@ -56,7 +55,8 @@ pub type Here = NodeProperties;
 #[deprecated(note = "use `RestServer`")]
 pub type Served = RestServer;
 
-/// The state that all handlers share.
+/// The handle that all handlers share. It asks the masters, and leads to the parts of the server,
+/// each of which keeps its state to itself.
 #[derive(Clone)]
 pub struct Api(Arc<Inner>);
 
@@ -64,14 +64,14 @@ struct Inner {
     backend: Arc<dyn Backend>,
     access: Access,
     origins: WebOrigins,
-    peers: Peers,
+    others: OtherNodes,
     metrics: Metrics,
     events: nodes::events::Events,
     actions: nodes::incidents::Actions,
-    activity: tokio::sync::Mutex<apps::activity::KnownActivity>,
-    other_notes: tokio::sync::Mutex<apps::dates::OtherNotes>,
-    describer: apps::describe::Describer,
-    uploads: tokio::sync::Semaphore,
+    activity: apps::activity::KnownActivity,
+    other_notes: apps::dates::OtherNotes,
+    describer: Describer,
+    uploads: apps::binaries::Uploads,
 }
 
 impl std::fmt::Debug for Api {
@@ -98,16 +98,16 @@ impl Api {
         let here = backend.here();
         Self(Arc::new(Inner {
             metrics: Metrics::new(here.node),
+            others: OtherNodes::new(backend.clone(), peers),
+            describer: Describer::new(backend.clone()),
             backend,
             access,
             origins,
-            peers,
             events: nodes::events::Events::new(),
             actions: nodes::incidents::Actions::default(),
-            activity: Default::default(),
-            other_notes: Default::default(),
-            describer: apps::describe::Describer::new(),
-            uploads: tokio::sync::Semaphore::new(apps::binaries::UPLOADS_AT_ONCE),
+            activity: apps::activity::KnownActivity::default(),
+            other_notes: apps::dates::OtherNotes::default(),
+            uploads: apps::binaries::Uploads::new(),
         }))
     }
 
@@ -121,6 +121,14 @@ impl Api {
 
     fn origins(&self) -> &WebOrigins {
         &self.0.origins
+    }
+
+    fn others(&self) -> &OtherNodes {
+        &self.0.others
+    }
+
+    fn describer(&self) -> &Describer {
+        &self.0.describer
     }
 
     /// Sends a request to the leader, with a new id.
@@ -202,6 +210,20 @@ impl Api {
         Ok(Versions::of(&app, &all).predecessor().unwrap_or(&app).clone())
     }
 
+    /// The answer to a submission that is repeated: what is in its way, such as output or a name,
+    /// may belong to the app which it has started.
+    async fn find_submitted(&self, id: Option<RequestId>) -> Option<Reply> {
+        // The masters answer a request that they know before they look at the app, and they refuse
+        // an app without a name.
+        let request = Request::Submit(Box::default());
+        self.ask_as(id?, request).await.ok()
+    }
+
+    /// The later version of an app that runs, or prepares to take over.
+    async fn next_version(&self, app: &AppStatus) -> Result<Option<AppId>, Problem> {
+        Ok(Versions::of(app, &self.apps().await?.0).successor())
+    }
+
     /// The commit log of the apps that use this state folder.
     async fn commit_log(&self, state: &str) -> Result<History, Problem> {
         let records = commit_log::records(&*self.backend().checkpoints().app(state)).await;
@@ -213,39 +235,6 @@ impl Api {
             Reply::Cluster(status) => Ok(status),
             other => Err(Problem::of_reply(&other)),
         }
-    }
-
-    /// The address of a node's REST API.
-    fn http_of(&self, node: NodeId) -> Result<String, Problem> {
-        let found = self.backend().nodes().into_iter().find(|it| it.node == node);
-        match found {
-            Some(known) if !known.http.is_empty() => Ok(known.http),
-            _ => Err(Problem::new(
-                Code::NodeUnreachable,
-                format!(
-                    "{node} cannot be reached: check with `gear-node nodes` whether it is running"
-                ),
-            )),
-        }
-    }
-
-    /// Forwards a request to the node that has to process it, with a time limit. A forwarded
-    /// request is not forwarded again: if `what` has moved in the meantime, the client has to
-    /// retry.
-    async fn forward<T: DeserializeOwned>(
-        &self,
-        node: NodeId,
-        what: &str,
-        Forwarded(forwarded): Forwarded,
-        path: &str,
-        body: &(impl Serialize + Sync),
-        within: Duration,
-    ) -> Result<T, Problem> {
-        if forwarded {
-            let text = format!("{what} has moved to {node}: try again");
-            return Err(Problem::new(Code::NodeUnreachable, text));
-        }
-        self.0.peers.post(&self.http_of(node)?, path, body, within).await
     }
 
     /// The process of an app's app master, and its node; none if that is this node.

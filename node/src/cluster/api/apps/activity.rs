@@ -12,15 +12,16 @@ use gear_core::dag::Edge;
 use gear_core::id::NodeId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::Mutex;
 
 use super::TAG;
-use super::dates::dated;
-use crate::cluster::api::Api;
+use super::dates::{all_dates, dated};
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::http::extract::{Forwarded, Params};
 use crate::cluster::api::types::{
     AppActivity, AppHistory, AppState, AppSummary, AppView, AppWhy, HistoryQuery, ViewQuery,
 };
+use crate::cluster::api::{Api, Backend, Describer};
 use crate::cluster::client::with_parameter;
 use crate::dashboard::query::{AppQuery, Unanswered};
 
@@ -30,108 +31,105 @@ const NODE_TIME_MAX: Duration = Duration::from_secs(1);
 /// is needed once per second.
 const FRESH: Duration = Duration::from_millis(900);
 
-/// What all running apps do, as the nodes said it last.
+/// When the nodes were asked last, and what all running apps did then.
 #[derive(Debug, Default)]
-pub(crate) struct KnownActivity {
-    asked: Option<Instant>,
-    apps: BTreeMap<u64, AppActivity>,
-}
+pub(crate) struct KnownActivity(Mutex<(Option<Instant>, BTreeMap<u64, AppActivity>)>);
 
-impl Api {
-    /// What the apps do whose app masters run on this node.
-    fn activity_here(&self) -> Vec<AppActivity> {
-        self.backend().recorder().map(|it| it.activity()).unwrap_or_default()
-    }
-
+impl KnownActivity {
     /// What these apps do, which are all apps. Nodes that do not answer are left out.
-    async fn activity(&self, apps: &[AppStatus]) -> BTreeMap<u64, AppActivity> {
+    async fn of(&self, api: &Api, apps: &[AppStatus]) -> BTreeMap<u64, AppActivity> {
         // While one request asks the nodes, others wait for its result.
-        let mut known = self.0.activity.lock().await;
-        if known.asked.is_none_or(|asked| asked.elapsed() >= FRESH) {
+        let mut last = self.0.lock().await;
+        let (asked, known) = &mut *last;
+        if asked.is_none_or(|at| at.elapsed() >= FRESH) {
             let running = apps.iter().filter(|app| app.outcome.is_none());
             let workers = running.filter_map(|app| Some(app.app_master.as_ref()?.worker));
-            let mut workers: BTreeSet<NodeId> = workers.collect();
-            workers.remove(&self.backend().here().node);
-            let mut nodes = self.backend().nodes();
-            nodes.retain(|it| workers.contains(&it.node) && !it.suspected && !it.http.is_empty());
+            let workers: BTreeSet<NodeId> = workers.collect();
+            let mut nodes = api.others().reachable();
+            nodes.retain(|it| workers.contains(&it.node));
             let path = "/api/v1/activity";
-            let answers = self.ask_nodes::<Vec<AppActivity>>(nodes, path, NODE_TIME_MAX).await;
+            let answers = api.others().ask::<Vec<AppActivity>>(nodes, path, NODE_TIME_MAX).await;
             let theirs = answers.into_iter().filter_map(|(_, answer)| answer.ok()).flatten();
-            known.apps = theirs.chain(self.activity_here()).map(|it| (it.app, it)).collect();
-            known.asked = Some(Instant::now());
+            *known = theirs.chain(activity_here(api.backend())).map(|it| (it.app, it)).collect();
+            *asked = Some(Instant::now());
         }
-        known.apps.clone()
+        known.clone()
     }
+}
 
-    /// The summaries of these apps, which are all apps, with their dates and what they do.
-    pub(crate) async fn summaries(&self, apps: &[AppStatus]) -> Vec<AppSummary> {
-        let (activity, dates) = tokio::join!(self.activity(apps), self.dates());
-        let summary = |app: &AppStatus| {
-            let summary = dated(AppSummary::from(app), &dates);
-            match activity.get(&app.app.0).filter(|_| app.outcome.is_none()) {
-                Some(known) => summary.with_activity(known),
-                None => summary,
-            }
-        };
-        apps.iter().map(summary).collect()
-    }
+/// What the apps do whose app masters run on this node.
+fn activity_here(backend: &dyn Backend) -> Vec<AppActivity> {
+    backend.recorder().map(|it| it.activity()).unwrap_or_default()
+}
 
-    /// What the node of the app master answers to a GET request below the path of the app. None if
-    /// this is that node, or if another node has forwarded the request.
-    pub(super) async fn ask_node_of<T: DeserializeOwned>(
-        &self,
-        app: &AppStatus,
-        Forwarded(forwarded): Forwarded,
-        path: &str,
-    ) -> Result<Option<T>, Problem> {
-        let (_, elsewhere) = self.app_master(app)?;
-        let Some(node) = elsewhere.filter(|_| !forwarded) else { return Ok(None) };
-        let path = format!("/api/v1/apps/{}/{path}", app.app.0);
-        self.0.peers.get(&self.http_of(node)?, &path).await.map(Some)
-    }
-
-    /// Answers a query, or lets the node of the app master answer it. `T` is the type of the
-    /// answer: a node of an earlier version leaves out some of its fields.
-    pub(super) async fn query<T: DeserializeOwned + Serialize>(
-        &self,
-        app: &AppStatus,
-        query: AppQuery,
-        forwarded: Forwarded,
-    ) -> Result<Response, Problem> {
-        let (path, parameter, processor) = match &query {
-            AppQuery::View(processor) => ("view", "tasks", processor.as_deref()),
-            AppQuery::History(processor) => ("history", "processor", processor.as_deref()),
-            AppQuery::Live => ("live", "", None),
-            AppQuery::Stalling => ("stalling", "", None),
-            AppQuery::Why => ("why", "", None),
-        };
-        let path = with_parameter(path, parameter, processor);
-        if let Some(answer) = self.ask_node_of::<T>(app, forwarded, &path).await? {
-            return Ok(Json(answer).into_response());
+/// The summaries of these apps, which are all apps, with their dates and what they do.
+pub(crate) async fn summaries(api: &Api, apps: &[AppStatus]) -> Vec<AppSummary> {
+    let (activity, dates) = tokio::join!(api.0.activity.of(api, apps), all_dates(api));
+    let summary = |app: &AppStatus| {
+        let summary = dated(AppSummary::from(app), &dates);
+        match activity.get(&app.app.0).filter(|_| app.outcome.is_none()) {
+            Some(known) => summary.with_activity(known),
+            None => summary,
         }
-        let word = |why: Unanswered| match (why, processor) {
-            (Unanswered::NoProcessor, Some(name)) => {
-                Problem::not_found(format!("{} has no processor `{name}`", app.app))
-            }
-            _ => not_reported(app),
-        };
-        let (recorder, figures) = (self.backend().recorder(), self.figures_here(app));
-        let answer = query.answer(app.app, recorder, figures, self.edges(app), word);
-        Ok(([(CONTENT_TYPE, "application/json")], answer.await?).into_response())
-    }
+    };
+    apps.iter().map(summary).collect()
+}
 
-    /// The edges of an app's graph.
-    async fn edges(&self, app: &AppStatus) -> Result<Vec<Edge>, Problem> {
-        let description = self.describe_app(app).await.ok();
-        description.and_then(|it| Some(it.graph.as_ref()?.edges.clone())).ok_or_else(|| {
-            let what = format!(
-                "the program of {} does not show its graph: build it with this version of Gear; \
-                 `gear-node app {}` names the partition that holds event time back",
-                app.app, app.app.0
-            );
-            Problem::new(Code::Refused, what)
-        })
+/// What the node of the app master answers to a GET request below the path of the app. None if
+/// this is that node, or if another node has forwarded the request.
+pub(super) async fn ask_node_of<T: DeserializeOwned>(
+    api: &Api,
+    app: &AppStatus,
+    Forwarded(forwarded): Forwarded,
+    path: &str,
+) -> Result<Option<T>, Problem> {
+    let (_, elsewhere) = api.app_master(app)?;
+    let Some(node) = elsewhere.filter(|_| !forwarded) else { return Ok(None) };
+    let path = format!("/api/v1/apps/{}/{path}", app.app.0);
+    api.others().get(node, &path).await.map(Some)
+}
+
+/// Answers a query, or lets the node of the app master answer it. `T` is the type of the
+/// answer: a node of an earlier version leaves out some of its fields.
+pub(super) async fn answer<T: DeserializeOwned + Serialize>(
+    api: &Api,
+    app: &AppStatus,
+    query: AppQuery,
+    forwarded: Forwarded,
+) -> Result<Response, Problem> {
+    let (path, parameter, processor) = match &query {
+        AppQuery::View(processor) => ("view", "tasks", processor.as_deref()),
+        AppQuery::History(processor) => ("history", "processor", processor.as_deref()),
+        AppQuery::Live => ("live", "", None),
+        AppQuery::Stalling => ("stalling", "", None),
+        AppQuery::Why => ("why", "", None),
+    };
+    let path = with_parameter(path, parameter, processor);
+    if let Some(answer) = ask_node_of::<T>(api, app, forwarded, &path).await? {
+        return Ok(Json(answer).into_response());
     }
+    let word = |why: Unanswered| match (why, processor) {
+        (Unanswered::NoProcessor, Some(name)) => {
+            Problem::not_found(format!("{} has no processor `{name}`", app.app))
+        }
+        _ => not_reported(app),
+    };
+    let (recorder, figures) = (api.backend().recorder(), api.figures_here(app));
+    let answer = query.answer(app.app, recorder, figures, edges(api.describer(), app), word);
+    Ok(([(CONTENT_TYPE, "application/json")], answer.await?).into_response())
+}
+
+/// The edges of an app's graph.
+async fn edges(describer: &Describer, app: &AppStatus) -> Result<Vec<Edge>, Problem> {
+    let description = describer.describe_app(app).await.ok();
+    description.and_then(|it| Some(it.graph.as_ref()?.edges.clone())).ok_or_else(|| {
+        let what = format!(
+            "the program of {} does not show its graph: build it with this version of Gear; \
+             `gear-node app {}` names the partition that holds event time back",
+            app.app, app.app.0
+        );
+        Problem::new(Code::Refused, what)
+    })
 }
 
 /// The problem of a request that needs the report of an app master which is still starting.
@@ -153,10 +151,10 @@ pub(crate) async fn list(
     Forwarded(forwarded): Forwarded,
 ) -> Result<Json<Vec<AppActivity>>, Problem> {
     if forwarded {
-        return Ok(Json(api.activity_here()));
+        return Ok(Json(activity_here(api.backend())));
     }
     let (apps, _) = api.apps().await?;
-    Ok(Json(api.activity(&apps).await.into_values().collect()))
+    Ok(Json(api.0.activity.of(&api, &apps).await.into_values().collect()))
 }
 
 /// Shows what an app does: its epochs, and the rates of its processors. The answer has the tasks of
@@ -170,7 +168,7 @@ pub(crate) async fn view(
     Params(query): Params<ViewQuery>,
     forwarded: Forwarded,
 ) -> Result<Response, Problem> {
-    api.query::<AppView>(&api.app(&app).await?, AppQuery::View(query.tasks), forwarded).await
+    answer::<AppView>(&api, &api.app(&app).await?, AppQuery::View(query.tasks), forwarded).await
 }
 
 /// Shows what an app or one of its processors did during the last two hours. The history begins
@@ -185,7 +183,7 @@ pub(crate) async fn history(
     forwarded: Forwarded,
 ) -> Result<Response, Problem> {
     let query = AppQuery::History(query.processor);
-    api.query::<AppHistory>(&api.app(&app).await?, query, forwarded).await
+    answer::<AppHistory>(&api, &api.app(&app).await?, query, forwarded).await
 }
 
 /// Says which window of an app gives no result yet, and which partition it waits for.
@@ -204,7 +202,7 @@ pub(crate) async fn why(
             format!("{} waits for its processes: they are starting", app.app)
         }
         (AppState::Waiting, reason) => format!("{} waits for its processes: {reason}", app.app),
-        _ => return api.query::<AppWhy>(&app, AppQuery::Why, forwarded).await,
+        _ => return answer::<AppWhy>(&api, &app, AppQuery::Why, forwarded).await,
     };
     Ok(Json(AppWhy::text(text)).into_response())
 }

@@ -17,12 +17,13 @@ use futures_util::stream::FuturesUnordered;
 use gear_core::control::ClusterStatus;
 use gear_core::id::NodeId;
 use sha2::{Digest as _, Sha256};
+use tokio::sync::Semaphore;
 
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::http::extract::Forwarded;
 use crate::cluster::api::types::{Done, Uploaded};
 use crate::cluster::api::{Api, Peers};
-use crate::cluster::binaries::{BINARY_BYTES_MAX, BinaryError, BinarySource, Upload};
+use crate::cluster::binaries::{BINARY_BYTES_MAX, Binaries, BinaryError, BinarySource, Upload};
 use crate::cluster::client::{Client, ClientError};
 use crate::cluster::gossip::NodeInfo;
 use crate::cluster::security::{draw, hex, unhex};
@@ -30,7 +31,7 @@ use crate::cluster::security::{draw, hex, unhex};
 pub(crate) const TAG: &str = "binaries";
 
 /// How many binaries a node receives at once; further uploads wait.
-pub(crate) const UPLOADS_AT_ONCE: usize = 4;
+const UPLOADS_AT_ONCE: usize = 4;
 /// A transfer is aborted if nothing arrives for this long: another upload can take its place, and a
 /// binary can be fetched from another node.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -166,65 +167,62 @@ async fn copy(
     Ok(())
 }
 
-impl Api {
-    /// Copies a binary of this node to a majority of the masters' nodes, so that an app that was
-    /// submitted with it survives the loss of a few nodes. The others get it as soon as they can.
-    pub(crate) async fn spread(&self, digest: Digest) -> Result<(), Problem> {
-        // The description of its job may be known although the binary was removed meanwhile.
-        let got = self.backend().binaries().get(&digest.to_bytes()).await;
-        got.map_err(|error| problem(&error))?;
-        let status: ClusterStatus = self.cluster().await?;
-        let here = self.backend().here().node;
-        let mut have = usize::from(status.voters.contains_key(&here));
-        let majority = status.voters.len() / 2 + 1;
-        let mut reasons = Vec::new();
-        let push = |&node: &NodeId| {
-            let this = self.clone();
-            // The copy goes on if the request ends first, so that a repeated one finds it.
-            tokio::spawn(async move { (node, this.push(node, digest).await) })
-        };
-        let others = status.voters.keys().filter(|&&it| it != here);
-        let mut copies: FuturesUnordered<_> = others.map(push).collect();
-        while have < majority {
-            match copies.next().await {
-                Some(Ok((_, Ok(())))) => have += 1,
-                Some(Ok((node, Err(problem)))) => reasons.push(format!("{node}: {problem}")),
-                Some(Err(error)) => reasons.push(error.to_string()),
-                None => break,
-            }
+/// Copies a binary of this node to a majority of the masters' nodes, so that an app that was
+/// submitted with it survives the loss of a few nodes. The others get it as soon as they can.
+pub(crate) async fn spread(api: &Api, digest: Digest) -> Result<(), Problem> {
+    // The description of its job may be known although the binary was removed meanwhile.
+    let got = api.backend().binaries().get(&digest.to_bytes()).await;
+    got.map_err(|error| problem(&error))?;
+    let status: ClusterStatus = api.cluster().await?;
+    let here = api.backend().here().node;
+    let mut have = usize::from(status.voters.contains_key(&here));
+    let majority = status.voters.len() / 2 + 1;
+    let mut reasons = Vec::new();
+    let begin = |&node: &NodeId| {
+        let api = api.clone();
+        // The copy goes on if the request ends first, so that a repeated one finds it.
+        tokio::spawn(async move { (node, push(&api, node, digest).await) })
+    };
+    let others = status.voters.keys().filter(|&&it| it != here);
+    let mut copies: FuturesUnordered<_> = others.map(begin).collect();
+    while have < majority {
+        match copies.next().await {
+            Some(Ok((_, Ok(())))) => have += 1,
+            Some(Ok((node, Err(problem)))) => reasons.push(format!("{node}: {problem}")),
+            Some(Err(error)) => reasons.push(error.to_string()),
+            None => break,
         }
-        if have >= majority {
-            return Ok(());
-        }
-        let what = format!(
-            "only {have} of {} masters' nodes have the binary, and a majority is needed ({}): \
-             start the nodes that do not answer, and submit again",
-            status.voters.len(),
-            reasons.join("; ")
-        );
-        Err(Problem::new(Code::NodeUnreachable, what))
     }
+    if have >= majority {
+        return Ok(());
+    }
+    let what = format!(
+        "only {have} of {} masters' nodes have the binary, and a majority is needed ({}): \
+         start the nodes that do not answer, and submit again",
+        status.voters.len(),
+        reasons.join("; ")
+    );
+    Err(Problem::new(Code::NodeUnreachable, what))
+}
 
-    /// Gives the masters' nodes a binary that a user has uploaded. This may take longer than a
-    /// submission may. If it fails, the submission tries it again, and says why.
-    async fn hand_on(&self, digest: Digest, Forwarded(forwarded): Forwarded) {
-        if !forwarded && let Err(problem) = self.spread(digest).await {
-            tracing::debug!(target: "gear", "only this node has the binary {digest}: {problem}");
-        }
+/// Gives the masters' nodes a binary that a user has uploaded. This may take longer than a
+/// submission may. If it fails, the submission tries it again, and says why.
+async fn hand_on(api: &Api, digest: Digest, Forwarded(forwarded): Forwarded) {
+    if !forwarded && let Err(problem) = spread(api, digest).await {
+        tracing::debug!(target: "gear", "only this node has the binary {digest}: {problem}");
     }
+}
 
-    async fn push(&self, node: NodeId, digest: Digest) -> Result<(), Problem> {
-        let client = self.0.peers.client(&self.http_of(node)?);
-        let path = format!("/api/v1/binaries/{digest}");
-        let failed = |error: ClientError| crate::cluster::api::http::peers::problem(&error);
-        if !client.has(&path).await.map_err(failed)? {
-            let file = self.backend().binaries().path(&digest.to_string());
-            let file =
-                file.ok_or_else(|| Problem::not_found("this node no longer has the binary"))?;
-            client.send_file::<Done>(&path, &file, |_| ()).await.map_err(failed)?;
-        }
-        Ok(())
+async fn push(api: &Api, node: NodeId, digest: Digest) -> Result<(), Problem> {
+    let client = api.others().client(node)?;
+    let path = format!("/api/v1/binaries/{digest}");
+    let failed = |error: ClientError| crate::cluster::api::http::peers::problem(&error);
+    if !client.has(&path).await.map_err(failed)? {
+        let file = api.backend().binaries().path(&digest.to_string());
+        let file = file.ok_or_else(|| Problem::not_found("this node no longer has the binary"))?;
+        client.send_file::<Done>(&path, &file, |_| ()).await.map_err(failed)?;
     }
+    Ok(())
 }
 
 /// Uploads a binary. If the node has it already, the content of the request is ignored.
@@ -239,9 +237,9 @@ pub(crate) async fn put(
     body: Body,
 ) -> Result<Json<Done>, Problem> {
     let mut chunks = body.into_data_stream();
-    let answer = take(&api, &sha256, &mut chunks).await;
+    let answer = api.0.uploads.put(api.backend().binaries(), &sha256, &mut chunks).await;
     let done = end(&mut chunks, answer).await?;
-    api.hand_on(sha256.parse()?, forwarded).await;
+    hand_on(&api, sha256.parse()?, forwarded).await;
     Ok(Json(done))
 }
 
@@ -255,11 +253,9 @@ pub(crate) async fn post(
     body: Body,
 ) -> Result<Json<Uploaded>, Problem> {
     let mut chunks = body.into_data_stream();
-    let turn = api.0.uploads.acquire().await.expect("it is never closed");
-    let answer = store(&api, None, &mut chunks).await;
-    drop(turn);
+    let answer = api.0.uploads.post(api.backend().binaries(), &mut chunks).await;
     let digest = end(&mut chunks, answer).await?;
-    api.hand_on(digest, forwarded).await;
+    hand_on(&api, digest, forwarded).await;
     Ok(Json(Uploaded { sha256: digest.to_string() }))
 }
 
@@ -271,23 +267,42 @@ async fn end<T>(chunks: &mut BodyDataStream, answer: Result<T, Problem>) -> Resu
     answer
 }
 
-async fn take(api: &Api, sha256: &str, chunks: &mut BodyDataStream) -> Result<Done, Problem> {
-    let digest: Digest = sha256.parse()?;
-    let _turn = api.0.uploads.acquire().await.expect("it is never closed");
-    if api.backend().binaries().renew(sha256).await.is_some() {
-        return Ok(Done { done: format!("the node already had the binary {digest}") });
+/// Receives binaries, a few at a time.
+pub(crate) struct Uploads(Semaphore);
+
+impl Uploads {
+    pub(crate) fn new() -> Self {
+        Self(Semaphore::new(UPLOADS_AT_ONCE))
     }
-    store(api, Some(digest), chunks).await?;
-    Ok(Done { done: format!("the node has stored the binary {digest}") })
+
+    async fn post(&self, to: &Binaries, chunks: &mut BodyDataStream) -> Result<Digest, Problem> {
+        let _turn = self.0.acquire().await.expect("it is never closed");
+        store(to, None, chunks).await
+    }
+
+    async fn put(
+        &self,
+        to: &Binaries,
+        sha256: &str,
+        chunks: &mut BodyDataStream,
+    ) -> Result<Done, Problem> {
+        let digest: Digest = sha256.parse()?;
+        let _turn = self.0.acquire().await.expect("it is never closed");
+        if to.renew(sha256).await.is_some() {
+            return Ok(Done { done: format!("the node already had the binary {digest}") });
+        }
+        store(to, Some(digest), chunks).await?;
+        Ok(Done { done: format!("the node has stored the binary {digest}") })
+    }
 }
 
 /// Stores an upload, which must have this digest if one is given, and returns its digest.
 async fn store(
-    api: &Api,
+    to: &Binaries,
     expected: Option<Digest>,
     chunks: &mut BodyDataStream,
 ) -> Result<Digest, Problem> {
-    let mut upload = api.backend().binaries().upload().map_err(|error| problem(&error))?;
+    let mut upload = to.upload().map_err(|error| problem(&error))?;
     while let Some(chunk) = next(chunks).await? {
         upload.append(chunk).await.map_err(|error| problem(&error))?;
     }

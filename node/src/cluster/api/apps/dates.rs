@@ -16,10 +16,11 @@ use gear_core::control::AppStatus;
 use tokio::runtime::Handle;
 
 use super::TAG;
-use crate::cluster::api::Api;
 use crate::cluster::api::http::errors::Problem;
 use crate::cluster::api::http::extract::Forwarded;
+use crate::cluster::api::http::peers::OtherNodes;
 use crate::cluster::api::types::{AppDates, AppSummary};
+use crate::cluster::api::{Api, Backend};
 
 /// Time limit for a node that is asked. People wait for the list of apps.
 const NODE_TIME_MAX: Duration = Duration::from_secs(1);
@@ -175,41 +176,40 @@ impl DateNotes {
     }
 }
 
-/// What the other nodes have noted, as they said it last.
+/// When the other nodes were asked last, and what they had noted then.
 #[derive(Debug, Default)]
-pub(crate) struct OtherNotes {
-    asked: Option<Instant>,
-    apps: BTreeMap<u64, AppDates>,
-}
+pub(crate) struct OtherNotes(tokio::sync::Mutex<(Option<Instant>, BTreeMap<u64, AppDates>)>);
 
-impl Api {
-    /// What this node has noted.
-    fn dates_here(&self) -> Vec<AppDates> {
-        self.backend().dates().map(DateNotes::all).unwrap_or_default()
-    }
-
-    /// The dates of all apps, as far as any node knows them.
-    pub(crate) async fn dates(&self) -> BTreeMap<u64, AppDates> {
+impl OtherNotes {
+    async fn get(&self, others: &OtherNodes) -> BTreeMap<u64, AppDates> {
         // While one request asks the nodes, others wait for its result.
-        let mut known = self.0.other_notes.lock().await;
-        if known.asked.is_none_or(|asked| asked.elapsed() >= FRESH) {
-            let here = self.backend().here().node;
-            let mut nodes = self.backend().nodes();
-            nodes.retain(|it| it.node != here && !it.suspected && !it.http.is_empty());
-            let path = "/api/v1/dates";
-            let answers = self.ask_nodes::<Vec<AppDates>>(nodes, path, NODE_TIME_MAX).await;
+        let mut last = self.0.lock().await;
+        let (asked, known) = &mut *last;
+        if asked.is_none_or(|at| at.elapsed() >= FRESH) {
+            let (nodes, path) = (others.reachable(), "/api/v1/dates");
+            let answers = others.ask::<Vec<AppDates>>(nodes, path, NODE_TIME_MAX).await;
             if answers.iter().all(|(_, answer)| answer.is_ok()) {
-                known.apps.clear();
+                known.clear();
             }
             for dates in answers.into_iter().filter_map(|(_, answer)| answer.ok()).flatten() {
-                add(&mut known.apps, dates);
+                add(known, dates);
             }
-            known.asked = Some(Instant::now());
+            *asked = Some(Instant::now());
         }
-        let mut all = known.apps.clone();
-        self.dates_here().into_iter().for_each(|dates| add(&mut all, dates));
-        all
+        known.clone()
     }
+}
+
+/// What this node has noted.
+fn dates_here(backend: &dyn Backend) -> Vec<AppDates> {
+    backend.dates().map(DateNotes::all).unwrap_or_default()
+}
+
+/// The dates of all apps, as far as any node knows them.
+pub(super) async fn all_dates(api: &Api) -> BTreeMap<u64, AppDates> {
+    let mut all = api.0.other_notes.get(api.others()).await;
+    dates_here(api.backend()).into_iter().for_each(|dates| add(&mut all, dates));
+    all
 }
 
 /// The summary of an app with its dates.
@@ -229,9 +229,9 @@ pub(crate) async fn list(
     Forwarded(forwarded): Forwarded,
 ) -> Json<Vec<AppDates>> {
     if forwarded {
-        return Json(api.dates_here());
+        return Json(dates_here(api.backend()));
     }
-    Json(api.dates().await.into_values().collect())
+    Json(all_dates(&api).await.into_values().collect())
 }
 
 #[cfg(test)]

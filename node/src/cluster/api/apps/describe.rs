@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::binaries;
 use crate::cluster::api::http::errors::{Code, Problem};
-use crate::cluster::api::{Api, Digest};
+use crate::cluster::api::{Backend, Digest};
 use crate::cluster::supervisor::{input_files, misfits, output_obstacle, streams};
 use crate::job::process::{Description, InputFile, Outline};
 
@@ -45,8 +45,8 @@ impl<K: PartialEq, T> LatestAnswers<K, T> {
 }
 
 /// Runs binaries to describe their jobs, a few at a time, and caches what they say.
-#[derive(Debug)]
 pub(crate) struct Describer {
+    backend: Arc<dyn Backend>,
     at_once: Semaphore,
     descriptions: LatestAnswers<Key, Description>,
     outlines: LatestAnswers<Digest, Outline>,
@@ -54,10 +54,10 @@ pub(crate) struct Describer {
 }
 
 impl Describer {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(backend: Arc<dyn Backend>) -> Self {
         let at_once = Semaphore::new(AT_ONCE);
         let (descriptions, outlines) = (LatestAnswers::new(), LatestAnswers::new());
-        Self { at_once, descriptions, outlines, streams: LatestAnswers::new() }
+        Self { backend, at_once, descriptions, outlines, streams: LatestAnswers::new() }
     }
 
     #[cfg(test)]
@@ -74,9 +74,7 @@ impl Describer {
     pub(crate) fn keep_outline(&self, binary: Digest, outline: Outline) {
         self.outlines.add(binary, Arc::new(outline));
     }
-}
 
-impl Api {
     /// The description of a binary's job with these arguments. If the node does not have the
     /// binary, it is fetched from another one.
     pub(crate) async fn describe(
@@ -84,34 +82,32 @@ impl Api {
         digest: Digest,
         arguments: &[String],
     ) -> Result<Arc<Description>, Problem> {
-        let describer = &self.0.describer;
         let key = (digest, arguments.to_vec());
-        if let Some(known) = describer.descriptions.find(&key) {
+        if let Some(known) = self.descriptions.find(&key) {
             return Ok(known);
         }
         let (path, _turn) = self.turn(digest).await?;
         // Another request may have got it meanwhile.
-        if let Some(known) = describer.descriptions.find(&key) {
+        if let Some(known) = self.descriptions.find(&key) {
             return Ok(known);
         }
         let description = Description::of(&path, arguments).await;
         let description =
             description.map_err(|error| Problem::new(Code::BadJob, error.to_string()))?;
         let description = Arc::new(description);
-        describer.descriptions.add(key, description.clone());
+        self.descriptions.add(key, description.clone());
         Ok(description)
     }
 
     /// The outline of a binary's job. None if the binary was built with an earlier version of Gear,
     /// or cannot be run.
     pub(super) async fn outline(&self, digest: Digest) -> Option<Arc<Outline>> {
-        let describer = &self.0.describer;
-        if let Some(known) = describer.outlines.find(&digest) {
+        if let Some(known) = self.outlines.find(&digest) {
             return Some(known);
         }
         let (path, _turn) = self.turn(digest).await.ok()?;
         let outline = Arc::new(Outline::of(&path).await?);
-        describer.outlines.add(digest, outline.clone());
+        self.outlines.add(digest, outline.clone());
         Some(outline)
     }
 
@@ -122,14 +118,13 @@ impl Api {
         digest: Digest,
         arguments: &[String],
     ) -> Option<Arc<Streams>> {
-        let describer = &self.0.describer;
         let key = (digest, arguments.to_vec());
-        if let Some(known) = describer.streams.find(&key) {
+        if let Some(known) = self.streams.find(&key) {
             return Some(known);
         }
         let (path, _turn) = self.turn(digest).await.ok()?;
         let streams = Arc::new(streams(&path, arguments).await?);
-        describer.streams.add(key, streams.clone());
+        self.streams.add(key, streams.clone());
         Some(streams)
     }
 
@@ -174,9 +169,9 @@ impl Api {
     /// Waits until a binary may run. Returns its path on this node, and its turn, which ends when
     /// that is dropped.
     async fn turn(&self, digest: Digest) -> Result<(PathBuf, SemaphorePermit<'_>), Problem> {
-        let path = self.backend().binaries().get(&digest.to_bytes()).await;
+        let path = self.backend.binaries().get(&digest.to_bytes()).await;
         let path = path.map_err(|error| binaries::problem(&error))?;
-        let turn = self.0.describer.at_once.acquire().await.expect("it is never closed");
+        let turn = self.at_once.acquire().await.expect("it is never closed");
         Ok((path, turn))
     }
 
@@ -191,7 +186,7 @@ impl Api {
 mod tests {
     use super::*;
     use crate::cluster::api::tests::double::{Double, api, keep_job, known_job};
-    use crate::cluster::api::{Backend as _, PeerBinaries, Peers};
+    use crate::cluster::api::{PeerBinaries, Peers};
     use crate::cluster::security::Access;
 
     #[tokio::test]
@@ -202,7 +197,8 @@ mod tests {
         std::fs::remove_dir(double.folder.path().join("binaries")).expect("it is empty");
         let api = api(&double, Access::everybody(), None);
         let binary = Digest::from_bytes(&[7; 32]).expect("it has 32 bytes");
-        let problem = api.describe(binary, &[]).await.expect_err("it cannot be fetched");
+        let problem =
+            api.describer().describe(binary, &[]).await.expect_err("it cannot be fetched");
         assert_eq!(problem.code, Code::Internal, "{problem}");
     }
 
@@ -211,13 +207,13 @@ mod tests {
         let api = api(&Arc::new(Double::new(1)), Access::everybody(), None);
         // It is not really a job, so that it could not describe itself.
         let binary = known_job(&api, &[]);
-        let turns = api.0.describer.at_once.acquire_many(AT_ONCE as u32).await;
+        let turns = api.describer().at_once.acquire_many(AT_ONCE as u32).await;
         let other = async {
             keep_job(&api, binary, &["x"], &[]);
             drop(turns);
         };
         let arguments = ["x".to_owned()];
-        let (described, ()) = tokio::join!(api.describe(binary, &arguments), other);
+        let (described, ()) = tokio::join!(api.describer().describe(binary, &arguments), other);
         assert_eq!(described.map(|it| it.arguments.clone()), Ok(vec!["x".to_owned()]));
     }
 }

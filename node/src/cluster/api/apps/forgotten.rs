@@ -113,65 +113,63 @@ fn are_old(objects: &[ObjectMeta]) -> bool {
     since_epoch(SystemTime::now()) - last as f64 >= SILENCE_MIN.as_secs_f64()
 }
 
-impl Api {
-    /// An app that the masters do not know, by its number or the name of its folder. None if the
-    /// checkpoint store has no epoch of such an app.
-    pub(super) async fn unknown_app(&self, name: &str) -> Result<Option<UnknownApp>, Problem> {
-        let Some(state) = folder_of(name) else { return Ok(None) };
-        let log = self.commit_log(&state).await?;
-        // Without an epoch, the savepoint from which the app had started is not known any more.
-        let has_epochs = !log.epochs.is_empty() || !log.damaged.is_empty();
-        Ok(has_epochs.then_some(UnknownApp { state, log }))
-    }
+/// An app that the masters do not know, by its number or the name of its folder. None if the
+/// checkpoint store has no epoch of such an app.
+pub(super) async fn unknown_app(api: &Api, name: &str) -> Result<Option<UnknownApp>, Problem> {
+    let Some(state) = folder_of(name) else { return Ok(None) };
+    let log = api.commit_log(&state).await?;
+    // Without an epoch, the savepoint from which the app had started is not known any more.
+    let has_epochs = !log.epochs.is_empty() || !log.damaged.is_empty();
+    Ok(has_epochs.then_some(UnknownApp { state, log }))
+}
 
-    /// Refuses to continue an app whose state was deleted: it would begin from nothing, and write
-    /// its output again.
-    pub(crate) async fn check_state(&self, app: &AppStatus) -> Result<(), Problem> {
-        if app.outcome.is_none() {
-            return Ok(());
-        }
-        let state = &app.spec.state;
-        // If the store does not answer, the app waits for it.
-        let log = self.commit_log(state).await.ok();
-        if log.is_none_or(|log| !log.epochs.is_empty() || !log.damaged.is_empty()) {
-            return Ok(());
-        }
-        // A version that was killed early has not reported the epoch with which it began.
-        let has_committed = |it: &AppStatus| it.spec.state == *state && it.committed > Epoch(0);
-        if !self.apps().await?.0.iter().any(has_committed) {
-            return Ok(());
-        }
-        let what = format!(
-            "the state of {} is gone: the folder `apps/{state}` of the checkpoint store has no \
-             epoch. Restore this folder, or submit the job again, which starts it over",
-            app.app
-        );
-        Err(Problem::new(Code::Refused, what))
+/// Refuses to continue an app whose state was deleted: it would begin from nothing, and write
+/// its output again.
+pub(crate) async fn check_state(api: &Api, app: &AppStatus) -> Result<(), Problem> {
+    if app.outcome.is_none() {
+        return Ok(());
     }
+    let state = &app.spec.state;
+    // If the store does not answer, the app waits for it.
+    let log = api.commit_log(state).await.ok();
+    if log.is_none_or(|log| !log.epochs.is_empty() || !log.damaged.is_empty()) {
+        return Ok(());
+    }
+    // A version that was killed early has not reported the epoch with which it began.
+    let has_committed = |it: &AppStatus| it.spec.state == *state && it.committed > Epoch(0);
+    if !api.apps().await?.0.iter().any(has_committed) {
+        return Ok(());
+    }
+    let what = format!(
+        "the state of {} is gone: the folder `apps/{state}` of the checkpoint store has no \
+         epoch. Restore this folder, or submit the job again, which starts it over",
+        app.app
+    );
+    Err(Problem::new(Code::Refused, what))
+}
 
-    /// Gives a new app a folder that no other app has used, if the one with its number may have
-    /// been. The app would continue from the state in it. Returns what the user should know then.
-    pub(super) async fn avoid_old_state(&self, spec: &mut AppSpec) -> Result<String, Problem> {
-        let listed = self.backend().checkpoints().apps().list_with_delimiter(None).await;
-        let listed = listed.map_err(|error| {
-            let what = format!("the apps in the checkpoint store cannot be listed: {error}");
-            Problem::new(Code::Internal, what)
-        })?;
-        let folders = listed.common_prefixes.iter().map(ToString::to_string);
-        let numbers = folders.filter_map(|it| it.strip_prefix(NUMBERED)?.parse::<u64>().ok());
-        let Some(last) = numbers.max() else { return Ok(String::new()) };
-        // The masters are asked after the store, so they know each of their apps that has a folder.
-        let (apps, _) = self.apps().await?;
-        if apps.iter().any(|app| app.app.0 >= last) {
-            return Ok(String::new());
-        }
-        spec.state = format!("{}-{}", spec.name, hex(&random::<8>()));
-        Ok(format!(
-            "the checkpoint store also has apps that the masters do not know, such as \
-             `{NUMBERED}{last}`. To continue one of them, take a savepoint with `gear-node \
-             savepoint {NUMBERED}{last} NAME`, and start its job from there"
-        ))
+/// Gives a new app a folder that no other app has used, if the one with its number may have
+/// been. The app would continue from the state in it. Returns what the user should know then.
+pub(super) async fn avoid_old_state(api: &Api, spec: &mut AppSpec) -> Result<String, Problem> {
+    let listed = api.backend().checkpoints().apps().list_with_delimiter(None).await;
+    let listed = listed.map_err(|error| {
+        let what = format!("the apps in the checkpoint store cannot be listed: {error}");
+        Problem::new(Code::Internal, what)
+    })?;
+    let folders = listed.common_prefixes.iter().map(ToString::to_string);
+    let numbers = folders.filter_map(|it| it.strip_prefix(NUMBERED)?.parse::<u64>().ok());
+    let Some(last) = numbers.max() else { return Ok(String::new()) };
+    // The masters are asked after the store, so they know each of their apps that has a folder.
+    let (apps, _) = api.apps().await?;
+    if apps.iter().any(|app| app.app.0 >= last) {
+        return Ok(String::new());
     }
+    spec.state = format!("{}-{}", spec.name, hex(&random::<8>()));
+    Ok(format!(
+        "the checkpoint store also has apps that the masters do not know, such as \
+         `{NUMBERED}{last}`. To continue one of them, take a savepoint with `gear-node \
+         savepoint {NUMBERED}{last} NAME`, and start its job from there"
+    ))
 }
 
 #[cfg(test)]
@@ -191,7 +189,7 @@ mod tests {
         let api = api(&double, Access::everybody(), None);
         let ask = async || {
             let mut spec = AppSpec { name: "words".into(), ..AppSpec::default() };
-            let note = api.avoid_old_state(&mut spec).await.expect("the store answers");
+            let note = avoid_old_state(&api, &mut spec).await.expect("the store answers");
             (spec.state, note)
         };
         assert_eq!(ask().await, (String::new(), String::new()), "the store is empty");
@@ -240,9 +238,9 @@ mod tests {
         let mut next = double.apps.lock().expect("not poisoned")[1].clone();
         (next.app, next.committed) = (AppId(3), Epoch(0));
         double.apps.lock().expect("not poisoned").push(next.clone());
-        let refused = api.check_state(&next).await.map_err(|problem| problem.code);
+        let refused = check_state(&api, &next).await.map_err(|problem| problem.code);
         assert_eq!(refused, Err(Code::Refused), "app 2 has committed epoch 9");
         next.spec.state = "app-3".into();
-        assert_eq!(api.check_state(&next).await, Ok(()), "no app has had an epoch there");
+        assert_eq!(check_state(&api, &next).await, Ok(()), "no app has had an epoch there");
     }
 }

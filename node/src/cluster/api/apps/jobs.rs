@@ -21,8 +21,9 @@ pub(crate) async fn describe(
     Body(request): Body<DescribeRequest>,
 ) -> Result<Json<JobDescription>, Problem> {
     let digest: Digest = sha256.parse()?;
-    let arguments = &request.arguments;
-    let (description, outline) = tokio::join!(api.describe(digest, arguments), api.outline(digest));
+    let (describer, arguments) = (api.describer(), &request.arguments);
+    let (description, outline) =
+        tokio::join!(describer.describe(digest, arguments), describer.outline(digest));
     let options = outline.as_ref().map(|it| it.options.clone());
     match (description, outline) {
         (Ok(it), _) => Ok(Json(JobDescription {

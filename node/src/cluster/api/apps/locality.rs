@@ -66,28 +66,26 @@ impl Block {
     }
 }
 
-impl Api {
-    /// Tells the leader which nodes have the input of an app that is about to be submitted. This is
-    /// only a hint, and may be incomplete.
-    pub(super) async fn tell_input(&self, spec: &AppSpec) {
-        if WITHOUT_INPUT.contains(&spec.strategy.as_str()) {
-            return;
-        }
-        let mut machines = BTreeMap::new();
-        let search = async {
-            let files = self.input_files(spec).await;
-            find_machines(&self.0.peers, files, &mut machines).await;
-        };
-        let _ = timeout(SEARCH_TIME_MAX, search).await;
-        let tell = async {
-            let Ok(cluster) = self.cluster().await else { return };
-            // Also if there are none: when the same job was submitted before, there may have been
-            // some. A leader of an earlier version refuses this.
-            let nodes = bytes_by_node(&machines, &cluster);
-            let _ = self.execute(Request::Input { job: spec.job(), nodes }).await;
-        };
-        let _ = timeout(TELL_TIME_MAX, tell).await;
+/// Tells the leader which nodes have the input of an app that is about to be submitted. This is
+/// only a hint, and may be incomplete.
+pub(super) async fn tell_input(api: &Api, spec: &AppSpec) {
+    if WITHOUT_INPUT.contains(&spec.strategy.as_str()) {
+        return;
     }
+    let mut machines = BTreeMap::new();
+    let search = async {
+        let files = api.describer().input_files(spec).await;
+        find_machines(api.others().peers(), files, &mut machines).await;
+    };
+    let _ = timeout(SEARCH_TIME_MAX, search).await;
+    let tell = async {
+        let Ok(cluster) = api.cluster().await else { return };
+        // Also if there are none: when the same job was submitted before, there may have been
+        // some. A leader of an earlier version refuses this.
+        let nodes = bytes_by_node(&machines, &cluster);
+        let _ = api.execute(Request::Input { job: spec.job(), nodes }).await;
+    };
+    let _ = timeout(TELL_TIME_MAX, tell).await;
 }
 
 /// Adds how many bytes of these files each machine has, by its names and addresses.
@@ -178,7 +176,7 @@ mod tests {
         let file = InputFile { path: "/in/a".into(), name_nodes };
         let lost = InputFile { path: "/in/b".into(), name_nodes: Vec::new() };
         let mut machines = BTreeMap::new();
-        find_machines(&api.0.peers, vec![file, lost], &mut machines).await;
+        find_machines(api.others().peers(), vec![file, lost], &mut machines).await;
         let expected = [("10.0.0.2", 100), ("127.0.0.1", 150), ("one", 100), ("two", 100)];
         assert_eq!(machines, expected.map(|(name, bytes)| (name.to_owned(), bytes)).into());
         let cluster = api.cluster().await.expect("it answers");
@@ -194,7 +192,7 @@ mod tests {
         let file = InputFile { path: "/in/a".into(), name_nodes };
         let api = api(&Arc::new(Double::new(1)), Access::everybody(), None);
         let (mut machines, began) = (BTreeMap::new(), Instant::now());
-        find_machines(&api.0.peers, vec![file; 5 * FILES_AT_ONCE], &mut machines).await;
+        find_machines(api.others().peers(), vec![file; 5 * FILES_AT_ONCE], &mut machines).await;
         assert_eq!(machines["one"], 5 * FILES_AT_ONCE as u64 * 100);
         // If each file waited for it, this would take five times that long.
         assert!(began.elapsed() < 3 * NAME_NODE_TIME_MAX, "it took {:?}", began.elapsed());

@@ -58,9 +58,9 @@ pub(crate) async fn tail(
             // The first release does not know the second parameter.
             if let (Some(process), Err(error)) = (process, &answer)
                 && code(error) == Some(Code::BadRequest)
-                && let Ok(at) = api.http_of(node)
+                && let Ok(client) = api.others().client(node)
             {
-                answer = api.0.peers.client(&at).within(NODE_TIME_MAX).get(&all).await;
+                answer = client.within(NODE_TIME_MAX).get(&all).await;
                 if let Ok(Logs { logs, .. }) = &mut answer {
                     logs.retain(|log| log.process == process);
                 }

@@ -24,15 +24,18 @@ use gear_core::host::process::{Answer, Command};
 use tokio::time::timeout;
 
 use super::Api;
+use super::changes::scaling::shown_as_scaled;
 use super::http::errors::{Code, Problem};
 use super::http::extract::Forwarded;
+use super::http::peers::moved;
 use super::types::{
     AppDetail, AppErrors, AppFailure, AppLive, AppSummary, ClockHolder, Dag, Done, ExecutorInfo,
     PlacedProcess, Spec, Submitted,
 };
 use crate::dashboard::query::{self, AppQuery};
-use activity::not_reported;
-use dates::dated;
+use activity::{answer, ask_node_of, not_reported, summaries};
+use dates::{all_dates, dated};
+use forgotten::check_state;
 
 pub(super) const TAG: &str = "apps";
 
@@ -54,10 +57,7 @@ impl Api {
     ) -> Result<Arc<AppFigures>, Problem> {
         let (process, elsewhere) = self.app_master(app)?;
         if let Some(node) = elsewhere {
-            return Err(Problem::new(
-                Code::NodeUnreachable,
-                format!("the app master of {} has moved to {node}: try again", app.app),
-            ));
+            return Err(moved(&format!("the app master of {}", app.app), node));
         }
         let known = self.backend().processes().into_iter().find(|it| it.process == process);
         if let Some(figures) = known.and_then(|it| it.app) {
@@ -72,50 +72,50 @@ impl Api {
 
     /// The state of an app as its app master reports it, on whatever node that runs.
     pub(super) async fn live(&self, app: &AppStatus, forwarded: bool) -> Result<AppLive, Problem> {
-        if let Some(live) = self.ask_node_of(app, Forwarded(forwarded), "live").await? {
+        if let Some(live) = ask_node_of(self, app, Forwarded(forwarded), "live").await? {
             return Ok(live);
         }
         Ok(query::live(&*self.figures_here(app).await?, self.backend().recorder()))
     }
+}
 
-    /// Says which version takes the place of an app that ends: a user can name the app by its
-    /// number while the next version prepares. Empty without a next version.
-    async fn followed_by(&self, app: &AppStatus) -> String {
-        let next = self.next_version(app).await.ok().flatten();
-        next.map(|next| format!(", and {next} takes its place")).unwrap_or_default()
-    }
+/// Says which version takes the place of an app that ends: a user can name the app by its
+/// number while the next version prepares. Empty without a next version.
+async fn followed_by(api: &Api, app: &AppStatus) -> String {
+    let next = api.next_version(app).await.ok().flatten();
+    next.map(|next| format!(", and {next} takes its place")).unwrap_or_default()
+}
 
-    /// Ends the app with this number, or all that have this name: one may run on while its next
-    /// version prepares. Returns the one that has run.
-    async fn end_app(&self, name: &str, wish: Wish) -> Result<AppStatus, Problem> {
-        let mut app = self.app(name).await?;
-        if let Some(outcome) = &app.outcome {
-            let how = match outcome {
-                AppOutcome::Finished => "finished",
-                AppOutcome::Stopped => "been stopped",
-                AppOutcome::Killed => "been killed",
-                AppOutcome::Failed { .. } => "failed",
-            };
-            let what = format!("{} has already {how}", app.app);
-            return Err(Problem::new(Code::Refused, what));
-        }
-        // The next version would begin if only the one before it ended, so it ends first.
-        self.execute(Request::Wish { app: app.app, wish }).await?;
-        if name.parse::<u64>().is_ok() {
-            return Ok(app);
-        }
-        let last = app.app;
-        let is_before = |it: &AppStatus| it.name == name && it.outcome.is_none() && it.app < last;
-        for before in self.apps().await?.0.into_iter().filter(is_before) {
-            match self.execute(Request::Wish { app: before.app, wish }).await {
-                // It has ended in the meantime.
-                Err(problem) if problem.code == Code::Refused => {}
-                done => done?,
-            }
-            app = before;
-        }
-        Ok(app)
+/// Ends the app with this number, or all that have this name: one may run on while its next
+/// version prepares. Returns the one that has run.
+async fn end_app(api: &Api, name: &str, wish: Wish) -> Result<AppStatus, Problem> {
+    let mut app = api.app(name).await?;
+    if let Some(outcome) = &app.outcome {
+        let how = match outcome {
+            AppOutcome::Finished => "finished",
+            AppOutcome::Stopped => "been stopped",
+            AppOutcome::Killed => "been killed",
+            AppOutcome::Failed { .. } => "failed",
+        };
+        let what = format!("{} has already {how}", app.app);
+        return Err(Problem::new(Code::Refused, what));
     }
+    // The next version would begin if only the one before it ended, so it ends first.
+    api.execute(Request::Wish { app: app.app, wish }).await?;
+    if name.parse::<u64>().is_ok() {
+        return Ok(app);
+    }
+    let last = app.app;
+    let is_before = |it: &AppStatus| it.name == name && it.outcome.is_none() && it.app < last;
+    for before in api.apps().await?.0.into_iter().filter(is_before) {
+        match api.execute(Request::Wish { app: before.app, wish }).await {
+            // It has ended in the meantime.
+            Err(problem) if problem.code == Code::Refused => {}
+            done => done?,
+        }
+        app = before;
+    }
+    Ok(app)
 }
 
 /// Lists all apps.
@@ -123,7 +123,7 @@ impl Api {
     (status = 200, body = Vec<AppSummary>), (status = "default", body = Problem)))]
 pub(super) async fn list(State(api): State<Api>) -> Result<Json<Vec<AppSummary>>, Problem> {
     let (apps, _) = api.apps().await?;
-    Ok(Json(api.summaries(&apps).await))
+    Ok(Json(summaries(&api, &apps).await))
 }
 
 /// Shows everything about an app. `app` is its number or its name.
@@ -146,7 +146,7 @@ pub(super) async fn detail(
         }
     };
     Ok(Json(AppDetail {
-        summary: dated(AppSummary::from(&app), &api.dates().await),
+        summary: dated(AppSummary::from(&app), &all_dates(&api).await),
         term: app.term.0,
         spec: Spec::from(&app.spec),
         processes,
@@ -163,7 +163,7 @@ pub(super) async fn live(
     Path(app): Path<String>,
     forwarded: Forwarded,
 ) -> Result<Response, Problem> {
-    api.query::<AppLive>(&api.app(&app).await?, AppQuery::Live, forwarded).await
+    answer::<AppLive>(&api, &api.app(&app).await?, AppQuery::Live, forwarded).await
 }
 
 /// Lists the executors of an app.
@@ -214,15 +214,14 @@ pub(super) async fn dag(
     Path(app): Path<String>,
     Forwarded(forwarded): Forwarded,
 ) -> Result<Json<Dag>, Problem> {
-    let app = api.shown_as_scaled(api.app(&app).await?).await;
+    let app = shown_as_scaled(&api, api.app(&app).await?).await;
     // The app master's node always has the binary; other nodes may have it.
-    let described = api.describe_app(&app).await;
+    let described = api.describer().describe_app(&app).await;
     let mut dag = match (&described, api.app_master(&app)) {
         (Ok(description), _) => Dag::new(description),
         (Err(_), Ok((_, Some(node)))) if !forwarded => {
-            let at = api.http_of(node)?;
             let path = format!("/api/v1/apps/{}/dag", app.app.0);
-            return api.0.peers.get(&at, &path).await.map(Json);
+            return api.others().get(node, &path).await.map(Json);
         }
         (Err(_), _) => Dag::default(),
     };
@@ -243,7 +242,7 @@ pub(super) async fn stalling(
     Path(app): Path<String>,
     forwarded: Forwarded,
 ) -> Result<Response, Problem> {
-    api.query::<Vec<ClockHolder>>(&api.app(&app).await?, AppQuery::Stalling, forwarded).await
+    answer::<Vec<ClockHolder>>(&api, &api.app(&app).await?, AppQuery::Stalling, forwarded).await
 }
 
 /// Shows the errors of an app.
@@ -277,8 +276,8 @@ pub(super) async fn stop(
     State(api): State<Api>,
     Path(app): Path<String>,
 ) -> Result<Json<Done>, Problem> {
-    let app = api.end_app(&app, Wish::Stop).await?;
-    let next = api.followed_by(&app).await;
+    let app = end_app(&api, &app, Wish::Stop).await?;
+    let next = followed_by(&api, &app).await;
     Ok(Json(Done { done: format!("{} is stopping after one last epoch{next}", app.app) }))
 }
 
@@ -289,8 +288,8 @@ pub(super) async fn kill(
     State(api): State<Api>,
     Path(app): Path<String>,
 ) -> Result<Json<Done>, Problem> {
-    let app = api.end_app(&app, Wish::Kill).await?;
-    let next = api.followed_by(&app).await;
+    let app = end_app(&api, &app, Wish::Kill).await?;
+    let next = followed_by(&api, &app).await;
     if !next.is_empty() {
         return Ok(Json(Done { done: format!("{} is being killed{next}", app.app) }));
     }
@@ -311,7 +310,7 @@ pub(super) async fn restart(
     super::http::extract::Idempotency(id): super::http::extract::Idempotency,
 ) -> Result<Json<Submitted>, Problem> {
     let app = api.app(&app).await?;
-    api.check_state(&app).await?;
+    check_state(&api, &app).await?;
     let request = Request::Restart { app: app.app };
     match api.ask_once(id, request).await? {
         gear_core::control::Reply::Submitted { app: new } => {

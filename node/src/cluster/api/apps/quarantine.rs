@@ -118,10 +118,9 @@ async fn command<T: DeserializeOwned + From<QuarantineResult>>(
 ) -> Result<T, Problem> {
     let (process, elsewhere) = api.app_master(app)?;
     if let Some(node) = elsewhere {
-        let path = format!("/api/v1/apps/{}/quarantine/{what}", app.app.0);
-        let master = format!("the app master of {}", app.app);
-        let body = json!({});
-        return api.forward(node, &master, forwarded, &path, &body, SAVEPOINT_TIME_MAX).await;
+        let (path, body) = (format!("quarantine/{what}"), json!({}));
+        let left = api.others().forward(node, app.app, forwarded, &path, &body, SAVEPOINT_TIME_MAX);
+        return left.await;
     }
     match api.backend().command(process, command).await {
         Answer::Left(left) => Ok(left.into()),
@@ -144,7 +143,7 @@ async fn group_command<T: DeserializeOwned + From<QuarantineResult>>(
         return Err(Problem::not_found(what));
     };
     check_runs(api, app).await?;
-    if api.describe_app(app).await?.wire.highest < Command::GROUPS_SINCE {
+    if api.describer().describe_app(app).await?.wire.highest < Command::GROUPS_SINCE {
         return Err(refused(
             "the job was built with an earlier version of Gear, which can only replay or delete \
              all records of the quarantine together: build it with this version, and update the \

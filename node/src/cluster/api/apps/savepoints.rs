@@ -18,11 +18,11 @@ use gear_core::time::Time;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
 
 use super::TAG;
-use super::forgotten::UnknownApp;
+use super::forgotten::{UnknownApp, unknown_app};
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::http::extract::{Forwarded, Json as Body};
 use crate::cluster::api::types::{Done, SavepointInfo, SavepointRequest, SavepointTaken};
-use crate::cluster::api::{Api, SAVEPOINT_TIME_MAX, precedence};
+use crate::cluster::api::{Api, Backend, SAVEPOINT_TIME_MAX, precedence};
 use crate::cluster::metrics::since_epoch;
 use crate::job::drivers::store::perform;
 
@@ -114,9 +114,8 @@ pub(crate) async fn take(
     }
     let (process, elsewhere) = api.app_master(&app)?;
     if let Some(node) = elsewhere {
-        let what = format!("the app master of {}", app.app);
-        let path = format!("/api/v1/apps/{}/savepoints", app.app.0);
-        let taken = api.forward(node, &what, forwarded, &path, &request, SAVEPOINT_TIME_MAX);
+        let (others, limit) = (api.others(), SAVEPOINT_TIME_MAX);
+        let taken = others.forward(node, app.app, forwarded, "savepoints", &request, limit);
         return taken.await.map(Json);
     }
     let name = request.name;
@@ -228,7 +227,7 @@ async fn state_of(api: &Api, app: &str) -> Result<String, Problem> {
         Err(problem) if problem.code == Code::NotFound => problem,
         Err(problem) => return Err(problem),
     };
-    api.unknown_app(app).await?.map(|it| it.state).ok_or(unknown)
+    unknown_app(api, app).await?.map(|it| it.state).ok_or(unknown)
 }
 
 /// Takes a savepoint of an app that the masters do not know. `problem` is the answer if there is
@@ -239,7 +238,7 @@ async fn take_of_unknown(
     name: String,
     problem: Problem,
 ) -> Result<SavepointTaken, Problem> {
-    let Some(UnknownApp { state, log }) = api.unknown_app(app).await? else {
+    let Some(UnknownApp { state, log }) = unknown_app(api, app).await? else {
         return Err(problem);
     };
     let (apps, _) = api.apps().await?;
@@ -333,45 +332,43 @@ async fn keep_last(store: &dyn ObjectStore, name: String) -> Result<Epoch, Probl
     }
 }
 
-impl Api {
-    /// What a user should know about the output of the app to which this savepoint belongs.
-    pub(super) async fn note_on(&self, savepoint: &str) -> Result<String, Problem> {
-        let state = savepoint.split_once(&format!("/{FOLDER}")).map_or("", |(state, _)| state);
-        let (apps, _) = self.apps().await?;
-        // An app that was restarted goes on in the same folder, and shows what was hidden.
-        let apps = apps.iter().filter(|app| app.spec.state == state);
-        let last = apps.max_by_key(|app| precedence(app));
-        Ok(last.map(hidden_output).unwrap_or_default())
-    }
+/// What a user should know about the output of the app to which this savepoint belongs.
+pub(super) async fn note_on(api: &Api, savepoint: &str) -> Result<String, Problem> {
+    let state = savepoint.split_once(&format!("/{FOLDER}")).map_or("", |(state, _)| state);
+    let (apps, _) = api.apps().await?;
+    // An app that was restarted goes on in the same folder, and shows what was hidden.
+    let apps = apps.iter().filter(|app| app.spec.state == state);
+    let last = apps.max_by_key(|app| precedence(app));
+    Ok(last.map(hidden_output).unwrap_or_default())
+}
 
-    /// The folder of the savepoint that a submission names: by its folder, or by the name that it
-    /// was given if only one app has a savepoint of this name.
-    pub(super) async fn find_savepoint(&self, from: &str) -> Result<String, Problem> {
-        let store = self.backend().checkpoints().apps();
-        let failed = |error: object_store::Error| {
-            let what = format!("the savepoints in the checkpoint store cannot be listed: {error}");
-            Problem::new(Code::Internal, what)
-        };
-        if from.contains('/') {
-            let record = object_store::path::Path::from(format!("{from}/{RECORD}"));
-            match store.head(&record).await {
-                Ok(_) => return Ok(from.to_owned()),
-                Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => return Err(failed(error)),
-            }
+/// The folder of the savepoint that a submission names: by its folder, or by the name that it
+/// was given if only one app has a savepoint of this name.
+pub(super) async fn find_savepoint(backend: &dyn Backend, from: &str) -> Result<String, Problem> {
+    let store = backend.checkpoints().apps();
+    let failed = |error: object_store::Error| {
+        let what = format!("the savepoints in the checkpoint store cannot be listed: {error}");
+        Problem::new(Code::Internal, what)
+    };
+    if from.contains('/') {
+        let record = object_store::path::Path::from(format!("{from}/{RECORD}"));
+        match store.head(&record).await {
+            Ok(_) => return Ok(from.to_owned()),
+            Err(object_store::Error::NotFound { .. }) => {}
+            Err(error) => return Err(failed(error)),
         }
-        let all = complete_savepoints(&*store).await.map_err(failed)?;
-        let end = format!("/{from}");
-        let named: Vec<&String> = all.iter().filter(|folder| folder.ends_with(&end)).collect();
-        match &named[..] {
-            [only] => Ok((*only).clone()),
-            [] => Err(Problem::new(Code::BadRequest, missing(from, &all))),
-            several => {
-                let several = several.iter().map(|it| format!("`{it}`")).collect::<Vec<_>>();
-                let several = several.join(" or ");
-                let what = format!("several apps have a savepoint `{from}`: write {several}");
-                Err(Problem::new(Code::BadRequest, what))
-            }
+    }
+    let all = complete_savepoints(&*store).await.map_err(failed)?;
+    let end = format!("/{from}");
+    let named: Vec<&String> = all.iter().filter(|folder| folder.ends_with(&end)).collect();
+    match &named[..] {
+        [only] => Ok((*only).clone()),
+        [] => Err(Problem::new(Code::BadRequest, missing(from, &all))),
+        several => {
+            let several = several.iter().map(|it| format!("`{it}`")).collect::<Vec<_>>();
+            let several = several.join(" or ");
+            let what = format!("several apps have a savepoint `{from}`: write {several}");
+            Err(Problem::new(Code::BadRequest, what))
         }
     }
 }

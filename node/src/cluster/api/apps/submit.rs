@@ -8,10 +8,14 @@ use gear_core::id::{AppTerm, NodeId, RequestId};
 use gear_core::master::duties::{EXECUTORS_PER_APP_MAX, lowest_inherited_term};
 
 use super::TAG;
-use super::forgotten::UnknownApp;
+use super::binaries::spread;
+use super::forgotten::{UnknownApp, avoid_old_state, check_state, unknown_app};
+use super::locality::tell_input;
+use super::savepoints::{find_savepoint, note_on};
 use crate::cluster::api::changes::versions::submitted;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::http::extract::{Idempotency, Json as Body};
+use crate::cluster::api::nodes::checkpoints::probe_store;
 use crate::cluster::api::types::{SubmitRequest, Submitted};
 use crate::cluster::api::{Api, Digest};
 use crate::job::process::Description;
@@ -32,7 +36,7 @@ pub(crate) async fn submit(
     Idempotency(id): Idempotency,
     Body(request): Body<SubmitRequest>,
 ) -> Result<(StatusCode, Json<Submitted>), Problem> {
-    api.submit(id, request, None).await
+    start(&api, id, request, None).await
 }
 
 /// Submits a job that continues from the state of an app that has ended, with another binary or
@@ -55,16 +59,16 @@ pub(crate) async fn resume(
     if before.is_err() && api.find_submitted(id).await.is_some() {
         // This request is repeated, and the app that it has started may have the name by now. The
         // masters answer it as before.
-        return api.submit(id, request, None).await;
+        return start(&api, id, request, None).await;
     }
-    api.submit(id, request, Some(before?)).await
+    start(&api, id, request, Some(before?)).await
 }
 
 /// The spec of an app that has ended, as far as it is known: at least its state folder.
 async fn ended(api: &Api, name: &str) -> Result<AppSpec, Problem> {
     let missing = match api.app(name).await {
         Ok(app) if app.outcome.is_some() => {
-            api.check_state(&app).await?;
+            check_state(api, &app).await?;
             return Ok(app.spec);
         }
         Ok(app) => {
@@ -78,7 +82,7 @@ async fn ended(api: &Api, name: &str) -> Result<AppSpec, Problem> {
     if missing.code != Code::NotFound {
         return Err(missing);
     }
-    let Some(UnknownApp { state, log }) = api.unknown_app(name).await? else {
+    let Some(UnknownApp { state, log }) = unknown_app(api, name).await? else {
         return Err(missing);
     };
     let spec = AppSpec { state, ..AppSpec::default() };
@@ -96,79 +100,68 @@ async fn ended(api: &Api, name: &str) -> Result<AppSpec, Problem> {
     Ok(spec)
 }
 
-impl Api {
-    /// Submits a job. The app continues from the state of the one with the spec `before`, if there
-    /// is one.
-    async fn submit(
-        &self,
-        id: Option<RequestId>,
-        mut request: SubmitRequest,
-        before: Option<AppSpec>,
-    ) -> Result<(StatusCode, Json<Submitted>), Problem> {
-        let digest: Digest = request.binary.parse()?;
-        check(&request)?;
-        let mut note = String::new();
-        if let Some(from) = &request.from {
-            let from = self.find_savepoint(from).await?;
-            note = self.note_on(&from).await?;
-            request.from = Some(from);
-        }
-        let description = self.describe(digest, &request.arguments).await?;
-        if !description.problems.is_empty() {
-            return Err(Problem::new(Code::BadJob, description.problems.join("\n")));
-        }
-        let cluster = self.cluster().await?;
-        let mut spec = spec(&request, digest, &description, &cluster)?;
-        let name = spec.name.clone();
-        if let Some(before) = before {
-            spec.state = before.state;
-            // The app that has ended may not have committed an epoch.
-            spec.from = before.from;
-        }
-        let is_new = spec.state.is_empty() && spec.from.is_none();
-        let obstacle = if is_new && runs_here(&spec, &cluster, self.backend().here().node) {
-            self.output_obstacle(digest, &request.arguments).await
-        } else {
-            None
-        };
-        let reply = if let Some(obstacle) = obstacle {
-            self.find_submitted(id).await.ok_or_else(|| Problem::new(Code::Refused, obstacle))?
-        } else {
-            self.make_ready(digest, &spec).await?;
-            if spec.state.is_empty() {
-                let about_others = self.avoid_old_state(&mut spec).await?;
-                note = [note, about_others].join("\n").trim().to_owned();
-            }
-            let request = Request::Submit(Box::new(spec));
-            self.ask_once(id, request).await?
-        };
-        let Reply::Submitted { app } = reply else { return Err(Problem::of_reply(&reply)) };
-        let answer = Submitted { note, ..submitted(app.0, &name, &description) };
-        Ok((StatusCode::CREATED, Json(answer)))
+/// Submits a job. The app continues from the state of the one with the spec `before`, if there
+/// is one.
+async fn start(
+    api: &Api,
+    id: Option<RequestId>,
+    mut request: SubmitRequest,
+    before: Option<AppSpec>,
+) -> Result<(StatusCode, Json<Submitted>), Problem> {
+    let digest: Digest = request.binary.parse()?;
+    check(&request)?;
+    let mut note = String::new();
+    if let Some(from) = &request.from {
+        let from = find_savepoint(api.backend(), from).await?;
+        note = note_on(api, &from).await?;
+        request.from = Some(from);
     }
+    let description = api.describer().describe(digest, &request.arguments).await?;
+    if !description.problems.is_empty() {
+        return Err(Problem::new(Code::BadJob, description.problems.join("\n")));
+    }
+    let cluster = api.cluster().await?;
+    let mut spec = spec(&request, digest, &description, &cluster)?;
+    let name = spec.name.clone();
+    if let Some(before) = before {
+        spec.state = before.state;
+        // The app that has ended may not have committed an epoch.
+        spec.from = before.from;
+    }
+    let is_new = spec.state.is_empty() && spec.from.is_none();
+    let obstacle = if is_new && runs_here(&spec, &cluster, api.backend().here().node) {
+        api.describer().output_obstacle(digest, &request.arguments).await
+    } else {
+        None
+    };
+    let reply = if let Some(obstacle) = obstacle {
+        api.find_submitted(id).await.ok_or_else(|| Problem::new(Code::Refused, obstacle))?
+    } else {
+        make_ready(api, digest, &spec).await?;
+        if spec.state.is_empty() {
+            let about_others = avoid_old_state(api, &mut spec).await?;
+            note = [note, about_others].join("\n").trim().to_owned();
+        }
+        let request = Request::Submit(Box::new(spec));
+        api.ask_once(id, request).await?
+    };
+    let Reply::Submitted { app } = reply else { return Err(Problem::of_reply(&reply)) };
+    let answer = Submitted { note, ..submitted(app.0, &name, &description) };
+    Ok((StatusCode::CREATED, Json(answer)))
+}
 
-    /// Does what has to be done before the masters accept an app: checks the checkpoint store, and
-    /// gives them the binary. Meanwhile, this also looks for the app's input.
-    pub(crate) async fn make_ready(&self, digest: Digest, spec: &AppSpec) -> Result<(), Problem> {
-        let needed = async {
-            self.probe_store().await?;
-            self.spread(digest).await
-        };
-        let hint = async {
-            self.tell_input(spec).await;
-            Ok::<(), Problem>(())
-        };
-        tokio::try_join!(needed, hint).map(|_| ())
-    }
-
-    /// The answer to a submission that is repeated: what is in its way, such as output or a name,
-    /// may belong to the app which it has started.
-    pub(crate) async fn find_submitted(&self, id: Option<RequestId>) -> Option<Reply> {
-        // The masters answer a request that they know before they look at the app, and they refuse
-        // an app without a name.
-        let request = Request::Submit(Box::default());
-        self.ask_as(id?, request).await.ok()
-    }
+/// Does what has to be done before the masters accept an app: checks the checkpoint store, and
+/// gives them the binary. Meanwhile, this also looks for the app's input.
+pub(crate) async fn make_ready(api: &Api, digest: Digest, spec: &AppSpec) -> Result<(), Problem> {
+    let needed = async {
+        probe_store(api).await?;
+        spread(api, digest).await
+    };
+    let hint = async {
+        tell_input(api, spec).await;
+        Ok::<(), Problem>(())
+    };
+    tokio::try_join!(needed, hint).map(|_| ())
 }
 
 /// Whether executors of an app could run on this node, so that they would see the same files.

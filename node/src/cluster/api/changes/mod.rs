@@ -5,5 +5,5 @@ mod pause;
 mod planning;
 pub(super) mod preview;
 pub(super) mod rollback;
-mod scaling;
+pub(super) mod scaling;
 pub(super) mod versions;

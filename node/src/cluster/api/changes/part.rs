@@ -12,34 +12,30 @@ use crate::cluster::api::http::extract::Forwarded;
 use crate::cluster::api::types::Done;
 use crate::cluster::api::{Api, REQUEST_TIME_MAX};
 
-impl Api {
-    /// Asks the app master of an app to leave its executors to the next version.
-    pub(super) async fn leave_executors(
-        &self,
-        app: &AppStatus,
-        forwarded: Forwarded,
-    ) -> Result<Done, Problem> {
-        let (process, elsewhere) = self.app_master(app)?;
-        if let Some(node) = elsewhere {
-            let what = format!("the app master of {}", app.app);
-            let path = format!("/api/v1/apps/{}/executors/leave", app.app.0);
-            let body = json!({});
-            let left = self.forward(node, &what, forwarded, &path, &body, REQUEST_TIME_MAX).await;
-            return left.map_err(|problem: Problem| match problem.code {
-                Code::NotFound | Code::NoSuchMethod => {
-                    let what = format!(
-                        "{node} runs an earlier version of Gear, which can only replace a whole \
-                         app: upgrade all nodes first, or leave out --only"
-                    );
-                    Problem::new(Code::Refused, what)
-                }
-                _ => problem,
-            });
-        }
-        match self.backend().command(process, Command::Leave).await {
-            Answer::Done => Ok(Done { done: format!("{} leaves its executors", app.app) }),
-            other => Err(Problem::of_answer(&other)),
-        }
+/// Asks the app master of an app to leave its executors to the next version.
+pub(super) async fn leave_executors(
+    api: &Api,
+    app: &AppStatus,
+    forwarded: Forwarded,
+) -> Result<Done, Problem> {
+    let (process, elsewhere) = api.app_master(app)?;
+    if let Some(node) = elsewhere {
+        let (path, body) = ("executors/leave", json!({}));
+        let left = api.others().forward(node, app.app, forwarded, path, &body, REQUEST_TIME_MAX);
+        return left.await.map_err(|problem: Problem| match problem.code {
+            Code::NotFound | Code::NoSuchMethod => {
+                let what = format!(
+                    "{node} runs an earlier version of Gear, which can only replace a whole \
+                     app: upgrade all nodes first, or leave out --only"
+                );
+                Problem::new(Code::Refused, what)
+            }
+            _ => problem,
+        });
+    }
+    match api.backend().command(process, Command::Leave).await {
+        Answer::Done => Ok(Done { done: format!("{} leaves its executors", app.app) }),
+        other => Err(Problem::of_answer(&other)),
     }
 }
 
@@ -54,7 +50,7 @@ pub(crate) async fn leave(
     forwarded: Forwarded,
 ) -> Result<Json<Done>, Problem> {
     let app = api.app(&app).await?;
-    api.leave_executors(&app, forwarded).await.map(Json)
+    leave_executors(&api, &app, forwarded).await.map(Json)
 }
 
 #[cfg(test)]
@@ -91,7 +87,7 @@ mod tests {
         assert!(earlier.contains("an earlier version of Gear: leave out --only"), "{earlier}");
         for argument in ["--fast", "--alarm"] {
             let key = (binary, vec![argument.to_owned()]);
-            api.0.describer.keep_streams(key, Streams::default());
+            api.describer().keep_streams(key, Streams::default());
         }
         let other = ask("count").await.expect_err("the alarm is new");
         assert!(other.contains("also differ in alarm"), "{other}");

@@ -65,59 +65,53 @@ fn describe_part(new: &Description, part: &BTreeSet<String>, more: u32, notes: &
     }
 }
 
-impl Api {
-    /// Says what pauses when a running app is changed, and for how long.
-    pub(super) async fn describe_pause(&self, app: &AppStatus, planned: &Planned) -> Vec<String> {
-        let Planned { plan, old, new, .. } = planned;
-        let fleeting = old.iter().flat_map(|it| &it.fleeting);
-        let lost = fleeting.filter(|it| plan.replaces.restarts(it)).map(|source| {
-            format!(
-                "the connection of `{source}` ends, and what has come through it and was not \
-                 processed by then is lost, because it cannot be read again"
-            )
-        });
-        let (mut notes, mut has_room) = (lost.collect::<Vec<String>>(), true);
-        match &plan.replaces {
-            Replaces::Tasks(_) => {
-                let what = "only the changed operators and those that streams connect to them \
-                            pause; no process restarts";
-                notes.push(what.into());
-            }
-            Replaces::Part(part, more) => describe_part(new, part, *more, &mut notes),
-            _ => has_room = self.expect_restart(&plan.spec, &mut notes).await,
+/// Says what pauses when a running app is changed, and for how long.
+pub(super) async fn describe_pause(api: &Api, app: &AppStatus, planned: &Planned) -> Vec<String> {
+    let Planned { plan, old, new, .. } = planned;
+    let fleeting = old.iter().flat_map(|it| &it.fleeting);
+    let lost = fleeting.filter(|it| plan.replaces.restarts(it)).map(|source| {
+        format!(
+            "the connection of `{source}` ends, and what has come through it and was not \
+             processed by then is lost, because it cannot be read again"
+        )
+    });
+    let (mut notes, mut has_room) = (lost.collect::<Vec<String>>(), true);
+    match &plan.replaces {
+        Replaces::Tasks(_) => {
+            let what = "only the changed operators and those that streams connect to them \
+                        pause; no process restarts";
+            notes.push(what.into());
         }
-        let read = plan.saved.iter().filter(|it| it.kept && (it.is_read_in_pause || !has_room));
-        let bytes: u64 = read.map(|it| it.left.state).sum();
-        let live = self.live(app, false).await.unwrap_or_default();
-        notes.push(estimate(
-            live.epochs.iter().map(|it| it.duration_seconds).reduce(f64::max),
-            bytes,
-        ));
-        notes
+        Replaces::Part(part, more) => describe_part(new, part, *more, &mut notes),
+        _ => has_room = expect_restart(api, &plan.spec, &mut notes).await,
     }
+    let read = plan.saved.iter().filter(|it| it.kept && (it.is_read_in_pause || !has_room));
+    let bytes: u64 = read.map(|it| it.left.state).sum();
+    let live = api.live(app, false).await.unwrap_or_default();
+    notes.push(estimate(live.epochs.iter().map(|it| it.duration_seconds).reduce(f64::max), bytes));
+    notes
+}
 
-    /// Says when the executors start that replace all tasks. True if all start before the pause.
-    async fn expect_restart(&self, new: &AppSpec, notes: &mut Vec<String>) -> bool {
-        let what =
-            "all tasks restart: the app pauses from its last epoch until the new version runs";
-        notes.push(what.into());
-        let Ok(cluster @ ClusterStatus { stale: false, .. }) = self.cluster().await else {
-            return false;
-        };
-        let (some, all) = (startable(&cluster, new), new.executors);
-        notes.push(if some == 0 {
-            format!(
-                "the cluster has no free slots for the new executors, so they start during the \
-                 pause: to shorten it, make room for {all} more"
-            )
-        } else {
-            format!(
-                "the cluster has free slots for {some} of {all} new executors: they start before \
-                 the pause, and the state is in memory twice for a while"
-            )
-        });
-        some == all
-    }
+/// Says when the executors start that replace all tasks. True if all start before the pause.
+async fn expect_restart(api: &Api, new: &AppSpec, notes: &mut Vec<String>) -> bool {
+    let what = "all tasks restart: the app pauses from its last epoch until the new version runs";
+    notes.push(what.into());
+    let Ok(cluster @ ClusterStatus { stale: false, .. }) = api.cluster().await else {
+        return false;
+    };
+    let (some, all) = (startable(&cluster, new), new.executors);
+    notes.push(if some == 0 {
+        format!(
+            "the cluster has no free slots for the new executors, so they start during the \
+             pause: to shorten it, make room for {all} more"
+        )
+    } else {
+        format!(
+            "the cluster has free slots for {some} of {all} new executors: they start before \
+             the pause, and the state is in memory twice for a while"
+        )
+    });
+    some == all
 }
 
 #[cfg(test)]

@@ -13,8 +13,9 @@ use gear_core::dag::scale::find;
 use gear_core::flow::state::{SNAPSHOT_HEADER, SNAPSHOT_VERSION_SINCE, has_newest_format};
 use object_store::{GetOptions, ObjectStore};
 
+use crate::cluster::api::apps::forgotten::check_state;
 use crate::cluster::api::http::errors::{Code, Problem};
-use crate::cluster::api::{Api, Digest};
+use crate::cluster::api::{Api, Backend, Describer, Digest};
 use crate::job::process::Description;
 
 /// How many objects of the state are looked at together: a cloud's store takes a while for each.
@@ -92,86 +93,88 @@ async fn is_recent(store: &dyn ObjectStore, name: String) -> bool {
     object.bytes().await.is_ok_and(|header| has_newest_format(&header))
 }
 
-impl Api {
-    /// What a request does with an app.
-    pub(super) async fn plan(
-        &self,
-        app: &AppStatus,
-        request: &ChangeRequest,
-    ) -> Result<Planned, Problem> {
-        let is_part = request.part(app.outcome.is_some()).is_some();
-        // Without its binary, an app can still be replaced as a whole.
-        let old = self.describe_app(app).await;
-        let old = if is_part { Some(old?) } else { old.ok() };
-        let (all, _) = self.apps().await?;
-        let mut facts = Facts::default();
-        (facts.app, facts.spec, facts.outcome) = (app.app, app.spec.clone(), app.outcome.clone());
-        facts.is_steady = app.app_master.is_some() && Versions::of(app, &all).successor().is_none();
-        facts.old = old.as_deref().map(job);
-        let next = request.next_version(app, &all, facts.old.as_ref());
-        let mut next = next.map_err(|it| refused(&it))?;
-        let digest = Digest::from_bytes(&next.binary).ok_or_else(|| {
-            Problem::not_found(format!("the masters do not know the binary of {}", app.app))
-        })?;
-        if request.inherits_tasks() {
-            self.forget_gone(digest, &mut next).await?;
-        }
-        let new = self.describe(digest, &next.arguments).await?;
-        if !new.problems.is_empty() {
-            return Err(Problem::new(Code::BadJob, new.problems.join("\n")));
-        }
-        facts.new = job(&new);
-        if let (true, Some(old), Some(binary)) =
-            (is_part, &mut facts.old, Digest::from_bytes(&app.spec.binary))
-        {
-            old.streams = self.streams(binary, app.spec.job_arguments()).await.as_deref().cloned();
-            facts.new.streams = self.streams(digest, &next.arguments).await.as_deref().cloned();
-        }
-        facts.log = self.commit_log(&app.spec.state).await?;
-        if new.wire.highest < SNAPSHOT_VERSION_SINCE {
-            facts.newer_format = self.in_newest_format(&app.spec.state, &facts.log).await;
-        }
-        if let Some(old) = &old {
-            for (uid, why) in self.misfits(digest, &new, old).await {
-                facts.misfits.insert(uid.clone(), Reason::of_operator(&uid, &why));
-            }
-        }
-        let plan = change::plan(request, &next, &facts).map_err(|it| refused(&it))?;
-        if plan.lacks_epoch {
-            self.check_state(app).await?;
-        }
-        Ok(Planned { plan, digest, old, new })
+/// What a request does with an app.
+pub(super) async fn plan(
+    api: &Api,
+    app: &AppStatus,
+    request: &ChangeRequest,
+) -> Result<Planned, Problem> {
+    let is_part = request.part(app.outcome.is_some()).is_some();
+    // Without its binary, an app can still be replaced as a whole.
+    let old = api.describer().describe_app(app).await;
+    let old = if is_part { Some(old?) } else { old.ok() };
+    let (all, _) = api.apps().await?;
+    let mut facts = Facts::default();
+    (facts.app, facts.spec, facts.outcome) = (app.app, app.spec.clone(), app.outcome.clone());
+    facts.is_steady = app.app_master.is_some() && Versions::of(app, &all).successor().is_none();
+    facts.old = old.as_deref().map(job);
+    let next = request.next_version(app, &all, facts.old.as_ref());
+    let mut next = next.map_err(|it| refused(&it))?;
+    let digest = Digest::from_bytes(&next.binary).ok_or_else(|| {
+        Problem::not_found(format!("the masters do not know the binary of {}", app.app))
+    })?;
+    if request.inherits_tasks() {
+        forget_gone(api.describer(), digest, &mut next).await?;
     }
+    let new = api.describer().describe(digest, &next.arguments).await?;
+    if !new.problems.is_empty() {
+        return Err(Problem::new(Code::BadJob, new.problems.join("\n")));
+    }
+    facts.new = job(&new);
+    if let (true, Some(old), Some(binary)) =
+        (is_part, &mut facts.old, Digest::from_bytes(&app.spec.binary))
+    {
+        old.streams =
+            api.describer().streams(binary, app.spec.job_arguments()).await.as_deref().cloned();
+        facts.new.streams =
+            api.describer().streams(digest, &next.arguments).await.as_deref().cloned();
+    }
+    facts.log = api.commit_log(&app.spec.state).await?;
+    if new.wire.highest < SNAPSHOT_VERSION_SINCE {
+        facts.newer_format = in_newest_format(api.backend(), &app.spec.state, &facts.log).await;
+    }
+    if let Some(old) = &old {
+        for (uid, why) in api.describer().misfits(digest, &new, old).await {
+            facts.misfits.insert(uid.clone(), Reason::of_operator(&uid, &why));
+        }
+    }
+    let plan = change::plan(request, &next, &facts).map_err(|it| refused(&it))?;
+    if plan.lacks_epoch {
+        check_state(api, app).await?;
+    }
+    Ok(Planned { plan, digest, old, new })
+}
 
-    /// Removes the numbers of tasks of operators that a version no longer has. `scale` has put them
-    /// among the arguments of the version before it, and the job would refuse them.
-    async fn forget_gone(&self, binary: Digest, next: &mut AppSpec) -> Result<(), Problem> {
-        let arguments = JobArguments::parse(&next.arguments);
-        let bare = arguments.clone().with_tasks_only_of(|_| false).into_words();
-        if let Some(graph) = &self.describe(binary, &bare).await?.graph {
-            next.arguments =
-                arguments.with_tasks_only_of(|it| find(graph, it).is_ok()).into_words();
-        }
-        Ok(())
+/// Removes the numbers of tasks of operators that a version no longer has. `scale` has put them
+/// among the arguments of the version before it, and the job would refuse them.
+async fn forget_gone(
+    describer: &Describer,
+    binary: Digest,
+    next: &mut AppSpec,
+) -> Result<(), Problem> {
+    let arguments = JobArguments::parse(&next.arguments);
+    let bare = arguments.clone().with_tasks_only_of(|_| false).into_words();
+    if let Some(graph) = &describer.describe(binary, &bare).await?.graph {
+        next.arguments = arguments.with_tasks_only_of(|it| find(graph, it).is_ok()).into_words();
     }
+    Ok(())
+}
 
-    /// The processors whose state only recent builds can read.
-    async fn in_newest_format(&self, state: &str, log: &History) -> BTreeSet<String> {
-        // The first object of a chain has the earlier format. The last epoch may have just begun a
-        // chain, and the next one goes on as the epochs before it.
-        let tasks = log.epochs.iter().flat_map(|(_, record)| &record.tasks);
-        let later = tasks.flat_map(|(key, task)| {
-            let objects = task.chain.iter().skip(1);
-            objects.map(move |object| (key.uid.clone(), object.name.clone()))
-        });
-        let later: BTreeSet<(String, String)> = later.collect();
-        let store = self.backend().checkpoints().app(state);
-        let store = &*store;
-        let look = |(uid, name): (String, String)| async move {
-            is_recent(store, name).await.then_some(uid)
-        };
-        let looked = futures_util::stream::iter(later.into_iter().map(look));
-        let found = looked.buffer_unordered(OBJECTS_AT_ONCE);
-        found.filter_map(|uid| async move { uid }).collect().await
-    }
+/// The processors whose state only recent builds can read.
+async fn in_newest_format(backend: &dyn Backend, state: &str, log: &History) -> BTreeSet<String> {
+    // The first object of a chain has the earlier format. The last epoch may have just begun a
+    // chain, and the next one goes on as the epochs before it.
+    let tasks = log.epochs.iter().flat_map(|(_, record)| &record.tasks);
+    let later = tasks.flat_map(|(key, task)| {
+        let objects = task.chain.iter().skip(1);
+        objects.map(move |object| (key.uid.clone(), object.name.clone()))
+    });
+    let later: BTreeSet<(String, String)> = later.collect();
+    let store = backend.checkpoints().app(state);
+    let store = &*store;
+    let look =
+        |(uid, name): (String, String)| async move { is_recent(store, name).await.then_some(uid) };
+    let looked = futures_util::stream::iter(later.into_iter().map(look));
+    let found = looked.buffer_unordered(OBJECTS_AT_ONCE);
+    found.filter_map(|uid| async move { uid }).collect().await
 }

@@ -8,8 +8,10 @@ use gear_core::control::{AppStatus, Request};
 use gear_core::dag::{Graph, Kind, diff};
 use gear_core::id::AppId;
 
-use super::planning::{Planned, refused};
+use super::pause::describe_pause;
+use super::planning::{Planned, plan, refused};
 use super::rollback::kept;
+use super::scaling::as_scaled;
 use super::versions::sameness;
 use crate::cluster::api::apps::TAG;
 use crate::cluster::api::http::errors::{Code, Problem};
@@ -17,7 +19,7 @@ use crate::cluster::api::http::extract::Json as Body;
 use crate::cluster::api::types::{
     ChangePreview, Dag, RollbackRequest, SavedState, ScaleRequest, UpdateRequest,
 };
-use crate::cluster::api::{Api, Digest};
+use crate::cluster::api::{Api, Describer, Digest};
 use crate::job::process::Description;
 
 /// A version with the same graph may still have other code or arguments.
@@ -32,7 +34,7 @@ pub(crate) async fn update(
     Path(app): Path<String>,
     Body(request): Body<UpdateRequest>,
 ) -> Result<Json<ChangePreview>, Problem> {
-    api.preview(api.app(&app).await?, &request.into_change()?).await
+    preview_of(&api, api.app(&app).await?, &request.into_change()?).await
 }
 
 /// What an app would do with another parallelism.
@@ -44,7 +46,7 @@ pub(crate) async fn scale(
     Path(app): Path<String>,
     Body(request): Body<ScaleRequest>,
 ) -> Result<Json<ChangePreview>, Problem> {
-    api.preview(api.app(&app).await?, &request.to_change()?).await
+    preview_of(&api, api.app(&app).await?, &request.to_change()?).await
 }
 
 /// What an app would do as an earlier version.
@@ -62,7 +64,7 @@ pub(crate) async fn rollback(
     let (all, _) = api.apps().await?;
     let (to, mut preview) = (request.to.map(AppId), ChangePreview::of(&app));
     match kept(&name, &Versions::of(&app, &all), to) {
-        Ok(None) => return api.preview(app, &ChangeRequest::Rollback(to)).await,
+        Ok(None) => return preview_of(&api, app, &ChangeRequest::Rollback(to)).await,
         Ok(Some(old)) => preview.notes.push(format!(
             "{} has not started yet: it is called off, and {old} keeps running",
             app.app
@@ -134,65 +136,63 @@ impl ChangePreview {
     }
 }
 
-impl Api {
-    async fn preview(
-        &self,
-        app: AppStatus,
-        request: &ChangeRequest,
-    ) -> Result<Json<ChangePreview>, Problem> {
-        let app = self.as_scaled(app).await?;
-        let mut preview = ChangePreview::of(&app);
-        match self.foresee(&app, request, &mut preview).await {
-            Err(it) if matches!(it.code, Code::Refused | Code::BadJob | Code::BadBinary) => {
-                preview.problems.push(it.detail);
-            }
-            // Other problems do not belong to the change.
-            other => other?,
+async fn preview_of(
+    api: &Api,
+    app: AppStatus,
+    request: &ChangeRequest,
+) -> Result<Json<ChangePreview>, Problem> {
+    let app = as_scaled(api, app).await?;
+    let mut preview = ChangePreview::of(&app);
+    match foresee(api, &app, request, &mut preview).await {
+        Err(it) if matches!(it.code, Code::Refused | Code::BadJob | Code::BadBinary) => {
+            preview.problems.push(it.detail);
         }
-        Ok(Json(preview))
+        // Other problems do not belong to the change.
+        other => other?,
     }
+    Ok(Json(preview))
+}
 
-    /// Adds everything that is known before the change, or returns why it is not possible.
-    async fn foresee(
-        &self,
-        app: &AppStatus,
-        request: &ChangeRequest,
-        preview: &mut ChangePreview,
-    ) -> Result<(), Problem> {
-        let planned = self.plan(app, request).await?;
-        preview.show(app, &planned);
-        if let Some(old) = planned.old.as_deref().filter(|_| preview.problems.is_empty()) {
-            preview.notes.extend(self.find_no_return(app, old, &planned.new).await);
-        }
-        if app.outcome.is_none() {
-            preview.notes.extend(self.describe_pause(app, &planned).await);
-        }
-        if preview.stays {
-            return Ok(());
-        }
-        let spec = Box::new(planned.plan.spec);
-        self.execute(Request::Update { app: app.app, spec, only_check: true }).await
+/// Adds everything that is known before the change, or returns why it is not possible.
+async fn foresee(
+    api: &Api,
+    app: &AppStatus,
+    request: &ChangeRequest,
+    preview: &mut ChangePreview,
+) -> Result<(), Problem> {
+    let planned = plan(api, app, request).await?;
+    preview.show(app, &planned);
+    if let Some(old) = planned.old.as_deref().filter(|_| preview.problems.is_empty()) {
+        preview.notes.extend(find_no_return(api.describer(), app, old, &planned.new).await);
     }
+    if app.outcome.is_none() {
+        preview.notes.extend(describe_pause(api, app, &planned).await);
+    }
+    if preview.stays {
+        return Ok(());
+    }
+    let spec = Box::new(planned.plan.spec);
+    api.execute(Request::Update { app: app.app, spec, only_check: true }).await
+}
 
-    /// Says which state the present version cannot read any more when the new one has saved it.
-    async fn find_no_return(
-        &self,
-        app: &AppStatus,
-        before: &Description,
-        new: &Description,
-    ) -> Option<String> {
-        let binary = Digest::from_bytes(&app.spec.binary)?;
-        let changed = self.misfits(binary, before, new).await;
-        let changed: Vec<String> = changed.keys().map(|uid| format!("`{uid}`")).collect();
-        (!changed.is_empty()).then(|| {
-            format!(
-                "the new version saves the state of {} in a way that the present one cannot read, \
-                 so `gear-node rollback` cannot return to it: to keep a way back, take a savepoint \
-                 first, as `gear-node update --savepoint NAME` does",
-                changed.join(" and ")
-            )
-        })
-    }
+/// Says which state the present version cannot read any more when the new one has saved it.
+async fn find_no_return(
+    describer: &Describer,
+    app: &AppStatus,
+    before: &Description,
+    new: &Description,
+) -> Option<String> {
+    let binary = Digest::from_bytes(&app.spec.binary)?;
+    let changed = describer.misfits(binary, before, new).await;
+    let changed: Vec<String> = changed.keys().map(|uid| format!("`{uid}`")).collect();
+    (!changed.is_empty()).then(|| {
+        format!(
+            "the new version saves the state of {} in a way that the present one cannot read, \
+             so `gear-node rollback` cannot return to it: to keep a way back, take a savepoint \
+             first, as `gear-node update --savepoint NAME` does",
+            changed.join(" and ")
+        )
+    })
 }
 
 #[cfg(test)]
@@ -302,7 +302,7 @@ mod tests {
         let present = ["-c", r#"echo 'gear-misfits: {"count": "it has another type"}'"#];
         let arguments = present.map(str::to_owned).to_vec();
         keep_job(&api, binary, &present, &[("count", 2), ("seen", 2)]);
-        let before = api.describe(binary, &arguments).await.expect("it is known");
+        let before = api.describer().describe(binary, &arguments).await.expect("it is known");
         {
             let mut apps = double.apps.lock().expect("not poisoned");
             (apps[0].spec.binary, apps[0].spec.arguments) = (binary.to_bytes(), arguments);
@@ -311,7 +311,7 @@ mod tests {
             let arguments = vec![new.to_owned()];
             let states = state.map(|it| ("count".to_owned(), vec![it])).into_iter().collect();
             let job = Description { arguments: arguments.clone(), states, ..(*before).clone() };
-            api.0.describer.keep((binary, arguments.clone()), Arc::new(job));
+            api.describer().keep((binary, arguments.clone()), Arc::new(job));
             let request = UpdateRequest { arguments: Some(arguments), ..UpdateRequest::default() };
             let preview = update(State(api.clone()), Path("words".into()), Body(request)).await;
             let preview = preview.expect("it is possible to say").0;
@@ -343,7 +343,7 @@ mod tests {
             assert_eq!(perform(&*store, put).await, StoreReply::Done);
             let new = Description { wire: Versions { lowest: 2, highest }, ..description() };
             let argument = format!("--{format}-{highest}");
-            api.0.describer.keep((digest, vec![argument.clone()]), Arc::new(new));
+            api.describer().keep((digest, vec![argument.clone()]), Arc::new(new));
             let refused = try_update(&api, &argument).await.map_err(|it| it.detail);
             let says = |text: String| text.contains("`count`") && text.contains("earlier version");
             assert_eq!(refused.is_err_and(says), is_refused, "format {format}, {highest}");
@@ -366,13 +366,13 @@ mod tests {
             Description { connectors, ..description() }
         };
         let present = Arc::new(reads("lines", "files"));
-        api.0.describer.keep((digest, vec!["--fast".to_owned()]), present);
+        api.describer().keep((digest, vec!["--fast".to_owned()]), present);
         double.apps.lock().expect("not poisoned")[0].spec.binary = digest.to_bytes();
         for (uid, kind, is_refused) in
             [("lines", "files", false), ("lines", "kafka", true), ("others", "kafka", false)]
         {
             let argument = format!("--{uid}-{kind}");
-            api.0.describer.keep((digest, vec![argument.clone()]), Arc::new(reads(uid, kind)));
+            api.describer().keep((digest, vec![argument.clone()]), Arc::new(reads(uid, kind)));
             let refused = try_update(&api, &argument).await;
             let says = |it: Problem| it.detail.contains("`lines` has a connector of the kind");
             assert_eq!(refused.is_err_and(says), is_refused, "{uid}, {kind}");
@@ -387,7 +387,7 @@ mod tests {
         double.apps.lock().expect("not poisoned")[0].spec.binary = binary.to_bytes();
         let present = vec!["--fast".to_owned()];
         let job = Description { fleeting: vec!["lines".into()], ..description() };
-        api.0.describer.keep((binary, present), Arc::new(job));
+        api.describer().keep((binary, present), Arc::new(job));
         let arguments = Some(vec!["--new".to_owned()]);
         let request = UpdateRequest { arguments, ..UpdateRequest::default() };
         let preview = update(State(api), Path("words".to_owned()), Body(request)).await;

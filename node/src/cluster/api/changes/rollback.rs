@@ -7,6 +7,7 @@ use gear_core::control::{AppStatus, Reply, Request};
 use gear_core::id::{AppId, RequestId};
 
 use super::planning::refused;
+use super::versions::{change, repeated};
 use crate::cluster::api::Api;
 use crate::cluster::api::apps::TAG;
 use crate::cluster::api::http::errors::{Code, Problem};
@@ -22,28 +23,26 @@ pub(super) fn kept(
     versions.kept(to, name.parse::<u64>().is_ok()).map_err(|it| refused(&it))
 }
 
-impl Api {
-    /// Lets the version before an app run on, if the app still prepares to take over from it. None
-    /// if it does not.
-    async fn call_off(
-        &self,
-        id: Option<RequestId>,
-        app: &AppStatus,
-    ) -> Result<Option<Submitted>, Problem> {
-        match self.ask_once(id, Request::CallOff { app: app.app }).await {
-            Ok(Reply::Submitted { app: old }) => {
-                // If the request is repeated, the name means the old version again.
-                let note = match old == app.app {
-                    true => String::new(),
-                    false => format!("{} was called off before it began", app.app),
-                };
-                let (app, name) = (old.0, app.name.clone());
-                Ok(Some(Submitted { app, name, note, ..Submitted::default() }))
-            }
-            // A leader of an earlier version refuses this, too.
-            Err(problem) if problem.code != Code::Refused => Err(problem),
-            _ => Ok(None),
+/// Lets the version before an app run on, if the app still prepares to take over from it. None
+/// if it does not.
+async fn call_off(
+    api: &Api,
+    id: Option<RequestId>,
+    app: &AppStatus,
+) -> Result<Option<Submitted>, Problem> {
+    match api.ask_once(id, Request::CallOff { app: app.app }).await {
+        Ok(Reply::Submitted { app: old }) => {
+            // If the request is repeated, the name means the old version again.
+            let note = match old == app.app {
+                true => String::new(),
+                false => format!("{} was called off before it began", app.app),
+            };
+            let (app, name) = (old.0, app.name.clone());
+            Ok(Some(Submitted { app, name, note, ..Submitted::default() }))
         }
+        // A leader of an earlier version refuses this, too.
+        Err(problem) if problem.code != Code::Refused => Err(problem),
+        _ => Ok(None),
     }
 }
 
@@ -65,14 +64,14 @@ pub(crate) async fn rollback(
     let (all, _) = api.apps().await?;
     let (versions, to) = (Versions::of(&app, &all), request.to.map(AppId));
     if let Err(problem) = kept(&name, &versions, to) {
-        return api.repeated(id, &app, problem).await;
+        return repeated(&api, id, &app, problem).await;
     }
     if versions.may_call_off(to)
-        && let Some(old) = api.call_off(id, &app).await?
+        && let Some(old) = call_off(&api, id, &app).await?
     {
         return Ok(Json(old));
     }
-    api.change(id, app, &ChangeRequest::Rollback(to), forwarded).await
+    change(&api, id, app, &ChangeRequest::Rollback(to), forwarded).await
 }
 
 #[cfg(test)]

@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gear_core::app::changed_parallelism;
-use gear_core::change::Versions;
 use gear_core::compat::JobArguments;
 use gear_core::control::AppStatus;
 use gear_core::host::process::{Answer, Command};
-use gear_core::id::AppId;
 
 use super::versions::submitted;
 use crate::cluster::api::http::errors::Problem;
@@ -20,67 +18,58 @@ use crate::job::process::Description;
 /// How long an answer waits for the numbers of tasks that were changed while an app ran.
 const NUMBERS_TIME_MAX: Duration = Duration::from_secs(2);
 
-impl Api {
-    /// The app with arguments that ask for the numbers of tasks that it has, also for those that
-    /// were changed while it ran.
-    pub(super) async fn as_scaled(&self, app: AppStatus) -> Result<AppStatus, Problem> {
-        let log = self.commit_log(&app.spec.state).await?;
-        let last = log.epochs.last().filter(|(_, record)| record.dag_version > 1);
-        let Some((_, record)) = last else { return Ok(app) };
-        // Without its binary, an app can still be replaced by another version.
-        let job = self.describe_app(&app).await.ok();
-        let Some(graph) = job.as_ref().and_then(|job| job.graph.as_ref()) else { return Ok(app) };
-        let changed = changed_parallelism(record, &app.spec, graph);
-        if changed.is_empty() {
-            return Ok(app);
-        }
-        let arguments =
-            JobArguments::parse(app.spec.job_arguments()).with_tasks(&changed).into_words();
-        Ok(AppStatus { spec: app.spec.with_arguments(arguments), ..app })
+/// The app with arguments that ask for the numbers of tasks that it has, also for those that
+/// were changed while it ran.
+pub(super) async fn as_scaled(api: &Api, app: AppStatus) -> Result<AppStatus, Problem> {
+    let log = api.commit_log(&app.spec.state).await?;
+    let last = log.epochs.last().filter(|(_, record)| record.dag_version > 1);
+    let Some((_, record)) = last else { return Ok(app) };
+    // Without its binary, an app can still be replaced by another version.
+    let job = api.describer().describe_app(&app).await.ok();
+    let Some(graph) = job.as_ref().and_then(|job| job.graph.as_ref()) else { return Ok(app) };
+    let changed = changed_parallelism(record, &app.spec, graph);
+    if changed.is_empty() {
+        return Ok(app);
     }
+    let arguments = JobArguments::parse(app.spec.job_arguments()).with_tasks(&changed).into_words();
+    Ok(AppStatus { spec: app.spec.with_arguments(arguments), ..app })
+}
 
-    /// The same for an answer that only shows the app. If the checkpoint store does not answer, the
-    /// numbers are those with which the app was started.
-    pub(crate) async fn shown_as_scaled(&self, app: AppStatus) -> AppStatus {
-        let scaled = tokio::time::timeout(NUMBERS_TIME_MAX, self.as_scaled(app.clone())).await;
-        scaled.ok().and_then(Result::ok).unwrap_or(app)
+/// The same for an answer that only shows the app. If the checkpoint store does not answer, the
+/// numbers are those with which the app was started.
+pub(crate) async fn shown_as_scaled(api: &Api, app: AppStatus) -> AppStatus {
+    let scaled = tokio::time::timeout(NUMBERS_TIME_MAX, as_scaled(api, app.clone())).await;
+    scaled.ok().and_then(Result::ok).unwrap_or(app)
+}
+
+/// Sends the numbers of tasks to the app master, or forwards the request to its node.
+pub(super) async fn ask_to_scale(
+    api: &Api,
+    app: &AppStatus,
+    request: &ScaleRequest,
+    tasks: BTreeMap<String, u32>,
+    job: &Description,
+    forwarded: Forwarded,
+) -> Result<Submitted, Problem> {
+    let (process, elsewhere) = api.app_master(app)?;
+    if let Some(node) = elsewhere {
+        let limit = SAVEPOINT_TIME_MAX;
+        return api.others().forward(node, app.app, forwarded, "scale", request, limit).await;
     }
-
-    /// The later version of an app that runs, or prepares to take over.
-    pub(crate) async fn next_version(&self, app: &AppStatus) -> Result<Option<AppId>, Problem> {
-        Ok(Versions::of(app, &self.apps().await?.0).successor())
-    }
-
-    /// Sends the numbers of tasks to the app master, or forwards the request to its node.
-    pub(super) async fn ask_to_scale(
-        &self,
-        app: &AppStatus,
-        request: &ScaleRequest,
-        tasks: BTreeMap<String, u32>,
-        job: &Description,
-        forwarded: Forwarded,
-    ) -> Result<Submitted, Problem> {
-        let (process, elsewhere) = self.app_master(app)?;
-        if let Some(node) = elsewhere {
-            let what = format!("the app master of {}", app.app);
-            let path = format!("/api/v1/apps/{}/scale", app.app.0);
-            return self.forward(node, &what, forwarded, &path, request, SAVEPOINT_TIME_MAX).await;
+    match api.backend().command(process, Command::Scale { tasks }).await {
+        Answer::Scaled { .. } => {
+            // Someone else may have updated the app before the new tasks had their first epoch.
+            let next = api.next_version(app).await.ok().flatten();
+            let note = next.map(|next| {
+                format!(
+                    "{next} takes over with the numbers of tasks from before: repeat the \
+                     command when it runs"
+                )
+            });
+            let note = note.unwrap_or_default();
+            Ok(Submitted { note, ..submitted(app.app.0, &app.name, job) })
         }
-        match self.backend().command(process, Command::Scale { tasks }).await {
-            Answer::Scaled { .. } => {
-                // Someone else may have updated the app before the new tasks had their first epoch.
-                let next = self.next_version(app).await.ok().flatten();
-                let note = next.map(|next| {
-                    format!(
-                        "{next} takes over with the numbers of tasks from before: repeat the \
-                         command when it runs"
-                    )
-                });
-                let note = note.unwrap_or_default();
-                Ok(Submitted { note, ..submitted(app.app.0, &app.name, job) })
-            }
-            other => Err(Problem::of_answer(&other)),
-        }
+        other => Err(Problem::of_answer(&other)),
     }
 }
 
@@ -92,7 +81,7 @@ mod tests {
     use gear_core::app::changed_version;
     use gear_core::checkpoint::record::{EpochRecord, Record, TaskKey};
     use gear_core::control::{AppOutcome, Request};
-    use gear_core::id::Epoch;
+    use gear_core::id::{AppId, Epoch};
     use gear_core::message::TaskSnapshot;
 
     use super::*;
@@ -110,7 +99,7 @@ mod tests {
         keep_job(&api, binary, &["--fast"], &[("count", 2), ("rank", 2)]);
         let mut app = double.apps.lock().expect("not poisoned")[0].clone();
         app.spec.binary = binary.to_bytes();
-        let job = api.describe_app(&app).await.expect("it is known");
+        let job = api.describer().describe_app(&app).await.expect("it is known");
         let graph = job.graph.as_ref().expect("it is known");
         let key = |uid: &str, parallelism| {
             let key = TaskKey { uid: uid.into(), index: 0, parallelism };
@@ -123,7 +112,7 @@ mod tests {
         };
         let arguments = async |record: &EpochRecord| {
             double.write_record(AppId(1), &Record::Epoch(record.clone()));
-            api.as_scaled(app.clone()).await.expect("the log can be read").spec.arguments
+            as_scaled(&api, app.clone()).await.expect("the log can be read").spec.arguments
         };
         record.dag_version = 7;
         assert_eq!(arguments(&record).await, ["--fast"], "another program has changed them");
@@ -189,10 +178,10 @@ mod tests {
             preview.expect("the job is known").0.stays
         };
         assert!(stays().await);
-        let job = api.describe_app(&app).await.expect("it is known");
+        let job = api.describer().describe_app(&app).await.expect("it is known");
         let scale = async || {
             let done =
-                api.ask_to_scale(&app, &request, BTreeMap::new(), &job, Forwarded(false)).await;
+                ask_to_scale(&api, &app, &request, BTreeMap::new(), &job, Forwarded(false)).await;
             done.expect("the app master does it").note
         };
         assert_eq!(scale().await, "");

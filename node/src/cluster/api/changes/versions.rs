@@ -9,8 +9,11 @@ use gear_core::compat::ReasonKind;
 use gear_core::control::{AppSpec, AppStatus, Reply, Request};
 use gear_core::id::RequestId;
 
-use super::planning::{Planned, refused};
+use super::part::leave_executors;
+use super::planning::{Planned, plan, refused};
+use super::scaling::{as_scaled, ask_to_scale, shown_as_scaled};
 use crate::cluster::api::apps::TAG;
+use crate::cluster::api::apps::submit::make_ready;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::http::extract::{Forwarded, Idempotency, Json as Body};
 use crate::cluster::api::types::{AppSummary, ScaleRequest, Submitted, UpdateRequest, VersionInfo};
@@ -63,71 +66,68 @@ pub(crate) fn submitted(app: u64, name: &str, job: &Description) -> Submitted {
     }
 }
 
-impl Api {
-    /// Plans a change of an app, and carries it out.
-    pub(super) async fn change(
-        &self,
-        id: Option<RequestId>,
-        app: AppStatus,
-        request: &ChangeRequest,
-        forwarded: Forwarded,
-    ) -> Result<Json<Submitted>, Problem> {
-        let app = &self.as_scaled(app).await?;
-        let Planned { plan, digest, new: description, .. } = match self.plan(app, request).await {
-            Ok(planned) => planned,
-            Err(problem) => return self.repeated(id, app, problem).await,
-        };
-        if let ChangeRequest::Scale { tasks, executors } = request {
-            if let Replaces::Tasks(all) = &plan.replaces {
-                let asked = ScaleRequest { parallelism: tasks.clone(), executors: *executors };
-                match self.ask_to_scale(app, &asked, all.clone(), &description, forwarded).await {
-                    Err(it) if ReasonKind::of(&it.detail) == ReasonKind::NeedsRestart => {}
-                    scaled => return scaled.map(Json),
-                }
-            }
-            // The node that got the request from the user restarts the app.
-            if forwarded.0 {
-                return Err(Problem::new(Code::Refused, ONLY_BY_RESTART));
+/// Plans a change of an app, and carries it out.
+pub(super) async fn change(
+    api: &Api,
+    id: Option<RequestId>,
+    app: AppStatus,
+    request: &ChangeRequest,
+    forwarded: Forwarded,
+) -> Result<Json<Submitted>, Problem> {
+    let app = &as_scaled(api, app).await?;
+    let Planned { plan, digest, new: description, .. } = match plan(api, app, request).await {
+        Ok(planned) => planned,
+        Err(problem) => return repeated(api, id, app, problem).await,
+    };
+    if let ChangeRequest::Scale { tasks, executors } = request {
+        if let Replaces::Tasks(all) = &plan.replaces {
+            let asked = ScaleRequest { parallelism: tasks.clone(), executors: *executors };
+            match ask_to_scale(api, app, &asked, all.clone(), &description, forwarded).await {
+                Err(it) if ReasonKind::of(&it.detail) == ReasonKind::NeedsRestart => {}
+                scaled => return scaled.map(Json),
             }
         }
-        // A scale in place has returned by now: it starts no version that reads saved state.
-        if !plan.refusals.is_empty() {
-            let all: Vec<String> = plan.refusals.iter().map(|it| refused(it).detail).collect();
-            return self.repeated(id, app, Problem::new(Code::Refused, all.join("\n"))).await;
+        // The node that got the request from the user restarts the app.
+        if forwarded.0 {
+            return Err(Problem::new(Code::Refused, ONLY_BY_RESTART));
         }
-        self.make_ready(digest, &plan.spec).await?;
-        // A repeated request may mean the version that it has started, which need not run yet. The
-        // masters are asked only then: a late answer would count as that to the update.
-        if matches!(plan.replaces, Replaces::Part(..))
-            && let Err(problem) = self.leave_executors(app, forwarded).await
-            && self.find_submitted(id).await.is_none()
-        {
-            return Err(problem);
-        }
-        let request =
-            Request::Update { app: app.app, spec: Box::new(plan.spec), only_check: false };
-        let reply = self.ask_once(id, request).await?;
-        let Reply::Submitted { app: new } = reply else { return Err(Problem::of_reply(&reply)) };
-        // If the request is repeated, the name can mean the version that it has started.
-        let note = if plan.is_same && new != app.app { sameness(app) } else { String::new() };
-        Ok(Json(Submitted { note, ..submitted(new.0, &app.name, &description) }))
     }
+    // A scale in place has returned by now: it starts no version that reads saved state.
+    if !plan.refusals.is_empty() {
+        let all: Vec<String> = plan.refusals.iter().map(|it| refused(it).detail).collect();
+        return repeated(api, id, app, Problem::new(Code::Refused, all.join("\n"))).await;
+    }
+    make_ready(api, digest, &plan.spec).await?;
+    // A repeated request may mean the version that it has started, which need not run yet. The
+    // masters are asked only then: a late answer would count as that to the update.
+    if matches!(plan.replaces, Replaces::Part(..))
+        && let Err(problem) = leave_executors(api, app, forwarded).await
+        && api.find_submitted(id).await.is_none()
+    {
+        return Err(problem);
+    }
+    let request = Request::Update { app: app.app, spec: Box::new(plan.spec), only_check: false };
+    let reply = api.ask_once(id, request).await?;
+    let Reply::Submitted { app: new } = reply else { return Err(Problem::of_reply(&reply)) };
+    // If the request is repeated, the name can mean the version that it has started.
+    let note = if plan.is_same && new != app.app { sameness(app) } else { String::new() };
+    Ok(Json(Submitted { note, ..submitted(new.0, &app.name, &description) }))
+}
 
-    /// The answer to a request that seems to be wrong. If it is repeated, the version that it has
-    /// started may have the name by now.
-    pub(crate) async fn repeated(
-        &self,
-        id: Option<RequestId>,
-        app: &AppStatus,
-        problem: Problem,
-    ) -> Result<Json<Submitted>, Problem> {
-        match self.find_submitted(id).await {
-            Some(Reply::Submitted { app: new }) => {
-                let (app, name) = (new.0, app.name.clone());
-                Ok(Json(Submitted { app, name, ..Submitted::default() }))
-            }
-            _ => Err(problem),
+/// The answer to a request that seems to be wrong. If it is repeated, the version that it has
+/// started may have the name by now.
+pub(super) async fn repeated(
+    api: &Api,
+    id: Option<RequestId>,
+    app: &AppStatus,
+    problem: Problem,
+) -> Result<Json<Submitted>, Problem> {
+    match api.find_submitted(id).await {
+        Some(Reply::Submitted { app: new }) => {
+            let (app, name) = (new.0, app.name.clone());
+            Ok(Json(Submitted { app, name, ..Submitted::default() }))
         }
+        _ => Err(problem),
     }
 }
 
@@ -138,7 +138,7 @@ pub(crate) async fn versions(
     State(api): State<Api>,
     Path(app): Path<String>,
 ) -> Result<Json<Vec<VersionInfo>>, Problem> {
-    let app = api.shown_as_scaled(api.app(&app).await?).await;
+    let app = shown_as_scaled(&api, api.app(&app).await?).await;
     let (all, _) = api.apps().await?;
     let info = |Version { status, spec, worked, .. }: Version<'_>| {
         let AppSummary { app, state, reason, committed, .. } = AppSummary::from(status);
@@ -162,7 +162,7 @@ pub(crate) async fn update(
     Idempotency(id): Idempotency,
     Body(request): Body<UpdateRequest>,
 ) -> Result<Json<Submitted>, Problem> {
-    api.change(id, api.app(&app).await?, &request.into_change()?, forwarded).await
+    change(&api, id, api.app(&app).await?, &request.into_change()?, forwarded).await
 }
 
 /// Gives an app another parallelism. A running app keeps its number and its processes, and only
@@ -178,7 +178,7 @@ pub(crate) async fn scale(
     Idempotency(id): Idempotency,
     Body(request): Body<ScaleRequest>,
 ) -> Result<Json<Submitted>, Problem> {
-    api.change(id, api.app(&app).await?, &request.to_change()?, forwarded).await
+    change(&api, id, api.app(&app).await?, &request.to_change()?, forwarded).await
 }
 
 #[cfg(test)]
@@ -208,7 +208,7 @@ mod tests {
         let update = async |arguments: Option<&str>| {
             let (binary, arguments) = (Some(binary.to_string()), arguments.map(words));
             let request = UpdateRequest { binary, arguments, ..UpdateRequest::default() };
-            api.plan(&app, &request.into_change()?).await.map(|it| it.plan.spec.arguments)
+            plan(&api, &app, &request.into_change()?).await.map(|it| it.plan.spec.arguments)
         };
         for (given, all) in [(None, "--fast"), (Some("--new"), "--new")] {
             keep_job(&api, binary, &[all], &[("count", 2)]);

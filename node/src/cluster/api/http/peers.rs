@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use gear_core::compat::ReasonKind;
-use gear_core::id::NodeId;
+use gear_core::id::{AppId, NodeId};
 use gear_net::tls::{LOOK_INTERVAL, Stamp, stamp};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::errors::{Code, Problem};
-use crate::cluster::api::{Api, KnownNode};
+use super::extract::Forwarded;
+use crate::cluster::api::{Backend, KnownNode};
 use crate::cluster::client::{Client, ClientError, Http, Token};
 use crate::cluster::security::NodeToken;
 use crate::cluster::security::tls::TlsError;
@@ -97,43 +98,70 @@ impl Peers {
     pub(crate) fn outsider(&self, at: &str) -> Client {
         self.http().at(at, None)
     }
+}
+
+/// Sends requests to other nodes by their numbers, at the addresses that gossip knows.
+pub(crate) struct OtherNodes {
+    backend: Arc<dyn Backend>,
+    peers: Peers,
+}
+
+impl OtherNodes {
+    pub(crate) fn new(backend: Arc<dyn Backend>, peers: Peers) -> Self {
+        Self { backend, peers }
+    }
+
+    pub(crate) const fn peers(&self) -> &Peers {
+        &self.peers
+    }
+
+    /// The nodes that have a REST API and are not suspected to be down.
+    pub(crate) fn reachable(&self) -> Vec<KnownNode> {
+        let (here, mut nodes) = (self.backend.here().node, self.backend.nodes());
+        nodes.retain(|it| it.node != here && !it.suspected && !it.http.is_empty());
+        nodes
+    }
+
+    pub(crate) fn client(&self, node: NodeId) -> Result<Client, Problem> {
+        let found = self.backend.nodes().into_iter().find(|it| it.node == node);
+        let known = found.filter(|it| !it.http.is_empty()).ok_or_else(|| {
+            let advice = "check with `gear-node nodes` whether it is running";
+            Problem::new(Code::NodeUnreachable, format!("{node} cannot be reached: {advice}"))
+        })?;
+        Ok(self.peers.client(&known.http))
+    }
 
     pub(crate) async fn get<T: DeserializeOwned>(
         &self,
-        at: &str,
+        node: NodeId,
         path: &str,
     ) -> Result<T, Problem> {
-        self.client(at).get(path).await.map_err(|error| problem(&error))
+        let client = self.client(node)?;
+        client.get(path).await.map_err(|error| problem(&error))
     }
 
-    pub(crate) async fn post<T: DeserializeOwned>(
+    /// Forwards a POST request below the path of an app to the node of its app master. A request is
+    /// forwarded only once: if the app master has moved in the meantime, the client has to retry.
+    pub(crate) async fn forward<T: DeserializeOwned>(
         &self,
-        at: &str,
+        node: NodeId,
+        app: AppId,
+        Forwarded(forwarded): Forwarded,
         path: &str,
         body: &(impl Serialize + Sync),
         within: Duration,
     ) -> Result<T, Problem> {
-        let client = self.client(at).within(within);
-        client.post(path, body).await.map_err(|error| problem(&error))
-    }
-}
-
-impl Api {
-    /// Sends a GET request to every other node, with a time limit for each of them.
-    pub(crate) async fn ask_others<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        within: Duration,
-    ) -> Vec<(NodeId, Result<T, ClientError>)> {
-        let here = self.backend().here().node;
-        let mut nodes = self.current_nodes().await;
-        nodes.retain(|it| it.node != here);
-        self.ask_nodes(nodes, path, within).await
+        if forwarded {
+            return Err(moved(&format!("the app master of {app}"), node));
+        }
+        let client = self.client(node)?.within(within);
+        let path = format!("/api/v1/apps/{}/{path}", app.0);
+        client.post(&path, body).await.map_err(|error| problem(&error))
     }
 
     /// Sends a GET request to these nodes, with a time limit for each of them. Those that may be
     /// down come last.
-    pub(crate) async fn ask_nodes<T: DeserializeOwned>(
+    pub(crate) async fn ask<T: DeserializeOwned>(
         &self,
         mut nodes: Vec<KnownNode>,
         path: &str,
@@ -143,12 +171,17 @@ impl Api {
         let until = Instant::now() + ALL_NODES_TIMES * within;
         let ask = |node: KnownNode| {
             let left = until.saturating_duration_since(Instant::now());
-            let client = self.0.peers.client(&node.http).within(within.min(left));
+            let client = self.peers.client(&node.http).within(within.min(left));
             async move { (node.node, client.get::<T>(path).await) }
         };
         let asked = futures_util::stream::iter(nodes.into_iter().map(ask));
         asked.buffered(NODES_AT_ONCE).collect().await
     }
+}
+
+/// The problem of a request for something that is on another node by now.
+pub(crate) fn moved(what: &str, to: NodeId) -> Problem {
+    Problem::new(Code::NodeUnreachable, format!("{what} has moved to {to}: try again"))
 }
 
 /// The problem that the client gets if another node has failed.
@@ -212,7 +245,7 @@ mod tests {
         let http = served.address().to_string();
         nodes.push(KnownNode { node: NodeId(1), http, ..KnownNode::default() });
         let (asked, began) = (nodes.len(), Instant::now());
-        let answers = api.ask_nodes::<Vec<AppActivity>>(nodes, "/api/v1/activity", LIMIT).await;
+        let answers = api.others().ask::<Vec<AppActivity>>(nodes, "/api/v1/activity", LIMIT).await;
         // Without a limit for all of them, it would take ten times that of one.
         assert!(began.elapsed() < 8 * LIMIT, "it took {:?}", began.elapsed());
         let found: Vec<_> = answers.iter().filter(|(_, answer)| answer.is_ok()).collect();

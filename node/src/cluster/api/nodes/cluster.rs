@@ -1,16 +1,19 @@
 //! Endpoints of the cluster, its nodes and its workers, and for draining a node.
 
+use std::time::Duration;
+
 use axum::Json;
 use axum::extract::{Path, State};
 use gear_core::control::Request;
 use gear_core::id::NodeId;
+use serde::de::DeserializeOwned;
 
-use crate::cluster::api::backend::KnownNode;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::types::{
     ClusterInfo, Done, NodeEntry, ResourcesInfo, WorkerInfo, node_number, node_text,
 };
 use crate::cluster::api::{Api, types};
+use crate::cluster::client::ClientError;
 
 pub(crate) const TAG: &str = "cluster";
 
@@ -49,14 +52,19 @@ impl Api {
         Ok(NodeEntry::all(&self.backend().nodes(), &status))
     }
 
-    /// The nodes that gossip knows and the masters have not forgotten. Without the masters, all
-    /// that gossip knows.
-    pub(crate) async fn current_nodes(&self) -> Vec<KnownNode> {
-        let mut nodes = self.backend().nodes();
+    /// Sends a GET request to every other node, with a time limit for each of them. Nodes that the
+    /// masters have forgotten are left out, if the masters answer.
+    pub(crate) async fn ask_others<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        within: Duration,
+    ) -> Vec<(NodeId, Result<T, ClientError>)> {
+        let (here, mut nodes) = (self.backend().here().node, self.backend().nodes());
+        nodes.retain(|it| it.node != here);
         if let Ok(status) = self.cluster().await {
             nodes.retain(|node| !types::is_forgotten(node, &status));
         }
-        nodes
+        self.others().ask(nodes, path, within).await
     }
 
     /// A node by its number or by one of its addresses. If a node that has lost its data folder is

@@ -17,6 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::health;
 use crate::cluster::api::Api;
+use crate::cluster::api::apps::activity::summaries;
 use crate::cluster::api::http::auth;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::types::Event;
@@ -112,7 +113,7 @@ async fn now(api: &Api) -> Vec<Arc<str>> {
         events.push(Event::Nodes(nodes));
     }
     if let Ok((apps, _)) = apps {
-        events.push(Event::Apps(api.summaries(&apps).await));
+        events.push(Event::Apps(summaries(api, &apps).await));
     }
     let text = |event: &Event| serde_json::to_string(event).expect("plain data").into();
     events.iter().map(text).collect()

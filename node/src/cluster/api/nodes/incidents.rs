@@ -20,7 +20,7 @@ use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::http::extract::{Forwarded, Params};
 use crate::cluster::api::http::peers::problem;
 use crate::cluster::api::types::{Incident, IncidentKind, Incidents, IncidentsQuery, node_text};
-use crate::cluster::api::{Api, HOP_HEADER, ProcessExit};
+use crate::cluster::api::{Api, Backend, HOP_HEADER, ProcessExit};
 use crate::cluster::metrics::{RollBack, since_epoch};
 use crate::cluster::security::{self, Principal};
 
@@ -142,7 +142,7 @@ pub(crate) async fn note(State(api): State<Api>, request: Request, next: Next) -
     let Some(by) = by else { return next.run(request).await };
     let path = request.uri().path().to_owned();
     // Later, the name can belong to another version of the app.
-    let of = api.app_in(&path).await;
+    let of = app_in(&api, &path).await;
     let response = next.run(request).await;
     if !response.status().is_success() {
         return response;
@@ -168,58 +168,56 @@ pub(crate) async fn note(State(api): State<Api>, request: Request, next: Next) -
     Response::from_parts(parts, Body::from(bytes))
 }
 
-impl Api {
-    /// The number of the app that a path names.
-    async fn app_in(&self, path: &str) -> Option<u64> {
-        let name = path.strip_prefix("/api/v1/apps/")?.split('/').next()?;
-        match name.parse() {
-            Ok(number) => Some(number),
-            Err(_) => self.app(name).await.ok().map(|app| app.app.0),
-        }
+/// The number of the app that a path names.
+async fn app_in(api: &Api, path: &str) -> Option<u64> {
+    let name = path.strip_prefix("/api/v1/apps/")?.split('/').next()?;
+    match name.parse() {
+        Ok(number) => Some(number),
+        Err(_) => api.app(name).await.ok().map(|app| app.app.0),
     }
+}
 
-    /// What has happened on this node.
-    fn incidents_here(&self) -> Vec<Incident> {
-        let node = node_text(self.backend().here().node);
-        let exit = |exit: ProcessExit| Incident {
-            at: since_epoch(exit.at),
-            kind: IncidentKind::Exit,
-            node: node.clone(),
-            app: Some(exit.process.app.0),
-            process: Some(match exit.process.role {
-                Role::AppMaster(_) => "app master".into(),
-                Role::Executor(executor) => executor.to_string(),
-            }),
-            by: None,
-            text: exit.reason,
-        };
-        let roll_back = |it: RollBack| Incident {
-            at: it.at,
-            kind: IncidentKind::RollBack,
-            node: node.clone(),
-            app: Some(it.app.0),
-            process: None,
-            by: None,
-            text: match it.epoch.0 {
-                0 => "tasks have started over, because no epoch was committed".into(),
-                epoch => format!("tasks were rolled back to epoch {epoch}"),
-            },
-        };
-        let lead = |(term, at): (MasterTerm, SystemTime)| Incident {
-            at: since_epoch(at),
-            kind: IncidentKind::Leader,
-            node: node.clone(),
-            text: format!("its master became the leader in term {}", term.0),
-            ..Incident::default()
-        };
-        let led = self.backend().led_terms().map(LedTerms::all).unwrap_or_default();
-        let roll_backs = self.backend().recorder().map(|it| it.roll_backs()).unwrap_or_default();
-        let mut all = self.0.actions.all();
-        all.extend(self.backend().exits().into_iter().map(exit));
-        all.extend(roll_backs.into_iter().map(roll_back));
-        all.extend(led.into_iter().map(lead));
-        all
-    }
+/// What has happened on this node.
+fn incidents_here(backend: &dyn Backend, actions: &Actions) -> Vec<Incident> {
+    let node = node_text(backend.here().node);
+    let exit = |exit: ProcessExit| Incident {
+        at: since_epoch(exit.at),
+        kind: IncidentKind::Exit,
+        node: node.clone(),
+        app: Some(exit.process.app.0),
+        process: Some(match exit.process.role {
+            Role::AppMaster(_) => "app master".into(),
+            Role::Executor(executor) => executor.to_string(),
+        }),
+        by: None,
+        text: exit.reason,
+    };
+    let roll_back = |it: RollBack| Incident {
+        at: it.at,
+        kind: IncidentKind::RollBack,
+        node: node.clone(),
+        app: Some(it.app.0),
+        process: None,
+        by: None,
+        text: match it.epoch.0 {
+            0 => "tasks have started over, because no epoch was committed".into(),
+            epoch => format!("tasks were rolled back to epoch {epoch}"),
+        },
+    };
+    let lead = |(term, at): (MasterTerm, SystemTime)| Incident {
+        at: since_epoch(at),
+        kind: IncidentKind::Leader,
+        node: node.clone(),
+        text: format!("its master became the leader in term {}", term.0),
+        ..Incident::default()
+    };
+    let led = backend.led_terms().map(LedTerms::all).unwrap_or_default();
+    let roll_backs = backend.recorder().map(|it| it.roll_backs()).unwrap_or_default();
+    let mut all = actions.all();
+    all.extend(backend.exits().into_iter().map(exit));
+    all.extend(roll_backs.into_iter().map(roll_back));
+    all.extend(led.into_iter().map(lead));
+    all
 }
 
 /// Lists what has happened on all nodes: why processes have ended, when tasks were rolled back,
@@ -238,7 +236,8 @@ pub(crate) async fn list(
         Some((_, Ok(number))) => Some(number),
         Some((name, Err(_))) => Some(api.app(name).await?.app.0),
     };
-    let mut all = Incidents { incidents: api.incidents_here(), missing: Vec::new() };
+    let incidents = incidents_here(api.backend(), &api.0.actions);
+    let mut all = Incidents { incidents, missing: Vec::new() };
     if !forwarded {
         let path = match app {
             Some(app) => format!("/api/v1/incidents?app={app}"),

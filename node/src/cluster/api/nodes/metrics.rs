@@ -35,28 +35,26 @@ fn current(all: &[AppStatus]) -> Vec<AppSummary> {
     all.iter().filter(is_current).map(AppSummary::from).collect()
 }
 
-impl Api {
-    /// The current values of everything that this node measures, with this time limit for what the
-    /// masters know.
-    async fn scrape_within(&self, most: Duration) -> Scrape {
-        let backend = self.backend();
-        let here = backend.here().node;
-        let known = async {
-            let cluster = self.cluster().await.ok();
-            let leads = cluster.as_ref().is_some_and(|it| it.leader == Some(here));
-            let apps = if leads { self.apps().await.ok() } else { None };
-            (cluster, apps)
-        };
-        let (cluster, apps) = timeout(most, known).await.unwrap_or_default();
-        let apps = apps.filter(|(_, is_stale)| !is_stale);
-        Scrape {
-            cluster,
-            apps: apps.map(|(all, _)| current(&all)).unwrap_or_default(),
-            nodes: backend.nodes(),
-            processes: backend.processes(),
-            turned_away: backend.turned_away(),
-            certificates: backend.certificates(),
-        }
+/// The current values of everything that this node measures, with this time limit for what the
+/// masters know.
+async fn scrape_within(api: &Api, most: Duration) -> Scrape {
+    let backend = api.backend();
+    let here = backend.here().node;
+    let known = async {
+        let cluster = api.cluster().await.ok();
+        let leads = cluster.as_ref().is_some_and(|it| it.leader == Some(here));
+        let apps = if leads { api.apps().await.ok() } else { None };
+        (cluster, apps)
+    };
+    let (cluster, apps) = timeout(most, known).await.unwrap_or_default();
+    let apps = apps.filter(|(_, is_stale)| !is_stale);
+    Scrape {
+        cluster,
+        apps: apps.map(|(all, _)| current(&all)).unwrap_or_default(),
+        nodes: backend.nodes(),
+        processes: backend.processes(),
+        turned_away: backend.turned_away(),
+        certificates: backend.certificates(),
     }
 }
 
@@ -65,7 +63,7 @@ impl Api {
     (status = 200, body = String, content_type = "text/plain"),
     (status = "default", body = Problem)))]
 pub(crate) async fn text(State(api): State<Api>) -> Result<Response, Problem> {
-    let scrape = api.scrape_within(MASTERS_TIME_MAX).await;
+    let scrape = scrape_within(&api, MASTERS_TIME_MAX).await;
     let text = api.0.metrics.text(scrape).map_err(|error| {
         Problem::new(Code::Internal, format!("the metrics cannot be written: {error}"))
     })?;
@@ -79,7 +77,7 @@ pub(crate) async fn query(
     State(api): State<Api>,
     Params(query): Params<MetricsQuery>,
 ) -> Result<Json<Vec<MetricFamily>>, Problem> {
-    let scrape = api.scrape_within(MASTERS_TIME_MAX).await;
+    let scrape = scrape_within(&api, MASTERS_TIME_MAX).await;
     Ok(Json(api.0.metrics.query(scrape, &query)))
 }
 
@@ -124,7 +122,7 @@ mod tests {
             let double = Arc::new(Double::new(node));
             double.is_stale.store(is_stale, Ordering::Relaxed);
             let api = api(&double, Access::everybody(), None);
-            let apps = api.scrape_within(MASTERS_TIME_MAX).await.apps;
+            let apps = scrape_within(&api, MASTERS_TIME_MAX).await.apps;
             assert_eq!(apps.len(), expected, "node {node}, {is_stale}");
         }
     }
@@ -134,7 +132,7 @@ mod tests {
         let double = Arc::new(Double::new(1));
         *double.unanswered.lock().expect("not poisoned") = Some(0);
         let api = api(&double, Access::everybody(), None);
-        let scrape = api.scrape_within(Duration::from_millis(1)).await;
+        let scrape = scrape_within(&api, Duration::from_millis(1)).await;
         assert_eq!((scrape.cluster, scrape.processes.len()), (None, 1));
     }
 }

@@ -30,7 +30,7 @@ pub(crate) async fn list(
             return Err(Problem::new(Code::NodeUnreachable, what));
         }
         let path = format!("/api/v1/nodes/{}/processes", node.0);
-        return api.0.peers.get(&api.http_of(node)?, &path).await.map(Json);
+        return api.others().get(node, &path).await.map(Json);
     }
     let processes = api.backend().processes();
     // For a thousand processes this takes long enough to delay other requests.

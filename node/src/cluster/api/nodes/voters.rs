@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use super::cluster::TAG;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::http::extract::{Forwarded, Json as Body};
+use crate::cluster::api::http::peers::{self, moved};
 use crate::cluster::api::types::{
     Done, NodeEntry, Voters, VotersRequest, cluster_voters, node_number,
 };
@@ -66,7 +67,7 @@ pub(crate) async fn readmit(
 ) -> Result<Json<Done>, Problem> {
     let until = Instant::now() + MISSED_TIME_MAX;
     loop {
-        match api.readmit(&node, forwarded, until).await {
+        match try_readmit(&api, &node, forwarded, until).await {
             // Another node may have begun at this address, of which this one has not heard yet.
             Err(problem)
                 if !forwarded.0
@@ -89,70 +90,70 @@ fn predecessor(nodes: &[NodeEntry], back: &NodeEntry) -> Option<NodeId> {
     lost.and_then(|it| node_number(&it.node))
 }
 
-impl Api {
-    async fn readmit(
-        &self,
-        name: &str,
-        forwarded: Forwarded,
-        until: Instant,
-    ) -> Result<Done, Problem> {
-        let entry = self.came_back(name, until).await?;
-        if let Some(lost) = predecessor(&self.node_entries().await?, &entry) {
-            return self.replace_voter(lost, &entry).await;
-        }
-        let node = node_number(&entry.node).expect("an entry has a node's number");
-        if node != self.backend().here().node {
-            let path = format!("/api/v1/nodes/{}/readmit", node.0);
-            let (what, body) = ("the node at this address", json!({}));
-            return self.forward(node, what, forwarded, &path, &body, REQUEST_TIME_MAX).await;
-        }
-        match self.backend().readmit().await {
-            Answer::Reply(Reply::Done) => {
-                let done = format!(
-                    "{node} has begun a new data folder, and votes again once the leader has \
-                     registered it"
-                );
-                Ok(Done { done })
-            }
-            other => Err(Problem::of_answer(&other)),
-        }
+async fn try_readmit(
+    api: &Api,
+    name: &str,
+    forwarded: Forwarded,
+    until: Instant,
+) -> Result<Done, Problem> {
+    let entry = came_back(api, name, until).await?;
+    if let Some(lost) = predecessor(&api.node_entries().await?, &entry) {
+        return replace_voter(api, lost, &entry).await;
     }
+    let node = node_number(&entry.node).expect("an entry has a node's number");
+    if node != api.backend().here().node {
+        if forwarded.0 {
+            return Err(moved("the node at this address", node));
+        }
+        let client = api.others().client(node)?.within(REQUEST_TIME_MAX);
+        let (path, body) = (format!("/api/v1/nodes/{}/readmit", node.0), json!({}));
+        return client.post(&path, &body).await.map_err(|error| peers::problem(&error));
+    }
+    match api.backend().readmit().await {
+        Answer::Reply(Reply::Done) => {
+            let done = format!(
+                "{node} has begun a new data folder, and votes again once the leader has \
+                 registered it"
+            );
+            Ok(Done { done })
+        }
+        other => Err(Problem::of_answer(&other)),
+    }
+}
 
-    /// A node by its number or by one of its addresses. If it has come back as another node, this
-    /// waits until the others miss the old one.
-    async fn came_back(&self, name: &str, until: Instant) -> Result<NodeEntry, Problem> {
-        let is_it = |it: &&NodeEntry| !it.suspected && (it.listen == name || it.http == name);
-        while self.node_entries().await?.iter().filter(is_it).count() > 1 && Instant::now() < until
-        {
-            sleep(PAUSE).await;
-        }
-        self.node_entry(name).await
+/// A node by its number or by one of its addresses. If it has come back as another node, this
+/// waits until the others miss the old one.
+async fn came_back(api: &Api, name: &str, until: Instant) -> Result<NodeEntry, Problem> {
+    let is_it = |it: &&NodeEntry| !it.suspected && (it.listen == name || it.http == name);
+    while api.node_entries().await?.iter().filter(is_it).count() > 1 && Instant::now() < until {
+        sleep(PAUSE).await;
     }
+    api.node_entry(name).await
+}
 
-    /// Gives a node the vote of the one that was lost with its data folder.
-    async fn replace_voter(&self, lost: NodeId, back: &NodeEntry) -> Result<Done, Problem> {
-        let node = node_number(&back.node).expect("an entry has a node's number");
-        let mut voters = self.cluster().await?.voters;
-        // One at a time: two changes at once could allow two majorities.
-        if voters.remove(&lost).is_some() {
-            self.execute(Request::Voters { voters: voters.clone() }).await?;
-        }
-        voters.insert(node, Address(back.listen.clone()));
-        let until = Instant::now() + HEARD_TIME_MAX;
-        while let Err(problem) = self.execute(Request::Voters { voters: voters.clone() }).await {
-            if problem.code != Code::Refused || Instant::now() >= until {
-                let what = format!(
-                    "{lost} no longer votes, and {node} does not vote yet: repeat the command \
-                     ({problem})"
-                );
-                return Err(Problem::new(problem.code, what));
-            }
-            sleep(PAUSE).await;
-        }
-        // The masters refuse this while they do not miss the lost node, and forget it later.
-        let _ = self.execute(Request::Forget { node: lost }).await;
-        Ok(Done { done: format!("{node} votes in the place of {lost}, whose data folder is lost") })
+/// Gives a node the vote of the one that was lost with its data folder.
+async fn replace_voter(api: &Api, lost: NodeId, back: &NodeEntry) -> Result<Done, Problem> {
+    let node = node_number(&back.node).expect("an entry has a node's number");
+    let mut voters = api.cluster().await?.voters;
+    // One at a time: two changes at once could allow two majorities.
+    if voters.remove(&lost).is_some() {
+        api.execute(Request::Voters { voters: voters.clone() }).await?;
     }
+    voters.insert(node, Address(back.listen.clone()));
+    let until = Instant::now() + HEARD_TIME_MAX;
+    while let Err(problem) = api.execute(Request::Voters { voters: voters.clone() }).await {
+        if problem.code != Code::Refused || Instant::now() >= until {
+            let what = format!(
+                "{lost} no longer votes, and {node} does not vote yet: repeat the command \
+                 ({problem})"
+            );
+            return Err(Problem::new(problem.code, what));
+        }
+        sleep(PAUSE).await;
+    }
+    // The masters refuse this while they do not miss the lost node, and forget it later.
+    let _ = api.execute(Request::Forget { node: lost }).await;
+    Ok(Done { done: format!("{node} votes in the place of {lost}, whose data folder is lost") })
 }
 
 /// The voters of a request. For a voter without an address, `listen` gives the address.

@@ -448,7 +448,7 @@ pub(crate) fn keep_job(api: &Api, binary: Digest, arguments: &[&str], operators:
     let graph = Some(Graph { processors, ..Graph::default() });
     let arguments: Vec<String> = arguments.iter().map(|it| (*it).to_owned()).collect();
     let description = Description { arguments: arguments.clone(), graph, ..description() };
-    api.0.describer.keep((binary, arguments), Arc::new(description));
+    api.describer().keep((binary, arguments), Arc::new(description));
 }
 
 /// The binary of a job that this node knows with these arguments.
@@ -459,6 +459,6 @@ pub(crate) fn known_job(api: &Api, arguments: &[&str]) -> Digest {
     let digest = Digest::from_bytes(&upload.finish().expect("it is a program"));
     let digest = digest.expect("it has 32 bytes");
     let arguments = arguments.iter().map(|it| (*it).to_owned()).collect();
-    api.0.describer.keep((digest, arguments), Arc::new(description()));
+    api.describer().keep((digest, arguments), Arc::new(description()));
     digest
 }

@@ -10,6 +10,8 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::double::{Double, api, figures, running};
+use crate::cluster::api::apps::binaries::spread;
+use crate::cluster::api::nodes::checkpoints::probe_store;
 use crate::cluster::api::serve;
 use crate::cluster::api::types::{
     AppDates, AppHistory, AppLive, AppSummary, AppView, ClusterInfo, Done, Logs, NodeProcesses,
@@ -187,11 +189,11 @@ async fn a_binary_goes_to_a_majority_of_the_masters() {
     let access = Access::everybody();
     let token = NodeToken::of(&ClusterKey::new(*b"key"));
     let api = api(&pair.doubles[0], access, Some(token));
-    let spread = tokio::time::timeout(REQUEST_TIME_MAX, api.spread(digest)).await;
+    let spread = tokio::time::timeout(REQUEST_TIME_MAX, spread(&api, digest)).await;
     spread.expect("it does not wait for node 3").expect("two of three have it");
     let voters = [1, 4, 5].map(|number| (NodeId(number), Address(format!("a:{number}"))));
     *pair.doubles[0].voters.lock().expect("not poisoned") = voters.into();
-    let problem = api.spread(digest).await.expect_err("one of three has it");
+    let problem = spread(&api, digest).await.expect_err("one of three has it");
     assert_eq!(problem.code, Code::NodeUnreachable, "{problem}");
 }
 
@@ -200,15 +202,15 @@ async fn nodes_with_stores_of_their_own_are_named() {
     let pair = pair([b"key", b"key"]);
     let token = NodeToken::of(&ClusterKey::new(*b"key"));
     let api = api(&pair.doubles[0], Access::everybody(), Some(token));
-    let problem = api.probe_store().await.expect_err("each has its own folder");
+    let problem = probe_store(&api).await.expect_err("each has its own folder");
     assert_eq!(problem.code, Code::Refused);
     assert!(problem.detail.contains("node 2 cannot find"), "{problem}");
     assert!(problem.detail.contains("--checkpoints"), "{problem}");
     pair.doubles[0].drained.lock().expect("not poisoned").push(NodeId(2));
-    api.probe_store().await.expect("node 2 takes no work");
+    probe_store(&api).await.expect("node 2 takes no work");
     let alone = Double::new(1);
     let api = super::double::api(&Arc::new(alone), Access::everybody(), None);
-    api.probe_store().await.expect("there is no other node");
+    probe_store(&api).await.expect("there is no other node");
 }
 
 #[tokio::test]

@@ -27,7 +27,7 @@ async fn a_job_that_rejects_its_arguments_still_has_options() {
     assert_eq!((status, &problem["code"]), expected, "{problem}");
     let option = JobOption { option: Some("--out".into()), ..JobOption::default() };
     let (name, engine, options) = ("words".to_owned(), "0.1.0".to_owned(), vec![option]);
-    api.0.describer.keep_outline(digest, Outline { name, engine, options });
+    api.describer().keep_outline(digest, Outline { name, engine, options });
     let (status, job) = send(&router, "POST", &path, &json!({"arguments": ["x"]})).await;
     assert_eq!((status, &job["name"]), (StatusCode::OK, &json!("words")), "{job}");
     assert_eq!((&job["options"][0]["option"], &job["graph"]), (&json!("--out"), &json!(null)));
