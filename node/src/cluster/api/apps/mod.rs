@@ -28,6 +28,7 @@ use super::changes::scaling::shown_as_scaled;
 use super::http::errors::{Code, Problem};
 use super::http::extract::Forwarded;
 use super::http::peers::moved;
+use super::nodes::incidents::advised;
 use super::types::{
     AppDetail, AppErrors, AppFailure, AppLive, AppSummary, ClockHolder, Dag, Done, ExecutorInfo,
     PlacedProcess, Spec, Submitted,
@@ -287,18 +288,16 @@ pub(super) async fn stop(
 pub(super) async fn kill(
     State(api): State<Api>,
     Path(app): Path<String>,
-) -> Result<Json<Done>, Problem> {
+) -> Result<Response, Problem> {
     let app = end_app(&api, &app, Wish::Kill).await?;
     let next = followed_by(&api, &app).await;
-    if !next.is_empty() {
-        return Ok(Json(Done { done: format!("{} is being killed{next}", app.app) }));
-    }
-    let done = format!(
-        "{} is being killed; `gear-node restart {}` continues from its last epoch, and shows \
-         output that has committed and is not visible yet",
-        app.app, app.app.0
+    let deed = format!("{} is being killed{next}", app.app);
+    let advice = format!(
+        "; `gear-node restart {}` continues from its last epoch, and shows output that has \
+         committed and is not visible yet",
+        app.app.0
     );
-    Ok(Json(Done { done }))
+    Ok(advised(deed, if next.is_empty() { &advice } else { "" }))
 }
 
 /// Restarts an app from its last epoch, under a new number.

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Path, State};
+use axum::response::Response;
 use gear_core::control::Request;
 use gear_core::id::NodeId;
 use serde::de::DeserializeOwned;
 
+use super::incidents::advised;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::types::{
     ClusterInfo, Done, NodeEntry, ResourcesInfo, WorkerInfo, node_number, node_text,
@@ -145,11 +147,10 @@ async fn drains(api: &Api, node: &str, drains: bool) -> Result<NodeId, Problem> 
 pub(crate) async fn drain(
     State(api): State<Api>,
     Path(node): Path<String>,
-) -> Result<Json<Done>, Problem> {
+) -> Result<Response, Problem> {
     let node = drains(&api, &node, true).await?;
-    let done =
-        format!("{node} is draining: its work moves to other nodes, and it gets no new work");
-    Ok(Json(Done { done }))
+    let advice = ": its work moves to other nodes, and it gets no new work";
+    Ok(advised(format!("{node} is draining"), advice))
 }
 
 /// Lets a node accept work again.
@@ -171,7 +172,7 @@ pub(crate) async fn undrain(
 pub(crate) async fn forget(
     State(api): State<Api>,
     Path(node): Path<String>,
-) -> Result<Json<Done>, Problem> {
+) -> Result<Response, Problem> {
     let entry = api.find_node(&node, true).await?;
     let node = node_number(&entry.node).expect("an entry has a node's number");
     if !entry.suspected {
@@ -181,5 +182,5 @@ pub(crate) async fn forget(
         return Err(Problem::new(Code::Refused, what));
     }
     api.execute(Request::Forget { node }).await?;
-    Ok(Json(Done { done: format!("{node} is forgotten; if it returns, it counts as a new node") }))
+    Ok(advised(format!("{node} is forgotten"), "; if it returns, it counts as a new node"))
 }

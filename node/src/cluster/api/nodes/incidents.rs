@@ -5,12 +5,12 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use axum::Json;
 use axum::body::{Body, to_bytes};
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
+use axum::{Extension, Json};
 use gear_core::control::Role;
 use gear_core::id::MasterTerm;
 use serde::Deserialize;
@@ -19,7 +19,9 @@ use super::cluster::TAG;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::http::extract::{Forwarded, Params};
 use crate::cluster::api::http::peers::problem;
-use crate::cluster::api::types::{Incident, IncidentKind, Incidents, IncidentsQuery, node_text};
+use crate::cluster::api::types::{
+    Done, Incident, IncidentKind, Incidents, IncidentsQuery, node_text,
+};
 use crate::cluster::api::{Api, Backend, HOP_HEADER, ProcessExit};
 use crate::cluster::metrics::{RollBack, since_epoch};
 use crate::cluster::security::{self, Principal};
@@ -77,6 +79,16 @@ impl LedTerms {
     }
 }
 
+/// What a request has done, without the advice that follows in its answer.
+#[derive(Clone)]
+struct Deed(String);
+
+/// A [`Done`] that ends with advice for the user. The incident has only `deed`.
+pub(crate) fn advised(deed: String, advice: &str) -> Response {
+    let done = format!("{deed}{advice}");
+    (Extension(Deed(deed)), Json(Done { done })).into_response()
+}
+
 /// The fields of answers that say what was done.
 #[derive(Debug, Deserialize)]
 struct Answered {
@@ -98,8 +110,7 @@ impl Answered {
     /// change.
     fn text(&self, of: Option<u64>, scales: bool) -> Option<String> {
         Some(match self {
-            // What follows is advice for the one who did it.
-            Self { done: Some(done), .. } => done.split([':', ';']).next()?.to_owned(),
+            Self { done: Some(done), .. } => done.clone(),
             Self { app, name: Some(name), .. } if scales && app.is_some() && *app == of => {
                 format!("`{name}` got another parallelism while it ran")
             }
@@ -154,8 +165,9 @@ pub(crate) async fn note(State(api): State<Api>, request: Request, next: Next) -
         Err(error) => return Problem::new(Code::Internal, error.to_string()).into_response(),
     };
     let answered: Option<Answered> = serde_json::from_slice(&bytes).ok();
+    let deed = parts.extensions.get::<Deed>().map(|it| it.0.clone());
     if let Some(answered) = answered
-        && let Some(text) = answered.text(of, scales)
+        && let Some(text) = deed.or_else(|| answered.text(of, scales))
     {
         let (at, kind) = (since_epoch(SystemTime::now()), IncidentKind::Action);
         if let (Some(new), Some(notes)) = (answered.started(of), api.backend().dates()) {
