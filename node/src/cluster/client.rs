@@ -1,5 +1,6 @@
 //! A client of the REST API, for the command line and for other nodes.
 
+use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
+use rustls::InvalidMessage::InvalidContentType;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
@@ -407,7 +409,7 @@ impl Client {
     fn unreachable(&self, error: &reqwest::Error) -> ClientError {
         // The innermost cause says what happened; the outer errors only say that the request
         // failed.
-        let mut cause: &dyn std::error::Error = error;
+        let mut cause: &(dyn Error + 'static) = error;
         while let Some(deeper) = cause.source() {
             cause = deeper;
         }
@@ -418,7 +420,7 @@ impl Client {
             format!("the request cannot be sent: {cause}")
         } else if error.is_decode() {
             format!("the connection ended before the whole answer had come ({cause})")
-        } else if has_tls && cause.to_string().contains("InvalidContentType") {
+        } else if has_tls && is_not_tls(cause) {
             "it answers over plain HTTP: leave out --ca and GEAR_CA".to_owned()
         } else if !error.is_connect() && !has_tls {
             format!(
@@ -436,6 +438,16 @@ impl Client {
         };
         ClientError::Unreachable { at, reason }
     }
+}
+
+/// True if the server has answered with something other than a TLS record.
+fn is_not_tls(mut cause: &(dyn Error + 'static)) -> bool {
+    // The `source` of an `io::Error` skips the error that it wraps, and there are two of them.
+    while let Some(inner) = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+        cause = inner;
+    }
+    let tls = cause.downcast_ref::<rustls::Error>();
+    matches!(tls, Some(rustls::Error::InvalidMessage(InvalidContentType)))
 }
 
 /// The path with one more parameter, if that has a value.
