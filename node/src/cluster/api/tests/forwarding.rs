@@ -189,8 +189,8 @@ async fn a_binary_goes_to_a_majority_of_the_masters() {
     let access = Access::everybody();
     let token = NodeToken::of(&ClusterKey::new(*b"key"));
     let api = api(&pair.doubles[0], access, Some(token));
-    let spread = tokio::time::timeout(REQUEST_TIME_MAX, spread(&api, digest)).await;
-    spread.expect("it does not wait for node 3").expect("two of three have it");
+    let copied = tokio::time::timeout(REQUEST_TIME_MAX, spread(&api, digest)).await;
+    copied.expect("it does not wait for node 3").expect("two of three have it");
     let voters = [1, 4, 5].map(|number| (NodeId(number), Address(format!("a:{number}"))));
     *pair.doubles[0].voters.lock().expect("not poisoned") = voters.into();
     let problem = spread(&api, digest).await.expect_err("one of three has it");
