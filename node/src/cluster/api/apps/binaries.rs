@@ -205,14 +205,6 @@ pub(crate) async fn spread(api: &Api, digest: Digest) -> Result<(), Problem> {
     Err(Problem::new(Code::NodeUnreachable, what))
 }
 
-/// Gives the masters' nodes a binary that a user has uploaded. This may take longer than a
-/// submission may. If it fails, the submission tries it again, and says why.
-async fn hand_on(api: &Api, digest: Digest, Forwarded(forwarded): Forwarded) {
-    if !forwarded && let Err(problem) = spread(api, digest).await {
-        tracing::debug!(target: "gear", "only this node has the binary {digest}: {problem}");
-    }
-}
-
 async fn push(api: &Api, node: NodeId, digest: Digest) -> Result<(), Problem> {
     let client = api.others().client(node)?;
     let path = format!("/api/v1/binaries/{digest}");
@@ -236,11 +228,9 @@ pub(crate) async fn put(
     forwarded: Forwarded,
     body: Body,
 ) -> Result<Json<Done>, Problem> {
-    let mut chunks = body.into_data_stream();
-    let answer = api.0.uploads.put(api.backend().binaries(), &sha256, &mut chunks).await;
-    let done = end(&mut chunks, answer).await?;
-    hand_on(&api, sha256.parse()?, forwarded).await;
-    Ok(Json(done))
+    let (digest, is_new) = upload(&api, Some(&sha256), forwarded, body).await?;
+    let has = if is_new { "has stored" } else { "already had" };
+    Ok(Json(Done { done: format!("the node {has} the binary {digest}") }))
 }
 
 /// Uploads a binary whose digest the client does not know, and returns the digest.
@@ -252,19 +242,29 @@ pub(crate) async fn post(
     forwarded: Forwarded,
     body: Body,
 ) -> Result<Json<Uploaded>, Problem> {
-    let mut chunks = body.into_data_stream();
-    let answer = api.0.uploads.post(api.backend().binaries(), &mut chunks).await;
-    let digest = end(&mut chunks, answer).await?;
-    hand_on(&api, digest, forwarded).await;
+    let (digest, _) = upload(&api, None, forwarded, body).await?;
     Ok(Json(Uploaded { sha256: digest.to_string() }))
 }
 
-/// Reads the rest of an upload before it is answered, unless the client has stopped sending.
-async fn end<T>(chunks: &mut BodyDataStream, answer: Result<T, Problem>) -> Result<T, Problem> {
+/// The digest of an upload, and false if the node has ignored it because it had the binary.
+type Received = Result<(Digest, bool), Problem>;
+
+/// Receives a binary, and gives it to the masters' nodes if it comes from a user.
+async fn upload(api: &Api, sha256: Option<&str>, forwarded: Forwarded, body: Body) -> Received {
+    let mut chunks = body.into_data_stream();
+    let answer = api.0.uploads.take(api.backend().binaries(), sha256, &mut chunks).await;
+    // The rest is read before the answer, unless the client has stopped sending.
     if !matches!(&answer, Err(problem) if problem.code == Code::Timeout) {
-        pass(chunks).await;
+        pass(&mut chunks).await;
     }
-    answer
+    let (digest, is_new) = answer?;
+    // This may take longer than a submission may. If it fails, that tries again, and says why.
+    if !forwarded.0
+        && let Err(problem) = spread(api, digest).await
+    {
+        tracing::debug!(target: "gear", "only this node has the binary {digest}: {problem}");
+    }
+    Ok((digest, is_new))
 }
 
 /// Receives binaries, a few at a time.
@@ -275,48 +275,32 @@ impl Uploads {
         Self(Semaphore::new(UPLOADS_AT_ONCE))
     }
 
-    async fn post(&self, to: &Binaries, chunks: &mut BodyDataStream) -> Result<Digest, Problem> {
+    /// Stores an upload, which must have the digest `name` if one is given.
+    async fn take(&self, to: &Binaries, name: Option<&str>, body: &mut BodyDataStream) -> Received {
+        let expected = name.map(str::parse::<Digest>).transpose()?;
         let _turn = self.0.acquire().await.expect("it is never closed");
-        store(to, None, chunks).await
-    }
-
-    async fn put(
-        &self,
-        to: &Binaries,
-        sha256: &str,
-        chunks: &mut BodyDataStream,
-    ) -> Result<Done, Problem> {
-        let digest: Digest = sha256.parse()?;
-        let _turn = self.0.acquire().await.expect("it is never closed");
-        if to.renew(sha256).await.is_some() {
-            return Ok(Done { done: format!("the node already had the binary {digest}") });
+        if let Some((name, digest)) = name.zip(expected)
+            && to.renew(name).await.is_some()
+        {
+            return Ok((digest, false));
         }
-        store(to, Some(digest), chunks).await?;
-        Ok(Done { done: format!("the node has stored the binary {digest}") })
+        let mut upload = to.upload().map_err(|error| problem(&error))?;
+        while let Some(chunk) = next(body).await? {
+            upload.append(chunk).await.map_err(|error| problem(&error))?;
+        }
+        // This must come before `finish`, which stores the content under its true digest.
+        let came = Digest(upload.hash().map_err(|error| problem(&error))?);
+        if let Some(digest) = expected.filter(|digest| *digest != came) {
+            let what = format!(
+                "the SHA-256 of the uploaded binary is {came}, not {digest}: send it again"
+            );
+            return Err(Problem::new(Code::BadBinary, what));
+        }
+        let finished = tokio::task::spawn_blocking(move || upload.finish()).await;
+        let finished = finished.map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
+        finished.map_err(|error| problem(&error))?;
+        Ok((came, true))
     }
-}
-
-/// Stores an upload, which must have this digest if one is given, and returns its digest.
-async fn store(
-    to: &Binaries,
-    expected: Option<Digest>,
-    chunks: &mut BodyDataStream,
-) -> Result<Digest, Problem> {
-    let mut upload = to.upload().map_err(|error| problem(&error))?;
-    while let Some(chunk) = next(chunks).await? {
-        upload.append(chunk).await.map_err(|error| problem(&error))?;
-    }
-    // This must come before `finish`, which stores the content under its true digest.
-    let came = Digest(upload.hash().map_err(|error| problem(&error))?);
-    if let Some(digest) = expected.filter(|digest| *digest != came) {
-        let what =
-            format!("the SHA-256 of the uploaded binary is {came}, not {digest}: send it again");
-        return Err(Problem::new(Code::BadBinary, what));
-    }
-    let finished = tokio::task::spawn_blocking(move || upload.finish()).await;
-    let finished = finished.map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
-    finished.map_err(|error| problem(&error))?;
-    Ok(came)
 }
 
 /// The next part of an upload; none at its end.

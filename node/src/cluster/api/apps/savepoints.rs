@@ -57,6 +57,11 @@ pub(crate) fn check_name(name: &str) -> Result<(), Problem> {
     checked.map_err(|error| Problem::new(Code::BadRequest, error.to_string()))
 }
 
+fn unlisted(error: &object_store::Error) -> Problem {
+    let what = format!("the savepoints in the checkpoint store cannot be listed: {error}");
+    Problem::new(Code::Internal, what)
+}
+
 /// Lists the savepoints of an app.
 #[utoipa::path(get, path = "/apps/{app}/savepoints",
     operation_id = "list_savepoints", tag = TAG, params(("app" = String, Path)),
@@ -66,16 +71,12 @@ pub(crate) async fn list(
     Path(app): Path<String>,
 ) -> Result<Json<Vec<SavepointInfo>>, Problem> {
     let state = state_of(&api, &app).await?;
-    let failed = |reason: String| {
-        let what = format!("the savepoints in the checkpoint store cannot be listed: {reason}");
-        Problem::new(Code::Internal, what)
-    };
     let store = api.backend().checkpoints().app(&state);
     let folder = object_store::path::Path::from(FOLDER);
     let mut objects = store.list(Some(&folder)).take(OBJECTS_MAX);
     let mut found: BTreeMap<String, SavepointInfo> = BTreeMap::new();
     while let Some(object) = objects.next().await {
-        let object = object.map_err(|error| failed(error.to_string()))?;
+        let object = object.map_err(|error| unlisted(&error))?;
         let location = object.location.to_string();
         let name = location.strip_prefix(FOLDER).and_then(|it| it.split('/').next());
         let Some(name) = name else { continue };
@@ -114,8 +115,8 @@ pub(crate) async fn take(
     }
     let (process, elsewhere) = api.app_master(&app)?;
     if let Some(node) = elsewhere {
-        let (others, limit) = (api.others(), SAVEPOINT_TIME_MAX);
-        let taken = others.forward(node, app.app, forwarded, "savepoints", &request, limit);
+        let (others, path) = (api.others(), "savepoints");
+        let taken = others.forward(node, app.app, forwarded, path, &request, SAVEPOINT_TIME_MAX);
         return taken.await.map(Json);
     }
     let name = request.name;
@@ -346,19 +347,15 @@ pub(super) async fn note_on(api: &Api, savepoint: &str) -> Result<String, Proble
 /// was given if only one app has a savepoint of this name.
 pub(super) async fn find_savepoint(backend: &dyn Backend, from: &str) -> Result<String, Problem> {
     let store = backend.checkpoints().apps();
-    let failed = |error: object_store::Error| {
-        let what = format!("the savepoints in the checkpoint store cannot be listed: {error}");
-        Problem::new(Code::Internal, what)
-    };
     if from.contains('/') {
         let record = object_store::path::Path::from(format!("{from}/{RECORD}"));
         match store.head(&record).await {
             Ok(_) => return Ok(from.to_owned()),
             Err(object_store::Error::NotFound { .. }) => {}
-            Err(error) => return Err(failed(error)),
+            Err(error) => return Err(unlisted(&error)),
         }
     }
-    let all = complete_savepoints(&*store).await.map_err(failed)?;
+    let all = complete_savepoints(&*store).await.map_err(|error| unlisted(&error))?;
     let end = format!("/{from}");
     let named: Vec<&String> = all.iter().filter(|folder| folder.ends_with(&end)).collect();
     match &named[..] {

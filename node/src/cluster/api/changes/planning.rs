@@ -99,9 +99,10 @@ pub(super) async fn plan(
     app: &AppStatus,
     request: &ChangeRequest,
 ) -> Result<Planned, Problem> {
+    let describer = api.describer();
     let is_part = request.part(app.outcome.is_some()).is_some();
     // Without its binary, an app can still be replaced as a whole.
-    let old = api.describer().describe_app(app).await;
+    let old = describer.describe_app(app).await;
     let old = if is_part { Some(old?) } else { old.ok() };
     let (all, _) = api.apps().await?;
     let mut facts = Facts::default();
@@ -114,9 +115,9 @@ pub(super) async fn plan(
         Problem::not_found(format!("the masters do not know the binary of {}", app.app))
     })?;
     if request.inherits_tasks() {
-        forget_gone(api.describer(), digest, &mut next).await?;
+        forget_gone(describer, digest, &mut next).await?;
     }
-    let new = api.describer().describe(digest, &next.arguments).await?;
+    let new = describer.describe(digest, &next.arguments).await?;
     if !new.problems.is_empty() {
         return Err(Problem::new(Code::BadJob, new.problems.join("\n")));
     }
@@ -124,17 +125,15 @@ pub(super) async fn plan(
     if let (true, Some(old), Some(binary)) =
         (is_part, &mut facts.old, Digest::from_bytes(&app.spec.binary))
     {
-        old.streams =
-            api.describer().streams(binary, app.spec.job_arguments()).await.as_deref().cloned();
-        facts.new.streams =
-            api.describer().streams(digest, &next.arguments).await.as_deref().cloned();
+        old.streams = describer.streams(binary, app.spec.job_arguments()).await.as_deref().cloned();
+        facts.new.streams = describer.streams(digest, &next.arguments).await.as_deref().cloned();
     }
     facts.log = api.commit_log(&app.spec.state).await?;
     if new.wire.highest < SNAPSHOT_VERSION_SINCE {
         facts.newer_format = in_newest_format(api.backend(), &app.spec.state, &facts.log).await;
     }
     if let Some(old) = &old {
-        for (uid, why) in api.describer().misfits(digest, &new, old).await {
+        for (uid, why) in describer.misfits(digest, &new, old).await {
             facts.misfits.insert(uid.clone(), Reason::of_operator(&uid, &why));
         }
     }

@@ -53,8 +53,9 @@ pub(super) async fn ask_to_scale(
 ) -> Result<Submitted, Problem> {
     let (process, elsewhere) = api.app_master(app)?;
     if let Some(node) = elsewhere {
-        let limit = SAVEPOINT_TIME_MAX;
-        return api.others().forward(node, app.app, forwarded, "scale", request, limit).await;
+        let others = api.others();
+        let sent = others.forward(node, app.app, forwarded, "scale", request, SAVEPOINT_TIME_MAX);
+        return sent.await;
     }
     match api.backend().command(process, Command::Scale { tasks }).await {
         Answer::Scaled { .. } => {

@@ -69,15 +69,9 @@ impl Api {
         self.others().ask(nodes, path, within).await
     }
 
-    /// A node by its number or by one of its addresses. If a node that has lost its data folder is
-    /// back, an address means the new node and not the old one.
-    pub(super) async fn node_entry(&self, name: &str) -> Result<NodeEntry, Problem> {
-        self.find_node(name, false).await
-    }
-
-    /// A node by its number or by one of its addresses. If several nodes have had the address,
-    /// `suspected` says which one is meant.
-    async fn find_node(&self, name: &str, suspected: bool) -> Result<NodeEntry, Problem> {
+    /// A node by its number or by one of its addresses. If several nodes have had the address, as
+    /// after the loss of a data folder, `suspected` says which one is meant.
+    pub(super) async fn node(&self, name: &str, suspected: bool) -> Result<NodeEntry, Problem> {
         let entries = self.node_entries().await?.into_iter();
         let is_it = |it: &NodeEntry| it.node == name || it.listen == name || it.http == name;
         entries.filter(is_it).min_by_key(|it| it.suspected != suspected).ok_or_else(|| {
@@ -109,7 +103,7 @@ pub(crate) async fn node(
     State(api): State<Api>,
     Path(node): Path<String>,
 ) -> Result<Json<NodeEntry>, Problem> {
-    api.node_entry(&node).await.map(Json)
+    api.node(&node, false).await.map(Json)
 }
 
 /// Lists the workers that the masters know.
@@ -128,14 +122,14 @@ pub(crate) async fn worker(
     State(api): State<Api>,
     Path(node): Path<String>,
 ) -> Result<Json<WorkerInfo>, Problem> {
-    let found = api.node_entry(&node).await?.worker;
+    let found = api.node(&node, false).await?.worker;
     found
         .map(Json)
         .ok_or_else(|| Problem::not_found(format!("the masters know of no worker on node {node}")))
 }
 
 async fn drains(api: &Api, node: &str, drains: bool) -> Result<NodeId, Problem> {
-    let entry = api.node_entry(node).await?;
+    let entry = api.node(node, false).await?;
     let node = node_number(&entry.node).expect("an entry has a node's number");
     api.execute(Request::Drain { node, drains }).await?;
     Ok(node)
@@ -173,7 +167,7 @@ pub(crate) async fn forget(
     State(api): State<Api>,
     Path(node): Path<String>,
 ) -> Result<Response, Problem> {
-    let entry = api.find_node(&node, true).await?;
+    let entry = api.node(&node, true).await?;
     let node = node_number(&entry.node).expect("an entry has a node's number");
     if !entry.suspected {
         let what = format!(

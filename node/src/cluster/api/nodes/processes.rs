@@ -22,7 +22,7 @@ pub(crate) async fn list(
     Path(node): Path<String>,
     Forwarded(forwarded): Forwarded,
 ) -> Result<Json<NodeProcesses>, Problem> {
-    let entry = api.node_entry(&node).await?;
+    let entry = api.node(&node, false).await?;
     let node = node_number(&entry.node).expect("an entry has a node's number");
     if node != api.backend().here().node {
         if forwarded {

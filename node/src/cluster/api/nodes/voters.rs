@@ -128,7 +128,7 @@ async fn came_back(api: &Api, name: &str, until: Instant) -> Result<NodeEntry, P
     while api.node_entries().await?.iter().filter(is_it).count() > 1 && Instant::now() < until {
         sleep(PAUSE).await;
     }
-    api.node_entry(name).await
+    api.node(name, false).await
 }
 
 /// Gives a node the vote of the one that was lost with its data folder.
