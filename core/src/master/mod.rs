@@ -561,8 +561,9 @@ impl<F: Faults> Master<F> {
         self.send_voters_at = now + SEND_VOTERS_INTERVAL;
         let changed = self.quorum.has_changed_voters();
         let Some((leader, state)) = self.active_leader() else { return };
-        let unheard = leader.unheard(now, state).filter(|_| changed);
-        let workers: Vec<_> = unheard.chain(leader.quiet(now, state)).map(Peer::Node).collect();
+        let unheard = leader.heard_workers().unheard(now, state).filter(|_| changed);
+        let workers: Vec<_> =
+            unheard.chain(leader.heard_workers().quiet(now, state)).map(Peer::Node).collect();
         self.send_voters(workers, said);
     }
 
@@ -570,7 +571,7 @@ impl<F: Faults> Master<F> {
     /// ended.
     fn dial_worker(&mut self, now: Time, node: NodeId, said: &mut Vec<MasterEffect>) {
         let heard = |leader: &Leader<F>, state: &State| {
-            state.worker(node).is_some() && !leader.is_worker_silent(now, node)
+            state.worker(node).is_some() && !leader.heard_workers().is_worker_silent(now, node)
         };
         if self.active_leader().is_some_and(|(leader, state)| heard(leader, state)) {
             self.send_voters([Peer::Node(node)], said);

@@ -1,15 +1,15 @@
 //! Reports of app masters: outcomes, commits, executors that were given up.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::versions::attribution::Origin;
-use super::{COMMITTED_INTERVAL, Change, Leader};
+use super::versions::handover::awaits_executors;
+use super::{COMMITTED_INTERVAL, Change, View, Workers};
 use crate::control::{AppOutcome, AppReport, FoundEpoch, ProcessId, Role};
 use crate::crdt::{Max, Register};
-use crate::fault::Faults;
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId};
 use crate::master::MasterEffect;
 use crate::master::state::{App, State};
@@ -51,32 +51,38 @@ pub(super) struct LastReport {
     pub(super) trouble: String,
 }
 
-impl<F: Faults> Leader<F> {
+/// The last report on each app that has not ended.
+#[derive(Clone, Debug, Default)]
+pub(super) struct AppReports(BTreeMap<AppId, LastReport>);
+
+impl AppReports {
     /// Stores a report. Only the app master with the last granted term may report on its app.
+    /// Returns true if the report calls for a decision.
     pub(super) fn take_app_report(
         &mut self,
+        workers: &Workers,
         now: Time,
         news: AppNews,
         state: &State,
         out: &mut Vec<MasterEffect>,
-    ) {
+    ) -> bool {
         let AppNews { report, records, trouble, found } = news;
         let AppReport { app: id, term, number, lost, committed, outcome } = report;
         let Some(app) = state.app(id).filter(|app| app.outcome.is_none() && app.term() == term)
         else {
-            return;
+            return false;
         };
-        let last = self.apps.get(&id);
+        let last = self.0.get(&id);
         let before = last.filter(|heard| heard.term == term);
         if before.is_some_and(|heard| heard.number >= number) {
-            return;
+            return false;
         }
         // The first epoch that an app master reports is the one that it has found. A leader that
         // did not start this app master may hear an old report first.
         let process = ProcessId { app: id, role: Role::AppMaster(term) };
         let is_found = match before {
             Some(heard) => heard.committed == Epoch(0),
-            None => self.since.contains_key(&process),
+            None => workers.has_assigned(process),
         };
         if is_found && committed > Epoch(0) && committed < app.committed.0 {
             let text = format!(
@@ -103,34 +109,27 @@ impl<F: Faults> Leader<F> {
             .filter(owned)
             .map(|executor| (executor, since(&executor).unwrap_or(now)))
             .collect();
-        self.needs_decision |= !lost.is_empty() || outcome.is_some();
-        let heard = LastReport {
-            at: now,
-            term,
-            number,
-            lost,
-            origin,
-            committed,
-            records,
-            outcome,
-            trouble,
-        };
-        self.apps.insert(id, heard);
+        let is_urgent = !lost.is_empty() || outcome.is_some();
+        let at = now;
+        let heard =
+            LastReport { at, term, number, lost, origin, committed, records, outcome, trouble };
+        self.0.insert(id, heard);
+        is_urgent
     }
 
     /// The last report of the app master with this term, if there is one.
     pub(super) fn heard_master(&self, id: AppId, term: AppTerm) -> Option<&LastReport> {
-        self.apps.get(&id).filter(|heard| heard.term == term)
+        self.0.get(&id).filter(|heard| heard.term == term)
     }
 
     /// The last committed epoch that was reported to this leader; 0 if none was.
     pub(super) fn heard_committed(&self, id: AppId) -> Epoch {
-        self.apps.get(&id).map_or(Epoch(0), |heard| heard.committed)
+        self.0.get(&id).map_or(Epoch(0), |heard| heard.committed)
     }
 
     /// The records that an app had read up to this epoch; none if its app master has not said it.
     pub(super) fn heard_records(&self, id: AppId) -> Option<u64> {
-        self.apps.get(&id)?.records
+        self.0.get(&id)?.records
     }
 
     /// The last committed epoch of an app. If the app continues another one, the first epoch that
@@ -143,45 +142,51 @@ impl<F: Faults> Leader<F> {
         if has_found { stored } else { stored.max(self.heard_committed(id)) }
     }
 
-    pub(super) fn take_app_reports(&mut self, now: Time, state: &State, change: &mut Change) {
-        let note = now.since(self.committed_noted) >= COMMITTED_INTERVAL;
-        for (id, app) in state.running() {
-            let Some(heard) = self.heard_master(id, app.term()) else { continue };
-            let mut change_of_app = App::default();
-            let is_first = app.submission().after.is_some() && app.committed.0 == Epoch(0);
-            let note = note || is_first || heard.outcome.is_some();
-            if heard.committed > app.committed.0
-                && note
-                && !(is_first && self.may_be_inherited(id, app, heard, state, change))
-            {
-                change_of_app.committed = Max(heard.committed);
-                if is_first {
-                    self.credit_earlier(id, app, heard.origin, state, change);
+    /// Forgets the apps that have ended.
+    pub(super) fn retain(&mut self, running: &BTreeSet<AppId>) {
+        self.0.retain(|app, _| running.contains(app));
+    }
+}
+
+/// Copies commits and outcomes into the state. `noted` is when commits were last copied.
+pub(super) fn take_app_reports(view: &View<'_>, noted: &mut Time, change: &mut Change) {
+    let note = view.now.since(*noted) >= COMMITTED_INTERVAL;
+    for (id, app) in view.state.running() {
+        let Some(heard) = view.apps.heard_master(id, app.term()) else { continue };
+        let mut change_of_app = App::default();
+        let is_first = app.submission().after.is_some() && app.committed.0 == Epoch(0);
+        let note = note || is_first || heard.outcome.is_some();
+        if heard.committed > app.committed.0
+            && note
+            && !(is_first && view.versions.may_be_inherited(id, app, heard, change))
+        {
+            change_of_app.committed = Max(heard.committed);
+            if is_first {
+                view.versions.credit_earlier(id, app, heard.origin, change);
+            }
+        }
+        let ends = |outcome: &AppOutcome| {
+            let hands_over = *outcome == AppOutcome::Stopped;
+            !(change.ends(id) || hands_over && awaits_executors(view, id, app))
+        };
+        if let Some(outcome) = heard.outcome.clone().filter(ends) {
+            let name = &app.spec().name;
+            let (level, text) = match &outcome {
+                AppOutcome::Finished => (Level::Info, format!("{id} `{name}` has finished")),
+                AppOutcome::Stopped => (Level::Info, format!("{id} `{name}` has stopped")),
+                AppOutcome::Killed => (Level::Info, format!("{id} `{name}` was killed")),
+                AppOutcome::Failed { reason } => {
+                    (Level::Error, format!("{id} `{name}` has failed: {reason}"))
                 }
-            }
-            let ends = |outcome: &AppOutcome| {
-                let hands_over = *outcome == AppOutcome::Stopped;
-                !(change.ends(id) || hands_over && self.awaits_executors(now, id, app, state))
             };
-            if let Some(outcome) = heard.outcome.clone().filter(ends) {
-                let name = &app.spec().name;
-                let (level, text) = match &outcome {
-                    AppOutcome::Finished => (Level::Info, format!("{id} `{name}` has finished")),
-                    AppOutcome::Stopped => (Level::Info, format!("{id} `{name}` has stopped")),
-                    AppOutcome::Killed => (Level::Info, format!("{id} `{name}` was killed")),
-                    AppOutcome::Failed { reason } => {
-                        (Level::Error, format!("{id} `{name}` has failed: {reason}"))
-                    }
-                };
-                change_of_app.outcome = Some(Register::new(change.stamp, outcome));
-                change.notice(level, text);
-            }
-            if change_of_app != App::default() {
-                change.app(id, &change_of_app);
-            }
+            change_of_app.outcome = Some(Register::new(change.stamp, outcome));
+            change.notice(level, text);
         }
-        if note {
-            self.committed_noted = now;
+        if change_of_app != App::default() {
+            change.app(id, &change_of_app);
         }
+    }
+    if note {
+        *noted = view.now;
     }
 }

@@ -10,109 +10,96 @@
 
 use alloc::format;
 
+use super::placement::request;
 use super::supervision::Fate;
 use super::versions::prepare::{early, runs_on};
-use super::{Change, Leader};
-use crate::control::{ProcessId, ProcessState, Role, Wish};
-use crate::fault::Faults;
+use super::versions::room::Room;
+use super::{Change, View, Waiting, Workers};
+use crate::control::{ProcessId, Role, Wish};
 use crate::id::{AppId, ExecutorId, NodeId};
-use crate::master::state::{App, AppMasterRecord, Assignment, Place, State};
+use crate::master::state::{App, AppMasterRecord, Assignment, Place};
 use crate::request::Level;
-use crate::scheduler::Scheduler;
-use crate::time::Time;
 
-impl<F: Faults> Leader<F> {
-    /// Moves one process. It does nothing if this change already concerns an app, because that may
-    /// need the same room.
-    pub(super) fn drain(
-        &mut self,
-        now: Time,
-        state: &State,
-        scheduler: &Scheduler,
-        change: &mut Change,
-    ) {
-        let is_drained = |worker: &NodeId| state.drains.contains(worker);
-        if !state.workers.keys().any(is_drained) || !change.delta.apps.is_empty() {
-            return;
-        }
-        // A process that finds no place leaves the room as it is, so one look serves all apps.
-        let mut room = None;
-        for (id, app) in state.running().filter(|(_, app)| app.wish.0 == Wish::Run) {
-            let Some((process, node)) = self.next_to_leave(id, app, state) else { continue };
-            let request = self.request(id, app, process.role);
-            let room = room.get_or_insert_with(|| self.room(now, state, change, None));
-            let mut answers = room.place(&[request], scheduler);
-            let answer = answers.pop().unwrap_or_default();
-            match (answer.placed.first(), answer.waiting) {
-                (Some(to), _) => {
-                    let incarnation = self.workers[to].record.incarnation;
-                    let place = Place { worker: *to, incarnation };
-                    change.notice(Level::Info, format!("{process} moves from {node} to {to}"));
-                    return move_to(place, process, app, change);
-                }
-                (None, why) => {
-                    let why = why.unwrap_or_default();
-                    let text = format!("{process} cannot move away from {node} yet; it {why}");
-                    self.waiting.insert(id, text);
-                }
+/// Moves one process. It does nothing if this change already concerns an app, because that may
+/// need the same room.
+pub(super) fn drain(view: &View<'_>, waiting: &mut Waiting, change: &mut Change) {
+    let is_drained = |worker: &NodeId| view.state.drains.contains(worker);
+    if !view.state.workers.keys().any(is_drained) || !change.delta.apps.is_empty() {
+        return;
+    }
+    // A process that finds no place leaves the room as it is, so one look serves all apps.
+    let mut room = None;
+    for (id, app) in view.state.running().filter(|(_, app)| app.wish.0 == Wish::Run) {
+        let Some((process, node)) = next_to_leave(view, id, app) else { continue };
+        let request = request(view.inputs, id, app, process.role);
+        let room = room.get_or_insert_with(|| Room::new(view, change, None));
+        let mut answers = room.place(&[request], view.scheduler);
+        let answer = answers.pop().unwrap_or_default();
+        match (answer.placed.first(), answer.waiting) {
+            (Some(to), _) => {
+                let place = view.workers.place_on(*to);
+                change.notice(Level::Info, format!("{process} moves from {node} to {to}"));
+                return move_to(place, process, app, change);
+            }
+            (None, why) => {
+                let why = why.unwrap_or_default();
+                let text = format!("{process} cannot move away from {node} yet; it {why}");
+                waiting.insert(id, text);
             }
         }
     }
+}
 
-    /// The process of an app that has to move next. Returns none until the app master reports and
-    /// every placed process runs, so that only one process moves at a time. That also holds while a
-    /// replacement has no place, because it has failed and waits. A version that prepares does not
-    /// wait for that.
-    fn next_to_leave(&self, id: AppId, app: &App, state: &State) -> Option<(ProcessId, NodeId)> {
-        let leaves = |(process, assignment): (ProcessId, &Assignment)| {
-            let node = assignment.place?.worker;
-            state.drains.contains(&node).then_some((process, node))
-        };
-        if let Some((_, before)) = runs_on(app, state) {
-            return early(id, app, before).find_map(leaves);
-        }
-        let runs = |(process, assignment): (ProcessId, &Assignment)| {
-            if assignment.replaces.is_some() {
-                return false;
-            }
-            let Some(place) = assignment.place else { return true };
-            matches!(self.seen(process, place), Some(ProcessState::Running { .. }))
-        };
-        if self.heard_master(id, app.term()).is_none() || !app.processes(id).all(runs) {
-            return None;
-        }
-        app.processes(id).find_map(leaves)
+/// The process of an app that has to move next. Returns none until the app master reports and
+/// every placed process runs, so that only one process moves at a time. That also holds while a
+/// replacement has no place, because it has failed and waits. A version that prepares does not
+/// wait for that.
+fn next_to_leave(view: &View<'_>, id: AppId, app: &App) -> Option<(ProcessId, NodeId)> {
+    let leaves = |(process, assignment): (ProcessId, &Assignment)| {
+        let node = assignment.place?.worker;
+        view.state.drains.contains(&node).then_some((process, node))
+    };
+    if let Some((_, before)) = runs_on(app, view.state) {
+        return early(id, app, before).find_map(leaves);
     }
+    let runs = |(process, assignment): (ProcessId, &Assignment)| {
+        assignment.replaces.is_none()
+            && assignment.place.is_none_or(|place| view.workers.listens(process, place))
+    };
+    if view.apps.heard_master(id, app.term()).is_none() || !app.processes(id).all(runs) {
+        return None;
+    }
+    app.processes(id).find_map(leaves)
+}
 
-    /// Handles an executor that replaces another one, or is being replaced. Returns true if
-    /// supervision has nothing else to do for it.
-    pub(super) fn relieve(
-        &self,
-        id: AppId,
-        app: &App,
-        executor: ExecutorId,
-        assignment: &Assignment,
-        fate: &Fate,
-        change: &mut Change,
-    ) -> bool {
-        let process = ProcessId { app: id, role: Role::Executor(executor) };
-        if let (Some(old), Some(place)) = (assignment.replaces, assignment.place) {
-            let listens = matches!(self.seen(process, place), Some(ProcessState::Running { .. }));
-            let is_well = *fate == Fate::Fine;
-            if is_well && (listens || app.executors.get(old.0.into()).is_none()) {
-                remove(id, old, change);
-                let assignment = Assignment { replaces: None, ..assignment.clone() };
-                change.executor(id, executor, assignment);
-                return true;
-            }
+/// Handles an executor that replaces another one, or is being replaced. Returns true if
+/// supervision has nothing else to do for it.
+pub(super) fn relieve(
+    workers: &Workers,
+    id: AppId,
+    app: &App,
+    executor: ExecutorId,
+    assignment: &Assignment,
+    fate: &Fate,
+    change: &mut Change,
+) -> bool {
+    let process = ProcessId { app: id, role: Role::Executor(executor) };
+    if let (Some(old), Some(place)) = (assignment.replaces, assignment.place) {
+        let listens = workers.listens(process, place);
+        let is_well = *fate == Fate::Fine;
+        if is_well && (listens || app.executors.get(old.0.into()).is_none()) {
+            remove(id, old, change);
+            let assignment = Assignment { replaces: None, ..assignment.clone() };
+            change.executor(id, executor, assignment);
+            return true;
         }
-        let mut others = app.executors();
-        let relieved = others.any(|(_, other)| other.replaces == Some(executor));
-        if relieved && matches!(fate, Fate::Lost(_) | Fate::Failed(_)) {
-            remove(id, executor, change);
-        }
-        relieved
     }
+    let mut others = app.executors();
+    let relieved = others.any(|(_, other)| other.replaces == Some(executor));
+    if relieved && matches!(fate, Fate::Lost(_) | Fate::Failed(_)) {
+        remove(id, executor, change);
+    }
+    relieved
 }
 
 pub(super) fn remove(id: AppId, executor: ExecutorId, change: &mut Change) {

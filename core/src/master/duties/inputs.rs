@@ -3,10 +3,8 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 
-use super::Leader;
 use super::workers::WORKERS_MAX;
 use crate::control::{AppSpec, Role};
-use crate::fault::Faults;
 use crate::id::NodeId;
 
 /// For how many jobs this is remembered, the latest ones. Lost executors of earlier jobs are
@@ -18,7 +16,7 @@ const JOBS_MAX: usize = 100;
 pub(super) struct Inputs(VecDeque<(u64, BTreeMap<NodeId, u64>)>);
 
 impl Inputs {
-    fn note(&mut self, job: u64, nodes: BTreeMap<NodeId, u64>) {
+    pub(super) fn note(&mut self, job: u64, nodes: BTreeMap<NodeId, u64>) {
         self.0.retain(|(known, _)| *known != job);
         if nodes.is_empty() || nodes.len() > WORKERS_MAX {
             return;
@@ -37,13 +35,6 @@ impl Inputs {
         let job = spec.job();
         let known = self.0.iter().find(|(known, _)| *known == job);
         known.map(|(_, nodes)| nodes.clone()).unwrap_or_default()
-    }
-}
-
-impl<F: Faults> Leader<F> {
-    /// Remembers how many bytes of a job's input each node has.
-    pub(in crate::master) fn note_input(&mut self, job: u64, nodes: BTreeMap<NodeId, u64>) {
-        self.inputs.note(job, nodes);
     }
 }
 

@@ -5,6 +5,10 @@
 //! disk. So every decision, order and answer is based on a state that survives. Requests that
 //! arrive in the meantime are decided together in the next change.
 //!
+//! The `Leader` consists of parts that own their state: `Workers`, `AppReports`, `Requests`,
+//! `Failures`, `Successors` and `Orders`. A step of a decision reads through a `View`, and can
+//! change only the `Change` and the parts that it borrows mutably.
+//!
 //! | file | handles |
 //! |---|---|
 //! | `requests` | requests of clients |
@@ -31,40 +35,46 @@ mod supervision;
 mod versions;
 pub(super) mod workers;
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 
 use super::quorum::UpdateNumber;
 use super::state::{App, AppMasterRecord, Assignment, State};
-use crate::control::{ControlMessage, Peer, ProcessId, Reply, WorkerReport};
+use crate::control::{Peer, Reply, WorkerReport};
 use crate::crdt::{Register, Stamp};
 use crate::fault::Faults;
 use crate::id::{AppId, ExecutorId, MasterTerm, NodeId, RequestId};
 use crate::limits::{HEARTBEAT_INTERVAL, LEADER_LEASE};
-use crate::master::MasterEffect;
+use crate::master::{MasterEffect, reply};
 use crate::request::{Level, Notice};
 use crate::scheduler::Scheduler;
 use crate::time::{Duration, Time};
 pub(super) use apps::AppNews;
+use apps::AppReports;
 pub(super) use hearing::Hearing;
 use inputs::Inputs;
-use orders::Orders;
+use orders::{Orders, Sender};
 pub use placement::UNPLACED;
+use requests::Requests;
 pub use requests::{
     APPS_RUNNING_MAX, EXECUTORS_PER_APP_MAX, FOLDER_BYTES_MAX, NAME_BYTES_MAX, REQUESTS_REMEMBERED,
     REQUESTS_WAITING_MAX, SPEC_BYTES_MAX,
 };
 pub(super) use status::{status, workers};
+use supervision::Failures;
 pub use supervision::{
     EXIT_REPORT_WAIT, FAILURES_TOGETHER, HEALTHY_AFTER, INPUT_WAIT, OUTAGE_BACKOFF,
     RESTART_BACKOFF_MAX, RESTART_BACKOFF_MIN, START_PATIENCE, UNREADY_FOR,
 };
+use versions::history::Versions;
+use versions::restart::Successors;
 pub use versions::restart::{
     EXIT_PATIENCE, RESTART_PATIENCE, TERMS_PER_APP, lowest_inherited_term,
 };
 pub use versions::update::UPDATE_FAILURES_MAX;
+use workers::Workers;
 pub use workers::{WORKER_FORGOTTEN_AFTER, WORKERS_MAX};
 
 pub use crate::limits::RESTARTS_MAX;
@@ -112,9 +122,30 @@ impl Change {
         self.delta.app(id).is_some_and(|app| app.outcome.is_some())
     }
 
+    /// True if this change gives an executor of the app an assignment.
+    fn assigns_executors(&self, id: AppId) -> bool {
+        self.delta.app(id).is_some_and(|app| app.executors().next().is_some())
+    }
+
     fn notice(&mut self, level: Level, text: String) {
         self.notices.push(Notice { level, text });
     }
+}
+
+/// Why each app waits, in words for the user.
+type Waiting = BTreeMap<AppId, String>;
+
+/// What the steps of a decision read, and cannot change.
+struct View<'a> {
+    now: Time,
+    state: &'a State,
+    scheduler: &'a Scheduler,
+    /// The tokens of apps are derived from this.
+    seed: u64,
+    workers: &'a Workers,
+    apps: &'a AppReports,
+    inputs: &'a Inputs,
+    versions: &'a Versions<'a>,
 }
 
 /// What only the leader remembers: what it has received and sent.
@@ -125,41 +156,21 @@ pub(super) struct Leader<F> {
     seed: u64,
     /// Number of changes so far, which is part of their stamps.
     changes: u64,
-    /// When it became the leader, or could act again after a pause.
-    listening_since: Time,
-    /// Silence before this time does not count.
-    hears_since: Time,
-    /// When this master last heard each worker before it became the leader.
-    earlier: BTreeMap<NodeId, Time>,
     /// When it last ran. A long gap means that the process was held up.
     ran: Time,
     tick_at: Time,
-    workers: BTreeMap<NodeId, workers::LastReport>,
-    /// Workers whose hosts refuse connections, so their processes have ended.
-    gone: BTreeSet<NodeId>,
-    apps: BTreeMap<AppId, apps::LastReport>,
-    /// The last failure of each app, until it makes progress.
-    failing: BTreeMap<AppId, supervision::LastFailure>,
-    /// When each worker last was unable to run any process.
-    unready: BTreeMap<NodeId, Time>,
-    /// When the assignment of each process last changed.
-    since: BTreeMap<ProcessId, Time>,
-    requests: VecDeque<requests::QueuedRequest>,
+    workers: Workers,
+    apps: AppReports,
+    failures: Failures,
+    requests: Requests,
     inputs: Inputs,
     outstanding: Option<Outstanding>,
-    /// Why each app waits, in words for the user.
-    waiting: BTreeMap<AppId, String>,
-    /// For each app that continues another one: since when it has waited for the end of that one.
-    stopping: BTreeMap<AppId, Time>,
-    /// The versions of each app by their state folder, as each decision finds them. To search all
-    /// apps for them would take too long, because every app needs them.
-    versions: BTreeMap<String, Vec<AppId>>,
+    waiting: Waiting,
+    successors: Successors,
     orders: Orders,
     committed_noted: Time,
     /// True if something has changed, so that there may be something to decide.
     needs_decision: bool,
-    /// True once the user was warned that there are too many workers.
-    crowded: bool,
     faults: PhantomData<F>,
 }
 
@@ -183,27 +194,19 @@ impl<F: Faults> Leader<F> {
             term,
             seed,
             changes: 0,
-            listening_since: now,
-            hears_since: hearing.counts_since(now),
-            earlier: hearing.workers.clone(),
             ran: now,
             tick_at: now + HEARTBEAT_INTERVAL,
-            workers: BTreeMap::new(),
-            gone: BTreeSet::new(),
-            apps: BTreeMap::new(),
-            failing: BTreeMap::new(),
-            unready: BTreeMap::new(),
-            since: BTreeMap::new(),
-            requests: VecDeque::new(),
+            workers: Workers::new(now, hearing),
+            apps: AppReports::default(),
+            failures: Failures::default(),
+            requests: Requests::default(),
             inputs: Inputs::default(),
             outstanding: None,
             waiting: BTreeMap::new(),
-            stopping: BTreeMap::new(),
-            versions: BTreeMap::new(),
+            successors: Successors::default(),
             orders: Orders::new(state),
             committed_noted: now,
             needs_decision: true,
-            crowded: false,
             faults: PhantomData,
         }
     }
@@ -220,8 +223,7 @@ impl<F: Faults> Leader<F> {
     /// Continues after a pause in which the leader could not act. It may have missed reports, so
     /// all workers and app masters get the whole grace time again.
     pub(super) fn resume(&mut self, now: Time) {
-        self.listening_since = now;
-        self.hears_since = now;
+        self.workers.resume(now);
         self.ran = now;
     }
 
@@ -250,19 +252,21 @@ impl<F: Faults> Leader<F> {
             return None;
         }
         self.needs_decision = false;
-        self.versions = versions::update::versions(state);
         let stamp = Stamp { term: self.term, counter: self.changes + 1 };
         let (delta, replies, notices) = (State::default(), Vec::new(), Vec::new());
         let mut change = Change { stamp, delta, replies, notices };
         self.answer_requests(now, state, scheduler, &mut change);
-        self.record_workers(now, state, &mut change);
-        self.take_app_reports(now, state, &mut change);
-        self.supervise(now, state, &mut change);
-        self.place(now, state, scheduler, &mut change);
-        self.begin_restarted(now, state, &mut change);
-        self.drain(now, state, scheduler, &mut change);
-        self.return_from_failed(state, &mut change);
-        self.forget_ended(state, &mut change);
+        self.workers.record_workers(now, state, &mut change);
+        let (workers, apps, inputs) = (&self.workers, &self.apps, &self.inputs);
+        let (seed, versions) = (self.seed, &Versions::new(state, apps));
+        let view = &View { now, state, scheduler, seed, workers, apps, inputs, versions };
+        apps::take_app_reports(view, &mut self.committed_noted, &mut change);
+        self.failures.supervise::<F>(view, &mut change);
+        self.waiting = placement::place(view, &self.failures, &mut change);
+        self.successors.begin_restarted::<F>(view, &mut self.waiting, &mut change);
+        drain::drain(view, &mut self.waiting, &mut change);
+        versions::update::return_from_failed::<F>(view, &mut change);
+        forget_ended(view, &mut change);
         if change.is_empty() {
             return None;
         }
@@ -294,66 +298,58 @@ impl<F: Faults> Leader<F> {
         self.needs_decision = true;
         let Change { delta, replies, notices, .. } = done.change;
         out.extend(notices.into_iter().map(MasterEffect::Notice));
-        for (to, id, reply) in replies {
-            out.push(MasterEffect::Send { to, message: ControlMessage::Reply { id, reply } });
+        for (to, id, answer) in replies {
+            reply(to, id, answer, out);
         }
-        self.date_assignments(now, &delta);
+        self.workers.date_assignments(now, &delta, state);
         self.forget_strangers(state);
-        self.order_everybody(state, out);
+        self.sender(state, out).order_everybody();
     }
 
     /// Stops leading. Clients that still wait for an answer are referred to the new leader.
     pub(super) fn resign(self, leader: Option<NodeId>, out: &mut Vec<MasterEffect>) {
-        let waiting = self.requests.into_iter().map(|asked| (asked.from, asked.id));
         let outstanding = self.outstanding.into_iter().flat_map(|it| it.change.replies);
         let outstanding = outstanding.map(|(to, id, _)| (to, id));
-        refer(outstanding.chain(waiting), leader, out);
+        refer(outstanding.chain(self.requests.into_clients()), leader, out);
     }
 
-    /// Forgets the oldest of the apps that have ended, but not those that a later app may need.
-    fn forget_ended(&self, state: &State, change: &mut Change) {
-        let ended = state.apps().filter_map(|(id, app)| Some((app.outcome.as_ref()?.stamp(), id)));
-        let mut ended: Vec<_> = ended.collect();
-        if ended.len() <= ENDED_APPS_KEPT {
-            return;
-        }
-        let needed = self.needed(state, change);
-        ended.retain(|(_, id)| !needed.contains(id));
-        let many = ended.len().saturating_sub(ENDED_APPS_KEPT);
-        ended.sort_unstable();
-        for (_, id) in ended.into_iter().take(many) {
-            change.delta.apps.remove(id.0);
-        }
-    }
-
-    /// Records when the assignments in this change were made.
-    fn date_assignments(&mut self, now: Time, delta: &State) {
-        for (id, app) in delta.apps() {
-            for (process, _) in app.processes(id) {
-                self.since.insert(process, now);
-            }
-        }
-    }
-
-    /// Forgets apps that have ended, and processes that were replaced.
+    /// Forgets apps that have ended, and workers that the state has forgotten.
     fn forget_strangers(&mut self, state: &State) {
         let running: BTreeSet<AppId> = state.running().map(|(id, _)| id).collect();
-        self.apps.retain(|app, _| running.contains(app));
-        self.failing.retain(|app, _| running.contains(app));
-        self.unready.retain(|worker, _| state.worker(*worker).is_some());
+        self.apps.retain(&running);
+        self.failures.retain(&running, state);
+        self.successors.retain(&running);
         self.waiting.retain(|app, _| running.contains(app));
-        self.stopping.retain(|app, _| running.contains(app));
-        let current = |process: &ProcessId| {
-            let app = state.app(process.app).filter(|app| app.outcome.is_none());
-            app.is_some_and(|app| app.processes(process.app).any(|(it, _)| it == *process))
-        };
-        self.since.retain(|process, _| running.contains(&process.app) && current(process));
     }
 
-    /// Since when a process has its assignment. This is never before the leader could listen,
-    /// because it may have missed earlier events.
-    fn since(&self, process: ProcessId) -> Time {
-        self.since.get(&process).copied().unwrap_or_default().max(self.listening_since)
+    fn sender<'a>(&'a mut self, state: &'a State, out: &'a mut Vec<MasterEffect>) -> Sender<'a> {
+        let Self { term, orders, workers, apps, waiting, .. } = self;
+        Sender { term: *term, orders, workers, apps, waiting, state, out }
+    }
+
+    /// Number of orders sent in this term.
+    pub(super) fn orders_sent(&self) -> u64 {
+        self.orders.sent()
+    }
+
+    /// How often the orders to an app master were made in this term.
+    #[cfg(test)]
+    pub(super) fn orders_made(&self) -> u64 {
+        self.orders.made()
+    }
+
+    pub(super) fn heard_workers(&self) -> &Workers {
+        &self.workers
+    }
+
+    /// The host of a worker refused a connection that was dialled at `since`.
+    pub(super) fn worker_gone(&mut self, worker: NodeId, since: Time) {
+        self.needs_decision |= self.workers.worker_gone(worker, since);
+    }
+
+    /// Remembers how many bytes of a job's input each node has.
+    pub(super) fn note_input(&mut self, job: u64, nodes: BTreeMap<NodeId, u64>) {
+        self.inputs.note(job, nodes);
     }
 
     pub(super) fn hear_worker(
@@ -364,10 +360,11 @@ impl<F: Faults> Leader<F> {
         out: &mut Vec<MasterEffect>,
     ) {
         let worker = report.worker;
-        let Some(changed) = self.take_worker_report(now, report, out) else { return };
-        self.order_worker(worker, state, out);
+        let Some(changed) = self.workers.take_worker_report(now, report, out) else { return };
+        self.needs_decision |= changed;
+        self.sender(state, out).order_worker(worker);
         if changed {
-            self.tell_apps_of(worker, state, out);
+            self.sender(state, out).tell_apps_of(worker);
         }
     }
 
@@ -379,8 +376,24 @@ impl<F: Faults> Leader<F> {
         out: &mut Vec<MasterEffect>,
     ) {
         let (app, term) = (news.report.app, news.report.term);
-        self.take_app_report(now, news, state, out);
-        self.answer_app(app, term, state, out);
+        self.needs_decision |= self.apps.take_app_report(&self.workers, now, news, state, out);
+        self.sender(state, out).answer_app(app, term);
+    }
+}
+
+/// Forgets the oldest of the apps that have ended, but not those that a later app may need.
+fn forget_ended(view: &View<'_>, change: &mut Change) {
+    let ended = view.state.apps().filter_map(|(id, app)| Some((app.outcome.as_ref()?.stamp(), id)));
+    let mut ended: Vec<_> = ended.collect();
+    if ended.len() <= ENDED_APPS_KEPT {
+        return;
+    }
+    let needed = view.versions.needed(change);
+    ended.retain(|(_, id)| !needed.contains(id));
+    let many = ended.len().saturating_sub(ENDED_APPS_KEPT);
+    ended.sort_unstable();
+    for (_, id) in ended.into_iter().take(many) {
+        change.delta.apps.remove(id.0);
     }
 }
 
@@ -391,7 +404,6 @@ fn refer(
     out: &mut Vec<MasterEffect>,
 ) {
     for (to, id) in asked {
-        let reply = Reply::NotLeader { leader };
-        out.push(MasterEffect::Send { to, message: ControlMessage::Reply { id, reply } });
+        reply(to, id, Reply::NotLeader { leader }, out);
     }
 }

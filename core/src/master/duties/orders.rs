@@ -4,15 +4,14 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::Leader;
 use super::placement::UNPLACED;
 use super::versions::prepare::runs_on;
+use super::{AppReports, Waiting, Workers};
 use crate::control::{
     AppOrders, ControlMessage, Grant, LaunchOrder, Peer, ProcessId, ProcessState, Role, Wish,
     WorkerOrders,
 };
-use crate::fault::Faults;
-use crate::id::{AppId, AppTerm, ExecutorId, NodeId};
+use crate::id::{AppId, AppTerm, ExecutorId, MasterTerm, NodeId};
 use crate::master::MasterEffect;
 use crate::master::state::{App, Place, State};
 
@@ -38,6 +37,16 @@ pub(super) struct Orders {
 impl Orders {
     pub(super) fn new(state: &State) -> Self {
         Self { plan: plan(state), followed: followed(state), ..Self::default() }
+    }
+
+    /// Number of orders sent in this term.
+    pub(super) fn sent(&self) -> u64 {
+        self.sent
+    }
+
+    #[cfg(test)]
+    pub(super) fn made(&self) -> u64 {
+        self.made
     }
 
     fn next_number(&mut self) -> u64 {
@@ -76,53 +85,46 @@ pub(super) fn placed(app: &App) -> BTreeMap<ExecutorId, Grant> {
     placed.collect()
 }
 
-impl<F: Faults> Leader<F> {
-    /// Number of orders sent in this term.
-    pub(in crate::master) fn orders_sent(&self) -> u64 {
-        self.orders.sent
-    }
+/// Makes orders from the state and from what the leader has heard, and sends them.
+pub(super) struct Sender<'a> {
+    pub(super) term: MasterTerm,
+    pub(super) orders: &'a mut Orders,
+    pub(super) workers: &'a Workers,
+    pub(super) apps: &'a AppReports,
+    pub(super) waiting: &'a Waiting,
+    pub(super) state: &'a State,
+    pub(super) out: &'a mut Vec<MasterEffect>,
+}
 
-    /// How often the orders to an app master were made in this term.
-    #[cfg(test)]
-    pub(in crate::master) fn orders_made(&self) -> u64 {
-        self.orders.made
-    }
-
+impl Sender<'_> {
     /// Sends new orders to the workers and app masters that a change of the state affects.
-    pub(super) fn order_everybody(&mut self, state: &State, out: &mut Vec<MasterEffect>) {
-        self.orders.plan = plan(state);
-        self.orders.followed = followed(state);
-        let running: BTreeSet<AppId> = state.running().map(|(id, _)| id).collect();
+    pub(super) fn order_everybody(&mut self) {
+        self.orders.plan = plan(self.state);
+        self.orders.followed = followed(self.state);
+        let running: BTreeSet<AppId> = self.state.running().map(|(id, _)| id).collect();
         self.orders.apps.retain(|id, _| running.contains(id));
-        let heard = self.workers.iter();
-        let places: BTreeSet<_> = heard
-            .map(|(worker, heard)| Place { worker: *worker, incarnation: heard.record.incarnation })
-            .collect();
+        let places: BTreeSet<_> =
+            self.workers.reports().keys().map(|it| self.workers.place_on(*it)).collect();
         self.orders.workers.retain(|place, _| places.contains(place));
         for place in places {
             let due = self.orders.plan.get(&place).map_or(&[][..], Vec::as_slice);
             if self.orders.workers.get(&place).is_none_or(|told| told != due) {
-                self.order_worker(place.worker, state, out);
+                self.order_worker(place.worker);
             }
         }
         for id in running {
-            self.order_app(id, state, false, out);
+            self.order_app(id, false);
         }
     }
 
     /// Sends a worker the full list of processes that it has to run.
-    pub(super) fn order_worker(
-        &mut self,
-        worker: NodeId,
-        state: &State,
-        out: &mut Vec<MasterEffect>,
-    ) {
-        let Some(heard) = self.workers.get(&worker) else { return };
+    pub(super) fn order_worker(&mut self, worker: NodeId) {
+        let Some(heard) = self.workers.reports().get(&worker) else { return };
         let incarnation = heard.record.incarnation;
         let place = Place { worker, incarnation };
         let processes = self.orders.plan.get(&place).cloned().unwrap_or_default();
         let launch = processes.iter().filter_map(|process| {
-            let submission = state.app(process.app)?.submission();
+            let submission = self.state.app(process.app)?.submission();
             let (spec, token) = (submission.spec.clone(), submission.token);
             Some(LaunchOrder { process: *process, spec, token })
         });
@@ -131,39 +133,28 @@ impl<F: Faults> Leader<F> {
         let orders =
             WorkerOrders { term: self.term, number, incarnation, launch, voters: BTreeMap::new() };
         let message = ControlMessage::WorkerOrders(orders);
-        out.push(MasterEffect::Send { to: Peer::Node(worker), message });
+        self.out.push(MasterEffect::Send { to: Peer::Node(worker), message });
         self.orders.workers.insert(place, processes);
     }
 
     /// Tells app masters if their executors on this worker have changed. This looks at all
     /// executors of these apps, so it must not be done at each report.
-    pub(super) fn tell_apps_of(
-        &mut self,
-        worker: NodeId,
-        state: &State,
-        out: &mut Vec<MasterEffect>,
-    ) {
-        let Some(heard) = self.workers.get(&worker) else { return };
+    pub(super) fn tell_apps_of(&mut self, worker: NodeId) {
+        let Some(heard) = self.workers.reports().get(&worker) else { return };
         let apps: BTreeSet<AppId> = heard.processes.keys().map(|process| process.app).collect();
         for id in apps {
-            self.order_app(id, state, false, out);
+            self.order_app(id, false);
         }
     }
 
     /// Answers the report of an app master, even if it was replaced or its app has ended.
-    pub(super) fn answer_app(
-        &mut self,
-        id: AppId,
-        term: AppTerm,
-        state: &State,
-        out: &mut Vec<MasterEffect>,
-    ) {
-        match state.app(id) {
+    pub(super) fn answer_app(&mut self, id: AppId, term: AppTerm) {
+        match self.state.app(id) {
             Some(app) if app.outcome.is_none() && app.term() == term => {
-                self.order_app(id, state, true, out);
+                self.order_app(id, true);
                 if self.orders.followed.contains(&id) {
                     let to = Peer::AppMaster(id, term);
-                    out.push(MasterEffect::Send { to, message: ControlMessage::Successor });
+                    self.out.push(MasterEffect::Send { to, message: ControlMessage::Successor });
                 }
             }
             app => {
@@ -181,16 +172,16 @@ impl<F: Faults> Leader<F> {
                     voters: BTreeMap::new(),
                 };
                 let message = ControlMessage::AppOrders(orders);
-                out.push(MasterEffect::Send { to: Peer::AppMaster(id, term), message });
+                self.out.push(MasterEffect::Send { to: Peer::AppMaster(id, term), message });
             }
         }
     }
 
     /// Sends the app master of an app its orders, if they have changed or `repeat` is set.
-    fn order_app(&mut self, id: AppId, state: &State, repeat: bool, out: &mut Vec<MasterEffect>) {
-        let Some(app) = state.app(id).filter(|app| app.outcome.is_none()) else { return };
+    fn order_app(&mut self, id: AppId, repeat: bool) {
+        let Some(app) = self.state.app(id).filter(|app| app.outcome.is_none()) else { return };
         let app_term = app.term();
-        if self.heard_master(id, app_term).is_none() {
+        if self.apps.heard_master(id, app_term).is_none() {
             return;
         }
         #[cfg(test)]
@@ -203,7 +194,7 @@ impl<F: Faults> Leader<F> {
             app: id,
             app_term,
             wish: app.wish.0,
-            executors: self.grants(id, app),
+            executors: grants(self.workers, id, app),
             waiting: self.why_fewer(id, app),
             voters: BTreeMap::new(),
         };
@@ -213,7 +204,7 @@ impl<F: Faults> Leader<F> {
         self.orders.apps.insert(id, orders.clone());
         let orders = AppOrders { number: self.orders.next_number(), ..orders };
         let message = ControlMessage::AppOrders(orders);
-        out.push(MasterEffect::Send { to: Peer::AppMaster(id, app_term), message });
+        self.out.push(MasterEffect::Send { to: Peer::AppMaster(id, app_term), message });
     }
 
     /// Why an app has fewer executors than it wants; empty if it has all.
@@ -223,18 +214,18 @@ impl<F: Faults> Leader<F> {
         }
         self.waiting.get(&id).cloned().unwrap_or_else(|| UNPLACED.to_string())
     }
+}
 
-    /// The executors of an app that have a place, with the state of each.
-    pub(super) fn grants(&self, id: AppId, app: &App) -> BTreeMap<ExecutorId, Grant> {
-        let mut grants = placed(app);
-        for (executor, grant) in &mut grants {
-            let process = ProcessId { app: id, role: Role::Executor(*executor) };
-            let assignment = app.executors.get(executor.0.into());
-            let place = assignment.and_then(|it| it.get().place);
-            if let Some(state) = place.and_then(|place| self.seen(process, place)) {
-                grant.state = state.clone();
-            }
+/// The executors of an app that have a place, with the state of each.
+pub(super) fn grants(workers: &Workers, id: AppId, app: &App) -> BTreeMap<ExecutorId, Grant> {
+    let mut grants = placed(app);
+    for (executor, grant) in &mut grants {
+        let process = ProcessId { app: id, role: Role::Executor(*executor) };
+        let assignment = app.executors.get(executor.0.into());
+        let place = assignment.and_then(|it| it.get().place);
+        if let Some(state) = place.and_then(|place| workers.seen(process, place)) {
+            grant.state = state.clone();
         }
-        grants
     }
+    grants
 }

@@ -1,6 +1,6 @@
 //! Requests of clients.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -8,17 +8,17 @@ use alloc::vec::Vec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::versions::handover::numbers;
-use super::versions::restart::outranking;
-use super::versions::update::NewVersion;
+use super::versions::restart::{outranking, restart};
+use super::versions::update::{call_off, update};
 use super::workers::forget_drain;
-use super::{Change, Leader};
-use crate::control::{AppOutcome, AppSpec, ControlMessage, Peer, Reply, Request, Wish};
+use super::{Change, Leader, Versions, View, Workers};
+use crate::control::{AppOutcome, AppSpec, Peer, Reply, Request, Wish};
 use crate::crdt::{Lattice, Max, Register};
 use crate::fault::{Fault, Faults};
 use crate::id::{AppId, AppTerm, NodeId, RequestId};
 use crate::limits::GRACE;
-use crate::master::MasterEffect;
 use crate::master::state::{App, AppMasterRecord, Assignment, State, Submission};
+use crate::master::{MasterEffect, reply};
 use crate::request::Level;
 use crate::scheduler::Scheduler;
 use crate::time::Time;
@@ -44,15 +44,39 @@ pub const FOLDER_BYTES_MAX: usize = 256;
 
 /// A request that waits for the next change.
 #[derive(Clone, Debug)]
-pub(super) struct QueuedRequest {
-    pub(super) from: Peer,
-    pub(super) id: RequestId,
+struct QueuedRequest {
+    from: Peer,
+    id: RequestId,
     request: Request,
 }
 
-impl<F: Faults> Leader<F> {
+/// The requests that wait for the next change, the oldest first.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Requests(VecDeque<QueuedRequest>);
+
+impl Requests {
     /// Queues a request that changes the state. It is answered when a majority has the change on
-    /// disk.
+    /// disk. Returns false if the request waits already, or is refused.
+    fn push(&mut self, new: QueuedRequest, out: &mut Vec<MasterEffect>) -> bool {
+        if self.0.iter().any(|it| it.from == new.from && it.id == new.id) {
+            return false;
+        }
+        if self.0.len() >= REQUESTS_WAITING_MAX {
+            let reason = format!("{REQUESTS_WAITING_MAX} requests are waiting: try again later");
+            reply(new.from, new.id, Reply::Refused { reason }, out);
+            return false;
+        }
+        self.0.push_back(new);
+        true
+    }
+
+    /// The clients that wait for an answer.
+    pub(super) fn into_clients(self) -> impl Iterator<Item = (Peer, RequestId)> {
+        self.0.into_iter().map(|asked| (asked.from, asked.id))
+    }
+}
+
+impl<F: Faults> Leader<F> {
     pub(in crate::master) fn hear_request(
         &mut self,
         from: Peer,
@@ -60,18 +84,7 @@ impl<F: Faults> Leader<F> {
         request: Request,
         out: &mut Vec<MasterEffect>,
     ) {
-        let repeated = |asked: &QueuedRequest| asked.from == from && asked.id == id;
-        if self.requests.iter().any(repeated) {
-            return;
-        }
-        if self.requests.len() >= REQUESTS_WAITING_MAX {
-            let reason = format!("{REQUESTS_WAITING_MAX} requests are waiting: try again later");
-            let message = ControlMessage::Reply { id, reply: Reply::Refused { reason } };
-            out.push(MasterEffect::Send { to: from, message });
-            return;
-        }
-        self.requests.push_back(QueuedRequest { from, id, request });
-        self.needs_decision = true;
+        self.needs_decision |= self.requests.push(QueuedRequest { from, id, request }, out);
     }
 
     pub(super) fn answer_requests(
@@ -81,20 +94,25 @@ impl<F: Faults> Leader<F> {
         scheduler: &Scheduler,
         change: &mut Change,
     ) {
-        while let Some(QueuedRequest { from, id, request }) = self.requests.pop_front() {
+        let (seed, apps, inputs) = (self.seed, &self.apps, &self.inputs);
+        let versions = &Versions::new(state, apps);
+        while let Some(QueuedRequest { from, id, request }) = self.requests.0.pop_front() {
+            let workers = &self.workers;
+            let view = &View { now, state, scheduler, seed, workers, apps, inputs, versions };
             let reply = match request {
-                Request::Submit(spec) => self.submit(id, *spec, state, scheduler, change),
+                Request::Submit(spec) => submit::<F>(view, id, *spec, change),
                 Request::Wish { app, wish } => on_wish(app, wish, state, change),
-                Request::Drain { node, drains } => self.on_drain(id, node, drains, state, change),
-                Request::Forget { node } => self.on_forget(now, id, node, state, change),
+                Request::Drain { node, drains } => on_drain::<F>(id, node, drains, state, change),
+                Request::Forget { node } => {
+                    on_forget::<F>(&mut self.workers, now, id, node, state, change)
+                }
                 // The quorum has changed the voters already. This remembers the request and answers
                 // it.
                 Request::Voters { .. } => done(id, state, change),
-                Request::Restart { app } => self.restart(id, app, state, change),
-                Request::CallOff { app } => Self::call_off(id, app, state, change),
+                Request::Restart { app } => restart::<F>(view, id, app, change),
+                Request::CallOff { app } => call_off::<F>(id, app, state, change),
                 Request::Update { app: old, spec, only_check } => {
-                    let new = NewVersion { request: id, old, spec: *spec, only_check };
-                    self.update(now, new, state, scheduler, change)
+                    update::<F>(view, id, old, *spec, only_check, change)
                 }
                 Request::Apps | Request::Cluster | Request::Input { .. } => {
                     unreachable!("the master answers requests that do not change the state")
@@ -103,175 +121,176 @@ impl<F: Faults> Leader<F> {
             change.replies.push((from, id, reply));
         }
     }
+}
 
-    /// The app that a request has created; none if the client sends the request for the first time.
-    pub(super) fn answered(request: RequestId, state: &State, change: &Change) -> Option<AppId> {
-        if F::has(Fault::ForgetRequestIds) {
-            return None;
-        }
-        let mut known = known(state, change);
-        known.find(|(_, app)| app.submission().request == request).map(|(app, _)| app)
+/// The app that a request has created; none if the client sends the request for the first time.
+pub(super) fn answered<F: Faults>(
+    request: RequestId,
+    state: &State,
+    change: &Change,
+) -> Option<AppId> {
+    if F::has(Fault::ForgetRequestIds) {
+        return None;
     }
+    let mut known = known(state, change);
+    known.find(|(_, app)| app.submission().request == request).map(|(app, _)| app)
+}
 
-    fn submit(
-        &mut self,
-        request: RequestId,
-        spec: AppSpec,
-        state: &State,
-        scheduler: &Scheduler,
-        change: &mut Change,
-    ) -> Reply {
-        if let Some(app) = Self::answered(request, state, change) {
-            return Reply::Submitted { app };
-        }
-        match check(&spec, scheduler) {
-            // If the spec names the state folder of an app that has ended, the new app continues
-            // from that state.
-            Ok(()) => {
-                let left = |(_, app): &(AppId, &App)| {
-                    app.outcome.is_some()
-                        && !spec.state.is_empty()
-                        && app.spec().state == spec.state
-                };
-                let after = state.apps().filter(left).map(|(id, _)| id).next_back();
-                self.admit(request, spec, after, state, change)
-            }
-            Err(reason) => Reply::Refused { reason },
-        }
+fn submit<F: Faults>(view: &View<'_>, id: RequestId, spec: AppSpec, change: &mut Change) -> Reply {
+    if let Some(app) = answered::<F>(id, view.state, change) {
+        return Reply::Submitted { app };
     }
-
-    /// Accepts an app. If it continues from the state of another one, it starts after that one.
-    pub(super) fn admit(
-        &mut self,
-        request: RequestId,
-        mut spec: AppSpec,
-        after: Option<AppId>,
-        state: &State,
-        change: &mut Change,
-    ) -> Reply {
-        // An app of the same request has the same name, but is not a conflict: the caller has
-        // answered repeated requests already.
-        let mut others = known(state, change).filter(|(id, app)| {
-            app.outcome.is_none() && app.submission().request != request && Some(*id) != after
-        });
-        let named = |app: &App| app.spec().name == spec.name;
-        let same = |app: &App| !spec.state.is_empty() && app.spec().state == spec.state;
-        if let Some((app, other)) = others.find(|(_, app)| named(app) || same(app)) {
-            let reason = if named(other) {
-                let name = &spec.name;
-                format!("{app} already has the name `{name}`: stop it, or choose another name")
-            } else {
-                let folder = &spec.state;
-                format!(
-                    "{app} already uses the state folder `{folder}`: stop it, or choose another"
-                )
+    match check(&spec, view.scheduler) {
+        // If the spec names the state folder of an app that has ended, the new app continues
+        // from that state.
+        Ok(()) => {
+            let left = |(_, app): &(AppId, &App)| {
+                app.outcome.is_some() && !spec.state.is_empty() && app.spec().state == spec.state
             };
-            return Reply::Refused { reason };
+            let after = view.state.apps().filter(left).map(|(id, _)| id).next_back();
+            admit(view, id, spec, after, change)
         }
-        drop(others);
-        let new = change.delta.apps.iter().filter(|(_, app)| app.submission.is_some()).count();
-        // An app that continues from one that runs takes its place.
-        let old = after.and_then(|old| state.app(old));
-        let replaced = usize::from(old.is_some_and(|old| old.outcome.is_none()));
-        if state.running().count() + new >= APPS_RUNNING_MAX + replaced {
-            let reason =
-                format!("{APPS_RUNNING_MAX} apps are running, which is the limit: stop one first");
-            return Reply::Refused { reason };
-        }
-        let id = AppId(state.apps.next().max(change.delta.apps.next()));
-        let is_fresh = spec.state.is_empty();
-        if is_fresh {
-            spec.state = own_folder(id);
-        }
-        let seed = self.seed ^ self.term.0.rotate_left(32);
-        let goes_on = spec.part().is_some();
-        let token = match old.filter(|old| old.outcome.is_none() && goes_on) {
-            // The new version takes over executors of the old one, which know this token.
-            Some(old) => old.submission().token,
-            None => xxh3_64_with_seed(&id.0.to_le_bytes(), seed),
-        };
-        let executors = numbers(&spec, token, state);
-        let term = if spec.from.is_some() { outranking(id) } else { AppTerm(1) };
-        let first = AppMasterRecord { term, first: term, assignment: Assignment::default() };
-        let mut app = App {
-            submission: Some(Max(Submission { request, spec, token, after })),
-            master: is_fresh.then(|| Register::new(change.stamp, first)),
-            ..App::default()
-        };
-        for number in executors {
-            app.executors.put(number, &Register::new(change.stamp, Assignment::default()));
-        }
-        change.app(id, &app);
-        Reply::Submitted { app: id }
+        Err(reason) => Reply::Refused { reason },
     }
+}
 
-    /// Drains a worker, or lets it have work again.
-    fn on_drain(
-        &self,
-        id: RequestId,
-        node: NodeId,
-        drains: bool,
-        state: &State,
-        change: &mut Change,
-    ) -> Reply {
-        let is_done = state.has_done(id) || change.delta.has_done(id);
-        if is_done && !F::has(Fault::RepeatOrders) {
-            return Reply::Done;
-        }
-        if state.worker(node).is_none() && drains {
-            let reason = format!("there is no worker on {node}; `gear-node nodes` lists all nodes");
-            return Reply::Refused { reason };
-        }
-        let mut all = state.drains.clone();
-        all.join(&change.delta.drains);
-        let delta = match drains {
-            true if all.contains(&node) => None,
-            true => Some(all.insert(self.term, node, ())),
-            false => all.remove(&node),
+/// Accepts an app. If it continues from the state of another one, it starts after that one.
+pub(super) fn admit(
+    view: &View<'_>,
+    request: RequestId,
+    mut spec: AppSpec,
+    after: Option<AppId>,
+    change: &mut Change,
+) -> Reply {
+    // An app of the same request has the same name, but is not a conflict: the caller has
+    // answered repeated requests already.
+    let mut others = known(view.state, change).filter(|(id, app)| {
+        app.outcome.is_none() && app.submission().request != request && Some(*id) != after
+    });
+    let named = |app: &App| app.spec().name == spec.name;
+    let same = |app: &App| !spec.state.is_empty() && app.spec().state == spec.state;
+    if let Some((app, other)) = others.find(|(_, app)| named(app) || same(app)) {
+        let reason = if named(other) {
+            let name = &spec.name;
+            format!("{app} already has the name `{name}`: stop it, or choose another name")
+        } else {
+            let folder = &spec.state;
+            format!("{app} already uses the state folder `{folder}`: stop it, or choose another")
         };
-        if let Some(delta) = delta {
-            change.delta.drains.join(&delta);
-            let what = if drains { "is being drained" } else { "can get work again" };
-            change.notice(Level::Info, format!("{node} {what}"));
-        }
-        done(id, state, change)
+        return Reply::Refused { reason };
     }
+    drop(others);
+    let new = change.delta.apps.iter().filter(|(_, app)| app.submission.is_some()).count();
+    // An app that continues from one that runs takes its place.
+    let old = after.and_then(|old| view.state.app(old));
+    let replaced = usize::from(old.is_some_and(|old| old.outcome.is_none()));
+    if view.state.running().count() + new >= APPS_RUNNING_MAX + replaced {
+        let reason =
+            format!("{APPS_RUNNING_MAX} apps are running, which is the limit: stop one first");
+        return Reply::Refused { reason };
+    }
+    let id = AppId(view.state.apps.next().max(change.delta.apps.next()));
+    let is_fresh = spec.state.is_empty();
+    if is_fresh {
+        spec.state = own_folder(id);
+    }
+    let seed = view.seed ^ change.stamp.term.0.rotate_left(32);
+    let goes_on = spec.part().is_some();
+    let token = match old.filter(|old| old.outcome.is_none() && goes_on) {
+        // The new version takes over executors of the old one, which know this token.
+        Some(old) => old.submission().token,
+        None => xxh3_64_with_seed(&id.0.to_le_bytes(), seed),
+    };
+    let executors = numbers(&spec, token, view.state);
+    let term = if spec.from.is_some() { outranking(id) } else { AppTerm(1) };
+    let first = AppMasterRecord { term, first: term, assignment: Assignment::default() };
+    let mut app = App {
+        submission: Some(Max(Submission { request, spec, token, after })),
+        master: is_fresh.then(|| Register::new(change.stamp, first)),
+        ..App::default()
+    };
+    for number in executors {
+        app.executors.put(number, &Register::new(change.stamp, Assignment::default()));
+    }
+    change.app(id, &app);
+    Reply::Submitted { app: id }
+}
 
-    /// Forgets a worker that will not return. If it does return, it counts as new.
-    fn on_forget(
-        &mut self,
-        now: Time,
-        id: RequestId,
-        node: NodeId,
-        state: &State,
-        change: &mut Change,
-    ) -> Reply {
-        let is_done = state.has_done(id) || change.delta.has_done(id);
-        if is_done && !F::has(Fault::RepeatOrders) {
-            return Reply::Done;
-        }
-        if state.worker(node).is_none() {
-            let reason = format!("there is no worker on {node}; `gear-node nodes` lists all nodes");
-            return Reply::Refused { reason };
-        }
-        if !self.is_worker_silent(now, node) {
-            let seconds = GRACE.as_secs();
-            let reason = format!(
-                "{node} has reported within the last {seconds} s: stop it first; only a node that \
+/// Drains a worker, or lets it have work again.
+fn on_drain<F: Faults>(
+    id: RequestId,
+    node: NodeId,
+    drains: bool,
+    state: &State,
+    change: &mut Change,
+) -> Reply {
+    if is_done(id, state, change) && !F::has(Fault::RepeatOrders) {
+        return Reply::Done;
+    }
+    if state.worker(node).is_none() && drains {
+        return no_worker(node);
+    }
+    let mut all = state.drains.clone();
+    all.join(&change.delta.drains);
+    let delta = match drains {
+        true if all.contains(&node) => None,
+        true => Some(all.insert(change.stamp.term, node, ())),
+        false => all.remove(&node),
+    };
+    if let Some(delta) = delta {
+        change.delta.drains.join(&delta);
+        let what = if drains { "is being drained" } else { "can get work again" };
+        change.notice(Level::Info, format!("{node} {what}"));
+    }
+    done(id, state, change)
+}
+
+/// Forgets a worker that will not return. If it does return, it counts as new.
+fn on_forget<F: Faults>(
+    workers: &mut Workers,
+    now: Time,
+    id: RequestId,
+    node: NodeId,
+    state: &State,
+    change: &mut Change,
+) -> Reply {
+    if is_done(id, state, change) && !F::has(Fault::RepeatOrders) {
+        return Reply::Done;
+    }
+    if state.worker(node).is_none() {
+        return no_worker(node);
+    }
+    if !workers.is_worker_silent(now, node) {
+        let seconds = GRACE.as_secs();
+        let reason = format!(
+            "{node} has reported within the last {seconds} s: stop it first; only a node that \
                  will not return can be forgotten"
-            );
-            return Reply::Refused { reason };
-        }
-        self.forget_worker(node, state, change);
-        forget_drain(node, state, change);
-        change.notice(Level::Info, format!("{node} is forgotten: an operator has asked for it"));
-        done(id, state, change)
+        );
+        return Reply::Refused { reason };
     }
+    workers.forget_worker(node, state, change);
+    forget_drain(node, state, change);
+    change.notice(Level::Info, format!("{node} is forgotten: an operator has asked for it"));
+    done(id, state, change)
+}
+
+pub(super) fn no_app(id: AppId) -> Reply {
+    Reply::Refused { reason: format!("there is no {id}, or it ended long ago") }
+}
+
+fn no_worker(node: NodeId) -> Reply {
+    let reason = format!("there is no worker on {node}; `gear-node nodes` lists all nodes");
+    Reply::Refused { reason }
+}
+
+/// True if a request was carried out, in this change or before.
+pub(super) fn is_done(request: RequestId, state: &State, change: &Change) -> bool {
+    state.has_done(request) || change.delta.has_done(request)
 }
 
 /// Remembers that a request was carried out, and forgets the oldest ones if there are too many.
 pub(super) fn done(request: RequestId, state: &State, change: &mut Change) -> Reply {
-    if !state.has_done(request) && !change.delta.has_done(request) {
+    if !is_done(request, state, change) {
         let new = &mut change.delta.done;
         let number = state.done.next().max(new.next());
         new.put(number, &Register::new(change.stamp, request));
@@ -312,10 +331,7 @@ pub(super) fn own_folder(app: AppId) -> String {
 }
 
 pub(super) fn on_wish(id: AppId, wish: Wish, state: &State, change: &mut Change) -> Reply {
-    let Some(app) = state.app(id) else {
-        let reason = format!("there is no {id}, or it ended long ago");
-        return Reply::Refused { reason };
-    };
+    let Some(app) = state.app(id) else { return no_app(id) };
     if wish <= app.wish.0 {
         return Reply::Done;
     }

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{Leader, orders};
+use super::{AppReports, Leader, orders};
 use crate::control::{AppStatus, Grant, ProcessId, ProcessState, Resources, Role, WorkerStatus};
 use crate::fault::Faults;
 use crate::id::{AppId, NodeId};
@@ -18,31 +18,23 @@ impl<F: Faults> Leader<F> {
     pub(in crate::master) fn statuses(&self, state: &State) -> Vec<AppStatus> {
         let status = |(id, app)| {
             let mut status = status(id, app);
-            status.executors = self.grants(id, app);
-            if let Some(why) = self.waiting.get(&id).or_else(|| self.trouble(id, app)) {
+            status.executors = orders::grants(&self.workers, id, app);
+            if let Some(why) = self.waiting.get(&id).or_else(|| trouble(&self.apps, id, app)) {
                 status.waiting.clone_from(why);
             }
-            status.committed = self.last_committed(id, app);
+            status.committed = self.apps.last_committed(id, app);
             if let (Some(grant), Some(master)) = (&mut status.app_master, &app.master) {
                 let master = master.get();
                 let process = ProcessId { app: id, role: Role::AppMaster(master.term) };
-                let seen = master.assignment.place.and_then(|place| self.seen(process, place));
+                let seen =
+                    master.assignment.place.and_then(|place| self.workers.seen(process, place));
                 // So users see that the app waits, and alarms are raised.
-                let seen = seen.filter(|_| !self.is_in_outage(id, app));
+                let seen = seen.filter(|_| !self.failures.is_in_outage(&self.apps, id, app));
                 grant.state = seen.cloned().unwrap_or(ProcessState::Starting);
             }
             status
         };
         state.apps().map(status).collect()
-    }
-
-    /// What keeps an app from going on, as its app master says. If processes have failed, how they
-    /// ended says more.
-    fn trouble(&self, id: AppId, app: &App) -> Option<&String> {
-        let has_failures = app.processes(id).any(|(_, it)| it.failures > 0);
-        let heard = self.heard_master(id, app.term())?;
-        let is_shown = app.outcome.is_none() && !has_failures && !heard.trouble.is_empty();
-        is_shown.then_some(&heard.trouble)
     }
 
     /// The status of every worker. Only the leader knows which workers are alive.
@@ -53,13 +45,22 @@ impl<F: Faults> Leader<F> {
     ) -> BTreeMap<NodeId, WorkerStatus> {
         let mut workers = workers(state);
         for (node, status) in &mut workers {
-            status.alive = self.living(now, *node).is_some();
-            let Some(heard) = self.workers.get(node) else { continue };
+            status.alive = self.workers.living(now, *node).is_some();
+            let Some(heard) = self.workers.reports().get(node) else { continue };
             let seen = heard.processes.iter().map(|(process, seen)| (*process, seen.state.clone()));
             status.processes.extend(seen);
         }
         workers
     }
+}
+
+/// What keeps an app from going on, as its app master says. If processes have failed, how they
+/// ended says more.
+fn trouble<'a>(apps: &'a AppReports, id: AppId, app: &App) -> Option<&'a String> {
+    let has_failures = app.processes(id).any(|(_, it)| it.failures > 0);
+    let heard = apps.heard_master(id, app.term())?;
+    let is_shown = app.outcome.is_none() && !has_failures && !heard.trouble.is_empty();
+    is_shown.then_some(&heard.trouble)
 }
 
 /// Why the last of an app's processes that failed has ended; empty if none has.

@@ -13,12 +13,13 @@
 //! long as this lasts if its program has worked before. Otherwise its arguments may be wrong. Then
 //! the app fails, and its author hears the reason.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 
-use super::drain::remove;
-use super::{Change, Leader};
+use super::drain::{relieve, remove};
+use super::versions::update::most_failures;
+use super::{AppReports, Change, View, Workers};
 use crate::backoff::Backoff;
 use crate::compat::ReasonKind;
 use crate::control::{AppOutcome, ProcessId, ProcessState, Role, Wish};
@@ -26,7 +27,7 @@ use crate::crdt::Register;
 use crate::fault::{Fault, Faults, Rare};
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, NodeId};
 use crate::limits::{GRACE, RESTARTS_MAX};
-use crate::master::state::{App, AppMasterRecord, Assignment, Place, State};
+use crate::master::state::{App, AppMasterRecord, Assignment, State};
 use crate::progress::Reached;
 use crate::request::Level;
 use crate::time::{Duration, Time, seconds};
@@ -79,7 +80,7 @@ pub(super) enum Fate {
 
 /// The last failure of an app's processes.
 #[derive(Clone, Debug)]
-pub(super) struct LastFailure {
+struct LastFailure {
     /// None if an earlier leader has counted it.
     at: Option<Time>,
     /// The last committed epoch at that time.
@@ -114,74 +115,73 @@ pub(super) fn backoff(assignment: &Assignment) -> Duration {
     }
 }
 
-impl<F: Faults> Leader<F> {
-    pub(super) fn supervise(&mut self, now: Time, state: &State, change: &mut Change) {
-        for (id, app) in state.running() {
+/// The recent failures of processes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Failures {
+    /// The last failure of each app, until it makes progress.
+    failing: BTreeMap<AppId, LastFailure>,
+    /// When each worker last was unable to run any process.
+    unready: BTreeMap<NodeId, Time>,
+}
+
+impl Failures {
+    pub(super) fn supervise<F: Faults>(&mut self, view: &View<'_>, change: &mut Change) {
+        for (id, app) in view.state.running() {
             // The end of an app can wait for the reports of workers. Its processes exit meanwhile.
-            let heard = self.heard_master(id, app.term());
+            let heard = view.apps.heard_master(id, app.term());
             let has_ended = heard.is_some_and(|heard| heard.outcome.is_some());
-            if has_ended || change.ends(id) || self.end_unproven(id, app, state, change) {
+            if has_ended || change.ends(id) || end_unproven(view, id, app, change) {
                 continue;
             }
-            self.note_binaries(id, app, change);
-            let progresses = self.has_progressed(now, id, app);
-            let most = self.most_failures(id, app, state, change);
+            note_binaries(view.workers, id, app, change);
+            let progresses = self.has_progressed(view, id, app);
+            let most = most_failures(view, id, app, change);
             let budget = Budget { progresses, most };
-            let master = self.supervise_master(now, id, app, state, budget, change);
-            let executors = self.supervise_executors(now, id, app, budget, change);
+            let master = supervise_master(view, id, app, budget, change);
+            let executors = self.supervise_executors::<F>(view, id, app, budget, change);
             if master || executors {
-                self.note_failure(now, id, app, progresses, change);
+                self.note_failure(view, id, app, progresses, change);
             } else if progresses {
                 self.failing.remove(&id);
             }
         }
     }
 
-    /// Ends an app whose tasks have failed in each try for some minutes, if its program has never
-    /// worked. If it has replaced another version, that one runs again. True if the app ends.
-    fn end_unproven(&self, id: AppId, app: &App, state: &State, change: &mut Change) -> bool {
-        let trouble = self.outage_of_tasks(id, app);
-        let Some(reason) = trouble.filter(|_| !self.is_proven(id, app, state, change)) else {
-            return false;
-        };
-        end_as_failed(id, app, reason.clone(), change);
-        true
-    }
-
-    /// Why the tasks of an app have failed in each try for some minutes; none if they have not.
-    fn outage_of_tasks(&self, id: AppId, app: &App) -> Option<&String> {
-        let heard = self.heard_master(id, app.term())?;
-        (ReasonKind::of_trouble(&heard.trouble) == ReasonKind::Outage).then_some(&heard.trouble)
-    }
-
     /// True if an app waits for the end of an outage. All of its processes may run meanwhile: an
     /// app master tries for some seconds to read its commit log before it fails.
-    pub(super) fn is_in_outage(&self, id: AppId, app: &App) -> bool {
+    pub(super) fn is_in_outage(&self, apps: &AppReports, id: AppId, app: &App) -> bool {
         let has_failed = app.master.as_ref().is_some_and(|master| {
             let Assignment { failures, reason, .. } = &master.get().assignment;
             *failures > 0 && is_outage(reason)
         });
         let last = self.failing.get(&id);
-        has_failed && last.is_none_or(|last| self.heard_committed(id) <= last.committed)
-            || self.outage_of_tasks(id, app).is_some()
+        has_failed && last.is_none_or(|last| apps.heard_committed(id) <= last.committed)
+            || outage_of_tasks(apps, id, app).is_some()
     }
 
     /// A process of the app has failed. If the app had made progress, a new row of failures begins.
-    fn note_failure(&mut self, now: Time, id: AppId, app: &App, progresses: bool, change: &Change) {
-        let committed = self.heard_committed(id).max(app.committed.0);
+    fn note_failure(
+        &mut self,
+        view: &View<'_>,
+        id: AppId,
+        app: &App,
+        progresses: bool,
+        change: &Change,
+    ) {
+        let committed = view.apps.heard_committed(id).max(app.committed.0);
         let (records, mut nodes) = match self.failing.remove(&id).filter(|_| !progresses) {
             Some(last) => (last.records, last.nodes),
-            None => (self.heard_records(id), BTreeSet::new()),
+            None => (view.apps.heard_records(id), BTreeSet::new()),
         };
         let changed = change.delta.app(id).into_iter().flat_map(|app| app.processes(id));
         for (_, assignment) in changed {
             let Some(node) = assignment.avoid else { continue };
             nodes.insert(node);
             if ReasonKind::of(&assignment.reason) == ReasonKind::NodeNotReady {
-                self.unready.insert(node, now);
+                self.unready.insert(node, view.now);
             }
         }
-        self.failing.insert(id, LastFailure { at: Some(now), committed, records, nodes });
+        self.failing.insert(id, LastFailure { at: Some(view.now), committed, records, nodes });
     }
 
     /// The nodes that should get no process of an app if others have room: those on which its
@@ -194,17 +194,17 @@ impl<F: Faults> Leader<F> {
     }
 
     /// Whether the app has made progress since the last failure of its processes.
-    fn has_progressed(&mut self, now: Time, id: AppId, app: &App) -> bool {
-        let committed = self.heard_committed(id).max(app.committed.0);
-        let records = self.heard_records(id);
+    fn has_progressed(&mut self, view: &View<'_>, id: AppId, app: &App) -> bool {
+        let committed = view.apps.heard_committed(id).max(app.committed.0);
+        let records = view.apps.heard_records(id);
         if let Some(last) = self.failing.get_mut(&id) {
             last.records = last.records.or(records);
             // App masters do not report which output is visible.
             let reached =
                 |at, committed, records| Reached { at, committed, visible: committed, records };
-            let at = last.at.unwrap_or(self.listening_since);
+            let at = last.at.unwrap_or(view.workers.listening_since());
             let before = reached(at, last.committed, last.records);
-            return reached(now, committed, records).is_progress_since(before);
+            return reached(view.now, committed, records).is_progress_since(before);
         }
         // An earlier leader has counted the failures. What commits after this counts.
         if committed > Epoch(0) && app.processes(id).any(|(_, it)| it.failures > 0) {
@@ -214,129 +214,16 @@ impl<F: Faults> Leader<F> {
         false
     }
 
-    /// Records which nodes have the app's binary: the first on which its processes listen.
-    fn note_binaries(&self, id: AppId, app: &App, change: &mut Change) {
-        let mut fetched = crate::crdt::Map::default();
-        for (process, assignment) in app.processes(id) {
-            if app.fetched.len() + fetched.len() >= BINARY_NODES_MAX {
-                break;
-            }
-            let Some(place) = assignment.place else { continue };
-            let running = matches!(self.seen(process, place), Some(ProcessState::Running { .. }));
-            if running && !app.fetched.contains(&place.worker) {
-                fetched.put(place.worker, &());
-            }
-        }
-        if !fetched.is_empty() {
-            change.app(id, &App { fetched, ..App::default() });
-        }
-    }
-
-    /// The state of a process, as its worker last reported it.
-    pub(super) fn seen(&self, process: ProcessId, place: Place) -> Option<&ProcessState> {
-        let heard = self.workers.get(&place.worker)?;
-        let current = heard.record.incarnation == place.incarnation;
-        heard.processes.get(&process).filter(|_| current).map(|seen| &seen.state)
-    }
-
-    fn fate(&self, now: Time, process: ProcessId, assignment: &Assignment) -> Fate {
-        let Some(place) = assignment.place else { return Fate::Fine };
-        let worker = place.worker;
-        let heard = self.workers.get(&worker);
-        if self.is_worker_silent(now, worker) {
-            return Fate::Lost(format!("{worker} is lost"));
-        }
-        // The worker has not reported to this leader yet, but its grace time is not over.
-        let Some(heard) = heard else { return Fate::Fine };
-        if heard.record.incarnation != place.incarnation {
-            return Fate::Lost(format!("{worker} was restarted"));
-        }
-        let seen = heard.processes.get(&process);
-        match seen.map(|seen| &seen.state) {
-            Some(ProcessState::Exited { reason }) => Fate::Failed(reason.clone()),
-            Some(ProcessState::Running { .. }) => Fate::Fine,
-            Some(ProcessState::Starting) | None => {
-                if now.since(self.since(process)) < START_PATIENCE {
-                    return Fate::Fine;
-                }
-                let seconds = START_PATIENCE.as_secs();
-                Fate::Failed(format!("it did not start to listen within {seconds} s"))
-            }
-        }
-    }
-
-    /// How an app master is doing. If it runs, it also has to report to the masters.
-    fn fate_of_master(&self, now: Time, id: AppId, term: AppTerm, assignment: &Assignment) -> Fate {
-        let process = ProcessId { app: id, role: Role::AppMaster(term) };
-        let fate = self.fate(now, process, assignment);
-        let (Fate::Fine, Some(place)) = (&fate, assignment.place) else {
-            return fate;
-        };
-        let heard = self.workers.get(&place.worker);
-        let seen = heard.and_then(|heard| heard.processes.get(&process));
-        let Some(seen) = seen.filter(|it| matches!(it.state, ProcessState::Running { .. })) else {
-            return fate;
-        };
-        let last = self.heard_master(id, term).map_or(seen.since, |heard| heard.at);
-        if self.is_silent(now, Some(last.max(seen.since))) {
-            return Fate::Failed(format!("it has not reported for {} s", GRACE.as_secs()));
-        }
-        fate
-    }
-
-    /// Returns true if the app master has failed.
-    fn supervise_master(
-        &self,
-        now: Time,
-        id: AppId,
-        app: &App,
-        state: &State,
-        budget: Budget,
-        change: &mut Change,
-    ) -> bool {
-        let Some(master) = &app.master else { return false };
-        let AppMasterRecord { term, first, assignment } = master.get();
-        let fate = self.fate_of_master(now, id, *term, assignment);
-        let process = ProcessId { app: id, role: Role::AppMaster(*term) };
-        let mut failures = assignment.failures.saturating_add(1);
-        if budget.progresses {
-            failures = 1;
-        }
-        // One that does not get as far as a report may never do so.
-        let has_reported = self.heard_master(id, *term).is_some();
-        let age = now.since(self.since(process));
-        let (has_failed, may_pass) = match &fate {
-            Fate::Failed(reason) => (true, is_outage(reason) || age >= INPUT_WAIT),
-            Fate::Fine | Fate::Lost(_) => (false, false),
-        };
-        let waits =
-            may_pass && (app.committed.0 > Epoch(0) || self.is_proven(id, app, state, change));
-        if waits || has_reported && age >= HEALTHY_AFTER {
-            failures = failures.min(LONG_LIVED_FAILURES_MAX);
-        }
-        // An app that is to stop does not wait for the end of a long outage.
-        let ends = app.wish.0 > Wish::Run
-            && !budget.progresses
-            && backoff(assignment) == OUTAGE_BACKOFF
-            && matches!(&fate, Fate::Failed(reason) if is_outage(reason));
-        let budget = Budget { most: if ends { 0 } else { budget.most }, ..budget };
-        if let Some(assignment) = next(process, app, assignment, fate, failures, budget, change) {
-            let term = if assignment.place.is_some() { *term } else { term.next() };
-            change.master(id, AppMasterRecord { term, first: *first, assignment });
-        }
-        has_failed
-    }
-
     /// Returns true if an executor has failed.
-    fn supervise_executors(
+    fn supervise_executors<F: Faults>(
         &self,
-        now: Time,
+        view: &View<'_>,
         id: AppId,
         app: &App,
         budget: Budget,
         change: &mut Change,
     ) -> bool {
-        let given_up = self.heard_master(id, app.term()).map(|heard| &heard.lost);
+        let given_up = view.apps.heard_master(id, app.term()).map(|heard| &heard.lost);
         let mut fresh = app.executors.next();
         let mut has_failed = false;
         let others = [Duration::ZERO, seconds(2)];
@@ -344,27 +231,29 @@ impl<F: Faults> Leader<F> {
         let moves = app.executors().any(|(_, it)| it.replaces.is_some());
         // The executors of an app exit when it has ended. A new leader may hear that before the app
         // master reports the end.
-        let may_have_ended =
-            app.master.is_some() && given_up.is_none() && now.since(self.listening_since) < GRACE;
+        let may_have_ended = app.master.is_some()
+            && given_up.is_none()
+            && view.now.since(view.workers.listening_since()) < GRACE;
         for (executor, assignment) in app.executors() {
             let process = ProcessId { app: id, role: Role::Executor(executor) };
-            let mut fate = self.fate(now, process, assignment);
+            let mut fate = fate(view, process, assignment);
             let since = given_up.and_then(|lost| lost.get(&executor));
             if let (Fate::Fine, Some(since)) = (&fate, since)
-                && now.since(*since) >= F::choose(Rare::ExitReportWait, EXIT_REPORT_WAIT, &others)
+                && view.now.since(*since)
+                    >= F::choose(Rare::ExitReportWait, EXIT_REPORT_WAIT, &others)
             {
                 fate = Fate::Lost("its app master has given it up".to_string());
             }
             if may_have_ended && matches!(fate, Fate::Failed(_)) {
                 continue;
             }
-            if moves && self.relieve(id, app, executor, assignment, &fate, change) {
+            if moves && relieve(view.workers, id, app, executor, assignment, &fate, change) {
                 continue;
             }
             let fails = matches!(fate, Fate::Failed(_));
             has_failed |= fails;
             let failures = match fails {
-                true => self.failures_with(now, id, app, assignment, budget.progresses),
+                true => self.failures_with(view.now, id, app, assignment, budget.progresses),
                 false => 0,
             };
             let Some(assignment) = next(process, app, assignment, fate, failures, budget, change)
@@ -403,6 +292,132 @@ impl<F: Faults> Leader<F> {
             most.saturating_add(1)
         }
     }
+
+    /// Forgets the apps that have ended, and the workers that the state has forgotten.
+    pub(super) fn retain(&mut self, running: &BTreeSet<AppId>, state: &State) {
+        self.failing.retain(|app, _| running.contains(app));
+        self.unready.retain(|worker, _| state.worker(*worker).is_some());
+    }
+}
+
+/// Ends an app whose tasks have failed in each try for some minutes, if its program has never
+/// worked. If it has replaced another version, that one runs again. True if the app ends.
+fn end_unproven(view: &View<'_>, id: AppId, app: &App, change: &mut Change) -> bool {
+    let trouble = outage_of_tasks(view.apps, id, app);
+    let Some(reason) = trouble.filter(|_| !view.versions.is_proven(id, app, change)) else {
+        return false;
+    };
+    end_as_failed(id, app, reason.clone(), change);
+    true
+}
+
+/// Why the tasks of an app have failed in each try for some minutes; none if they have not.
+fn outage_of_tasks<'a>(apps: &'a AppReports, id: AppId, app: &App) -> Option<&'a String> {
+    let heard = apps.heard_master(id, app.term())?;
+    (ReasonKind::of_trouble(&heard.trouble) == ReasonKind::Outage).then_some(&heard.trouble)
+}
+
+/// Records which nodes have the app's binary: the first on which its processes listen.
+fn note_binaries(workers: &Workers, id: AppId, app: &App, change: &mut Change) {
+    let mut fetched = crate::crdt::Map::default();
+    for (process, assignment) in app.processes(id) {
+        if app.fetched.len() + fetched.len() >= BINARY_NODES_MAX {
+            break;
+        }
+        let Some(place) = assignment.place else { continue };
+        if workers.listens(process, place) && !app.fetched.contains(&place.worker) {
+            fetched.put(place.worker, &());
+        }
+    }
+    if !fetched.is_empty() {
+        change.app(id, &App { fetched, ..App::default() });
+    }
+}
+
+fn fate(view: &View<'_>, process: ProcessId, assignment: &Assignment) -> Fate {
+    let Some(place) = assignment.place else { return Fate::Fine };
+    let worker = place.worker;
+    let heard = view.workers.reports().get(&worker);
+    if view.workers.is_worker_silent(view.now, worker) {
+        return Fate::Lost(format!("{worker} is lost"));
+    }
+    // The worker has not reported to this leader yet, but its grace time is not over.
+    let Some(heard) = heard else { return Fate::Fine };
+    if heard.record.incarnation != place.incarnation {
+        return Fate::Lost(format!("{worker} was restarted"));
+    }
+    let seen = heard.processes.get(&process);
+    match seen.map(|seen| &seen.state) {
+        Some(ProcessState::Exited { reason }) => Fate::Failed(reason.clone()),
+        Some(ProcessState::Running { .. }) => Fate::Fine,
+        Some(ProcessState::Starting) | None => {
+            if view.now.since(view.workers.since(process)) < START_PATIENCE {
+                return Fate::Fine;
+            }
+            let seconds = START_PATIENCE.as_secs();
+            Fate::Failed(format!("it did not start to listen within {seconds} s"))
+        }
+    }
+}
+
+/// How an app master is doing. If it runs, it also has to report to the masters.
+fn fate_of_master(view: &View<'_>, id: AppId, term: AppTerm, assignment: &Assignment) -> Fate {
+    let process = ProcessId { app: id, role: Role::AppMaster(term) };
+    let fate = fate(view, process, assignment);
+    let (Fate::Fine, Some(place)) = (&fate, assignment.place) else {
+        return fate;
+    };
+    let heard = view.workers.reports().get(&place.worker);
+    let seen = heard.and_then(|heard| heard.processes.get(&process));
+    let Some(seen) = seen.filter(|it| matches!(it.state, ProcessState::Running { .. })) else {
+        return fate;
+    };
+    let last = view.apps.heard_master(id, term).map_or(seen.since, |heard| heard.at);
+    if view.workers.is_silent(view.now, Some(last.max(seen.since))) {
+        return Fate::Failed(format!("it has not reported for {} s", GRACE.as_secs()));
+    }
+    fate
+}
+
+/// Returns true if the app master has failed.
+fn supervise_master(
+    view: &View<'_>,
+    id: AppId,
+    app: &App,
+    budget: Budget,
+    change: &mut Change,
+) -> bool {
+    let Some(master) = &app.master else { return false };
+    let AppMasterRecord { term, first, assignment } = master.get();
+    let fate = fate_of_master(view, id, *term, assignment);
+    let process = ProcessId { app: id, role: Role::AppMaster(*term) };
+    let mut failures = assignment.failures.saturating_add(1);
+    if budget.progresses {
+        failures = 1;
+    }
+    // One that does not get as far as a report may never do so.
+    let has_reported = view.apps.heard_master(id, *term).is_some();
+    let age = view.now.since(view.workers.since(process));
+    let (has_failed, may_pass) = match &fate {
+        Fate::Failed(reason) => (true, is_outage(reason) || age >= INPUT_WAIT),
+        Fate::Fine | Fate::Lost(_) => (false, false),
+    };
+    let waits =
+        may_pass && (app.committed.0 > Epoch(0) || view.versions.is_proven(id, app, change));
+    if waits || has_reported && age >= HEALTHY_AFTER {
+        failures = failures.min(LONG_LIVED_FAILURES_MAX);
+    }
+    // An app that is to stop does not wait for the end of a long outage.
+    let ends = app.wish.0 > Wish::Run
+        && !budget.progresses
+        && backoff(assignment) == OUTAGE_BACKOFF
+        && matches!(&fate, Fate::Failed(reason) if is_outage(reason));
+    let budget = Budget { most: if ends { 0 } else { budget.most }, ..budget };
+    if let Some(assignment) = next(process, app, assignment, fate, failures, budget, change) {
+        let term = if assignment.place.is_some() { *term } else { term.next() };
+        change.master(id, AppMasterRecord { term, first: *first, assignment });
+    }
+    has_failed
 }
 
 /// The next assignment of a process. If it has no place, it is for a replacement. Returns none if

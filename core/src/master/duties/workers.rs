@@ -1,17 +1,16 @@
 //! Reports of workers, and workers that are silent.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::{Change, Leader};
+use super::{Change, Hearing};
 use crate::control::{ProcessId, ProcessState, WorkerReport};
 use crate::crdt::{Lattice, Register, Removable};
-use crate::fault::Faults;
 use crate::id::{Incarnation, NodeId};
 use crate::limits::{GRACE, HEARTBEAT_INTERVAL};
 use crate::master::MasterEffect;
-use crate::master::state::{State, WorkerRecord};
+use crate::master::state::{Place, State, WorkerRecord};
 use crate::request::{Level, Notice};
 use crate::scheduler::PROCESSES_PER_WORKER_MAX;
 use crate::time::{Duration, Time};
@@ -59,7 +58,56 @@ impl LastReport {
     }
 }
 
-impl<F: Faults> Leader<F> {
+/// What the leader knows of the workers and their processes.
+#[derive(Clone, Debug, Default)]
+pub(in crate::master) struct Workers {
+    reports: BTreeMap<NodeId, LastReport>,
+    /// When this master last heard each worker before it became the leader.
+    earlier: BTreeMap<NodeId, Time>,
+    /// Workers whose hosts refuse connections, so their processes have ended.
+    gone: BTreeSet<NodeId>,
+    /// When the assignment of each process last changed.
+    assigned: BTreeMap<ProcessId, Time>,
+    /// When this master became the leader, or could act again after a pause.
+    listening_since: Time,
+    /// Silence before this time does not count.
+    hears_since: Time,
+    /// True once the user was warned that there are too many workers.
+    crowded: bool,
+}
+
+impl Workers {
+    /// `hearing` is what this master has heard before it became the leader.
+    pub(super) fn new(now: Time, hearing: &Hearing) -> Self {
+        let (hears_since, earlier) = (hearing.counts_since(now), hearing.workers.clone());
+        Self { listening_since: now, hears_since, earlier, ..Self::default() }
+    }
+
+    /// Gives all workers and app masters the whole grace time again.
+    pub(super) fn resume(&mut self, now: Time) {
+        self.listening_since = now;
+        self.hears_since = now;
+    }
+
+    pub(super) fn listening_since(&self) -> Time {
+        self.listening_since
+    }
+
+    pub(super) fn reports(&self) -> &BTreeMap<NodeId, LastReport> {
+        &self.reports
+    }
+
+    /// The place on a worker that has reported, in its present life.
+    pub(super) fn place_on(&self, worker: NodeId) -> Place {
+        Place { worker, incarnation: self.reports[&worker].record.incarnation }
+    }
+
+    /// The state of a process, as its worker last reported it.
+    pub(super) fn seen(&self, process: ProcessId, place: Place) -> Option<&ProcessState> {
+        let heard = self.reports.get(&place.worker)?;
+        heard.processes.get(&process).filter(|_| self.is_current(place)).map(|seen| &seen.state)
+    }
+
     /// Stores a report. Returns whether anything has changed since the last one, or none if the
     /// report is old or cannot be accepted.
     pub(super) fn take_worker_report(
@@ -71,17 +119,8 @@ impl<F: Faults> Leader<F> {
         if report.processes.len() > PROCESSES_PER_WORKER_MAX as usize {
             return None;
         }
-        let WorkerReport {
-            worker,
-            incarnation,
-            number,
-            address,
-            capacity,
-            labels,
-            processes,
-            follows: _,
-        } = report;
-        if !self.workers.contains_key(&worker) && self.workers.len() >= WORKERS_MAX {
+        let WorkerReport { worker, incarnation, number, address, capacity, labels, .. } = report;
+        if !self.reports.contains_key(&worker) && self.reports.len() >= WORKERS_MAX {
             if !self.crowded {
                 self.crowded = true;
                 let text = format!(
@@ -91,7 +130,7 @@ impl<F: Faults> Leader<F> {
             }
             return None;
         }
-        let before = self.workers.remove(&worker);
+        let before = self.reports.remove(&worker);
         let mut former = VecDeque::new();
         let mut seen = BTreeMap::new();
         let mut known = None;
@@ -101,7 +140,7 @@ impl<F: Faults> Leader<F> {
             // other one is the present life.
             let is_late = before.former.contains(&incarnation) && now.since(before.at) < GRACE;
             if is_late || (same && number <= before.number) {
-                self.workers.insert(worker, before);
+                self.reports.insert(worker, before);
                 return None;
             }
             if !same {
@@ -117,12 +156,11 @@ impl<F: Faults> Leader<F> {
             known = (!before.lost).then_some(before.record);
         }
         let record = WorkerRecord { incarnation, address, capacity, labels };
-        let (processes, changed) = compare(now, &mut seen, processes);
+        let (processes, changed) = compare(now, &mut seen, report.processes);
         let changed = changed || known.as_ref() != Some(&record);
-        self.needs_decision |= changed;
         let heard = LastReport { at: now, number, record, processes, former, lost: false };
         self.gone.remove(&worker);
-        self.workers.insert(worker, heard);
+        self.reports.insert(worker, heard);
         Some(changed)
     }
 
@@ -148,16 +186,14 @@ impl<F: Faults> Leader<F> {
     }
 
     /// The host of a worker refused a connection that was dialled at `since`, so the worker's
-    /// process has ended. This is ignored if the worker has reported after that.
-    pub(in crate::master) fn worker_gone(&mut self, worker: NodeId, since: Time) {
-        if self.last_heard(worker) <= since && self.gone.insert(worker) {
-            self.needs_decision = true;
-        }
+    /// process has ended. This is ignored if the worker has reported after that. True if new.
+    pub(super) fn worker_gone(&mut self, worker: NodeId, since: Time) -> bool {
+        self.last_heard(worker) <= since && self.gone.insert(worker)
     }
 
     /// When this master last heard a worker, as the leader or before.
     fn last_heard(&self, worker: NodeId) -> Time {
-        let here = self.workers.get(&worker).map(|heard| heard.at);
+        let here = self.reports.get(&worker).map(|heard| heard.at);
         here.or_else(|| self.earlier.get(&worker).copied()).unwrap_or_default()
     }
 
@@ -169,7 +205,7 @@ impl<F: Faults> Leader<F> {
 
     /// The last report of a worker; none if the worker is silent.
     pub(super) fn living(&self, now: Time, worker: NodeId) -> Option<&LastReport> {
-        self.workers.get(&worker).filter(|_| !self.is_worker_silent(now, worker))
+        self.reports.get(&worker).filter(|_| !self.is_worker_silent(now, worker))
     }
 
     /// True if a process that was last heard at `last` has been silent for the grace time.
@@ -188,7 +224,7 @@ impl<F: Faults> Leader<F> {
     pub(super) fn record_workers(&mut self, now: Time, state: &State, change: &mut Change) {
         let mut workers: Option<Removable<NodeId, Register<WorkerRecord>>> = None;
         let mut lost = Vec::new();
-        for (worker, heard) in &self.workers {
+        for (worker, heard) in &self.reports {
             if self.is_worker_silent(now, *worker) {
                 if !heard.lost {
                     lost.push(*worker);
@@ -202,12 +238,12 @@ impl<F: Faults> Leader<F> {
             let record = Register::new(change.stamp, heard.record.clone());
             let delta = match workers.change(worker, record.clone()) {
                 Some(delta) => delta,
-                None => workers.insert(self.term, *worker, record),
+                None => workers.insert(change.stamp.term, *worker, record),
             };
             change.delta.workers.join(&delta);
         }
         for worker in lost {
-            let heard = self.workers.get_mut(&worker).expect("lost workers are in `workers`");
+            let heard = self.reports.get_mut(&worker).expect("lost workers are in `reports`");
             heard.lost = true;
             let text = if self.gone.contains(&worker) {
                 format!("{worker} is lost: its host refuses connections, so its process has ended")
@@ -223,7 +259,7 @@ impl<F: Faults> Leader<F> {
     /// Forgets workers that have been silent for long and have no processes.
     fn forget_workers(&mut self, now: Time, state: &State, change: &mut Change) {
         for worker in state.workers.keys() {
-            let last = self.workers.get(worker).map_or(Time::ZERO, |heard| heard.at);
+            let last = self.reports.get(worker).map_or(Time::ZERO, |heard| heard.at);
             if now.since(last.max(self.listening_since)) < WORKER_FORGOTTEN_AFTER {
                 continue;
             }
@@ -243,8 +279,51 @@ impl<F: Faults> Leader<F> {
         if let Some(delta) = state.workers.removal(&worker) {
             change.delta.workers.join(&delta);
         }
-        self.workers.remove(&worker);
+        self.reports.remove(&worker);
         self.gone.remove(&worker);
+    }
+
+    /// True if the worker has not been restarted since the place was assigned.
+    pub(super) fn is_current(&self, place: Place) -> bool {
+        let heard = self.reports.get(&place.worker);
+        heard.is_some_and(|heard| heard.record.incarnation == place.incarnation)
+    }
+
+    /// True if this leader has heard every worker, or knows that it is lost.
+    pub(super) fn knows_workers(&self, now: Time, state: &State) -> bool {
+        let is_judged = |worker: &NodeId| {
+            self.reports.contains_key(worker) || self.is_worker_silent(now, *worker)
+        };
+        state.workers.keys().all(is_judged)
+    }
+
+    /// True if the worker has reported that the process listens.
+    pub(super) fn listens(&self, process: ProcessId, place: Place) -> bool {
+        matches!(self.seen(process, place), Some(ProcessState::Running { .. }))
+    }
+
+    /// True if this leader has given the process its assignment.
+    pub(super) fn has_assigned(&self, process: ProcessId) -> bool {
+        self.assigned.contains_key(&process)
+    }
+
+    /// Since when a process has its assignment. This is never before the leader could listen,
+    /// because it may have missed earlier events.
+    pub(super) fn since(&self, process: ProcessId) -> Time {
+        self.assigned.get(&process).copied().unwrap_or_default().max(self.listening_since)
+    }
+
+    /// Records when the assignments in `delta` were made, and forgets those that `state` lacks.
+    pub(super) fn date_assignments(&mut self, now: Time, delta: &State, state: &State) {
+        for (id, app) in delta.apps() {
+            for (process, _) in app.processes(id) {
+                self.assigned.insert(process, now);
+            }
+        }
+        self.assigned.retain(|process, _| {
+            let app = state.app(process.app).filter(|app| app.outcome.is_none());
+            app.is_some_and(|app| app.processes(process.app).any(|(it, _)| it == *process))
+        });
     }
 }
 

@@ -9,11 +9,10 @@ use alloc::vec::Vec;
 
 use crate::control::{AppOutcome, FoundEpoch};
 use crate::crdt::Max;
-use crate::fault::Faults;
 use crate::id::{AppId, AppTerm, Epoch};
 use crate::master::duties::apps::LastReport;
-use crate::master::duties::{Change, Leader};
-use crate::master::state::{App, State};
+use crate::master::duties::{Change, Versions};
+use crate::master::state::App;
 
 /// What a leader knows of the epoch with which an app has begun.
 #[derive(Clone, Copy, Debug)]
@@ -59,25 +58,24 @@ impl Origin {
     }
 }
 
-impl<F: Faults> Leader<F> {
+impl Versions<'_> {
     /// Credits the epoch that an app has found to the earlier version that has committed it.
     pub(in crate::master::duties) fn credit_earlier(
         &self,
         id: AppId,
         app: &App,
         origin: Origin,
-        state: &State,
         change: &mut Change,
     ) {
         let ran = match origin {
-            Origin::Reported(found) => self.version_with_term(id, app, found.term, state),
+            Origin::Reported(found) => self.version_with_term(id, app, found.term),
             Origin::Guessed { first, is_found: true } => {
-                self.likely_version(id, app, first, state, change)
+                self.likely_version(id, app, first, change)
             }
             Origin::Guessed { is_found: false, .. } => None,
         };
         let found = origin.epoch();
-        if let Some(ran) = ran.filter(|ran| found > self.committed(*ran, state, change)) {
+        if let Some(ran) = ran.filter(|ran| found > self.committed(*ran, change)) {
             change.app(ran, &App { committed: Max(found), ..App::default() });
         }
     }
@@ -90,7 +88,6 @@ impl<F: Faults> Leader<F> {
         id: AppId,
         app: &App,
         heard: &LastReport,
-        state: &State,
         change: &Change,
     ) -> bool {
         let has_ended_well =
@@ -98,46 +95,33 @@ impl<F: Faults> Leader<F> {
         let is_unexplained = || match heard.origin {
             // The masters may have forgotten the version that has committed it.
             Origin::Reported(FoundEpoch { term, .. }) => {
-                !has_had(app, term) && self.version_with_term(id, app, term, state).is_none()
+                !has_had(app, term) && self.version_with_term(id, app, term).is_none()
             }
             Origin::Guessed { is_found, .. } => {
                 // The versions before it may have left nothing but the epoch of their savepoint.
-                let may_be_copied = app.spec().from.is_some()
-                    && self.earlier(id, app, state, change).worked.is_none();
-                may_be_copied || !is_found && self.may_have_missed(id, app, state, change)
+                let may_be_copied =
+                    app.spec().from.is_some() && self.earlier(id, app, change).worked.is_none();
+                may_be_copied || !is_found && self.may_have_missed(id, app, change)
             }
         };
         !has_ended_well
             && heard.committed <= heard.origin.epoch()
-            && heard.committed > self.earlier(id, app, state, change).epoch
+            && heard.committed > self.earlier(id, app, change).epoch
             && is_unexplained()
     }
 
     /// The version before an app that has had an app master with this term.
-    fn version_with_term(
-        &self,
-        id: AppId,
-        app: &App,
-        term: AppTerm,
-        state: &State,
-    ) -> Option<AppId> {
-        let mut before = self.versions_before(id, app, state);
+    fn version_with_term(&self, id: AppId, app: &App, term: AppTerm) -> Option<AppId> {
+        let mut before = self.versions_before(id, app);
         before.rfind(|(_, version)| has_had(version, term)).map(|(version, _)| version)
     }
 
     /// The version before an app that has most likely committed the found epoch without a report.
-    fn likely_version(
-        &self,
-        id: AppId,
-        app: &App,
-        found: Epoch,
-        state: &State,
-        change: &Change,
-    ) -> Option<AppId> {
-        let before: Vec<(AppId, &App)> = self.versions_before(id, app, state).collect();
-        let has_reported = |(it, _): &(AppId, &App)| self.committed(*it, state, change) > Epoch(0);
+    fn likely_version(&self, id: AppId, app: &App, found: Epoch, change: &Change) -> Option<AppId> {
+        let before: Vec<(AppId, &App)> = self.versions_before(id, app).collect();
+        let has_reported = |(it, _): &(AppId, &App)| self.committed(*it, change) > Epoch(0);
         let ran = match before.iter().rposition(has_reported) {
-            Some(last) if found <= self.committed(before[last].0, state, change) => None,
+            Some(last) if found <= self.committed(before[last].0, change) => None,
             Some(last) => before[last..].iter().find(|(_, app)| ended_early(app)),
             // The epoch may be that of the savepoint.
             None if app.spec().from.is_some() => None,
@@ -153,11 +137,10 @@ impl<F: Faults> Leader<F> {
 
     /// True if a version of an app before it may have committed epochs of which no master has
     /// heard.
-    fn may_have_missed(&self, id: AppId, app: &App, state: &State, change: &Change) -> bool {
-        let mut before = self.versions_before(id, app, state).rev();
-        let last = before.find(|(it, version)| {
-            ended_early(version) || self.committed(*it, state, change) > Epoch(0)
-        });
+    fn may_have_missed(&self, id: AppId, app: &App, change: &Change) -> bool {
+        let mut before = self.versions_before(id, app).rev();
+        let last = before
+            .find(|(it, version)| ended_early(version) || self.committed(*it, change) > Epoch(0));
         last.is_some_and(|(_, version)| ended_early(version))
     }
 }

@@ -16,13 +16,11 @@ use alloc::format;
 
 use super::handover::takes_over;
 use super::restart::EXIT_PATIENCE;
-use crate::control::{ProcessId, ProcessState, Role, Wish};
-use crate::fault::Faults;
+use crate::control::{ProcessId, Role, Wish};
 use crate::id::AppId;
 use crate::master::duties::requests::on_wish;
-use crate::master::duties::{Change, Leader};
+use crate::master::duties::{Change, View, Waiting};
 use crate::master::state::{App, Assignment, State};
-use crate::time::Time;
 
 /// The app whose place this one is to take, as long as that app runs on.
 pub(in crate::master::duties) fn runs_on<'a>(
@@ -48,45 +46,37 @@ pub(in crate::master::duties) fn early<'a>(
     })
 }
 
-impl<F: Faults> Leader<F> {
-    /// Tells the app before this one to stop when the executors of this one have started. Returns
-    /// false if that app does not run on.
-    pub(in crate::master::duties) fn prepare(
-        &mut self,
-        now: Time,
-        id: AppId,
-        app: &App,
-        state: &State,
-        change: &mut Change,
-    ) -> bool {
-        let Some((old, before)) = runs_on(app, state).filter(|(old, _)| !change.ends(*old)) else {
-            return false;
-        };
-        if self.is_prepared(now, id, app, before, state, change) {
-            on_wish(old, Wish::Stop, state, change);
-        }
-        let text = || format!("its executors start while {old} runs on");
-        self.waiting.entry(id).or_insert_with(text);
-        true
+/// Tells the app before this one to stop when the executors of this one have started. Returns
+/// false if that app does not run on.
+pub(super) fn prepare(
+    view: &View<'_>,
+    waiting: &mut Waiting,
+    id: AppId,
+    app: &App,
+    change: &mut Change,
+) -> bool {
+    let Some((old, before)) = runs_on(app, view.state).filter(|(old, _)| !change.ends(*old)) else {
+        return false;
+    };
+    if is_prepared(view, id, app, before, change) {
+        on_wish(old, Wish::Stop, view.state, change);
     }
+    let text = || format!("its executors start while {old} runs on");
+    waiting.entry(id).or_insert_with(text);
+    true
+}
 
-    /// Whether all executors listen that can start before the old app has ended.
-    fn is_prepared(
-        &self,
-        now: Time,
-        id: AppId,
-        app: &App,
-        before: &App,
-        state: &State,
-        change: &Change,
-    ) -> bool {
-        let changes = change.delta.app(id).is_some_and(|it| it.executors().next().is_some());
-        let is_ready = |(process, assignment): (ProcessId, &Assignment)| match assignment.place {
-            Some(place) => matches!(self.seen(process, place), Some(ProcessState::Running { .. })),
-            // There is no room for it yet. If one has failed, its replacement gets time to find
-            // some, because a version that cannot start should not end the one that runs.
-            None => assignment.failures == 0 || now.since(self.since(process)) >= EXIT_PATIENCE,
-        };
-        !changes && self.knows_workers(now, state) && early(id, app, before).all(is_ready)
-    }
+/// Whether all executors listen that can start before the old app has ended.
+fn is_prepared(view: &View<'_>, id: AppId, app: &App, before: &App, change: &Change) -> bool {
+    let is_ready = |(process, assignment): (ProcessId, &Assignment)| match assignment.place {
+        Some(place) => view.workers.listens(process, place),
+        // There is no room for it yet. If one has failed, its replacement gets time to find
+        // some, because a version that cannot start should not end the one that runs.
+        None => {
+            assignment.failures == 0 || view.now.since(view.workers.since(process)) >= EXIT_PATIENCE
+        }
+    };
+    !change.assigns_executors(id)
+        && view.workers.knows_workers(view.now, view.state)
+        && early(id, app, before).all(is_ready)
 }

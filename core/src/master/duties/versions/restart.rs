@@ -1,13 +1,16 @@
 //! Apps that continue from the state of another app. They begin when that app has ended.
 
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 
+use super::handover::hand_over;
+use super::prepare::prepare;
 use super::update::takeover;
-use crate::control::{AppOutcome, AppSpec, ProcessId, ProcessState, Reply, Role, Wish};
+use crate::control::{AppOutcome, AppSpec, ProcessId, Reply, Role, Wish};
 use crate::fault::{Fault, Faults};
 use crate::id::{AppId, AppTerm, ExecutorId, RequestId};
-use crate::master::duties::requests::{done, on_wish, own_folder};
-use crate::master::duties::{Change, Leader};
+use crate::master::duties::requests::{admit, answered, done, on_wish, own_folder};
+use crate::master::duties::{Change, View, Waiting};
 use crate::master::state::{App, AppMasterRecord, Assignment, State};
 use crate::time::{Duration, Time};
 
@@ -39,119 +42,128 @@ pub fn lowest_inherited_term(id: AppId, spec: &AppSpec) -> Option<AppTerm> {
     (!is_own).then(|| outranking(id))
 }
 
-impl<F: Faults> Leader<F> {
-    /// Accepts an app that replaces another one, and stops the old app.
-    pub(in crate::master::duties) fn restart(
-        &mut self,
-        request: RequestId,
-        old: AppId,
-        state: &State,
-        change: &mut Change,
-    ) -> Reply {
-        if let Some(app) = Self::answered(request, state, change) {
-            return Reply::Submitted { app };
-        }
-        let Some(app) = state.app(old) else {
-            let reason = format!(
-                "there is no {old}, or it ended long ago; to continue from its state, submit its \
-                 job with `gear-node submit --continue {} PATH`",
-                old.0
-            );
-            return Reply::Refused { reason };
-        };
-        let is_on_trial = self.is_on_trial(old, app, state, change);
-        // If the old app has not committed an epoch, the new one begins from the same savepoint.
-        let reply = self.admit(request, app.spec().whole(), Some(old), state, change);
-        if matches!(reply, Reply::Submitted { .. }) && app.outcome.is_none() {
-            if is_on_trial {
-                // It is the same version, so the masters may return from it as well.
-                done(request, state, change);
-            }
-            on_wish(old, Wish::Stop, state, change);
-        }
-        if matches!(reply, Reply::Refused { .. })
-            && let Some(reason) = takeover(old, app, state, change)
-        {
-            // The name is not in use by another app, but by another version of this one.
-            return Reply::Refused { reason };
-        }
-        reply
-    }
+/// For each app that continues another one: since when it has waited for the end of that one.
+#[derive(Clone, Debug, Default)]
+pub(in crate::master::duties) struct Successors(BTreeMap<AppId, Time>);
 
+impl Successors {
     /// Starts each app that has no app master yet, unless the app whose state it continues still
     /// runs.
-    pub(in crate::master::duties) fn begin_restarted(
+    pub(in crate::master::duties) fn begin_restarted<F: Faults>(
         &mut self,
-        now: Time,
-        state: &State,
+        view: &View<'_>,
+        waiting: &mut Waiting,
         change: &mut Change,
     ) {
-        for (id, app) in state.running().filter(|(_, app)| app.master.is_none()) {
+        for (id, app) in view.state.running().filter(|(_, app)| app.master.is_none()) {
             if change.ends(id) {
                 continue;
             }
             if let Some(old) = app.submission().after
-                && !self.hand_over(id, app, state, change)
-                && !self.may_follow(id, app, old, state, change)
-                && (self.prepare(now, id, app, state, change)
-                    || !F::has(Fault::BeginBeforeEnd) && self.hinders(now, id, old, state, change))
+                && !hand_over(view, id, app, change)
+                && !may_follow(view, id, app, old, change)
+                && (prepare(view, waiting, id, app, change)
+                    || !F::has(Fault::BeginBeforeEnd)
+                        && self.hinders(view, waiting, id, old, change))
             {
                 continue;
             }
-            let term = first_term(id, app, state);
+            let term = first_term(id, app, view.state);
             let assignment = Assignment::default();
             change.master(id, AppMasterRecord { term, first: term, assignment });
         }
-    }
-
-    /// True if an app can begin although processes of the old one may still run. If the old app has
-    /// stopped, all of its output is visible, and its tasks do nothing more. But its processes take
-    /// a while to exit if they hold much state. An app that lacks executors waits for that, because
-    /// they may need the room of these processes.
-    fn may_follow(&self, id: AppId, app: &App, old: AppId, state: &State, change: &Change) -> bool {
-        let is_done =
-            |app: &App| matches!(app.outcome(), Some(AppOutcome::Stopped | AppOutcome::Finished));
-        let listens = |(executor, assignment): (ExecutorId, &Assignment)| {
-            let process = ProcessId { app: id, role: Role::Executor(executor) };
-            let seen = assignment.place.and_then(|place| self.seen(process, place));
-            matches!(seen, Some(ProcessState::Running { .. }))
-        };
-        let changes = change.delta.app(id).is_some_and(|it| it.executors().next().is_some());
-        !changes
-            && (state.app(old).is_some_and(is_done) || change.delta.app(old).is_some_and(is_done))
-            && app.executors().all(listens)
     }
 
     /// Whether the old app still runs, or one of its processes. If the old app does not stop in
     /// time, it is killed. Processes that do not end after that hinder no longer.
     fn hinders(
         &mut self,
-        now: Time,
+        view: &View<'_>,
+        waiting: &mut Waiting,
         id: AppId,
         old: AppId,
-        state: &State,
         change: &mut Change,
     ) -> bool {
-        let since = *self.stopping.entry(id).or_insert(now);
-        if state.app(old).is_some_and(|app| app.outcome.is_none()) {
-            if now.since(since) >= RESTART_PATIENCE && !change.ends(old) {
-                on_wish(old, Wish::Kill, state, change);
+        let since = *self.0.entry(id).or_insert(view.now);
+        if view.state.app(old).is_some_and(|app| app.outcome.is_none()) {
+            if view.now.since(since) >= RESTART_PATIENCE && !change.ends(old) {
+                on_wish(old, Wish::Kill, view.state, change);
             }
-            self.waiting.insert(id, format!("waiting for {old} to stop"));
+            waiting.insert(id, format!("waiting for {old} to stop"));
             return true;
         }
-        if now.since(since) >= RESTART_PATIENCE + EXIT_PATIENCE {
+        if view.now.since(since) >= RESTART_PATIENCE + EXIT_PATIENCE {
             return false;
         }
-        let mut living = self.workers.iter().filter(|(node, _)| self.living(now, **node).is_some());
+        let reports = view.workers.reports().iter();
+        let mut living =
+            reports.filter(|(node, _)| view.workers.living(view.now, **node).is_some());
         let last = living.find_map(|(node, heard)| {
             let process = heard.running().find(|process| process.app == old)?;
             Some(format!("waiting for {process} to exit on {node}"))
         });
         let Some(why) = last else { return false };
-        self.waiting.insert(id, why);
+        waiting.insert(id, why);
         true
     }
+
+    /// Forgets the apps that have ended.
+    pub(in crate::master::duties) fn retain(&mut self, running: &BTreeSet<AppId>) {
+        self.0.retain(|app, _| running.contains(app));
+    }
+}
+
+/// Accepts an app that replaces another one, and stops the old app.
+pub(in crate::master::duties) fn restart<F: Faults>(
+    view: &View<'_>,
+    request: RequestId,
+    old: AppId,
+    change: &mut Change,
+) -> Reply {
+    if let Some(app) = answered::<F>(request, view.state, change) {
+        return Reply::Submitted { app };
+    }
+    let Some(app) = view.state.app(old) else {
+        let reason = format!(
+            "there is no {old}, or it ended long ago; to continue from its state, submit its \
+                 job with `gear-node submit --continue {} PATH`",
+            old.0
+        );
+        return Reply::Refused { reason };
+    };
+    let is_on_trial = view.versions.is_on_trial(old, app, change);
+    // If the old app has not committed an epoch, the new one begins from the same savepoint.
+    let reply = admit(view, request, app.spec().whole(), Some(old), change);
+    if matches!(reply, Reply::Submitted { .. }) && app.outcome.is_none() {
+        if is_on_trial {
+            // It is the same version, so the masters may return from it as well.
+            done(request, view.state, change);
+        }
+        on_wish(old, Wish::Stop, view.state, change);
+    }
+    if matches!(reply, Reply::Refused { .. })
+        && let Some(reason) = takeover(old, app, view.state, change)
+    {
+        // The name is not in use by another app, but by another version of this one.
+        return Reply::Refused { reason };
+    }
+    reply
+}
+
+/// True if an app can begin although processes of the old one may still run. If the old app has
+/// stopped, all of its output is visible, and its tasks do nothing more. But its processes take
+/// a while to exit if they hold much state. An app that lacks executors waits for that, because
+/// they may need the room of these processes.
+fn may_follow(view: &View<'_>, id: AppId, app: &App, old: AppId, change: &Change) -> bool {
+    let is_done =
+        |app: &App| matches!(app.outcome(), Some(AppOutcome::Stopped | AppOutcome::Finished));
+    let listens = |(executor, assignment): (ExecutorId, &Assignment)| {
+        let process = ProcessId { app: id, role: Role::Executor(executor) };
+        assignment.place.is_some_and(|place| view.workers.listens(process, place))
+    };
+    !change.assigns_executors(id)
+        && (view.state.app(old).is_some_and(is_done) || change.delta.app(old).is_some_and(is_done))
+        && app.executors().all(listens)
 }
 
 /// The first term of an app. It is higher than the terms of all apps that wrote to the same commit

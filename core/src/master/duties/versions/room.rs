@@ -13,12 +13,12 @@ use core::{mem, slice};
 
 use super::handover::{is_renamed, takes_over};
 use crate::control::{ProcessId, Resources, Wish};
-use crate::fault::Faults;
 use crate::id::{AppId, NodeId};
+use crate::master::duties::placement::needs;
 use crate::master::duties::requests::known;
 use crate::master::duties::supervision::BINARY_NODES_MAX;
-use crate::master::duties::{Change, Leader};
-use crate::master::state::{App, Place, State};
+use crate::master::duties::{Change, View, Workers};
+use crate::master::state::{App, State};
 use crate::scheduler::{Answer, Candidate, Request, Scheduler, covers, difference, sum};
 use crate::time::Time;
 
@@ -42,23 +42,117 @@ struct Takeover {
     reserved: BTreeMap<NodeId, Resources>,
 }
 
-impl<F: Faults> Leader<F> {
+/// The apps of which one version takes over from another, by the state folder that all versions
+/// of an app use.
+fn takeovers<'a>(view: &View<'a>, change: &'a Change) -> BTreeMap<&'a str, Takeover> {
+    let mut takeovers: BTreeMap<&str, Takeover> = BTreeMap::new();
+    for (id, app) in known(view.state, change).filter(|(_, app)| app.outcome.is_none()) {
+        let takeover = takeovers.entry(&app.spec().state).or_default();
+        takeover.versions.insert(id);
+        if is_heir(view, id, app, change) {
+            takeover.next.push(needs(view.inputs, id, app));
+        }
+        // If its user ends the app, the masters do not return to another version.
+        let runs_on = app.wish.0 == Wish::Run;
+        let fallback = view.versions.fallback(id, app, change).filter(|_| runs_on);
+        if let Some((id, app)) = fallback.and_then(|id| Some((id, view.state.app(id)?))) {
+            takeover.next.push(needs(view.inputs, id, app));
+        }
+    }
+    takeovers.retain(|_, it| !it.next.is_empty());
+    takeovers
+}
+
+/// True if an app takes the place of another one that ran when it was accepted, and has not had
+/// its places yet. If it has as many as its predecessor, or has committed an epoch, it waits
+/// for the rest like any other app.
+fn is_heir(view: &View<'_>, id: AppId, app: &App, change: &Change) -> bool {
+    let before = app.submission().after.and_then(|before| view.state.app(before));
+    let Some(before) = before.filter(|_| !view.versions.has_worked(id, app, change)) else {
+        return false;
+    };
+    if takes_over(app, before) {
+        // It has most of its places from the beginning, and needs the others as well.
+        return app.master.is_none() || app.processes(id).any(|(_, it)| it.place.is_none());
+    }
+    let placed = |app: &App| app.executors().filter(|(_, it)| it.place.is_some()).count();
+    let master = app.master.as_ref().and_then(|master| master.get().assignment.place);
+    if master.is_none() && placed(app) > 0 {
+        // Some of its executors have started early, and its app master needs a place as well.
+        return true;
+    }
+    let unplaced = app.executors.iter().filter(|(_, it)| it.get().place.is_none());
+    // Executors without a place have the stamp with which the app was accepted, unless they
+    // have replaced others.
+    let accepted = unplaced.map(|(_, it)| it.stamp()).min();
+    let ended = before.outcome.as_ref().map(|outcome| outcome.stamp());
+    if accepted.is_none_or(|accepted| ended.is_some_and(|ended| accepted > ended)) {
+        return false;
+    }
+    // The processes of a version that has failed may have had no place in the end.
+    let worked = view.versions.earlier(id, app, change).worked.and_then(|it| view.state.app(it));
+    placed(app) < placed(before).max(worked.map_or(0, placed))
+}
+
+/// The workers that are not silent, without their processes, in the order of their nodes.
+fn candidates(workers: &Workers, now: Time, state: &State) -> Vec<Candidate> {
+    let mut held: BTreeMap<NodeId, BTreeSet<Vec<u8>>> = BTreeMap::new();
+    for (binary, nodes) in state.binaries() {
+        for node in nodes {
+            held.entry(node).or_default().insert(binary.to_vec());
+        }
+    }
+    let mut candidates = Vec::new();
+    for node in workers.reports().keys() {
+        let Some(heard) = workers.living(now, *node) else { continue };
+        // The state does not name all nodes of an app that has run on many.
+        let mut binaries = held.remove(node).unwrap_or_default();
+        let apps = heard.running().filter_map(|process| state.app(process.app));
+        let unnamed = apps.filter(|app| app.fetched.len() >= BINARY_NODES_MAX);
+        binaries.extend(unnamed.map(|app| app.spec().binary.clone()));
+        candidates.push(Candidate {
+            node: *node,
+            capacity: heard.record.capacity,
+            labels: heard.record.labels.clone(),
+            binaries,
+            drains: state.drains.contains(node),
+            ..Candidate::default()
+        });
+    }
+    candidates
+}
+
+/// Every process that takes room, and its worker: the processes that are assigned to the
+/// worker, and others that still run there.
+fn occupants(workers: &Workers, state: &State) -> BTreeSet<(NodeId, ProcessId)> {
+    let mut occupants = BTreeSet::new();
+    for (id, app) in state.running() {
+        let placed = app.processes(id).filter_map(|(process, it)| Some((it.place?, process)));
+        let current = placed.filter(|(place, _)| workers.is_current(*place));
+        occupants.extend(current.map(|(place, process)| (place.worker, process)));
+    }
+    for (node, heard) in workers.reports() {
+        let others = heard.running().filter(|process| !is_renamed(*node, *process, state));
+        occupants.extend(others.map(|process| (*node, process)));
+    }
+    occupants
+}
+
+impl Room {
     /// The room on all workers that are not silent. The processes of the app `without` do not
     /// count, and nothing is reserved for it.
-    pub(in crate::master::duties) fn room(
-        &self,
-        now: Time,
-        state: &State,
+    pub(in crate::master::duties) fn new(
+        view: &View<'_>,
         change: &Change,
         without: Option<AppId>,
-    ) -> Room {
-        let mut takeovers = self.takeovers(state, change);
+    ) -> Self {
+        let mut takeovers = takeovers(view, change);
         takeovers.retain(|_, it| without.is_none_or(|app| !it.versions.contains(&app)));
-        let mut workers = self.candidates(now, state);
-        for (node, process) in self.occupants(state) {
+        let mut workers = candidates(view.workers, view.now, view.state);
+        for (node, process) in occupants(view.workers, view.state) {
             let at = workers.binary_search_by_key(&node, |worker| worker.node);
             let (Ok(at), true) = (at, Some(process.app) != without) else { continue };
-            let app = state.app(process.app);
+            let app = view.state.app(process.app);
             let resources = app.map(|app| app.resources(process.role)).unwrap_or_default();
             workers[at].occupy(process.app, resources);
             let folder = app.map_or("", |app| app.spec().state.as_str());
@@ -67,115 +161,11 @@ impl<F: Faults> Leader<F> {
                 *taken = sum(*taken, resources);
             }
         }
-        let mut room = Room { workers, takeovers: takeovers.into_values().collect() };
+        let mut room = Self { workers, takeovers: takeovers.into_values().collect() };
         (0..room.takeovers.len()).for_each(|at| room.reserve(at));
         room
     }
 
-    /// The apps of which one version takes over from another, by the state folder that all versions
-    /// of an app use.
-    fn takeovers<'a>(&self, state: &'a State, change: &'a Change) -> BTreeMap<&'a str, Takeover> {
-        let mut takeovers: BTreeMap<&str, Takeover> = BTreeMap::new();
-        for (id, app) in known(state, change).filter(|(_, app)| app.outcome.is_none()) {
-            let takeover = takeovers.entry(&app.spec().state).or_default();
-            takeover.versions.insert(id);
-            if self.is_heir(id, app, state, change) {
-                takeover.next.push(self.needs(id, app));
-            }
-            // If its user ends the app, the masters do not return to another version.
-            let runs_on = app.wish.0 == Wish::Run;
-            let fallback = self.fallback(id, app, state, change).filter(|_| runs_on);
-            if let Some((id, app)) = fallback.and_then(|id| Some((id, state.app(id)?))) {
-                takeover.next.push(self.needs(id, app));
-            }
-        }
-        takeovers.retain(|_, it| !it.next.is_empty());
-        takeovers
-    }
-
-    /// True if an app takes the place of another one that ran when it was accepted, and has not had
-    /// its places yet. If it has as many as its predecessor, or has committed an epoch, it waits
-    /// for the rest like any other app.
-    fn is_heir(&self, id: AppId, app: &App, state: &State, change: &Change) -> bool {
-        let before = app.submission().after.and_then(|before| state.app(before));
-        let Some(before) = before.filter(|_| !self.has_worked(id, app, state, change)) else {
-            return false;
-        };
-        if takes_over(app, before) {
-            // It has most of its places from the beginning, and needs the others as well.
-            return app.master.is_none() || app.processes(id).any(|(_, it)| it.place.is_none());
-        }
-        let placed = |app: &App| app.executors().filter(|(_, it)| it.place.is_some()).count();
-        let master = app.master.as_ref().and_then(|master| master.get().assignment.place);
-        if master.is_none() && placed(app) > 0 {
-            // Some of its executors have started early, and its app master needs a place as well.
-            return true;
-        }
-        let unplaced = app.executors.iter().filter(|(_, it)| it.get().place.is_none());
-        // Executors without a place have the stamp with which the app was accepted, unless they
-        // have replaced others.
-        let accepted = unplaced.map(|(_, it)| it.stamp()).min();
-        let ended = before.outcome.as_ref().map(|outcome| outcome.stamp());
-        if accepted.is_none_or(|accepted| ended.is_some_and(|ended| accepted > ended)) {
-            return false;
-        }
-        // The processes of a version that has failed may have had no place in the end.
-        let worked = self.earlier(id, app, state, change).worked.and_then(|it| state.app(it));
-        placed(app) < placed(before).max(worked.map_or(0, placed))
-    }
-
-    /// The workers that are not silent, without their processes, in the order of their nodes.
-    fn candidates(&self, now: Time, state: &State) -> Vec<Candidate> {
-        let mut held: BTreeMap<NodeId, BTreeSet<Vec<u8>>> = BTreeMap::new();
-        for (binary, nodes) in state.binaries() {
-            for node in nodes {
-                held.entry(node).or_default().insert(binary.to_vec());
-            }
-        }
-        let mut candidates = Vec::new();
-        for node in self.workers.keys() {
-            let Some(heard) = self.living(now, *node) else { continue };
-            // The state does not name all nodes of an app that has run on many.
-            let mut binaries = held.remove(node).unwrap_or_default();
-            let apps = heard.running().filter_map(|process| state.app(process.app));
-            let unnamed = apps.filter(|app| app.fetched.len() >= BINARY_NODES_MAX);
-            binaries.extend(unnamed.map(|app| app.spec().binary.clone()));
-            candidates.push(Candidate {
-                node: *node,
-                capacity: heard.record.capacity,
-                labels: heard.record.labels.clone(),
-                binaries,
-                drains: state.drains.contains(node),
-                ..Candidate::default()
-            });
-        }
-        candidates
-    }
-
-    /// Every process that takes room, and its worker: the processes that are assigned to the
-    /// worker, and others that still run there.
-    fn occupants(&self, state: &State) -> BTreeSet<(NodeId, ProcessId)> {
-        let mut occupants = BTreeSet::new();
-        for (id, app) in state.running() {
-            let placed = app.processes(id).filter_map(|(process, it)| Some((it.place?, process)));
-            let current = placed.filter(|(place, _)| self.is_current(*place));
-            occupants.extend(current.map(|(place, process)| (place.worker, process)));
-        }
-        for (node, heard) in &self.workers {
-            let others = heard.running().filter(|process| !is_renamed(*node, *process, state));
-            occupants.extend(others.map(|process| (*node, process)));
-        }
-        occupants
-    }
-
-    /// True if the worker has not been restarted since the place was assigned.
-    fn is_current(&self, place: Place) -> bool {
-        let heard = self.workers.get(&place.worker);
-        heard.is_some_and(|heard| heard.record.incarnation == place.incarnation)
-    }
-}
-
-impl Room {
     /// True if a worker that the request does not avoid has room for one of its processes.
     pub(in crate::master::duties) fn has_other(&self, request: &Request) -> bool {
         let mut others = self.workers.iter().filter(|it| !request.avoid.contains(&it.node));
@@ -317,8 +307,8 @@ mod tests {
     use crate::crdt::{Max, Register, Stamp};
     use crate::fault::NoFaults;
     use crate::id::{ExecutorId, Incarnation, MasterTerm};
-    use crate::master::duties::Hearing;
-    use crate::master::state::{Assignment, Submission};
+    use crate::master::duties::{AppReports, Failures, Hearing, Inputs, Versions};
+    use crate::master::state::{Assignment, Place, Submission};
 
     fn slots(slots: u32) -> Resources {
         Resources { slots, memory: 0 }
@@ -352,8 +342,9 @@ mod tests {
     fn the_state_names_only_the_first_nodes_of_an_app_that_moves_on_and_on() {
         let (now, id, node, incarnation) = (Time(1), AppId(1), NodeId(7), Incarnation(1));
         let stamp = Stamp { term: MasterTerm(1), counter: 1 };
-        let hearing = Hearing::default();
-        let mut leader = Leader::<NoFaults>::new(now, stamp.term, 0, &State::default(), &hearing);
+        let mut heard = Workers::new(now, &Hearing::default());
+        let (apps, inputs) = (&AppReports::default(), &Inputs::default());
+        let scheduler = &Scheduler::default();
         let process = ProcessId { app: id, role: Role::Executor(ExecutorId(1)) };
         let running = ProcessState::Running { address: Address::default() };
         let report = WorkerReport {
@@ -366,7 +357,7 @@ mod tests {
             labels: BTreeMap::new(),
             processes: [(process, running)].into(),
         };
-        assert_eq!(leader.take_worker_report(now, report, &mut Vec::new()), Some(true));
+        assert_eq!(heard.take_worker_report(now, report, &mut Vec::new()), Some(true));
         let place = Some(Place { worker: node, incarnation });
         let executor = Register::new(stamp, Assignment { place, ..Assignment::default() });
         let spec = AppSpec { binary: b"binary".to_vec(), executors: 1, ..AppSpec::default() };
@@ -379,9 +370,12 @@ mod tests {
             state.apps.put(id.0, &app);
             let (delta, replies, notices) = (State::default(), Vec::new(), Vec::new());
             let mut change = Change { stamp, delta, replies, notices };
-            leader.supervise(now, &state, &mut change);
+            let (state, versions) = (&state, &Versions::new(&state, apps));
+            let view =
+                View { now, state, scheduler, seed: 0, workers: &heard, apps, inputs, versions };
+            Failures::default().supervise::<NoFaults>(&view, &mut change);
             assert_eq!(change.delta.app(id).map_or(0, |app| app.fetched.len()), noted);
-            let workers = leader.candidates(now, &state);
+            let workers = candidates(&heard, now, state);
             let has_binary = workers[0].binaries.contains(&b"binary"[..]);
             assert_eq!(has_binary, noted == 0, "a node that the state cannot name runs the app");
         }
