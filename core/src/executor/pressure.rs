@@ -154,7 +154,7 @@ impl<F: Faults> Executor<F> {
         is_pressed(waiting, total, bar).then(|| Pressure {
             tasks: tasks.map(|(there, _)| (there.task.id(), there.attempt)).collect(),
             budget: budget as u64,
-            is_high: total >= budget / PRESSURE_HIGH_PARTS,
+            is_high: total.max(waiting) >= budget / PRESSURE_HIGH_PARTS,
         })
     }
 

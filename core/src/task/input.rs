@@ -51,6 +51,7 @@ pub(crate) struct Queued {
     pub(crate) items: usize,
     /// Bytes of memory that the batches hold.
     pub(crate) bytes: usize,
+    pub(crate) records: usize,
 }
 
 impl Queued {
@@ -64,11 +65,20 @@ impl Queued {
         }
         self.items += 1;
         self.bytes += allocated(item);
+        self.records += records(item);
     }
 
     pub(crate) fn remove(&mut self, item: &Item) {
         self.items -= 1;
         self.bytes -= allocated(item);
+        self.records -= records(item);
+    }
+}
+
+const fn records(item: &Item) -> usize {
+    match item {
+        Item::Batch(batch) => batch.count() as usize,
+        _ => 0,
     }
 }
 

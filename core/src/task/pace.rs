@@ -3,7 +3,7 @@
 use super::{Phase, Task, Turn, World};
 use crate::fault::{Fault, Faults};
 use crate::flow::logic::Polled;
-use crate::limits::PACE_INTERVAL;
+use crate::limits::{PACE_INTERVAL, STATE_BYTES_PER_RECORD};
 use crate::pace::{Limit, Standing};
 
 /// What a source task keeps for that.
@@ -86,9 +86,12 @@ impl<F: Faults> Task<F> {
         }
     }
 
-    /// Bytes of the state that waits for event time.
+    /// Bytes of the state that waits for event time, with what its queued records will add. Small
+    /// records that fill the queues can become more state than a small budget holds, and no source
+    /// can take them back.
     pub(crate) fn waiting_state(&self) -> usize {
-        if self.logic.waits_for_clock() { self.logic.state_bytes() } else { 0 }
+        let queued = self.queued.records * STATE_BYTES_PER_RECORD as usize;
+        if self.logic.waits_for_clock() { self.logic.state_bytes() + queued } else { 0 }
     }
 
     /// Bytes that it has taken from its inputs since it started.

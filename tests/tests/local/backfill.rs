@@ -56,7 +56,7 @@ fn followed_logs_of_past_days_do_not_each_take_the_idle_time() {
         let log = fs::File::options().append(true).open(log.unwrap().path()).unwrap();
         log.set_modified(SystemTime::now() - Duration::from_secs(3_600)).unwrap();
     }
-    let arguments = ["in/*.log", "--sorted", "--follow", "--parallelism", "2", "--memory", "16M"];
+    let arguments = ["in/*.log", "--sorted", "--follow", "--parallelism", "2", "--memory", "12M"];
     let mut running = room.start(&arguments);
     // The last days fit into the memory, so they wait for the idle time.
     let is_far = || room.path("out").exists() && room.lines("out").len() as u64 > sessions / 2;
