@@ -183,9 +183,38 @@ fn assert_each_once(lines: &[String], last: u32) {
     assert_eq!(numbers, Vec::from_iter(1..=last));
 }
 
+/// Unpacked files have other inodes. Puts the identities that the second release would have given
+/// them into the commit log, in place of those that the fixture's files had.
+fn give_identities(room: &Room) {
+    use gear_core::api::Files as _;
+
+    let had: [(&str, u64); 4] = [
+        ("in/numbers.csv", 0x5ad1_8b0a_aa61_2e00),
+        ("in/numbers.gz", 0x5402_8a6d_86ec_ee00),
+        ("in/numbers.json", 0x98f6_4c38_2523_5e00),
+        ("in/split/a.txt", 0x273c_44e1_2dbf_ce00),
+    ];
+    let mut files = gear_connectors::os::OsFiles::default();
+    for entry in fs::read_dir(room.path("gear-state/operators/log")).expect("there is a log") {
+        let path = entry.expect("the log can be listed").path();
+        let mut record = fs::read(&path).expect("the record can be read");
+        for (name, had) in had {
+            let file = files.stat(&room.path(name).to_string_lossy()).expect("it was unpacked");
+            let has = file.identity;
+            while let Some(at) = record.windows(8).position(|it| it == had.to_le_bytes()) {
+                record[at..at + 8].copy_from_slice(&has.to_le_bytes());
+            }
+        }
+        let sum = crc32c::crc32c(&record[12..]);
+        record[8..12].copy_from_slice(&sum.to_le_bytes());
+        fs::write(&path, record).expect("the record can be written");
+    }
+}
+
 #[test]
 fn files_that_the_second_release_has_partly_read_are_read_to_their_ends() {
     let room = room(OPERATORS, "de59f94f/files");
+    give_identities(&room);
     let _ = room.run(&["--read", "in", "--parallelism", "3"]).ok();
     for sink in ["split", "gzip", "json", "csv"] {
         // Most records have no number, and give an empty line.
