@@ -49,6 +49,7 @@ const HOUSES: &[House] = &[
             "gear-fuzz",
         ],
     },
+    House { package: "gear-public-paths", folder: "tests/api", may_know: &[] },
     House {
         package: "gear-benches",
         folder: "tests/benches",
