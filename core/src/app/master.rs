@@ -18,7 +18,7 @@ use super::pace::Paces;
 use super::plan::{AppPlan, Guarantee, Placement};
 use super::regions::{LastMove, Region, regions};
 use super::replays::Replays;
-use super::savepoints::{ENDED_MEANWHILE, Savepoints};
+use super::savepoints::Savepoints;
 use super::scale::{ENDS, Scaling};
 use super::takeover::subject;
 use super::tasks::Tasks;
@@ -585,7 +585,7 @@ impl<F: Faults> AppMaster<F> {
 
     pub(super) fn end(&mut self, outcome: Outcome, out: &mut Vec<Effect>) {
         assert!(self.outcome.is_none(), "an app ends once");
-        self.savepoints.over(ENDED_MEANWHILE);
+        self.savepoints.over(super::ENDED_MEANWHILE);
         self.scaling.over(ENDS);
         self.replays.over("the app has ended before it was done");
         let message = Message::Shutdown { term: self.log.term() };

@@ -44,11 +44,13 @@ pub use regions::{
     RETRY_BACKOFF_MIN, TASK_RETRIES_MAX,
 };
 pub use replays::{QuarantineReply, QuarantineRequest, QuarantineResult};
-pub use savepoints::{ENDED_MEANWHILE, Made};
-pub use scale::{ONLY_BY_RESTART, Scaled, changed_parallelism, changed_version};
+pub use savepoints::Made;
+pub use scale::{Scaled, changed_parallelism, changed_version};
 
 pub use crate::checkpoint::plan::{self, AppPlan, Guarantee, Placement, ProcessorPlan};
 pub use crate::metrics::Stage;
+
+pub use crate::compat::{ENDED_MEANWHILE, ONLY_BY_RESTART};
 
 /// The older name of [`QuarantineRequest`].
 #[deprecated(note = "renamed to `QuarantineRequest`")]

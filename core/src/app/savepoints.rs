@@ -25,9 +25,6 @@ use crate::time::Time;
 pub(super) const MAKING: u64 = 2;
 const BEGINNING: u64 = 3;
 
-/// Why a savepoint is not made if the app ends meanwhile. Its last epoch can be kept instead.
-pub const ENDED_MEANWHILE: &str = "the app has ended before it was done";
-
 /// The result of the savepoint that was requested under this number.
 pub type Made = (u64, Result<Epoch, String>);
 
@@ -126,7 +123,7 @@ impl Savepoints {
     ) {
         let why = match (check_name(&name), stage) {
             (Err(error), _) => error.to_string(),
-            (_, Stage::Ended) => ENDED_MEANWHILE.to_string(),
+            (_, Stage::Ended) => super::ENDED_MEANWHILE.to_string(),
             (_, Stage::New | Stage::Opening) => STARTING.to_string(),
             _ if self.making.is_some() => {
                 "another savepoint is being made: try again when it is done".to_string()

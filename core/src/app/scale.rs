@@ -41,9 +41,6 @@ use crate::time::{Time, millis, seconds};
 /// parallelism.
 pub type Scaled = (u64, Result<Epoch, String>);
 
-/// Why an app master refuses a change that only another version of the app can bring.
-pub const ONLY_BY_RESTART: &str = "this app gets another parallelism only by a restart";
-
 /// Why an app that ends does not get another parallelism.
 pub(super) const ENDS: &str = "the app has ended, or is being stopped: when it has ended, the same \
     command starts it again with the new parallelism";

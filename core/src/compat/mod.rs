@@ -10,7 +10,9 @@ mod reason;
 
 pub use arguments::{DROP_STATE, JobArguments};
 pub use part::Part;
-pub use reason::{MAY_PASS, NOT_READY, Reason, ReasonKind, Remedy};
+pub use reason::{
+    ENDED_MEANWHILE, MAY_PASS, NOT_READY, ONLY_BY_RESTART, Reason, ReasonKind, Remedy,
+};
 
 #[cfg(test)]
 mod tests;

@@ -4,12 +4,15 @@ use alloc::string::{String, ToString};
 use core::fmt;
 
 use super::DROP_STATE;
-use crate::app::{ENDED_MEANWHILE, ONLY_BY_RESTART};
 
 /// How the text of [`ReasonKind::NodeNotReady`] begins.
 pub const NOT_READY: &str = "this node cannot run processes now: ";
 /// How the text of [`ReasonKind::Outage`] begins.
 pub const MAY_PASS: &str = "this may pass: ";
+/// Why a savepoint is not made if the app ends meanwhile. Its last epoch can be kept instead.
+pub const ENDED_MEANWHILE: &str = "the app has ended before it was done";
+/// Why an app master refuses a change that only another version of the app can bring.
+pub const ONLY_BY_RESTART: &str = "this app gets another parallelism only by a restart";
 /// How the text of a reason with [`Remedy::StartOver`] ends.
 const START_OVER: &str = "start with --fresh";
 

@@ -2,7 +2,6 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::*;
-use crate::app::{ENDED_MEANWHILE, ONLY_BY_RESTART};
 
 fn words(text: &str) -> Vec<String> {
     text.split(' ').map(String::from).collect()
