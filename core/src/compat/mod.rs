@@ -1,15 +1,14 @@
 //! How typed values look in messages and stored specs, whose fields cannot change.
 //!
 //! A [`Reason`] travels as one text, [`JobArguments`] as the words of a command line, and the
-//! [`Part`] that a version replaces in front of these words. Only this module reads such texts:
-//! all other code decides by the types.
+//! [`Part`](crate::control::Part) that a version replaces in front of these words. Only this module
+//! reads such texts: all other code decides by the types.
 
 mod arguments;
 mod part;
 mod reason;
 
 pub use arguments::{DROP_STATE, JobArguments};
-pub use part::Part;
 pub use reason::{
     ENDED_MEANWHILE, MAY_PASS, NOT_READY, ONLY_BY_RESTART, Reason, ReasonKind, Remedy,
 };

@@ -9,20 +9,11 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::control::AppSpec;
+use crate::control::{AppSpec, Part};
 
 /// How the first argument begins if it announces a part. A command line cannot contain this byte,
 /// so a job never has such an argument itself.
 const MARK: char = '\0';
-
-/// What a version of an app replaces.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Part {
-    /// The names of the processors that are replaced, new or gone.
-    pub processors: BTreeSet<String>,
-    /// How many executors the version wants if it replaces the whole app.
-    pub executors: u32,
-}
 
 /// The part that arguments announce, and the arguments behind it.
 fn split(arguments: &[String]) -> Option<(Part, &[String])> {

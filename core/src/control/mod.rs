@@ -8,7 +8,7 @@ mod earlier;
 mod quorum;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -19,7 +19,6 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 pub use earlier::{EarlierVersions, FoundEpoch};
 pub use quorum::{Position, QuorumContent, QuorumMessage};
 
-pub use crate::compat::Part;
 use crate::id::{
     AppId, AppTerm, Epoch, ExecutorId, Incarnation, MasterTerm, NodeId, RequestId, TaskId,
 };
@@ -81,6 +80,15 @@ pub struct Resources {
     pub slots: u32,
     /// Bytes of memory.
     pub memory: u64,
+}
+
+/// What a version of an app replaces.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Part {
+    /// The names of the processors that are replaced, new or gone.
+    pub processors: BTreeSet<String>,
+    /// How many executors the version wants if it replaces the whole app.
+    pub executors: u32,
 }
 
 /// What a user submits.
