@@ -25,7 +25,7 @@
 //! |---|---|
 //! | a job | [`prelude`], and [`Stream`](prelude::Stream) for the operators |
 //! | its input and output | [`connectors`] |
-//! | a source, a sink or an operator of your own | [`core::api`](gear_core::api) |
+//! | a source, a sink or an operator of your own | [`core::api`] |
 //! | a test | [`testing`], and the package `gear-sim` for a simulated cluster |
 //!
 //! If a job fails, it prints the reason on standard error, and what to do. Started again, it
