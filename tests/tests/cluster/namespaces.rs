@@ -59,7 +59,8 @@ fn cables_that_are_pulled_out_and_packets_that_vanish_lose_nothing() {
         (0..NODES).all(|node| cluster.is_ready(node)) && cluster.leader().is_some()
     });
     let out = cluster.path("out").display().to_string();
-    let options = Options { count: RATE * 40, rate: RATE, seed: 5, out };
+    // The job must outlast the faults, which take 48 seconds on a busy machine.
+    let options = Options { count: RATE * 70, rate: RATE, seed: 5, out };
     let arguments = options.arguments(2, "200ms");
     let app = cluster.submit(Path::new(JOB), 2, &arguments);
     wait_for_epochs(&mut cluster, app);
