@@ -2,5 +2,6 @@
 
 pub(crate) mod activity;
 mod bundle;
+pub(crate) mod connections;
 pub(crate) mod pages;
 pub(crate) mod query;

@@ -16,7 +16,7 @@ use super::apps::{activity, dates, jobs};
 use super::apps::{binaries, forgotten, logs, quarantine, savepoints, submit};
 use super::changes::{part, preview, rollback, versions};
 use super::http::errors::{Code, Problem};
-use super::http::{auth, staleness, ui};
+use super::http::{auth, serve, staleness, ui};
 use super::nodes::{checkpoints, cluster, events, health, metrics, voters};
 use super::nodes::{incidents, processes};
 use super::{Api, BODY_BYTES_MAX, REQUEST_TIME_MAX, apps};
@@ -153,6 +153,7 @@ pub(super) fn router(api: Api) -> Router {
         .method_not_allowed_fallback(no_such_method)
         .layer(from_fn(staleness::tell))
         .layer(from_fn_with_state(api.clone(), incidents::note))
+        .layer(from_fn(serve::keep_open))
         .layer(from_fn_with_state(api.clone(), auth::authenticate))
         .layer(from_fn_with_state(api.clone(), super::http::origins::share))
         .layer(from_fn_with_state(api.clone(), count))

@@ -1,5 +1,6 @@
 //! The sockets of the REST API.
 
+use std::future::{Ready, ready};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::pin::Pin;
@@ -7,21 +8,25 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::Router;
+use axum::body::{Body, HttpBody as _};
+use axum::extract::Request;
 use axum::http::HeaderValue;
-use axum::middleware::map_response;
+use axum::middleware::{AddExtension, Next, map_response};
 use axum::response::Response;
-use axum_server::Handle;
-use axum_server::accept::{Accept, DefaultAcceptor};
+use axum::{Extension, Router};
+use axum_server::accept::Accept;
 use axum_server::tls_rustls::{RustlsAcceptor, RustlsConfig};
-use futures_util::future::BoxFuture;
+use axum_server::{Handle, Server};
+use futures_util::StreamExt as _;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tower::Layer as _;
 
 use crate::cluster::api::{Api, routes};
+use crate::cluster::security::Principal;
 use crate::cluster::security::tls::{self, TlsError};
+use crate::dashboard::connections::{Connection, Connections};
 
-/// Maximum number of connections; a further one waits until another ends.
+/// Maximum number of connections; a further one replaces the one that has been idle longest.
 const CONNECTIONS_MAX: usize = 1_024;
 /// Time limit for the head of a request, and between two requests of a connection: a silent client
 /// must not occupy a connection.
@@ -30,6 +35,15 @@ const HEAD_TIME_MAX: Duration = Duration::from_secs(15);
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 /// Time that running requests have to finish when the node shuts down.
 const LAST_REQUESTS_TIME: Duration = Duration::from_secs(2);
+
+/// The limits for the clients of a server.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    /// See [`CONNECTIONS_MAX`].
+    pub(crate) connections: usize,
+    /// See [`HEAD_TIME_MAX`].
+    pub(crate) head_time: Duration,
+}
 
 /// Why the REST API cannot be served.
 #[derive(Debug, thiserror::Error)]
@@ -101,6 +115,17 @@ pub fn serve(
     listener: TcpListener,
     tls: Option<&tls::Files>,
 ) -> Result<RestServer, ServeError> {
+    let limits = Limits { connections: CONNECTIONS_MAX, head_time: HEAD_TIME_MAX };
+    serve_within(api, listener, tls, limits)
+}
+
+/// Like [`serve`], with these limits.
+pub(crate) fn serve_within(
+    api: Api,
+    listener: TcpListener,
+    tls: Option<&tls::Files>,
+    limits: Limits,
+) -> Result<RestServer, ServeError> {
     let address = listener.local_addr().map_err(|error| {
         let at = SocketAddr::from(([0, 0, 0, 0], 0));
         ServeError::Listen { at, error }
@@ -109,24 +134,22 @@ pub fn serve(
     let warning = api.backend().here().warning.is_some();
     let router = with_warning(routes::router(api), warning);
     let handle = Handle::new();
-    let bounded = LimitedAcceptor::new(DefaultAcceptor::new());
+    let connections = Connections::new(format!("REST at {address}"), limits.connections);
+    let limited = LimitedAcceptor(connections);
+    let server = axum_server::from_tcp(listener).map_err(failed)?.handle(handle.clone());
     let certificate = match tls {
         None => {
-            let mut server = axum_server::from_tcp(listener).map_err(failed)?.acceptor(bounded);
-            bound_heads(server.http_builder());
-            let served = server.handle(handle.clone()).serve(router.into_make_service());
-            tokio::spawn(log_failure(served));
+            let server = bound_heads(server.acceptor(limited), limits.head_time);
+            tokio::spawn(log_failure(server.serve(router.into_make_service())));
             None
         }
         Some(files) => {
             let config = RustlsConfig::from_config(Arc::new(tls::server(files)?));
             let acceptor = RustlsAcceptor::new(config.clone())
                 .handshake_timeout(HANDSHAKE_TIME_MAX)
-                .acceptor(bounded);
-            let mut server = axum_server::from_tcp(listener).map_err(failed)?.acceptor(acceptor);
-            bound_heads(server.http_builder());
-            let served = server.handle(handle.clone()).serve(router.into_make_service());
-            tokio::spawn(log_failure(served));
+                .acceptor(limited);
+            let server = bound_heads(server.acceptor(acceptor), limits.head_time);
+            tokio::spawn(log_failure(server.serve(router.into_make_service())));
             Some(config)
         }
     };
@@ -139,11 +162,33 @@ async fn log_failure(served: impl Future<Output = io::Result<()>>) {
     }
 }
 
-fn bound_heads(
-    builder: &mut hyper_util::server::conn::auto::Builder<hyper_util::rt::TokioExecutor>,
-) {
+/// Limits the time for the head of a request. The server must have its acceptor already, because
+/// setting one undoes the choice of HTTP/1.
+fn bound_heads<A>(server: Server<SocketAddr, A>, time: Duration) -> Server<SocketAddr, A> {
+    // A server that also speaks HTTP/2 first waits for the bytes that tell the two apart, and does
+    // so without a time limit.
+    let mut server = server.http1_only();
     let timer = hyper_util::rt::TokioTimer::new();
-    builder.http1().timer(timer).header_read_timeout(HEAD_TIME_MAX);
+    server.http_builder().http1().timer(timer).header_read_timeout(time);
+    server
+}
+
+/// Keeps the connection of an authenticated client open while its request is answered.
+pub(crate) async fn keep_open(request: Request, next: Next) -> Response {
+    let is_authenticated = request.extensions().get::<Principal>().is_some();
+    let connection = request.extensions().get::<Connection>().filter(|_| is_authenticated);
+    let busy = connection.map(Connection::keep);
+    let response = next.run(request).await;
+    if busy.is_none() || response.body().size_hint().exact().is_some() {
+        return response;
+    }
+    // Events and downloads go on after their handler has returned.
+    response.map(|body| {
+        Body::from_stream(body.into_data_stream().map(move |chunk| {
+            let _until_the_end = &busy;
+            chunk
+        }))
+    })
 }
 
 /// Marks every response of a node that runs with `--insecure`.
@@ -158,47 +203,38 @@ fn with_warning(router: Router, warning: bool) -> Router {
     }))
 }
 
-/// Limits the number of open connections.
+/// Limits the number of open connections, and tells each request its connection.
 #[derive(Clone, Debug)]
-struct LimitedAcceptor<A> {
-    inner: A,
-    room: Arc<Semaphore>,
-}
+struct LimitedAcceptor(Connections);
 
-impl<A> LimitedAcceptor<A> {
-    fn new(inner: A) -> Self {
-        Self { inner, room: Arc::new(Semaphore::new(CONNECTIONS_MAX)) }
+impl<I, S> Accept<I, S> for LimitedAcceptor {
+    type Stream = CountedStream<I>;
+    type Service = AddExtension<S, Connection>;
+    type Future = Ready<io::Result<(Self::Stream, Self::Service)>>;
+
+    fn accept(&self, inner: I, service: S) -> Self::Future {
+        let Some(connection) = self.0.admit() else {
+            return ready(Err(io::ErrorKind::ConnectionRefused.into()));
+        };
+        let service = Extension(connection.clone()).layer(service);
+        ready(Ok((CountedStream { inner, connection }, service)))
     }
 }
 
-impl<I, S, A> Accept<I, S> for LimitedAcceptor<A>
-where
-    A: Accept<I, S> + Clone + Send + 'static,
-    A::Future: Send,
-    A::Stream: Send,
-    A::Service: Send,
-    I: Send + 'static,
-    S: Send + 'static,
-{
-    type Stream = CountedStream<A::Stream>;
-    type Service = A::Service;
-    type Future = BoxFuture<'static, io::Result<(Self::Stream, Self::Service)>>;
-
-    fn accept(&self, stream: I, service: S) -> Self::Future {
-        let (inner, room) = (self.inner.clone(), self.room.clone());
-        Box::pin(async move {
-            let place = room.acquire_owned().await.map_err(io::Error::other)?;
-            let (inner, service) = inner.accept(stream, service).await?;
-            Ok((CountedStream { inner, _place: place }, service))
-        })
-    }
-}
-
-/// A connection that counts towards the limit until it is dropped.
+/// A connection that counts towards the limit, and fails when a newer one has taken its place.
 #[derive(Debug)]
 struct CountedStream<S> {
     inner: S,
-    _place: OwnedSemaphorePermit,
+    connection: Connection,
+}
+
+impl<S> CountedStream<S> {
+    fn check(&self, cx: &Context<'_>) -> io::Result<()> {
+        match self.connection.poll_evicted(cx) {
+            Poll::Ready(()) => Err(io::ErrorKind::ConnectionAborted.into()),
+            Poll::Pending => Ok(()),
+        }
+    }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for CountedStream<S> {
@@ -207,6 +243,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for CountedStream<S> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.check(cx)?;
         Pin::new(&mut self.inner).poll_read(cx, buffer)
     }
 }
@@ -217,6 +254,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CountedStream<S> {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.check(cx)?;
         Pin::new(&mut self.inner).poll_write(cx, bytes)
     }
 
@@ -233,6 +271,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CountedStream<S> {
         cx: &mut Context<'_>,
         buffers: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check(cx)?;
         Pin::new(&mut self.inner).poll_write_vectored(cx, buffers)
     }
 

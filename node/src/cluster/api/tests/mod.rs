@@ -10,6 +10,7 @@ mod jobs;
 mod quarantine;
 mod roles;
 mod savepoints;
+mod sockets;
 mod ui;
 
 use std::sync::Arc;

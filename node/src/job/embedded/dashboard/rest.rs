@@ -94,6 +94,11 @@ impl Server {
         }
     }
 
+    /// True if a request has the token of the job.
+    pub(super) fn has_token(&self, request: &Request) -> bool {
+        request.token().is_some_and(|token| self.shared.is_token(token))
+    }
+
     async fn find(&self, request: &Request) -> Result<Answer, Response> {
         if let Some(host) = request.foreign_host() {
             return Err(UNKNOWN_HOST.because(format!(
@@ -109,7 +114,7 @@ impl Server {
             _ => {}
         }
         let Some(path) = request.path.strip_prefix(PREFIX) else { return page(request) };
-        if !request.token().is_some_and(|token| self.shared.is_token(token)) {
+        if !self.has_token(request) {
             return Err(NO_TOKEN.because(
                 "the dashboard of a job requires the token in the address that the job has \
                  printed: open that address, or send `Authorization: Bearer TOKEN`",

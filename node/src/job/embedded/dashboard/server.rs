@@ -1,5 +1,6 @@
 //! The thread that serves a dashboard, as long as the job runs.
 
+use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::time::Duration;
 
@@ -11,9 +12,11 @@ use tokio::time::{sleep, timeout};
 
 use super::http::Request;
 use super::rest::{BAD_REQUEST, Server};
+use crate::dashboard::connections::{Connection, Connections};
 
-/// Maximum number of connections. A browser opens six.
-const CONNECTIONS_MAX: usize = 64;
+/// Maximum number of connections; a further one replaces the one that has been idle longest. A
+/// browser opens six.
+pub(super) const CONNECTIONS_MAX: usize = 64;
 /// Time within which a request has to arrive.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 /// How long the end of the job waits until the pages have got their last event.
@@ -23,14 +26,15 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Answers requests until the job has ended.
 pub(super) async fn serve(listener: TcpListener, server: Server) {
+    let places = Connections::new("the dashboard of the job".into(), CONNECTIONS_MAX);
     let mut connections = JoinSet::new();
     let mut changes = server.changes.clone();
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
-                // Beyond the limit, the connection is closed.
-                Ok((stream, _)) => if connections.len() < CONNECTIONS_MAX {
-                    connections.spawn(connection(stream, server.clone()));
+                // Without a place, the connection is closed.
+                Ok((stream, _)) => if let Some(place) = places.admit() {
+                    connections.spawn(connection(stream, place, server.clone()));
                 },
                 // For example, the process has too many open files.
                 Err(_) => sleep(ACCEPT_PAUSE).await,
@@ -50,7 +54,16 @@ async fn ended<T>(changes: &mut watch::Receiver<T>) {
     while changes.changed().await.is_ok() {}
 }
 
-async fn connection(mut stream: TcpStream, server: Server) {
+/// Serves a connection, until a newer one takes its place.
+async fn connection(stream: TcpStream, place: Connection, server: Server) {
+    tokio::select! {
+        () = exchange(stream, &place, server) => {}
+        () = poll_fn(|cx| place.poll_evicted(cx)) => {}
+    }
+}
+
+/// Reads a request, and answers it.
+async fn exchange(mut stream: TcpStream, place: &Connection, server: Server) {
     let mut changes = server.changes.clone();
     let read = tokio::select! {
         read = timeout(REQUEST_TIME_MAX, Request::read(&mut stream)) => read,
@@ -58,7 +71,10 @@ async fn connection(mut stream: TcpStream, server: Server) {
         () = ended(&mut changes) => return,
     };
     let answered = match read {
-        Ok(Ok(request)) => server.answer(&request, &mut stream).await,
+        Ok(Ok(request)) => {
+            let _busy = server.has_token(&request).then(|| place.keep());
+            server.answer(&request, &mut stream).await
+        }
         Ok(Err(error)) if error.kind() == ErrorKind::InvalidData => {
             BAD_REQUEST.because(error.to_string()).send(&mut stream).await
         }

@@ -200,6 +200,21 @@ fn the_last_event_says_how_the_job_has_ended() {
 }
 
 #[test]
+fn silent_connections_keep_out_no_request_and_end_no_events() {
+    let (dashboard, _folder) = start();
+    let mut events = send(&dashboard, "GET /api/v1/events", &authorization(&dashboard));
+    events.read_exact(&mut [0; 12]).expect("it answers");
+    let connect = |_| TcpStream::connect(dashboard.address).expect("it listens");
+    let mut silent: Vec<_> = (0..server::CONNECTIONS_MAX + 8).map(connect).collect();
+    assert_eq!(ask(&dashboard, "GET /health", "").0, 200);
+    assert_eq!(silent[0].read(&mut [0]).expect("it is closed in order"), 0);
+    dashboard.end(&Err(RunError::Log("the disk is full".into())));
+    let mut rest = String::new();
+    events.read_to_string(&mut rest).expect("it ends");
+    assert!(rest.contains("the disk is full"), "{rest}");
+}
+
+#[test]
 fn only_this_machine_may_reach_the_dashboard() {
     let is_accepted = |at: &str| check_address(at.parse().expect("it is an address")).is_ok();
     assert!(is_accepted("127.0.0.1:7490") && is_accepted("[::1]:0"));
