@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use axum::Json;
 use axum::body::{Body, BodyDataStream, Bytes};
 use axum::extract::{Path, State};
-use axum::http::header;
+use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -20,7 +20,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
 
 use crate::cluster::api::http::errors::{Code, Problem};
-use crate::cluster::api::http::extract::Forwarded;
+use crate::cluster::api::http::extract::{Forwarded, announces_more};
 use crate::cluster::api::types::{Done, Uploaded};
 use crate::cluster::api::{Api, Peers};
 use crate::cluster::binaries::{BINARY_BYTES_MAX, Binaries, BinaryError, BinarySource, Upload};
@@ -226,9 +226,10 @@ pub(crate) async fn put(
     State(api): State<Api>,
     Path(sha256): Path<String>,
     forwarded: Forwarded,
+    headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Done>, Problem> {
-    let (digest, is_new) = upload(&api, Some(&sha256), forwarded, body).await?;
+    let (digest, is_new) = upload(&api, Some(&sha256), forwarded, &headers, body).await?;
     let has = if is_new { "has stored" } else { "already had" };
     Ok(Json(Done { done: format!("the node {has} the binary {digest}") }))
 }
@@ -240,9 +241,10 @@ pub(crate) async fn put(
 pub(crate) async fn post(
     State(api): State<Api>,
     forwarded: Forwarded,
+    headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Uploaded>, Problem> {
-    let (digest, _) = upload(&api, None, forwarded, body).await?;
+    let (digest, _) = upload(&api, None, forwarded, &headers, body).await?;
     Ok(Json(Uploaded { sha256: digest.to_string() }))
 }
 
@@ -250,8 +252,21 @@ pub(crate) async fn post(
 type Received = Result<(Digest, bool), Problem>;
 
 /// Receives a binary, and gives it to the masters' nodes if it comes from a user.
-async fn upload(api: &Api, sha256: Option<&str>, forwarded: Forwarded, body: Body) -> Received {
+async fn upload(
+    api: &Api,
+    sha256: Option<&str>,
+    forwarded: Forwarded,
+    headers: &HeaderMap,
+    body: Body,
+) -> Received {
     let mut chunks = body.into_data_stream();
+    if announces_more(headers, BINARY_BYTES_MAX) {
+        // To read the body would tell a client that waits with `Expect` to send it.
+        if !headers.contains_key(header::EXPECT) {
+            tokio::spawn(async move { pass(&mut chunks).await });
+        }
+        return Err(problem(&BinaryError::TooLong));
+    }
     let answer = api.0.uploads.take(api.backend().binaries(), sha256, &mut chunks).await;
     // The rest is read before the answer, unless the client has stopped sending.
     if !matches!(&answer, Err(problem) if problem.code == Code::Timeout) {

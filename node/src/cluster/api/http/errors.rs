@@ -129,6 +129,11 @@ impl Problem {
         Self::new(Code::NotFound, detail)
     }
 
+    /// The problem of a request with too much JSON.
+    pub(crate) fn body_too_large() -> Self {
+        Self::new(Code::TooLarge, "the request body is larger than this endpoint accepts")
+    }
+
     /// The problem for a reply of the masters that is not the expected one.
     #[must_use]
     pub fn of_reply(reply: &Reply) -> Self {
@@ -182,10 +187,7 @@ impl IntoResponse for Problem {
 impl From<JsonRejection> for Problem {
     fn from(rejection: JsonRejection) -> Self {
         if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE {
-            return Self::new(
-                Code::TooLarge,
-                "the request body is larger than this endpoint accepts",
-            );
+            return Self::body_too_large();
         }
         Self::new(Code::BadRequest, format!("{}: see /api/v1/openapi.json", rejection.body_text()))
     }

@@ -1,17 +1,24 @@
 //! Extractors that turn invalid requests into a [`Problem`].
 
 use axum::extract::{FromRequest, FromRequestParts, Query, Request};
-use axum::http::HeaderMap;
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, header};
 use gear_core::id::RequestId;
 use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 
 use super::errors::{Code, Problem};
-use crate::cluster::api::HOP_HEADER;
+use crate::cluster::api::{BODY_BYTES_MAX, HOP_HEADER};
 
 /// Maximum length of an `Idempotency-Key`.
 const KEY_CHARS_MAX: usize = 256;
+
+/// True if a request says that its body has more bytes than `most`. It can then be refused before
+/// the client sends the body.
+pub(crate) fn announces_more(headers: &HeaderMap, most: u64) -> bool {
+    let length = headers.get(header::CONTENT_LENGTH).and_then(|it| it.to_str().ok());
+    length.and_then(|it| it.parse::<u64>().ok()).is_some_and(|length| length > most)
+}
 
 /// A body of JSON.
 #[derive(Debug)]
@@ -21,6 +28,11 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Json<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+        // Other clients are already sending, and would miss an answer that comes too early.
+        let waits = request.headers().contains_key(header::EXPECT);
+        if waits && announces_more(request.headers(), BODY_BYTES_MAX as u64) {
+            return Err(Problem::body_too_large());
+        }
         let axum::Json(value) = axum::Json::from_request(request, state).await?;
         Ok(Self(value))
     }

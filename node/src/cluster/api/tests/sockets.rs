@@ -12,7 +12,8 @@ use tokio::runtime::Runtime;
 
 use super::double::{Double, api};
 use crate::cluster::api::http::serve::{Limits, serve_within};
-use crate::cluster::api::{RestServer, listen};
+use crate::cluster::api::{BODY_BYTES_MAX, RestServer, listen};
+use crate::cluster::binaries::BINARY_BYTES_MAX;
 use crate::cluster::security::certificates::{init_authority, node};
 use crate::cluster::security::{Access, tls};
 
@@ -131,4 +132,24 @@ fn running_requests_keep_their_connections() {
         assert!(is_closed(idle), "TLS: {has_tls}");
         assert!(is_closed(node.bare()), "both places are kept; TLS: {has_tls}");
     }
+}
+
+#[test]
+fn a_body_that_is_too_large_is_refused_before_it_is_sent() {
+    let node = Node::start(false, Limits { connections: 16, head_time: NEVER });
+    let put = format!("PUT /api/v1/binaries/{}", "0".repeat(64));
+    for (request, most) in [
+        ("POST /api/v1/binaries", BINARY_BYTES_MAX),
+        (put.as_str(), BINARY_BYTES_MAX),
+        ("POST /api/v1/apps", BODY_BYTES_MAX as u64),
+    ] {
+        for (length, expected) in [(most, 100), (most + 1, 413)] {
+            let headers = format!(
+                "expect: 100-continue\r\ncontent-type: application/json\r\n\
+                 content-length: {length}\r\n"
+            );
+            assert_eq!(node.send(request, &headers).0, expected, "{request} of {length} bytes");
+        }
+    }
+    assert_eq!(node.send(&put, "content-length: 5000000000\r\n").0, 413);
 }

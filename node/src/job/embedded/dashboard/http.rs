@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::io::{
     AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite,
-    AsyncWriteExt as _, BufReader, Lines, copy, sink,
+    AsyncWriteExt as _, BufReader, copy, sink,
 };
 use tokio::time::timeout;
 use url::form_urlencoded;
@@ -37,16 +37,22 @@ impl Request {
     /// # Errors
     /// [`ErrorKind::InvalidData`] if it is not one, or another error of the connection.
     pub(super) async fn read(from: impl AsyncRead + Unpin) -> Result<Self> {
-        let mut lines = BufReader::new(from.take(REQUEST_BYTES_MAX)).lines();
-        let first = next(&mut lines).await?;
+        let mut from = BufReader::new(from.take(REQUEST_BYTES_MAX));
+        let mut first = String::new();
+        // Empty lines may come before a request (RFC 9112, 2.2).
+        while first.is_empty() {
+            first = next_line(&mut from).await?;
+        }
         let mut words = first.split(' ');
         let (Some(method), Some(target)) = (words.next(), words.next()) else {
             return Err(malformed());
         };
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let mut headers = Vec::new();
+        let (target, query) = target.split_once('?').unwrap_or((target, ""));
+        let (host, path) = split_target(target);
+        let mut headers: Vec<(String, String)> =
+            host.map(|host| ("host".into(), host.into())).into_iter().collect();
         loop {
-            let line = next(&mut lines).await?;
+            let line = next_line(&mut from).await?;
             if line.is_empty() {
                 break;
             }
@@ -57,7 +63,7 @@ impl Request {
         let request = Self { method, path, query, headers };
         // If a part of a request is unread when its connection is closed, the answer can be lost.
         let length = request.headers("content-length").next().and_then(|it| it.parse().ok());
-        copy(&mut lines.into_inner().take(length.unwrap_or(0)), &mut sink()).await?;
+        copy(&mut from.take(length.unwrap_or(0)), &mut sink()).await?;
         Ok(request)
     }
 
@@ -101,13 +107,31 @@ impl Request {
 fn is_own(host: &str) -> bool {
     let (name, port) = host.split_once(':').unwrap_or((host, ""));
     let is_port = port.bytes().all(|digit| digit.is_ascii_digit());
+    let in_brackets = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     (name.eq_ignore_ascii_case("localhost") && is_port)
         || host.parse::<SocketAddr>().is_ok()
-        || host.parse::<IpAddr>().is_ok()
+        || in_brackets.unwrap_or(host).parse::<IpAddr>().is_ok()
 }
 
-async fn next<R: AsyncBufRead + Unpin>(lines: &mut Lines<R>) -> Result<String> {
-    lines.next_line().await?.ok_or_else(malformed)
+/// The host and the path of a target without its query. It has a host if it is a whole URL, which a
+/// server must accept (RFC 9112, 3.2.2).
+fn split_target(target: &str) -> (Option<&str>, &str) {
+    match target.split_once("://") {
+        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => {
+            let (host, path) = rest.find('/').map_or((rest, "/"), |at| rest.split_at(at));
+            (Some(host), path)
+        }
+        _ => (None, target),
+    }
+}
+
+/// The next line of a request's head. Bytes that are not UTF-8 are replaced: headers may have them
+/// (RFC 9110, 5.5), such as the cookies of other programs on `localhost`.
+async fn next_line(from: &mut (impl AsyncBufRead + Unpin)) -> Result<String> {
+    let mut line = Vec::new();
+    from.read_until(b'\n', &mut line).await?;
+    let line = line.strip_suffix(b"\n").ok_or_else(malformed)?;
+    Ok(String::from_utf8_lossy(line.strip_suffix(b"\r").unwrap_or(line)).into_owned())
 }
 
 fn malformed() -> Error {
@@ -212,6 +236,21 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_target_may_be_a_whole_url() {
+        for (target, path, foreign) in [
+            ("http://localhost:7490/health?a=b", "/health", None),
+            ("HTTP://[::1]?a=b", "/", None),
+            ("http://other.example/health?a=b", "/health", Some("other.example")),
+            ("/ui/http://x?a=b", "/ui/http://x", None),
+        ] {
+            let text = format!("\r\nGET {target} HTTP/1.1\r\nhost: localhost\r\n\r\n");
+            let request = read(&text).await.expect("it is a request");
+            assert_eq!((&*request.path, request.foreign_host()), (path, foreign), "{target}");
+            assert_eq!(request.parameter("a").as_deref(), Some("b"), "{target}");
+        }
+    }
+
+    #[tokio::test]
     async fn what_is_not_a_request_is_an_error() {
         let endless = "GET / HTTP/1.1\r\n".to_owned() + &"a: b\r\n".repeat(20_000);
         for text in
@@ -224,7 +263,8 @@ mod tests {
 
     #[test]
     fn only_names_that_cannot_be_pointed_elsewhere_are_own() {
-        for host in ["127.0.0.1:7490", "127.0.0.1", "[::1]:80", "localhost", "LocalHost:1"] {
+        for host in ["127.0.0.1:7490", "127.0.0.1", "[::1]:80", "[::1]", "localhost", "LocalHost:1"]
+        {
             assert!(is_own(host), "{host}");
         }
         for host in

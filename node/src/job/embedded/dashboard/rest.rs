@@ -49,7 +49,10 @@ impl Code {
         let Self { status, name } = self;
         let (kind, detail) = (format!("urn:gear:problem:{name}"), detail.into());
         let body = json!({ "type": kind, "status": status, "code": name, "detail": detail });
-        let headers = vec![("content-type", "application/problem+json".into())];
+        let mut headers = vec![("content-type", "application/problem+json".into())];
+        if self == NO_TOKEN {
+            headers.push(("www-authenticate", "Bearer".into()));
+        }
         Response::new(status, headers, body.to_string().into_bytes().into())
     }
 }

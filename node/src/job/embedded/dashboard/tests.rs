@@ -100,6 +100,18 @@ fn the_pages_are_open_and_the_answers_need_the_token() {
 }
 
 #[test]
+fn every_form_of_a_request_is_answered_and_a_refusal_names_the_scheme() {
+    let (dashboard, _folder) = start();
+    assert_eq!(ask(&dashboard, "GET http://localhost/health", "host: [::1]\r\n").0, 200);
+    let mut stream = TcpStream::connect(dashboard.address).expect("it listens");
+    stream.write_all(b"GET /api/v1/apps HTTP/1.1\r\ncookie: a=\xe9\xff\r\n\r\n").expect("it reads");
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).expect("it answers");
+    assert!(answer.starts_with("HTTP/1.1 401 "), "{answer}");
+    assert!(answer.contains("\r\nwww-authenticate: Bearer\r\n"), "{answer}");
+}
+
+#[test]
 fn the_answers_are_those_of_a_node() {
     let (dashboard, _folder) = start();
     let token = authorization(&dashboard);
