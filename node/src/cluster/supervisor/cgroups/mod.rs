@@ -241,6 +241,13 @@ impl Cgroups {
             if self.controllers.contains(&"memory") {
                 let most = limits::memory_max(granted.memory);
                 write(&folder.join("memory.max"), &most.to_string())?;
+                // Otherwise the kernel moves what exceeds the limit to swap, and a process that
+                // leaks becomes slow instead of being replaced. Kernels that do not count the swap
+                // of groups lack the file.
+                let swap = folder.join("memory.swap.max");
+                if swap.exists() {
+                    write(&swap, "0")?;
+                }
                 // If the process is killed, the programs that it has started are killed too: they
                 // are useless without it.
                 write(&folder.join("memory.oom.group"), "1")?;

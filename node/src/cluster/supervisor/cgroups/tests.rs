@@ -54,6 +54,19 @@ async fn a_process_is_put_where_its_limits_are_and_the_node_makes_room() {
 }
 
 #[tokio::test]
+async fn a_process_gets_no_swap_where_the_kernel_counts_it() {
+    let own = unit("memory");
+    let groups = Cgroups::below(own.path(), NODE, true).await.expect("all is there");
+    let without = groups.confine(PROCESS, 1, GRANTED, 77).expect("it is ours").expect("it has one");
+    assert!(!without.folder.join("memory.swap.max").exists(), "the kernel refuses new files");
+    let folder = groups.root.join("app-1-executor-2.2");
+    fs::create_dir(&folder).expect("it is ours");
+    fs::write(folder.join("memory.swap.max"), "max").expect("it is ours");
+    groups.confine(PROCESS, 2, GRANTED, 78).expect("it is ours");
+    assert_eq!(text(own.path(), "app-1-executor-2.2/memory.swap.max"), "0");
+}
+
+#[tokio::test]
 async fn who_is_left_of_an_earlier_life_is_ended() {
     let own = unit("");
     let left = own.path().join("gear-00000000000000ab/app-9-executor-1.1");
