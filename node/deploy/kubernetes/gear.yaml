@@ -36,8 +36,8 @@ kind: PodDisruptionBudget
 metadata:
   name: gear
 spec:
-  # A majority of three.
-  minAvailable: 2
+  # One pod at a time, however many there are: the budget cannot tell which of them vote.
+  maxUnavailable: 1
   selector:
     matchLabels: {app: gear}
 ---
@@ -48,6 +48,8 @@ metadata:
 spec:
   # Every node reads and writes the checkpoints of all apps. The volume needs hard links: NFS has
   # them, and Azure Files only if the share uses NFS. A node refuses a volume without them.
+  # User 7400 must be able to write to it, and many drivers do not apply fsGroup to a volume of this
+  # kind. docs/operate/kubernetes.md says what to do.
   accessModes: [ReadWriteMany]
   resources:
     requests: {storage: 100Gi}
@@ -76,6 +78,13 @@ spec:
       # A node does not wait for programs that jobs leave behind. With this, the first process of the
       # pod does, so that they do not stay as zombies.
       shareProcessNamespace: true
+      # Two masters on one machine would be lost together, and with them the majority.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: gear}
       securityContext:
         runAsUser: 7400
         runAsNonRoot: true

@@ -32,6 +32,29 @@ fn a_node_that_is_stopped_has_time_to_move_its_work() {
     assert!(number("gear-node.service", "\nTimeoutStopSec=") > drain);
 }
 
+/// A budget counts all pods, so `minAvailable` would let the voters of a larger cluster go at once.
+#[test]
+fn neither_a_drain_nor_the_loss_of_a_machine_takes_two_masters() {
+    let manifest = text("kubernetes/gear.yaml");
+    assert_eq!(number("kubernetes/gear.yaml", "\n  maxUnavailable: "), 1);
+    assert!(!manifest.contains("minAvailable"), "{manifest}");
+    let rule = "/spec/template/spec/affinity/podAntiAffinity/\
+                requiredDuringSchedulingIgnoredDuringExecution";
+    let keys = keys(&manifest);
+    for key in ["topologyKey", "labelSelector/matchLabels/app"] {
+        assert!(keys.contains(&format!("{rule}/{key}")), "{key}: {keys:?}");
+    }
+    assert!(manifest.contains("- topologyKey: kubernetes.io/hostname\n"), "{manifest}");
+}
+
+#[test]
+fn the_page_names_the_user_that_must_own_shared_volumes() {
+    let user = number("kubernetes/gear.yaml", "runAsUser: ");
+    assert_eq!(number("Dockerfile", "\nUSER "), user);
+    let page = fs::read_to_string(gear_tests::root().join("docs/operate/kubernetes.md"));
+    assert!(page.expect("it is there").contains(&format!("`chown {user}:{user}`")));
+}
+
 /// By default, systemd gives up after five failures within ten seconds.
 #[test]
 fn a_node_is_started_until_what_it_needs_is_there() {
