@@ -82,6 +82,29 @@ fn an_image_is_built_without_what_was_built_here() {
     }
 }
 
+/// Certificates are created in `--dir`, and a node keeps its secrets in `--data`.
+#[test]
+fn the_keys_that_the_guides_create_reach_neither_git_nor_docker() {
+    let mut folders = vec!["gear-certs", "gear-data", "machines"];
+    let pages = gear_tests::documents::pages().unwrap_or_else(|error| panic!("{error}"));
+    for block in pages.iter().flat_map(|page| &page.blocks) {
+        let words: Vec<_> = block.text.split_whitespace().collect();
+        let named = words.windows(2).filter(|pair| ["--data", "--dir"].contains(&pair[0]));
+        let relative = named.map(|pair| pair[1]).filter(|it| it.starts_with(char::is_lowercase));
+        folders.extend(relative.filter_map(|path| path.split('/').next()));
+    }
+    assert!(folders.contains(&"certs"), "{folders:?}");
+    for file in [".gitignore", ".dockerignore"] {
+        let ignored = fs::read_to_string(gear_tests::root().join(file)).expect("it is there");
+        for folder in &folders {
+            let is_ignored = ignored
+                .lines()
+                .any(|line| line.trim_start_matches(['*', '/']).trim_end_matches('/') == *folder);
+            assert!(is_ignored, "{file} lacks {folder}");
+        }
+    }
+}
+
 /// Otherwise the node is the first process there, which gets the programs that jobs leave behind.
 #[test]
 fn containers_have_a_first_process_that_reaps_others() {
