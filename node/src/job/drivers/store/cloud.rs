@@ -14,7 +14,7 @@ use url::Url;
 
 use super::StoreError;
 #[cfg(any(feature = "s3", feature = "gcs", feature = "azure"))]
-use super::parts::{InParts, PART_BYTES};
+use super::parts::{InParts, Line, PART_BYTES};
 
 /// A kind of cloud store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,15 +52,18 @@ pub(super) fn open(url: &Url) -> Result<Arc<dyn ObjectStore>, StoreError> {
     }
     #[cfg(feature = "s3")]
     if kind.feature == "s3" {
-        return within(url, s3(url));
+        static LINE: Line = Line::new("AWS_TIMEOUT", PART_BYTES);
+        return within(url, s3(url), &LINE);
     }
     #[cfg(feature = "gcs")]
     if kind.feature == "gcs" {
-        return within(url, gcs(url));
+        static LINE: Line = Line::new("GOOGLE_TIMEOUT", PART_BYTES);
+        return within(url, gcs(url), &LINE);
     }
     #[cfg(feature = "azure")]
     if kind.feature == "azure" {
-        return within(url, azure(url));
+        static LINE: Line = Line::new("AZURE_TIMEOUT", PART_BYTES);
+        return within(url, azure(url), &LINE);
     }
     let (url, Kind { name, feature, .. }) = (url.to_string(), kind);
     Err(StoreError::Feature { url, kind: name, feature })
@@ -99,16 +102,17 @@ fn opens(url: &str, name: &str) -> bool {
     }
 }
 
-/// The folder of the URL in its bucket.
+/// The folder of the URL in its bucket. All stores of one kind in a process share their `line`.
 #[cfg(any(feature = "s3", feature = "gcs", feature = "azure"))]
-fn within<S: ObjectStore>(
+fn within<S: ObjectStore + object_store::multipart::MultipartStore>(
     url: &Url,
     opened: Result<S, String>,
+    line: &'static Line,
 ) -> Result<Arc<dyn ObjectStore>, StoreError> {
     let failed = |reason| StoreError::Open { url: url.to_string(), reason };
     let folder = object_store::path::Path::from_url_path(url.path());
     let folder = folder.map_err(|error| failed(super::describe(&error)))?;
-    let bucket = InParts::new(opened.map_err(failed)?, PART_BYTES);
+    let bucket = InParts::new(opened.map_err(failed)?, line);
     Ok(Arc::new(object_store::prefix::PrefixStore::new(bucket, folder)))
 }
 
@@ -119,14 +123,20 @@ fn provide_encryption() {
     let _ = rustls::crypto::ring::default_provider().install_default();
 }
 
+/// The client library does not retry a request that has taken longer than this. After a timeout,
+/// the same transfers at the same time would only time out again.
+#[cfg(any(feature = "s3", feature = "gcs", feature = "azure"))]
+pub(super) const RETRY_TIME_MAX: Duration = Duration::from_secs(2);
+
 /// How often the client library itself retries a request when the server is busy: for less than a
 /// second in total, because the caller retries too, and tells the user about it.
 #[cfg(any(feature = "s3", feature = "gcs", feature = "azure"))]
-fn retries() -> object_store::RetryConfig {
+pub(super) fn retries() -> object_store::RetryConfig {
     const RETRIES: usize = 2;
     const WAIT_MIN: Duration = Duration::from_millis(100);
     const WAIT_MAX: Duration = Duration::from_millis(400);
     let mut retries = object_store::RetryConfig { max_retries: RETRIES, ..Default::default() };
+    retries.retry_timeout = RETRY_TIME_MAX;
     retries.backoff.init_backoff = WAIT_MIN;
     retries.backoff.max_backoff = WAIT_MAX;
     retries
