@@ -44,6 +44,8 @@ pub mod dsl;
 #[doc(hidden)]
 pub mod effect;
 #[doc(hidden)]
+pub mod escape;
+#[doc(hidden)]
 pub mod executor;
 #[doc(hidden)]
 pub mod fault;

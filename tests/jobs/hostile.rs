@@ -76,6 +76,10 @@ enum Case {
     Print,
     /// Lines that are not numbers are dead letters, and numbers above 3 are quarantined
     Letters,
+    /// An operator refuses each line of a file, or panics, with a reason that quotes the line
+    Quotes,
+    /// The program panics with the text of `--mark` while it describes its job
+    Panic,
     /// Nothing reads one of its branches, or the late records of its windows
     Unread,
     /// Numbers the lines that are appended to files, separately for each first word
@@ -162,6 +166,8 @@ fn job(app: &mut App<Options>) -> Result<()> {
                 })
                 .sink("out", files::lines_sink::<Ref<str>>(out));
         }
+        Case::Quotes => quotes(app, path),
+        Case::Panic => panic!("{mark}"),
         Case::Unread => app
             .source("numbers", numbers)
             .timed("time", Watermarks::monotonic(), |second| {
@@ -318,4 +324,22 @@ impl Process for Sum {
         );
         cx.emit((key, listed));
     }
+}
+
+/// A line of a file.
+#[derive(Clone, Debug, Record)]
+struct Line {
+    text: String,
+    bytes: u64,
+}
+
+/// A `|` in a line stands for a line break. A line that begins with `!` panics.
+fn quotes(app: &mut App<Options>, path: Option<String>) {
+    app.source("lines", files::source(path))
+        .map("read", |line: &str| Line { text: line.replace('|', "\n"), bytes: line.len() as u64 })
+        .try_map::<u64, _, _>("check\nforged", |line| {
+            assert!(!line.text.starts_with('!'), "{}", line.text);
+            if line.bytes > 0 { Err(line.text.clone()) } else { Ok(0) }
+        })
+        .sink("out", blackhole::sink::<u64>());
 }

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use core::fmt::Write as _;
 
 use super::graph::{Edge, Graph, Processor};
+use crate::escape::{is_control, one_line};
 use crate::id::ProcessorId;
 
 /// The graph as lines: each processor after those that it reads, and below it the streams that it
@@ -15,7 +16,7 @@ pub fn explain_text(graph: &Graph) -> String {
     let _ = writeln!(
         out,
         "{}: {} processors, {} edges, {} tasks, {} key groups",
-        graph.name,
+        one_line(&graph.name),
         graph.processors.len(),
         graph.edges.len(),
         graph.processors.iter().map(|processor| u64::from(processor.parallelism)).sum::<u64>(),
@@ -31,9 +32,9 @@ pub fn explain_text(graph: &Graph) -> String {
             processor.parallelism,
             operators(processor),
         );
-        let _ = writeln!(out, "{}", line.trim_end());
+        let _ = writeln!(out, "{}", one_line(line.trim_end()));
         for (_, edge) in graph.inputs_of(id) {
-            let _ = writeln!(out, "      <- {}", stream(graph, edge));
+            let _ = writeln!(out, "      <- {}", one_line(stream(graph, edge)));
         }
     }
     out
@@ -120,7 +121,7 @@ fn escaped(text: &str) -> String {
             '\\' => out.push_str("\\\\"),
             '&' => out.push_str("&amp;"),
             '\n' => out.push_str("\\n"),
-            c if c.is_control() => out.push(' '),
+            c if is_control(c) => out.push(' '),
             c => out.push(c),
         }
     }

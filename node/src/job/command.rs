@@ -117,6 +117,7 @@ where
     /// Parses the command line, then runs the job or explains it.
     pub fn run(self) -> ExitCode {
         let Self { name, job, after, varying } = self;
+        print::tell_panics();
         if std::env::var_os(CHILD).is_some() {
             return process::run(name, &|arguments| {
                 let words = std::iter::once(name).chain(arguments.iter().map(String::as_str));
@@ -131,10 +132,11 @@ where
         if process::wants_outline() {
             return process::print_outline(name, &command_of::<O>(name));
         }
-        let matches = command_of::<O>(name).get_matches();
+        let matches = command_of::<O>(name).try_get_matches();
+        let matches = matches.unwrap_or_else(|error| print::exit_with(&error));
         let cli = match Cli::<O>::from_arg_matches(&matches) {
             Ok(cli) => cli,
-            Err(error) => error.exit(),
+            Err(error) => print::exit_with(&error),
         };
         let options = cli.job.clone();
         let after = |report: &Report| after(&options, report);
@@ -368,13 +370,7 @@ pub(crate) fn log_filter(level: &str, otherwise: &str) -> EnvFilter {
 }
 
 pub(crate) fn start_logging(level: &str) {
-    // A program that has set up logging already keeps its own.
-    let _ = tracing_subscriber::fmt()
-        .with_env_filter(log_filter(level, "warn"))
-        .with_ansi(print::has_colours())
-        .with_writer(|| print::LogOutput)
-        .with_target(false)
-        .try_init();
+    print::log::as_text(log_filter(level, "warn"));
 }
 
 #[cfg(test)]

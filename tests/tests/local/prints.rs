@@ -9,7 +9,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use gear_tests::process::Room;
+use gear_tests::process::{Ended, Room};
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
 
 const WORD_COUNT: &str = env!("CARGO_BIN_EXE_job_word_count");
@@ -345,4 +345,45 @@ fn the_end_of_a_run_names_the_first_bad_record_of_each_kind() {
         "1 quarantined record of `small`, at line 4 of numbers: 4 is too large",
         "2 dead letters",
     ]);
+}
+
+/// Sets the title of a terminal, clears it, turns the text around, and begins a line.
+const CODES: &str = "\x1b]0;title\x07\u{9b}2J\u{202e}\r|forged";
+
+fn assert_is_text(ended: &Ended) {
+    for line in ended.err.split('\n').chain(ended.out.split('\n')) {
+        let is_text = !line.contains(|c: char| c.is_control() || c == '\u{202e}');
+        assert!(is_text && !line.trim_start().starts_with("forged"), "{line:?} of {ended:?}");
+    }
+}
+
+#[test]
+fn text_from_records_and_file_names_stays_text() {
+    let room = Room::new(HOSTILE);
+    room.write(&format!("in/{}", CODES.replace('|', "\n")), format!("{CODES}\n!{CODES}\n"));
+    let run = |more: &[&str]| {
+        let ended = room.run(&[&["--case", "quotes", "--path", "in"][..], more].concat());
+        assert_is_text(&ended);
+        ended
+    };
+    let _ = run(&["--explain"]).ok();
+    let _ = run(&["--on-bad-record", "fail"]).refused(&["title", "\n  | forged"]);
+    let ended = run(&["--fresh", "--log", "info"]).ok();
+    let ended = ended.says(&["has panicked for the first time", r"\u202e\r\nforged"]);
+    assert_eq!(ended.summary("quarantined"), 2);
+}
+
+#[test]
+fn text_from_arguments_and_panics_stays_text() {
+    let (room, codes) = (Room::new(HOSTILE), CODES.replace('|', "\n"));
+    for (arguments, code, said) in [
+        (&["--case", "panic", "--mark", codes.as_str()][..], 101, "panicked at "),
+        (&["--case", "panic", "--mark", "forged"][..], 101, ": forged"),
+        (&["--case", "quotes", "--path", codes.as_str()][..], 1, "title"),
+        (&["--case", codes.as_str()][..], 2, "invalid value"),
+    ] {
+        let ended = room.run(arguments);
+        assert_is_text(&ended);
+        assert!(ended.code == Some(code) && ended.err.contains(said), "{ended:?}");
+    }
 }

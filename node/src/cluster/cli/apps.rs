@@ -9,6 +9,7 @@ use gear_core::time::EventTime;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
+use super::lines::Lines;
 use super::output::{Output, bytes, count, staleness, table, warning};
 use super::{CliError, CliResult, savepoints};
 use crate::cluster::api::types::{
@@ -133,7 +134,7 @@ pub(super) async fn list(client: &Client, what: &Apps, mut out: Output<'_>) -> C
     if !what.all {
         keep_current(&mut apps);
     }
-    let warning = if out.json { String::new() } else { warning(client).await };
+    let warning = if out.json { Lines::default() } else { warning(client).await };
     let stale = staleness(client, out.json);
     out.show(&apps, || warning + &stale + &rows(&apps))
 }
@@ -151,7 +152,7 @@ pub(super) fn keep_current(apps: &mut Vec<AppSummary>) {
     });
 }
 
-pub(super) fn rows(apps: &[AppSummary]) -> String {
+pub(super) fn rows(apps: &[AppSummary]) -> Lines {
     let row = |app: &AppSummary| {
         vec![
             app.app.to_string(),
@@ -170,7 +171,7 @@ pub(super) fn rows(apps: &[AppSummary]) -> String {
 pub(super) async fn show(client: &Client, what: &App, mut out: Output<'_>) -> CliResult {
     if what.dot {
         let dag: Dag = client.get(&(path(&what.app) + "/dag")).await?;
-        return out.show(&dag, || dag.dot.clone());
+        return out.show(&dag, || Lines::document(&dag.dot));
     }
     let detail: AppDetail = client.get(&path(&what.app)).await?;
     // The job's binary says where its output is. Without it, the rest is shown.
@@ -184,12 +185,13 @@ pub(super) async fn show(client: &Client, what: &App, mut out: Output<'_>) -> Cl
     out.show(&detail, || stale + &text(&detail, &dag.unwrap_or_default().output, rate))
 }
 
-fn text(detail: &AppDetail, output: &BTreeMap<String, String>, rate: Option<f64>) -> String {
+fn text(detail: &AppDetail, output: &BTreeMap<String, String>, rate: Option<f64>) -> Lines {
     let AppDetail { summary, spec, .. } = detail;
-    let mut text = format!("app {} `{}` is {}\n", summary.app, summary.name, summary.state);
+    let mut text =
+        Lines::from(format!("app {} `{}` is {}", summary.app, summary.name, summary.state));
     let mut line = |name: &str, value: String| {
         if !value.is_empty() {
-            text.push_str(&format!("{name:<12} {value}\n"));
+            text.push(format_args!("{name:<12} {value}"));
         }
     };
     line("reason", summary.reason.clone());
@@ -232,12 +234,12 @@ fn text(detail: &AppDetail, output: &BTreeMap<String, String>, rate: Option<f64>
         vec![name, process.node.clone(), process.state.clone(), detail]
     };
     if !detail.processes.is_empty() {
-        text.push('\n');
-        text.push_str(&table(&["PROCESS", "NODE", "STATE", ""], detail.processes.iter().map(row)));
+        text.push("");
+        text = text + &table(&["PROCESS", "NODE", "STATE", ""], detail.processes.iter().map(row));
     }
     if let Some(live) = detail.live.as_ref().filter(|live| !live.tasks.is_empty()) {
-        text.push('\n');
-        text.push_str(&tasks(live));
+        text.push("");
+        text = text + &tasks(live);
     }
     text
 }
@@ -263,7 +265,7 @@ fn held_back(by: &ClockHolder) -> String {
     }
 }
 
-fn tasks(live: &crate::cluster::api::types::AppLive) -> String {
+fn tasks(live: &crate::cluster::api::types::AppLive) -> Lines {
     let row = |task: &crate::cluster::api::types::TaskInfo| {
         vec![
             format!("{} (task {})", task.processor, task.index),
@@ -352,7 +354,7 @@ pub(super) async fn stop(client: &Client, what: &Stop, mut out: Output<'_>) -> C
         Some(name) if summary.state != AppState::Failed => {
             let taken = savepoints::take(client, &path(&app.to_string()), name).await?;
             let both = savepoints::Stopped { summary: &summary, savepoint: &taken };
-            out.show(&both, || format!("{}\n{}", end_of(&summary), savepoints::describe(&taken)))
+            out.show(&both, || Lines::from(end_of(&summary)) + &savepoints::describe(&taken))
         }
         Some(name) => {
             out.show(&summary, || end_of(&summary))?;
@@ -449,15 +451,13 @@ pub(super) async fn quarantine(
     };
     out.show(&summary, || {
         let least = if summary.cut { "at least " } else { "" };
-        let mut head = format!("{least}{} quarantined records\n", count(summary.records));
+        let mut head =
+            Lines::from(format!("{least}{} quarantined records", count(summary.records)));
         for group in &summary.groups {
             let QuarantineGroup { id, operator, error, records } = group;
-            head.push_str(&format!("{} of `{operator}`: {error}", count(*records)));
             // Further groups of an operator are listed together, and have none.
-            if !id.is_empty() {
-                head.push_str(&format!(" (--group {id})"));
-            }
-            head.push('\n');
+            let option = if id.is_empty() { String::new() } else { format!(" (--group {id})") };
+            head.push(format_args!("{} of `{operator}`: {error}{option}", count(*records)));
         }
         let rows = summary.objects.iter().map(row);
         if summary.objects.is_empty() {
@@ -468,39 +468,30 @@ pub(super) async fn quarantine(
     })
 }
 
-fn forgotten(of: &QuarantineDropped) -> String {
-    let mut text = format!("{} quarantined records deleted", count(of.records));
-    text.push_str(&kept(&of.reasons));
-    if of.cut {
-        text.push_str("\nthere are more: run the command again");
-    }
-    text
+fn forgotten(of: &QuarantineDropped) -> Lines {
+    let done = format!("{} quarantined records deleted", count(of.records));
+    Lines::from(done) + &left(&of.reasons, of.cut)
 }
 
-fn given_again(of: &QuarantineReplayed) -> String {
-    let mut text = format!("{} records replayed", count(of.replayed));
-    if let Some(epoch) = of.epoch {
-        text.push_str(&format!(" with epoch {epoch}"));
-    }
+fn given_again(of: &QuarantineReplayed) -> Lines {
+    let epoch = of.epoch.map(|epoch| format!(" with epoch {epoch}")).unwrap_or_default();
+    let mut text = Lines::from(format!("{} records replayed{epoch}", count(of.replayed)));
     if of.refused > 0 {
-        text.push_str(&format!(
-            "\n{} were rejected again and stay in quarantine",
-            count(of.refused)
-        ));
+        text.push(format_args!("{} were rejected again and stay in quarantine", count(of.refused)));
     }
-    text.push_str(&kept(&of.reasons));
-    if of.cut {
-        text.push_str("\nthere are more: run the command again");
-    }
-    text
+    text + &left(&of.reasons, of.cut)
 }
 
 /// Why records have stayed, a line for each reason.
-fn kept(reasons: &BTreeMap<String, u64>) -> String {
-    let line = |(why, records): (&String, &u64)| {
-        format!("\n{} stay in quarantine: {why}", count(*records))
-    };
-    reasons.iter().map(line).collect()
+fn left(reasons: &BTreeMap<String, u64>, has_more: bool) -> Lines {
+    let mut text = Lines::default();
+    for (why, records) in reasons {
+        text.push(format_args!("{} stay in quarantine: {why}", count(*records)));
+    }
+    if has_more {
+        text.push("there are more: run the command again");
+    }
+    text
 }
 
 pub(super) async fn logs(client: &Client, what: &Logs, mut out: Output<'_>) -> CliResult {
@@ -533,14 +524,15 @@ pub(super) async fn logs(client: &Client, what: &Logs, mut out: Output<'_>) -> C
     }
 }
 
-fn log_text(ends: &LogEnds) -> String {
-    let mut text = String::new();
+fn log_text(ends: &LogEnds) -> Lines {
+    let mut text = Lines::default();
     for log in &ends.logs {
         let cut = if log.cut { " (only the end)" } else { "" };
-        text.push_str(&format!("== {} on node {}{cut}\n{}\n", log.process, log.node, log.text));
+        text.push(format_args!("== {} on node {}{cut}", log.process, log.node));
+        text = text + &Lines::document(&format!("{}\n", log.text));
     }
     for missing in &ends.missing {
-        text.push_str(&format!("== no logs from {missing}\n"));
+        text.push(format_args!("== no logs from {missing}"));
     }
     text
 }
@@ -634,6 +626,20 @@ mod tests {
         let expected = "held back by `clicks` (task 2): partition clicks#4 of clicks had its last \
                         record 40 s ago";
         assert_eq!(held_back(&holder), expected);
+    }
+
+    #[test]
+    fn what_a_job_has_said_stays_text() {
+        let said = "a\x1b[2J\nstate  fine";
+        let mut detail = AppDetail::default();
+        detail.summary.reason = said.into();
+        detail.spec.arguments = vec![said.into()];
+        let shown = text(&detail, &BTreeMap::new(), None);
+        assert_eq!(shown.as_str().matches(r"a\u001b[2J\nstate  fine").count(), 2, "{shown:?}");
+        let (node, process) = ("1".into(), "executor-1".into());
+        let logs = vec![LogEnd { node, process, text: "a\x1b[2J\tb\n".into(), cut: false }];
+        let shown = log_text(&LogEnds { logs, missing: Vec::new() });
+        assert_eq!(shown.as_str(), "== executor-1 on node 1\na\\u001b[2J\tb\n\n");
     }
 
     #[test]

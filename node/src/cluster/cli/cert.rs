@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::CliResult;
+use super::lines::Lines;
 use super::output::Output;
 use crate::cluster::security::certificates::{
     AUTHORITY_DAYS, CertificateError, CertificateFiles, NODE_DAYS, init_authority, node,
@@ -67,21 +68,22 @@ pub(super) fn run(what: Cert, to: &mut dyn Write) -> CliResult {
             let CertificateFiles { certificate, key } = init_authority(&dir, days)?;
             write_secret(&shared, hex(&random::<32>()).as_bytes())?;
             out.show(&json!({ "ca": certificate, "key": key, "cluster_key": shared }), || {
-                format!(
-                    "authority    {}  (give it to every node and client)\n\
-                     its key      {}  (keep it away from the nodes)\n\
-                     cluster key  {}  (give it to every node)\n",
-                    certificate.display(),
-                    key.display(),
-                    shared.display()
-                )
+                let (authority, key) = (certificate.display(), key.display());
+                Lines::from_iter([
+                    format!("authority    {authority}  (give it to every node and client)"),
+                    format!("its key      {key}  (keep it away from the nodes)"),
+                    format!("cluster key  {}  (give it to every node)", shared.display()),
+                ])
             })
         }
         Command::Node { name, host, dir, days, replace } => {
             let create = if replace { replace_node } else { node };
             let CertificateFiles { certificate, key } = create(&dir, &name, &host, days)?;
             out.show(&json!({ "certificate": certificate, "key": key }), || {
-                format!("certificate  {}\nits key      {}\n", certificate.display(), key.display())
+                Lines::from_iter([
+                    format!("certificate  {}", certificate.display()),
+                    format!("its key      {}", key.display()),
+                ])
             })
         }
     }

@@ -4,6 +4,7 @@ use clap::Args;
 use gear_core::time::WallTime;
 
 use super::CliResult;
+use super::lines::Lines;
 use super::output::{Output, table};
 use crate::cluster::api::types::{Incident, Incidents as Found};
 use crate::cluster::client::{Client, with_parameter};
@@ -22,7 +23,7 @@ pub(super) async fn list(client: &Client, what: &Incidents, mut out: Output<'_>)
     out.show(&found, || text(&found))
 }
 
-fn text(found: &Found) -> String {
+fn text(found: &Found) -> Lines {
     let row = |it: &Incident| {
         let what = match (&it.process, &it.by) {
             (Some(process), _) => format!("{process} has ended: {}", it.text),
@@ -34,7 +35,7 @@ fn text(found: &Found) -> String {
     };
     let mut text = table(&["TIME", "APP#", "NODE", "WHAT"], found.incidents.iter().map(row));
     for missing in &found.missing {
-        text.push_str(&format!("== no answer from {missing}\n"));
+        text.push(format_args!("== no answer from {missing}"));
     }
     text
 }
@@ -69,6 +70,6 @@ mod tests {
             "2026-09-21T14:13:20Z       1     tasks were rolled back",
             "== no answer from node 3: it did not answer in time",
         ];
-        assert_eq!(text(&found).lines().collect::<Vec<_>>(), expected);
+        assert_eq!(text(&found).as_str().lines().collect::<Vec<_>>(), expected);
     }
 }

@@ -7,6 +7,7 @@ mod apps;
 mod cert;
 mod connection;
 mod incidents;
+mod lines;
 mod nodes;
 mod output;
 mod savepoints;
@@ -32,6 +33,7 @@ use crate::cluster::security::tls::TlsError;
 use crate::cluster::security::tokens::TokenError;
 use crate::cluster::server::{self, StartOptions};
 use crate::cluster::version::VERSION;
+use crate::job::print;
 pub use connection::Connection;
 use output::Output;
 
@@ -195,7 +197,8 @@ pub fn main() -> ExitCode {
 /// of a cluster that can become masters need the same ones.
 #[must_use]
 pub fn main_with(scheduler: Scheduler) -> ExitCode {
-    let cli = Cli::parse();
+    print::tell_panics();
+    let cli = Cli::try_parse().unwrap_or_else(|error| print::exit_with(&error));
     if let Command::Start(options) = cli.command {
         return server::start_with(*options, scheduler);
     }
@@ -220,7 +223,7 @@ pub fn main_with(scheduler: Scheduler) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(error) => {
-            crate::job::print::tell(format_args!("gear-node: {error}"));
+            print::tell(format_args!("gear-node: {error}"));
             ExitCode::from(error.exit_code())
         }
     }

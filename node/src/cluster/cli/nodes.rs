@@ -4,6 +4,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::CliResult;
+use super::lines::Lines;
 use super::output::{Output, bytes, staleness, table, warning};
 use crate::cluster::api::types::{Done, NodeEntry, Voter, Voters as Voting, VotersRequest};
 use crate::cluster::api::{Code, Problem};
@@ -43,14 +44,14 @@ pub(super) struct NodeName {
 
 pub(super) async fn list(client: &Client, _: &Nodes, mut out: Output<'_>) -> CliResult {
     let nodes: Vec<NodeEntry> = client.get("/api/v1/nodes").await?;
-    let warning = if out.json { String::new() } else { warning(client).await };
+    let warning = if out.json { Lines::default() } else { warning(client).await };
     let stale = staleness(client, out.json);
     let is_stale = !stale.is_empty();
     out.show(&nodes, || warning + &stale + &rows(&nodes, is_stale))
 }
 
 /// The table of nodes. A stale list cannot call a worker lost: only a leader hears the workers.
-pub(super) fn rows(nodes: &[NodeEntry], is_stale: bool) -> String {
+pub(super) fn rows(nodes: &[NodeEntry], is_stale: bool) -> Lines {
     let row = |node: &NodeEntry| {
         let master = match (node.leads, node.votes) {
             (true, _) => "leader",

@@ -4,6 +4,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::apps::path;
+use super::lines::Lines;
 use super::output::{Output, bytes, count, table};
 use super::{CliError, CliResult};
 use crate::cluster::api::SAVEPOINT_TIME_MAX;
@@ -89,11 +90,11 @@ pub(super) async fn check_free(client: &Client, app: &str, name: &str) -> CliRes
     Ok(())
 }
 
-pub(super) fn describe(taken: &SavepointTaken) -> String {
-    let note = if taken.note.is_empty() { String::new() } else { format!("\n{}", taken.note) };
-    format!(
+pub(super) fn describe(taken: &SavepointTaken) -> Lines {
+    let line = format!(
         "savepoint `{}` holds epoch {}; start an app from it with `gear-node submit --from {} \
-         PATH`{note}",
+         PATH`",
         taken.name, taken.epoch, taken.from
-    )
+    );
+    Lines::from(line) + &Lines::message(&taken.note)
 }

@@ -7,6 +7,7 @@ use std::time::Instant;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 
+use super::lines::Lines;
 use super::output::Output;
 use super::versions::QUIET_MAX;
 use super::{CliError, CliResult, apps};
@@ -169,12 +170,9 @@ pub(super) async fn run(client: &Client, what: &Submit, mut out: Output<'_>) -> 
     let submitted = submitted.map_err(|error| with_path(error, digest, &what.path))?;
     out.show(&submitted, || {
         let Submitted { app, name, output, note, .. } = &submitted;
-        let places = output.iter().map(|(sink, place)| format!("\noutput of `{sink}`: {place}"));
-        let note = if note.is_empty() { String::new() } else { format!("\n{note}") };
-        format!(
-            "`{name}` is app {app}; `gear-node app {app}` shows it{}{note}",
-            places.collect::<String>()
-        )
+        let head = Lines::from(format!("`{name}` is app {app}; `gear-node app {app}` shows it"));
+        let places = output.iter().map(|(sink, place)| format!("output of `{sink}`: {place}"));
+        head + &places.collect::<Lines>() + &Lines::message(note)
     })?;
     if what.wait {
         return apps::show_end(&ended(client, submitted.app).await?, &mut out);

@@ -8,13 +8,11 @@ use console::{Key, Term};
 use serde_json::json;
 use tokio::sync::oneshot;
 
+use super::lines::Lines;
 use super::output::{Output, staleness, warning};
 use super::{CliError, CliResult, apps, nodes};
 use crate::cluster::api::types::{AppSummary, ClusterInfo, NodeEntry};
 use crate::cluster::client::Client;
-
-/// Moves the cursor to the top, and clears the screen below it.
-const TOP: &str = "\x1b[H\x1b[J";
 
 /// Watches nodes and apps, until the user presses q.
 #[derive(Args, Debug)]
@@ -37,12 +35,15 @@ pub(super) async fn run(client: &Client, what: &Top, mut out: Output<'_>) -> Cli
     loop {
         match look(client).await {
             Ok((value, text)) => {
-                let clear = if terminal { TOP } else { "" };
-                out.show(&value, || format!("{clear}{text}"))?;
+                if terminal {
+                    out.clear_screen()?;
+                }
+                out.show(&value, || text)?;
             }
             // The display continues after an error: the cluster may be reachable again in a moment.
             Err(error) if terminal && !first => {
-                out.raw(format!("{TOP}{error}\n").as_bytes())?;
+                out.clear_screen()?;
+                out.print(&Lines::message(&error.to_string()))?;
             }
             Err(error) => return Err(error),
         }
@@ -82,7 +83,7 @@ async fn quit_key() {
     }
 }
 
-async fn look(client: &Client) -> CliResult<(serde_json::Value, String)> {
+async fn look(client: &Client) -> CliResult<(serde_json::Value, Lines)> {
     let cluster: ClusterInfo = client.get("/api/v1/cluster").await?;
     let nodes: Vec<NodeEntry> = client.get("/api/v1/nodes").await?;
     let mut apps: Vec<AppSummary> = client.get("/api/v1/apps").await?;
@@ -91,12 +92,13 @@ async fn look(client: &Client) -> CliResult<(serde_json::Value, String)> {
     let warning = warning(client).await;
     let stale = staleness(client, false);
     let mut text = warning + &stale;
-    text.push_str(&format!(
-        "cluster {}, term {}, leader {leader}, {} of {} slots in use\n\n",
+    text.push(format_args!(
+        "cluster {}, term {}, leader {leader}, {} of {} slots in use",
         cluster.cluster, cluster.term, cluster.used.slots, cluster.capacity.slots
     ));
-    text.push_str(&nodes::rows(&nodes, !stale.is_empty()));
-    text.push('\n');
-    text.push_str(&apps::rows(&apps));
+    for table in [nodes::rows(&nodes, !stale.is_empty()), apps::rows(&apps)] {
+        text.push("");
+        text = text + &table;
+    }
     Ok((json!({ "cluster": cluster, "nodes": nodes, "apps": apps }), text))
 }

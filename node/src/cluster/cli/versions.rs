@@ -10,6 +10,7 @@ use gear_core::compat::{DROP_STATE, Reason, Remedy};
 use serde::Serialize;
 
 use super::apps::{AppName, dated, look_until, may_pass, past, path};
+use super::lines::Lines;
 use super::output::{Output, bytes, count, staleness, table};
 use super::{CliError, CliResult, savepoints, submit};
 use crate::cluster::api::types::{
@@ -137,7 +138,7 @@ async fn keep_state(client: &Client, app: &str, request: &UpdateRequest, name: &
         return Err(CliError::Failed(preview.problems.join("\n")));
     }
     let taken = savepoints::take(client, &path, name).await?;
-    crate::job::print::tell(format_args!("gear-node: {}", savepoints::describe(&taken)));
+    crate::job::print::tell(format_args!("gear-node: {}", savepoints::describe(&taken).as_str()));
     Ok(())
 }
 
@@ -225,17 +226,17 @@ async fn change(
 fn show_preview(preview: &ChangePreview, mut out: Output<'_>) -> CliResult {
     let ChangePreview { graph, state, problems, notes, .. } = preview;
     out.show(preview, || {
-        let mut text = verdict(preview) + "\n";
-        graph.iter().for_each(|line| text.push_str(&format!("{line}\n")));
+        let mut text = Lines::from(verdict(preview));
+        graph.iter().for_each(|line| text.push(line));
         for saved in state.iter().filter(|saved| saved.kept) {
             let SavedState { processor, partitions, .. } = saved;
             let what = match partitions {
                 0 => format!("{} of state", bytes(saved.bytes)),
                 _ => format!("the positions of {} partitions", count(*partitions)),
             };
-            text.push_str(&format!("`{processor}` continues with {what}\n"));
+            text.push(format_args!("`{processor}` continues with {what}"));
         }
-        notes.iter().for_each(|note| text.push_str(&format!("note: {note}\n")));
+        notes.iter().for_each(|note| text.push(format_args!("note: {note}")));
         text
     })?;
     if problems.is_empty() { Ok(()) } else { Err(CliError::Failed(problems.join("\n"))) }
@@ -262,13 +263,14 @@ async fn show_start(
     mut out: Output<'_>,
 ) -> CliResult {
     let Submitted { app, name, note, .. } = new;
-    let note = if note.is_empty() { String::new() } else { format!("\n{note}") };
+    let note = Lines::message(note);
     if no_wait {
         return out.show(new, || {
-            format!(
+            let accepted = format!(
                 "the cluster has accepted the change: `{name}` is app {app} now, and `gear-node \
-                 versions {app}` shows whether it runs{note}"
-            )
+                 versions {app}` shows whether it runs"
+            );
+            Lines::from(accepted) + &note
         });
     }
     let has_started = |it: &VersionInfo| it.app == *app && (it.worked || it.state.has_ended());
@@ -298,7 +300,7 @@ async fn show_start(
             let before = inherited_epoch(client, *app, &all).await;
             refused = found.map(|found| self::refused(*app, before, &found)).unwrap_or_default();
         }
-        return out.show(version, || success(name, version) + &refused + &note);
+        return out.show(version, || Lines::from(success(name, version) + &refused) + &note);
     }
     Err(CliError::Failed(failure(name, version, &all)))
 }

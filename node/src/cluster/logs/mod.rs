@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use gear_core::control::{ProcessId, Role};
+use gear_core::escape::one_line;
 use gear_core::id::{AppId, AppTerm, ExecutorId};
 
 use crate::cluster::api::LogTail;
@@ -153,13 +154,14 @@ pub(crate) fn last_words(logs: &Path, process: ProcessId) -> Option<String> {
     let text = String::from_utf8_lossy(&text);
     let is_said = |line: &&str| !line.trim().is_empty() && !line.starts_with("note: ");
     let lines: Vec<&str> = text.lines().filter(is_said).collect();
-    // The message of a panic is in the line after the place.
     let panic = lines.iter().rposition(|line| line.contains("panicked at "));
     let said = match panic {
-        Some(at) => lines[at..].iter().take(2).copied().collect::<Vec<_>>().join(" "),
+        // Rust's own hook prints the message of a panic in the line after the place.
+        Some(at) if lines[at].ends_with(':') => lines[at..lines.len().min(at + 2)].join(" "),
+        Some(at) => lines[at].to_owned(),
         None => (*lines.last()?).to_owned(),
     };
-    let said: String = said.trim().chars().filter(|it| !it.is_control()).collect();
+    let said = one_line(said.trim());
     let cut = said.chars().count() > QUOTE_CHARS_MAX;
     let end = if cut { "..." } else { "" };
     Some(said.chars().take(QUOTE_CHARS_MAX).chain(end.chars()).collect())
@@ -397,6 +399,9 @@ mod tests {
         log.write(&[b'x'; 1_000]).expect("it can be written");
         log.write(b"\n").expect("it can be written");
         assert_eq!(last().map(|it| it.len()), Some(expected.len()), "the panic is the reason");
+        let panic = "thread 'y' panicked at b.rs:3:4: `\x1b\u{202e}`\nthis process is ending\n";
+        log.write(panic.as_bytes()).expect("it can be written");
+        assert_eq!(last().as_deref(), Some(r"thread 'y' panicked at b.rs:3:4: `\u001b\u202e`"));
     }
 
     #[test]

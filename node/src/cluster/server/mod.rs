@@ -167,14 +167,10 @@ fn run_to_end<F: Future>(runtime: Runtime, future: F) -> F::Output {
 
 fn start_logging(config: &Config) {
     let filter = log_filter(&config.log_level, "info");
-    let colours = print::has_colours();
-    let to = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(colours);
-    let to = to.with_writer(|| print::LogOutput);
-    // A program that has set up logging already keeps its own.
-    let _ = match config.log {
-        LogFormat::Text => to.with_target(false).try_init(),
-        LogFormat::Json => to.json().try_init(),
-    };
+    match config.log {
+        LogFormat::Text => print::log::as_text(filter),
+        LogFormat::Json => print::log::as_json(filter),
+    }
 }
 
 async fn serve(config: Config) -> Result<(), StartError> {

@@ -5,6 +5,7 @@ use std::fmt;
 use gear_connectors::files;
 use gear_core::api::source::{Advance, Partition, Source as _, SourceContext};
 use gear_core::api::{DeadLetter, Files, SourceConnector as _};
+use gear_core::escape::one_line;
 use gear_core::flow::chain::push::Quarantined;
 use gear_core::flow::outputs::dead_letters::DeadLetters;
 use gear_core::task::QuarantineGroup;
@@ -45,7 +46,7 @@ pub struct RefusedRecords {
 impl RefusedRecords {
     fn new(first: Quarantined, count: u64, are_dead_letters: bool) -> Self {
         let text = String::from_utf8(payload(&first).to_vec()).unwrap_or_default();
-        let text = text.chars().filter(|c| !c.is_control()).take(SHOWN_MAX).collect();
+        let text = one_line(text.chars().take(SHOWN_MAX).collect::<String>());
         let is_sent = first
             .partition
             .strip_prefix("input ")
@@ -79,7 +80,9 @@ impl RefusedRecords {
 
 impl fmt::Display for RefusedRecords {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { operator, count, reason, origin, line, text, .. } = self;
+        let Self { count, line, .. } = self;
+        let [operator, reason, origin, text] =
+            [&self.operator, &self.reason, &self.origin, &self.text].map(one_line);
         let what = match (self.are_dead_letters, count) {
             (true, 1) => "1 dead letter",
             (true, _) => "dead letters",
@@ -261,6 +264,16 @@ mod tests {
                 "1 quarantined record of `parse`, `a`: no `=`",
             ]
         );
+    }
+
+    #[test]
+    fn a_kind_is_one_line_whatever_it_quotes() {
+        let mut record = refused("in\u{9b}", "\u{202e}a\n", "\x1b[2J\nfinished");
+        record.operator = "p\r".into();
+        let mut kinds = Kinds::default();
+        kinds.add(record);
+        let line = r"1 quarantined record of `p\r`, in in\u009b, `\u202ea\n`: \u001b[2J\nfinished";
+        assert_eq!(kinds.take()[0].to_string(), line);
     }
 
     #[test]

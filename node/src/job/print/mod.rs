@@ -3,54 +3,81 @@
 //! A terminal may be closed, the disk of a log may be full, and the reader of a pipe may have seen
 //! enough. None of this may end a job or block it, so text that cannot be written is dropped.
 //! `println!` and `eprintln!` would panic instead.
+//!
+//! Any message can quote a record, a file name or an argument. So control characters are escaped
+//! here, where text leaves the process, and callers need not think of them.
 
+pub(crate) mod log;
+
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::ffi::OsString;
 use std::fmt::Display;
-use std::io::{self, IsTerminal as _, Write};
+use std::io::{self, Write as _};
 use std::os::fd::BorrowedFd;
 use std::panic::PanicHookInfo;
 
+use gear_core::escape::{is_control, one_line, with_layout};
 use rustix::stdio;
 
 /// The exit status of a program that a closed pipe has ended, as shells show it: 128 + SIGPIPE.
 pub(crate) const BROKEN_PIPE: u8 = 141;
 
-/// Prints a line on standard error.
-pub(crate) fn tell(line: impl Display) {
+/// What stands between the lines of a message.
+const FURTHER_LINE: &str = "\n  | ";
+
+/// Prints a [`message`] on standard error.
+pub(crate) fn tell(text: impl Display) {
     // With a single write, the lines of several threads do not mix.
-    let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
+    let _ = io::stderr().write_all(message(&text.to_string()).as_bytes());
 }
 
-/// Prints a text on standard output.
+/// Prints lines of text or of JSON on standard output.
 ///
 /// # Errors
 /// The error of the operating system, for a caller whose only purpose is this text.
 pub(crate) fn show(text: impl Display) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    out.write_all(text.to_string().as_bytes())?;
+    out.write_all(with_layout(&text.to_string()).as_bytes())?;
     out.flush()
 }
 
-/// Standard error as a log: a line that cannot be written is dropped.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct LogOutput;
-
-impl Write for LogOutput {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let _ = io::stderr().write_all(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+/// A message as it is printed. Its further lines begin with a mark, so that a text which it quotes
+/// cannot pass for another message.
+pub(crate) fn message(text: &str) -> String {
+    let lines: Vec<String> = text.lines().map(one_line).collect();
+    lines.join(FURTHER_LINE) + "\n"
 }
 
-/// True if standard error is a terminal that understands colour codes, and the user wants them.
-pub(crate) fn has_colours() -> bool {
-    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
-    io::stderr().is_terminal()
-        && variable("NO_COLOR").is_none()
-        && variable("TERM").is_some_and(|terminal| terminal != "dumb")
+/// Ends the program with what the parser of its command line has to say: a mistake, or the help.
+pub(crate) fn exit_with(error: &clap::Error) -> ! {
+    // The parser quotes arguments as they are, and a shell can have made them of file names.
+    let has_control = |word: OsString| word.to_string_lossy().contains(is_control);
+    if error.use_stderr() && std::env::args_os().any(has_control) {
+        tell(error.render());
+        std::process::exit(error.exit_code());
+    }
+    error.exit()
+}
+
+/// Prints a panic like any other message, because its text can quote a record. A program that has
+/// set a hook for panics keeps its own.
+pub(crate) fn tell_panics() {
+    // To take a hook leaves the standard one in its place.
+    let (own, standard) = (std::panic::take_hook(), std::panic::take_hook());
+    if !std::ptr::eq(&raw const *own, &raw const *standard) {
+        return std::panic::set_hook(own);
+    }
+    std::panic::set_hook(Box::new(|panic| {
+        let thread = std::thread::current();
+        let thread = thread.name().unwrap_or("<unnamed>");
+        let place = panic.location().map(ToString::to_string).unwrap_or_default();
+        let why = panic.payload_as_str().unwrap_or("without a message");
+        tell(format_args!("thread '{thread}' panicked at {place}: {why}"));
+        let calls = Backtrace::capture();
+        if calls.status() == BacktraceStatus::Captured {
+            tell(format_args!("stack backtrace:\n{calls}"));
+        }
+    }));
 }
 
 /// What a panic says about a print of the job's own code that failed.
@@ -123,6 +150,13 @@ fn discard(replace: impl Fn(std::fs::File) -> rustix::io::Result<()>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_line_of_a_message_can_pass_for_another_message() {
+        assert_eq!(message("one"), "one\n");
+        let forged = message("`\x1b]0;x\x07\r\nfinished: 0\rquarantined\u{202e}`\n");
+        assert_eq!(forged, "`\\u001b]0;x\\u0007\n  | finished: 0\\rquarantined\\u202e`\n");
+    }
 
     #[test]
     fn only_prints_that_nothing_depends_on_are_forgiven() {
