@@ -185,6 +185,20 @@ fn uids_that_name_no_object_are_refused() {
 }
 
 #[test]
+fn an_invalid_name_inside_a_chain_runs_with_a_warning() {
+    for name in ["", ".hidden", "two words", "a\nb\x1b\u{202e}", "x".repeat(129).as_str()] {
+        let mut graph = words();
+        graph.processors[0].operators.extend(["valid-1", name].map(String::from));
+        assert_eq!(validate(&graph), Ok(()));
+        let found = warnings(&graph);
+        assert_eq!(found, [GraphWarning::InvalidName { operator: name.into() }]);
+        assert!(!found[0].to_string().contains(crate::escape::is_control), "{}", found[0]);
+        let text = explain_text(&graph);
+        assert_eq!(text.lines().count(), explain_text(&words()).lines().count(), "{text}");
+    }
+}
+
+#[test]
 fn numbers_out_of_range_are_refused() {
     let groups = |groups: u32| all_refused(|graph| graph.key_groups = groups);
     assert_eq!(groups(0)[0], GraphError::KeyGroups { key_groups: 0 });

@@ -422,6 +422,19 @@ pub enum GraphWarning {
         /// The operator with the windows.
         window: String,
     },
+    /// An operator inside a chain with a name that a processor must not have. Jobs with such names
+    /// have always run, and another name would lock their quarantined records out of a replay.
+    #[error(
+        "the name `{}` is not valid, and the job would not start if this operator were the first \
+         of its processor; use 1 to {} bytes of letters, digits, '.', '_' and '-', with no dot \
+         at the beginning",
+        .operator.escape_debug(),
+        UID_BYTES_MAX
+    )]
+    InvalidName {
+        /// The operator.
+        operator: String,
+    },
 }
 
 /// Checks whether a graph can run.
@@ -453,6 +466,9 @@ pub fn warnings(graph: &Graph) -> Vec<GraphWarning> {
         let uid = graph.name_of(id);
         if processor.kind != Kind::Sink && processor.outputs.is_empty() {
             warnings.push(GraphWarning::NoOutput { uid: uid.clone(), kind: processor.kind });
+        }
+        for operator in processor.operators.iter().filter(|name| !is_valid_name(name)) {
+            warnings.push(GraphWarning::InvalidName { operator: operator.clone() });
         }
         let read: BTreeSet<u32> = graph.outputs_of(id).map(|(_, edge)| edge.output).collect();
         for (number, port) in (0..).zip(&processor.outputs) {
@@ -501,19 +517,29 @@ fn check_uids(graph: &Graph, errors: &mut Vec<GraphError>) {
             continue;
         }
         *counts.entry(uid).or_default() += 1;
-        if let Some(found) = uid.chars().find(|c| !is_uid_character(*c)) {
-            errors.push(GraphError::UidCharacter { uid: uid.clone(), found });
-        }
-        if uid.starts_with('.') {
-            errors.push(GraphError::UidDot { uid: uid.clone() });
-        }
-        if uid.len() > UID_BYTES_MAX {
-            errors.push(GraphError::UidTooLong { uid: uid.clone() });
-        }
+        check_name(uid, errors);
     }
     for (uid, count) in counts.into_iter().filter(|(_, count)| *count > 1) {
         errors.push(GraphError::DuplicateUid { uid: uid.into(), count });
     }
+}
+
+fn check_name(name: &str, errors: &mut Vec<GraphError>) {
+    if let Some(found) = name.chars().find(|c| !is_uid_character(*c)) {
+        errors.push(GraphError::UidCharacter { uid: name.into(), found });
+    }
+    if name.starts_with('.') {
+        errors.push(GraphError::UidDot { uid: name.into() });
+    }
+    if name.len() > UID_BYTES_MAX {
+        errors.push(GraphError::UidTooLong { uid: name.into() });
+    }
+}
+
+fn is_valid_name(name: &str) -> bool {
+    let mut errors = Vec::new();
+    check_name(name, &mut errors);
+    !name.is_empty() && errors.is_empty()
 }
 
 fn is_uid_character(c: char) -> bool {
