@@ -88,12 +88,13 @@ pub trait Operator: Clone + Send + Sync + 'static {
 
 /// Receives the records that an [`Operator`] quarantines: the outputs of its task.
 pub(crate) trait Quarantine {
-    /// Quarantines an encoded record, whose type has this name.
+    /// Quarantines an encoded record, whose type has this name and these fields.
     fn quarantine_encoded(
         &mut self,
         operator: &str,
         meta: Meta,
         record: String,
+        fields: fn(&mut String),
         bytes: Vec<u8>,
         error: String,
     );
@@ -134,6 +135,13 @@ impl<O: Record> OperatorContext<'_, O> {
     pub fn quarantine<T: Record>(&mut self, operator: &str, record: T::View<'_>, error: String) {
         let meta = Meta { at: self.at, partition: self.channel };
         let bytes = encoded::<T>(&record);
-        self.side.quarantine_encoded(operator, meta, type_name::<T>(), bytes, error);
+        self.side.quarantine_encoded(
+            operator,
+            meta,
+            type_name::<T>(),
+            T::type_fields,
+            bytes,
+            error,
+        );
     }
 }

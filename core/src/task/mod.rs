@@ -46,7 +46,8 @@ use error::TaskError;
 use input::{Input, Queued};
 use pace::Pace;
 pub use quarantine::{
-    QuarantineGroup, QuarantinePolicy, decode as decode_quarantine, encode as encode_quarantine,
+    QuarantineGroup, QuarantinePolicy, decode as decode_quarantine,
+    decode_with_layouts as decode_quarantine_with_layouts, encode as encode_quarantine,
 };
 use reads::Reads;
 use replay::Replays;

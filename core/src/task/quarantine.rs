@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::flow::chain::push::Quarantined;
+use crate::flow::outputs::layouts::Layouts;
 pub use crate::id::QuarantineGroup;
 
 /// What happens to a record if an operator panics or the record cannot be decoded.
@@ -54,15 +55,36 @@ pub fn encode(entries: &[Quarantined]) -> Vec<u8> {
     bytes
 }
 
+/// The content of a quarantine object, with the fields of its records behind them. Releases that
+/// do not know these stop reading after the records.
+pub(crate) fn encode_with_layouts(entries: &[Quarantined], layouts: &Layouts) -> Vec<u8> {
+    let mut bytes = encode(entries);
+    if !layouts.fields.is_empty() {
+        bytes.extend(postcard::to_allocvec(&layouts.fields).expect("plain data encodes"));
+    }
+    bytes
+}
+
 /// The records in a quarantine object.
 ///
 /// # Errors
 /// A text, if the bytes are not such an object.
 pub fn decode(bytes: &[u8]) -> Result<Vec<Quarantined>, String> {
+    decode_with_layouts(bytes).map(|(entries, _)| entries)
+}
+
+/// The records in a quarantine object, and what it says about their fields.
+///
+/// # Errors
+/// A text, if the bytes are not such an object.
+pub fn decode_with_layouts(bytes: &[u8]) -> Result<(Vec<Quarantined>, Layouts), String> {
     let Some(content) = bytes.strip_prefix(MAGIC) else {
         return Err("is not a quarantine object of this version".into());
     };
-    postcard::from_bytes(content).map_err(|error| alloc::format!("is damaged: {error}"))
+    let (entries, rest) = postcard::take_from_bytes(content)
+        .map_err(|error| alloc::format!("is damaged: {error}"))?;
+    // The records are whole without their layouts, which only help to show them.
+    Ok((entries, Layouts { fields: postcard::from_bytes(rest).unwrap_or_default() }))
 }
 
 /// Why the job stops at this record.
@@ -79,6 +101,28 @@ pub(crate) fn refuse(entry: &Quarantined) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn objects_with_and_without_layouts_have_the_same_records() {
+        let (operator, record) = ("p".into(), "Id".into());
+        let bytes = Vec::from([7]);
+        let entries = [Quarantined { operator, record, bytes, ..Quarantined::default() }];
+        let mut layouts = Layouts::default();
+        layouts.note("p", "u8", |out| out.push_str("u8"));
+        let plain = encode_with_layouts(&entries, &layouts);
+        assert_eq!(plain, encode(&entries));
+        assert_eq!(decode_with_layouts(&plain), Ok((entries.to_vec(), Layouts::default())));
+
+        layouts.note("p", "Id", |out| out.push_str("{0:u8}"));
+        layouts.note("other", "Id", |out| out.push_str("{0:str}"));
+        let object = encode_with_layouts(&entries, &layouts);
+        let (read, found) = decode_with_layouts(&object).unwrap();
+        assert_eq!((read.as_slice(), found.of(&read[0])), (entries.as_slice(), Some("{0:u8}")));
+        // This is how both releases read an object.
+        let released: Vec<Quarantined> = postcard::from_bytes(&object[MAGIC.len()..]).unwrap();
+        assert_eq!(released, entries);
+        assert_eq!(decode(&object[..object.len() - 1]), Ok(entries.to_vec()));
+    }
 
     #[test]
     fn a_group_is_one_operator_with_one_kind_of_reason() {

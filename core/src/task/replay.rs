@@ -10,10 +10,11 @@ use alloc::vec::Vec;
 
 use super::snapshot::Snapshots;
 use super::store::Fetch;
-use super::{Phase, QuarantineGroup, Task, World, decode_quarantine};
+use super::{Phase, QuarantineGroup, Task, World, decode_quarantine_with_layouts};
 use crate::effect::Effect;
 use crate::fault::Faults;
 use crate::flow::chain::push::{Quarantined, ReplayOutcome};
+use crate::flow::outputs::layouts::Layouts;
 use crate::id::{Epoch, Token};
 use crate::message::{Message, ReplayCounts, Replayed};
 use crate::request::{Place, StoreReply};
@@ -53,6 +54,7 @@ struct AtHand {
     object: String,
     only: Option<Selection>,
     entries: VecDeque<Quarantined>,
+    layouts: Layouts,
     counts: ReplayCounts,
     /// The records that return to the quarantine.
     back: Vec<Quarantined>,
@@ -118,12 +120,14 @@ impl Replays {
             return true;
         }
         let entries = match reply {
-            StoreReply::Bytes(bytes) => decode_quarantine(bytes).ok(),
+            StoreReply::Bytes(bytes) => decode_quarantine_with_layouts(bytes).ok(),
             _ => None,
         };
         let counts = ReplayCounts { damaged: entries.is_none().into(), ..ReplayCounts::default() };
-        let (Reading { object, only, .. }, entries) = (reading, entries.unwrap_or_default().into());
-        self.at_hand = Some(AtHand { object, only, entries, counts, back: Vec::new() });
+        let (Reading { object, only, .. }, (entries, layouts)) =
+            (reading, entries.unwrap_or_default());
+        let entries = entries.into();
+        self.at_hand = Some(AtHand { object, only, entries, layouts, counts, back: Vec::new() });
         true
     }
 
@@ -201,11 +205,12 @@ impl<F: Faults> Task<F> {
             self.replays.at_hand = Some(at_hand);
             return Ok(());
         }
-        let AtHand { object, counts, back, .. } = at_hand;
+        let AtHand { object, layouts, counts, back, .. } = at_hand;
         let taken = counts.given() > 0;
         if taken {
             // Otherwise the object stays in the quarantine, with all of its records.
             self.snapshots.put_back(back);
+            self.logic.outputs().layouts.adopt(&layouts);
         } else {
             // It stays in the quarantine, so a person may ask for it again.
             self.replays.known.remove(&object);

@@ -371,6 +371,10 @@ fn text_from_records_and_file_names_stays_text() {
     let ended = run(&["--fresh", "--log", "info"]).ok();
     let ended = ended.says(&["has panicked for the first time", r"\u202e\r\nforged"]);
     assert_eq!(ended.summary("quarantined"), 2);
+    let fields = r#""fields":{"text":"\u001b]0;title\u0007\u009b2J\u202e\r\nforged","bytes":25}"#;
+    let shown = run(&["--show-quarantine"]).ok();
+    assert!(shown.out.contains(fields) && shown.out.lines().count() == 2, "{shown:?}");
+    let _ = ended.says(&[r#"`{"text":"!\u001b]0;title"#]);
 }
 
 #[test]

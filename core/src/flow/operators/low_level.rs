@@ -110,7 +110,7 @@ impl<R: Operator> StatefulOperator for OperatorStep<R> {
     fn flush(&mut self, outputs: &mut Outputs) {
         if self.side.has_quarantined() {
             outputs.begin_record();
-            outputs.adopt_quarantined(self.side.take_quarantined());
+            outputs.adopt_quarantined(&mut self.side);
         }
     }
 

@@ -3,6 +3,7 @@
 mod counts;
 pub mod dead_letters;
 mod emitted;
+pub mod layouts;
 mod rewired;
 #[cfg(test)]
 mod tests;
@@ -13,6 +14,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use self::counts::Counts;
+use self::layouts::Layouts;
 use crate::api::dead_letter::DeadLetter;
 use crate::api::operator::Quarantine;
 use crate::api::record::{Meta, Record, Ref, encoded, type_name};
@@ -57,6 +59,8 @@ pub struct Outputs {
     /// The operators whose dead letters are read, with the ports of these.
     dead_letters: Vec<(String, usize)>,
     letters: DeadLetterLog,
+    /// The fields of the records that were quarantined here.
+    pub(crate) layouts: Layouts,
     counts: Counts,
     watermark: Option<EventTime>,
     /// The readers have been told not to wait for the watermark of this task.
@@ -514,7 +518,7 @@ impl Outputs {
         error: String,
     ) {
         let bytes = encoded::<T>(view);
-        self.quarantine_encoded(operator, meta, type_name::<T>(), bytes, error);
+        self.quarantine_encoded(operator, meta, type_name::<T>(), T::type_fields, bytes, error);
     }
 
     /// Quarantines bytes that could not be read as a record.
@@ -570,8 +574,9 @@ impl Outputs {
     }
 
     /// Takes over what was quarantined in other outputs.
-    pub(crate) fn adopt_quarantined(&mut self, entries: Vec<Quarantined>) {
-        for entry in entries {
+    pub(crate) fn adopt_quarantined(&mut self, other: &mut Self) {
+        self.layouts.adopt(&other.layouts);
+        for entry in other.take_quarantined() {
             // One that was cut is not a whole record, so it cannot be a dead letter.
             match self.port_of_dead_letters(&entry.operator).filter(|_| !entry.cut) {
                 None => self.quarantined.push((self.record, entry)),
@@ -661,6 +666,7 @@ impl Quarantine for Outputs {
         operator: &str,
         meta: Meta,
         record: String,
+        fields: fn(&mut String),
         bytes: Vec<u8>,
         error: String,
     ) {
@@ -677,6 +683,7 @@ impl Quarantine for Outputs {
             };
             return self.push_dead_letter(port, &partition, &letter);
         }
+        self.layouts.note(operator, &record, fields);
         self.add_quarantined(operator, partition, String::new(), meta.at, record, bytes, error);
     }
 }

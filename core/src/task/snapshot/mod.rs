@@ -296,7 +296,7 @@ impl Snapshots {
         let aside = core::mem::take(&mut self.aside);
         let (mut objects, mut bytes) = (0, 0);
         if !aside.is_empty() {
-            let object = quarantine::encode(&aside);
+            let object = quarantine::encode_with_layouts(&aside, &logic.outputs().layouts);
             let name = format!("quarantine/{}-e{:010}", self.prefix, epoch.0);
             bytes += object.len() as u64;
             let (len, crc) = (object.len() as u64, crc32c::crc32c(&object));

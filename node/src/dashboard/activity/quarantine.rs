@@ -9,7 +9,8 @@ use futures_util::{Stream, StreamExt as _, stream};
 use gear_core::app::QuarantineResult;
 use gear_core::checkpoint::retention::QUARANTINE;
 use gear_core::flow::chain::push::Quarantined;
-use gear_core::task::{ReplayCounts, decode_quarantine};
+use gear_core::flow::outputs::layouts::Layouts;
+use gear_core::task::{ReplayCounts, decode_quarantine_with_layouts};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
 use serde::{Deserialize, Serialize};
@@ -56,10 +57,10 @@ impl QuarantineSummary {
             found.into_iter().map(|(object, epoch)| read(store, object, epoch)).collect();
         let mut reads = stream::iter(reads).buffered(READS_AT_ONCE);
         while let Some(read) = reads.next().await {
-            let (object, epoch, entries) = read?;
+            let (object, epoch, (entries, layouts)) = read?;
             let records = entries.len() as u64;
             if with_errors {
-                entries.into_iter().for_each(|entry| kinds.add(entry));
+                entries.into_iter().for_each(|entry| kinds.add(entry, &layouts));
             }
             summary.records += records;
             summary.objects.push(QuarantinedObject { object, epoch, records });
@@ -104,20 +105,23 @@ pub(crate) async fn objects(store: &dyn ObjectStore) -> Result<(Vec<(String, u64
     Ok((found, cut))
 }
 
+/// The records of an object, and the fields of their types.
+type Entries = (Vec<Quarantined>, Layouts);
+
 /// An object with its epoch and its records.
 async fn read(
     store: &dyn ObjectStore,
     object: String,
     epoch: u64,
-) -> Result<(String, u64, Vec<Quarantined>), String> {
+) -> Result<(String, u64, Entries), String> {
     let entries = entries(store, &object).await?;
     Ok((object, epoch, entries))
 }
 
-async fn entries(store: &dyn ObjectStore, object: &str) -> Result<Vec<Quarantined>, String> {
+async fn entries(store: &dyn ObjectStore, object: &str) -> Result<Entries, String> {
     let result = store.get(&Path::from(object)).await.map_err(unreadable)?;
     let bytes = result.bytes().await.map_err(unreadable)?;
-    decode_quarantine(&bytes).map_err(|error| format!("{object} {error}"))
+    decode_quarantine_with_layouts(&bytes).map_err(|error| format!("{object} {error}"))
 }
 
 /// The records of these objects, one line of JSON each: those that this operator rejected, if one
@@ -148,13 +152,13 @@ async fn lines(
     operator: Option<&str>,
     most: u64,
 ) -> Result<(Bytes, u64), String> {
-    let entries = entries(store, object).await?;
+    let (entries, layouts) = entries(store, object).await?;
     let is_wanted = |entry: &&Quarantined| operator.is_none_or(|name| name == entry.operator);
     let most = usize::try_from(most).unwrap_or(usize::MAX);
     let mut text = String::new();
     let mut written = 0;
     for entry in entries.iter().filter(is_wanted).take(most) {
-        text.push_str(&line(entry).to_string());
+        text.push_str(&line(entry, &layouts));
         text.push('\n');
         written += 1;
     }

@@ -8,8 +8,11 @@ use gear_core::api::{DeadLetter, Files, SourceConnector as _};
 use gear_core::escape::one_line;
 use gear_core::flow::chain::push::Quarantined;
 use gear_core::flow::outputs::dead_letters::DeadLetters;
+use gear_core::flow::outputs::layouts::Layouts;
 use gear_core::task::QuarantineGroup;
 use gear_core::time::{Time, WallTime};
+
+use crate::job::quarantine::Content;
 
 /// How much of a file is read to find the number of a line. This takes a moment; beyond it only the
 /// file is named.
@@ -34,7 +37,8 @@ pub struct RefusedRecords {
     pub origin: String,
     /// The number of its line in the file, if that is known.
     pub line: Option<u64>,
-    /// The first record, if it is text; otherwise empty.
+    /// The beginning of the first record: its text, or its fields as JSON. Control characters are
+    /// escaped. Empty if the record is not UTF-8, or if its fields are not known.
     pub text: String,
     /// True if the job reads them with `.dead_letters()`; false if they are in the quarantine.
     pub are_dead_letters: bool,
@@ -44,8 +48,13 @@ pub struct RefusedRecords {
 }
 
 impl RefusedRecords {
-    fn new(first: Quarantined, count: u64, are_dead_letters: bool) -> Self {
-        let text = String::from_utf8(payload(&first).to_vec()).unwrap_or_default();
+    /// `fields` describe the type of the first record, if they are known.
+    fn new(first: Quarantined, fields: Option<&str>, count: u64, are_dead_letters: bool) -> Self {
+        let text = match Content::of(&first, fields) {
+            Content::Text(bytes) => String::from_utf8(bytes.to_vec()).unwrap_or_default(),
+            Content::Fields(json) => json,
+            Content::Encoded => String::new(),
+        };
         let text = one_line(text.chars().take(SHOWN_MAX).collect::<String>());
         let is_sent = first
             .partition
@@ -117,7 +126,7 @@ pub(crate) struct Kinds(Vec<RefusedRecords>);
 
 impl Kinds {
     /// Adds a quarantined record.
-    pub(crate) fn add(&mut self, record: Quarantined) {
+    pub(crate) fn add(&mut self, record: Quarantined, layouts: &Layouts) {
         let group = QuarantineGroup::of(&record);
         let is_full = self.0.len() >= KINDS_MAX;
         let of_group = self.0.iter().position(|known| known.group == Some(group));
@@ -126,7 +135,8 @@ impl Kinds {
         match of_group.or_else(|| self.0.iter().position(is_further)) {
             Some(at) => self.0[at].count += 1,
             None => {
-                let mut new = RefusedRecords::new(record, 1, false);
+                let fields = layouts.of(&record);
+                let mut new = RefusedRecords::new(record, fields, 1, false);
                 new.group = new.group.filter(|_| !is_full);
                 self.0.push(new);
             }
@@ -146,7 +156,11 @@ pub(crate) fn dead_letters(of_tasks: impl Iterator<Item = DeadLetters>) -> Vec<R
     for DeadLetters { count, first } in of_tasks {
         match found.iter_mut().find(|known| known.operator == first.operator) {
             Some(known) => known.count += count,
-            None => found.push(RefusedRecords::new(first, count, true)),
+            None => {
+                // A dead letter is always encoded, also if its source could not read it.
+                let name = first.record.clone();
+                found.push(RefusedRecords::new(first, Some(&name), count, true));
+            }
         }
     }
     found
@@ -254,7 +268,7 @@ mod tests {
         for (text, error) in
             [("a", "no `=`"), ("b=1", "`1` is too small"), ("c=22", "`22` is too small")]
         {
-            kinds.add(refused("input 3", text, error));
+            kinds.add(refused("input 3", text, error), &Layouts::default());
         }
         let lines: Vec<String> = kinds.take().iter().map(ToString::to_string).collect();
         assert_eq!(
@@ -271,7 +285,7 @@ mod tests {
         let mut record = refused("in\u{9b}", "\u{202e}a\n", "\x1b[2J\nfinished");
         record.operator = "p\r".into();
         let mut kinds = Kinds::default();
-        kinds.add(record);
+        kinds.add(record, &Layouts::default());
         let line = r"1 quarantined record of `p\r`, in in\u009b, `\u202ea\n`: \u001b[2J\nfinished";
         assert_eq!(kinds.take()[0].to_string(), line);
     }
@@ -280,7 +294,7 @@ mod tests {
     fn further_kinds_are_counted_together() {
         let mut kinds = Kinds::default();
         for length in (1..=KINDS_MAX + 2).chain([2]) {
-            kinds.add(refused("input 3", "a", &"x".repeat(length)));
+            kinds.add(refused("input 3", "a", &"x".repeat(length)), &Layouts::default());
         }
         let several = kinds.take().into_iter().filter(|it| it.count > 1);
         let several: Vec<_> = several.map(|it| (it.reason.len(), it.group.is_some())).collect();
@@ -296,7 +310,7 @@ mod tests {
         let files = &mut AnyFiles::new(crate::job::drivers::notice);
         let shown = |text: &str, files: &mut AnyFiles| {
             let record = refused(&format!("{path}#0-14"), text, "no number");
-            let mut refused = RefusedRecords::new(record, 1, true);
+            let mut refused = RefusedRecords::new(record, None, 1, true);
             refused.find_line(files);
             refused.to_string()
         };
@@ -306,7 +320,7 @@ mod tests {
         // An earlier operator has changed the line.
         assert_eq!(shown("2", files), format!("{begin} in {path}, `2`: no number"));
         let record = refused("events#3", "x", "no number");
-        let other = RefusedRecords::new(record, 1, true);
+        let other = RefusedRecords::new(record, None, 1, true);
         assert_eq!(other.to_string(), format!("{begin} in events#3, `x`: no number"));
     }
 }

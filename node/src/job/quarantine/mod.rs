@@ -1,5 +1,11 @@
 //! Reads the quarantined records of a job, and writes them as one line of JSON each.
 
+mod content;
+mod layout;
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
 use std::fs;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -8,14 +14,18 @@ use gear_core::checkpoint::QuarantineIndex;
 use gear_core::checkpoint::history::settle;
 use gear_core::checkpoint::retention::QUARANTINE;
 use gear_core::effect::{StoreReply, StoreRequest};
+use gear_core::escape::one_line;
 use gear_core::flow::chain::push::Quarantined;
-use gear_core::task::decode_quarantine;
+use gear_core::flow::outputs::layouts::Layouts;
+use gear_core::task::decode_quarantine_with_layouts;
 use object_store::ObjectStore;
-use serde_json::json;
+use serde::Serialize;
+use serde_json::value::RawValue;
 
 use crate::job::commit_log;
 use crate::job::drivers::store::{local_runtime, perform};
 use crate::job::report::refused::{Kinds, RefusedRecords};
+pub(crate) use content::Content;
 
 /// The name of the file with the quarantined records.
 const FILE: &str = "quarantine.jsonl";
@@ -50,9 +60,9 @@ pub(crate) fn write(
     to: &mut impl Write,
 ) -> Result<io::Result<()>, String> {
     let mut result = Ok(());
-    read(store, |entry| {
+    read(store, |entry, layouts| {
         if result.is_ok() {
-            result = writeln!(to, "{}", line(&entry));
+            result = writeln!(to, "{}", line(&entry, layouts));
         }
     })?;
     Ok(result.and_then(|()| to.flush()))
@@ -61,12 +71,15 @@ pub(crate) fn write(
 /// The quarantined records of committed epochs by operator and reason.
 pub(crate) fn kinds(store: &dyn ObjectStore) -> Result<Vec<RefusedRecords>, String> {
     let mut kinds = Kinds::default();
-    read(store, |entry| kinds.add(entry))?;
+    read(store, |entry, layouts| kinds.add(entry, layouts))?;
     Ok(kinds.take())
 }
 
 /// Reads one object after the other, because all records may not fit into memory.
-fn read(store: &dyn ObjectStore, mut each: impl FnMut(Quarantined)) -> Result<(), String> {
+fn read(
+    store: &dyn ObjectStore,
+    mut each: impl FnMut(Quarantined, &Layouts),
+) -> Result<(), String> {
     let runtime = local_runtime().map_err(|error| error.to_string())?;
     runtime.block_on(async {
         let names = match perform(store, StoreRequest::List { prefix: QUARANTINE.into() }).await {
@@ -79,8 +92,11 @@ fn read(store: &dyn ObjectStore, mut each: impl FnMut(Quarantined)) -> Result<()
                 StoreReply::Bytes(bytes) => bytes,
                 other => return Err(format!("{name} cannot be read: {other}")),
             };
-            let found = decode_quarantine(&bytes).map_err(|error| format!("{name} {error}"))?;
-            found.into_iter().for_each(&mut each);
+            let (entries, layouts) = decode_quarantine_with_layouts(&bytes)
+                .map_err(|error| format!("{name} {error}"))?;
+            for entry in entries {
+                each(entry, &layouts);
+            }
         }
         Ok(())
     })
@@ -92,41 +108,47 @@ pub(crate) async fn index(store: &dyn ObjectStore) -> Result<QuarantineIndex, St
     Ok(settle(&records).epochs.pop().map(|(_, last)| last.aside).unwrap_or_default())
 }
 
-/// A quarantined record as a JSON object.
-pub(crate) fn line(entry: &Quarantined) -> serde_json::Value {
-    json!({
-        "operator": entry.operator,
-        "partition": entry.partition,
-        "position": entry.position,
-        "error": entry.error,
-        "record_type": entry.record,
-        "event_time_us": entry.at.0,
-        "bytes": String::from_utf8_lossy(&entry.bytes),
-        "hex": hex(&entry.bytes),
-        "cut": entry.cut,
-    })
+/// A quarantined record as people and their tools get it.
+#[derive(Serialize)]
+struct Line<'a> {
+    /// The record as text. Only `hex` has its encoding.
+    bytes: Cow<'a, str>,
+    cut: bool,
+    error: &'a str,
+    event_time_us: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fields: Option<&'a RawValue>,
+    hex: String,
+    operator: &'a str,
+    partition: &'a str,
+    position: &'a str,
+    record_type: &'a str,
+}
+
+/// A quarantined record as one line of JSON, which a terminal can show.
+pub(crate) fn line(entry: &Quarantined, layouts: &Layouts) -> String {
+    let content = Content::of(entry, layouts.of(entry));
+    let (bytes, fields) = match &content {
+        Content::Text(text) => (String::from_utf8_lossy(text), None),
+        Content::Fields(json) => (Cow::from(json.as_str()), serde_json::from_str(json).ok()),
+        Content::Encoded => (String::from_utf8_lossy(&entry.bytes), None),
+    };
+    let line = Line {
+        bytes,
+        cut: entry.cut,
+        error: &entry.error,
+        event_time_us: entry.at.0,
+        fields,
+        hex: hex(&entry.bytes),
+        operator: &entry.operator,
+        partition: &entry.partition,
+        position: &entry.position,
+        record_type: &entry.record,
+    };
+    one_line(serde_json::to_string(&line).expect("a line is plain data"))
 }
 
 /// Bytes as lower-case hexadecimal digits.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_check_of_a_folder_changes_no_file() {
-        let room = tempfile::tempdir().unwrap();
-        let folder = room.path().join("new/aside");
-        let file = folder.join(FILE);
-        assert_eq!(check(&folder), Ok(()));
-        assert!(folder.exists() && !file.exists());
-        fs::write(&file, "earlier\n").unwrap();
-        assert_eq!(check(&folder), Ok(()));
-        assert_eq!(fs::read_to_string(&file).unwrap(), "earlier\n");
-        let error = check(&file).unwrap_err();
-        assert!(error.contains("--quarantine"), "{error}");
-    }
 }
