@@ -43,6 +43,8 @@ pub fn sink<T: Record>(
 }
 
 /// Prints each record as a line, formatted by `Display`. See [`sink`].
+///
+/// A record with a line break is quarantined, because it would be read as several.
 #[must_use]
 pub fn lines<T: Record>() -> Stdout<T>
 where
