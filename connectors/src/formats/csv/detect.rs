@@ -64,7 +64,7 @@ impl Plan {
     }
 }
 
-const fn framing(style: &Style) -> Framing {
+pub(super) const fn framing(style: &Style) -> Framing {
     let Dialect { delimiter, quote, escape } = style.dialect;
     Framing::Csv { delimiter, quote, escape, skips_spaces: style.is_trimmed }
 }

@@ -5,16 +5,18 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use serde::de::value::BorrowedStrDeserializer;
+use serde::de::value::{BorrowedStrDeserializer, SeqDeserializer};
 use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, Unexpected,
     VariantAccess, Visitor,
 };
+use serde::forward_to_deserialize_any;
 
-use super::Style;
 use super::numbers::{self, Guess, Marks, Numbers, advice_for_null};
 use super::row::Row;
+use super::{Style, texts};
 use crate::formats::reason;
+use crate::formats::shape::Stop;
 use crate::scan::any_of;
 
 /// The fields that a type has not taken yet.
@@ -30,6 +32,10 @@ pub(super) struct RowFields<'r> {
     taken: usize,
     /// How many names of columns were given.
     named: usize,
+    /// A list has begun, which takes all fields that are left.
+    has_list: bool,
+    /// Whether a missing value in quotes is a text, once a field has asked for that.
+    has_telling_quotes: Option<bool>,
 }
 
 /// Why a row cannot be decoded.
@@ -76,7 +82,17 @@ impl<'r> RowFields<'r> {
     /// Without the names of the columns, a struct takes the fields in their order.
     #[inline]
     pub(super) fn new(row: &'r Row, columns: Option<&'r Row>, style: &'r Style) -> Self {
-        Self { row, columns, style, marks: Marks::default(), is_trial: false, taken: 0, named: 0 }
+        Self {
+            row,
+            columns,
+            style,
+            marks: Marks::default(),
+            is_trial: false,
+            taken: 0,
+            named: 0,
+            has_list: false,
+            has_telling_quotes: None,
+        }
     }
 
     /// True if the type has taken each field of the row.
@@ -90,6 +106,29 @@ impl<'r> RowFields<'r> {
         let field = self.row.get(self.taken);
         self.taken += 1;
         field.ok_or_else(|| Refused::custom("the row has too few fields"))
+    }
+
+    #[inline]
+    fn take_text(&mut self) -> Result<&'r str, Refused> {
+        Ok(texts::unguarded(self.take()?, self.style))
+    }
+
+    /// Takes the field that was written for a type without a value, if the row has it.
+    fn take_unit(&mut self, name: &str) {
+        let is_written = self.row.get(self.taken).is_some_and(|it| it.is_empty() || it == name);
+        if is_written || self.named > self.taken {
+            self.taken += 1;
+        }
+    }
+
+    /// True if the quotes of the next field say that it is a text, and not a missing value.
+    #[inline]
+    fn is_quoted_text(&mut self) -> bool {
+        let (row, style) = (self.row, self.style);
+        let is_telling = || texts::has_telling_quotes(row, style);
+        !self.is_trial
+            && row.in_quotes().binary_search(&self.taken).is_ok()
+            && *self.has_telling_quotes.get_or_insert_with(is_telling)
     }
 
     /// The error for the field that was taken last.
@@ -179,6 +218,10 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
     #[inline]
     fn deserialize_any<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
         let text = self.take()?;
+        let unguarded = texts::unguarded(text, self.style);
+        if unguarded.len() < text.len() {
+            return visitor.visit_str(unguarded);
+        }
         // A time would otherwise be tried as five kinds of numbers.
         if any_of(text.as_bytes(), 0, [b':'; 3]) < text.len() {
             return visitor.visit_str(text);
@@ -217,7 +260,7 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
     }
 
     fn deserialize_char<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        let mut characters = self.take()?.chars();
+        let mut characters = self.take_text()?.chars();
         match (characters.next(), characters.next()) {
             (Some(character), None) => visitor.visit_char(character),
             _ => Err(self.wrong("the field has to be a single character", "")),
@@ -226,45 +269,42 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
 
     #[inline]
     fn deserialize_str<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_borrowed_str(self.take()?)
+        visitor.visit_borrowed_str(self.take_text()?)
     }
 
     #[inline]
     fn deserialize_string<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_str(self.take()?)
+        visitor.visit_str(self.take_text()?)
     }
 
     fn deserialize_bytes<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_borrowed_bytes(self.take()?.as_bytes())
+        visitor.visit_borrowed_bytes(self.take_text()?.as_bytes())
     }
 
     fn deserialize_byte_buf<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_byte_buf(self.take()?.as_bytes().to_vec())
+        visitor.visit_byte_buf(self.take_text()?.as_bytes().to_vec())
     }
 
     #[inline]
     fn deserialize_option<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        match self.row.get(self.taken) {
-            None => visitor.visit_none(),
-            Some(text)
-                if text.is_empty() || self.style.nulls.iter().any(|null| null == text.trim()) =>
-            {
-                self.taken += 1;
-                visitor.visit_none()
-            }
-            Some(_) => visitor.visit_some(self),
+        let Some(text) = self.row.get(self.taken) else { return visitor.visit_none() };
+        if !texts::is_null(text, self.style) || self.is_quoted_text() {
+            return visitor.visit_some(self);
         }
+        self.taken += 1;
+        visitor.visit_none()
     }
 
     fn deserialize_unit<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_unit()
+        self.deserialize_unit_struct("", visitor)
     }
 
     fn deserialize_unit_struct<V: Visitor<'r>>(
         self,
-        _: &'static str,
+        name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Refused> {
+        self.take_unit(name);
         visitor.visit_unit()
     }
 
@@ -277,20 +317,29 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
     }
 
     fn deserialize_seq<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
+        self.has_list = true;
         visitor.visit_seq(self)
     }
 
-    fn deserialize_tuple<V: Visitor<'r>>(self, _: usize, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_tuple<V: Visitor<'r>>(
+        self,
+        len: usize,
+        visitor: V,
+    ) -> Result<V::Value, Refused> {
+        // By name, a struct in the tuple would take the columns of the other values too.
+        if len > 1 && self.named == 0 {
+            self.columns = None;
+        }
         visitor.visit_seq(self)
     }
 
     fn deserialize_tuple_struct<V: Visitor<'r>>(
         self,
         _: &'static str,
-        _: usize,
+        len: usize,
         visitor: V,
     ) -> Result<V::Value, Refused> {
-        visitor.visit_seq(self)
+        self.deserialize_tuple(len, visitor)
     }
 
     #[inline]
@@ -340,9 +389,40 @@ impl<'r> SeqAccess<'r> for &mut RowFields<'r> {
         seed: S,
     ) -> Result<Option<S::Value>, Refused> {
         if self.taken >= self.row.len() {
-            return Ok(None);
+            // An empty list at the end of a record has no fields.
+            let has_list = std::mem::replace(&mut self.has_list, true);
+            return Ok(if has_list { None } else { seed.deserialize(EmptyList).ok() });
         }
         seed.deserialize(&mut **self).map(Some)
+    }
+}
+
+/// Gives a list no elements, and refuses every other type.
+struct EmptyList;
+
+impl<'r> Deserializer<'r> for EmptyList {
+    type Error = Stop;
+
+    fn deserialize_any<V: Visitor<'r>>(self, _: V) -> Result<V::Value, Stop> {
+        Err(Stop)
+    }
+
+    fn deserialize_seq<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Stop> {
+        visitor.visit_seq(SeqDeserializer::<_, Stop>::new(std::iter::empty::<()>()))
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'r>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Stop> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    forward_to_deserialize_any! {
+        <V: Visitor<'r>>
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option
+        unit unit_struct tuple tuple_struct map struct enum identifier ignored_any
     }
 }
 
@@ -372,7 +452,7 @@ impl<'r> EnumAccess<'r> for &mut RowFields<'r> {
     type Variant = Self;
 
     fn variant_seed<S: DeserializeSeed<'r>>(self, seed: S) -> Result<(S::Value, Self), Refused> {
-        let name = BorrowedStrDeserializer::<Refused>::new(self.take()?);
+        let name = BorrowedStrDeserializer::<Refused>::new(self.take_text()?);
         Ok((seed.deserialize(name)?, self))
     }
 }

@@ -1,7 +1,7 @@
 //! CSV and similar formats.
 //!
-//! [`source`] reads files, and finds out how they are written. [`rows`] decodes and encodes single
-//! rows, such as the messages of a topic.
+//! [`source`] reads files, and finds out how they are written. [`sink()`] writes files with a
+//! header. [`rows`] decodes and encodes single rows, such as the messages of a topic.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, TryLockError};
@@ -13,15 +13,15 @@ use serde::de::DeserializeOwned;
 use super::shape::Shape;
 use super::{Error, HINT, bounded};
 use crate::files::text::lines::is_in_a_buffer;
-use comma::WithComma;
 use fields::Cause;
 use numbers::Numbers;
 use open_text::OpenText;
 use row::{Dialect, Row};
+pub use sink::sink;
 pub use source::{Csv, source};
 use table::{Columns, Table};
+use writer::{Writer, or_panic};
 
-mod comma;
 mod detect;
 mod fields;
 mod names;
@@ -29,18 +29,18 @@ mod numbers;
 mod open_text;
 mod quotes;
 mod row;
+mod sink;
 mod source;
 #[cfg(test)]
 mod source_tests;
 mod table;
 #[cfg(test)]
 mod tests;
+mod texts;
+mod writer;
 
 /// How many fields a row may have; real tables have fewer.
 pub const FIELDS_MAX: usize = 4_096;
-
-/// Size of the write buffer, in bytes; most rows fit into it.
-const WRITE_BYTES: usize = 512;
 
 /// The format of rows; made by [`rows`].
 ///
@@ -86,6 +86,8 @@ struct Style {
     /// Each row comes behind the header of its file.
     has_header: bool,
     numbers: Numbers,
+    /// A text that a spreadsheet would take for a formula has `'` in front of it.
+    escapes_formulas: bool,
     /// These are the options of [`source`], which reads `1.0` as an integer.
     is_source: bool,
 }
@@ -99,6 +101,7 @@ impl Style {
             columns: None,
             has_header: false,
             numbers: Numbers::Plain,
+            escapes_formulas: false,
             is_source: false,
         }
     }
@@ -157,7 +160,8 @@ impl Rows {
         Self::new(Style { dialect: Dialect { delimiter, ..self.style.dialect }, ..self.style })
     }
 
-    /// The character that quotes a field which contains a separator; `None` turns quoting off.
+    /// The character that quotes a field which contains a separator; `None` turns quoting off, and
+    /// a record with such a field is then quarantined when it is written.
     #[must_use]
     pub fn quote(self, quote: Option<u8>) -> Self {
         Self::new(Style { dialect: Dialect { quote, ..self.style.dialect }, ..self.style })
@@ -165,7 +169,8 @@ impl Rows {
 
     /// The character in front of a quote inside of a quoted field: with `Some(b'\\')`, the field
     /// `"a \"b\""` is `a "b"`. Spark writes its files like this. Otherwise such a quote is written
-    /// twice, as in `"a ""b"""`. Rows that are encoded always have this second form.
+    /// twice, as in `"a ""b"""`. Rows that are encoded always have this second form, and the
+    /// escape character twice.
     #[must_use]
     pub fn escape(self, escape: Option<u8>) -> Self {
         Self::new(Style { dialect: Dialect { escape, ..self.style.dialect }, ..self.style })
@@ -179,7 +184,8 @@ impl Rows {
     }
 
     /// Texts that databases and spreadsheets write where there is no value. A field of type
-    /// `Option` is then `None`, as it is for an empty text.
+    /// `Option` is then `None`, as it is for an empty field. In quotes they are a text, unless the
+    /// row also has quotes that are not needed.
     ///
     /// ```
     /// use gear_connectors::formats::csv;
@@ -200,6 +206,8 @@ impl Rows {
     /// A struct gets its fields by name, and a file may have columns that the struct does not use.
     /// Case, blanks, `_`, `-` and `.` do not matter: the column `Unit Price` is for the field
     /// `unit_price`. Fields whose columns have other names need `#[serde(rename = "...")]`.
+    ///
+    /// To write files with a header, use [`sink()`].
     #[must_use]
     pub fn header(self) -> Self {
         Self::new(Style { columns: None, has_header: true, ..self.style })
@@ -208,6 +216,9 @@ impl Rows {
     /// The names of the columns, in order, for files without a header. A struct then gets its
     /// fields by name, a row may have columns that the struct does not use, and each row must have
     /// exactly this many fields. Without names, fields are assigned in order.
+    ///
+    /// When a struct is written, each field goes to the column with its name, and other columns
+    /// stay empty. Names that are not those of the fields stand for the fields in their order.
     #[must_use]
     pub fn columns<N: AsRef<str>>(self, names: impl IntoIterator<Item = N>) -> Self {
         let columns = Columns::given(names.into_iter().collect());
@@ -239,6 +250,23 @@ impl Rows {
     #[must_use]
     pub fn decimal_point(self) -> Self {
         Self::new(Style { numbers: Numbers::Point, ..self.style })
+    }
+
+    /// Keeps spreadsheets from taking a text for a formula, which they would run even in quotes: a
+    /// text that begins with `=`, `+`, `-`, `@`, a tab or a line break is written with `'` in front
+    /// of it. Numbers stay as they are. Decoding with this option removes the mark.
+    ///
+    /// ```
+    /// use gear_connectors::formats::csv;
+    ///
+    /// let (rows, mut out) = (csv::rows().escape_formulas(), Vec::new());
+    /// rows.encode(("=1+1", -2), &mut out);
+    /// assert_eq!(out, b"'=1+1,-2");
+    /// assert_eq!(rows.decode::<(String, i32)>(&out).unwrap(), ("=1+1".to_owned(), -2));
+    /// ```
+    #[must_use]
+    pub fn escape_formulas(self) -> Self {
+        Self::new(Style { escapes_formulas: true, ..self.style })
     }
 
     /// Decodes a row. Spaces around a field belong to it if it is text; around a number they do not
@@ -371,51 +399,30 @@ impl Rows {
     /// Appends a value as a row, without a line break; for sinks of messages.
     ///
     /// # Panics
-    /// If the value cannot be written as a row, such as one that contains a map. The record is then
-    /// quarantined.
+    /// If these rows could not decode the value again, such as one that contains a map, or a text
+    /// with the delimiter while there are no quotes. The record is then quarantined.
     pub fn encode(&self, value: impl Serialize, out: &mut Vec<u8>) {
-        self.write(value, out);
+        or_panic(out, |out| self.writer(false).write(&value, out));
         out.pop();
     }
 
     /// The format for sinks of lines: one row per record, without a header. A field that contains a
     /// line break is quoted, and such a row takes more than one line.
     ///
-    /// The format panics where [`Self::encode`] does, and the record is quarantined.
+    /// The format panics where [`Self::encode`] does, and for a row of blank fields, which readers
+    /// of files skip. The record is then quarantined.
     pub fn lines<T: Record>(
         self,
     ) -> impl for<'a> Fn(T::View<'a>, &mut Vec<u8>) + Clone + Send + Sync
     where
         for<'a> T::View<'a>: Serialize,
     {
-        move |view, out: &mut Vec<u8>| self.write(view, out)
+        move |view, out: &mut Vec<u8>| or_panic(out, |out| self.writer(true).write(&view, out))
     }
 
-    fn write(&self, value: impl Serialize, out: &mut Vec<u8>) {
-        let begin = out.len();
-        let mut builder = ::csv::WriterBuilder::new();
-        builder
-            .has_headers(false)
-            .delimiter(self.style.dialect.delimiter)
-            .buffer_capacity(WRITE_BYTES);
-        match self.style.dialect.quote {
-            Some(quote) => builder.quote(quote),
-            None => builder.quote_style(::csv::QuoteStyle::Never),
-        };
-        let mut writer = builder.from_writer(&mut *out);
-        let written = match self.style.numbers {
-            Numbers::Comma => writer.serialize(WithComma(value)),
-            _ => writer.serialize(value),
-        };
-        // After an error the record is quarantined, and so is what was already written of it.
-        let flushed = writer.flush().map_err(::csv::Error::from);
-        drop(writer);
-        if let Err(error) = written.and(flushed) {
-            panic!("the record cannot be written as a CSV row: {error}");
-        }
-        if out.len() == begin {
-            panic!("the record cannot be written as a CSV row: it has no fields");
-        }
+    fn writer(&self, is_for_file: bool) -> Writer<'_> {
+        let columns = self.style.columns.as_deref().map(|columns| &columns.written);
+        Writer { style: &self.style, columns, is_for_file }
     }
 }
 

@@ -42,6 +42,8 @@ pub(super) struct Row {
     /// The row as it was written, and behind it the fields that are not a piece of it.
     text: String,
     fields: Vec<Range<usize>>,
+    /// The numbers of the fields that were written in quotes, in their order.
+    quoted: Vec<usize>,
     /// The field whose quotes are being removed.
     unquoted: Vec<u8>,
 }
@@ -82,6 +84,16 @@ impl Row {
         self.fields.iter().map(|field| &self.text[field.clone()])
     }
 
+    /// The numbers of the fields that were written in quotes, in their order.
+    #[inline]
+    pub(super) fn in_quotes(&self) -> &[usize] {
+        &self.quoted
+    }
+
+    pub(super) fn forget_quotes(&mut self) {
+        self.quoted.clear();
+    }
+
     /// The same fields without the spaces around them.
     pub(super) fn trimmed(&self) -> Self {
         self.iter().map(str::trim).collect()
@@ -106,6 +118,7 @@ impl Row {
     ) -> Result<Split, NoRow> {
         self.text.clear();
         self.fields.clear();
+        self.quoted.clear();
         self.fields.reserve(FIELDS_USUAL);
         let mark = if bytes.starts_with("\u{feff}".as_bytes()) { 3 } else { 0 };
         let first = bytes[mark..].iter().position(|byte| !matches!(byte, b'\r' | b'\n'));
@@ -128,7 +141,11 @@ impl Row {
             if self.fields.len() >= FIELDS_MAX {
                 return Err(NoRow::TooWide);
             }
-            let (piece, end) = match dialect.quote.filter(|quote| bytes.get(at) == Some(quote)) {
+            let quote = dialect.quote.filter(|quote| bytes.get(at) == Some(quote));
+            if quote.is_some() {
+                self.quoted.push(self.fields.len());
+            }
+            let (piece, end) = match quote {
                 Some(quote) => match whole.and_then(|it| self.usual_quoted(it, at + 1, dialect)) {
                     Some((piece, end)) => (Some(piece), end),
                     None => self.quoted(bytes, at + 1, quote, dialect, &mut split)?,

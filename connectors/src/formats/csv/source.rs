@@ -121,6 +121,13 @@ impl<T> RecordsSource<T, Csv> {
         self
     }
 
+    /// Removes the marks that [`Rows::escape_formulas`](super::Rows::escape_formulas) has written.
+    #[must_use]
+    pub const fn escape_formulas(mut self) -> Self {
+        self.format.style.escapes_formulas = true;
+        self
+    }
+
     /// Numbers are written like `1234,5` or `1.234,5`.
     #[must_use]
     pub const fn decimal_comma(mut self) -> Self {

@@ -162,7 +162,8 @@ impl<'t> Table<'t> {
         Ok(check_utf8(split, self.written())?)
     }
 
-    /// Tries again without the spaces around the fields that could not be decoded.
+    /// Tries again as if no field had quotes, and then without the spaces around the fields that
+    /// could not be decoded.
     #[cold]
     fn decode_trimmed<V: DeserializeOwned>(
         self,
@@ -170,6 +171,14 @@ impl<'t> Table<'t> {
         names: Option<&Row>,
         mut error: Refused,
     ) -> Result<V, Wrong> {
+        // Some programs write `""` for a missing number.
+        if !row.in_quotes().is_empty() {
+            row.forget_quotes();
+            match V::deserialize(&mut RowFields::new(row, names, self.style)) {
+                Ok(value) => return Ok(value),
+                Err(next) => error = next,
+            }
+        }
         if self.written().is_some_and(|columns| is_header_of(row, columns)) {
             return Err(other_header(row).into());
         }

@@ -1,4 +1,6 @@
-//! Reads a source of typed records in tests.
+//! Reads a source of typed records in tests, and reads back what the formats write.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use gear_core::api::Owned;
 use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
@@ -7,11 +9,28 @@ use gear_core::time::{Time, WallTime, seconds};
 
 use crate::model::ModelDisk;
 
+#[cfg(feature = "csv")]
+mod csv_files;
+#[cfg(feature = "csv")]
+mod csv_rows;
+
+/// Texts with everything that has a meaning in some format.
+const TEXTS: &str = "(x|é|1| |,|;|\t|\\||\"|'|\\\\|\n|\r|=|-|@|NULL|sep=|\u{feff}|\\x00){0,4}";
+
 /// The only file of most tests.
 pub(super) const PATH: &str = "in/a";
 
 /// A record, or the reason why it is quarantined.
 pub(super) type Found<T> = Result<T, String>;
+
+/// The bytes that a format appends, or why it refuses. It leaves the bytes before them alone.
+fn written(write: impl FnOnce(&mut Vec<u8>)) -> Found<Vec<u8>> {
+    let mut out = b"before".to_vec();
+    let result = catch_unwind(AssertUnwindSafe(|| write(&mut out)));
+    let bytes = out.strip_prefix(b"before").unwrap().to_vec();
+    assert!(result.is_ok() || bytes.is_empty(), "a part of a refused record stays");
+    result.map(|()| bytes).map_err(|panic| *panic.downcast::<String>().unwrap())
+}
 
 pub(super) fn disk(content: impl AsRef<[u8]>) -> ModelDisk {
     let mut disk = ModelDisk::new(0);

@@ -1,0 +1,89 @@
+//! How a text stands in a field. The writer and the reader share these rules.
+
+use std::borrow::Cow;
+
+use super::Style;
+use super::row::{Dialect, Row};
+use crate::formats::HINT;
+use crate::scan::any_of;
+
+/// With this in front of it, a spreadsheet takes a field for text.
+const GUARD: char = '\'';
+/// What begins a formula in some spreadsheet. East Asian versions also take the wide forms.
+const FORMULAS: [char; 11] =
+    ['=', '+', '-', '@', '\t', '\r', '\n', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}'];
+
+/// True for a text that stands for no value.
+#[inline]
+pub(super) fn is_null(text: &str, style: &Style) -> bool {
+    text.is_empty() || style.nulls.iter().any(|null| null == text.trim())
+}
+
+/// True if a reader would get another text without quotes. The first column is 0.
+#[inline]
+pub(super) fn needs_quotes(text: &str, column: usize, style: &Style) -> bool {
+    let (bytes, Dialect { delimiter, quote, .. }) = (text.as_bytes(), style.dialect);
+    any_of(bytes, 0, [delimiter, b'\n', b'\r']) < bytes.len()
+        || quote.is_some_and(|quote| any_of(bytes, 0, [quote; 3]) < bytes.len())
+        || style.is_trimmed && (text.starts_with(' ') || text.ends_with(' '))
+        || column == 0 && is_skipped(bytes)
+}
+
+/// True if a line that begins like this may be a mark or a hint, which readers of files skip.
+#[inline]
+fn is_skipped(bytes: &[u8]) -> bool {
+    matches!(bytes, [0 | 0x1a, ..] | [0xef, 0xbb, 0xbf, ..])
+        || bytes.starts_with(HINT)
+        || bytes.starts_with(b"#TYPE ")
+}
+
+/// Appends a text in quotes. The quote and the escape byte are written twice.
+pub(super) fn put_quoted(text: &str, quote: u8, escape: Option<u8>, out: &mut Vec<u8>) {
+    let (bytes, mut at) = (text.as_bytes(), 0);
+    out.push(quote);
+    loop {
+        let found = any_of(bytes, at, [quote, quote, escape.unwrap_or(quote)]);
+        out.extend_from_slice(&bytes[at..found]);
+        let Some(byte) = bytes.get(found) else { break };
+        out.extend_from_slice(&[*byte; 2]);
+        at = found + 1;
+    }
+    out.push(quote);
+}
+
+/// True if the quotes in a row tell a text from a missing value, as those of Gear, PostgreSQL and
+/// Spark do. Other programs quote every text, also one that is missing.
+pub(super) fn has_telling_quotes(row: &Row, style: &Style) -> bool {
+    // Without quotes, a row with one missing value would be an empty line.
+    let is_empty_line = row.len() == 1 && row.get(0) == Some("");
+    let is_needed = |column: &usize| {
+        let text = row.get(*column).unwrap_or_default();
+        is_null(text, style) || needs_quotes(text, *column, style)
+    };
+    !is_empty_line && row.in_quotes().iter().all(is_needed)
+}
+
+/// The text as it is written if the style keeps spreadsheets from taking it for a formula.
+#[inline]
+pub(super) fn guarded<'t>(text: &'t str, style: &Style) -> Cow<'t, str> {
+    if style.escapes_formulas && is_formula(text) {
+        Cow::Owned(format!("{GUARD}{text}"))
+    } else {
+        Cow::Borrowed(text)
+    }
+}
+
+/// The text from which [`guarded`] has made this one.
+#[inline]
+pub(super) fn unguarded<'t>(text: &'t str, style: &Style) -> &'t str {
+    if !style.escapes_formulas {
+        return text;
+    }
+    text.strip_prefix(GUARD).filter(|rest| is_formula(rest)).unwrap_or(text)
+}
+
+/// Spreadsheets may drop spaces and quotes in front of a formula. A text that has the guard already
+/// gets a second one, so that the reader can always remove one.
+fn is_formula(text: &str) -> bool {
+    text.trim_start_matches([GUARD, ' ', '"']).starts_with(FORMULAS)
+}
