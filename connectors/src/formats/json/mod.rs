@@ -1,7 +1,8 @@
 //! JSON. [`source`] reads files, and [`decode`] single values, such as the messages of a topic.
 //!
 //! serde_json decides what is valid, how a value is written, and gives the reasons. A faster parser
-//! and a faster writer take the values for which they are certain of the same result.
+//! takes the values for which it is certain of the same result. A faster writer refuses the values
+//! that serde_json would write as `null` although they are not.
 
 use gear_core::api::Record;
 use serde::{Deserialize, Serialize};
@@ -114,15 +115,12 @@ fn is_piece(bytes: &[u8]) -> bool {
 /// Appends a value as JSON on one line, without a line break; for sinks of messages.
 ///
 /// # Panics
-/// If the value cannot be written as JSON, such as a map whose keys are not text. The record is
-/// then quarantined.
+/// If JSON cannot hold the value: NaN, infinity, `Some(None)`, or a map whose keys are not text.
+/// The record is then quarantined.
 pub fn encode(value: impl Serialize, out: &mut Vec<u8>) {
     let begin = out.len();
-    if value.serialize(Writer(out)).is_ok() {
-        return;
-    }
-    out.truncate(begin);
-    if let Err(error) = serde_json::to_writer(&mut *out, &value) {
+    if let Err(error) = value.serialize(Writer(out)) {
+        out.truncate(begin);
         panic!("the record cannot be written as JSON: {error}");
     }
 }
@@ -270,7 +268,7 @@ mod tests {
         for byte in 0..0x80 {
             check(All::Text(format!("a text of more than 16 bytes {}", char::from(byte))));
         }
-        check((All::Pair(u128::MAX, '\n'), All::Nothing {}, Deep(vec![]), f32::NAN, 0.1_f32));
+        check((All::Pair(u128::MAX, '\n'), All::Nothing {}, Deep(vec![]), None::<f32>, 0.1_f32));
         check(All::Quote(()));
         check(BTreeMap::from([("a\n", BTreeMap::<String, u8>::new()), ("b", BTreeMap::new())]));
         check((BTreeMap::from([(-1, 2), (3, 4)]), BTreeMap::from([(true, 1), (false, 0)])));

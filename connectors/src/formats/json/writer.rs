@@ -1,7 +1,9 @@
-//! Writes ordinary values as serde_json does, and leaves everything else to it.
+//! Writes values as serde_json does, but refuses those that would be read as another value.
 //!
 //! serde_json looks at each byte of a text by itself, and appends each quote with a call of its
 //! own. That takes longer than to read the record.
+
+use std::fmt::Display;
 
 use serde::ser::{
     Error as _, Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant,
@@ -12,20 +14,53 @@ use serde_json::Error;
 use super::PRIVATE;
 use crate::scan::special_in_json;
 
-/// Appends a value. After an error, serde_json has to write the value, or to explain why it cannot.
+/// Appends a value on one line. After an error, a part of it may have been appended.
 pub(super) struct Writer<'o>(pub(super) &'o mut Vec<u8>);
 
 /// An array or an object that has begun.
 pub(super) struct Members<'o> {
     out: &'o mut Vec<u8>,
-    /// The brackets behind the last member.
+    /// The brackets behind the last member; none for a [`Private`] type.
     end: &'static [u8],
     is_first: bool,
 }
 
 #[cold]
-fn give_up<T>() -> Result<T, Error> {
-    Err(Error::custom(""))
+fn not_finite(number: impl Display) -> Error {
+    Error::custom(format_args!(
+        "{number} is not a number of JSON; filter such records with `.is_finite()`, or write \
+         `None` or a text instead"
+    ))
+}
+
+#[cold]
+fn in_field(name: &str, error: &Error) -> Error {
+    Error::custom(format_args!("field `{name}`: {error}"))
+}
+
+/// A type of serde_json, such as `RawValue`: a struct with one field, and the same name for both.
+struct Private<'v, T: ?Sized>(&'static str, &'v T);
+
+impl<T: Serialize + ?Sized> Serialize for Private<'_, T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut fields = serializer.serialize_struct(self.0, 1)?;
+        fields.serialize_field(self.0, self.1)?;
+        fields.end()
+    }
+}
+
+impl<T: Serialize + ?Sized> Private<'_, T> {
+    fn write(&self, out: &mut Vec<u8>) -> Result<(), Error> {
+        let begin = out.len();
+        serde_json::to_writer(&mut *out, self)?;
+        // A raw value has the line breaks of its input. They can only be between its tokens.
+        if let Some(at) = memchr::memchr2(b'\n', b'\r', &out[begin..]) {
+            for byte in out[begin + at..].iter_mut().filter(|byte| matches!(byte, b'\n' | b'\r')) {
+                *byte = b' ';
+            }
+        }
+        Ok(())
+    }
 }
 
 impl<'o> Writer<'o> {
@@ -53,6 +88,18 @@ macro_rules! by_serde_json {
     )*};
 }
 
+macro_rules! floats {
+    ($($method:ident($type:ty))*) => {$(
+        #[inline]
+        fn $method(self, value: $type) -> Result<(), Error> {
+            if !value.is_finite() {
+                return Err(not_finite(value));
+            }
+            serde_json::to_writer(self.0, &value)
+        }
+    )*};
+}
+
 impl<'o> Serializer for Writer<'o> {
     type Ok = ();
     type Error = Error;
@@ -67,9 +114,11 @@ impl<'o> Serializer for Writer<'o> {
     by_serde_json! {
         serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64)
         serialize_u8(u8) serialize_u16(u16) serialize_u32(u32) serialize_u64(u64)
-        serialize_i128(i128) serialize_u128(u128) serialize_f32(f32) serialize_f64(f64)
+        serialize_i128(i128) serialize_u128(u128)
         serialize_bool(bool) serialize_char(char) serialize_bytes(&[u8])
     }
+
+    floats! { serialize_f32(f32) serialize_f64(f64) }
 
     #[inline]
     fn serialize_str(self, text: &str) -> Result<(), Error> {
@@ -89,7 +138,13 @@ impl<'o> Serializer for Writer<'o> {
 
     #[inline]
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Error> {
-        value.serialize(self)
+        let begin = self.0.len();
+        value.serialize(Writer(self.0))?;
+        // No other value begins like `null`.
+        if self.0.get(begin) == Some(&b'n') {
+            return Err(Error::custom("a `Some` that holds `null` would be read as `None`"));
+        }
+        Ok(())
     }
 
     #[inline]
@@ -163,7 +218,10 @@ impl<'o> Serializer for Writer<'o> {
 
     #[inline]
     fn serialize_struct(self, name: &'static str, _: usize) -> Result<Members<'o>, Error> {
-        if name.starts_with(PRIVATE) { give_up() } else { self.begin(b'{', b"}") }
+        if name.starts_with(PRIVATE) {
+            return Ok(Members { out: self.0, end: b"", is_first: true });
+        }
+        self.begin(b'{', b"}")
     }
 
     fn serialize_struct_variant(
@@ -199,9 +257,12 @@ impl Members<'_> {
     }
 
     #[inline(always)]
-    fn field<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> Result<(), Error> {
+    fn field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<(), Error> {
+        if name.starts_with(PRIVATE) {
+            return Private(name, value).write(self.out);
+        }
         self.name(name)?;
-        value.serialize(Writer(self.out))
+        value.serialize(Writer(self.out)).map_err(|error| in_field(name, &error))
     }
 
     #[inline(always)]
@@ -263,7 +324,7 @@ impl SerializeMap for Members<'_> {
                 self.out.insert(begin, b'"');
                 self.out.extend_from_slice(b"\":");
             }
-            _ => return give_up(),
+            _ => return Err(Error::custom("key must be a string")),
         }
         Ok(())
     }

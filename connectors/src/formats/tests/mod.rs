@@ -13,6 +13,8 @@ use crate::model::ModelDisk;
 mod csv_files;
 #[cfg(feature = "csv")]
 mod csv_rows;
+#[cfg(feature = "json")]
+mod json_lines;
 
 /// Texts with everything that has a meaning in some format.
 const TEXTS: &str = "(x|é|1| |,|;|\t|\\||\"|'|\\\\|\n|\r|=|-|@|NULL|sep=|\u{feff}|\\x00){0,4}";
