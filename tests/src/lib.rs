@@ -11,6 +11,7 @@ pub mod kills;
 pub mod namespaces;
 pub mod process;
 pub mod programs;
+pub mod released;
 pub mod rest;
 pub mod services;
 pub mod system;
@@ -148,6 +149,8 @@ pub mod pages {
     pub struct WindowResults;
     #[doc = include_str!("../../docs/guide/joins.md")]
     pub struct Joins;
+    #[doc = include_str!("../../docs/guide/tables.md")]
+    pub struct Tables;
     #[doc = include_str!("../../docs/guide/state.md")]
     pub struct State;
     #[doc = include_str!("../../docs/guide/state-evolution.md")]

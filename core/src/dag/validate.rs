@@ -422,6 +422,30 @@ pub enum GraphWarning {
         /// The operator with the windows.
         window: String,
     },
+    /// A total over records that are distributed among tasks before it gets them.
+    #[error(
+        "`{total}` takes the last record of a key for the newest, but the tasks of `{between}` get \
+         these records in turn, so one can overtake another; leave out .rebalance() or \
+         .set_parallelism(...) there"
+    )]
+    OvertakingRecords {
+        /// The total.
+        total: String,
+        /// The processor among whose tasks they are distributed.
+        between: String,
+    },
+    /// A total over early results or corrections of windows whose bounds follow from the records.
+    #[error(
+        "the windows of `{window}` change their bounds with their records, so a result does not \
+         replace the one before if the window is a part of the key of `{total}`; call .firings() \
+         behind `{window}`, and .filter(...) to keep only those that are Firing::Last"
+    )]
+    ChangingWindows {
+        /// The total.
+        total: String,
+        /// The operator with the windows.
+        window: String,
+    },
     /// An operator inside a chain with a name that a processor must not have. Jobs with such names
     /// have always run, and another name would lock their quarantined records out of a replay.
     #[error(

@@ -92,6 +92,12 @@ pub enum JobError {
          them: call .event_time(...) before the key, or leave .within(...) out"
     )]
     AgeWithoutTime(String),
+    /// A join of two streams, not one with a table, in which records are to delete their key.
+    #[error(
+        "`{0}` joins records that are near in time, so it has no table from which rows can be \
+         deleted: join with AsOf::event_time(), or leave .with_deletions(...) out"
+    )]
+    DeletionsWithoutTable(String),
     /// `.dead_letters()` without an operator, or a second time for the same operator.
     #[error(
         "`{0}` has no dead letters: call .dead_letters() only once, directly after the operator \
@@ -411,6 +417,45 @@ impl Builder {
         } else if let Some(table) = self.table_before(stream.node) {
             self.warnings.push(GraphWarning::ReplacedValues { aggregate, table });
         }
+    }
+
+    /// Warns about a total that may not know which record of a key replaces which.
+    pub(crate) fn check_total(&mut self, total: &str, stream: &Draft, by_time: bool) {
+        let changes_bounds = |window: &String| {
+            let mut nodes = self.model.nodes.iter();
+            nodes.any(|node| node.name == *window && matches!(node.op, ModelOp::Sessions { .. }))
+        };
+        if let Some(window) = self.repeated_before(stream.node).filter(changes_bounds) {
+            self.warnings.push(GraphWarning::ChangingWindows { total: total.to_string(), window });
+        }
+        if !by_time && let Some(between) = self.spread_before(stream) {
+            let total = total.to_string();
+            self.warnings.push(GraphWarning::OvertakingRecords { total, between });
+        }
+    }
+
+    /// A processor since the last key of a stream whose tasks get their records in turn.
+    fn spread_before(&self, stream: &Draft) -> Option<String> {
+        let tasks = stream.parallelism.unwrap_or(self.parallelism);
+        let mut next: Vec<_> = stream.upstream.iter().map(|it| (it, &stream.uid, tasks)).collect();
+        let mut found = BTreeSet::new();
+        while let Some((upstream, reader, tasks)) = next.pop() {
+            let Some((from, _)) = &self.slots[upstream.from.0 as usize] else { continue };
+            let is_in_turn = match upstream.connect {
+                Connect::Chosen(Partitioner::Hash) => continue,
+                Connect::Chosen(Partitioner::Rebalance) => true,
+                Connect::Chosen(_) => false,
+                Connect::Auto => from.parallelism != tasks,
+            };
+            if is_in_turn && tasks > 1 {
+                return Some(reader.clone());
+            }
+            if found.insert(upstream.from) {
+                let edges = self.edges.iter().filter(|edge| edge.to == upstream.from);
+                next.extend(edges.map(|edge| (&edge.upstream, &from.uid, from.parallelism)));
+            }
+        }
+        None
     }
 
     /// Warns about a sink or an aggregate directly behind a broadcast. It also does so if the job

@@ -25,7 +25,7 @@ use crate::flow::logic::stateful::Stateful;
 use crate::flow::logic::{Logic, TaskInfo};
 use crate::flow::operators::aggregate::mergeable::{Merging, Shown};
 use crate::flow::operators::aggregate::{Aggregation, Aggregator, EmitWhen, Firsts};
-use crate::flow::operators::join::as_of::AsOfStep;
+use crate::flow::operators::join::as_of::{AsOfStep, DeletesEncoded};
 use crate::flow::operators::join::interval::{JoinStep, Matching, Partners};
 use crate::flow::operators::low_level::OperatorStep;
 use crate::flow::operators::process::ProcessStep;
@@ -381,7 +381,9 @@ where
 
 chain! {
     /// A join of two inputs, at the head of a task.
-    Joined<T, U, K, KF, M> { name: Arc<str>, key: KF, partners: Partners }
+    Joined<T, U, K, KF, M> {
+        name: Arc<str>, key: KF, partners: Partners, deletes: Option<DeletesEncoded>
+    }
     types (T, U, K, M)
 }
 
@@ -398,7 +400,7 @@ where
     fn build<P: Push<M::Out> + 'static>(&self, task: &TaskInfo, next: P) -> Box<dyn Logic> {
         let (key, groups) = (self.key.clone(), groups(task));
         if let Partners::AsOf { within } = self.partners {
-            let step = AsOfStep::<T, U, K, KF, M>::new(key, within, groups);
+            let step = AsOfStep::<T, U, K, KF, M>::new(key, within, self.deletes.clone(), groups);
             return Stateful::boxed(&self.name, step, next);
         }
         let step = JoinStep::<T, U, K, KF, M>::new(key, self.partners.clone(), groups);

@@ -16,8 +16,9 @@ use crate::dsl::model::{ModelKey, ModelOp};
 use crate::dsl::stream::{Stream, side, step};
 use crate::flow::chain::stages::{ToLeft, ToRight};
 use crate::flow::chain::tail::{EitherKey, KeyFn};
-use crate::flow::operators::join::foreign_key::{Change, ForeignKey, Lookup, Moves};
-use crate::flow::operators::join::interval::{Inner, Left, Matching};
+use crate::flow::operators::join::foreign_key::{Change, ForeignKey, Lookup, Moves, Pairing};
+use crate::flow::operators::join::interval::{JoinKind, decode};
+use crate::flow::operators::join::table::Deletes;
 use crate::flow::operators::process::SIDE_PORT;
 use crate::time::Duration;
 
@@ -40,6 +41,25 @@ where
     time_to_live: Option<Duration>,
 }
 
+/// Two tables that are joined by a foreign key, and whose rows can be deleted; made by
+/// [`ForeignStream::with_deletions`]. The next call says which results there are.
+///
+/// Each result has the left key, and replaces the one before of this key. `None` takes that back.
+pub struct DeletingStream<P, T, C, KF, F, U, D, KG, G>
+where
+    P: Key,
+    T: Record,
+    C: Flow<Out = T>,
+    KF: KeyFn<T, P>,
+    F: Key,
+    U: Record,
+    D: Flow<Out = U>,
+    KG: KeyFn<U, F>,
+{
+    tables: ForeignStream<P, T, C, KF, F, U, D, KG, G>,
+    deletes: (Deletes<T>, Deletes<U>),
+}
+
 impl<P: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, P>> KeyedStream<P, T, C, KF> {
     /// Joins two tables, of which the rows of the left one name a row of the right one: orders and
     /// their customers. A table is a stream in which each record replaces the one before of its
@@ -48,8 +68,11 @@ impl<P: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, P>> KeyedStream<P, T, C, 
     /// A result is emitted for each left row that has changed, and for all left rows that name a
     /// right row that has changed. It replaces the one before of the same left key. Changes count
     /// in the order of event time, when the clock has passed them. If several records of a key have
-    /// the same time, the one that came last counts. A record that is earlier than the task's clock
-    /// is late: it changes nothing, and goes to `.late()`.
+    /// the same time, the one that came last counts.
+    ///
+    /// A record that is earlier than the task's clock is a change at the time of the clock. It is
+    /// late only if the join has a newer one of its key, or if its time to live is over. Then it
+    /// changes nothing, and goes to `.late()`.
     ///
     /// ```
     /// # use gear_core::api::{SinkConnector, Sink, SourceConnector, Source};
@@ -96,8 +119,10 @@ impl<P: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, P>> KeyedStream<P, T, C, 
     }
 }
 
-type Joined<P, T, F, U, KG, M> =
-    Stream<<M as Matching<T, U>>::Out, Processed<Lookup<F, P, T, U, M>, EitherKey<ForeignKey, KG>>>;
+type Joined<P, T, F, U, KG, O> =
+    Stream<O, Processed<Lookup<F, P, T, U, O>, EitherKey<ForeignKey, KG>>>;
+/// A join whose results can be taken back. `R` is what it has of the right row.
+type Changing<P, T, F, U, KG, R> = Joined<P, T, F, U, KG, (P, Option<(T, R)>)>;
 
 impl<P, T, C, KF, F, U, D, KG, G> ForeignStream<P, T, C, KF, F, U, D, KG, G>
 where
@@ -119,22 +144,47 @@ where
         self
     }
 
+    /// Lets rows delete their key: those of the left table for which `left` is true, and those of
+    /// the right one for which `right` is. The join then takes back the results of deleted rows.
+    /// The function for the foreign key also gets left rows that delete, and may return any key.
+    ///
+    /// The join keeps only the time of a deletion, so that an older row which comes afterwards is
+    /// late. It forgets that time after 24 hours of event time, or after [`Self::time_to_live`].
+    pub fn with_deletions(
+        self,
+        left: impl Fn(&T) -> bool + Send + Sync + 'static,
+        right: impl Fn(&U) -> bool + Send + Sync + 'static,
+    ) -> DeletingStream<P, T, C, KF, F, U, D, KG, G> {
+        let left: Deletes<T> = Arc::new(left);
+        let right: Deletes<U> = Arc::new(right);
+        DeletingStream { tables: self, deletes: (left, right) }
+    }
+
     /// Emits each left row with its right one, if there is one.
-    pub fn inner(self, name: &str) -> Joined<P, T, F, U, KG, Inner> {
-        self.matching(name)
+    pub fn inner(self, name: &str) -> Joined<P, T, F, U, KG, (T, U)> {
+        self.matching::<(T, U)>(name, JoinKind::Inner, None, |_, left, right| left.zip(right))
     }
 
     /// Emits each left row, with its right one if there is one.
-    pub fn left(self, name: &str) -> Joined<P, T, F, U, KG, Left> {
-        self.matching(name)
+    pub fn left(self, name: &str) -> Joined<P, T, F, U, KG, (T, Option<U>)> {
+        self.matching::<(T, Option<U>)>(name, JoinKind::Left, None, |_, left, right| {
+            Some((left?, right))
+        })
     }
 
-    fn matching<M: Matching<T, U>>(self, name: &str) -> Joined<P, T, F, U, KG, M> {
+    /// `kind` is that of the join in the reference model.
+    fn matching<O: Owned>(
+        self,
+        name: &str,
+        kind: JoinKind,
+        deletes: Option<(Deletes<T>, Deletes<U>)>,
+        pairing: Pairing<P, T, U, O>,
+    ) -> Joined<P, T, F, U, KG, O> {
         let Self { rows, others, foreign, time_to_live } = self;
         let builder = Rc::clone(&rows.stream.builder);
         let (left, right) = (&rows.stream.draft, &others.stream.draft);
         // For the reference model, the whole join is one operator.
-        let inputs = {
+        let mut inputs = {
             let mut builder = builder.borrow_mut();
             builder.check_time(name, left, false);
             builder.check_time(name, right, false);
@@ -149,18 +199,33 @@ where
             let right = builder.node(&of_right, Vec::from([right.node]), type_name::<U>(), tagged);
             Vec::from([left, right])
         };
-        let reference = foreign.clone();
-        let reference: ModelKey = Arc::new(move |mut row| {
-            encoded::<F>(&reference(&T::decode(&mut row).expect("the model encoded it")))
+        let (left_deletes, right_deletes) = deletes.clone().unzip();
+        let (reference, is_gone) = (foreign.clone(), left_deletes.clone());
+        let reference: ModelKey = Arc::new(move |row| {
+            let row: T = decode::<T>(row);
+            let mut key = encoded::<F>(&reference(&row));
+            // With a further byte it is the key of no right row.
+            key.extend(is_gone.as_ref().is_some_and(|is_gone| is_gone(&row)).then_some(0_u8));
+            key
         });
-        let op = ModelOp::Foreign {
-            primary: key_bytes::<T, P, KF>(&rows.key),
-            foreign: reference,
-            other: key_bytes::<U, F, KG>(&others.key),
-            time_to_live,
-            kind: M::KIND,
-        };
-        let moves = Moves::<P, T, F, G>::new(foreign, time_to_live);
+        let primary = key_bytes::<T, P, KF>(&rows.key);
+        let other = key_bytes::<U, F, KG>(&others.key);
+        let mut op = ModelOp::Foreign { primary, foreign: reference, other, time_to_live, kind };
+        if let Some((left, right)) = deletes {
+            // For the reference model, deletions are rows, and a second operator takes them out.
+            let key = rows.key.clone();
+            let results = step::<(T, Option<U>), _>(move |at, (row, other), emit| {
+                let key: P = key.key(&row);
+                let row = Some(row).filter(|row| !left(row));
+                if let Some(result) = pairing(key, row, other.filter(|other| !right(other))) {
+                    emit(0, at, encoded::<O>(&result));
+                }
+            });
+            let (name, reads) = ([name, ".pairs"].concat(), type_name::<Either<T, U>>());
+            let join = core::mem::replace(&mut op, results);
+            inputs = Vec::from([builder.borrow_mut().node(&name, inputs, reads, join)]);
+        }
+        let moves = Moves::<P, T, F, G>::new(foreign, left_deletes.clone(), time_to_live);
         let nothing = step::<T, _>(|_, _, _| {});
         let changes = rows.processed(&[name, ".rows"].concat(), moves, nothing, "side");
         let changes: KeyedStream<F, Change<F, P, T>, _, _> = KeyedStream {
@@ -171,23 +236,69 @@ where
             types: PhantomData,
         };
         let EitherStream { keyed, .. } = changes.either(others);
-        let joined = keyed.processed(name, Lookup::new(time_to_live), op, LATE_OUTPUT);
-        builder.borrow_mut().model.nodes[joined.draft.node.0].inputs = inputs;
+        let lookup =
+            Lookup::<F, P, T, U, O>::new(pairing, left_deletes, right_deletes, time_to_live);
+        let joined = keyed.processed(name, lookup, op, LATE_OUTPUT);
+        let mut builder = builder.borrow_mut();
+        builder.model.nodes[joined.draft.node.0].inputs = inputs;
+        builder.note_updates(joined.draft.node);
         joined
     }
 }
 
-impl<P, T, F, U, M, KF> Stream<M::Out, Processed<Lookup<F, P, T, U, M>, KF>>
+impl<P, T, C, KF, F, U, D, KG, G> DeletingStream<P, T, C, KF, F, U, D, KG, G>
+where
+    P: Key + Owned,
+    T: Owned,
+    C: Flow<Out = T>,
+    KF: KeyFn<T, P>,
+    F: Key + Owned,
+    U: Owned,
+    D: Flow<Out = U>,
+    KG: KeyFn<U, F>,
+    G: Fn(&T) -> F + Clone + Send + Sync + 'static,
+{
+    /// As [`ForeignStream::time_to_live`]. The results of a row that expires are not taken back.
+    #[must_use]
+    pub fn time_to_live(self, after: Duration) -> Self {
+        Self { tables: self.tables.time_to_live(after), deletes: self.deletes }
+    }
+
+    /// Emits each left key with its row and the right one; with `None` if one of them is missing.
+    pub fn inner(self, name: &str) -> Changing<P, T, F, U, KG, U> {
+        let Self { tables, deletes } = self;
+        tables.matching::<(P, Option<(T, U)>)>(
+            name,
+            JoinKind::Left,
+            Some(deletes),
+            |key, left, right| Some((key, left.zip(right))),
+        )
+    }
+
+    /// Emits each left key with its row, and the right one if there is one; with `None` if the left
+    /// row was deleted.
+    pub fn left(self, name: &str) -> Changing<P, T, F, U, KG, Option<U>> {
+        let Self { tables, deletes } = self;
+        tables.matching::<(P, Option<(T, Option<U>)>)>(
+            name,
+            JoinKind::Left,
+            Some(deletes),
+            |key, left, right| Some((key, left.map(|left| (left, right)))),
+        )
+    }
+}
+
+impl<P, T, F, U, O, KF> Stream<O, Processed<Lookup<F, P, T, U, O>, KF>>
 where
     P: Key + Owned,
     T: Owned,
     F: Key + Owned,
     U: Owned,
-    M: Matching<T, U>,
+    O: Owned,
     KF: KeyFn<Either<Change<F, P, T>, U>, F>,
 {
-    /// The records that were earlier than the task's clock when they came. They have changed
-    /// nothing. If you do not use this stream, they are only counted.
+    /// The records that came after a newer one of their key, or after their time to live. They have
+    /// changed nothing. If you do not use this stream, they are only counted.
     #[must_use]
     pub fn late(&self) -> Stream<Either<T, U>, FromInput<Either<T, U>>> {
         side(self, SIDE_PORT as u32, "late")

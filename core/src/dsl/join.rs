@@ -20,7 +20,10 @@ use crate::dsl::window::{TimeWindows, Tumbling, WindowKind};
 use crate::flow::chain::stages::{Tag, ToLeft, ToRight};
 use crate::flow::chain::tail::{EitherKey, KeyFn};
 use crate::flow::operators::aggregate::scan::Scan;
-use crate::flow::operators::join::interval::{Inner, JoinKind, Left, Matching, Outer, Partners};
+use crate::flow::operators::join::as_of::DeletesEncoded;
+use crate::flow::operators::join::interval::{
+    Inner, JoinKind, Left, Matching, Outer, Partners, decode,
+};
 use crate::flow::operators::window::{LATE_PORT, Windows};
 use crate::time::Duration;
 
@@ -66,7 +69,10 @@ impl Within {
 /// If several right records have the same time, the one that came last counts.
 ///
 /// A right record that comes after the clock has passed its time counts for the left records that
-/// follow. It is late only if there is a newer one, or if it is too old for [`Self::within`].
+/// follow. It is late only if there is a newer one, or if it is too old for [`Self::within`]. The
+/// job warns if left records that would have got it were emitted before.
+///
+/// [`JoinedStream::with_deletions`] lets right records delete their key.
 ///
 /// A right stream from files that end needs no watermarks. It is read to its end before the first
 /// result. Records without event time are earlier than all left ones, so [`Self::within`] needs
@@ -144,6 +150,7 @@ where
 {
     both: EitherStream<K, T, U, C, D, KF, KG>,
     partners: Partners,
+    deletes: Option<DeletesEncoded>,
 }
 
 /// The model of an operator that makes records those of one of two inputs.
@@ -266,7 +273,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
             let error = JobError::AgeWithoutTime(other.stream.draft.uid.clone());
             other.stream.builder.borrow_mut().errors.push(error);
         }
-        JoinedStream { both: self.either(other), partners }
+        JoinedStream { both: self.either(other), partners, deletes: None }
     }
 }
 
@@ -445,6 +452,20 @@ where
     KF: KeyFn<T, K>,
     KG: KeyFn<U, K>,
 {
+    /// In a join with [`AsOf`], a right record for which `deletes` is true deletes the row of its
+    /// key: left records have no partner from its time on, until the next right one.
+    ///
+    /// The join keeps only the time of the deletion, so that an older row which comes afterwards is
+    /// late. It forgets that time after 24 hours of event time, or after [`AsOf::within`].
+    #[must_use]
+    pub fn with_deletions<F>(mut self, deletes: F) -> Self
+    where
+        F: Fn(&U::View<'_>) -> bool + Send + Sync + 'static,
+    {
+        self.deletes = Some(Arc::new(move |right: &[u8]| deletes(&decode::<U>(right))));
+        self
+    }
+
     /// Emits each pair.
     pub fn inner(self, name: &str) -> Join<T, U, K, KF, KG, Inner> {
         self.matching(name)
@@ -468,7 +489,7 @@ where
     }
 
     fn matching<M: Matching<T, U>>(self, name: &str) -> Join<T, U, K, KF, KG, M> {
-        let Self { both: EitherStream { keyed, .. }, partners } = self;
+        let Self { both: EitherStream { keyed, .. }, partners, deletes } = self;
         {
             let mut builder = keyed.stream.builder.borrow_mut();
             if matches!(partners, Partners::AsOf { .. }) {
@@ -476,6 +497,8 @@ where
                 if M::KIND == JoinKind::Outer {
                     builder.errors.push(JobError::OuterAsOf(name.to_string()));
                 }
+            } else if deletes.is_some() {
+                builder.errors.push(JobError::DeletionsWithoutTable(name.to_string()));
             }
             builder.check_time(name, &keyed.stream.draft, true);
             if let Partners::Window(spans) = &partners {
@@ -489,11 +512,38 @@ where
             }
         }
         let key = key_bytes::<Either<T, U>, K, _>(&keyed.key);
-        let op = ModelOp::Join { key, partners: partners.clone(), kind: M::KIND };
+        let kind = if deletes.is_some() { JoinKind::Left } else { M::KIND };
+        let mut op = ModelOp::Join { key, partners: partners.clone(), kind };
+        // For the reference model, deletions are rows, and a second operator takes them out.
+        let pairs = deletes.clone().map(|deletes| {
+            let join = core::mem::replace(&mut op, without_deleted::<T, U, M>(deletes));
+            let (name, both) = ([name, ".pairs"].concat(), Vec::from([keyed.stream.draft.node]));
+            keyed.stream.builder.borrow_mut().node(&name, both, type_name::<Either<T, U>>(), join)
+        });
         let key = keyed.key.clone();
-        let flow = Joined { name: Arc::from(name), key, partners, types: PhantomData };
-        keyed.head(name, op, Vec::from([port::<Either<T, U>>(LATE_OUTPUT)]), flow)
+        let flow = Joined { name: Arc::from(name), key, partners, deletes, types: PhantomData };
+        let joined = keyed.head(name, op, Vec::from([port::<Either<T, U>>(LATE_OUTPUT)]), flow);
+        if let Some(pairs) = pairs {
+            joined.builder.borrow_mut().model.nodes[joined.draft.node.0].inputs =
+                Vec::from([pairs]);
+        }
+        joined
     }
+}
+
+/// The model of an operator that gets the results of a left join, and drops deleted partners.
+fn without_deleted<T: Record, U: Record, M: Matching<T, U>>(deletes: DeletesEncoded) -> ModelOp {
+    ModelOp::Step(Arc::new(move |at, mut pair, emit| {
+        let left = T::decode(&mut pair).expect("the model encoded it");
+        let result = match pair {
+            [1, right @ ..] if !deletes(right) => Some(M::pair(left, decode::<U>(right))),
+            _ => M::left(left),
+        };
+        if let Some(result) = result {
+            emit(0, at, encoded::<M::Out>(&result));
+        }
+        Ok(())
+    }))
 }
 
 impl<T, U, K, KF, M> Stream<M::Out, Joined<T, U, K, KF, M>>

@@ -47,9 +47,11 @@ mod session;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod total;
 mod window;
 mod zones;
 
+pub use crate::flow::operators::total::Amount;
 pub use app::{
     App, Content, Job, RecordType, Settings, SinkAdmin, SinkInfo, SourceAdmin, SourceInfo,
 };
@@ -57,7 +59,7 @@ pub use ask::AboutStream;
 pub use builder::JobError;
 pub use chain::{Flow, FromInput};
 pub use expiring::ExpiringStream;
-pub use foreign::ForeignStream;
+pub use foreign::{DeletingStream, ForeignStream};
 pub use join::{AsOf, EitherStream, JoinedStream, Within};
 pub use keyed::KeyedStream;
 pub use low_level::{GraphBuilder, Node};

@@ -7,10 +7,10 @@ use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, AsOf, JobError, Settings, Within};
 use gear_core::flow::operators::join::interval::Partners;
 use gear_core::message::Item;
-use gear_core::time::Duration;
+use gear_core::time::{Duration, hours};
 use proptest::prelude::*;
 
-use crate::joins::{Both, Event, Found, Run, plane, steps, take};
+use crate::joins::{Both, Event, Found, Run, deleting, plane, steps, take};
 use crate::rig::{Nothing, drain, endless, nothing, restore, timeless};
 
 fn as_of(within: Option<i64>) -> AsOf {
@@ -26,6 +26,7 @@ fn result(
     rights: &Rights,
     within: Option<i64>,
     kind: usize,
+    every: Option<u32>,
     at: i64,
     left: Event,
 ) -> Option<Found> {
@@ -36,6 +37,7 @@ fn result(
     let newest = before.max_by_key(|(other, ..)| *other);
     let near = newest.filter(|(other, ..)| within.is_none_or(|span| other + span >= at));
     let number = near.map(|(.., event)| event.1);
+    let number = number.filter(|number| every.is_none_or(|every| !number.is_multiple_of(every)));
     (number.is_some() || kind == 1).then_some((at, Some(left.1), number))
 }
 
@@ -46,9 +48,10 @@ proptest! {
     fn each_left_record_gets_the_newest_right_one(
         within in prop::option::of(0..60_i64),
         kind in 0..2_usize,
-        steps in steps(-10..40),
+        every in prop::option::of(2..5_u32),
+        steps in steps(-30..40),
     ) {
-        let mut run = Run::new(plane(as_of(within), kind));
+        let mut run = Run::new(deleting(as_of(within), kind, every));
         let (mut lefts, mut rights) = (Vec::new(), Rights::new());
         for step in steps {
             let clock = run.clock;
@@ -66,13 +69,13 @@ proptest! {
             });
             // What comes for the times before the clock changes no result.
             let due = lefts.iter().filter(|(at, _)| *at < run.clock);
-            let due = due.filter_map(|(at, left)| result(&rights, within, kind, *at, *left));
+            let due = due.filter_map(|(at, it)| result(&rights, within, kind, every, *at, *it));
             let due = due.count();
             prop_assert_eq!(run.got.len(), due, "at {}", run.clock);
         }
         let (got, late, expected_late) = run.end();
         let expected = lefts.into_iter();
-        let expected = expected.filter_map(|(at, left)| result(&rights, within, kind, at, left));
+        let expected = expected.filter_map(|(at, it)| result(&rights, within, kind, every, at, it));
         let mut expected: Vec<Found> = expected.collect();
         expected.sort_unstable();
         prop_assert_eq!(got, expected);
@@ -97,6 +100,79 @@ fn a_right_record_that_comes_late_counts_for_the_left_ones_that_follow() {
     found.sort_unstable();
     assert_eq!(found, [(20, Some(2), Some(1)), (30, Some(6), Some(3)), (30, Some(7), None)]);
     assert_eq!(late, [4, 5, 8], "there is a newer one, it is too old, and it is a left one");
+}
+
+#[test]
+fn the_job_says_when_results_were_out_before_their_row_came() {
+    let plane = plane(as_of(None), 1);
+    let mut rig = plane.task("w", 1);
+    rig.batch::<Both>(0, &[(20, Either::Left((1, 1)))]);
+    rig.watermark(0, 30);
+    rig.settle();
+    let mut told = |rows: &[(i64, u8)]| {
+        let rows: Vec<_> = rows.iter().map(|(at, key)| (*at, Both::Right((*key, 0)))).collect();
+        rig.batch::<Both>(0, &rows);
+        rig.settle();
+        std::mem::take(&mut rig.notices)
+    };
+    assert_eq!(told(&[(10, 2)]), [""; 0], "no result had this key");
+    let first = told(&[(10, 1)]);
+    assert!(first.len() == 1 && first[0].contains("too late for results"), "{first:?}");
+    assert_eq!(told(&[(20, 1); 8]), [""; 0]);
+    assert_eq!(told(&[(20, 1)]).iter().filter(|it| it.contains("so far: 10.")).count(), 1);
+
+    rig.barrier(0, 1, None);
+    rig.settle();
+    let mut rig = plane.start("w", 1, restore(1, &[&rig]));
+    rig.batch::<Both>(0, &[(20, Either::Right((1, 0)))]);
+    rig.settle();
+    assert_eq!(rig.notices.len(), 1, "the result was out before the restart");
+}
+
+#[test]
+fn a_row_that_is_later_than_all_results_of_its_key_is_taken_in_silence() {
+    let mut rig = plane(as_of(None), 1).task("w", 1);
+    rig.batch::<Both>(0, &[(20, Either::Left((1, 1)))]);
+    rig.watermark(0, 30);
+    rig.settle();
+    rig.batch::<Both>(0, &[(21, Either::Right((1, 2)))]);
+    rig.settle();
+    assert_eq!(rig.notices, [""; 0]);
+}
+
+#[test]
+fn a_deleted_row_is_forgotten_after_a_day() {
+    let day = hours(24).as_micros() as i64;
+    let plane = deleting(as_of(None), 1, Some(2));
+    let mut rig = plane.task("w", 1);
+    let rows =
+        |at, number| (0..=255).map(|key| (at, Both::Right((key, number)))).collect::<Vec<_>>();
+    rig.batch::<Both>(0, &rows(1, 1));
+    rig.batch::<Both>(0, &rows(5, 2));
+    rig.watermark(0, 10);
+    rig.barrier(0, 1, None);
+    rig.settle();
+    let mut rig = plane.start("w", 1, restore(1, &[&rig]));
+    rig.batch::<Both>(0, &[(3, Either::Right((7, 3))), (10, Either::Left((7, 4)))]);
+    rig.watermark(0, day + 10);
+    rig.barrier(0, 2, None);
+    rig.settle();
+    let saved: u64 = rig.snapshots[&2].chain.iter().map(|object| object.len).sum();
+    assert!(saved < 250, "{saved} bytes of nothing");
+    assert_eq!(take(&mut [rig]), (vec![(10, Some(4), None)], vec![3]));
+}
+
+#[test]
+fn deletions_in_a_join_without_a_table_are_refused() {
+    let mut app = App::new("joins", (), Settings::default());
+    let mut side = |name: &str| {
+        let source = app.source(name, nothing::<Event>()).watermarks(Watermarks::monotonic());
+        source.key_by(|event: &Event| event.0)
+    };
+    let (left, right) = (side("orders"), side("rates"));
+    let joined = left.join(right, Within::of(hours(1))).with_deletions(|_| true);
+    joined.inner("rate").sink("out", drain());
+    assert_eq!(app.finish().err(), Some(vec![JobError::DeletionsWithoutTable("rate".into())]));
 }
 
 #[test]

@@ -138,16 +138,46 @@ fn a_row_that_does_not_change_any_more_is_forgotten() {
 }
 
 #[test]
-fn a_row_that_comes_too_late_changes_nothing_and_goes_aside() {
+fn a_row_that_the_clock_has_passed_counts_from_then_on_unless_a_newer_one_is_known() {
+    for restarts in [false, true] {
+        let mut tables = Tables::new(None);
+        tables.left(&[(2, (1, 7))]);
+        assert_eq!(tables.pass(10), [(2, (1, 7), None)]);
+        tables.left(&[(1, (1, 9)), (4, (1, 8)), (3, (1, 9))]);
+        tables.right(&[(5, (8, 20)), (4, (8, 19)), (11, (8, 21))]);
+        let late = tables.joined.records::<Either<Row, Row>>(1);
+        let (left, right) = (Either::Left, Either::Right);
+        assert_eq!(late, [(1, left((1, 9))), (3, left((1, 9))), (4, right((8, 19)))]);
+        assert_eq!([tables.rows.task.figures().late, tables.joined.task.figures().late], [0, 3]);
+        if restarts {
+            tables.epoch(1);
+            tables.restart(1);
+        }
+        assert_eq!(tables.pass(20), [(10, (1, 8), Some(20)), (11, (1, 8), Some(21))]);
+        // The row has kept its own time, so one between that and 10 is newer.
+        tables.left(&[(6, (1, 7))]);
+        assert_eq!(tables.pass(30), [(20, (1, 7), None)]);
+    }
+}
+
+#[test]
+fn a_row_whose_time_to_live_is_over_is_late() {
+    let mut tables = Tables::new(Some(4));
+    assert_eq!(tables.pass(10), []);
+    tables.left(&[(6, (1, 7)), (7, (2, 7))]);
+    tables.right(&[(6, (7, 20)), (11, (7, 21))]);
+    assert_eq!(tables.pass(20), [(10, (2, 7), None)], "at 11, the left row is gone");
+    assert_eq!(tables.joined.task.figures().late, 2);
+}
+
+#[test]
+fn a_change_of_a_left_table_that_was_idle_is_not_earlier_than_the_result_before() {
     let mut tables = Tables::new(None);
     tables.left(&[(1, (1, 7))]);
-    assert_eq!(tables.pass(10), [(1, (1, 7), None)]);
-    tables.left(&[(3, (1, 8))]);
-    tables.right(&[(4, (7, 20)), (11, (7, 21))]);
-    assert_eq!(tables.pass(20), [(11, (1, 7), Some(21))]);
-    let late = tables.joined.records::<Either<Row, Row>>(1);
-    assert_eq!(late, [(3, Either::Left((1, 8))), (4, Either::Right((7, 20)))]);
-    assert_eq!([tables.rows.task.figures().late, tables.joined.task.figures().late], [0, 2]);
+    tables.right(&[(8, (7, 20))]);
+    assert_eq!(tables.pass(10).last(), Some(&(8, (1, 7), Some(20))));
+    tables.joined.batch::<Change>(0, &[(5, Change::Left((7, Some(1), Some((1, 7)))))]);
+    assert_eq!(tables.pass(20), [(10, (1, 7), Some(20))]);
 }
 
 #[test]

@@ -3,7 +3,9 @@
 use gear_core::api::Firing;
 use gear_core::clock::Watermarks;
 use gear_core::dag::{GraphWarning, Partitioner};
-use gear_core::dsl::{App, Job, JobError, Settings, Sliding, Stream, TimeWindows, Tumbling};
+use gear_core::dsl::{
+    App, Job, JobError, Session, Settings, Sliding, Stream, TimeWindows, Tumbling,
+};
 use gear_core::limits::KEY_GROUPS_DEFAULT;
 use gear_core::time::{Duration, EventTime};
 
@@ -242,6 +244,31 @@ fn keys_that_expire_by_another_time_than_the_job_sets_are_warned_about() {
     assert_eq!(warnings(Some(Watermarks::monotonic())), []);
     let [operator, time] = ["counts", "time"].map(str::to_owned);
     assert_eq!(warnings(None), [GraphWarning::ForgottenByClock { operator, time }]);
+}
+
+#[test]
+fn a_total_that_cannot_know_the_newest_record_is_warned_about() {
+    let warnings = |rebalances: bool| {
+        let mut app = app(2);
+        let counts =
+            app.source("one", nothing::<u64>()).key_by(|it| *it).count("n").updates().fork();
+        let counts = if rebalances { counts.rebalance() } else { counts };
+        let counts = counts.map("same", |it| it).key_by(|it| it.0);
+        counts.total("sum", |(_, count)| Some(((), count))).sink("out", drain());
+        app.finish().expect("a job").warnings
+    };
+    assert_eq!(warnings(false), []);
+    let found = warnings(true);
+    assert!(matches!(found[..], [GraphWarning::OvertakingRecords { .. }]), "{found:?}");
+
+    let mut app = app(1);
+    let source = app.source("one", nothing::<u64>()).watermarks(Watermarks::monotonic());
+    let sessions = source.key_by(|it| *it).window(Session::gap(Duration::from_secs(1)));
+    let counts = sessions.count("n").early_records(1).key_by(|it| (it.0, it.1));
+    counts.total("sum", |it| Some(((), it.2))).sink("out", drain());
+    let [total, window] = ["sum", "n"].map(str::to_owned);
+    let found = app.finish().expect("a job").warnings;
+    assert_eq!(found, [GraphWarning::ChangingWindows { total, window }]);
 }
 
 #[test]

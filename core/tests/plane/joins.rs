@@ -22,6 +22,11 @@ pub(crate) type Found = (i64, Option<u32>, Option<u32>);
 
 /// A job whose join `w` reads records of both sides, which tests put into its input.
 pub(crate) fn plane(partners: impl Into<Partners>, kind: usize) -> Plane {
+    deleting(partners, kind, None)
+}
+
+/// The same, in which right records delete their key if their numbers are multiples of `every`.
+pub(crate) fn deleting(partners: impl Into<Partners>, kind: usize, every: Option<u32>) -> Plane {
     let settings = Settings { parallelism: 1, key_groups: 64 };
     let mut app = App::new("plane", (), settings);
     let mut side = |name: &str| {
@@ -29,7 +34,10 @@ pub(crate) fn plane(partners: impl Into<Partners>, kind: usize) -> Plane {
         source.watermarks(Watermarks::monotonic()).key_by(|event: &Event| event.0)
     };
     let (left, right) = (side("left"), side("right"));
-    let joined = left.join(right, partners);
+    let mut joined = left.join(right, partners);
+    if let Some(every) = every {
+        joined = joined.with_deletions(move |event: &Event| event.1.is_multiple_of(every));
+    }
     type Pair = (Option<Event>, Option<Event>);
     // All results get the same type in the operator's own task.
     let end = |pairs: Stream<Pair>| pairs.sink("out", drain());

@@ -9,6 +9,7 @@ use std::process::Command;
 use gear_core::control::AppOutcome;
 use gear_core::id::AppId;
 use gear_tests::cluster::Cluster;
+use gear_tests::released::corrected;
 use gear_tests::rest;
 
 const NODE: &str = env!("CARGO_BIN_EXE_node_program");
@@ -100,7 +101,7 @@ fn every_keyed_operator_continues_from_a_savepoint_and_an_epoch_of_the_second_re
     let expected = fs::read_to_string(cluster.path("expected/all.txt")).expect("it is there");
     let mut sinks = BTreeMap::<&str, Vec<&str>>::new();
     // What these sinks get depends on the machine's clock.
-    for line in expected.lines().filter(|line| !line.starts_with("wall-")) {
+    for line in corrected(&expected).into_iter().filter(|line| !line.starts_with("wall-")) {
         let (sink, result) = line.split_once(' ').expect("a sink and a result");
         sinks.entry(sink).or_default().push(result);
     }

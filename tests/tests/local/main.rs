@@ -15,6 +15,7 @@ mod prints;
 mod references;
 mod released;
 mod restarts;
+mod tables;
 mod tidy;
 mod trouble;
 mod versions;

@@ -14,6 +14,7 @@ use gear_core::master::state::State;
 use gear_core::wire::message::HEADER_BYTES;
 use gear_core::wire::{decode_message, encode_message};
 use gear_tests::process::Room;
+use gear_tests::released::corrected;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -128,11 +129,12 @@ fn visible(room: &Room, folder: &str) -> Vec<String> {
     lines
 }
 
-/// The lines that the second release has written after it continued from the fixture `operators`.
+/// The lines that the second release has written after it continued from the fixture `operators`,
+/// without its faults.
 fn expected(file: &str, is_chosen: impl Fn(&str) -> bool) -> Vec<String> {
     let text = fs::read_to_string(room(OPERATORS, "de59f94f/expected").path(file));
     let text = text.expect("the fixture has the file");
-    text.lines().filter(|line| is_chosen(line)).map(str::to_owned).collect()
+    corrected(&text).into_iter().filter(|line| is_chosen(line)).map(str::to_owned).collect()
 }
 
 fn assert_same(found: &[String], expected: &[String]) {

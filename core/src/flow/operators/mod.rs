@@ -5,4 +5,5 @@ pub mod join;
 pub mod low_level;
 pub mod process;
 pub(crate) mod sorted;
+pub(crate) mod total;
 pub mod window;

@@ -6,8 +6,11 @@
 //!
 //! A right record that comes after the clock has passed its time becomes the newest, too, unless
 //! there is a newer one. Otherwise a table would lack this change until the next one of its key.
+//! If left records that would have got it were emitted before, the join tells the user.
 
+use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 use core::ops::Range;
@@ -21,6 +24,7 @@ use crate::flow::chain::tail::KeyFn;
 use crate::flow::logic::Cx;
 use crate::flow::logic::stateful::{Emitted, StatefulOperator};
 use crate::flow::operators::join::interval::{Matching, convert, decode, encode};
+use crate::flow::operators::join::table::DELETION_KEPT;
 use crate::flow::operators::process::keyed_states::view;
 use crate::flow::operators::sorted::Together;
 use crate::flow::state::clocks::LAST;
@@ -31,45 +35,89 @@ use crate::time::{Duration, EventTime, MICRO};
 /// for two.
 const TWO_MICROS: Duration = Duration::from_micros(2);
 
+/// The number of times in [`Missed`]. With more keys than that, a row may be reported although the
+/// results that were out had other keys.
+const EMITTED_TIMES: usize = 4_096;
+
+/// True for an encoded right record that deletes its key.
+pub(crate) type DeletesEncoded = Arc<dyn Fn(&[u8]) -> bool + Send + Sync>;
+
+/// What a right record says about its key.
+#[derive(Clone, Debug)]
+enum Right {
+    /// The record, encoded.
+    Row(Vec<u8>),
+    /// The key has no row. That is remembered until this time, unless rows expire.
+    Deleted(EventTime),
+}
+
+impl Right {
+    /// When a right record of the time `at` is of no use any more; none if it stays until the end.
+    fn over(&self, at: EventTime, within: Option<Duration>) -> Option<EventTime> {
+        let over = match (within, self) {
+            (Some(span), _) => at + span + TWO_MICROS,
+            (None, Self::Deleted(until)) => *until,
+            (None, Self::Row(_)) => return None,
+        };
+        Some(over).filter(|over| *over < EventTime::MAX)
+    }
+}
+
 /// What a key has at a time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Moment {
-    /// The right record, encoded, and its time. Of several at one time, the one that came last
-    /// counts.
-    right: Option<(EventTime, Vec<u8>)>,
+    /// The right record, and its time. Of several at one time, the one that came last counts.
+    right: Option<(EventTime, Right)>,
     lefts: Together,
 }
 
 impl Moment {
-    fn add(&mut self, at: EventTime, is_right: bool, record: &[u8]) {
-        if is_right {
-            self.right = Some((at, record.to_vec()));
-        } else {
-            self.lefts.push(record);
+    /// The right record and its time, unless it deletes the key.
+    fn row(&self) -> Option<(EventTime, &Vec<u8>)> {
+        match &self.right {
+            Some((at, Right::Row(row))) => Some((*at, row)),
+            _ => None,
         }
+    }
+
+    /// As [`Right::over`].
+    fn over(&self, within: Option<Duration>) -> Option<EventTime> {
+        self.right.as_ref().and_then(|(at, right)| right.over(*at, within))
     }
 }
 
 impl State for Moment {
     fn save(&self, out: &mut Vec<u8>) {
-        bool::encode(&self.right.is_some(), out);
-        if let Some((at, right)) = &self.right {
-            EventTime::encode(at, out);
-            Ref::<[u8]>::encode(&right.as_slice(), out);
+        match &self.right {
+            None => out.push(0),
+            Some((at, Right::Row(row))) => {
+                out.push(1);
+                EventTime::encode(at, out);
+                Ref::<[u8]>::encode(&row.as_slice(), out);
+            }
+            Some((at, Right::Deleted(until))) => {
+                out.push(2);
+                EventTime::encode(at, out);
+                EventTime::encode(until, out);
+            }
         }
         self.lefts.save(out);
     }
 
     fn load(input: &mut &[u8]) -> Result<Self, Malformed> {
-        let right = match bool::decode(input)? {
-            false => None,
-            true => Some((EventTime::decode(input)?, Ref::<[u8]>::decode(input)?.to_vec())),
+        let right = match u8::decode(input)? {
+            0 => None,
+            1 => {
+                Some((EventTime::decode(input)?, Right::Row(Ref::<[u8]>::decode(input)?.to_vec())))
+            }
+            2 => Some((EventTime::decode(input)?, Right::Deleted(EventTime::decode(input)?))),
+            _ => return Err(Malformed::new("join")),
         };
         Ok(Self { right, lefts: Together::load(input)? })
     }
 
     fn heap_bytes(&self) -> usize {
-        self.lefts.heap_bytes() + self.right.as_ref().map_or(0, |(_, right)| right.capacity())
+        self.lefts.heap_bytes() + self.row().map_or(0, |(_, row)| row.capacity())
     }
 
     fn state_name(out: &mut String) {
@@ -103,9 +151,58 @@ impl<K: Key> RowValue<Place<K>> for Moment {
         _: &<Place<K> as Record>::View<'_>,
         records: &Conversion,
     ) -> Result<Self, Malformed> {
-        let right = self.right.map(|(at, right)| convert(true, &right, records).map(|it| (at, it)));
+        let right = match self.right {
+            Some((at, Right::Row(row))) => Some((at, Right::Row(convert(true, &row, records)?))),
+            other => other,
+        };
         let lefts = self.lefts.converted(|left| convert(false, left, records))?;
-        Ok(Self { right: right.transpose()?, lefts })
+        Ok(Self { right, lefts })
+    }
+}
+
+/// Finds the right records that come after results which they would have changed.
+///
+/// A time for each key would be state that grows with the left keys. So keys share a fixed number
+/// of times, which are not saved.
+struct Missed {
+    /// The latest time of an emitted left record, by the hash of its key.
+    emitted: Vec<Option<EventTime>>,
+    /// The clock at the start. Earlier left records may have been emitted before.
+    started: EventTime,
+    rows: u64,
+    notice: Option<String>,
+}
+
+impl Missed {
+    fn new() -> Self {
+        let emitted = alloc::vec![None; EMITTED_TIMES];
+        Self { emitted, started: EventTime::MIN, rows: 0, notice: None }
+    }
+
+    /// A left record of this time was emitted, or dropped because it has no partner.
+    fn note_left(&mut self, hash: u64, at: EventTime) {
+        let latest = &mut self.emitted[hash as usize % EMITTED_TIMES];
+        *latest = Some(at).max(*latest);
+    }
+
+    /// The join has taken a right record that the clock had passed. Tells of the first, the tenth,
+    /// the hundredth one that results have missed, and so on.
+    fn note_right(&mut self, hash: u64, at: EventTime, clock: EventTime) {
+        if at >= self.started && Some(at) > self.emitted[hash as usize % EMITTED_TIMES] {
+            return;
+        }
+        self.rows += 1;
+        if self.rows == 10_u64.pow(self.rows.ilog10()) {
+            self.notice = Some(format!(
+                "a row of the table came too late for results that were already out: its time is \
+                 {at}, and the watermark was at {clock}. Left records between these times may \
+                 have got an older row, or none; those that follow get this one. Such rows so \
+                 far: {}. To wait longer for rows, raise the time in `Watermarks::bounded(..)`. \
+                 If the table is in files that end, call `.event_time(..)` in place of \
+                 `.timed(..)`: the join then reads all of it first",
+                self.rows
+            ));
+        }
     }
 }
 
@@ -114,7 +211,9 @@ pub(crate) struct AsOfStep<T, U, K: Key, KF, M> {
     key: KF,
     /// How much earlier the right record may be; none if that does not matter.
     within: Option<Duration>,
+    deletes: Option<DeletesEncoded>,
     rows: Rows<Place<K>, Moment>,
+    missed: Missed,
     /// The record at hand, or the key of the row at hand, encoded.
     encoded: Vec<u8>,
     /// Where to go on in a row of which only a part of the left records has been emitted.
@@ -130,7 +229,7 @@ fn renew<K: Key>(
     hash: u64,
     key: K::View<'_>,
     at: EventTime,
-    right: Vec<u8>,
+    right: Right,
 ) -> bool {
     let make = || Row::new(Moment::default());
     let (newest, row, _) = rows.get_or_insert_with(hash, &(NEWEST, key), make);
@@ -139,23 +238,22 @@ fn renew<K: Key>(
         return false;
     }
     row.value.right = Some((at, right));
-    if let Some(span) = within {
-        rows.wake_at(newest, at + span + TWO_MICROS);
+    if let Some(over) = row.value.over(within) {
+        rows.wake_at(newest, over);
     }
     true
 }
 
 impl<T: Record, U: Record, K: Key, KF, M> AsOfStep<T, U, K, KF, M> {
-    pub(crate) fn new(key: KF, within: Option<Duration>, groups: (Range<u32>, u32)) -> Self {
+    pub(crate) fn new(
+        key: KF,
+        within: Option<Duration>,
+        deletes: Option<DeletesEncoded>,
+        groups: (Range<u32>, u32),
+    ) -> Self {
         let rows = Rows::new(groups, Shape::holding::<Either<T, U>>("a join as of a time".into()));
-        Self { key, within, rows, encoded: Vec::new(), from: 0, types: PhantomData }
-    }
-
-    /// When the newest right record of a key cannot be a partner any more; none if it stays until
-    /// the end.
-    fn over(within: Option<Duration>, newest: &Moment) -> Option<EventTime> {
-        let (at, _) = newest.right.as_ref()?;
-        Some(*at + within? + TWO_MICROS).filter(|over| *over < EventTime::MAX)
+        let (missed, encoded) = (Missed::new(), Vec::new());
+        Self { key, within, deletes, rows, missed, encoded, from: 0, types: PhantomData }
     }
 }
 
@@ -188,16 +286,24 @@ where
         out: &mut Emitted<M::Out, Self::Side>,
         _: &Cx<'_>,
     ) {
-        let Self { rows, encoded, within, .. } = self;
+        let Self { rows, encoded, within, deletes, missed, .. } = self;
         let key = self.key.key(view);
         let hash = K::hash(&key, 0);
         let clock = rows.clocks().of(hash);
         encoded.clear();
-        let is_right = encode::<T, U>(view, encoded);
+        let right = encode::<T, U>(view, encoded).then(|| {
+            if deletes.as_ref().is_some_and(|deletes| deletes(encoded.as_slice())) {
+                Right::Deleted(meta.at.max(clock) + DELETION_KEPT)
+            } else {
+                Right::Row(encoded.clone())
+            }
+        });
         if meta.at < clock {
             // Left records that are on time can still get it.
-            let has_partners = is_right && within.is_none_or(|span| meta.at + span >= clock);
-            if !has_partners || !renew(rows, *within, hash, key, meta.at, encoded.clone()) {
+            let right = right.filter(|_| within.is_none_or(|span| meta.at + span >= clock));
+            if right.is_some_and(|right| renew(rows, *within, hash, key, meta.at, right)) {
+                missed.note_right(hash, meta.at, clock);
+            } else {
                 rows.count_late(1);
                 out.push_side(meta.at, view);
             }
@@ -207,7 +313,10 @@ where
         let place = ((false, at), key);
         let make = || Row::new(Moment::default());
         let (entry, row, inserted) = rows.get_or_insert_with(hash, &place, make);
-        row.value.add(at, is_right, encoded);
+        match right {
+            Some(right) => row.value.right = Some((at, right)),
+            None => row.value.lefts.push(encoded),
+        }
         if inserted {
             rows.wake_at(entry, at + MICRO);
         }
@@ -215,13 +324,13 @@ where
 
     /// Emits some left records of one key and time, or forgets the newest right one of a key.
     fn due(&mut self, out: &mut Emitted<M::Out, Self::Side>, _: &Cx<'_>) -> Result<bool, String> {
-        let Self { rows, encoded, within, .. } = self;
+        let Self { rows, encoded, within, missed, .. } = self;
         let from = core::mem::take(&mut self.from);
         let Some(entry) = rows.next_due() else { return Ok(false) };
         let ((is_newest, at), _) = rows.key(entry);
         if is_newest {
             // At the end, left records may still wait for it.
-            let Some(over) = Self::over(*within, &rows.value(entry).value) else { return Ok(true) };
+            let Some(over) = rows.value(entry).value.over(*within) else { return Ok(true) };
             // If the clock has advanced far at once, left records that may get it still wait.
             if over > rows.clock_of(entry).min(rows.next_wake().unwrap_or(EventTime::MAX)) {
                 rows.wake_at(entry, over);
@@ -239,8 +348,11 @@ where
         {
             renew(rows, *within, hash, view::<K>(encoded), at, right);
         }
+        if !rows.value(entry).value.lefts.is_empty() {
+            missed.note_left(hash, at);
+        }
         let newest = rows.get(hash, &(NEWEST, view::<K>(encoded)));
-        let newest = newest.and_then(|(_, row)| row.value.right.as_ref());
+        let newest = newest.and_then(|(_, row)| row.value.row());
         let newest = newest.filter(|(since, _)| within.is_none_or(|span| *since + span >= at));
         let rest = rows.value(entry).value.lefts.some(from, |left| {
             let left = decode::<T>(left);
@@ -265,10 +377,15 @@ where
 
     fn start(&mut self, _: &mut Emitted<M::Out, Self::Side>, _: &Cx<'_>) {
         let within = self.within;
+        self.missed.started = self.rows.clocks().now();
         self.rows.wake_restored(|((is_newest, at), _), row, _| match is_newest {
             false => Some(at + MICRO),
-            true => Self::over(within, &row.value).or(Some(EventTime::MAX)),
+            true => row.value.over(within).or(Some(EventTime::MAX)),
         });
+    }
+
+    fn notice(&mut self) -> Option<String> {
+        self.missed.notice.take()
     }
 
     fn next_result(&self) -> Option<EventTime> {

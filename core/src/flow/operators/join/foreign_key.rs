@@ -8,6 +8,9 @@
 //! Both wait until the clock has passed a time, and then apply all changes of this time. So the
 //! result does not depend on which table is ahead. The order in which records come counts only for
 //! those of one key and time.
+//!
+//! A row that comes after the clock has passed its time is a change at the time of the clock,
+//! unless a newer one of its key is known. So its results are not late for the next operator.
 
 use alloc::vec::Vec;
 use core::marker::PhantomData;
@@ -17,14 +20,23 @@ use crate::api::key::Key;
 use crate::api::process::{MapState, Process, ProcessContext, States, ValueState};
 use crate::api::record::{Owned, Record, encoded};
 use crate::flow::chain::tail::KeyFn;
-use crate::flow::operators::join::interval::Matching;
+use crate::flow::operators::join::table::{Arrivals, Deletes};
 use crate::flow::state::clocks::LAST;
 use crate::limits::RECORDS_PER_SLICE;
 use crate::time::{Duration, EventTime, MICRO};
 
 /// What has become of a left row: the foreign key, the row's own key, and the row. Without the row,
-/// it does not have this foreign key any more. Without its own key, it came too late.
+/// it does not have this foreign key any more. Without its own key, it came too late. A row that
+/// deletes its key has the foreign key of the row before, if there was one.
 pub(crate) type Change<F, P, T> = (F, Option<P>, Option<T>);
+
+/// Makes the result of a left key, if it has one. Gets the key, its row unless that was deleted,
+/// and the right row that this names.
+pub(crate) type Pairing<P, T, U, O> = fn(P, Option<T>, Option<U>) -> Option<O>;
+
+fn is_deleted<T>(deletes: Option<&Deletes<T>>, row: &T) -> bool {
+    deletes.is_some_and(|deletes| deletes(row))
+}
 
 /// The foreign key of a [`Change`].
 #[derive(Clone, Copy, Debug)]
@@ -76,18 +88,31 @@ impl Expiry {
 #[derive(Clone)]
 pub(crate) struct Moves<P, T, F, G> {
     foreign: G,
+    deletes: Option<Deletes<T>>,
     expiry: Expiry,
     /// The rows that the clock has not passed, with their foreign keys, by time.
     waiting: MapState<EventTime, (F, T)>,
     /// The time and the foreign key of the newest row that it has passed.
     last: ValueState<(EventTime, F)>,
+    arrivals: Arrivals<(F, T)>,
     types: PhantomData<fn() -> P>,
 }
 
-impl<P, T, F, G> Moves<P, T, F, G> {
-    pub(crate) fn new(foreign: G, time_to_live: Option<Duration>) -> Self {
-        let (waiting, last) = (MapState::default(), ValueState::default());
-        Self { foreign, expiry: Expiry::new(time_to_live), waiting, last, types: PhantomData }
+impl<P, T: Owned, F: Owned, G> Moves<P, T, F, G> {
+    pub(crate) fn new(
+        foreign: G,
+        deletes: Option<Deletes<T>>,
+        time_to_live: Option<Duration>,
+    ) -> Self {
+        Self {
+            foreign,
+            deletes,
+            expiry: Expiry::new(time_to_live),
+            waiting: MapState::default(),
+            last: ValueState::default(),
+            arrivals: Arrivals::new(time_to_live),
+            types: PhantomData,
+        }
     }
 }
 
@@ -107,12 +132,19 @@ where
         self.waiting = states.map("waiting");
         self.last = states.value("last");
         self.expiry.next = states.value("expiry");
+        self.arrivals.open(states);
     }
 
     fn on_record(&mut self, row: T, cx: &mut ProcessContext<'_, Self::Out, ()>) {
         let foreign = (self.foreign)(&row);
+        // If the job's function panics, it does so here, where the row can be quarantined.
+        is_deleted(self.deletes.as_ref(), &row);
         if cx.at < cx.watermark {
-            return cx.emit((foreign, None, Some(row)));
+            let since = cx.get(self.last).map(|(since, _)| since);
+            if let Some((foreign, row)) = self.arrivals.offer((foreign, row), since, cx) {
+                cx.emit((foreign, None, Some(row)));
+            }
+            return;
         }
         let at = cx.at.min(LAST);
         cx.push_at(self.waiting, &at, &(foreign, row));
@@ -127,8 +159,10 @@ where
     ) {
         let at = now - MICRO;
         let last = cx.get(self.last);
+        let overdue = self.arrivals.pass(at, cx);
         // Of several rows at one time, the one that came last counts.
-        let Some((foreign, row)) = cx.take_at(self.waiting, &at).pop() else {
+        let newest = cx.take_at(self.waiting, &at).pop().map(|row| (at, row)).or(overdue);
+        let Some((since, (foreign, row))) = newest else {
             let over = last.clone().filter(|(since, _)| self.expiry.is_over(*since, at));
             let since = last.filter(|_| over.is_none()).map(|(since, _)| since);
             if let Some((_, foreign)) = over {
@@ -137,13 +171,19 @@ where
             }
             return self.expiry.watch(since, at, cx);
         };
+        if is_deleted(self.deletes.as_ref(), &row) {
+            cx.clear(self.last);
+            self.arrivals.delete(since, at, cx);
+            cx.emit_at(at, (last.map_or(foreign, |(_, before)| before), Some(key), Some(row)));
+            return self.expiry.watch(None, at, cx);
+        }
         let moved = last.filter(|(_, before)| encoded::<F>(before) != encoded::<F>(&foreign));
         if let Some((_, before)) = moved {
             cx.emit_at(at, (before, Some(key.clone()), None));
         }
-        cx.set(self.last, &(at, foreign.clone()));
+        cx.set(self.last, &(since, foreign.clone()));
         cx.emit_at(at, (foreign, Some(key), Some(row)));
-        self.expiry.watch(Some(at), at, cx);
+        self.expiry.watch(Some(since), at, cx);
     }
 }
 
@@ -151,7 +191,10 @@ where
 type Waiting<P, T, U> = Either<(P, Option<T>), U>;
 
 /// The rows of both tables by the foreign key.
-pub struct Lookup<F, P, T, U, M> {
+pub struct Lookup<F, P, T, U, O> {
+    pairing: Pairing<P, T, U, O>,
+    left_deletes: Option<Deletes<T>>,
+    right_deletes: Option<Deletes<U>>,
     expiry: Expiry,
     /// The changes that the clock has not passed, by time.
     waiting: MapState<EventTime, Waiting<P, T, U>>,
@@ -159,28 +202,36 @@ pub struct Lookup<F, P, T, U, M> {
     rows: MapState<P, T>,
     /// The newest right row, and its time.
     other: ValueState<(EventTime, U)>,
+    arrivals: Arrivals<U>,
     /// The keys of the left rows that the timer at hand emits, encoded, and where to go on.
     changed: (Vec<u8>, usize),
-    types: PhantomData<fn() -> (F, M)>,
+    types: PhantomData<fn() -> F>,
 }
 
-impl<F, P: Owned, T: Owned, U: Owned, M> Lookup<F, P, T, U, M> {
-    pub(crate) fn new(time_to_live: Option<Duration>) -> Self {
+impl<F, P: Owned, T: Owned, U: Owned, O: Owned> Lookup<F, P, T, U, O> {
+    pub(crate) fn new(
+        pairing: Pairing<P, T, U, O>,
+        left_deletes: Option<Deletes<T>>,
+        right_deletes: Option<Deletes<U>>,
+        time_to_live: Option<Duration>,
+    ) -> Self {
         Self {
+            pairing,
+            left_deletes,
+            right_deletes,
             expiry: Expiry::new(time_to_live),
             waiting: MapState::default(),
             rows: MapState::default(),
             other: ValueState::default(),
+            arrivals: Arrivals::new(time_to_live),
             changed: (Vec::new(), 0),
             types: PhantomData,
         }
     }
 
     /// Applies all changes of a time, and notes the left rows that have new results.
-    fn apply<O: Record, S: Record>(&mut self, at: EventTime, cx: &mut ProcessContext<'_, O, S>) {
-        let before = cx.get(self.other);
-        let mut other = before.filter(|(since, _)| !self.expiry.is_over(*since, at));
-        let (mut is_new, mut changed) = (false, Vec::new());
+    fn apply(&mut self, at: EventTime, cx: &mut ProcessContext<'_, O, Either<T, U>>) {
+        let (mut newest, mut changed) = (self.arrivals.pass(at, cx), Vec::new());
         for change in cx.take_at(self.waiting, &at) {
             match change {
                 Either::Left((key, None)) => cx.map_remove(self.rows, &key),
@@ -189,11 +240,15 @@ impl<F, P: Owned, T: Owned, U: Owned, M> Lookup<F, P, T, U, M> {
                     P::encode(&key, &mut changed);
                 }
                 // Of several right rows, the one that came last counts.
-                Either::Right(row) => {
-                    other = Some((at, row));
-                    is_new = true;
-                }
+                Either::Right(row) => newest = Some((at, row)),
             }
+        }
+        let is_new = newest.is_some();
+        let before = || cx.get(self.other).filter(|(since, _)| !self.expiry.is_over(*since, at));
+        let mut other = newest.or_else(before);
+        let deletes = self.right_deletes.as_ref();
+        if let Some((since, _)) = other.take_if(|(_, row)| is_deleted(deletes, &*row)) {
+            self.arrivals.delete(since, at, cx);
         }
         match &other {
             None => cx.clear(self.other),
@@ -209,23 +264,28 @@ impl<F, P: Owned, T: Owned, U: Owned, M> Lookup<F, P, T, U, M> {
     }
 }
 
-impl<F, P, T, U, M> Clone for Lookup<F, P, T, U, M> {
+impl<F, P, T, U, O> Clone for Lookup<F, P, T, U, O> {
     fn clone(&self) -> Self {
-        Self { changed: (Vec::new(), 0), ..*self }
+        Self {
+            left_deletes: self.left_deletes.clone(),
+            right_deletes: self.right_deletes.clone(),
+            changed: (Vec::new(), 0),
+            ..*self
+        }
     }
 }
 
-impl<F, P, T, U, M> Process for Lookup<F, P, T, U, M>
+impl<F, P, T, U, O> Process for Lookup<F, P, T, U, O>
 where
     F: Key + Owned,
     P: Key + Owned,
     T: Owned,
     U: Owned,
-    M: Matching<T, U>,
+    O: Owned,
 {
     type Key = F;
     type In = Either<Change<F, P, T>, U>;
-    type Out = M::Out;
+    type Out = O;
     type Side = Either<T, U>;
 
     fn open(&mut self, states: &mut States) {
@@ -233,12 +293,13 @@ where
         self.rows = states.map("rows");
         self.other = states.value("other");
         self.expiry.next = states.value("expiry");
+        self.arrivals.open(states);
     }
 
     fn on_record(
         &mut self,
         record: <Self::In as Record>::View<'_>,
-        cx: &mut ProcessContext<'_, M::Out, Either<T, U>>,
+        cx: &mut ProcessContext<'_, O, Either<T, U>>,
     ) {
         let change: Waiting<P, T, U> = match record {
             Either::Left((_, Some(key), row)) => Either::Left((key, row)),
@@ -246,13 +307,23 @@ where
                 cx.count_late();
                 return row.into_iter().for_each(|row| cx.side(Either::Left(row)));
             }
-            Either::Right(row) if cx.at < cx.watermark => {
-                cx.count_late();
-                return cx.side(Either::Right(row));
+            Either::Right(row) => {
+                // If the job's function panics, it does so here, where the row can be quarantined.
+                is_deleted(self.right_deletes.as_ref(), &row);
+                if cx.at < cx.watermark {
+                    let since = cx.get(self.other).map(|(since, _)| since);
+                    if let Some(row) = self.arrivals.offer(row, since, cx) {
+                        cx.count_late();
+                        cx.side(Either::Right(row));
+                    }
+                    return;
+                }
+                Either::Right(row)
             }
-            Either::Right(row) => Either::Right(row),
         };
-        let at = cx.at.min(LAST);
+        // This clock can be ahead of a left table that was idle. A result must not be earlier than
+        // the one that it replaces.
+        let at = cx.at.max(cx.watermark).min(LAST);
         cx.push_at(self.waiting, &at, &change);
         cx.set_event_timer(at + MICRO);
     }
@@ -261,14 +332,14 @@ where
         &mut self,
         now: EventTime,
         _: F,
-        cx: &mut ProcessContext<'_, M::Out, Either<T, U>>,
+        cx: &mut ProcessContext<'_, O, Either<T, U>>,
     ) {
         let at = now - MICRO;
         // Any number of left rows can name the same right one, so their results come in slices.
         if !core::mem::take(cx.more) {
             self.apply(at, cx);
         }
-        let other = cx.get(self.other);
+        let other = cx.get(self.other).map(|(_, other)| other);
         let (changed, next) = &mut self.changed;
         let mut rest = &changed[*next..];
         for _ in 0..RECORDS_PER_SLICE {
@@ -277,9 +348,12 @@ where
             }
             let key = P::decode(&mut rest).expect("the join encoded it");
             let Some(row) = cx.map_get(self.rows, &key) else { continue };
-            match &other {
-                Some((_, other)) => cx.emit_at(at, M::pair(row, other.clone())),
-                None => M::left(row).into_iter().for_each(|alone| cx.emit_at(at, alone)),
+            let row = Some(row).filter(|row| !is_deleted(self.left_deletes.as_ref(), row));
+            if row.is_none() {
+                cx.map_remove(self.rows, &key);
+            }
+            if let Some(result) = (self.pairing)(key, row, other.clone()) {
+                cx.emit_at(at, result);
             }
         }
         *next = changed.len() - rest.len();

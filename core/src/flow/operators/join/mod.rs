@@ -4,3 +4,4 @@ pub(crate) mod as_of;
 mod buffer;
 pub(crate) mod foreign_key;
 pub mod interval;
+pub(crate) mod table;

@@ -1,0 +1,150 @@
+//! Totals over records that replace each other: updates, corrections, and the rows of a table.
+
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::marker::PhantomData;
+
+use crate::api::key::Key;
+use crate::api::record::{Owned, Record, encoded, type_name};
+use crate::dsl::chain::{Aggregated, Flow};
+use crate::dsl::expiring::ExpiringStream;
+use crate::dsl::keyed::KeyedStream;
+use crate::dsl::model::{Model, ModelKey, ModelOp, ModelScan};
+use crate::dsl::stream::{Stream, step};
+use crate::flow::chain::tail::KeyFn;
+use crate::flow::operators::join::interval::decode;
+use crate::flow::operators::total::{Amount, Change, KeyOfTotal, Part, Parts, Replace, Replacing};
+use crate::time::{Duration, EventTime};
+
+type Totals<G, V> = Stream<(G, V), Aggregated<Change<G, V>, G, KeyOfTotal, Replace>>;
+/// A record in the reference model: its encoded key, its time, and its part.
+type Stamped<G, V> = (Vec<u8>, EventTime, Part<G, V>);
+
+impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, KF> {
+    /// Adds up records of which each replaces the one before of its key: the updates of an
+    /// aggregate, the early results and corrections of windows, or the rows of a table. What the
+    /// record before has added is taken back.
+    ///
+    /// `part` returns the key of the total to which a record belongs, and the whole number that it
+    /// adds. With `None` it adds nothing, as for a row that was deleted. Emits the totals at the
+    /// end of the input, or after each change with [`Stream::updates`].
+    ///
+    /// Of the rows of a source and the results of a join, the one with the latest event time
+    /// counts. Of the results of other operators, the one that came last counts.
+    ///
+    /// The part of each key is kept under the name `NAME.rows`: until it is `None`, or as long as
+    /// [`Self::time_to_live`] says.
+    ///
+    /// ```
+    /// # use gear_core::api::{SinkConnector, Sink, SourceConnector, Source};
+    /// # use gear_core::dsl::App;
+    /// # fn job<S, D>(app: &mut App, clicks: S, out: D)
+    /// # where
+    /// #     S: SourceConnector<Source: Source<Out = u64>>,
+    /// #     D: SinkConnector<Sink: Sink<In = (u64, u64)>>,
+    /// # {
+    /// // How many users have clicked once, how many twice, and so on.
+    /// app.source("clicks", clicks)
+    ///     .key_by(|user| *user)
+    ///     .count("clicks-of-user")
+    ///     .updates()
+    ///     .key_by(|(user, _)| *user)
+    ///     .total("users", |(_, clicks)| Some((clicks, 1_u64)))
+    ///     .updates()
+    ///     .sink("out", out);
+    /// # }
+    /// ```
+    pub fn total<G, V, F>(self, name: &str, part: F) -> Totals<G, V>
+    where
+        G: Key + Owned,
+        V: Amount,
+        F: Fn(T::View<'_>) -> Option<(G, V)> + Clone + Send + Sync + 'static,
+    {
+        self.totals(name, None, part)
+    }
+
+    fn totals<G, V, F>(self, name: &str, time_to_live: Option<Duration>, part: F) -> Totals<G, V>
+    where
+        G: Key + Owned,
+        V: Amount,
+        F: Fn(T::View<'_>) -> Option<(G, V)> + Clone + Send + Sync + 'static,
+    {
+        let rows = [name, ".rows"].concat();
+        let (rule, stamped) = {
+            let (mut builder, draft) = (self.stream.builder.borrow_mut(), &self.stream.draft);
+            let by_time = draft.has_times && is_ordered_by_time(&builder.model, draft.node.0);
+            builder.check_total(name, draft, by_time);
+            // The model gives a scan no event time, so a step writes it into the record. That has
+            // the operator's name, under which a record is quarantined if `part` panics.
+            let (key, part) = (self.key.clone(), part.clone());
+            let stamp = step::<T, _>(move |at, view, emit| {
+                let key = encoded::<K>(&key.key(&view));
+                emit(0, at, encoded::<Stamped<G, V>>(&(key, at, part(view))));
+            });
+            let stamped = builder.node(&rows, Vec::from([draft.node]), type_name::<T>(), stamp);
+            (Replacing { by_time, has_watermarks: draft.timed, time_to_live }, stamped)
+        };
+        let (process, op) = (Parts::<K, T, G, V, F>::new(rule, part), model::<G, V>(rule));
+        let stream = self.processed(&rows, process, op, "side");
+        stream.builder.borrow_mut().model.nodes[stream.draft.node.0].inputs = Vec::from([stamped]);
+        let changes: KeyedStream<G, Change<G, V>, _, _> =
+            KeyedStream { stream, key: KeyOfTotal, more: None, exchange: None, types: PhantomData };
+        changes.aggregate(name, Replace)
+    }
+}
+
+impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> ExpiringStream<K, T, C, KF> {
+    /// As [`KeyedStream::total`], but a key is forgotten when no record has come for it for the
+    /// time to live. Its part stays in the total, and a further record of the key is added to that.
+    /// So for the results of windows, choose a time in which no correction can follow any more.
+    /// A record that is the time to live behind the clock is late, unless its key is still known.
+    ///
+    /// The stream needs watermarks. The totals themselves are kept for ever.
+    pub fn total<G, V, F>(self, name: &str, part: F) -> Totals<G, V>
+    where
+        G: Key + Owned,
+        V: Amount,
+        F: Fn(T::View<'_>) -> Option<(G, V)> + Clone + Send + Sync + 'static,
+    {
+        {
+            let mut builder = self.keyed.stream.builder.borrow_mut();
+            builder.check_time(name, &self.keyed.stream.draft, false);
+            builder.check_time_to_live(name, self.after);
+        }
+        self.keyed.totals(name, Some(self.after), part)
+    }
+}
+
+/// True if event time says which of the records of a node is the newest one. It does not for the
+/// values of an aggregate: each has the time of its last record, which can be an early one.
+fn is_ordered_by_time(model: &Model, node: usize) -> bool {
+    let (mut found, mut next) = (BTreeSet::new(), Vec::from([node]));
+    while let Some(place) = next.pop() {
+        let node = &model.nodes[place];
+        match node.op {
+            ModelOp::Source | ModelOp::Join { .. } | ModelOp::Foreign { .. } => {}
+            ModelOp::Step(_) | ModelOp::Union | ModelOp::Arrival | ModelOp::Distinct { .. } => {
+                let inputs = node.inputs.iter().map(|(input, _)| *input);
+                next.extend(inputs.filter(|input| found.insert(*input)));
+            }
+            _ => return false,
+        }
+    }
+    true
+}
+
+/// What the reference model knows of [`Parts`].
+fn model<G: Owned, V: Amount>(rule: Replacing) -> ModelOp {
+    let key: ModelKey = Arc::new(|record| decode::<Stamped<G, V>>(record).0);
+    let step: ModelScan = Arc::new(move |state, record| {
+        let mut row = state.and_then(decode::<Option<(EventTime, Part<G, V>)>>);
+        let (_, at, part) = decode::<Stamped<G, V>>(record);
+        let mut changes = Vec::new();
+        rule.replace::<G, V>(&mut row, at, part, |change| {
+            changes.push(encoded::<Change<G, V>>(&change));
+        });
+        (encoded::<Option<(EventTime, Part<G, V>)>>(&row), changes)
+    });
+    ModelOp::Scan { key, step }
+}

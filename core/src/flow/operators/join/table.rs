@@ -1,0 +1,95 @@
+//! What all tables have in common: they take each row unless they have a newer one of its key, and
+//! some rows delete their key.
+
+use alloc::sync::Arc;
+
+use crate::api::process::{ProcessContext, States, ValueState};
+use crate::api::record::{Owned, Record};
+use crate::flow::state::clocks::LAST;
+use crate::time::{Duration, EventTime, MICRO, hours};
+
+/// For how much event time a table remembers when a key was deleted, if its rows do not expire. An
+/// older row that arrives meanwhile does not bring the key back. Kafka keeps the deletions of a
+/// compacted topic as long by default.
+pub(crate) const DELETION_KEPT: Duration = hours(24);
+
+/// True for a row that deletes its key.
+pub(crate) type Deletes<T> = Arc<dyn Fn(&T) -> bool + Send + Sync>;
+
+/// What a key of a table has besides its row, so that the order of arrival does not decide which
+/// row is the newest.
+pub(super) struct Arrivals<V> {
+    time_to_live: Option<Duration>,
+    /// A row that the clock had passed when it came: the clock then, its own time, and the row.
+    overdue: ValueState<(EventTime, EventTime, V)>,
+    /// The time of the row that has deleted the key, and when that is forgotten.
+    deleted: ValueState<(EventTime, EventTime)>,
+}
+
+impl<V> Clone for Arrivals<V> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<V> Copy for Arrivals<V> {}
+
+impl<V: Owned> Arrivals<V> {
+    pub(super) fn new(time_to_live: Option<Duration>) -> Self {
+        Self { time_to_live, overdue: ValueState::default(), deleted: ValueState::default() }
+    }
+
+    pub(super) fn open(&mut self, states: &mut States) {
+        self.overdue = states.value("overdue");
+        self.deleted = states.value("deleted");
+    }
+
+    /// Takes the row at hand, which the clock has passed, as a change at the time of the clock.
+    /// `since` is the time of the row that the key has. Gives the row back if a newer one is known,
+    /// or if it has expired.
+    pub(super) fn offer<O: Record, S: Record>(
+        self,
+        row: V,
+        since: Option<EventTime>,
+        cx: &mut ProcessContext<'_, O, S>,
+    ) -> Option<V> {
+        let overdue = cx.get(self.overdue).map(|(_, since, _)| since);
+        let deleted = cx.get(self.deleted).map(|(since, _)| since);
+        let (own, at) = (cx.at, cx.watermark.min(LAST));
+        let has_expired = self.time_to_live.is_some_and(|span| own + span <= at);
+        if has_expired || since.max(overdue).max(deleted) > Some(own) {
+            return Some(row);
+        }
+        cx.set(self.overdue, &(at, own, row));
+        cx.set_event_timer(at + MICRO);
+        None
+    }
+
+    /// The clock has passed the time `at`. Gives the row that [`Self::offer`] has taken for this
+    /// time, with its own time.
+    pub(super) fn pass<O: Record, S: Record>(
+        self,
+        at: EventTime,
+        cx: &mut ProcessContext<'_, O, S>,
+    ) -> Option<(EventTime, V)> {
+        if cx.get(self.deleted).is_some_and(|(_, until)| until <= at) {
+            cx.clear(self.deleted);
+        }
+        let (_, since, row) = cx.get(self.overdue).filter(|(due, ..)| *due <= at)?;
+        cx.clear(self.overdue);
+        Some((since, row))
+    }
+
+    /// A row of the time `since` deletes the key at the time `at`.
+    pub(super) fn delete<O: Record, S: Record>(
+        self,
+        since: EventTime,
+        at: EventTime,
+        cx: &mut ProcessContext<'_, O, S>,
+    ) {
+        let until = (at + self.time_to_live.unwrap_or(DELETION_KEPT)).min(LAST);
+        cx.set(self.deleted, &(since, until));
+        // That of an earlier deletion stays, because a change may wait for the same timer.
+        cx.set_event_timer(until + MICRO);
+    }
+}
