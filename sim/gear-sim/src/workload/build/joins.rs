@@ -19,7 +19,10 @@ impl Builder<'_> {
             let as_of = AsOf::event_time();
             // The salts of joins are even.
             let as_of = if (salt / 2).is_multiple_of(2) { as_of } else { as_of.within(size) };
-            let joined = left.key_by(|row| mix(row.0) % 16).join(right, as_of);
+            let mut joined = left.key_by(|row| mix(row.0) % 16).join(right, as_of);
+            if has_deletions(salt) {
+                joined = joined.with_deletions(deletes);
+            }
             if (salt / 4).is_multiple_of(2) {
                 let pairs = joined.inner(name);
                 return self.parallel(step, pairs.map(&after, |(a, b)| paired(Some(a), Some(b))));
@@ -63,11 +66,52 @@ impl Builder<'_> {
             joined = joined.time_to_live(self.build.window);
         }
         let after = format!("{name}m");
+        if has_deletions(salt) {
+            let joined = joined.with_deletions(deletes, deletes);
+            if (salt / 2).is_multiple_of(2) {
+                let changes = joined.inner(name).map(&after, |(key, pair)| {
+                    changed(key, pair.map(|(left, right)| (left, Some(right))))
+                });
+                return self.parallel(step, changes);
+            }
+            let changes = joined.left(name).map(&after, |(key, pair)| changed(key, pair));
+            return self.parallel(step, changes);
+        }
         if (salt / 2).is_multiple_of(2) {
             let pairs = joined.inner(name);
             return self.parallel(step, pairs.map(&after, |(a, b)| paired(Some(a), Some(b))));
         }
         self.parallel(step, joined.left(name).map(&after, |(a, b)| paired(Some(a), b)))
+    }
+
+    /// Joins two tables with deletions, and adds up the pairs that are left at the end. A table
+    /// takes each row unless it has a newer one, so late rows do not change these totals.
+    pub(super) fn tables_total(
+        &mut self,
+        step: Step,
+        name: &str,
+        left: Plain,
+        right: Plain,
+    ) -> Plain {
+        let salt = step.salt;
+        let left = self.table(&format!("{name}l"), left, 64).key_by(|row| row.1);
+        let right = self.table(&format!("{name}r"), right, 8).key_by(|row| row.1);
+        // Each left key always names the same right one. Otherwise two tasks would have its
+        // results, and after an idle input their clocks decide which one is the newest.
+        let totals = left
+            .join_foreign(right, move |row| mix(row.1 ^ salt) % 8)
+            .with_deletions(deletes, deletes)
+            .left(name)
+            .key_by(|(key, _)| *key)
+            .total(&format!("{name}t"), |(key, pair)| {
+                let (id, ..) = changed(key, Some(pair?));
+                Some((key % 4, id % 1_000_000))
+            });
+        // The schedule decides whether a total without rows had one for a while.
+        let rows = totals
+            .filter(&format!("{name}f"), |(_, total)| *total > 0)
+            .map(&format!("{name}m"), |(key, total)| (mix(total ^ key), key, 0_i64, String::new()));
+        self.parallel(step, rows)
     }
 
     /// A table with this number of keys. Of several rows of a key and a time, the last one counts,
@@ -78,6 +122,21 @@ impl Builder<'_> {
         let row = move |(id, _, at, text): Row| (mix(at as u64), mix(id) % keys, at, text);
         rows.map(&format!("{name}m"), row).fork()
     }
+}
+
+/// True if the rows of the tables of a step can delete their keys.
+fn has_deletions(salt: u64) -> bool {
+    mix(salt).is_multiple_of(3)
+}
+
+/// True for a row of a table that deletes its key.
+fn deletes(row: &Row) -> bool {
+    row.0.is_multiple_of(4)
+}
+
+/// The row that says what the result of a left key is now.
+fn changed(key: u64, pair: Option<(Row, Option<Row>)>) -> Row {
+    pair.map_or_else(|| (mix(key), key, 0, String::new()), |(a, b)| paired(Some(a), b))
 }
 
 /// The row of two that were joined, of which one can be missing.
