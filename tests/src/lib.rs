@@ -174,6 +174,8 @@ pub mod pages {
     pub struct KafkaBrokers;
     #[doc = include_str!("../../docs/connectors/files.md")]
     pub struct Files;
+    #[doc = include_str!("../../docs/connectors/folders.md")]
+    pub struct Folders;
     #[doc = include_str!("../../docs/connectors/following-logs.md")]
     pub struct FollowingLogs;
     #[doc = include_str!("../../docs/connectors/hdfs.md")]

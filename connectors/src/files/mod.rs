@@ -9,7 +9,7 @@ pub(crate) mod text;
 
 pub use crate::os::set_owner;
 pub use sink::account::{Written, written};
-pub use sink::{FilesSink, FilesWriter, FoldersSink, FoldersWriter};
+pub use sink::{FilesSink, FilesWriter, Folder, FoldersSink, FoldersWriter};
 pub use source::connector::FilesSource;
 pub use source::reader::FilesReader;
 #[cfg(any(feature = "csv", feature = "json"))]
@@ -70,8 +70,9 @@ pub const UNAVAILABLE_NOTICE_EVERY: std::time::Duration = std::time::Duration::f
 pub const UNAVAILABLE_MAX: std::time::Duration = UNAVAILABLE_NOTICE_EVERY;
 /// Bytes that a sink collects before it requests a write: amortises the request.
 pub const WRITE_BYTES: usize = 256 * 1_024;
-/// Folders in which a task of a sink can have files that are not visible yet, if its records choose
-/// their folders. The epoch's record names these files, in some hundred bytes each.
+/// Folders in which a task of a sink keeps a file open from one epoch to the next, if its records
+/// choose their folders. If they choose more, it closes the files that it has used least. Each
+/// epoch's record names the open files, in some hundred bytes each.
 pub const FOLDERS_MAX: usize = 10_000;
 /// Default size at which a sink closes its file, in bytes.
 pub const ROLL_BYTES_DEFAULT: u64 = 128 * 1_024 * 1_024;

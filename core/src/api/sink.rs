@@ -199,6 +199,23 @@ pub trait Sink: Send + 'static {
         cx: &mut SinkContext<'_>,
     ) -> Result<(), String>;
 
+    /// As [`Self::write`], for a sink that looks at files before it accepts a record. The engine
+    /// calls this method, so a sink that wraps another one should pass it on.
+    ///
+    /// # Errors
+    /// As [`Self::write`].
+    #[inline]
+    fn write_with_files(
+        &mut self,
+        meta: Meta,
+        view: <Self::In as Record>::View<'_>,
+        cx: &mut SinkContext<'_>,
+        files: &mut dyn Files,
+    ) -> Result<(), String> {
+        let _ = files;
+        self.write(meta, view, cx)
+    }
+
     /// Called when the task has nothing else to do: send the output that you have collected.
     fn idle(&mut self, cx: &mut SinkContext<'_>) {
         let _ = cx;

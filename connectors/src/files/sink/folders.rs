@@ -1,19 +1,22 @@
 //! A file sink whose records choose their folders: each folder has a writer of its own.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write as _};
 use std::sync::Arc;
 
-use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
+use gear_core::api::files::NoFiles;
+use gear_core::api::sink::{Answered, Sink, SinkConnector, SinkContext, SinkTask, describe};
 use gear_core::api::{Files, Record};
-use gear_core::effect::IoRequest;
+use gear_core::effect::{IoError, IoRequest};
 use gear_core::flow::chain::push::Meta;
-use gear_core::id::Epoch;
+use gear_core::id::{Epoch, Token};
 use gear_core::message::Pending;
 
 use super::{FilesSink, FilesWriter, complete};
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::files::sink::account::{Account, Closed, Divided, Names, Open};
+use crate::files::sink::admission::Admission;
 use crate::files::sink::at_most_once::DirectFile;
 use crate::files::sink::own_folders::OutputFolder;
 use crate::files::source::hidden::is_hidden;
@@ -22,10 +25,6 @@ use crate::fs::capabilities;
 
 /// Bytes that the writers of a task collect together before all of them request their writes.
 const BUFFERED_BYTES_MAX: usize = 32 * WRITE_BYTES;
-/// The longest name of a folder that file systems accept, in bytes.
-const NAME_BYTES_MAX: usize = 255;
-/// The longest path that records can choose, in bytes. File systems accept 4,096 for a whole path.
-const PATH_BYTES_MAX: usize = 2_048;
 
 /// Appends the folder that a record chooses.
 type Choose<T> = dyn for<'a> Fn(&<T as Record>::View<'a>, &mut String) + Send + Sync;
@@ -42,8 +41,12 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
     /// `day=2026-11-20/shop=7`. Call it last, and name the type of the records:
     /// `files::json::<Click>("clicks").folder_by(|click| click.shop)`.
     ///
-    /// In each folder, files are closed and become visible as without this call. A record that
-    /// chooses a folder outside the sink's own, or one that readers skip, is quarantined.
+    /// Each `/` makes a further folder. If names are texts from records, return a
+    /// [`Folder`](super::Folder), which escapes them.
+    ///
+    /// In each folder, files are closed and become visible as without this call. A record is
+    /// quarantined if it chooses a folder outside the sink's own, one that readers skip, or one
+    /// that has the name of a file.
     #[must_use]
     pub fn folder_by<N: Display>(
         self,
@@ -82,11 +85,14 @@ impl<T: Record, F: Faults> SinkConnector for FoldersSink<T, F> {
         FoldersWriter {
             root: self.files.sink(task),
             choose: Arc::clone(&self.choose),
+            admission: Admission::new(&self.files.names),
             writers: BTreeMap::new(),
             open_max: capabilities(&self.files.names.folder).continued_files_max,
             folder: String::new(),
             buffered: 0,
             begun: 0,
+            barriers: 0,
+            awaited: None,
         }
     }
 
@@ -127,8 +133,9 @@ pub struct FoldersWriter<T: Record, F: Faults = NoFaults> {
     /// choose yet.
     root: FilesWriter<T, F>,
     choose: Arc<Choose<T>>,
+    admission: Admission,
     /// One for each folder with output that is not visible yet.
-    writers: BTreeMap<String, FilesWriter<T, F>>,
+    writers: BTreeMap<String, Chosen<T, F>>,
     /// How many of them may have an open file. A server may keep resources for each. The files of
     /// the others are closed as soon as they are written.
     open_max: usize,
@@ -138,13 +145,39 @@ pub struct FoldersWriter<T: Record, F: Faults = NoFaults> {
     buffered: usize,
     /// How many writers have begun since the start.
     begun: u64,
+    /// How many barriers have passed since the start.
+    barriers: u64,
+    /// The request before whose answer the task takes no more records.
+    awaited: Option<Token>,
+}
+
+/// The writer of a folder, and how much it was used.
+struct Chosen<T: Record, F: Faults> {
+    writer: FilesWriter<T, F>,
+    /// How many barriers had passed before its last record.
+    barriers: u64,
+    /// How many records it has got since the last of these barriers.
+    records: u64,
+}
+
+impl<T: Record, F: Faults> Chosen<T, F> {
+    const fn note_record(&mut self, barriers: u64) {
+        self.records = if self.barriers == barriers { self.records + 1 } else { 1 };
+        self.barriers = barriers;
+    }
+
+    /// The files with the highest ranks stay open at a barrier.
+    const fn rank(&self) -> (bool, u64, u64, bool) {
+        let is_open = self.writer.open.is_some();
+        (is_open || self.writer.buffered > 0, self.barriers, self.records, is_open)
+    }
 }
 
 impl<T: Record, F: Faults> fmt::Debug for FoldersWriter<T, F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FoldersWriter")
             .field("root", &self.root)
-            .field("writers", &self.writers)
+            .field("folders", &self.writers.keys())
             .finish_non_exhaustive()
     }
 }
@@ -183,11 +216,15 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
         }
         self.root.go_on(roots, cx);
         for (folder, accounts) in folders {
-            let mut writer = self.begin(&folder);
-            writer.go_on(accounts, cx);
-            self.writers.insert(folder, writer);
+            let mut chosen = self.begin(&folder);
+            chosen.writer.go_on(accounts, cx);
+            self.writers.insert(folder, chosen);
         }
         Ok(())
+    }
+
+    fn has_room(&self) -> bool {
+        self.awaited.is_none()
     }
 
     fn write(
@@ -196,31 +233,49 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
         view: T::View<'_>,
         cx: &mut SinkContext<'_>,
     ) -> Result<(), String> {
+        self.write_with_files(meta, view, cx, &mut NoFiles)
+    }
+
+    fn write_with_files(
+        &mut self,
+        meta: Meta,
+        view: T::View<'_>,
+        cx: &mut SinkContext<'_>,
+        files: &mut dyn Files,
+    ) -> Result<(), String> {
         self.folder.clear();
         (self.choose)(&view, &mut self.folder);
-        let writer = match self.writers.get_mut(&self.folder) {
-            Some(writer) => writer,
+        let (chosen, is_new) = match self.writers.get_mut(&self.folder) {
+            Some(chosen) => (chosen, false),
             None => {
-                if let Some(reason) = self.refuses() {
+                if let Some(reason) = self.admission.refusal(&self.folder, cx.now, files) {
                     cx.io.refuse(reason);
                     return Ok(());
                 }
+                if let Some(warning) = self.admission.note(&self.folder) {
+                    cx.io.warn(warning);
+                }
                 let folder = self.folder.clone();
-                let writer = self.begin(&folder);
-                self.writers.entry(folder).or_insert(writer)
+                let chosen = self.begin(&folder);
+                (self.writers.entry(folder).or_insert(chosen), true)
             }
         };
+        chosen.note_record(self.barriers);
+        let writer = &mut chosen.writer;
         let (before, was_open) = (writer.buffered, writer.open.is_some());
         writer.write(meta, view, cx)?;
         self.buffered = self.buffered + writer.buffered - before;
         let has_begun = !was_open && writer.open.is_some();
         if has_begun
+            && self.writers.len() > self.open_max
             && self.open_files() > self.open_max
-            && let Some(writer) = self.writers.get_mut(&self.folder)
+            && let Some(chosen) = self.writers.get_mut(&self.folder)
         {
-            writer.close_early(cx);
+            chosen.writer.close_early(cx);
         }
-        if self.buffered >= BUFFERED_BYTES_MAX {
+        if is_new && self.begun.is_multiple_of(FOLDERS_MAX as u64) {
+            self.wait_for_disk(cx);
+        } else if self.buffered >= BUFFERED_BYTES_MAX {
             self.flush(cx);
         }
         Ok(())
@@ -234,24 +289,14 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
     ) -> Result<Vec<u8>, String> {
         let mut account =
             Divided { root: self.root.settle(epoch, last, cx)?, folders: BTreeMap::new() };
-        let mut open = self.open_files();
-        let begins = |writer: &&FilesWriter<T, F>| writer.open.is_none() && writer.buffered > 0;
-        let mut wanted = open + self.writers.values().filter(begins).count();
-        for (folder, writer) in &mut self.writers {
+        let kept = if last { 0 } else { self.open_max.min(FOLDERS_MAX) };
+        let mut ranked: Vec<_> = self.writers.iter_mut().collect();
+        ranked.sort_by_key(|(_, chosen)| Reverse(chosen.rank()));
+        // Files are closed before others are begun in their place.
+        for (place, (folder, chosen)) in ranked.into_iter().enumerate().rev() {
+            let writer = &mut chosen.writer;
             writer.name_early(epoch);
-            let was_open = writer.open.is_some();
-            // A file that got nothing in this epoch makes room for another one.
-            let is_idle = !writer.unsynced && writer.buffered == 0;
-            let stays = match was_open {
-                true => open <= self.open_max && !(is_idle && wanted > self.open_max),
-                false => open < self.open_max,
-            };
-            let files = writer.settle(epoch, last || !stays, cx)?;
-            match (was_open, files.open.is_some()) {
-                (true, false) => (open, wanted) = (open - 1, wanted - 1),
-                (false, true) => open += 1,
-                _ => {}
-            }
+            let files = writer.settle(epoch, place >= kept, cx)?;
             if let Some(file) = files.closed.last().filter(|file| file.epoch == epoch) {
                 complete(&file.staged, file.len, cx.io);
             }
@@ -262,35 +307,46 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
             }
         }
         self.buffered = 0;
+        self.barriers += 1;
         account.encode()
+    }
+
+    fn answered(
+        &mut self,
+        token: Token,
+        result: Result<Vec<u8>, IoError>,
+        _: &mut SinkContext<'_>,
+    ) -> Result<Answered, String> {
+        self.awaited = self.awaited.filter(|awaited| *awaited != token);
+        result.map(|_| Answered::Done).map_err(|error| describe(&error))
     }
 
     fn commit(&mut self, epoch: Epoch, cx: &mut SinkContext<'_>) -> Result<(), String> {
         self.root.commit(epoch, cx)?;
-        for writer in self.writers.values_mut() {
-            writer.commit(epoch, cx)?;
+        for chosen in self.writers.values_mut() {
+            chosen.writer.commit(epoch, cx)?;
         }
-        self.writers.retain(|_, writer| !writer.is_done());
+        self.writers.retain(|_, chosen| !chosen.writer.is_done());
         Ok(())
     }
 }
 
 impl<T: Record, F: Faults> FoldersWriter<T, F> {
     /// A writer for a folder.
-    fn begin(&mut self, folder: &str) -> FilesWriter<T, F> {
+    fn begin(&mut self, folder: &str) -> Chosen<T, F> {
         self.begun += 1;
-        self.root.below(folder, self.begun)
+        Chosen { writer: self.root.below(folder, self.begun), barriers: 0, records: 0 }
     }
 
     /// How many folders have an open file.
     fn open_files(&self) -> usize {
-        self.writers.values().filter(|writer| writer.open.is_some()).count()
+        self.writers.values().filter(|chosen| chosen.writer.open.is_some()).count()
     }
 
     /// Requests writes of all that the writers have collected.
     fn flush(&mut self, cx: &mut SinkContext<'_>) {
         let mut open = self.open_files();
-        for writer in self.writers.values_mut() {
+        for Chosen { writer, .. } in self.writers.values_mut() {
             let was_open = writer.open.is_some();
             writer.flush(cx);
             writer.buffer = Vec::new();
@@ -306,36 +362,16 @@ impl<T: Record, F: Faults> FoldersWriter<T, F> {
         self.buffered = 0;
     }
 
-    /// Why the present record cannot begin a file in the folder that it has chosen.
-    fn refuses(&self) -> Option<String> {
-        let folder = self.folder.escape_debug();
-        let allows_colons = capabilities(&self.root.names.folder).allows_colons;
-        if !is_possible(&self.folder, allows_colons) {
-            let colons = if allows_colons { "" } else { " or have colons" };
-            return Some(format!(
-                "a record cannot choose the folder `{folder}`: each name in the path needs 1 to \
-                 {NAME_BYTES_MAX} bytes, and must not begin with `.` or `_`{colons}"
-            ));
+    /// Takes no more records until all that the writers have collected is written. Short records
+    /// could otherwise begin millions of files in one epoch, each with a writer in memory, before
+    /// their bytes are enough to hold up the task.
+    fn wait_for_disk(&mut self, cx: &mut SinkContext<'_>) {
+        let before = cx.io.mark();
+        self.flush(cx);
+        if cx.io.mark() != before {
+            self.awaited = Some(cx.io.mark());
         }
-        (self.writers.len() >= FOLDERS_MAX).then(|| {
-            format!(
-                "this task already writes to {FOLDERS_MAX} folders, and cannot begin a file in \
-                 `{folder}`: let the records choose fewer folders, such as days instead of hours"
-            )
-        })
     }
-}
-
-/// True if a folder is below the sink's own, if its readers do not skip it, and if a file system
-/// accepts its name.
-fn is_possible(folder: &str, allows_colons: bool) -> bool {
-    let is_name = |name: &str| {
-        (1..=NAME_BYTES_MAX).contains(&name.len())
-            && !name.starts_with('.')
-            && !is_hidden(name)
-            && !name.contains(|c: char| c.is_control() || (!allows_colons && c == ':'))
-    };
-    folder.len() <= PATH_BYTES_MAX && folder.split('/').all(is_name)
 }
 
 impl<T: Record, F: Faults> FilesWriter<T, F> {

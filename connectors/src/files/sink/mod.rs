@@ -31,13 +31,16 @@ use at_most_once::Direct;
 use own_folders::OutputFolder;
 
 pub(crate) mod account;
+mod admission;
 mod at_most_once;
+mod escaped;
 mod folders;
 pub(crate) mod own_folders;
 mod owner;
 #[cfg(test)]
 mod tests;
 
+pub use escaped::Folder;
 pub use folders::{FoldersSink, FoldersWriter};
 
 /// Writes files that become visible when their epoch commits; made by [`super::sink`] and

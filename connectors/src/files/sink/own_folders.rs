@@ -60,6 +60,12 @@ pub(crate) fn folders() -> BTreeSet<String> {
     sinks().into_iter().map(|place| place.folder).collect()
 }
 
+/// How the names of the files begin that the sinks with this folder write, in it or below it.
+pub(super) fn prefixes_in(folder: &str) -> Vec<String> {
+    let places = sinks().into_iter().filter(|place| place.folder == folder);
+    places.map(|place| last_name(&place.prefix).to_owned()).collect()
+}
+
 /// Leaves out the files that sinks of this process write, unless a pattern names them, as
 /// `out/part-*` does. True if there were some.
 pub(crate) fn leave_out(patterns: &[String], found: &mut Vec<FileInfo>) -> bool {

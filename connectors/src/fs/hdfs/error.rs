@@ -230,6 +230,10 @@ fn refused(class: &str, said: &str) -> Meaning {
             IoErrorKind::Full,
             format!("the folder has as many files as HDFS allows: {said}"),
         ),
+        "ParentNotDirectoryException" => meaning(
+            IoErrorKind::Other,
+            format!("{said}; a folder of this name is needed: move the file away and start again"),
+        ),
         "FileNotFoundException" => meaning(IoErrorKind::NotFound, said.to_owned()),
         "LeaseExpiredException" => {
             meaning(IoErrorKind::Other, format!("another client has taken the file over: {said}"))

@@ -372,6 +372,13 @@ pub(crate) fn occupied(path: &str) -> IoError {
     io_error(path, reason, IoErrorKind::Other)
 }
 
+/// The error of a file whose name a sink needs for a folder.
+pub(crate) fn not_a_folder(path: &str) -> IoError {
+    let reason = "this is a file, and the job needs a folder of this name for its output; move it \
+                  away and start again, nothing that has committed is lost";
+    io_error(path, reason, IoErrorKind::Other)
+}
+
 /// The error of a pattern that matches more than `max` files.
 pub(crate) fn too_many_files(pattern: &str, max: usize) -> IoError {
     let reason = format!("there are more than {max} files; choose fewer");
@@ -508,13 +515,22 @@ fn create(path: &str) -> Result<File, IoError> {
 fn create_parent(path: &str) -> Result<(), IoError> {
     let parent = parent(path);
     let missing: Vec<&Path> = parent.ancestors().take_while(|it| !it.exists()).collect();
-    fs::create_dir_all(parent).map_err(|error| failed(&parent.to_string_lossy(), &error))?;
+    let created = fs::create_dir_all(parent);
+    created.map_err(|error| {
+        in_the_way(path).unwrap_or_else(|| failed(&parent.to_string_lossy(), &error))
+    })?;
     for folder in missing {
         if let Some(above) = folder.to_str() {
             sync_parent(above)?;
         }
     }
     Ok(())
+}
+
+/// The error of a file that has the name of one of the folders above this path.
+fn in_the_way(path: &str) -> Option<IoError> {
+    let nearest = parent(path).ancestors().find(|it| it.symlink_metadata().is_ok())?;
+    (!nearest.is_dir()).then(|| not_a_folder(&nearest.to_string_lossy()))
 }
 
 fn parent(path: &str) -> &Path {
@@ -599,7 +615,7 @@ fn publish(from: &str, to: &str, is_staged: bool) -> Result<(), IoError> {
 fn not_renamed(from: &str, to: &str, error: &io::Error) -> IoError {
     let failed = failed(to, error);
     if !is(error, Errno::XDEV) {
-        return failed;
+        return in_the_way(to).unwrap_or(failed);
     }
     let reason = format!(
         "the file cannot get this name in one step, because the folder is on another disk than \

@@ -184,6 +184,7 @@ impl ModelDisk {
         if self.names.contains_key(to) {
             return Err(io_error(to, "a file of this name exists", IoErrorKind::Other));
         }
+        self.check_place(to)?;
         self.names.remove(from);
         self.names.insert(to.to_owned(), id);
         Ok(())

@@ -10,6 +10,7 @@ use crate::driver::Registry;
 use crate::files::follow::identity::identity;
 use crate::files::source::hidden::{is_below_hidden, is_skipped};
 use crate::fs::io_error;
+use crate::fs::local::{not_a_folder, occupied};
 use crate::kafka::model::ModelConsumers;
 use crate::random::{SplitMix, mix};
 
@@ -391,6 +392,17 @@ impl ModelDisk {
         Ok(())
     }
 
+    /// Fails if a file cannot get this name, because no name is that of a file and of a folder.
+    fn check_place(&self, path: &str) -> Result<(), IoError> {
+        let mut above = path.match_indices('/').map(|(end, _)| &path[..end]);
+        if let Some(file) = above.find(|folder| self.names.contains_key(*folder)) {
+            return Err(not_a_folder(file));
+        }
+        // `0` is the character after `/`.
+        let mut below = self.names.range(format!("{path}/")..format!("{path}0"));
+        if below.next().is_some() { Err(occupied(path)) } else { Ok(()) }
+    }
+
     fn publish(&mut self, from: &str, to: &str) -> Result<(), IoError> {
         match (self.names.get(from).copied(), self.names.get(to).copied()) {
             (None, None) if self.staged.contains(from) => Err(missing(from)),
@@ -400,6 +412,7 @@ impl ModelDisk {
                 Err(io_error(to, "a file of this name exists", IoErrorKind::Other))
             }
             (Some(id), _) => {
+                self.check_place(to)?;
                 self.names.remove(from);
                 self.synced_names.remove(from);
                 self.staged.remove(from);

@@ -47,14 +47,14 @@ impl<S: Sink> SinkLogic<S> {
     }
 
     fn slice(&mut self, work: &mut Work, cx: &mut Cx<'_>) -> Result<(), String> {
-        let mut context = Self::context(cx);
+        let mut context = SinkContext { now: cx.now, wall: cx.wall, io: cx.io };
         let mut reader = work.batch.reader(work.cursor);
         for _ in 0..RECORDS_PER_SLICE {
             match reader.next::<S::In>() {
                 Ok(Some((at, view))) => {
                     self.outputs.begin_record();
                     let meta = Meta { at, partition: work.channel };
-                    self.sink.write(meta, view, &mut context)?;
+                    self.sink.write_with_files(meta, view, &mut context, cx.files)?;
                     if let Some(reason) = context.io.take_refused() {
                         let (_, view, _) = work.batch.record_at::<S::In>(work.cursor)?;
                         self.outputs.quarantine::<S::In>(&self.name, meta, &view, reason);
@@ -108,8 +108,9 @@ impl<S: Sink> Logic for SinkLogic<S> {
         let (at, view, behind) = work.batch.record_at::<S::In>(work.cursor)?;
         let meta = Meta { at, partition: work.channel };
         self.outputs.cut();
-        let mut context = Self::context(cx);
-        match guarded(guard, || self.sink.write(meta, view.clone(), &mut context)) {
+        let mut context = SinkContext { now: cx.now, wall: cx.wall, io: cx.io };
+        let write = || self.sink.write_with_files(meta, view.clone(), &mut context, cx.files);
+        match guarded(guard, write) {
             Ok(written) => {
                 written?;
                 if let Some(reason) = context.io.take_refused() {

@@ -12,11 +12,11 @@ use gear_core::message::Pending;
 use gear_core::time::{EventTime, Time, WallTime};
 use proptest::prelude::*;
 
-use crate::files::{FOLDERS_MAX, FilesSink, FoldersSink, WRITE_BYTES, lines_sink, sink, written};
+use crate::files::{FilesSink, FoldersSink, WRITE_BYTES, lines_sink, sink, written};
 use crate::model::ModelDisk;
 use crate::random::SplitMix;
 
-const META: Meta = Meta { at: EventTime::MIN, partition: 0 };
+pub(super) const META: Meta = Meta { at: EventTime::MIN, partition: 0 };
 
 fn connector() -> FilesSink<u64> {
     lines_sink("out").prefix("counts").suffix(".tsv").roll_bytes(40)
@@ -28,7 +28,7 @@ fn divided() -> FoldersSink<u64> {
 }
 
 /// The numbers in the visible files. Each file has to be complete.
-fn visible(disk: &ModelDisk) -> Vec<u64> {
+pub(super) fn visible(disk: &ModelDisk) -> Vec<u64> {
     let names = disk.names().filter(|name| !name.contains("/.staged/"));
     let contents = names.map(|name| String::from_utf8(disk.content(name).unwrap().into()).unwrap());
     let mut numbers: Vec<u64> = contents
@@ -302,7 +302,7 @@ fn is_exact<C: SinkConnector<Sink: Sink<In = u64>>>(
     Ok(())
 }
 
-fn alone() -> (SinkTask, IoQueue) {
+pub(super) fn alone() -> (SinkTask, IoQueue) {
     let (name, attempt) = ("s".to_owned(), Attempt(1));
     (
         SinkTask { app: "app".to_owned(), name, index: 7, parallelism: 8, attempt },
@@ -310,7 +310,7 @@ fn alone() -> (SinkTask, IoQueue) {
     )
 }
 
-fn perform(disk: &mut ModelDisk, io: &mut IoQueue) {
+pub(super) fn perform(disk: &mut ModelDisk, io: &mut IoQueue) {
     io.take().into_iter().for_each(|(_, request)| disk.perform(&request).unwrap());
 }
 
@@ -415,27 +415,6 @@ fn a_sink_with_a_new_folder_does_not_need_the_visible_files_of_the_old_one() {
     let left = divided.forget_visible(&saved).unwrap();
     divided.sink(&task).open(&pending(left), &mut cx).unwrap();
     assert!(cx.io.take().is_empty());
-}
-
-#[test]
-fn a_task_refuses_records_that_choose_too_many_folders() {
-    let (task, mut io) = alone();
-    let mut writer = lines_sink::<u64>("out").folder_by(|number| *number).sink(&task);
-    let mut disk = ModelDisk::new(0);
-    let mut cx = SinkContext { now: Time::ZERO, wall: WallTime(0), io: &mut io };
-    let most = FOLDERS_MAX as u64;
-    for number in 0..most + 9 {
-        writer.write(META, number, &mut cx).unwrap();
-    }
-    writer.prepare(Epoch(1), true, &mut cx).unwrap();
-    writer.commit(Epoch(1), &mut cx).unwrap();
-    perform(&mut disk, cx.io);
-    assert_eq!(disk.names().count(), FOLDERS_MAX);
-    writer.write(META, most, &mut cx).unwrap();
-    writer.prepare(Epoch(2), true, &mut cx).unwrap();
-    writer.commit(Epoch(2), &mut cx).unwrap();
-    perform(&mut disk, cx.io);
-    assert_eq!(disk.names().count(), FOLDERS_MAX + 1, "the files before it are visible");
 }
 
 #[test]

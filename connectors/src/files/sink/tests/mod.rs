@@ -1,4 +1,5 @@
 //! Tests of the file sink.
 
 mod crashes;
+mod folders;
 mod owner;
