@@ -19,6 +19,14 @@ use crate::random::Part;
 
 /// The folder of the input.
 const IN: &str = "in/";
+/// The keys by which rows choose folders, and the names that these folders must have.
+const KEYS: [(&str, &str); 5] = [
+    ("a", "a"),
+    ("a/b", "a%2Fb"),
+    ("a/part-00000-000001", "a%2Fpart-00000-000001"),
+    ("..", "%2E."),
+    (".staged", "%2Estaged"),
+];
 
 type Plain = Stream<Row, FromInput<Row>>;
 
@@ -29,6 +37,8 @@ pub struct Folders {
     roll: u64,
     /// The number of the place of the output. It is 0 for the usual one.
     place: u64,
+    /// Rows choose folders below those of their sinks.
+    is_divided: bool,
     /// How sources read files. `None` if they do not read files.
     pub reads: Option<Reads>,
     read: fn(&Reads, &mut App<()>, usize, Watermarks) -> Plain,
@@ -59,7 +69,8 @@ impl Folders {
             pace: Pace::draw(&mut random),
             late: random.pick(&[0, 50, 300]),
         });
-        Self { roll, place: 0, reads, read: read::<F>, write: write::<F> }
+        let is_divided = seed % 4 == 2;
+        Self { roll, place: 0, is_divided, reads, read: read::<F>, write: write::<F> }
     }
 
     /// The same with another place for the output.
@@ -152,8 +163,19 @@ fn write<F: Faults>(folders: &Folders, stream: Plain, name: &str) {
     // Only the size closes a file, so that files are open over many epochs and crashes.
     let sink = files::sink::<Row>(format!("{}{name}", out(folders.place)), format)
         .roll_bytes(folders.roll)
-        .roll_after(Duration::MAX);
-    stream.sink(name, sink.with_faults::<F>());
+        .roll_after(Duration::MAX)
+        .with_faults::<F>();
+    if folders.is_divided {
+        let choose = |row: &Row| files::Folder::new().name(key_of(&encode(row)).0);
+        stream.sink(name, sink.folder_by(choose));
+    } else {
+        stream.sink(name, sink);
+    }
+}
+
+/// The key of an encoded row, and the name of its folder.
+fn key_of(row: &[u8]) -> (&'static str, &'static str) {
+    KEYS[crc32c::crc32c(row) as usize % KEYS.len()]
 }
 
 /// The rows of all visible files at this place, by folder.
@@ -161,9 +183,18 @@ pub fn found(disk: &ModelDisk, place: u64, violations: &mut Vec<String>) -> Foun
     let (mut found, out) = (Found::new(), out(place));
     for path in disk.names() {
         let parts = path.strip_prefix(&out).and_then(|path| path.split_once('/'));
-        let Some((folder, _)) = parts.filter(|(_, file)| !file.starts_with('.')) else { continue };
+        let Some((folder, file)) = parts.filter(|(_, file)| !file.starts_with('.')) else {
+            continue;
+        };
         match rows(disk.content(path).unwrap_or_default()) {
-            Ok(more) => found.entry(folder.to_owned()).or_default().extend(more),
+            Ok(more) => {
+                if let Some((chosen, _)) = file.rsplit_once('/')
+                    && more.iter().any(|row| key_of(row).1 != chosen)
+                {
+                    violations.push(format!("{path}: a row is not in the folder of its key"));
+                }
+                found.entry(folder.to_owned()).or_default().extend(more);
+            }
             Err(error) => violations.push(format!("{path}: {error}")),
         }
     }
