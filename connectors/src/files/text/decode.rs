@@ -4,7 +4,7 @@ use std::char::{REPLACEMENT_CHARACTER, decode_utf16};
 use std::io::Write as _;
 
 use bzip2::{Decompress, Status};
-use flate2::write::MultiGzDecoder;
+use flate2::write::GzDecoder;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
@@ -25,7 +25,7 @@ const WINDOWS: [char; 32] = [
 /// What is wrong with the content of a file, to be put behind its name.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ContentError {
-    /// It is of a kind that has no lines.
+    /// It is of a kind that has no lines, or needs too much memory.
     #[error("{0}")]
     Refused(String),
     /// It is damaged, or its writer has not finished it.
@@ -70,7 +70,7 @@ pub(crate) struct Decoder {
 
 enum Expander {
     None,
-    Gzip(Box<MultiGzDecoder<Vec<u8>>>),
+    Gzip(Box<GzDecoder<Vec<u8>>>),
     /// With the bytes to skip before the next frame.
     Zstd(Box<FrameDecoder>, u64),
     /// False before the first byte of a stream.
@@ -81,7 +81,7 @@ impl Decoder {
     pub(crate) fn new(compression: Option<Compression>, encoding: Encoding) -> Self {
         let expander = match compression {
             None => Expander::None,
-            Some(Compression::Gzip) => Expander::Gzip(Box::new(MultiGzDecoder::new(Vec::new()))),
+            Some(Compression::Gzip) => Expander::Gzip(Box::new(GzDecoder::new(Vec::new()))),
             Some(Compression::Zstd) => Expander::Zstd(Box::new(FrameDecoder::new()), 0),
             Some(Compression::Bzip2) => Expander::Bzip2(Decompress::new(false), false),
         };
@@ -153,7 +153,7 @@ impl Decoder {
     }
 
     /// Expands some of the input.
-    fn expand(&mut self, ended: bool) -> Result<(), String> {
+    fn expand(&mut self, ended: bool) -> Result<(), ContentError> {
         let most = self.piece_bytes;
         let Self { expander, input, expanded, .. } = self;
         match expander {
@@ -162,9 +162,7 @@ impl Decoder {
                 let mut used = 0;
                 while used < input.len() && expanded.len() < most {
                     let piece = &input[used..input.len().min(used + most.div_ceil(GZIP_STEPS))];
-                    decoder.write_all(piece).map_err(|error| damaged("gzip", &error))?;
-                    used += piece.len();
-                    expanded.append(decoder.get_mut());
+                    used += expand_gzip(decoder, piece, expanded)?;
                 }
                 input.drain(..used);
                 if ended && input.is_empty() {
@@ -186,6 +184,10 @@ impl Decoder {
             Expander::Bzip2(decoder, begun) => {
                 let mut used = 0;
                 while expanded.len() < most && (used < input.len() || *begun) {
+                    if !*begun && input[used] == 0 {
+                        used += padding(&input[used..]);
+                        continue;
+                    }
                     expanded.reserve(most);
                     let (read, had) = (decoder.total_in(), expanded.len());
                     let status = decoder.decompress_vec(&input[used..], expanded);
@@ -245,13 +247,40 @@ impl Decoder {
     }
 }
 
+/// How many zeros are behind a stream. Tapes and block devices pad files with them, and no stream
+/// begins with one.
+fn padding(input: &[u8]) -> usize {
+    input.iter().take_while(|byte| **byte == 0).count()
+}
+
+/// Expands some of the input, or goes on to the next stream, and returns how much of it was used.
+fn expand_gzip(
+    decoder: &mut GzDecoder<Vec<u8>>,
+    input: &[u8],
+    expanded: &mut Vec<u8>,
+) -> Result<usize, ContentError> {
+    let used = decoder.write(input).map_err(|error| damaged("gzip", &error))?;
+    if used > 0 {
+        expanded.append(decoder.get_mut());
+        return Ok(used);
+    }
+    // A decoder takes nothing behind the end of its stream.
+    decoder.try_finish().map_err(|error| damaged("gzip", &error))?;
+    expanded.append(decoder.get_mut());
+    let zeros = padding(input);
+    if zeros == 0 {
+        *decoder = GzDecoder::new(Vec::new());
+    }
+    Ok(zeros)
+}
+
 /// Expands one block, or passes the header of a frame, and returns how much of the input it used.
 fn expand_zstd(
     decoder: &mut FrameDecoder,
     skip: &mut u64,
     input: &[u8],
     expanded: &mut Vec<u8>,
-) -> Result<usize, String> {
+) -> Result<usize, ContentError> {
     if *skip > 0 {
         let skipped = (*skip).min(input.len() as u64);
         *skip -= skipped;
@@ -259,12 +288,24 @@ fn expand_zstd(
     }
     let mut rest = input;
     if decoder.is_finished() {
+        if input.first() == Some(&0) {
+            return Ok(padding(input));
+        }
         match decoder.reset(&mut rest) {
             Ok(()) => {}
             Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame {
                 length,
                 ..
             })) => *skip = u64::from(length),
+            Err(FrameDecoderError::WindowSizeTooBig { requested, max }) => {
+                return Err(ContentError::Refused(format!(
+                    "its zstd data needs a window of {} MiB in memory, and the limit is {} MiB; \
+                     compress it again without `--long`, or with `--long={}`",
+                    requested.div_ceil(1 << 20),
+                    max >> 20,
+                    max.ilog2()
+                )));
+            }
             Err(error) => return Err(damaged("zstd", &error)),
         }
         return Ok(input.len() - rest.len());
@@ -279,6 +320,6 @@ fn expand_zstd(
     Ok(input.len() - rest.len())
 }
 
-fn damaged(kind: &str, error: &dyn std::fmt::Display) -> String {
-    format!("its {kind} data is damaged or incomplete: {error}")
+fn damaged(kind: &str, error: &dyn std::fmt::Display) -> ContentError {
+    ContentError::Damaged(format!("its {kind} data is damaged or incomplete: {error}"))
 }

@@ -81,6 +81,31 @@ fn compressed_files_are_read_once_in_parts_and_after_a_restart() {
 }
 
 #[test]
+fn zeros_behind_a_compressed_stream_are_ignored_and_other_bytes_are_not() {
+    for compress in [gzip, bzip2, zstd] {
+        let (one, two) = (compress(b"one\n"), compress(b"two\n"));
+        // The most zeros need several reads.
+        for zeros in [1, 9, 512, 600_000] {
+            let zeros = vec![0; zeros];
+            let padded = [&one[..], &zeros[..], &two[..], &zeros[..]].concat();
+            assert_eq!(all(&source([PATH]), padded.clone(), text), Ok(lines("one\ntwo")));
+            let error = all(&source([PATH]), [padded, vec![b'x'; 20]].concat(), text).unwrap_err();
+            assert!(error.contains("damaged or incomplete"), "{error}");
+        }
+    }
+}
+
+#[test]
+fn a_window_of_zstd_that_is_too_large_is_named_with_the_limit() {
+    // The header of `zstd --long=30`, and a last block that holds `a\n` as it is.
+    let frame = [0x28, 0xb5, 0x2f, 0xfd, 0, 20 << 3, 0x11, 0, 0, b'a', b'\n'];
+    let error = all(&source([PATH]), frame, text).unwrap_err();
+    let says = "a window of 1024 MiB in memory, and the limit is 128 MiB; compress it again";
+    assert!(error.contains(says) && error.contains("`--long=27`"), "{error}");
+    assert!(!error.contains("complete"), "{error}");
+}
+
+#[test]
 fn a_compressed_file_that_comes_and_goes_is_decoded_once() {
     let whole = "to be\nor not\n\nto be".repeat(20);
     for compress in [gzip, bzip2, zstd] {
