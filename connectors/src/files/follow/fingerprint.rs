@@ -9,7 +9,7 @@ use gear_core::effect::{IoError, IoErrorKind};
 use super::listing::LogFile;
 use crate::files::text::access::{bytes_at, is_at, look};
 use crate::files::text::cursor::Cursor;
-use crate::files::text::decoded::{Coded, CodedError, Piece};
+use crate::files::text::decoded::{Coded, CodedError};
 use crate::files::text::kind::{Encoding, marked};
 use crate::files::text::records::Framing;
 
@@ -68,31 +68,25 @@ impl Fingerprint {
     /// The same for a compressed file.
     fn is_of_compressed(self, path: &str, files: &mut dyn Files) -> Result<bool, IoError> {
         let mut coded = Coded::new(Encoding::Utf8, Framing::Lines);
-        let (mut text, mut lines) = (Vec::new(), Vec::new());
-        while text.len() < self.len.into() {
-            match expand(&mut coded, path, text.len() as u64, &mut lines, files)? {
-                Piece::Lines => text.append(&mut lines),
-                // The first line is too long for one turn, so the last bytes alone decide.
-                Piece::Later => return Ok(true),
-                _ => return Ok(false),
-            }
-        }
-        Ok(self.fits(&text))
+        let first = expand(&mut coded, path, 0, self.len.into(), files)?;
+        // If the text does not begin within one turn, the last bytes alone decide.
+        Ok(first.is_none_or(|first| self.fits(&first)))
     }
 }
 
-/// Puts the lines of a compressed file from an offset on into `lines`. A file that cannot be
-/// decoded has none, but the reader waits for one that is unavailable.
+/// As [`Coded::bytes_at`]. A file that cannot be decoded has no bytes, but the reader waits for one
+/// that is unavailable.
 fn expand(
     coded: &mut Coded,
     path: &str,
     offset: u64,
-    lines: &mut Vec<u8>,
+    len: usize,
     files: &mut dyn Files,
-) -> Result<Piece, IoError> {
-    match coded.fill(path, offset, false, usize::MAX, lines, files) {
+) -> Result<Option<Vec<u8>>, IoError> {
+    match coded.bytes_at(path, offset, len, files) {
+        Ok(bytes) => Ok(bytes),
         Err(CodedError::Io(error)) if error.kind == IoErrorKind::Unavailable => Err(error),
-        piece => Ok(piece.unwrap_or(Piece::Nothing)),
+        Err(_) => Ok(Some(Vec::new())),
     }
 }
 
@@ -102,8 +96,8 @@ struct Search {
     offset: u64,
     /// The files that do not have it, with their lengths: a program may still be writing them.
     others: Vec<(u64, u64)>,
-    /// The file that is being decoded, and its text before the offset.
-    now: Option<(u64, Coded, Vec<u8>)>,
+    /// The file that is being decoded.
+    now: Option<(u64, Coded)>,
 }
 
 /// What was read of the current file of a log. Its methods get the cursor in that file.
@@ -246,22 +240,17 @@ impl ReadBytes {
         }
         let now = search.now.take().filter(|(found, ..)| *found == identity);
         let mut is_it = now.is_some() || self.fingerprint.is_of_compressed(path, files)?;
-        let new = || (identity, Coded::new(Encoding::Utf8, Framing::Lines), Vec::new());
-        let (_, mut coded, mut text) = now.unwrap_or_else(new);
-        let mut lines = Vec::new();
-        while is_it && text.len() < len {
-            match expand(&mut coded, path, from + text.len() as u64, &mut lines, files)? {
-                Piece::Lines => text.append(&mut lines),
-                Piece::Later => {
-                    search.now = Some((identity, coded, text));
-                    let reason = "the file is still being expanded".to_owned();
-                    let (path, kind) = (path.clone(), IoErrorKind::Unavailable);
-                    return Err(IoError { path, reason, kind });
-                }
-                _ => is_it = false,
-            }
+        if is_it {
+            let new = || Coded::new(Encoding::Utf8, Framing::Lines);
+            let mut coded = now.map_or_else(new, |(_, coded)| coded);
+            let Some(text) = expand(&mut coded, path, from, len, files)? else {
+                search.now = Some((identity, coded));
+                let reason = "the file is still being expanded".to_owned();
+                let (path, kind) = (path.clone(), IoErrorKind::Unavailable);
+                return Err(IoError { path, reason, kind });
+            };
+            is_it = text == self.last_bytes;
         }
-        is_it = is_it && text.starts_with(&self.last_bytes);
         if !is_it {
             search.others.push((identity, log.file.len));
         }

@@ -267,6 +267,29 @@ impl Coded {
         }
     }
 
+    /// The `len` bytes of the text from offset `from` on, or those that there are, however long
+    /// their line is. `None` if they are so deep in the text that this takes another call.
+    pub(crate) fn bytes_at(
+        &mut self,
+        path: &str,
+        from: u64,
+        len: usize,
+        files: &mut dyn Files,
+    ) -> Result<Option<Vec<u8>>, CodedError> {
+        let begun = self.passed();
+        loop {
+            // Text is left only when the offset has been reached.
+            self.skip_to(from);
+            if self.text.len() >= len || self.finished {
+                return Ok(Some(self.text[..len.min(self.text.len())].to_vec()));
+            }
+            if self.passed() - begun >= PASSED_PER_TURN {
+                return Ok(None);
+            }
+            self.more(path, CHUNK_BYTES, false, files)?;
+        }
+    }
+
     /// Finds the state of the cutter at the beginning of a window. False if that needs more turns.
     fn find_entry(
         &mut self,

@@ -180,6 +180,21 @@ fn the_search_in_a_compressed_file_survives_other_files_and_an_outage() {
 }
 
 #[test]
+fn the_search_in_a_compressed_file_expands_only_what_it_compares() {
+    // One line of 2 GB. To expand it would take hundreds of turns.
+    let mut disk = ModelDisk::new(0);
+    disk.put("log.1.gz", gzip(&b"x".repeat(1_000_000)).repeat(2_000));
+    let old = LogFile::named(disk.stat("log.1.gz").unwrap());
+    let same = "x".repeat(2_000);
+    for (read, is_in) in [(same.clone(), true), (format!("y{same}"), false), (same + "\n", false)] {
+        let mut part = Tail::new("log#0-", "log");
+        part.read.note_read(&part.cursor, read.as_bytes());
+        part.cursor.offset = read.len() as u64;
+        assert_eq!(part.read.is_in(&part.cursor, &old, &mut disk), Ok(is_in));
+    }
+}
+
+#[test]
 fn a_first_line_that_is_too_long_tells_its_file_too() {
     let mut disk = ModelDisk::new(0);
     let connector = source([LOG]).follow().line_bytes_max(100);
