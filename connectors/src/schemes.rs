@@ -191,6 +191,10 @@ impl Files for AnyFiles {
         self.of(path).times(path)
     }
 
+    fn earlier_identities(&mut self, file: &FileInfo) -> Vec<u64> {
+        self.of(&file.path).earlier_identities(file)
+    }
+
     fn waited(&self) -> Duration {
         self.systems.iter().map(|files| files.waited()).sum()
     }

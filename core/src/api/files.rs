@@ -65,6 +65,14 @@ pub trait Files {
         None
     }
 
+    /// The identities that the second release of Gear has given to a file of this machine, with and
+    /// without its creation time. Stored positions can have them. A driver that wraps another one
+    /// passes the call on.
+    fn earlier_identities(&mut self, file: &FileInfo) -> Vec<u64> {
+        let _ = file;
+        Vec::new()
+    }
+
     /// How long calls have waited for servers, since the driver was made. A source that looks at
     /// many files on a server ends its turn after some time.
     fn waited(&self) -> Duration {
@@ -137,7 +145,7 @@ pub struct FileInfo {
     /// Stays the same while the file grows, and changes when another file takes its name.
     pub identity: u64,
     /// For a file that has no identity: changes with its content. For a file of this machine,
-    /// `identity ^ version` is what earlier versions of Gear saved as its identity. A driver that
+    /// `identity ^ version` is what the first release of Gear saved as its identity. A driver that
     /// needs neither gives 0.
     pub version: u64,
 }

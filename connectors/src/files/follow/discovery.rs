@@ -12,7 +12,7 @@ use gear_core::time::Time;
 
 use super::facts::{Fact, PathFacts, had_number, of_path};
 use super::fingerprint::TAIL_BYTES;
-use super::identity::{self, earlier, elsewhere, file_system, is_of};
+use super::identity::{self, earlier, elsewhere, file_system, is_of, same_in};
 use super::lister::Lister;
 use super::listing::{ListingCache, Log, LogFile};
 use super::names::{Age, LogName, compressed, plain, uncompressed};
@@ -181,8 +181,8 @@ impl DiscoveredFiles {
     }
 
     /// Takes the present identities of files that were known by others: an earlier version of Gear
-    /// has saved those, or the file system had another number then.
-    pub(crate) fn recognise(&mut self, found: &[FileInfo]) {
+    /// has saved those, or another machine, or the file system had another number then.
+    pub(crate) fn recognise(&mut self, found: &[FileInfo], files: &mut dyn Files) {
         // An identity that is made from the path is the same everywhere, and has no such number.
         let local = found.iter().filter(|file| capabilities(&file.path).keeps_identity);
         let (known, new): (Vec<&FileInfo>, Vec<&FileInfo>) =
@@ -191,27 +191,43 @@ impl DiscoveredFiles {
             return;
         }
         let listed: BTreeSet<u64> = found.iter().map(|file| file.identity).collect();
+        if self.identities.keys().all(|saved| listed.contains(saved)) {
+            return;
+        }
         // These file systems have the numbers that they had.
         let settled: BTreeSet<u64> = known.iter().map(|file| file_system(file.identity)).collect();
         let mut numbers: BTreeMap<u64, u64> = BTreeMap::new();
+        let mut changed: BTreeMap<u64, u64> = BTreeMap::new();
         for file in new {
-            let (identity, before) = (file.identity, earlier(file));
-            if let Some(seen) = self.identities.remove(&before) {
-                self.identities.insert(identity, seen);
-                let read = self.read.remove(&before);
-                self.read.extend(read.map(|read| (identity, read)));
-            } else if !settled.contains(&file_system(identity)) {
-                let mut same = self.identities.range(elsewhere(identity));
-                let same = same.find(|(saved, _)| !listed.contains(*saved));
-                numbers.extend(same.map(|(saved, _)| (file_system(*saved), file_system(identity))));
+            let (identity, number) = (file.identity, file_system(file.identity));
+            if self.identities.contains_key(&earlier(file)) {
+                changed.insert(earlier(file), identity);
+                continue;
+            }
+            let is_free = |saved: &u64| {
+                let may_be_here = file_system(*saved) == number || !settled.contains(&number);
+                may_be_here && !listed.contains(saved) && !changed.contains_key(saved)
+            };
+            let saved = same_in(&self.identities, identity).find(is_free).or_else(|| {
+                let before = files.earlier_identities(file).into_iter();
+                let saved = before.flat_map(|it| self.identities.range(elsewhere(it)));
+                saved.map(|(saved, _)| *saved).find(is_free)
+            });
+            let Some(saved) = saved else { continue };
+            if file_system(saved) != number {
+                numbers.insert(file_system(saved), number);
+            }
+            if !elsewhere(identity).contains(&saved) {
+                changed.extend([(saved, identity), (had_number(saved), had_number(identity))]);
             }
         }
-        if numbers.is_empty() {
+        if numbers.is_empty() && changed.is_empty() {
             return;
         }
-        // This also holds for files that are away at the moment.
-        let present = |saved: u64| match numbers.get(&file_system(saved)) {
-            Some(number) if !listed.contains(&saved) => identity::identity(saved, *number),
+        // A new number also holds for files that are away at the moment.
+        let present = |saved: u64| match (changed.get(&saved), numbers.get(&file_system(saved))) {
+            (Some(identity), _) => *identity,
+            (None, Some(number)) if !listed.contains(&saved) => identity::identity(saved, *number),
             _ => saved,
         };
         let identities = std::mem::take(&mut self.identities).into_iter();

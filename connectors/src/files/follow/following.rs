@@ -69,7 +69,7 @@ impl<F: Faults> Following<'_, F> {
             let question = if had_file { Question::Find } else { Question::Begin };
             self.decide(question, here.as_ref(), cx).map_err(failed)?;
         } else if let Some(here) = here {
-            check(&mut tail.cursor, &here, None)?;
+            check(&mut tail.cursor, &here, None, cx.files)?;
             tail.state = TailState::Reading;
         }
         self.tail.state.end_search();
@@ -276,7 +276,7 @@ impl<F: Faults> Following<'_, F> {
         let tail = &mut *self.tail;
         if capabilities(&tail.cursor.path).only_grows {
             // There, a file can only grow.
-            check(&mut tail.cursor, here, None)?;
+            check(&mut tail.cursor, here, None, cx.files)?;
             (tail.end_len, tail.state) = (here.len, TailState::Reading);
             return Ok(Fill::Nothing);
         }

@@ -23,6 +23,9 @@ pub(crate) struct History {
     /// Rotations give the old files of this log a number before their extension, with this mark.
     /// Until one has done so, files with such names count as those of other programs.
     mark: Option<char>,
+    /// The identities have been looked for in a list since the task started. Those that are still
+    /// missing belong to removed files, and not to an earlier release.
+    is_renewed: bool,
 }
 
 impl History {
@@ -31,7 +34,7 @@ impl History {
         mark: Option<char>,
         listed_on: Option<u64>,
     ) -> Self {
-        Self { listed_on, before, mark }
+        Self { listed_on, before, mark, is_renewed: false }
     }
 
     pub(crate) fn before(&self) -> Option<&[u64]> {
@@ -103,12 +106,16 @@ impl History {
         patterns: &Patterns,
         files: &mut dyn Files,
     ) -> Log {
-        let Self { before, mark, listed_on } = self;
+        let Self { before, mark, listed_on, is_renewed } = self;
         let Cursor { path, at, identity, .. } = cursor;
         if !F::has(Fault::CompareFileSystems) {
             for saved in identity.iter_mut().chain(before.iter_mut().flatten()) {
                 *saved = folders.present(path, here, *saved);
+                if !*is_renewed {
+                    *saved = folders.present_of_restored(path, here, *saved, files);
+                }
             }
+            *is_renewed |= folders.has_files(path);
         }
         if listed_on.take().is_some_and(|machine| machine != folders.machine(files)) {
             let mut listed = identity.iter().chain(before.iter().flatten());

@@ -1,21 +1,42 @@
 //! What tells a file apart from others, also on another machine.
 //!
-//! An identity is a hash of the file's inode and creation time. Its last bits are those of the
-//! file system's number: two file systems can have the same inodes, and NFS does not always tell
-//! when a file was created. But a file system can have another number on another machine, or after
-//! a restart. So these bits count only between files that one machine sees at the same time.
+//! An identity has three parts, from its first bits to its last ones:
+//!
+//! - The inode.
+//! - A hash of the creation time, because inodes are soon reused, and whether that time is known.
+//!   One machine may know it for a file and another one not: the NFS client of Linux tells it since
+//!   version 6.17. So times count only if both are known.
+//! - The file system's number, because two file systems can have the same inodes. But a file system
+//!   can have another number on another machine, or after a restart. So these bits count only
+//!   between files that one machine sees at the same time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use gear_core::api::FileInfo;
+use gear_core::api::{FileInfo, Files};
 
 use crate::files::text::cursor::Cursor;
 use crate::files::text::error::ReadError;
 use crate::fs::capabilities;
+use crate::random::mix;
 
 /// The bits of the file system's number. A machine counts its mounts, so these are different.
 const FILE_SYSTEM: u64 = 0xfff;
+/// The bit which says that the creation time is known.
+const HAS_TIME: u64 = FILE_SYSTEM + 1;
+/// The bits of the inode.
+const INODE: u64 = u64::MAX << 33;
+
+/// The identity of a file. `created` is in nanoseconds since 1970, and 0 if it is not known.
+pub(crate) fn of_inode(inode: u64, created: u64, file_system: u64) -> u64 {
+    // Inodes that differ only in as many last bits as there is room for get different bits here.
+    let bits = (inode ^ mix(inode >> INODE.count_ones())) << INODE.trailing_zeros();
+    // The lowest identities are those of missing files.
+    let bits = if bits == 0 { INODE } else { bits };
+    // Without a time, these bits still tell large inodes apart.
+    let time = mix(mix(inode) ^ created) & !(INODE | HAS_TIME);
+    identity(bits | time | if created == 0 { 0 } else { HAS_TIME }, file_system)
+}
 
 /// The identity of the file with this hash.
 pub(crate) const fn identity(file: u64, file_system: u64) -> u64 {
@@ -32,7 +53,25 @@ pub(crate) const fn elsewhere(identity: u64) -> RangeInclusive<u64> {
     RangeInclusive::new(identity & !FILE_SYSTEM, identity | FILE_SYSTEM)
 }
 
-/// The identity of the file in positions that earlier versions of Gear wrote.
+/// The identities of all files with the same inode.
+const fn with_inode(identity: u64) -> RangeInclusive<u64> {
+    RangeInclusive::new(identity & INODE, identity | !INODE)
+}
+
+/// True if two machines can have these identities for one file.
+pub(crate) fn is_same(one: u64, other: u64) -> bool {
+    let has_one_time = (one ^ other) & HAS_TIME != 0;
+    elsewhere(one).contains(&other)
+        || has_one_time && one & INODE != 0 && with_inode(one).contains(&other)
+}
+
+/// The keys that another machine can have for the file with this identity.
+pub(crate) fn same_in<V>(known: &BTreeMap<u64, V>, identity: u64) -> impl Iterator<Item = u64> {
+    let keys = known.range(with_inode(identity)).map(|(key, _)| *key);
+    keys.filter(move |key| is_same(*key, identity))
+}
+
+/// The identity of the file in positions that the first release of Gear wrote.
 pub(crate) const fn earlier(file: &FileInfo) -> u64 {
     file.identity ^ file.version
 }
@@ -40,17 +79,24 @@ pub(crate) const fn earlier(file: &FileInfo) -> u64 {
 /// True if a position with this identity is one in this file.
 pub(crate) fn is_of(saved: u64, file: &FileInfo) -> bool {
     // An identity that is made from the path is the same on every machine.
-    let is_same = if !capabilities(&file.path).keeps_identity {
-        saved == file.identity
+    let is_present = if capabilities(&file.path).keeps_identity {
+        is_same(saved, file.identity)
     } else {
-        elsewhere(file.identity).contains(&saved)
+        saved == file.identity
     };
-    is_same || saved == earlier(file)
+    is_present || saved == earlier(file)
+}
+
+/// As [`is_of`], for a position that any release may have written. This can cost a request.
+pub(crate) fn is_of_restored(saved: u64, file: &FileInfo, files: &mut dyn Files) -> bool {
+    is_of(saved, file)
+        || files.earlier_identities(file).iter().any(|it| elsewhere(saved).contains(it))
 }
 
 /// True if one of these positions is in a file that keeps its identity when it is renamed.
 pub(crate) fn is_among(saved: &BTreeSet<u64>, file: &FileInfo) -> bool {
-    saved.contains(&earlier(file)) || saved.range(elsewhere(file.identity)).next().is_some()
+    let mut alike = saved.range(with_inode(file.identity));
+    saved.contains(&earlier(file)) || alike.any(|saved| is_same(*saved, file.identity))
 }
 
 /// Rejects a file that is not the one of the saved position. Without a saved identity, the
@@ -59,6 +105,7 @@ pub(crate) fn check(
     cursor: &mut Cursor,
     info: &FileInfo,
     end: Option<u64>,
+    files: &mut dyn Files,
 ) -> Result<(), ReadError> {
     let (path, len, is_known) = (&cursor.path, info.len, cursor.identity.is_some());
     // A local path can be another file on another node, which may be the right one.
@@ -69,7 +116,7 @@ pub(crate) fn check(
             ReadError::Failed(reason)
         }
     };
-    if cursor.identity.is_some_and(|saved| !is_of(saved, info)) {
+    if cursor.identity.is_some_and(|saved| !is_of_restored(saved, info, files)) {
         let reason = format!(
             "{path} was replaced by another file, and the job has read the old one only up to \
              byte {}; put the old file back under this name, or start over with --fresh",
@@ -98,6 +145,20 @@ pub(crate) fn check(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn creation_times_count_only_if_both_are_known() {
+        for inode in [0, 2, 1 << 31, u64::MAX - 7] {
+            let (known, unknown) = (of_inode(inode, 1_000, 3), of_inode(inode, 0, 4));
+            assert!(is_same(known, unknown) && is_same(unknown, known), "{inode}");
+            assert!(!is_same(known, of_inode(inode, 1_001, 3)), "{inode} is used again");
+            for created in [0, 1_000] {
+                let other = of_inode(inode + 1, created, 3);
+                assert!(!is_same(known, other) && !is_same(unknown, other), "{inode}");
+            }
+            assert!(unknown >= crate::files::follow::discovery::IDENTITY_MIN);
+        }
+    }
 
     #[test]
     fn a_file_is_known_whatever_number_its_file_system_has() {

@@ -8,7 +8,7 @@ use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::Time;
 
-use super::identity::{earlier, elsewhere, is_of};
+use super::identity::{earlier, elsewhere, is_of, is_of_restored, same_in};
 use super::names::{Age, LogName, Style, above, plain, uncompressed};
 use super::patterns::Patterns;
 use crate::files::text::access::{bytes_at, is_written_after};
@@ -207,9 +207,11 @@ impl Log {
 #[derive(Default)]
 struct Folder {
     files: BTreeMap<u64, FileInfo>,
-    /// The present identities by those that earlier versions of Gear saved. This is made for the
+    /// The present identities by those that the first release of Gear saved. This is made for the
     /// first file that is not found otherwise.
     earlier: OnceCell<BTreeMap<u64, u64>>,
+    /// The same for [`Files::earlier_identities`].
+    asked: OnceCell<BTreeMap<u64, u64>>,
     /// The rotated files by the name of their log.
     logs: BTreeMap<String, Vec<(Age, LogFile)>>,
     /// The same for the files that have a number before their extension.
@@ -419,9 +421,39 @@ impl ListingCache {
         if let Some(here) = here.filter(|here| is_of(saved, here)) {
             return here.identity;
         }
-        let same = folder.files.range(elsewhere(saved)).next().map(|(identity, _)| *identity);
+        let same = same_in(&folder.files, saved).next();
         let all = || folder.files.values().map(|file| (earlier(file), file.identity)).collect();
         same.or_else(|| folder.earlier.get_or_init(all).get(&saved).copied()).unwrap_or(saved)
+    }
+
+    /// The present identity for one that [`Self::present`] does not find, and that an earlier
+    /// release may have saved. This costs a request for each file of the folder, once for a list.
+    pub(crate) fn present_of_restored(
+        &self,
+        path: &str,
+        here: Option<&FileInfo>,
+        saved: u64,
+        files: &mut dyn Files,
+    ) -> u64 {
+        let folder = self.folders.get(above(path));
+        let Some(folder) = folder.filter(|it| !it.files.contains_key(&saved)) else { return saved };
+        if let Some(here) = here.filter(|here| is_of_restored(saved, here, files)) {
+            return here.identity;
+        }
+        let asked = folder.asked.get_or_init(|| {
+            let mut asked = BTreeMap::new();
+            for file in folder.files.values() {
+                let before = files.earlier_identities(file).into_iter();
+                asked.extend(before.map(|before| (before, file.identity)));
+            }
+            asked
+        });
+        asked.range(elsewhere(saved)).next().map_or(saved, |(_, identity)| *identity)
+    }
+
+    /// True if the list of the folder of this path has any file.
+    pub(crate) fn has_files(&self, path: &str) -> bool {
+        self.folders.get(above(path)).is_some_and(|folder| !folder.files.is_empty())
     }
 
     /// When the folders are listed again at the earliest.

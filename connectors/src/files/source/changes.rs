@@ -8,7 +8,7 @@ use gear_core::message::Partition;
 use gear_core::time::WallTime;
 
 use super::position::identity_in;
-use crate::files::follow::identity::is_of;
+use crate::files::follow::identity::is_of_restored;
 use crate::files::partition::{ONCE, parse};
 
 /// Linux takes the times of files from a clock that is up to this much behind, so a file that was
@@ -89,7 +89,7 @@ impl Before {
         if self.len != file.len {
             return false;
         }
-        let is_same = self.identity.is_none_or(|seen| is_of(seen, file));
+        let is_same = self.identity.is_none_or(|seen| is_of_restored(seen, file, files));
         let finished = WallTime(finished.0.saturating_sub(FILE_CLOCK_LAG_US));
         match files.times(&file.path) {
             None => is_same,

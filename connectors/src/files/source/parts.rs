@@ -228,7 +228,7 @@ impl Parts {
             return;
         }
         if !F::has(Fault::CompareFileSystems) {
-            known.recognise(&found);
+            known.recognise(&found, cx.files);
         }
         for new in known.add(&self.patterns, found, cx.now, &mut self.folders, cx.files) {
             if self.begin_part::<F>(&new, known, cx) && new.in_doubt {

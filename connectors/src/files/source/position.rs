@@ -16,20 +16,22 @@ use crate::files::follow::tail::{Scope, Tail, WasRead};
 use crate::files::text::cursor::Cursor;
 
 /// The format of a position: version, flags, identity and offset, little endian.
-const POSITION_VERSION: u8 = 3;
-/// The same with the identities of earlier versions of Gear. The first one wrote it for followed
-/// files too.
+const POSITION_VERSION: u8 = 6;
+/// The same with the identities of earlier releases. The first one wrote it for followed files too.
 const POSITION_VERSION_BEFORE: u8 = 1;
+const POSITION_VERSION_SECOND: u8 = 3;
 const POSITION_BYTES: usize = 18;
 /// The format for followed files: the same, then the length of the tail, the tail, and the
 /// identities of the files before this one. If no task has looked for the file, the machine that
 /// has listed it follows.
-const POSITION_VERSION_FOLLOWED: u8 = 4;
+const POSITION_VERSION_FOLLOWED: u8 = 7;
 /// The same with a fingerprint behind the offset: the length of the byte-order mark, the number of
 /// bytes, and their checksum.
-const POSITION_VERSION_FINGERPRINT: u8 = 5;
-/// The format for followed files with earlier identities.
+const POSITION_VERSION_FINGERPRINT: u8 = 8;
+/// The formats for followed files with the identities of earlier releases.
 const POSITION_VERSION_FOLLOWED_BEFORE: u8 = 2;
+const POSITION_VERSION_FOLLOWED_SECOND: u8 = 4;
+const POSITION_VERSION_FINGERPRINT_SECOND: u8 = 5;
 /// The flag of a position after the line that belongs to the previous partition.
 const BEGUN: u8 = 1;
 /// The flag of an offset in decoded text instead of in the file.
@@ -45,13 +47,15 @@ const MARK_AT: u8 = 5;
 const FLAGS_MAX: u8 = (MARKS.len() as u8) << MARK_AT;
 /// The format for the files that appear later: version, how many facts about paths there are, these
 /// facts, and the identities.
-const KNOWN_VERSION: u8 = 3;
+const KNOWN_VERSION: u8 = 5;
 /// The format if files are remembered that have no partition: version, the length of the first
 /// format, the same numbers, and these files with `postcard`. The followers of logs are among them.
-const KNOWN_VERSION_READ: u8 = 4;
+const KNOWN_VERSION_READ: u8 = 6;
 /// The same two formats with the identities of earlier versions of Gear.
 const KNOWN_VERSION_BEFORE: u8 = 1;
 const KNOWN_VERSION_READ_BEFORE: u8 = 2;
+const KNOWN_VERSION_SECOND: u8 = 3;
+const KNOWN_VERSION_READ_SECOND: u8 = 4;
 /// Digits of a number in the name of the partition for the files that appear later.
 const DIGITS: usize = 16;
 
@@ -111,7 +115,10 @@ const fn flag(is_set: bool, flag: u8) -> u8 {
 /// False if these bytes are not a position in this split.
 pub(crate) fn restore_split(split: &mut Split, bytes: &[u8]) -> bool {
     let Some((head, rest)) = Head::parse(bytes) else { return false };
-    let is_known = matches!(head.version, POSITION_VERSION | POSITION_VERSION_BEFORE);
+    let is_known = matches!(
+        head.version,
+        POSITION_VERSION | POSITION_VERSION_SECOND | POSITION_VERSION_BEFORE
+    );
     if !is_known || !head.is_plain(rest) || head.offset < split.start {
         return false;
     }
@@ -135,10 +142,12 @@ pub(crate) fn restore_tail(tail: &mut Tail, bytes: &[u8]) -> bool {
     let flags = head.flags;
     let is_known = match head.version {
         POSITION_VERSION_BEFORE => head.is_plain(rest),
-        POSITION_VERSION_FOLLOWED | POSITION_VERSION_FOLLOWED_BEFORE => {
+        POSITION_VERSION_FOLLOWED
+        | POSITION_VERSION_FOLLOWED_SECOND
+        | POSITION_VERSION_FOLLOWED_BEFORE => {
             set_context(tail, &head, Fingerprint::default(), rest)
         }
-        POSITION_VERSION_FINGERPRINT => {
+        POSITION_VERSION_FINGERPRINT | POSITION_VERSION_FINGERPRINT_SECOND => {
             parse_fingerprint(rest).is_some_and(|(it, rest)| set_context(tail, &head, it, rest))
         }
         _ => false,
@@ -277,8 +286,8 @@ pub(crate) fn restore_discovery(known: &mut DiscoveredFiles, bytes: &[u8]) -> bo
 fn parse_known(bytes: &[u8]) -> Option<DiscoveredFiles> {
     let (version, rest) = bytes.split_first()?;
     let (numbers, mut read) = match *version {
-        KNOWN_VERSION | KNOWN_VERSION_BEFORE => (rest, &[][..]),
-        KNOWN_VERSION_READ | KNOWN_VERSION_READ_BEFORE => {
+        KNOWN_VERSION | KNOWN_VERSION_SECOND | KNOWN_VERSION_BEFORE => (rest, &[][..]),
+        KNOWN_VERSION_READ | KNOWN_VERSION_READ_SECOND | KNOWN_VERSION_READ_BEFORE => {
             let (count, rest) = rest.split_first_chunk()?;
             let count = usize::try_from(u64::from_le_bytes(*count)).ok()?;
             rest.split_at_checked(count.checked_add(1)?.checked_mul(size_of::<u64>())?)?
@@ -299,9 +308,8 @@ fn parse_known(bytes: &[u8]) -> Option<DiscoveredFiles> {
     Some(known)
 }
 
-/// The followers as a position has them: like files that were read, so that earlier versions of
-/// Gear can read it too. Once it is known which names the old files of a log get, its partition
-/// finds all of them.
+/// The followers as a position has them: like files that were read. Once it is known which names
+/// the old files of a log get, its partition finds all of them.
 fn saved_followers(known: &DiscoveredFiles) -> BTreeMap<u64, WasRead> {
     let unsure = known.followers.iter().filter(|(log, _)| known.paths.mark(**log).is_none());
     let entry = |(log, follower): (&u64, &Follower)| {

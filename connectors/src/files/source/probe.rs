@@ -14,7 +14,7 @@ use gear_core::time::EventTime;
 use super::part::Part;
 use super::short_reads::ShortReads;
 use crate::files::UNAVAILABLE_POLL;
-use crate::files::follow::identity::is_of;
+use crate::files::follow::identity::is_of_restored;
 use crate::files::follow::listing::{ListingCache, LogFile};
 use crate::files::follow::tail::Tail;
 use crate::files::partition::name;
@@ -224,12 +224,13 @@ fn first_file(
     }
     let Some(identity) = tail.cursor.identity else { return Ok(None) };
     let log = folders.log(path, here.as_ref(), cx.now, cx.files)?;
-    if let Some(old) = log.rotated().iter().find(|old| is_of(identity, &old.file)) {
+    let mut is_its = |file: &_| is_of_restored(identity, file, cx.files);
+    if let Some(old) = log.rotated().iter().find(|old| is_its(&old.file)) {
         return Ok(Some(old.clone()));
     }
     // If the log has been copied and truncated, its first lines are in the copy.
     let has_own_old_files = !log.is_numbered || tail.history.mark().is_some();
     let may_be_copied =
         has_own_old_files && tail.history.place(log.rotated()) < log.rotated().len();
-    Ok(here.filter(|here| is_of(identity, here) && !may_be_copied).map(LogFile::named))
+    Ok(here.filter(|here| is_its(here) && !may_be_copied).map(LogFile::named))
 }

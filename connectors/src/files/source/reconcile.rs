@@ -15,7 +15,7 @@ use super::position::{
 };
 use crate::files::follow::discovery::{DiscoveredFiles, Follower, UNKNOWN};
 use crate::files::follow::facts::{Fact, of_path};
-use crate::files::follow::identity::{elsewhere, file_system, identity};
+use crate::files::follow::identity::{file_system, identity, is_same, same_in};
 use crate::files::follow::tail::Tail;
 
 /// Lets each partition know what the others have seen.
@@ -50,12 +50,12 @@ fn forget_unread(known: &mut DiscoveredFiles, tail: &Tail) {
     let Some(Follower { file, len }) = follower else { return };
     let Some(current) = tail.cursor.identity.filter(|_| !tail.cursor.done) else { return };
     let mut read = tail.history.before().unwrap_or_default().iter().chain([&current]);
-    if read.any(|read| elsewhere(file).contains(read)) {
+    if read.any(|read| is_same(file, *read)) {
         return;
     }
     // A partition that reads a file which the last list did not have has passed the follower.
     // But it stays with a file that is gone as long as the follower is empty.
-    let is_listed = known.identities.range(elsewhere(current)).next().is_some();
+    let is_listed = same_in(&known.identities, current).next().is_some();
     if is_listed || len == 0 {
         known.identities.remove(&file);
     }
@@ -81,8 +81,7 @@ fn share_mark(known: &mut DiscoveredFiles, tail: &mut Tail) -> bool {
 /// Adds the files with which logs were `begun` again after the last list. `read` are the files
 /// of all partitions.
 fn add_begun(known: &mut DiscoveredFiles, begun: &[u64], read: &BTreeSet<u64>) {
-    let listed =
-        |file: u64| known.identities.range(elsewhere(file)).next().map(|(listed, _)| *listed);
+    let listed = |file: u64| same_in(&known.identities, file).next();
     // The file systems can have had other numbers when the files were listed. All files have to
     // have the same ones, because they are recognised together.
     let number = |file: &u64| Some((file_system(*file), file_system(listed(*file)?)));

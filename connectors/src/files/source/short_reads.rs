@@ -60,6 +60,10 @@ impl Files for ShortReads<'_> {
         self.files.times(path)
     }
 
+    fn earlier_identities(&mut self, file: &FileInfo) -> Vec<u64> {
+        self.files.earlier_identities(file)
+    }
+
     fn waited(&self) -> Duration {
         self.files.waited()
     }

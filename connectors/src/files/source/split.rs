@@ -67,7 +67,7 @@ impl Split {
     /// Rejects a file that was replaced or has shrunk. `at` is the offset that an error names.
     pub(crate) fn check(&mut self, at: u64, files: &mut dyn Files) -> Result<(), ReadError> {
         let info = files.stat(&self.cursor.path).map_err(|error| read_error(error, at))?;
-        check(&mut self.cursor, &info, Some(self.end))
+        check(&mut self.cursor, &info, Some(self.end), files)
     }
 
     /// Rejects a file whose last bytes cannot be read, because its last lines would be missing

@@ -227,6 +227,13 @@ impl Files for OsFiles {
         is_sound.then_some(FileTimes { written, changed, created })
     }
 
+    fn earlier_identities(&mut self, file: &FileInfo) -> Vec<u64> {
+        let metadata = fs::metadata(&file.path).ok().filter(|it| identity_of(it) == file.identity);
+        let Some(metadata) = metadata else { return Vec::new() };
+        let hashes = [created(&metadata), 0].map(|created| mix(mix(metadata.ino()) ^ created));
+        hashes.map(|hash| identity::identity(hash, number_of(metadata.dev()))).to_vec()
+    }
+
     fn service(&mut self, kind: &str) -> Option<&mut dyn std::any::Any> {
         if kind == claims::SERVICE { Some(&mut self.claims) } else { self.registry.service(kind) }
     }
@@ -291,15 +298,13 @@ fn without_links(found: Vec<FileInfo>) -> Vec<FileInfo> {
 
 fn of_file(path: &str, metadata: &Metadata) -> FileInfo {
     let identity = identity_of(metadata);
-    // Earlier versions of Gear hashed the number of the file system as well.
+    // The first release of Gear hashed the number of the file system as well.
     let earlier = mix(mix(mix(metadata.dev()) ^ metadata.ino()) ^ created(metadata));
     FileInfo { path: path.to_owned(), len: metadata.len(), identity, version: identity ^ earlier }
 }
 
-/// The time is needed because inodes are soon reused.
 fn identity_of(metadata: &Metadata) -> u64 {
-    let file = mix(mix(metadata.ino()) ^ created(metadata));
-    identity::identity(file, number_of(metadata.dev()))
+    identity::of_inode(metadata.ino(), created(metadata), number_of(metadata.dev()))
 }
 
 /// The number of a file system. A machine counts the disks of each kind from the beginning, so the

@@ -252,6 +252,22 @@ fn a_file_is_known_by_what_the_first_release_has_saved() {
 }
 
 #[test]
+fn a_file_is_known_by_what_the_second_release_has_saved_on_any_machine() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut files = OsFiles::default();
+    let [file, other] = ["log", "other"].map(|name| {
+        fs::write(text(folder.path(), name), "abc").unwrap();
+        files.stat(&text(folder.path(), name)).unwrap()
+    });
+    let metadata = fs::metadata(&file.path).unwrap();
+    for time in [created(&metadata), 0] {
+        let saved = (mix(mix(metadata.ino()) ^ time) & !0xfff) | 0x123;
+        assert!(identity::is_of_restored(saved, &file, &mut files));
+        assert!(!identity::is_of_restored(saved, &other, &mut files));
+    }
+}
+
+#[test]
 fn the_first_disks_of_several_kinds_have_different_numbers() {
     // A mount without a disk, a SCSI disk, an LVM volume and an NVMe partition.
     let numbers = [0, 8, 253, 259].map(|kind| number_of(makedev(kind, 1)));

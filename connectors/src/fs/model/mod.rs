@@ -7,7 +7,7 @@ use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 
 use crate::driver::Registry;
-use crate::files::follow::identity::identity;
+use crate::files::follow::identity::{identity, of_inode};
 use crate::files::source::hidden::{is_below_hidden, is_skipped};
 use crate::fs::io_error;
 use crate::fs::local::{not_a_folder, occupied};
@@ -240,6 +240,7 @@ impl ModelDisk {
     }
 
     /// Gives the file system another number, as it has on another machine, or after a restart.
+    /// Every third machine does not tell when files were created.
     pub const fn mount_again(&mut self) {
         self.number += 1;
     }
@@ -431,10 +432,10 @@ impl ModelDisk {
             let known = if is_open { &content.synced } else { &content.now };
             known.len() as u64
         });
-        let file = mix(id);
-        let identity = identity(file, self.number);
-        // As with real files, earlier versions of Gear have saved another hash.
-        FileInfo { path: path.to_owned(), len, identity, version: identity ^ mix(file) }
+        let created = if self.number % 3 == 2 { 0 } else { id };
+        let identity = of_inode(id, created, self.number);
+        // As with real files, the first release of Gear has saved another hash.
+        FileInfo { path: path.to_owned(), len, identity, version: identity ^ mix(mix(id)) }
     }
 }
 
@@ -527,6 +528,12 @@ impl Files for ModelDisk {
         }
         buffer[..len].copy_from_slice(&rest[..len]);
         Ok(len)
+    }
+
+    fn earlier_identities(&mut self, file: &FileInfo) -> Vec<u64> {
+        let id = self.names.get(&file.path).copied();
+        let id = id.filter(|id| self.info(&file.path, *id).identity == file.identity);
+        id.map(|id| identity(mix(id), self.number)).into_iter().collect()
     }
 
     fn service(&mut self, kind: &str) -> Option<&mut dyn Any> {

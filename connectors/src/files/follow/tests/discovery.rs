@@ -100,6 +100,6 @@ fn files_on_hdfs_say_nothing_about_the_disks_of_this_machine() {
     let mut known = DiscoveredFiles::default();
     known.identities.extend([remote, other, before].map(|file| (file, UNKNOWN)));
     let found = [file("hdfs://h:1/a", remote), file("hdfs://h:1/c", other), file("b", now)];
-    known.recognise(&found);
+    known.recognise(&found, &mut gear_core::api::files::NoFiles);
     assert_eq!(known.identities.into_keys().collect::<Vec<_>>(), [remote, other, now]);
 }

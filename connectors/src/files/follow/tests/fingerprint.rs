@@ -223,9 +223,9 @@ fn positions_with_and_without_a_fingerprint_open() {
     let connector = source([LOG]).follow();
     let mut disk = ModelDisk::new(0);
     disk.put(LOG, "one\n");
-    assert_eq!(read_all(LOG, &mut disk)[0], position(5, &fingerprint, &mut disk));
+    assert_eq!(read_all(LOG, &mut disk)[0], position(8, &fingerprint, &mut disk));
     disk.append(LOG, b"two\n");
-    for (version, fingerprint) in [(4, &[][..]), (5, &fingerprint)] {
+    for (version, fingerprint) in [(4, &[][..]), (5, &fingerprint), (7, &[]), (8, &fingerprint)] {
         let old = position(version, fingerprint, &mut disk);
         assert_eq!(more(&mut start(&connector, &[old], &mut disk), &mut disk), lines("two"));
     }

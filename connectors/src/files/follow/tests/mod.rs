@@ -4,6 +4,7 @@ mod discovery;
 mod early;
 mod fingerprint;
 mod independent;
+mod machines;
 mod moment;
 mod numbered;
 mod plan;
