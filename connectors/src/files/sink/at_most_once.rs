@@ -59,6 +59,11 @@ struct Growing {
 }
 
 impl Direct {
+    /// False if the next write begins a file.
+    pub(crate) const fn has_file(&self) -> bool {
+        self.open.is_some()
+    }
+
     /// Writes to the open file, or begins one.
     pub(crate) fn write(
         &mut self,

@@ -87,6 +87,13 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
         self
     }
 
+    /// Begins each file with these bytes, which include their line break.
+    #[must_use]
+    pub fn header(mut self, header: impl Into<Vec<u8>>) -> Self {
+        self.format = self.format.with_header(header.into());
+        self
+    }
+
     /// Closes a file at the first epoch at which it has this many bytes.
     #[must_use]
     pub const fn roll_bytes(mut self, bytes: u64) -> Self {
@@ -462,7 +469,8 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
     }
 
     /// Continues with the file that was open in a saved state. If it belongs to another task, it is
-    /// closed as it is, under a name that the other task did not use.
+    /// closed as it is, under a name that the other task did not use. So is any file if the format
+    /// has a header: an update may have added it, or changed the columns.
     fn take_over(&mut self, index: u32, visible: String, open: Open, cx: &mut SinkContext<'_>) {
         let Open { staged: from, len, crc, since } = open;
         let staged = self.name_staged();
@@ -472,7 +480,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         } else {
             self.superseded.push((None, from));
         }
-        if index == self.index && self.open.is_none() {
+        if index == self.index && self.open.is_none() && !self.format.has_header() {
             self.open = Some(Open { staged, len, crc, since });
         } else {
             complete(&staged, len, cx.io);
@@ -490,7 +498,10 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         self.buffered = 0;
         // The last record may exceed the limit slightly; the spare capacity avoids a reallocation.
         let empty = Vec::with_capacity(self.buffer.capacity().min(2 * WRITE_BYTES));
-        let bytes = std::mem::replace(&mut self.buffer, empty);
+        let mut bytes = std::mem::replace(&mut self.buffer, empty);
+        if !self.direct.as_ref().map_or(self.open.is_some(), Direct::has_file) {
+            bytes.splice(..0, self.format.header().iter().copied());
+        }
         if let Some(direct) = &mut self.direct {
             return direct.write(&self.names, self.index, self.generation, self.attempt, bytes, cx);
         }
