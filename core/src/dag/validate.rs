@@ -383,8 +383,9 @@ pub enum GraphWarning {
     /// An aggregate over the results of windows that emit some of them more than once.
     #[error(
         "`{aggregate}` gets some results of `{window}` more than once, because that emits early \
-         results or corrections; if `{aggregate}` adds them up, call .firings() behind `{window}`, \
-         and .filter(...) to keep only those that are Firing::Last"
+         results or corrections; if `{aggregate}` adds them up, call .key_by(...) with the key and \
+         the window, and .total(...) in its place; or call .firings() behind `{window}`, and \
+         .filter(...) to keep only those that are Firing::Last"
     )]
     RepeatedResults {
         /// The aggregate.
@@ -395,8 +396,8 @@ pub enum GraphWarning {
     /// An aggregate directly behind an operator whose results replace each other.
     #[error(
         "`{aggregate}` gets a new value of a key from `{table}` whenever that changes; if \
-         `{aggregate}` adds them up, the values before count, too; let it keep only the newest \
-         value of each key, or put .window(...) before `{table}`"
+         `{aggregate}` adds them up, the values before count, too; call .key_by(...) with the key \
+         of `{table}`, and .total(...) in its place, which takes the value before back"
     )]
     ReplacedValues {
         /// The aggregate.
