@@ -176,6 +176,10 @@ impl Files for WatchedFiles {
         self.read(path, |files| files.times(path))
     }
 
+    fn earlier_identities(&mut self, file: &FileInfo) -> Vec<u64> {
+        self.read(&file.path, |files| files.earlier_identities(file))
+    }
+
     fn waited(&self) -> Duration {
         self.files.waited()
     }
