@@ -241,6 +241,29 @@ proptest! {
 }
 
 #[test]
+fn no_result_of_a_count_window_is_behind_the_watermark() {
+    let plane = Plane::of(true, |events: Stream<Event>| {
+        let counts = events.key_by(|event| event.0).window(Records::of(2)).count("w");
+        let counts = counts.early_every(Duration::from_micros(10));
+        counts.map("m", |(key, window, ..)| (key, window.end.0)).sink("out", drain());
+    });
+    let mut rig = plane.task("w", 1);
+    rig.watermark(0, 0);
+    rig.settle();
+    rig.batch::<Event>(0, &[(1, (1, 0))]);
+    rig.watermark(0, 50);
+    rig.settle();
+    rig.wall = gear_core::time::WallTime(rig.wall.0 + 10);
+    rig.settle();
+    assert_eq!(rig.records::<(u8, i64)>(0), [(50, (1, 2))], "an early result");
+    rig.batch::<Event>(0, &[(60, (2, 0)), (61, (2, 0))]);
+    rig.watermark(0, 70);
+    rig.settle();
+    rig.end();
+    assert_eq!(rig.records::<(u8, i64)>(0), [(61, (2, 62)), (70, (1, 2))]);
+}
+
+#[test]
 fn records_exactly_the_gap_apart_are_two_sessions() {
     let mut rig = plane(10, 0, true).task("w", 1);
     rig.batch::<Event>(0, &[(0, (1, 1)), (9, (1, 2)), (19, (1, 3))]);

@@ -22,6 +22,7 @@ use crate::flow::logic::{Cx, Work};
 use crate::flow::operators::aggregate::mergeable::Merging;
 use crate::flow::operators::window::spans::saved_span;
 use crate::flow::operators::window::triggers::{Emission, Results};
+use crate::flow::state::saved::Snapshotted;
 use crate::flow::state::{Handle, Keep, Row, RowValue, Rows, Shape};
 use crate::time::{Duration, EventTime, MICRO};
 
@@ -68,6 +69,16 @@ impl Bounds {
         match self {
             Self::Gap { gap, .. } => open.last + gap,
             Self::Records(_) => open.last + MICRO,
+        }
+    }
+
+    /// The event time of a result that no record has caused. A count window stays open while the
+    /// watermark passes its records: with their time, its result would be late.
+    fn time_of(self, window: Window, watermark: EventTime) -> EventTime {
+        let last = EventTime(window.end.0 - 1);
+        match self {
+            Self::Gap { .. } => last,
+            Self::Records(_) => last.max(watermark),
         }
     }
 }
@@ -301,6 +312,8 @@ pub(crate) struct SessionStep<T: Record, K: Key, KF, A: Merging<T>, R> {
     results: R,
     bounds: Bounds,
     rows: Rows<K, Opens<A::Value>, Mark>,
+    /// The last watermark before the present one. What the task has passed on is not later.
+    passed: EventTime,
     types: PhantomData<fn(T)>,
 }
 
@@ -319,7 +332,7 @@ where
         groups: (Range<u32>, u32),
     ) -> Self {
         let rows = Rows::new(groups, Shape::new(bounds.describe())).paced(results.span());
-        Self { key, aggregator, results, bounds, rows, types: PhantomData }
+        Self { key, aggregator, results, bounds, rows, passed: EventTime::MIN, types: PhantomData }
     }
 
     /// Emits the windows of one key that have changed and are not over.
@@ -336,7 +349,7 @@ where
         for (window, value) in changed {
             let (key, shown) = (self.rows.key(entry), self.aggregator.show(value));
             let result = R::result(key, window, shown, Firing::Early);
-            out.push(EventTime(window.end.0 - 1), &result);
+            out.push(self.bounds.time_of(window, self.rows.clocks().now()), &result);
         }
     }
 }
@@ -487,7 +500,7 @@ where
                     let window = Window { start: open.first, end };
                     let shown = self.aggregator.show(value);
                     let result = R::result(self.rows.key(entry), window, shown, firing);
-                    out.push(EventTime(end.0 - 1), &result);
+                    out.push(bounds.time_of(window, self.passed), &result);
                 }
             }
             if is_over {
@@ -509,6 +522,13 @@ where
 
     fn owns(&self, view: &T::View<'_>) -> bool {
         self.rows.clocks().owns(K::hash(&self.key.key(view), 0))
+    }
+
+    fn on_watermark(&mut self, at: EventTime, _: &mut Emitted<Self::Out, T>, _: &Cx<'_>) {
+        if at > self.rows.clocks().now() {
+            self.passed = self.rows.clocks().now();
+        }
+        self.rows.advance(at);
     }
 
     fn spoil(&mut self, fault: Fault) {
