@@ -390,3 +390,28 @@ fn the_same_test_does_the_same_each_time() {
     };
     assert_eq!(run(), run());
 }
+
+#[test]
+fn warnings_about_the_graph_are_among_the_notices() {
+    let warnings = |time_to_live| {
+        let (input, output) = (Input::<u64>::new(), Output::<u64>::new());
+        let mut job = Harness::new(move |app| {
+            app.source("in", testing::input(&input))
+                .watermarks(input.watermarks())
+                .key_by(|number| *number)
+                .time_to_live(time_to_live)
+                .distinct("once")
+                .sink("out", testing::output(&output));
+            Ok(())
+        })
+        .unwrap();
+        let at_first = job.notices().to_vec();
+        job.crash_and_restore();
+        let told = |notices: &[gear_core::effect::Notice]| {
+            notices.iter().filter(|it| it.text.contains("forgets each key at once")).count()
+        };
+        [told(&at_first), told(job.notices())]
+    };
+    assert_eq!(warnings(seconds(0)), [1, 1]);
+    assert_eq!(warnings(seconds(1)), [0, 0]);
+}

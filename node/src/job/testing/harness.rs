@@ -8,7 +8,7 @@ use gear_core::api::Driver;
 use gear_core::app::{AppMaster, Outcome, Stage};
 use gear_core::checkpoint::record::{EpochRecord, Record};
 use gear_core::dsl::{App, Job, Settings};
-use gear_core::effect::{Effect, IoRequest, Notice, Place};
+use gear_core::effect::{Effect, IoRequest, Level, Notice, Place};
 use gear_core::executor::{Activity, Executor};
 use gear_core::flow::chain::push::Quarantined;
 use gear_core::id::{Epoch, ExecutorId};
@@ -163,6 +163,12 @@ impl Harness {
     }
 
     fn begin(&mut self) -> Result<()> {
+        for warning in &self.job.warnings {
+            let notice = Notice { level: Level::Warning, text: warning.to_string() };
+            if !self.notices.contains(&notice) {
+                self.notices.push(notice);
+            }
+        }
         let mut fx = Vec::new();
         self.master.handle(self.master_now, Input::Start, &mut fx);
         self.perform(Place::AppMaster, fx);
@@ -273,7 +279,7 @@ impl Harness {
         self.figures(uid).iter().map(|figures| figures.state_bytes).sum()
     }
 
-    /// Records that came too late for their windows, since the last start.
+    /// Records that came too late for a processor, since the last start.
     pub fn late(&mut self, uid: &str) -> u64 {
         self.figures(uid).iter().map(|figures| figures.late).sum()
     }
@@ -299,7 +305,8 @@ impl Harness {
         objects.flat_map(|(_, bytes)| decode_quarantine(bytes).expect("it was stored so")).collect()
     }
 
-    /// The notices that the job has given its user so far.
+    /// The notices that the job has given its user so far. The warnings about its graph come first,
+    /// each of them once.
     #[must_use]
     pub fn notices(&self) -> &[Notice] {
         &self.notices
