@@ -6,35 +6,40 @@ use crate::api::key::Key;
 use crate::api::process::Process;
 use crate::api::record::{Owned, Record};
 use crate::api::state::State;
-use crate::dsl::chain::{Flow, Processed};
+use crate::dag::LATE_OUTPUT;
+use crate::dsl::chain::{Flow, FromInput, Processed};
 use crate::dsl::keyed::KeyedStream;
-use crate::dsl::stream::Stream;
+use crate::dsl::model::ModelOp;
+use crate::dsl::stream::{Stream, side};
 use crate::flow::chain::tail::KeyFn;
 use crate::flow::operators::aggregate::distinct_count::Different;
+use crate::flow::operators::aggregate::expiry::{Clock, Expiry};
 use crate::flow::operators::aggregate::scan::{Highest, Scan};
 use crate::flow::operators::aggregate::ttl::{Expiring, ExpiringDistinct, ExpiringUpdates};
 use crate::flow::operators::aggregate::{Aggregator, Count, Fold, Reduce};
+use crate::flow::operators::process::SIDE_PORT;
 use crate::time::Duration;
 
 /// A keyed stream whose state has a time to live.
 ///
-/// Time is event time if the stream has watermarks, otherwise the wall clock. A record belongs to a
-/// value of its key if it comes less than the time to live after the value's last record, or less
-/// than that before its first one. Otherwise it begins another value. This also holds for records
-/// that arrive out of order. A value is emitted when the stream's time has reached its expiry, or
-/// at the end of the input.
+/// Time is event time if the stream has watermarks, otherwise the wall clock. Records of a key that
+/// are less than the time to live apart belong to one value, in whatever order they arrive. A value
+/// is emitted when the stream's time has reached its expiry, or at the end of the input.
+///
+/// A record waits as long as it is not known to which value it belongs: if it continues no value,
+/// until the watermark is less than the time to live before it and the value before has expired. A
+/// record for a value that has expired is late: it is counted, and `.late()` has it.
 pub struct ExpiringStream<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> {
     pub(crate) keyed: KeyedStream<K, T, C, KF>,
     pub(crate) after: Duration,
 }
 
 impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> ExpiringStream<K, T, C, KF> {
-    /// Runs a process that forgets keys. `process` gets their time to live, and whether the stream
-    /// has event time.
+    /// Runs a process that forgets keys. `process` gets when they expire.
     fn forgetting<R>(
         self,
         name: &str,
-        process: impl FnOnce(Duration, bool) -> R,
+        process: impl FnOnce(Expiry) -> R,
     ) -> Stream<R::Out, Processed<R, KF>>
     where
         R: Process<Key = K, In = T>,
@@ -42,8 +47,14 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> ExpiringStream<K, T, 
         let Self { keyed, after } = self;
         keyed.stream.builder.borrow_mut().check_time_to_live(name, after);
         keyed.stream.builder.borrow_mut().check_expiry(name, &keyed.stream.draft);
-        let process = process(after, keyed.stream.draft.timed);
-        let mut stream = keyed.process(name, process);
+        let stands = keyed.stream.builder.borrow().why_timers_wait(&keyed.stream.draft).is_some();
+        let clock = match (keyed.stream.draft.timed, stands) {
+            (true, false) => Clock::Watermark,
+            (true, true) => Clock::Stopped,
+            (false, _) => Clock::Wall,
+        };
+        let process = process(Expiry { time_to_live: after, clock });
+        let mut stream = keyed.processed(name, process, ModelOp::Opaque, LATE_OUTPUT);
         // The author does not set its timers, and knows from the check if they wait.
         stream.flow.timers_wait = None;
         stream
@@ -59,12 +70,14 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> ExpiringStream<K, T, 
         A::Value: Owned,
     {
         self.keyed.check_results(name);
-        self.forgetting(name, |after, timed| Expiring::new(aggregator, after, timed))
+        self.forgetting(name, |expiry| Expiring::new(aggregator, expiry))
     }
 
     /// Counts the records of each key.
     pub fn count(self, name: &str) -> Stream<(K, u64), Processed<Expiring<K, T, Count>, KF>> {
-        self.aggregate(name, Count)
+        self.keyed.check_results(name);
+        let add: fn(&mut u64, u64) = |count, more| *count += more;
+        self.forgetting(name, |expiry| Expiring::<K, T, Count>::new(Count, expiry).combining(add))
     }
 
     /// Folds the records of each key into a value that begins as `initial`. The value is decoded
@@ -108,7 +121,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> ExpiringStream<K, T, 
         I: IntoIterator<Item = U>,
         F: Fn(&mut S, T::View<'_>) -> I + Clone + Send + Sync + 'static,
     {
-        self.forgetting(name, |after, timed| Scan::expiring(initial, f, after, timed))
+        self.forgetting(name, |expiry| Scan::expiring(initial, f, expiry))
     }
 
     /// As [`KeyedStream::top`], with ranks that are forgotten when the key has expired.
@@ -123,7 +136,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> ExpiringStream<K, T, 
         F: Fn(&T::View<'_>) -> R + Clone + Send + Sync + 'static,
     {
         self.keyed.check_results(name);
-        self.forgetting(name, |after, timed| Highest::expiring(most, rank, after, timed))
+        self.forgetting(name, |expiry| Highest::expiring(most, rank, expiry))
     }
 
     /// Counts the different values that `of` gives for the records of each key. Emits the count
@@ -157,7 +170,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> ExpiringStream<K, T, 
         F: Fn(&T::View<'_>) -> V + Clone + Send + Sync + 'static,
     {
         let key = self.keyed.key.clone();
-        self.forgetting(name, |after, timed| Different::new(of, key, after, timed))
+        self.forgetting(name, |expiry| Different::new(of, key, expiry))
     }
 
     /// Passes on the first record of each key, and the first one after the key has expired.
@@ -175,9 +188,7 @@ where
     A::Value: Owned,
 {
     /// Emits the value after each record, instead of once when it expires.
-    ///
-    /// If records come out of order, a key can have an older value beside its newest one. Each
-    /// result has the event time of its record, which tells them apart.
+    /// Each result has the event time of its record.
     pub fn updates(self) -> Stream<(K, A::Value), Processed<ExpiringUpdates<K, T, A, KF>, KF>> {
         let Self { builder, flow, draft } = self;
         builder.borrow_mut().note_updates(draft.node);
@@ -204,3 +215,31 @@ where
         self
     }
 }
+
+/// Gives the stream of an operator with a time to live its late records.
+macro_rules! late {
+    ($process:ident<$($param:ident),+> $(where $($bounds:tt)+)?) => {
+        impl<O, Of, $($param),+> Stream<O, Processed<$process<$($param),+>, Of>>
+        where
+            O: Record,
+            K: Key,
+            T: Record,
+            Of: KeyFn<T, K>,
+            $process<$($param),+>: Process<Key = K, In = T, Out = O>,
+            $($($bounds)+)?
+        {
+            /// The records that came too late: their value had expired, or the next one had begun.
+            /// They have changed nothing. If you do not use this stream, they are only counted.
+            #[must_use]
+            pub fn late(&self) -> Stream<T, FromInput<T>> {
+                side(self, SIDE_PORT as u32, LATE_OUTPUT)
+            }
+        }
+    };
+}
+late!(Expiring<K, T, A> where A: Aggregator<T>);
+late!(ExpiringUpdates<K, T, A, KF> where A: Aggregator<T>);
+late!(ExpiringDistinct<K, T>);
+late!(Scan<K, T, S, U, F>);
+late!(Highest<K, T, R, F>);
+late!(Different<K, T, V, F, KF>);

@@ -219,7 +219,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
             let out = model(&mut state, view).into_iter().map(|it| encoded::<U>(&it)).collect();
             (encoded::<S>(&state), out)
         });
-        self.processed(name, Scan::new(initial, f), ModelOp::Scan { key, step }, "side")
+        self.processed(name, Scan::new(initial, f), ModelOp::Scan { key, step }, LATE_OUTPUT)
     }
 
     /// Passes on each record that is one of the `most` highest of its key when it comes: what a
@@ -241,7 +241,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
         F: Fn(&T::View<'_>) -> R + Clone + Send + Sync + 'static,
     {
         self.check_results(name);
-        self.process(name, Highest::new(most, rank))
+        self.processed(name, Highest::new(most, rank), ModelOp::Opaque, LATE_OUTPUT)
     }
 
     /// Counts the different values that `of` gives for the records of each key. Emits the counts at

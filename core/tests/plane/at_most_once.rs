@@ -182,6 +182,28 @@ fn a_window_of_records_repeats_none_of_them() {
 }
 
 #[test]
+fn a_record_that_has_waited_for_its_value_is_not_repeated() {
+    let plane = at_most_once(Plane::of(true, |records: Stream<u64>| {
+        let keyed = records.key_by(|_: &u64| 0_u8).time_to_live(Duration::from_micros(10));
+        keyed.distinct("w").sink("out", drain());
+    }));
+    for (stops, passed) in [(false, vec![]), (true, vec![(100, 1)])] {
+        let mut rig = plane.task("w", 1);
+        rig.batch::<u64>(0, &[(100, 1)]);
+        if stops {
+            rig.stop(0, 1);
+        } else {
+            rig.barrier(0, 1, None);
+        }
+        rig.settle();
+        let mut again = plane.start("w", 1, restore(1, &[&rig]));
+        again.end();
+        assert_eq!(again.failed, None);
+        assert_eq!(again.records::<u64>(0), passed);
+    }
+}
+
+#[test]
 fn a_record_that_may_have_had_a_partner_is_not_given_without_one() {
     let plane = at_most_once(joins::plane(Within::after(Duration::from_micros(10)), 1));
     let given = |rig: &mut Rig| -> Vec<(Option<u32>, Option<u32>)> {

@@ -1,7 +1,10 @@
-//! State with a time to live, against a list of the values of each key.
+//! State with a time to live, against the records of each key in the order of their times.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use gear_core::api::key::KeyArena;
+use gear_core::api::{Key, Malformed, Record};
 use gear_core::dsl::Stream;
 use gear_core::time::{Duration, WallTime};
 use proptest::collection::vec;
@@ -10,29 +13,123 @@ use proptest::prelude::*;
 use crate::rig::{Plane, Rig, drain, restore};
 
 const AFTER: i64 = 20;
+/// The number of a record on which `fold` panics.
+const REFUSED: u16 = u16::MAX;
 
 type Event = (u8, u16);
+
+thread_local! {
+    static STEPS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// A key that counts how often it is decoded. Each access to its state or its timers does that.
+#[derive(Clone, Copy, Debug)]
+struct Counted(u8);
+
+impl Record for Counted {
+    type View<'a> = Self;
+
+    fn encode(view: &Self, out: &mut Vec<u8>) {
+        u8::encode(&view.0, out);
+    }
+
+    fn decode(input: &mut &[u8]) -> Result<Self, Malformed> {
+        STEPS.set(STEPS.get() + 1);
+        u8::decode(input).map(Self)
+    }
+
+    fn type_name(out: &mut String) {
+        out.push_str("counted");
+    }
+}
+
+impl Key for Counted {
+    type Stored = Self;
+
+    fn hash(view: &Self, seed: u64) -> u64 {
+        <u8 as Key>::hash(&view.0, seed)
+    }
+
+    fn store(view: &Self, _: &mut KeyArena) -> Self {
+        *view
+    }
+
+    fn load<'a>(stored: &'a Self, _: &'a KeyArena) -> Self {
+        *stored
+    }
+
+    fn matches(stored: &Self, view: &Self, _: &KeyArena) -> bool {
+        stored.0 == view.0
+    }
+}
 
 /// What is done with the records of a key.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Op {
     Count,
-    Distinct,
+    Sum,
     DistinctCount,
+    Updates,
+    Scan,
+    Top,
+    Distinct,
 }
 
-fn plane(timed: bool, op: Op) -> Plane {
+const OPS: [Op; 7] =
+    [Op::Count, Op::Sum, Op::DistinctCount, Op::Updates, Op::Scan, Op::Top, Op::Distinct];
+
+impl Op {
+    /// True if it emits a value when that expires, and nothing for a single record.
+    const fn emits_at_expiry(self) -> bool {
+        matches!(self, Self::Count | Self::Sum | Self::DistinctCount)
+    }
+
+    /// What it emits for the numbers of one value.
+    fn results(self, numbers: &[u16]) -> Vec<u64> {
+        let count = numbers.len() as u64;
+        match self {
+            Self::Count => vec![count],
+            Self::Sum => vec![numbers.iter().map(|number| u64::from(*number)).sum()],
+            Self::DistinctCount => {
+                let different: BTreeSet<u16> = numbers.iter().map(|number| number % 3).collect();
+                vec![different.len() as u64]
+            }
+            Self::Updates | Self::Scan => (1..=count).collect(),
+            Self::Top => vec![0; numbers.len().min(2)],
+            Self::Distinct => vec![0],
+        }
+    }
+}
+
+fn plane(timed: bool, op: Op, after: i64) -> Plane {
+    macro_rules! ends {
+        ($results:expr, $shown:expr) => {{
+            let results = $results;
+            results.late().sink("late", drain());
+            results.map("m", $shown).sink("out", drain());
+        }};
+    }
     Plane::of(timed, move |events: Stream<Event>| {
-        let keyed = events.key_by(|event| event.0);
-        let expiring = keyed.time_to_live(Duration::from_micros(AFTER as u64));
+        let keyed = events.key_by(|event| Counted(event.0));
+        let expiring = keyed.time_to_live(Duration::from_micros(after as u64));
+        let value = |(key, value): (Counted, u64)| (key.0, value);
+        let passed = |event: Event| (event.0, 0_u64);
+        let add = |sum: &mut u64, event: Event| {
+            assert!(event.1 != REFUSED, "a record that is refused");
+            *sum += u64::from(event.1);
+        };
+        let number = |count: &mut u64, event: Event| {
+            *count += 1;
+            Some((Counted(event.0), *count))
+        };
         match op {
-            Op::Count => expiring.count("e").sink("out", drain()),
-            Op::Distinct => {
-                expiring.distinct("e").map("d", |it| (it.0, u64::from(it.1))).sink("out", drain());
-            }
-            Op::DistinctCount => {
-                expiring.distinct_count("e", |event| event.1 % 3).sink("out", drain());
-            }
+            Op::Count => ends!(expiring.count("e"), value),
+            Op::Sum => ends!(expiring.fold("e", 0_u64, add), value),
+            Op::DistinctCount => ends!(expiring.distinct_count("e", |event| event.1 % 3), value),
+            Op::Updates => ends!(expiring.count("e").updates(), value),
+            Op::Scan => ends!(expiring.scan("e", 0_u64, number), value),
+            Op::Top => ends!(expiring.top("e", 2, |_| 0_u8), passed),
+            Op::Distinct => ends!(expiring.distinct("e"), passed),
         }
     })
 }
@@ -44,79 +141,73 @@ enum Step {
     Restart,
 }
 
-fn got(rig: &mut Rig) -> Vec<(u8, u64)> {
+/// The results since the last call, with their times.
+fn got(rig: &mut Rig) -> Vec<(i64, (u8, u64))> {
     rig.settle();
     assert_eq!(rig.failed, None);
-    let mut out: Vec<_> =
-        rig.records::<(u8, u64)>(0).into_iter().map(|(_, record)| record).collect();
-    out.sort_unstable();
-    out
+    rig.records::<(u8, u64)>(0)
 }
 
-/// A value: the times of its first and its last record, and the numbers in its records.
-type Life = (i64, i64, Vec<u16>);
-
-/// Adds a record to the latest value that it belongs to; true if it begins one.
-fn add(lives: &mut Vec<Life>, now: i64, number: u16) -> bool {
-    let belongs = |life: &&mut Life| life.0 - AFTER < now && now < life.1 + AFTER;
-    match lives.iter_mut().filter(belongs).max_by_key(|life| life.1) {
-        Some((first, last, numbers)) => {
-            (*first, *last) = (now.min(*first), now.max(*last));
-            numbers.push(number);
-            false
-        }
-        None => {
-            lives.push((now, now, vec![number]));
-            true
-        }
-    }
+/// Records of the key 1 with these times.
+fn of_one_key(times: impl IntoIterator<Item = i64>) -> Vec<(i64, Event)> {
+    times.into_iter().map(|at| (at, (1, 1))).collect()
 }
 
-/// What is emitted when a value expires.
-fn counted(op: Op, (_, _, numbers): &Life) -> Option<u64> {
-    match op {
-        Op::Count => Some(numbers.len() as u64),
-        Op::Distinct => None,
-        Op::DistinctCount => {
-            let different: BTreeSet<u16> = numbers.iter().map(|number| number % 3).collect();
-            Some(different.len() as u64)
+/// The results for these records, of the values that have expired at `clock`.
+fn expected(op: Op, records: &[(i64, Event)], clock: i64) -> Vec<(u8, u64)> {
+    let mut keys: BTreeMap<u8, Vec<(i64, u16)>> = BTreeMap::new();
+    for (at, (key, number)) in records {
+        keys.entry(*key).or_default().push((*at, *number));
+    }
+    let mut results = Vec::new();
+    for (key, mut records) in keys {
+        records.sort_unstable();
+        let values = records.chunk_by(|one, next| next.0 - one.0 < AFTER);
+        for value in values.filter(|value| value[value.len() - 1].0 + AFTER <= clock) {
+            let numbers: Vec<u16> = value.iter().map(|(_, number)| *number).collect();
+            results.extend(op.results(&numbers).into_iter().map(|result| (key, result)));
         }
     }
+    results.sort_unstable();
+    results
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_value_lives_as_long_as_records_come_for_it(
-        timed in any::<bool>(),
-        op in prop_oneof![Just(Op::Count), Just(Op::Distinct), Just(Op::DistinctCount)],
+    fn the_values_are_those_of_the_records_in_order_without_the_late_ones(
+        timed in proptest::bool::weighted(0.8),
+        is_punctual in any::<bool>(),
+        op in proptest::sample::select(OPS.to_vec()),
         steps in vec(prop_oneof![
             5 => vec((0..4_u8, -50..90_i8), 1..8).prop_map(Step::Records),
-            3 => (0..30_u8).prop_map(Step::Clock),
+            4 => (0..40_u8).prop_map(Step::Clock),
             1 => Just(Step::Restart),
         ], 1..60),
     ) {
-        let plane = plane(timed, op);
+        let plane = plane(timed, op, AFTER);
         let mut rig = plane.task("e", 1);
-        let mut keys: BTreeMap<u8, Vec<Life>> = BTreeMap::new();
-        let (mut clock, mut epoch) = (0, 0);
+        let (mut taken, mut results) = (Vec::new(), Vec::new());
+        let (mut clock, mut epoch, mut number) = (0, 0, 0_u16);
         rig.watermark(0, clock);
-        for (number, step) in steps.into_iter().enumerate() {
-            let mut out = Vec::new();
+        for step in steps {
+            let before = clock;
             match step {
                 Step::Records(records) => {
                     let mut batch = Vec::new();
                     for (key, by) in records {
-                        let at = clock + i64::from(by);
-                        batch.push((at, (key, number as u16)));
-                        let now = if timed { at } else { clock };
-                        let is_first = add(keys.entry(key).or_default(), now, number as u16);
-                        if is_first && op == Op::Distinct {
-                            out.push((key, number as u64));
-                        }
+                        number += 1;
+                        let by = if is_punctual { by.abs() } else { by };
+                        batch.push((clock + i64::from(by), (key, number)));
                     }
                     rig.batch::<Event>(0, &batch);
+                    rig.settle();
+                    let late = rig.records::<Event>(1);
+                    prop_assert!(late.iter().all(|(at, _)| timed && *at < clock), "{:?}", late);
+                    batch.retain(|record| !late.contains(record));
+                    let time = |at| if timed { at } else { clock };
+                    taken.extend(batch.into_iter().map(|(at, event)| (time(at), event)));
                 }
                 Step::Clock(ahead) => {
                     clock += i64::from(ahead);
@@ -131,24 +222,188 @@ proptest! {
                     rig.wall = WallTime(clock);
                 }
             }
-            for (key, lives) in &mut keys {
-                lives.retain(|life| {
-                    let lives = life.1 + AFTER > clock;
-                    if !lives {
-                        out.extend(counted(op, life).map(|count| (*key, count)));
-                    }
-                    lives
-                });
+            for (at, result) in got(&mut rig) {
+                prop_assert!(!(timed && is_punctual) || at >= before, "{} is late", at);
+                results.push(result);
             }
-            out.sort_unstable();
-            prop_assert_eq!(got(&mut rig), out);
+            results.sort_unstable();
+            if op.emits_at_expiry() {
+                prop_assert_eq!(&results, &expected(op, &taken, clock));
+            }
         }
         rig.end();
-        let rest = keys.iter().flat_map(|(key, lives)| lives.iter().map(move |life| (key, life)));
-        let rest = rest.filter_map(|(key, life)| Some((*key, counted(op, life)?)));
-        let mut rest: Vec<_> = rest.collect();
-        rest.sort_unstable();
-        prop_assert_eq!(got(&mut rig), rest);
+        for (at, result) in got(&mut rig) {
+            prop_assert!(!(timed && is_punctual) || at >= clock, "{} is late", at);
+            results.push(result);
+        }
+        results.sort_unstable();
+        prop_assert_eq!(results, expected(op, &taken, i64::MAX));
+    }
+}
+
+#[test]
+fn a_record_between_two_others_makes_them_one_value_in_any_order() {
+    let orders = [[0, 8, 16], [0, 16, 8], [8, 0, 16], [8, 16, 0], [16, 0, 8], [16, 8, 0]];
+    for (op, times) in OPS.into_iter().flat_map(|op| orders.map(|times| (op, times))) {
+        for watermark in [-60, -5, 0] {
+            let mut rig = plane(true, op, 10).task("e", 1);
+            rig.watermark(0, watermark);
+            rig.batch(0, &of_one_key(times));
+            rig.end();
+            let results: Vec<u64> = got(&mut rig).into_iter().map(|(_, (_, it))| it).collect();
+            assert_eq!(results, op.results(&[1; 3]), "{op:?} of {times:?} at {watermark}");
+        }
+    }
+}
+
+#[test]
+fn a_record_does_not_wait_if_its_value_is_known() {
+    let mut rig = plane(true, Op::Updates, 10).task("e", 1);
+    rig.watermark(0, 0);
+    rig.batch(0, &of_one_key([9, 18, 40]));
+    assert_eq!(got(&mut rig), [(9, (1, 1)), (18, (1, 2))]);
+    rig.watermark(0, 30);
+    assert_eq!(got(&mut rig), [], "records at 30 would belong to no value that begins at 40");
+    rig.watermark(0, 31);
+    assert_eq!(got(&mut rig), [(40, (1, 1))]);
+}
+
+#[test]
+fn records_that_have_waited_keep_their_order() {
+    for (op, right) in [(Op::Scan, vec![16, 0, 8]), (Op::Distinct, vec![16])] {
+        let mut rig = plane(true, op, 10).task("e", 1);
+        rig.batch(0, &of_one_key([16, 0, 8]));
+        rig.end();
+        assert_eq!(got(&mut rig).into_iter().map(|(at, _)| at).collect::<Vec<_>>(), right);
+    }
+}
+
+#[test]
+fn no_later_record_overtakes_one_whose_wait_has_ended() {
+    let mut rig = plane(true, Op::Scan, 10).task("e", 1);
+    rig.watermark(0, 0);
+    rig.batch(0, &of_one_key([0, 16, 8, 17]));
+    assert_eq!(got(&mut rig), [(0, (1, 1)), (8, (1, 2)), (16, (1, 3)), (17, (1, 4))]);
+}
+
+#[test]
+fn a_job_can_choose_a_time_to_live_when_it_runs() {
+    for (after, counts) in [(None, [1, 2]), (Some(Duration::from_micros(10)), [1, 1])] {
+        let plane = Plane::of(true, |events: Stream<Event>| {
+            let keyed = events.key_by(|event| event.0);
+            let number = |count: &mut u64, event: Event| {
+                *count += 1;
+                Some((event.0, *count))
+            };
+            let numbers = match after {
+                Some(after) => keyed.time_to_live(after).scan("e", 0_u64, number),
+                None => keyed.scan("e", 0_u64, number),
+            };
+            numbers.sink("out", drain());
+        });
+        let mut rig = plane.task("e", 1);
+        rig.batch(0, &of_one_key([0, 50]));
+        rig.end();
+        assert_eq!(got(&mut rig), [(0, (1, counts[0])), (50, (1, counts[1]))]);
+    }
+}
+
+#[test]
+fn a_record_for_a_value_that_has_expired_is_late() {
+    let mut rig = plane(true, Op::Count, 10).task("e", 1);
+    rig.batch(0, &of_one_key([0]));
+    rig.watermark(0, 12);
+    // The other keys have had no value: one would have expired, and one would still live.
+    rig.batch::<Event>(0, &[(9, (1, 0)), (2, (2, 0)), (3, (3, 0)), (10, (1, 0))]);
+    rig.settle();
+    assert_eq!(rig.task.figures().late, 2);
+    rig.end();
+    assert_eq!(got(&mut rig), [(10, (1, 1)), (13, (3, 1)), (20, (1, 1))]);
+    assert_eq!(rig.records::<Event>(1), [(9, (1, 0)), (2, (2, 0))]);
+}
+
+#[test]
+fn a_panic_costs_only_its_record_also_if_that_has_waited() {
+    let mut rig = plane(true, Op::Sum, 10).task("e", 1);
+    rig.batch::<Event>(0, &[(3, (1, 4)), (2, (1, REFUSED)), (1, (1, 5)), (30, (1, REFUSED))]);
+    rig.end();
+    assert_eq!(got(&mut rig), [(13, (1, 9))]);
+    let times: Vec<i64> = rig.all_quarantined().iter().map(|it| it.at.0).collect();
+    assert_eq!(times, [2, 30]);
+}
+
+#[test]
+fn records_that_wait_are_kept_if_the_time_to_live_changes() {
+    for op in OPS {
+        for (after, values) in [(5, vec![1, 1, 1, 1]), (100, vec![3, 1])] {
+            let mut rig = plane(true, op, 10).task("e", 1);
+            rig.batch(0, &of_one_key([100, 125, 150, 400]));
+            rig.barrier(0, 1, None);
+            rig.settle();
+            let mut rig = plane(true, op, after).start("e", 1, restore(1, &[&rig]));
+            rig.end();
+            let results: Vec<u64> = got(&mut rig).into_iter().map(|(_, (_, it))| it).collect();
+            let right = values.into_iter().flat_map(|count| op.results(&vec![1; count]));
+            assert_eq!(results, right.collect::<Vec<_>>(), "{op:?} with {after}");
+        }
+    }
+}
+
+#[test]
+fn the_input_can_get_another_type_unless_records_wait() {
+    let texts = Plane::of(true, |events: Stream<(u8, String)>| {
+        let keyed = events.key_by(|event| Counted(event.0));
+        let expiring = keyed.time_to_live(Duration::from_micros(10));
+        let sums = expiring.fold("e", 0, |sum: &mut u64, _| *sum += 1);
+        sums.map("m", |(key, sum)| (key.0, sum)).sink("out", drain());
+    });
+    for waits in [false, true] {
+        let mut rig = plane(true, Op::Sum, 10).task("e", 1);
+        rig.watermark(0, 0);
+        rig.batch(0, &of_one_key([if waits { 50 } else { 5 }]));
+        rig.barrier(0, 1, None);
+        rig.settle();
+        let mut rig = texts.start("e", 1, restore(1, &[&rig]));
+        rig.settle();
+        if waits {
+            let failed = rig.failed.expect("the record cannot be read");
+            assert!(failed.contains("still wait for the watermark"), "{failed}");
+        } else {
+            rig.end();
+            assert_eq!(got(&mut rig), [(15, (1, 1))]);
+        }
+    }
+}
+
+#[test]
+fn four_times_the_records_cost_four_times_the_work_in_any_order() {
+    // The place in time of each record, by its place in the input and their number.
+    type Order = fn(i64, i64) -> i64;
+    let orders: [(&str, Order); 5] = [
+        ("in order", |place, _| place),
+        ("backwards", |place, all| all - 1 - place),
+        ("the newer half first", |place, all| (place + all / 2) % all),
+        ("every second one first", |place, all| place * 2 % all + place * 2 / all),
+        ("scattered", |place, all| place * 37 % all),
+    ];
+    for (op, (name, order)) in OPS.into_iter().flat_map(|op| orders.map(|order| (op, order))) {
+        // Each record is a value, or all are one as soon as no record is missing.
+        for apart in [2 * AFTER, AFTER - 1] {
+            let steps = |all: i64| {
+                let mut rig = plane(true, op, AFTER).task("e", 1);
+                let records = of_one_key((0..all).map(|place| order(place, all) * apart));
+                STEPS.set(0);
+                rig.watermark(0, 0);
+                rig.batch(0, &records);
+                rig.end();
+                let mut results: Vec<_> = got(&mut rig).into_iter().map(|(_, it)| it).collect();
+                results.sort_unstable();
+                assert_eq!(results, expected(op, &records, i64::MAX), "{op:?}, {name}");
+                STEPS.get()
+            };
+            let (few, many) = (steps(32), steps(128));
+            assert!(few >= 32 && many <= 5 * few, "{op:?}, {name}, {apart}: {few} and {many}");
+        }
     }
 }
 

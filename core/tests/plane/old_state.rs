@@ -145,6 +145,18 @@ fn values_with_a_time_to_live_are_read_and_expire() {
 }
 
 #[test]
+fn a_value_that_has_begun_far_ahead_of_the_watermark_goes_on_beside_earlier_ones() {
+    let plane = Plane::of(true, |events: Stream<(u8, u16)>| {
+        let keyed = events.key_by(|event| event.0);
+        keyed.time_to_live(Duration::from_micros(20)).count("e").sink("out", drain());
+    });
+    let mut rig = start(&plane, "e", &EXPIRING);
+    rig.batch::<(u8, u16)>(0, &[(-10, (1, 0)), (20, (1, 0))]);
+    rig.end();
+    assert_eq!(rig.records::<(u8, u64)>(0), [(10, (1, 1)), (32, (2, 1)), (40, (1, 3))]);
+}
+
+#[test]
 fn windows_are_read_and_go_on() {
     const SECOND: i64 = 1_000_000;
     let plane = Plane::of(true, |events: Stream<(u64, u64)>| {

@@ -508,7 +508,7 @@ fn timers_that_wait_for_a_source_without_watermarks_name_it() {
 
 #[test]
 fn the_page_about_operators_has_every_call_on_the_context() {
-    let source = include_str!("../../src/api/process.rs");
+    let source = include_str!("../../src/api/process/mod.rs");
     let page = include_str!("../../../docs/guide/custom-operators.md");
     let calls = source.split_once("> ProcessContext<'_, O, S> {\n").expect("it has calls").1;
     let calls = calls.split("\n}\n").next().unwrap_or_default();

@@ -102,6 +102,8 @@ pub struct States {
 
 /// The kind of a state that an operator had in an earlier version.
 const REMOVED: &str = "removed";
+/// The kind of a state with records of the input that wait for the watermark.
+const WAITING: &str = "waiting";
 
 /// The type of a declared state.
 #[derive(Clone, Debug)]
@@ -151,6 +153,16 @@ impl States {
     pub(crate) fn all_removed(&self) -> Vec<u16> {
         let states = self.types.iter().zip(0..);
         states.filter(|(it, _)| it.kind == REMOVED).map(|(_, number)| number).collect()
+    }
+
+    /// Declares lists of records that wait for the watermark, and returns the number of the state.
+    pub(crate) fn waiting<T: Record>(&mut self, name: &str) -> u16 {
+        self.declare::<T>(name, WAITING, T::stored_type)
+    }
+
+    /// The number of that state, if there is one.
+    pub(crate) fn of_waiting(&self) -> Option<u16> {
+        self.types.iter().zip(0..).find(|(it, _)| it.kind == WAITING).map(|(_, number)| number)
     }
 
     /// Appends the declarations, as snapshots contain them. `is_followed` says that other bytes
@@ -213,14 +225,20 @@ impl DeclaredType {
             // It has no values.
             return Some(Conversion::same::<()>());
         }
-        if self.kind == REMOVED {
-            // As for all values that are converted, no later snapshot builds on this one.
-            return Some(Conversion::Other(Box::new(|input, _| {
+        // As for all values that are converted, no later snapshot builds on this one.
+        let emptied = || {
+            Conversion::Other(Box::new(|input, _| {
                 *input = &[];
                 Ok(())
-            })));
+            }))
+        };
+        if self.kind == REMOVED {
+            return Some(emptied());
         }
-        self.values.conversion(was.strip_prefix(self.kind)?.strip_prefix(' ')?, saved)
+        let values = self.values.conversion(was.strip_prefix(self.kind)?.strip_prefix(' ')?, saved);
+        // The type of the input may change in any way if no record waits. That is known only after
+        // the last object, so the operator looks for empty lists when it starts.
+        values.or_else(|| (self.kind == WAITING).then(emptied))
     }
 }
 
@@ -303,6 +321,17 @@ pub struct ProcessContext<'a, O: Record, S: Record> {
     /// A timer's call that has more to emit sets this. Then it is called again before anything else
     /// happens, finds this set, and has to clear it.
     pub(crate) more: &'a mut bool,
+    pub(crate) again: &'a mut Again,
+}
+
+/// Records that a process takes out of its state, so that [`Process::on_record`] gets them again.
+#[derive(Debug, Default)]
+pub(crate) struct Again {
+    /// Those of the present call: the numbers by which they are put in order, their times, and
+    /// their bytes.
+    pub(crate) records: Vec<(u64, EventTime, Vec<u8>)>,
+    /// True if the record at hand is such a record.
+    pub(crate) is_at_hand: bool,
 }
 
 impl<O: Record, S: Record> ProcessContext<'_, O, S> {

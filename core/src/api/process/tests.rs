@@ -39,6 +39,7 @@ fn call(states: &mut OneKey, f: impl FnOnce(&mut ProcessContext<'_, (), ()>)) {
         scratch: &mut Vec::new(),
         late: &mut 0,
         more: &mut false,
+        again: &mut Again::default(),
     };
     f(&mut cx);
 }

@@ -76,6 +76,12 @@ pub(crate) trait StatefulOperator: Send {
         self.store_mut().begin_call();
     }
 
+    /// True if [`Self::due`] has something to do before the next record.
+    #[inline(always)]
+    fn ends_slice(&self) -> bool {
+        false
+    }
+
     /// Undoes what the present call, which panicked, has changed. `work` is the batch of the
     /// record; its cursor stands at the record. There is none for a timer.
     ///
@@ -113,6 +119,12 @@ pub(crate) trait StatefulOperator: Send {
     /// The event time under which a panic of [`Self::due`] is quarantined. None if that runs no
     /// code of the job: a panic then is a defect, and the task fails.
     fn due_at(&self) -> Option<EventTime> {
+        None
+    }
+
+    /// The time and the bytes of the record on which [`Self::due`] has panicked, if it has run one
+    /// that had waited.
+    fn take_due_record(&mut self) -> Option<(EventTime, Vec<u8>)> {
         None
     }
 
@@ -197,6 +209,9 @@ pub(crate) fn one_by_one<S: StatefulOperator + ?Sized>(
                 let meta = Meta { at, partition: work.channel };
                 step.record(meta, work.cursor, &view, out, cx);
                 work.cursor = work.batch.len() - reader.remaining();
+                if step.ends_slice() {
+                    break;
+                }
             }
             Ok(None) => break,
             Err(malformed) => return Err(malformed.to_string()),
@@ -476,8 +491,14 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
             Running::Chain => self.chain.rerun(&self.emitted.records, &mut self.taken, 0, guard),
             Running::Due => {
                 let Some(at) = self.step.due_at() else { return Err(panic) };
-                // The timer is gone, and what it did is undone: its key goes on without it.
                 self.take_back(None, guard)?;
+                if let Some((at, record)) = self.step.take_due_record() {
+                    let view = <S::In as Record>::decode(&mut record.as_slice());
+                    let view = view.map_err(|malformed| malformed.to_string())?;
+                    self.quarantine::<S::In>(Meta { at, partition: 0 }, &view, panic);
+                    return Ok(());
+                }
+                // The timer is gone, and what it did is undone: its key goes on without it.
                 let panic = ["timer: ", &panic].concat();
                 self.quarantine::<()>(Meta { at, partition: 0 }, &(), panic);
                 Ok(())

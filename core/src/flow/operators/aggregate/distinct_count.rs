@@ -9,8 +9,8 @@ use crate::api::key::Key;
 use crate::api::process::{MapState, Process, ProcessContext, States};
 use crate::api::record::{Owned, Record};
 use crate::flow::chain::tail::KeyFn;
-use crate::flow::operators::aggregate::ttl::{Values, on_any_timer};
-use crate::time::Duration;
+use crate::flow::operators::aggregate::expiry::{Expiry, Keeps, Values};
+use crate::flow::operators::aggregate::ttl::on_any_timer;
 
 /// Counts the different values of each key, and forgets them when the key has expired.
 ///
@@ -20,9 +20,7 @@ pub struct Different<K, T, V, F, KF> {
     key: KF,
     /// True if it emits the count after each new value, and not when the key expires.
     pub(crate) updates: bool,
-    timed: bool,
-    /// The counts of a key, each by the time of the record that began it. There are several if
-    /// records are out of order by more than the time to live.
+    /// The counts of a key, each by the time of the record that began it.
     begun: Values<i64>,
     counts: MapState<i64, u64>,
     /// The values that are in each count.
@@ -32,21 +30,20 @@ pub struct Different<K, T, V, F, KF> {
 
 impl<K, T, V, F: Clone, KF: Clone> Clone for Different<K, T, V, F, KF> {
     fn clone(&self) -> Self {
-        let Self { updates, timed, begun, counts, seen, types, .. } = *self;
+        let Self { updates, begun, counts, seen, types, .. } = *self;
         let (of, key) = (self.of.clone(), self.key.clone());
-        Self { of, key, updates, timed, begun, counts, seen, types }
+        Self { of, key, updates, begun, counts, seen, types }
     }
 }
 
-impl<K: Key, T, V: Owned, F, KF> Different<K, T, V, F, KF> {
+impl<K: Key, T: Record, V: Owned, F, KF> Different<K, T, V, F, KF> {
     /// `of` gives the value of a record, and `key` its key.
-    pub(crate) fn new(of: F, key: KF, time_to_live: Duration, timed: bool) -> Self {
+    pub(crate) fn new(of: F, key: KF, expiry: Expiry) -> Self {
         Self {
             of,
             key,
             updates: false,
-            timed,
-            begun: Values::new(time_to_live, timed),
+            begun: Values::new(expiry, Keeps::Records),
             counts: MapState::default(),
             seen: MapState::default(),
             types: PhantomData,
@@ -54,8 +51,8 @@ impl<K: Key, T, V: Owned, F, KF> Different<K, T, V, F, KF> {
     }
 
     /// A timer of the time `at` is due: removes the counts that have expired, and their values.
-    fn expire(&self, at: i64, key: &K::View<'_>, cx: &mut ProcessContext<'_, (K, u64), ()>) {
-        for begun in self.begun.expire(at, cx).into_iter().flatten() {
+    fn expire(&self, at: i64, key: &K::View<'_>, cx: &mut ProcessContext<'_, (K, u64), T>) {
+        for begun in self.begun.expire(at, cx) {
             let count = cx.map_get(self.counts, &begun);
             cx.map_remove(self.counts, &begun);
             let seen = cx.map_keys(self.seen).into_iter().filter(|value| value.0 == begun);
@@ -78,20 +75,23 @@ where
     type Key = K;
     type In = T;
     type Out = (K, u64);
-    type Side = ();
+    type Side = T;
 
     fn open(&mut self, states: &mut States) {
-        self.begun.open(true, states);
-        self.counts = states.map("counts");
-        self.seen = states.map("seen");
+        self.begun.open::<T>(states, |states| {
+            self.counts = states.map("counts");
+            self.seen = states.map("seen");
+        });
     }
 
-    fn on_record(&mut self, record: T::View<'_>, cx: &mut ProcessContext<'_, (K, u64), ()>) {
-        let mut begun = if self.timed { cx.at.0 } else { cx.wall.0 };
-        self.begun.record(cx, |earlier| {
-            begun = earlier.unwrap_or(begun);
+    fn on_record(&mut self, record: T::View<'_>, cx: &mut ProcessContext<'_, (K, u64), T>) {
+        let (now, mut added) = (self.begun.expiry.now(cx), None);
+        self.begun.record(cx, record, |earlier, record| {
+            let begun = earlier.unwrap_or(now);
+            added = Some((begun, record));
             begun
         });
+        let Some((begun, record)) = added else { return };
         let value = (begun, (self.of)(&record));
         if cx.map_get(self.seen, &value).is_some() {
             return;

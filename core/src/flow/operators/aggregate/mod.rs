@@ -2,6 +2,7 @@
 
 pub mod combined;
 pub(crate) mod distinct_count;
+pub(crate) mod expiry;
 pub mod mergeable;
 pub(crate) mod periodic;
 pub(crate) mod scan;

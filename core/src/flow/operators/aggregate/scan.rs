@@ -6,8 +6,8 @@ use core::marker::PhantomData;
 use crate::api::key::Key;
 use crate::api::process::{Process, ProcessContext, States, ValueState};
 use crate::api::record::{Owned, Record};
-use crate::flow::operators::aggregate::ttl::{Values, on_any_timer};
-use crate::time::Duration;
+use crate::flow::operators::aggregate::expiry::{Expiry, Keeps, Values};
+use crate::flow::operators::aggregate::ttl::on_any_timer;
 
 /// Changes a state with each record, and emits what `f` returns.
 pub struct Scan<K, T, S, U, F> {
@@ -27,16 +27,32 @@ enum Memory<S> {
 }
 
 impl<S: Owned> Memory<S> {
-    /// A state that is forgotten when no record has come for this time.
-    fn expiring(time_to_live: Duration, timed: bool) -> Self {
-        Self::Expiring(Values::new(time_to_live, timed))
+    /// A state that is forgotten when no record has come for a time.
+    fn expiring(expiry: Expiry) -> Self {
+        Self::Expiring(Values::new(expiry, Keeps::Records))
     }
 
-    /// Declares the state. One that is kept for ever has this name.
-    fn open(&mut self, name: &str, states: &mut States) {
+    /// Declares the state. One that is kept for ever has this name. `T` is the type of the records.
+    fn open<T: Record>(&mut self, name: &str, states: &mut States) {
         match self {
             Self::Lasting(state) => *state = states.value(name),
-            Self::Expiring(values) => values.open(true, states),
+            Self::Expiring(values) => values.open::<T>(states, |_| {}),
+        }
+    }
+
+    /// Gives `change` the state that a record belongs to, if there is one, and the record.
+    fn change<'v, O: Record, T: Record>(
+        &self,
+        cx: &mut ProcessContext<'_, O, T>,
+        record: T::View<'v>,
+        change: impl FnOnce(Option<S>, T::View<'v>) -> S,
+    ) {
+        match self {
+            Self::Lasting(kept) => {
+                let state = change(cx.get(*kept), record);
+                cx.set(*kept, &state);
+            }
+            Self::Expiring(values) => values.record(cx, record, change),
         }
     }
 
@@ -54,8 +70,8 @@ impl<K, T, S: Owned, U, F> Scan<K, T, S, U, F> {
     }
 
     /// A scan that forgets the state of a key when no record has come for a time.
-    pub(crate) fn expiring(initial: S, f: F, time_to_live: Duration, timed: bool) -> Self {
-        Self { initial, f, memory: Memory::expiring(time_to_live, timed), types: PhantomData }
+    pub(crate) fn expiring(initial: S, f: F, expiry: Expiry) -> Self {
+        Self { initial, f, memory: Memory::expiring(expiry), types: PhantomData }
     }
 }
 
@@ -78,26 +94,19 @@ where
     type Key = K;
     type In = T;
     type Out = U;
-    type Side = ();
+    type Side = T;
 
     fn open(&mut self, states: &mut States) {
-        self.memory.open("state", states);
+        self.memory.open::<T>("state", states);
     }
 
-    fn on_record(&mut self, record: T::View<'_>, cx: &mut ProcessContext<'_, U, ()>) {
+    fn on_record(&mut self, record: T::View<'_>, cx: &mut ProcessContext<'_, U, T>) {
         let mut out = None;
-        let change = |state: Option<S>| {
+        self.memory.change(cx, record, |state, record| {
             let mut state = state.unwrap_or_else(|| self.initial.clone());
             out = Some((self.f)(&mut state, record));
             state
-        };
-        match &self.memory {
-            Memory::Lasting(kept) => {
-                let state = change(cx.get(*kept));
-                cx.set(*kept, &state);
-            }
-            Memory::Expiring(values) => _ = values.record(cx, change),
-        }
+        });
         out.into_iter().flatten().for_each(|record| cx.emit(record));
     }
 
@@ -119,8 +128,8 @@ impl<K, T, R: Owned, F> Highest<K, T, R, F> {
     }
 
     /// Forgets the ranks of a key when no record has come for a time.
-    pub(crate) fn expiring(most: usize, rank: F, time_to_live: Duration, timed: bool) -> Self {
-        Self { most, rank, ranks: Memory::expiring(time_to_live, timed), types: PhantomData }
+    pub(crate) fn expiring(most: usize, rank: F, expiry: Expiry) -> Self {
+        Self { most, rank, ranks: Memory::expiring(expiry), types: PhantomData }
     }
 }
 
@@ -155,32 +164,31 @@ where
     type Key = K;
     type In = T;
     type Out = T;
-    type Side = ();
+    type Side = T;
 
     fn open(&mut self, states: &mut States) {
-        self.ranks.open("ranks", states);
+        self.ranks.open::<T>("ranks", states);
     }
 
-    fn on_record(&mut self, record: T::View<'_>, cx: &mut ProcessContext<'_, T, ()>) {
-        let rank = (self.rank)(&record);
-        let mut is_high = false;
+    fn on_record(&mut self, record: T::View<'_>, cx: &mut ProcessContext<'_, T, T>) {
+        let mut high = None;
         match &self.ranks {
             Memory::Lasting(kept) => {
                 let mut ranks = cx.get(*kept).unwrap_or_default();
-                is_high = add(&mut ranks, rank, self.most);
-                if is_high {
+                if add(&mut ranks, (self.rank)(&record), self.most) {
                     cx.set(*kept, &ranks);
+                    high = Some(record);
                 }
             }
-            Memory::Expiring(values) => {
-                values.record(cx, |ranks| {
-                    let mut ranks = ranks.unwrap_or_default();
-                    is_high = add(&mut ranks, rank, self.most);
-                    ranks
-                });
-            }
+            Memory::Expiring(values) => values.record(cx, record, |ranks, record| {
+                let mut ranks = ranks.unwrap_or_default();
+                if add(&mut ranks, (self.rank)(&record), self.most) {
+                    high = Some(record);
+                }
+                ranks
+            }),
         }
-        if is_high {
+        if let Some(record) = high {
             cx.emit(record);
         }
     }

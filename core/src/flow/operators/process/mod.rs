@@ -1,6 +1,7 @@
 //! The logic of a [`Process`]: its calls, with the state of one key at hand.
 
 pub(super) mod keyed_states;
+mod released;
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -10,19 +11,20 @@ use core::ops::Range;
 
 use crate::api::conversion::Conversion;
 use crate::api::key::Key;
-use crate::api::process::{Process, ProcessContext, States, Timer, is_bookkeeping};
+use crate::api::process::{Again, Process, ProcessContext, States, Timer, is_bookkeeping};
 use crate::api::record::{Malformed, Meta, Record};
 use crate::flow::chain::tail::KeyFn;
 pub(crate) use crate::flow::logic::stateful::SIDE_PORT;
 use crate::flow::logic::stateful::{Emitted, StatefulOperator};
 use crate::flow::logic::{Cx, Work};
 use crate::flow::state::SnapshotReader;
-use crate::flow::state::clocks::GroupClocks;
+use crate::flow::state::clocks::{GroupClocks, LAST};
 use crate::flow::state::growth::Blob;
 use crate::flow::state::saved::{Format, Loaded, Snapshotted};
 use crate::limits::TIMERS_IN_A_ROW_MAX;
 use crate::time::{EventTime, WallTime};
 use keyed_states::{AtKey, NamedStates, StateKey, Store, view};
+use released::Released;
 
 const STATES: &str = "states";
 
@@ -33,7 +35,15 @@ pub(crate) struct ProcessStep<R: Process, KF> {
     key: KF,
     /// The states that the process had in an earlier version.
     removed: Vec<u16>,
+    /// The state with records that wait for the watermark, if it has one.
+    waiting: Option<u16>,
+    /// True if such records were restored, and are of a type that cannot be converted.
+    has_unreadable: bool,
     states: NamedStates<R::Key>,
+    again: Again,
+    released: Released,
+    /// The released record at hand, with its time.
+    at_hand: Option<(EventTime, Vec<u8>)>,
     /// The key at hand, encoded.
     encoded: Vec<u8>,
     scratch: Vec<u8>,
@@ -65,7 +75,12 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
             process,
             key,
             removed: declared.all_removed(),
+            waiting: declared.of_waiting(),
+            has_unreadable: false,
             states: NamedStates::new(groups, declared),
+            again: Again::default(),
+            released: Released::default(),
+            at_hand: None,
             encoded: Vec::new(),
             scratch: Vec::new(),
             timer: Timer::Event(EventTime::MIN),
@@ -110,9 +125,35 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
             scratch: &mut self.scratch,
             late: &mut late,
             more: &mut self.more,
+            again: &mut self.again,
         };
         call(&mut self.process, view::<R::Key>(&self.encoded), &mut cx);
         self.states.store.count_late(late);
+        if !self.again.records.is_empty() {
+            self.released.add(&self.encoded, core::mem::take(&mut self.again.records));
+        }
+    }
+
+    /// Gives the process the next released record, unless a timer comes before that. False if it
+    /// has got none.
+    fn release(&mut self, out: &mut Emitted<R::Out, R::Side>, wall: WallTime) -> bool {
+        let Some(turn) = self.released.next_turn() else { return false };
+        let store = &self.states.store;
+        // At the end of time, the timer of a value cannot be later than its records.
+        let until = turn.min(store.clocks().now()).min(LAST);
+        if store.next_wake().is_some_and(|timer| timer <= until) {
+            return false;
+        }
+        self.at_hand = self.released.pop(&mut self.encoded);
+        let Some((at, record)) = self.at_hand.clone() else { return false };
+        let hash = R::Key::hash(&view::<R::Key>(&self.encoded), 0);
+        self.again.is_at_hand = true;
+        self.at_key(at, wall, hash, out, |process, _, cx| {
+            let record = <R::In as Record>::decode(&mut record.as_slice());
+            process.on_record(record.expect("invariant: the process encoded it"), cx);
+        });
+        (self.again.is_at_hand, self.at_hand) = (false, None);
+        true
     }
 
     /// Notes once that timers of event time wait for the end of the input. One that is set to that
@@ -184,14 +225,33 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
         });
     }
 
+    /// No later record overtakes those that were released.
+    #[inline(always)]
+    fn ends_slice(&self) -> bool {
+        self.released.next_turn().is_some()
+    }
+
     fn take_back(&mut self, _: Option<&Work>) {
         self.states.take_back();
         self.more = false;
+        self.again = Again::default();
     }
 
     fn due(&mut self, out: &mut Emitted<R::Out, R::Side>, cx: &Cx<'_>) -> Result<bool, String> {
+        if self.has_unreadable {
+            return Err(format!(
+                "{}: its input has another type now, and saved records of the earlier type still \
+                 wait for the watermark; keep that type under another name and convert it, as in \
+                 `#[record(version = 2, was = OrderV1)]`, or give the operator another name and \
+                 start with --drop-state",
+                self.name
+            ));
+        }
         if self.more {
             self.fire(out, cx.wall);
+            return Ok(true);
+        }
+        if self.release(out, cx.wall) {
             return Ok(true);
         }
         let store = &mut self.states.store;
@@ -221,6 +281,10 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
         Some(self.store().clocks().now())
     }
 
+    fn take_due_record(&mut self) -> Option<(EventTime, Vec<u8>)> {
+        self.at_hand.take()
+    }
+
     fn owns(&self, view: &<R::In as Record>::View<'_>) -> bool {
         self.store().clocks().owns(R::Key::hash(&self.key.key(view), 0))
     }
@@ -231,6 +295,21 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
         if !self.removed.is_empty() && !store.continues_chain() {
             store.discard_where(|((state, _), _)| self.removed.contains(&state));
         }
+        if store.has_gap() {
+            // A record that is lost may have ended their wait, and their results may be written.
+            store.discard_where(|((state, _), _)| Some(state) == self.waiting);
+        }
+        if self.waiting.is_some() && !store.continues_chain() {
+            self.has_unreadable = store.entries().into_iter().any(|entry| {
+                let ((state, _), _) = store.key(entry);
+                Some(state) == self.waiting && store.value(entry).bytes.is_empty()
+            });
+        }
+    }
+
+    /// Only with a time to live: what the timers of other processes are for is not known.
+    fn next_result(&self) -> Option<EventTime> {
+        self.waiting.and_then(|_| self.states.store.next_wake()).filter(|at| *at < EventTime::MAX)
     }
 
     fn notice(&mut self) -> Option<String> {
@@ -243,11 +322,16 @@ impl<K: Key> Format<StateKey<K>, Blob> for States {
         STATES
     }
 
-    fn save(&self, clocks: &GroupClocks, _: bool, out: &mut Vec<u8>) {
+    fn save(&self, clocks: &GroupClocks, has_gap: bool, out: &mut Vec<u8>) {
         EventTime::encode(&clocks.saved(), out);
-        Self::save(self, clocks.is_split(), out);
-        if clocks.is_split() {
+        let has_gap = has_gap && self.of_waiting().is_some();
+        let has_clocks = clocks.is_split() || has_gap;
+        Self::save(self, has_clocks, out);
+        if has_clocks {
             clocks.save(out);
+        }
+        if has_gap {
+            bool::encode(&true, out);
         }
     }
 
@@ -269,7 +353,8 @@ impl<K: Key> Format<StateKey<K>, Blob> for States {
         } else if let Some(section) = object.section(STATES) {
             clocks.restore_one(&section.groups, clock);
         }
-        Ok(Loaded { conversions, lacks_fields, has_gap: false })
+        let has_gap = !meta.is_empty() && bool::decode(&mut meta).map_err(malformed)?;
+        Ok(Loaded { conversions, lacks_fields, has_gap })
     }
 
     /// There is a conversion for each state that the object has.

@@ -1,0 +1,429 @@
+//! Which value of its key a record belongs to, and when that value expires.
+//!
+//! Records of a key that are less than the time to live apart belong to one value, in whatever
+//! order they come. Two values of a `fold` cannot be made one, and what a `scan` has emitted cannot
+//! be taken back. So a key has one value at a time, and that begins only when the watermark is less
+//! than the time to live before it: every earlier record that is not behind the watermark then
+//! belongs to it, too.
+//!
+//! A record that belongs to this value is added at once. A later one waits, until other records
+//! connect it with the value or until it can begin the next one. That is at the latest when the
+//! watermark reaches its time, so no result of it is late.
+
+mod older;
+mod waiting;
+
+use alloc::vec::Vec;
+
+use self::older::Older;
+pub(crate) use self::waiting::Keeps;
+use self::waiting::{Bucket, Waiting};
+use crate::api::process::{ProcessContext, States, ValueState};
+use crate::api::record::{Owned, Record};
+use crate::time::{Duration, EventTime, WallTime, micros};
+
+/// The time by which values expire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Clock {
+    /// Event time.
+    Watermark,
+    /// Event time in a stream whose watermark never moves. No record can wait for that.
+    Stopped,
+    /// The wall clock, in a stream without event time.
+    Wall,
+}
+
+/// The times of the first and of the last of some records, in microseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Times {
+    first: i64,
+    last: i64,
+}
+
+impl Times {
+    const fn at(now: i64) -> Self {
+        Self { first: now, last: now }
+    }
+
+    fn join(self, other: Self) -> Self {
+        Self { first: self.first.min(other.first), last: self.last.max(other.last) }
+    }
+}
+
+/// When values expire.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Expiry {
+    pub(crate) time_to_live: Duration,
+    pub(crate) clock: Clock,
+}
+
+impl Expiry {
+    /// The time of the record at hand.
+    pub(crate) fn now<O: Record, S: Record>(self, cx: &ProcessContext<'_, O, S>) -> i64 {
+        if self.clock == Clock::Wall { cx.wall.0 } else { cx.at.0 }
+    }
+
+    /// The time to live in microseconds. A record at the watermark is not late, so a value outlives
+    /// that.
+    fn span(self) -> i64 {
+        micros(self.time_to_live).max(i64::from(self.clock == Clock::Watermark))
+    }
+
+    /// True if a record of the time `now` belongs to a value with these times.
+    fn covers(self, times: Times, now: i64) -> bool {
+        let nearest = now.clamp(times.first, times.last);
+        now == nearest || now.abs_diff(nearest) < self.span().unsigned_abs()
+    }
+
+    /// The watermark from which on a record of the time `now` can begin a value.
+    fn opens_at(self, now: i64) -> i64 {
+        now.saturating_sub(self.span() - 1)
+    }
+
+    /// A time to live after this time.
+    fn after(self, at: i64) -> i64 {
+        at.saturating_add(self.span())
+    }
+
+    /// A key has one timer for each time, whatever it was set for. So timers of event time are not
+    /// cleared: one that is out of date finds nothing to do.
+    fn set_timer<O: Record, S: Record>(self, at: i64, cx: &mut ProcessContext<'_, O, S>) {
+        if self.clock == Clock::Wall {
+            cx.set_wall_timer(WallTime(at));
+        } else {
+            cx.set_event_timer(EventTime(at));
+        }
+    }
+}
+
+/// Where a record belongs.
+enum Place {
+    /// To the value of its key.
+    Present,
+    /// It begins that value.
+    First,
+    /// To the older value whose last record has this time.
+    Older(i64),
+    /// That is not known yet.
+    Waiting,
+    /// To a value that has expired, or that can no longer begin.
+    Late,
+}
+
+/// The values of a key, and when each of them expires. The second output of its operator has the
+/// late records.
+///
+/// The names and the order of the states are stored with every checkpoint.
+#[derive(Clone, Copy)]
+pub(crate) struct Values<V> {
+    pub(crate) expiry: Expiry,
+    /// What is kept of the records that wait.
+    pub(crate) keeps: Keeps,
+    /// Adds up two values, if their records may have been kept as [`Keeps::Value`].
+    pub(crate) combine: Option<fn(&mut V, V)>,
+    /// The latest time of a record of the present value.
+    last: ValueState<i64>,
+    /// The earliest one, if it is another.
+    first: ValueState<i64>,
+    /// The present value; none if values are only about time.
+    value: Option<ValueState<V>>,
+    older: Older<V>,
+    /// When the value before has expired, as long as a record can come that only this makes late.
+    expired: ValueState<i64>,
+    waiting: Waiting<V>,
+}
+
+impl<V: Owned> Values<V> {
+    pub(crate) fn new(expiry: Expiry, keeps: Keeps) -> Self {
+        Self {
+            expiry,
+            keeps,
+            combine: None,
+            last: ValueState::default(),
+            first: ValueState::default(),
+            value: None,
+            older: Older::new(expiry),
+            expired: ValueState::default(),
+            waiting: Waiting::new(expiry),
+        }
+    }
+
+    /// Declares the states. `T` is the type of the records. `own` declares those that the operator
+    /// has had since before records waited: snapshots have them at this place.
+    pub(crate) fn open<T: Record>(&mut self, states: &mut States, own: impl FnOnce(&mut States)) {
+        let has_values = self.keeps != Keeps::First;
+        self.last = states.value("last");
+        self.value = has_values.then(|| states.value("value"));
+        self.first = states.value("first");
+        self.older.open(has_values, states);
+        own(states);
+        if self.expiry.clock == Clock::Watermark {
+            self.expired = states.value("expired");
+            self.waiting.open::<T>(states);
+        }
+    }
+
+    /// Adds a record to its value: `add` gets that, or none if the record begins one. If values are
+    /// only about time, it is called only for such a record.
+    ///
+    /// A record that has to wait comes to the operator again when its value is known.
+    pub(crate) fn record<'v, O: Record, T: Record>(
+        &self,
+        cx: &mut ProcessContext<'_, O, T>,
+        record: T::View<'v>,
+        add: impl FnOnce(Option<V>, T::View<'v>) -> V,
+    ) {
+        let now = self.expiry.now(cx);
+        let place = match self.expiry.clock {
+            Clock::Watermark if self.keeps == Keeps::First && cx.again.is_at_hand => Place::First,
+            Clock::Watermark => self.place(now, cx),
+            Clock::Stopped | Clock::Wall => self.place_on_arrival(now, cx),
+        };
+        match (place, self.value) {
+            (Place::Present | Place::First, Some(state)) => {
+                let value = add(cx.get(state), record);
+                cx.set(state, &value);
+            }
+            (Place::First, None) => _ = add(None, record),
+            (Place::Present, None) => {}
+            (Place::Older(last), _) => self.older.change(last, cx, |value| add(value, record)),
+            (Place::Waiting, _) => self.waiting.add(cx, self.keeps, record, add),
+            (Place::Late, _) => {
+                cx.count_late();
+                cx.side(record);
+            }
+        }
+    }
+
+    /// Finds the value of a record by its event time, and notes that time.
+    fn place<O: Record, T: Record>(&self, now: i64, cx: &mut ProcessContext<'_, O, T>) -> Place {
+        let (expiry, watermark) = (self.expiry, cx.watermark.0);
+        let has_waiting = self.has_waiting(cx);
+        let present = self.times(cx);
+        if present.is_some_and(|times| (times.first..=times.last).contains(&now)) {
+            return Place::Present;
+        }
+        if now < watermark
+            && !cx.again.is_at_hand
+            && (expiry.after(now) <= watermark || cx.get(self.expired).is_some_and(|at| now < at))
+        {
+            return Place::Late;
+        }
+        if let Some(times) = present.filter(|times| expiry.covers(*times, now)) {
+            self.grow(present, times.join(Times::at(now)), has_waiting, cx);
+            return Place::Present;
+        }
+        if let Some(last) = self.older.extend(now, cx) {
+            return Place::Older(last);
+        }
+        match present {
+            Some(times) if now > times.last => return Place::Waiting,
+            // The record is behind the watermark, and the next value has begun.
+            Some(times) if expiry.opens_at(times.first) <= watermark => return Place::Late,
+            // It was restored, and has begun by another rule or with a longer time to live.
+            Some(times) => self.put_aside(times, cx),
+            None => {}
+        }
+        if expiry.opens_at(now) > watermark {
+            return Place::Waiting;
+        }
+        self.grow(None, Times::at(now), has_waiting, cx);
+        Place::First
+    }
+
+    /// The same if no watermark says what can still come. A clock that is set back does not make a
+    /// record belong to another value.
+    fn place_on_arrival<O: Record, T: Record>(
+        &self,
+        now: i64,
+        cx: &mut ProcessContext<'_, O, T>,
+    ) -> Place {
+        let present = self.times(cx);
+        if let Some(times) = present {
+            if now < times.last || self.expiry.covers(times, now) {
+                self.grow(present, times.join(Times::at(now)), false, cx);
+                return Place::Present;
+            }
+            self.put_aside(times, cx);
+        }
+        self.grow(None, Times::at(now), false, cx);
+        if self.expiry.clock == Clock::Wall {
+            // No timer of the wall clock comes due after the end of the input.
+            cx.set_event_timer(EventTime::MAX);
+        }
+        Place::First
+    }
+
+    /// The times of the present value.
+    fn times<O: Record, T: Record>(&self, cx: &ProcessContext<'_, O, T>) -> Option<Times> {
+        let last = cx.get(self.last)?;
+        Some(Times { first: cx.get(self.first).unwrap_or(last), last })
+    }
+
+    /// Gives the present value these times, and the waiting records that then belong to it. It
+    /// begins if it had no times `before`.
+    fn grow<O: Record, T: Record>(
+        &self,
+        before: Option<Times>,
+        mut times: Times,
+        has_waiting: bool,
+        cx: &mut ProcessContext<'_, O, T>,
+    ) {
+        while has_waiting && let Some(bucket) = self.waiting.behind(times, cx) {
+            times = times.join(bucket.times);
+            self.take_in(bucket, false, cx);
+        }
+        if before.is_none_or(|before| before.last != times.last) {
+            cx.set(self.last, &times.last);
+        }
+        let stored = before.filter(|before| before.first < before.last).map(|before| before.first);
+        if times.first < times.last && stored != Some(times.first) {
+            cx.set(self.first, &times.first);
+        }
+        if before.is_none() {
+            self.expiry.set_timer(self.expiry.after(times.last), cx);
+        }
+    }
+
+    /// Moves the records of a bucket to the present value, which they may begin.
+    fn take_in<O: Record, T: Record>(
+        &self,
+        bucket: Bucket,
+        begins: bool,
+        cx: &mut ProcessContext<'_, O, T>,
+    ) {
+        let part = self.waiting.take(bucket, begins || self.value.is_some(), cx);
+        if part.is_some()
+            && let Some(state) = self.value
+            && let Some(value) = self.combined(cx.get(state), part)
+        {
+            cx.set(state, &value);
+        }
+    }
+
+    fn combined(&self, mut value: Option<V>, part: Option<V>) -> Option<V> {
+        if let (Some(value), Some(combine)) = (&mut value, self.combine) {
+            part.into_iter().for_each(|part| combine(value, part));
+        } else if value.is_none() {
+            return part;
+        }
+        value
+    }
+
+    /// Removes the present value.
+    fn take<O: Record, T: Record>(&self, cx: &mut ProcessContext<'_, O, T>) -> Option<V> {
+        cx.clear(self.last);
+        cx.clear(self.first);
+        let state = self.value?;
+        let value = cx.get(state);
+        cx.clear(state);
+        value
+    }
+
+    /// Makes the present value an older one.
+    fn put_aside<O: Record, T: Record>(&self, times: Times, cx: &mut ProcessContext<'_, O, T>) {
+        let value = self.take(cx);
+        self.older.insert(times, value, cx);
+    }
+
+    /// True if records of the key wait.
+    fn has_waiting<O: Record, T: Record>(&self, cx: &mut ProcessContext<'_, O, T>) -> bool {
+        let width = self.waiting.width(cx);
+        if width.is_some_and(|width| width != self.expiry.span()) {
+            self.end_waiting(cx);
+            return false;
+        }
+        width.is_some()
+    }
+
+    /// The job now has another time to live, by which it would not find the buckets. So their
+    /// records go to the values that they form as far as is known.
+    #[cold]
+    fn end_waiting<O: Record, T: Record>(&self, cx: &mut ProcessContext<'_, O, T>) {
+        let mut buckets = self.waiting.all(cx).into_iter().peekable();
+        let is_near = |times, bucket: &Bucket| self.expiry.covers(times, bucket.times.first);
+        while let Some(times) = self.times(cx)
+            && let Some(bucket) = buckets.next_if(|bucket| is_near(times, bucket))
+        {
+            self.grow(Some(times), times.join(bucket.times), false, cx);
+            self.take_in(bucket, false, cx);
+        }
+        while let Some(bucket) = buckets.next() {
+            let (mut times, mut value) = (bucket.times, self.waiting.take(bucket, true, cx));
+            while let Some(bucket) = buckets.next_if(|bucket| is_near(times, bucket)) {
+                times = times.join(bucket.times);
+                value = self.combined(value, self.waiting.take(bucket, self.value.is_some(), cx));
+            }
+            self.older.insert(times, value, cx);
+        }
+    }
+
+    /// A timer of the time `at` is due: removes the values that have expired and gives them, an
+    /// older one first. At the end of the input all values expire.
+    pub(crate) fn expire<O: Record, T: Record>(
+        &self,
+        at: i64,
+        cx: &mut ProcessContext<'_, O, T>,
+    ) -> Vec<V> {
+        let (expiry, mut expired) = (self.expiry, Vec::new());
+        let has_waiting = expiry.clock == Clock::Watermark && self.has_waiting(cx);
+        let mut has_expired = self.older.expire(at, &mut expired, cx);
+        if let Some(last) = cx.get(self.last) {
+            let has_ended = expiry.clock == Clock::Wall && cx.watermark == EventTime::MAX;
+            if expiry.after(last) > at && !has_ended {
+                // Records have come since the timer was set.
+                expiry.set_timer(expiry.after(last), cx);
+            } else {
+                has_expired = true;
+                expired.extend(self.take(cx));
+                if expiry.clock == Clock::Wall {
+                    cx.clear_event_timer(EventTime::MAX);
+                    cx.clear_wall_timer(WallTime(expiry.after(last)));
+                }
+            }
+        }
+        if expiry.clock == Clock::Watermark {
+            self.remember_expiry(has_expired.then_some(at), cx);
+        }
+        if has_waiting
+            && cx.get(self.last).is_none()
+            && let Some(bucket) = self.waiting.open_at(at, cx)
+        {
+            self.begin_with(bucket, cx);
+        }
+        expired
+    }
+
+    /// Begins the present value with the records of a bucket, and of those that continue it.
+    fn begin_with<O: Record, T: Record>(&self, first: Bucket, cx: &mut ProcessContext<'_, O, T>) {
+        let (mut times, mut next) = (first.times, Some(first));
+        while let Some(bucket) = next {
+            times = times.join(bucket.times);
+            self.take_in(bucket, true, cx);
+            next = self.waiting.behind(times, cx);
+        }
+        if self.keeps == Keeps::First {
+            cx.again.records.sort_unstable();
+            cx.again.records.truncate(1);
+        }
+        self.grow(None, times, false, cx);
+    }
+
+    /// Notes that a value has expired `now`, if one has. That is forgotten a time to live later:
+    /// from then on, each record for that value is late by its own time.
+    fn remember_expiry<O: Record, T: Record>(
+        &self,
+        now: Option<i64>,
+        cx: &mut ProcessContext<'_, O, T>,
+    ) {
+        let Some(at) = now.or_else(|| cx.get(self.expired)) else { return };
+        if self.expiry.after(at) <= cx.watermark.0 {
+            cx.clear(self.expired);
+            return;
+        }
+        if now.is_some() {
+            cx.set(self.expired, &at);
+        }
+        self.expiry.set_timer(self.expiry.after(at), cx);
+    }
+}

@@ -1,0 +1,106 @@
+//! Values of a key beside its present one.
+//!
+//! Without a watermark that moves, these are values that a later record has ended before their
+//! timer came. With one, a key has them only after a restore: an earlier release began a value for
+//! each record that had none, and so does a job whose time to live has changed.
+
+use alloc::vec::Vec;
+
+use super::{Expiry, Times};
+use crate::api::process::{MapState, ProcessContext, States};
+use crate::api::record::{Owned, Record};
+use crate::time::micros;
+
+/// These values, each by the time of its last record.
+#[derive(Clone, Copy)]
+pub(super) struct Older<V> {
+    expiry: Expiry,
+    /// The times of their first records.
+    firsts: MapState<i64, i64>,
+    /// None if values are only about time.
+    values: Option<MapState<i64, V>>,
+}
+
+impl<V: Owned> Older<V> {
+    pub(super) fn new(expiry: Expiry) -> Self {
+        Self { expiry, firsts: MapState::default(), values: None }
+    }
+
+    pub(super) fn open(&mut self, has_values: bool, states: &mut States) {
+        self.firsts = states.map("older");
+        self.values = has_values.then(|| states.map("older values"));
+    }
+
+    pub(super) fn insert<O: Record, S: Record>(
+        &self,
+        times: Times,
+        value: Option<V>,
+        cx: &mut ProcessContext<'_, O, S>,
+    ) {
+        cx.map_set(self.firsts, &times.last, &times.first);
+        if let Some((values, value)) = self.values.zip(value) {
+            cx.map_set(values, &times.last, &value);
+        }
+        self.expiry.set_timer(times.last.saturating_add(micros(self.expiry.time_to_live)), cx);
+    }
+
+    fn remove<O: Record, S: Record>(
+        &self,
+        last: i64,
+        cx: &mut ProcessContext<'_, O, S>,
+    ) -> Option<V> {
+        cx.map_remove(self.firsts, &last);
+        let values = self.values?;
+        let value = cx.map_get(values, &last);
+        cx.map_remove(values, &last);
+        value
+    }
+
+    /// Notes the time of a record with the value that it belongs to, if there is one. Returns the
+    /// time of that value's last record.
+    pub(super) fn extend<O: Record, S: Record>(
+        &self,
+        now: i64,
+        cx: &mut ProcessContext<'_, O, S>,
+    ) -> Option<i64> {
+        let times = |last| Some(Times { first: cx.map_get(self.firsts, &last)?, last });
+        let all = cx.map_keys(self.firsts).into_iter().filter_map(times);
+        // The latest one, so that no two values ever have the same last time.
+        let found = all.filter(|it| self.expiry.covers(*it, now)).max_by_key(|it| it.last)?;
+        let grown = found.join(Times::at(now));
+        if grown != found {
+            let value = self.remove(found.last, cx);
+            self.insert(grown, value, cx);
+        }
+        Some(grown.last)
+    }
+
+    pub(super) fn change<O: Record, S: Record>(
+        &self,
+        last: i64,
+        cx: &mut ProcessContext<'_, O, S>,
+        change: impl FnOnce(Option<V>) -> V,
+    ) {
+        if let Some(values) = self.values {
+            let value = change(cx.map_get(values, &last));
+            cx.map_set(values, &last, &value);
+        }
+    }
+
+    /// Moves the values that expire at this time to `expired`. True if there are any.
+    pub(super) fn expire<O: Record, S: Record>(
+        &self,
+        at: i64,
+        expired: &mut Vec<V>,
+        cx: &mut ProcessContext<'_, O, S>,
+    ) -> bool {
+        let last = at.saturating_sub(micros(self.expiry.time_to_live));
+        let mut due = match at {
+            i64::MAX => cx.map_keys(self.firsts),
+            _ => cx.map_get(self.firsts, &last).map(|_| last).into_iter().collect(),
+        };
+        due.sort_unstable();
+        expired.extend(due.iter().filter_map(|last| self.remove(*last, cx)));
+        !due.is_empty()
+    }
+}

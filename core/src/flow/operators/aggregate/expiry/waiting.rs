@@ -1,0 +1,180 @@
+//! The records of a key of which it is not known yet to which value they belong.
+//!
+//! They are in buckets of event time that are as wide as the time to live. So the records of a
+//! bucket belong to one value, and what is near a time is in its bucket or in the next one. A
+//! record costs the same however many others wait, and in whatever order they have come.
+
+use alloc::vec::Vec;
+
+use super::{Expiry, Times};
+use crate::api::process::{MapState, ProcessContext, States, ValueState};
+use crate::api::record::{Owned, Record};
+use crate::time::EventTime;
+
+const WAS_ENCODED: &str = "invariant: a bucket has whole records, of a type that was compared";
+
+/// What a bucket keeps of its records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Keeps {
+    /// All of them.
+    Records,
+    /// The one that came first. The operator has no values, and wants one record for each.
+    First,
+    /// Their value. The operator can add up values, and emits nothing for a single record.
+    Value,
+}
+
+/// A bucket that has records.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Bucket {
+    number: i64,
+    pub(super) times: Times,
+}
+
+/// The buckets of a key, each by its number.
+#[derive(Clone, Copy)]
+pub(super) struct Waiting<V> {
+    expiry: Expiry,
+    /// How many buckets there are, how wide they are in microseconds, and the number of the next
+    /// record that comes.
+    buckets: ValueState<(u64, i64, u64)>,
+    times: MapState<i64, (i64, i64)>,
+    values: MapState<i64, V>,
+    /// The number of the state that has the records, each behind its number and its time.
+    records: u16,
+}
+
+impl<V: Owned> Waiting<V> {
+    pub(super) fn new(expiry: Expiry) -> Self {
+        Self {
+            expiry,
+            buckets: ValueState::default(),
+            times: MapState::default(),
+            values: MapState::default(),
+            records: u16::MAX,
+        }
+    }
+
+    pub(super) fn open<T: Record>(&mut self, states: &mut States) {
+        self.buckets = states.value("waiting");
+        self.times = states.map("waiting times");
+        self.values = states.map("waiting values");
+        self.records = states.waiting::<(u64, EventTime, T)>("waiting records");
+    }
+
+    /// The time to live for which the buckets were made; none if there are no buckets.
+    pub(super) fn width<O: Record, T: Record>(&self, cx: &ProcessContext<'_, O, T>) -> Option<i64> {
+        cx.get(self.buckets).map(|(_, width, _)| width)
+    }
+
+    fn number_of(&self, at: i64) -> i64 {
+        at.div_euclid(self.expiry.span())
+    }
+
+    fn get<O: Record, T: Record>(
+        &self,
+        number: i64,
+        cx: &ProcessContext<'_, O, T>,
+    ) -> Option<Bucket> {
+        let (first, last) = cx.map_get(self.times, &number)?;
+        Some(Bucket { number, times: Times { first, last } })
+    }
+
+    /// The bucket of this time and the next one, if they have records.
+    fn near<O: Record, T: Record>(
+        &self,
+        at: i64,
+        cx: &ProcessContext<'_, O, T>,
+    ) -> [Option<Bucket>; 2] {
+        let number = self.number_of(at);
+        [self.get(number, cx), self.get(number.saturating_add(1), cx)]
+    }
+
+    /// A bucket whose records continue a value with these times.
+    pub(super) fn behind<O: Record, T: Record>(
+        &self,
+        times: Times,
+        cx: &ProcessContext<'_, O, T>,
+    ) -> Option<Bucket> {
+        let mut near = self.near(times.last, cx).into_iter().flatten();
+        near.find(|bucket| self.expiry.covers(times, bucket.times.first))
+    }
+
+    /// The bucket that can begin a value at this watermark.
+    pub(super) fn open_at<O: Record, T: Record>(
+        &self,
+        at: i64,
+        cx: &ProcessContext<'_, O, T>,
+    ) -> Option<Bucket> {
+        let mut near = self.near(at, cx).into_iter().flatten();
+        near.find(|bucket| self.expiry.opens_at(bucket.times.first) <= at)
+    }
+
+    /// All buckets, the earliest first.
+    pub(super) fn all<O: Record, T: Record>(&self, cx: &ProcessContext<'_, O, T>) -> Vec<Bucket> {
+        let mut numbers = cx.map_keys(self.times);
+        numbers.sort_unstable();
+        numbers.into_iter().filter_map(|number| self.get(number, cx)).collect()
+    }
+
+    /// Lets the record at hand wait. `add` adds it to a value, if that is what buckets keep.
+    pub(super) fn add<'v, O: Record, T: Record>(
+        &self,
+        cx: &mut ProcessContext<'_, O, T>,
+        keeps: Keeps,
+        record: T::View<'v>,
+        add: impl FnOnce(Option<V>, T::View<'v>) -> V,
+    ) {
+        let now = cx.at.0;
+        let number = self.number_of(now);
+        let before = self.get(number, cx).map(|bucket| bucket.times);
+        let (buckets, _, arrival) = cx.get(self.buckets).unwrap_or_default();
+        let buckets = buckets + u64::from(before.is_none());
+        cx.set(self.buckets, &(buckets, self.expiry.span(), arrival + 1));
+        let times = before.map_or(Times::at(now), |before| before.join(Times::at(now)));
+        cx.map_set(self.times, &number, &(times.first, times.last));
+        if before.is_none_or(|before| now < before.first) {
+            self.expiry.set_timer(self.expiry.opens_at(now), cx);
+        }
+        if keeps == Keeps::Value {
+            let value = add(cx.map_get(self.values, &number), record);
+            cx.map_set(self.values, &number, &value);
+            return;
+        }
+        if keeps == Keeps::Records || before.is_none() {
+            cx.scratch.clear();
+            <(u64, EventTime)>::encode(&(arrival, cx.at), cx.scratch);
+            T::encode(&record, cx.scratch);
+            cx.states.append(self.records, &number.to_le_bytes(), cx.scratch);
+        }
+    }
+
+    /// Removes a bucket, and returns its value if it has one. If its records are `wanted`, they
+    /// come to the operator again.
+    pub(super) fn take<O: Record, T: Record>(
+        &self,
+        Bucket { number, .. }: Bucket,
+        wanted: bool,
+        cx: &mut ProcessContext<'_, O, T>,
+    ) -> Option<V> {
+        match cx.get(self.buckets) {
+            Some((buckets, width, next)) if buckets > 1 => {
+                cx.set(self.buckets, &(buckets - 1, width, next))
+            }
+            _ => cx.clear(self.buckets),
+        }
+        cx.map_remove(self.times, &number);
+        let field = number.to_le_bytes();
+        let mut rest = cx.states.read(self.records, &field).unwrap_or_default();
+        while wanted && !rest.is_empty() {
+            let (arrival, at) = <(u64, EventTime)>::decode(&mut rest).expect(WAS_ENCODED);
+            let record = rest;
+            T::decode(&mut rest).expect(WAS_ENCODED);
+            cx.again.records.push((arrival, at, record[..record.len() - rest.len()].to_vec()));
+        }
+        cx.states.remove(self.records, &field);
+        let value = cx.map_get(self.values, &number)?;
+        cx.map_remove(self.values, &number);
+        Some(value)
+    }
+}
