@@ -50,6 +50,12 @@ pub static SCENARIOS: &[Scenario] = &[
         shrinks: false,
     },
     Scenario {
+        name: direct::DISORDER_NAME,
+        about: "one process whose operators get their input in any order, and often late",
+        run: |seed, _, options| direct::run_disorder(seed, options),
+        shrinks: false,
+    },
+    Scenario {
         name: cluster::NAME,
         about: "masters, workers and apps on machines, with all kinds of faults",
         run: cluster::run,

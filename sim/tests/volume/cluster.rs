@@ -99,8 +99,9 @@ const RARE: &[&str] = &[
 ];
 
 /// The scenarios that draw everything from the seed. They have tests of their own.
-const RANDOM: [&str; 10] = [
+const RANDOM: [&str; 11] = [
     "embedded",
+    "disorder",
     "kafka-embedded",
     "logs",
     "cluster",

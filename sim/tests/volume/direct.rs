@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use gear_core::host::Rare;
-use gear_sim::direct::{Options, Report, run, run_backfill, run_logs};
+use gear_sim::direct::{Options, Report, run, run_backfill, run_disorder, run_logs};
 use gear_sim::seeded::PLACES;
 use gear_sim::steps::CommitStep;
 
@@ -15,6 +15,8 @@ const SEEDS: u64 = 6_000;
 const LOG_SEEDS: u64 = 100;
 /// The same for jobs that read history.
 const BACKFILL_SEEDS: u64 = 120;
+/// The same for jobs whose operators get their input in any order.
+const DISORDER_SEEDS: u64 = 4_000;
 
 /// Where the engine has a choice in one process. The other places are only on clusters.
 const CHOICES: [Rare; 10] = [
@@ -105,6 +107,12 @@ fn jobs_that_read_history_are_right_and_keep_little_state() {
     for what in ["a source waited for another one", "epochs committed while a source waited"] {
         assert!(all.rare.contains_key(what), "`{what}` was never reached: {:?}", all.rare);
     }
+}
+
+#[test]
+fn the_output_follows_from_the_records_that_were_not_late() {
+    let all = run_seeds(DISORDER_SEEDS, |seed| run_disorder(seed, &Options::default()));
+    assert!(all.rare.contains_key("a record was reported as late"), "{:?}", all.rare);
 }
 
 #[test]

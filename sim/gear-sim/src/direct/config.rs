@@ -140,6 +140,24 @@ impl Config {
         if Generation::CommitSteps.applies_to(seed) {
             plan.draw_questions(Part::ServiceRequests.random(seed));
         }
+        Self::draw_for(seed, plan, random)
+    }
+
+    /// Draws a job whose operators get their input in any order, and report what is late.
+    pub(super) fn draw_disorder(seed: u64) -> Self {
+        let mut random = Part::Disorder.random(seed);
+        let mut config = Self::draw_for(seed, Plan::draw_any(&mut random), random);
+        // After a crash other records are late, so no result may be visible before its commit.
+        config.plain = false;
+        if !config.plan.punctual {
+            // A record behind the end of its window is to be late, and not to correct a result.
+            config.lateness = Duration::ZERO;
+        }
+        config
+    }
+
+    /// Draws all but the plan.
+    fn draw_for(seed: u64, plan: Plan, mut random: Random) -> Self {
         let faults = FaultPlan::draw(&mut Part::EmbeddedFaults.random(seed));
         let bound = Duration::from_micros(random.pick(&[0, 5, 50, 400]));
         let sources = draw_sources(seed, &plan, bound, &mut random);

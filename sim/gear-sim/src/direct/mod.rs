@@ -29,6 +29,7 @@ pub use crate::report::{Options, Report};
 use crate::seeded::{Seeded, choosing};
 use crate::trace::Trace;
 use crate::workload::build::Judged;
+use crate::workload::late::Reported;
 use crate::workload::source::Entry;
 use crate::workload::stamps::read_at;
 use crate::workload::{folders, sink, sum, topics};
@@ -88,6 +89,15 @@ pub const BACKFILL_NAME: &str = "backfill";
 pub fn run_backfill(seed: u64, options: &Options) -> Report {
     let (config, backfill) = Backfill::draw(seed);
     choosing(seed, || run_chosen::<Seeded>(BACKFILL_NAME, &config, Some(&backfill), options))
+}
+
+/// The scenario of one process whose operators get their input in any order.
+pub const DISORDER_NAME: &str = "disorder";
+
+/// Runs a seed of a job whose output must follow from the records that it has not reported as late.
+#[must_use]
+pub fn run_disorder(seed: u64, options: &Options) -> Report {
+    run_config::<Seeded>(DISORDER_NAME, &Config::draw_disorder(seed), options)
 }
 
 fn run_config<F: Faults>(scenario: &'static str, config: &Config, options: &Options) -> Report {
@@ -168,6 +178,12 @@ fn judge<F: Faults>(config: &Config, world: &mut World<'_, F>, report: &mut Repo
         part,
     };
     report.violations.extend(committed.judge());
+    if let Some(late) = Reported::of(&before).first() {
+        if config.plan.punctual {
+            report.violations.push(format!("late: {late}, although no input was late"));
+        }
+        *world.rare.entry("a record was reported as late").or_default() += 1;
+    }
     if config.watermarks.is_wall_clock() {
         let read_at = read_at(&before);
         let [first, last] = process::calendars(world.now);

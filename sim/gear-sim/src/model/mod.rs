@@ -15,6 +15,7 @@ use gear_core::flow::operators::window::Spans;
 use gear_core::time::EventTime;
 
 use crate::direct::catch;
+use crate::workload::late::Reported;
 pub use known::{ByHand, Known, Workload};
 pub use windows::starts;
 
@@ -53,6 +54,16 @@ pub struct WindowInput {
 /// # Errors
 /// The operators written by hand of which nothing is known.
 pub fn interpret(model: &Model, known: &dyn Known) -> Result<Expected, String> {
+    interpret_without(model, known, &mut Reported::default())
+}
+
+/// The same, but no operator gets the records that it has reported as `late`. These are removed
+/// from there.
+pub(crate) fn interpret_without(
+    model: &Model,
+    known: &dyn Known,
+    late: &mut Reported,
+) -> Result<Expected, String> {
     let mut expected = Expected::default();
     let mut outputs: Vec<BTreeMap<u32, Vec<Record>>> = Vec::new();
     for node in &model.nodes {
@@ -60,6 +71,7 @@ pub fn interpret(model: &Model, known: &dyn Known) -> Result<Expected, String> {
         for (from, port) in &node.inputs {
             input.extend(outputs[*from].get(port).into_iter().flatten().cloned());
         }
+        input.retain(|(at, bytes)| !late.take(&node.name, *at, bytes));
         let mut run = Run { node, expected: &mut expected, ports: BTreeMap::new() };
         match &node.op {
             ModelOp::Source => run.source(known.source(&node.name)?),

@@ -34,12 +34,14 @@ pub(super) fn emitted(kind: ByTime, input: Vec<Record>) -> Vec<Record> {
             ByTime::Top(most) => emitted.extend(highest(&records, most)),
             ByTime::Expiring { after, updates } => {
                 for value in values(&records, after) {
-                    emitted.extend(sums(key, value, updates));
+                    let results = sums(key, value, updates);
+                    emitted.extend(if updates { results } else { expired(results, value, after) });
                 }
             }
             ByTime::Forgetting { after, what } => {
                 for value in values(&records, after) {
-                    emitted.extend(forgotten(key, value, what));
+                    let (results, waits) = (forgotten(key, value, what), what.emits_at_expiry());
+                    emitted.extend(if waits { expired(results, value, after) } else { results });
                 }
             }
             ByTime::TwoInputs { .. } => unreachable!("its records are of another type"),
@@ -52,6 +54,12 @@ pub(super) fn emitted(kind: ByTime, input: Vec<Record>) -> Vec<Record> {
 fn values(records: &[Record], after: Duration) -> impl Iterator<Item = &[Record]> {
     let after = after.as_micros() as u64;
     records.chunk_by(move |one, next| next.0.0.abs_diff(one.0.0) < after)
+}
+
+/// Gives results the time at which the value with these records expires.
+fn expired(results: Vec<Record>, records: &[Record], after: Duration) -> Vec<Record> {
+    let (last, _) = records.last().expect("a value has a record");
+    results.into_iter().map(|(_, bytes)| (*last + after, bytes)).collect()
 }
 
 /// The records that are among this many highest when they come.
@@ -189,7 +197,7 @@ mod tests {
         };
         let highest = [(0, 3), (9, 5), (19, 4), (20, 4), (40, 1)];
         assert_eq!(pairs(Forgetting::Reduce { updates: true }), highest);
-        assert_eq!(pairs(Forgetting::Reduce { updates: false }), [(9, 5), (20, 4), (40, 1)]);
+        assert_eq!(pairs(Forgetting::Reduce { updates: false }), [(19, 5), (30, 4), (50, 1)]);
         let counts = |updates| {
             let count = |(_, bytes): &Record| <(u64, u64)>::decode(&mut &bytes[..]).unwrap().1;
             emitted(Forgetting::Count { updates }).iter().map(count).collect::<Vec<_>>()
@@ -209,7 +217,7 @@ mod tests {
             emitted.iter().map(count).collect::<Vec<_>>()
         };
         assert_eq!(counts(true), [(0, 1), (9, 2), (30, 1)]);
-        assert_eq!(counts(false), [(9, 2), (30, 1)]);
+        assert_eq!(counts(false), [(19, 2), (40, 1)]);
     }
 
     #[test]
@@ -238,7 +246,7 @@ mod tests {
             };
             results.iter().map(count).collect::<Vec<_>>()
         };
-        assert_eq!(counts(false), [(9, 2), (20, 2)]);
+        assert_eq!(counts(false), [(19, 2), (30, 2)]);
         assert_eq!(counts(true), [(0, 1), (9, 2), (19, 1), (20, 2)]);
     }
 }

@@ -3,6 +3,7 @@
 use super::{output, quarantine};
 use crate::model::{self, Expected, Workload};
 use crate::workload::build::Built;
+use crate::workload::late::Reported;
 use crate::workload::source::{Entry, Rows};
 use crate::workload::stamps::read_at;
 use crate::workload::topics::{self, Met, Overtaken};
@@ -69,14 +70,21 @@ impl Committed<'_> {
     }
 
     fn expected(&self, sources: &[Rows]) -> Expected {
+        self.expected_without(sources, &mut Reported::of(self.found))
+    }
+
+    fn expected_without(&self, sources: &[Rows], late: &mut Reported) -> Expected {
         let read_at = read_at(self.found);
         let known = Workload { built: self.built, sources, bytes: self.bytes, read_at };
-        model::interpret(&self.built.job.model, &known).expect("the workload is known")
+        model::interpret_without(&self.built.job.model, &known, late)
+            .expect("the workload is known")
     }
 
     fn compare(&self, sources: &[Rows]) -> Vec<String> {
-        let expected = self.expected(sources);
+        let mut late = Reported::of(self.found);
+        let expected = self.expected_without(sources, &mut late);
         let mut wrong = self.judge_output(&expected);
+        wrong.extend(late.first().map(|it| format!("late: {it}, but has not read it so often")));
         wrong.extend(self.judge_quarantine(&expected));
         wrong
     }

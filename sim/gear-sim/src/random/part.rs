@@ -30,6 +30,8 @@ pub(crate) enum Part {
     ProcessingTime = 28,
     /// A job that reads history.
     Backfill = 40,
+    /// A job whose operators get their input in any order.
+    Disorder = 41,
     /// Requests of a job to a service.
     ServiceRequests = 153,
 

@@ -4,6 +4,7 @@ pub mod alarms;
 pub mod build;
 pub mod folders;
 pub mod history;
+pub(crate) mod late;
 pub mod logs;
 pub mod marks;
 pub mod order;

@@ -86,6 +86,16 @@ impl Forgetting {
             _ => Self::DistinctCount { updates: true },
         }
     }
+
+    /// True if it emits a value when that expires, and nothing for a single row.
+    pub(crate) const fn emits_at_expiry(self) -> bool {
+        match self {
+            Self::Count { updates }
+            | Self::Reduce { updates }
+            | Self::DistinctCount { updates } => !updates,
+            Self::Scan | Self::Top(_) | Self::Distinct => false,
+        }
+    }
 }
 
 /// What an operator emits for a row of input 0 or 1, of which it is number `count` of its key. One

@@ -1,6 +1,7 @@
 //! Random small graphs. A graph is a list of steps over a pool of streams, so the same list builds
 //! the same job at any parallelism.
 
+use super::order::Forgetting;
 use crate::random::Random;
 
 /// The plan of a graph.
@@ -25,6 +26,26 @@ pub struct Step {
     pub salt: u64,
     /// The operator sets its own parallelism.
     pub own_parallelism: bool,
+}
+
+/// The bits that are set in the salt of a step whose operator takes any input. No other salt has
+/// them but by a chance of one in 2^32, so the seeds of other scenarios keep their jobs.
+const ANY_INPUT: u64 = 0xffff_ffff << 32;
+
+impl Step {
+    /// True if nothing puts the operator's input in order, and it reports its late records.
+    pub(crate) const fn takes_any_input(self) -> bool {
+        self.salt & ANY_INPUT == ANY_INPUT
+    }
+
+    /// True if such an operator has a time to live, and emits each value when it expires.
+    const fn emits_at_expiry(self) -> bool {
+        match self.op {
+            Op::Expiring => !self.salt.is_multiple_of(2),
+            Op::Forgetting => Forgetting::of(self.salt).emits_at_expiry(),
+            _ => false,
+        }
+    }
 }
 
 /// The operator of a step.
@@ -154,6 +175,16 @@ const PLAIN: &[Op] = &[
 const KEYED: &[Op] =
     &[Op::Count, Op::Count, Op::Updates, Op::Fold, Op::PanickingFold, Op::Reduce, Op::Distinct];
 
+/// For [`Plan::draw_any`], the operators that do not depend on event time.
+const TIMELESS: &[Op] =
+    &[Op::Map, Op::FlatMap, Op::Rebalance, Op::Fork, Op::Count, Op::Updates, Op::Records];
+/// Those that do, and whose output follows from the records that they do not report as late.
+const REPORTING: &[Op] =
+    &[Op::Forgetting, Op::Forgetting, Op::Expiring, Op::Tumbling, Op::Sessions, Op::InOrder];
+/// Those whose output is known only if no record is late.
+const PUNCTUAL: &[Op] =
+    &[Op::Sliding, Op::Highest, Op::Days, Op::Early, Op::EarlySessions, Op::Steps, Op::Top];
+
 /// The most streams of a plan.
 const STREAMS_MAX: usize = 5;
 /// Of 1,000 plans, those that ask a service about the rows of the first source.
@@ -232,6 +263,52 @@ impl Plan {
             apply(&mut pool, stream, op);
         }
         plan
+    }
+
+    /// A random plan whose operators get their input in any order, and often late. If no input is
+    /// late, half of the operators are followed by one that notices each late result.
+    pub(crate) fn draw_any(random: &mut Random) -> Self {
+        let sources = if random.permille(400) { 2 } else { 1 };
+        let mut plan = Self { sources, steps: Vec::new(), punctual: random.permille(400) };
+        let mut pool = vec![Known { timed: true, ended: false }; sources];
+        for _ in 0..random.between(1, 4) {
+            let open: Vec<usize> = (0..pool.len()).filter(|place| !pool[*place].ended).collect();
+            let Some(stream) = random.pick_any(&open) else { break };
+            let (op, bits) = plan.draw_any_op(random, &pool, stream);
+            let (salt, own_parallelism) = (random.next() | bits, random.permille(200));
+            let step = Step { stream, op, salt, own_parallelism };
+            plan.steps.push(step);
+            apply(&mut pool, stream, op);
+            pool[stream].timed |= step.emits_at_expiry();
+            // The totals of a join of tables come at the end of the input.
+            pool[stream].timed &= !(matches!(op, Op::Foreign(_)) && step.takes_any_input());
+            if plan.punctual && random.permille(500) {
+                plan.steps.push(Step { op: Op::InOrder, salt: salt | ANY_INPUT, ..step });
+            }
+        }
+        plan
+    }
+
+    /// An operator of such a plan, and the bits that its salt must have.
+    fn draw_any_op(&self, random: &mut Random, pool: &[Known], stream: usize) -> (Op, u64) {
+        if !pool[stream].timed || random.permille(250) {
+            return (random.pick(TIMELESS), 0);
+        }
+        let is_other = |it: &usize| *it != stream && pool[*it].timed && !pool[*it].ended;
+        let others: Vec<usize> = (0..pool.len()).filter(is_other).collect();
+        if let Some(other) = random.pick_any(&others).filter(|_| random.permille(500)) {
+            return match random.below(5) {
+                0 => (Op::Union(other), 0),
+                1 if self.punctual => (random.pick(&[Op::AsOf(other), Op::Foreign(other)]), 0),
+                1 | 2 => (Op::Foreign(other), ANY_INPUT),
+                _ => (Op::Join(other), ANY_INPUT),
+            };
+        }
+        match random.below(5) {
+            0 if self.punctual => (random.pick(PUNCTUAL), 0),
+            0 => (Op::Late { sliding: true }, 0),
+            _ => (random.pick(REPORTING), ANY_INPUT),
+        }
     }
 
     /// Replaces some keyed operators by others whose output depends on the order of the rows. Its

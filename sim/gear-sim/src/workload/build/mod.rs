@@ -1,5 +1,6 @@
 //! Builds the job of a plan, with the same builder that authors use.
 
+mod disorder;
 mod forgetting;
 mod joins;
 mod ordered;
@@ -254,6 +255,7 @@ impl Builder<'_> {
         let name = format!("op-{number}");
         let salt = step.salt;
         let result = match step.op {
+            _ if step.takes_any_input() => self.unguarded(step, &name, stream),
             Op::Union(other) => {
                 let other = self.pool[other].take().expect("a plan takes open streams");
                 self.parallel(step, stream.union(&name, other).map(&format!("{name}m"), |row| row))
