@@ -3,6 +3,9 @@
 //! [`Time`] is monotonic, for timers and leases. [`EventTime`] belongs to records. [`WallTime`] is
 //! the time of a calendar, and is always an argument.
 
+pub(crate) mod text;
+pub(crate) mod zone;
+
 use alloc::format;
 use alloc::string::String;
 use core::fmt;
@@ -50,6 +53,7 @@ impl fmt::Display for Time {
 ///
 /// In JSON and other text formats, it is written as a number of microseconds. It is read from such
 /// a number, also if that stands in a text, and from text as in RFC 3339: `"2026-11-20T08:00:00Z"`.
+/// [`EventTime::from_str`] lists the other texts. In Avro, the schema names the unit of a number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct EventTime(pub i64);
 
@@ -71,8 +75,15 @@ impl EventTime {
         Self(seconds.saturating_mul(1_000_000))
     }
 
+    /// `nanos` nanoseconds after 1970, rounded down to a microsecond.
+    #[must_use]
+    pub const fn from_nanos(nanos: i64) -> Self {
+        Self(nanos.div_euclid(1_000))
+    }
+
     /// Reads a time that is written as a format of `strftime` says. It has to contain the offset
-    /// from UTC: `%z` or `%:z`. For a time as in RFC 3339, call [`str::parse`].
+    /// from UTC (`%z` or `%:z`) or the name of a time zone (`%Q`). For a time without either, call
+    /// `LocalTime::parse_with`. For a time as in RFC 3339, call [`str::parse`].
     ///
     /// # Errors
     /// If the text has another format, or if there is no such time.
@@ -84,9 +95,17 @@ impl EventTime {
     /// # Ok::<_, WrongTime>(())
     /// ```
     pub fn parse(format: &str, text: &str) -> Result<Self, WrongTime> {
-        let time = jiff::Timestamp::strptime(format, text);
-        time.map(|time| Self(time.as_microsecond()))
-            .map_err(|error| WrongTime::new(text, &format!("of the format `{format}`"), &error))
+        text::read_with(format, text, None)
+    }
+
+    /// True if `V` is the visitor with which an event time is deserialized. A format that knows the
+    /// unit of a number gives this visitor microseconds.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn is_read_by<V>() -> bool {
+        // `TypeId` is only for types without lifetimes, and most visitors have one.
+        core::any::type_name::<V>() == core::any::type_name::<AsWritten>()
     }
 
     /// The time from `earlier` to this time; zero if `earlier` is later.
@@ -121,7 +140,7 @@ pub struct WrongTime(String);
 const CHARACTERS_KEPT: usize = 200;
 
 impl WrongTime {
-    fn new(text: &str, expected: &str, error: &jiff::Error) -> Self {
+    fn new(text: &str, expected: &str, error: impl fmt::Display) -> Self {
         let message = format!("`{text}` is not a time {expected}: {error}");
         Self(message.chars().take(CHARACTERS_KEPT).collect())
     }
@@ -130,14 +149,15 @@ impl WrongTime {
 impl FromStr for EventTime {
     type Err = WrongTime;
 
-    /// Reads a time as in RFC 3339, such as `2026-11-20T08:00:00Z` or `2026-11-20 09:00+01:00`.
+    /// Reads a time as in RFC 3339, such as `2026-11-20T08:00:00Z` or `2026-11-20 09:00+01:00`,
+    /// or as databases write it: `2026-11-20 09:00:00.1234567 +01:00`, `2026-11-20 08:00:00 UTC`,
+    /// `2026-11-20 09:00:00 Europe/Berlin`, `2026-11-20T09:00[Europe/Berlin]`, `infinity`. For a
+    /// time without offset and zone, call `LocalTime::parse`.
     fn from_str(text: &str) -> Result<Self, WrongTime> {
         if let Some(time) = usual_time(text.as_bytes()) {
             return Ok(time);
         }
-        let time = text.parse::<jiff::Timestamp>();
-        time.map(|time| Self(time.as_microsecond()))
-            .map_err(|error| WrongTime::new(text, "such as 2026-11-20T08:00:00Z", &error))
+        text::read(text, None)
     }
 }
 
@@ -218,6 +238,14 @@ impl Visitor<'_> for AsWritten {
     fn visit_u64<E: Error>(self, micros: u64) -> Result<EventTime, E> {
         let time = i64::try_from(micros).map(EventTime);
         time.map_err(|_| E::invalid_value(Unexpected::Unsigned(micros), &self))
+    }
+
+    fn visit_f64<E: Error>(self, number: f64) -> Result<EventTime, E> {
+        // In CSV, the `infinity` of a database looks like a number.
+        if number.is_infinite() {
+            return Ok(if number > 0.0 { EventTime::MAX } else { EventTime::MIN });
+        }
+        Err(E::invalid_type(Unexpected::Float(number), &self))
     }
 
     #[inline]
@@ -346,94 +374,4 @@ pub const fn hours(n: u64) -> Duration {
 }
 
 #[cfg(test)]
-mod tests {
-    use alloc::string::ToString as _;
-
-    use serde::de::{IntoDeserializer, value};
-
-    use super::*;
-
-    #[test]
-    fn a_time_is_read_as_it_is_shown() {
-        for text in
-            ["2026-11-20T08:00:00Z", "1969-12-31T23:59:59.999999Z", "2000-03-01T00:00:00.500Z"]
-        {
-            let time: EventTime = text.parse().expect("it is a time");
-            assert_eq!(time.to_string(), text);
-        }
-        let refused = |text: &str| text.parse::<EventTime>().expect_err("it is wrong").to_string();
-        assert!(refused("08:00").starts_with("`08:00` is not a time such as 2026-11-20T08:00:00Z"));
-        let wrong = EventTime::parse("%Y-%m-%d %z", "2026-02-30 +0000").expect_err("no such day");
-        assert!(wrong.to_string().contains("`%Y-%m-%d %z`"), "{wrong}");
-    }
-
-    #[test]
-    fn the_usual_form_is_read_as_jiff_reads_it() {
-        let check = |text: &str| {
-            let Some(time) = usual_time(text.as_bytes()) else { return false };
-            let expected = text.parse::<jiff::Timestamp>().map(|time| time.as_microsecond());
-            assert_eq!(Some(time.0), expected.ok(), "{text}");
-            true
-        };
-        for (year, length) in [(1, 365), (1900, 365), (1968, 366), (2000, 366), (2026, 365)] {
-            let dates = (0..14).flat_map(|month| (0..33).map(move |day| (month, day)));
-            let texts =
-                dates.map(|(month, day)| format!("{year:04}-{month:02}-{day:02}T23:59:59Z"));
-            assert_eq!(texts.filter(|text| check(text)).count(), length);
-        }
-        for text in ["1969-12-31 19:50:50.123456-03:30", "9998-12-31T20:00:00.5Z"] {
-            assert!(check(text), "{text}");
-            for at in 0..text.len() {
-                for other in ["", "0", "4", "6", "9", "00", ":", "-", "+", ".", "Z", " "] {
-                    check(&[&text[..at], other, &text[at + 1..]].concat());
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn a_time_is_read_from_numbers_and_from_text() {
-        fn read<'de>(it: impl IntoDeserializer<'de, value::Error>) -> Result<EventTime, String> {
-            EventTime::deserialize(it.into_deserializer()).map_err(|error| error.to_string())
-        }
-        assert_eq!(read(-5_i64), Ok(EventTime(-5)));
-        assert_eq!(read(5_u64), Ok(EventTime(5)));
-        assert_eq!(read("1970-01-01T01:00:05+01:00"), Ok(EventTime::from_seconds(5)));
-        assert!(read(u64::MAX).is_err_and(|it| it.contains("expected microseconds since 1970")));
-        assert!(read("5 s").is_err_and(|it| it.starts_with("`5 s` is not a time such as 2026-")));
-        // What a map in JSON has as the key of a value is a text.
-        assert_eq!(read("-5"), Ok(EventTime(-5)));
-        let bytes = postcard::to_allocvec(&EventTime(-5)).expect("it has a place");
-        assert_eq!(bytes, postcard::to_allocvec(&-5_i64).expect("it has a place"));
-        assert_eq!(postcard::from_bytes::<EventTime>(&bytes), Ok(EventTime(-5)));
-    }
-
-    #[test]
-    fn a_span_of_time_is_never_negative() {
-        let (early, late) = (EventTime(-3), EventTime(4));
-        assert_eq!(late.since(early), Duration::from_micros(7));
-        assert_eq!(early.since(late), Duration::ZERO);
-        assert_eq!(EventTime::MAX.since(EventTime::MIN), Duration::from_micros(u64::MAX));
-    }
-
-    #[test]
-    fn a_time_is_shown_as_one() {
-        for (micros, shown) in [
-            (0, "1970-01-01T00:00:00Z"),
-            (1_795_161_600_000_000, "2026-11-20T08:00:00Z"),
-            (1_709_164_800_000_000, "2024-02-29T00:00:00Z"),
-            (951_782_399_999_999, "2000-02-28T23:59:59.999999Z"),
-            (951_868_800_500_000, "2000-03-01T00:00:00.500Z"),
-            (4_107_542_399_000_000, "2100-02-28T23:59:59Z"),
-            (4_107_542_400_000_000, "2100-03-01T00:00:00Z"),
-            (-1, "1969-12-31T23:59:59.999999Z"),
-            (-62_167_219_200_000_000, "0000-01-01T00:00:00Z"),
-        ] {
-            assert_eq!(EventTime(micros).to_string(), shown);
-            assert_eq!(WallTime(micros).to_string(), shown);
-        }
-        assert_eq!([EventTime::MIN, EventTime::MAX].map(|time| time.to_string()), ["min", "max"]);
-        assert!(WallTime(i64::MAX).to_string().starts_with("294247-01-10"));
-        assert!(WallTime(i64::MIN).to_string().starts_with("-290308-12-21"));
-    }
-}
+mod tests;

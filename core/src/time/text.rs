@@ -1,0 +1,132 @@
+//! Reads times from text.
+//!
+//! jiff reads the date, the time of day and the offset, and they are added up here: its own
+//! timestamps end on 9999-12-30, and databases write 9999-12-31 for "valid until further notice".
+
+use alloc::format;
+
+use jiff::civil::DateTime;
+use jiff::fmt::strtime;
+use jiff::fmt::temporal::{Pieces, TimeZoneAnnotationKind};
+use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
+
+use super::zone::{UnknownZone, rules};
+use super::{EventTime, SECOND, WrongTime};
+
+/// What clocks in UTC show at the event time 0.
+pub(crate) const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+
+/// Why a text is not a time.
+#[derive(Debug, thiserror::Error)]
+enum Unreadable {
+    #[error("{0}")]
+    Syntax(jiff::Error),
+    #[error("{0}")]
+    Zone(UnknownZone),
+    #[error("it has no offset; name its zone with `LocalTime::in_zone`")]
+    Local,
+    #[error("an abbreviation does not tell the offset; write one, or a zone such as Europe/Berlin")]
+    Abbreviation,
+}
+
+/// Reads a time as in RFC 3339, or as databases write it. `local` is the zone of a time that has
+/// neither an offset nor a zone.
+pub(crate) fn read(text: &str, local: Option<&TimeZone>) -> Result<EventTime, WrongTime> {
+    standard(text.trim(), local)
+        .map_err(|error| WrongTime::new(text, "such as 2026-11-20T08:00:00Z", error))
+}
+
+/// As [`read`], for a time in a format of `strftime`.
+pub(crate) fn read_with(
+    format: &str,
+    text: &str,
+    local: Option<&TimeZone>,
+) -> Result<EventTime, WrongTime> {
+    formatted(format, text, local)
+        .map_err(|error| WrongTime::new(text, &format!("of the format `{format}`"), error))
+}
+
+fn formatted(format: &str, text: &str, local: Option<&TimeZone>) -> Result<EventTime, Unreadable> {
+    let parts = strtime::parse(format, text).map_err(Unreadable::Syntax)?;
+    if let Some(time) = parts.timestamp() {
+        return Ok(EventTime(time.as_microsecond()));
+    }
+    let shown = parts.to_datetime().map_err(Unreadable::Syntax)?;
+    moment(shown, parts.offset(), parts.iana_time_zone(), local)
+}
+
+fn standard(text: &str, local: Option<&TimeZone>) -> Result<EventTime, Unreadable> {
+    match text {
+        "infinity" => return Ok(EventTime::MAX),
+        "-infinity" => return Ok(EventTime::MIN),
+        _ => {}
+    }
+    // Unlike in RFC 3339, the name of a zone may follow, and a space may come before the offset.
+    let (text, word) = match text.rsplit_once(' ') {
+        Some((front, word)) if word.starts_with(char::is_alphabetic) => (front, Some(word)),
+        _ => (text, None),
+    };
+    let joined;
+    let text = match text.rsplit_once(' ') {
+        Some((front, offset)) if offset.starts_with(['+', '-']) => {
+            joined = [front, offset].concat();
+            joined.as_str()
+        }
+        _ => text,
+    };
+    let pieces = Pieces::parse(text).map_err(Unreadable::Syntax)?;
+    let shown = DateTime::from_parts(pieces.date(), pieces.time().unwrap_or_default());
+    let (mut offset, mut zone) = (pieces.to_numeric_offset(), None);
+    match pieces.time_zone_annotation().map(|annotation| annotation.kind()) {
+        Some(TimeZoneAnnotationKind::Named(name)) => zone = Some(name.as_str()),
+        Some(TimeZoneAnnotationKind::Offset(fixed)) => offset = offset.or(Some(*fixed)),
+        _ => {}
+    }
+    match word {
+        None => {}
+        Some("Z" | "UTC" | "GMT") => offset = offset.or(Some(Offset::UTC)),
+        // `CST` stands for several offsets. The abbreviation of a zone has at least three letters:
+        // `BC` and `PM` change the time, and must not be ignored.
+        Some(word) if word.bytes().all(|byte| byte.is_ascii_uppercase()) => {
+            if offset.is_none() || word.len() < 3 {
+                return Err(Unreadable::Abbreviation);
+            }
+        }
+        Some(word) => {
+            // Beside an offset the rules are not needed, but any other word is a mistake.
+            if offset.is_some() {
+                rules(word).map_err(Unreadable::Zone)?;
+            }
+            zone = Some(word);
+        }
+    }
+    moment(shown, offset, zone, local)
+}
+
+/// When clocks showed a time. The offset counts before the zone, because it also tells the two
+/// times apart that look the same when clocks are set back.
+fn moment(
+    shown: DateTime,
+    offset: Option<Offset>,
+    zone: Option<&str>,
+    local: Option<&TimeZone>,
+) -> Result<EventTime, Unreadable> {
+    let offset = match (offset, zone, local) {
+        (Some(offset), _, _) => offset,
+        (None, Some(zone), _) => offset_in(&rules(zone).map_err(Unreadable::Zone)?.1, shown),
+        (None, None, Some(local)) => offset_in(local, shown),
+        (None, None, None) => return Err(Unreadable::Local),
+    };
+    let since = shown.duration_since(EPOCH);
+    let seconds = since.as_secs() - i64::from(offset.seconds());
+    Ok(EventTime(seconds * SECOND + EventTime::from_nanos(since.subsec_nanos().into()).0))
+}
+
+/// A time that the clocks skip or show twice has the offset from before their change, as in
+/// RFC 5545.
+fn offset_in(zone: &TimeZone, shown: DateTime) -> Offset {
+    match zone.to_ambiguous_timestamp(shown).offset() {
+        AmbiguousOffset::Unambiguous { offset } => offset,
+        AmbiguousOffset::Gap { before, .. } | AmbiguousOffset::Fold { before, .. } => before,
+    }
+}
