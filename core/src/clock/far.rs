@@ -3,6 +3,7 @@
 use alloc::format;
 use alloc::string::{String, ToString};
 
+use super::unit::{HOW_TO_NAME, Mistake};
 use crate::time::EventTime;
 
 /// A record that is far ahead of the others of its partition.
@@ -26,11 +27,12 @@ impl FarRecord {
     pub fn describe(&self, partition: &str, clock: EventTime) -> String {
         let which =
             self.number.map_or_else(|| "a record".into(), |it| format!("record {}", grouped(it)));
+        let unit = Mistake::of(self.at).map_or_else(String::new, |_| format!(". {HOW_TO_NAME}"));
         format!(
             "{which} of {partition} has the time {}. Event time does not follow it unless more \
              records agree, so it makes no other record late, and its window counts it. To \
              quarantine records from the future, add .quarantine_future() to the watermarks; to \
-             follow each record, .any_jump()",
+             follow each record, .any_jump(){unit}",
             far_off(self.at, self.others, clock)
         )
     }
@@ -135,7 +137,7 @@ mod tests {
         let text = far.describe("events.json", others);
         let begin = "record 5,001 of events.json has the time 55840-11-08T23:36:40Z, 53,816 years \
                      after the others: are these milliseconds?";
-        assert!(text.starts_with(begin), "{text}");
+        assert!(text.starts_with(begin) && text.ends_with(HOW_TO_NAME), "{text}");
         let at = others + crate::time::hours(26);
         let far = FarRecord { number: None, at, others: EventTime::MIN, ..far };
         let begin = "a record of events.json has the time 2023-11-16T00:13:24Z, 26 hours after \

@@ -8,6 +8,7 @@ pub mod inputs;
 mod jumps;
 mod machine;
 mod strategy;
+mod unit;
 pub mod watermarks;
 
 pub use far::FarRecord;

@@ -130,6 +130,19 @@ fn a_wrong_record_is_named_and_moves_nothing() {
 }
 
 #[test]
+fn times_of_another_unit_are_told_once() {
+    // These are the times of seconds that were taken for milliseconds.
+    let times: Vec<i64> = (0..500).map(|number| (BEGIN + number) / 1_000).collect();
+    for watermarks in [Watermarks::monotonic(), Watermarks::monotonic().any_jump()] {
+        let rig = read(&times, watermarks, None);
+        let [notice] = rig.notices.as_slice() else { panic!("{:?}", rig.notices) };
+        let begin = "source: a record of events has the time 1970-01-20T16:13:20Z, which is \
+                     probably 2023-11-14T22:13:20Z in another unit";
+        assert!(notice.starts_with(begin) && notice.contains("from_millis"), "{notice}");
+    }
+}
+
+#[test]
 fn a_device_that_was_silent_moves_event_time_when_nothing_else_comes() {
     let times = (0..200).chain([3_000]).map(|second| BEGIN + second).collect::<Vec<_>>();
     let mut rig = read(&times, Watermarks::monotonic().idle_after(seconds(1)), None);

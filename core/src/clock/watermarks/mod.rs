@@ -9,6 +9,7 @@ use super::far::{FarRecord, far_off};
 use super::jumps::Jumps;
 use super::machine::{ArrivalClock, Silence};
 pub use super::strategy::{Custom, Strategy, WatermarkGenerator, Watermarks};
+use super::unit::{Units, WrongUnit};
 use crate::limits::IDLE_AGAIN_AFTER;
 use crate::time::{Duration, EventTime, Time, WallTime};
 
@@ -63,6 +64,7 @@ pub struct PartitionClocks {
     told: Announced,
     /// The records that are too far ahead to move the event time of their partition.
     jumps: Jumps,
+    units: Units,
     /// What the records get that have the time of their arrival.
     arrival: Option<ArrivalClock>,
     silence: Silence,
@@ -96,6 +98,7 @@ impl PartitionClocks {
         let is_ours = is_ours && !watermarks.is_arrival;
         let mut clocks = Self {
             jumps: Jumps::new(watermarks.jump_max.filter(|_| is_ours)),
+            units: Units::Unsuspected,
             arrival: watermarks.is_arrival.then(ArrivalClock::new),
             silence: Silence::new(watermarks.advance_after),
             watermarks,
@@ -160,6 +163,15 @@ impl PartitionClocks {
     // Not inlined, so that the loop over records stays small.
     #[inline(never)]
     fn check_jump(&mut self, partition: u32, at: EventTime) {
+        // The first records of a partition show the unit. A record from the future has a warning of
+        // its own, and a time of arrival has no unit that a job could get wrong.
+        if self.maxima[partition as usize] == EventTime::MIN
+            && self.arrival.is_none()
+            && !self.jumps.is_future(EventTime::MIN, at)
+        {
+            let earliest = self.jumps.waiting(partition as usize).next();
+            self.units.on_early_record(partition, at, earliest);
+        }
         let maximum = &mut self.maxima[partition as usize];
         let now = match self.activity[partition as usize] {
             Activity::Since(now) => now,
@@ -476,6 +488,11 @@ impl PartitionClocks {
     /// A record that is far ahead and of which the user should know. Each is given once.
     pub fn take_far(&mut self) -> Option<FarRecord> {
         self.jumps.take_far()
+    }
+
+    /// A record whose time was probably read with the wrong unit. Only one is given, once.
+    pub(crate) fn take_wrong_unit(&mut self) -> Option<WrongUnit> {
+        self.units.take()
     }
 
     /// Why the author wants this record in the quarantine; none if it is not from the future.

@@ -597,6 +597,10 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
             let partition = self.partitions.get(far.partition as usize);
             return Some(far.describe(partition.map_or("", String::as_str), clocks.clock()));
         }
+        if let Some(wrong) = self.next.clocks().and_then(|clocks| clocks.take_wrong_unit()) {
+            let partition = self.partitions.get(wrong.partition() as usize);
+            return Some(wrong.describe(partition.map_or("", String::as_str)));
+        }
         if let Some(notice) = self.claims.as_mut().and_then(|claims| claims.notice(&self.name)) {
             return Some(notice);
         }
