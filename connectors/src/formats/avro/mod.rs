@@ -5,6 +5,9 @@
 //! value as null, allocates memory for counts that the record only claims, and quotes whole values
 //! in its errors.
 
+mod buffered;
+mod document;
+mod logical;
 mod plan;
 mod value;
 
@@ -14,7 +17,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 
 use super::{Error, bounded, confluent, reason};
-use plan::Plan;
+use plan::{Part, Plan};
 
 /// How deeply values may be nested. With a recursive schema the record decides the depth, and each
 /// level needs stack.
@@ -29,8 +32,12 @@ pub const VALUES_MAX: usize = 1_000_000;
 /// accepts numbers that fit, and fills fields that are missing in an older schema if they have
 /// `#[serde(default)]`. The name of the record does not matter. A union with null becomes an
 /// `Option`. Any other union becomes the value itself, or an enum whose variants are named like the
-/// types of the union (`long`, `string`, the name of a record). Decimals, durations and fixed
-/// values are bytes; times and dates are numbers. The result may borrow from the bytes.
+/// types of the union (`long`, `string`, the name of a record). The result may borrow from the
+/// bytes.
+///
+/// A timestamp or a date becomes an `EventTime` in the unit that the schema names; an integer gets
+/// the number as it was written. A decimal becomes a float, or an integer if it is whole. Each
+/// logical type can also be read as a `String`.
 ///
 /// ```
 /// use gear_connectors::formats::avro;
@@ -63,9 +70,18 @@ impl Schema {
     /// # Errors
     /// What is wrong with the schema.
     pub fn parse(json: &str) -> Result<Self, Error> {
-        let bad = |what: String| Error::At { place: "the schema".to_owned(), what };
-        let schema = apache_avro::Schema::parse_str(json).map_err(|error| bad(reason(error)))?;
-        Ok(Self(Arc::new(Plan::of(&schema).map_err(bad)?)))
+        Self::parse_with(json, &[])
+    }
+
+    /// Parses a schema that uses types of other schemas, which a registry calls its references.
+    /// `referenced` has their JSON in any order, and also that of their own references.
+    ///
+    /// # Errors
+    /// What is wrong with one of the schemas.
+    pub fn parse_with(json: &str, referenced: &[&str]) -> Result<Self, Error> {
+        let plan = document::parse(json, referenced).and_then(|all| Plan::of_last_field(&all));
+        let plan = plan.map_err(|what| Error::At { place: "the schema".to_owned(), what })?;
+        Ok(Self(Arc::new(plan)))
     }
 
     /// Decodes a value from all of the bytes.
@@ -80,7 +96,7 @@ impl Schema {
         bytes: &'r (impl AsRef<[u8]> + ?Sized),
     ) -> Result<V, Error> {
         let bytes = bounded(bytes.as_ref())?;
-        value::decode(&self.0, bytes).map_err(|error| perhaps_framed(error, bytes))
+        value::decode(&self.0, bytes, false).map_err(|error| perhaps_framed(error, bytes))
     }
 }
 
@@ -142,7 +158,9 @@ impl Confluent {
     ) -> Result<V, Error> {
         let (number, value) = confluent::open(bytes.as_ref())?;
         let schema = self.0.get(&number).ok_or(Error::UnknownSchema(number))?;
-        value::decode(&schema.0, bounded(value)?)
+        // Confluent's serializer leaves out the length if the whole value is of the type `bytes`.
+        let is_bare = matches!(schema.0.part(schema.0.whole()), Part::Bytes);
+        value::decode(&schema.0, bounded(value)?, is_bare)
     }
 }
 

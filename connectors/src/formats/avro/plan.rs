@@ -6,13 +6,16 @@ use std::collections::HashMap;
 use apache_avro::Schema;
 use apache_avro::schema::{InnerDecimalSchema, Name, UuidSchema};
 
+use super::buffered::Targets;
+use super::logical::Logical;
 use super::reason;
 
 /// The types of a schema.
 #[derive(Debug)]
 pub(super) struct Plan {
-    parts: Vec<Part>,
+    parts: Vec<(Part, Option<Logical>)>,
     whole: usize,
+    targets: Targets,
 }
 
 /// A type. It refers to the types in it by their index in the list.
@@ -31,30 +34,55 @@ pub(super) enum Part {
     Array(usize),
     Map(usize),
     /// The types of the union.
-    Union(Vec<Named>),
+    Union(Vec<Member>),
     /// The fields of the record.
     Record(Vec<Named>),
     /// The symbols of the enum.
     Enum(Vec<String>),
 }
 
-/// A type with its name, as a field of a record or a type of a union.
+/// A field of a record.
 #[derive(Debug)]
 pub(super) struct Named {
     pub(super) name: String,
     pub(super) part: usize,
 }
 
+/// A type of a union.
+#[derive(Debug)]
+pub(super) struct Member {
+    /// Its own name, or the name of its kind.
+    pub(super) name: String,
+    /// The same with its namespace, which tells types of one name apart.
+    pub(super) full_name: String,
+    pub(super) part: usize,
+}
+
 impl Plan {
-    /// Prepares a schema. The error is a name that the schema uses but does not define.
-    pub(super) fn of(schema: &Schema) -> Result<Self, String> {
+    /// Prepares the type of the last field of a record; the other fields only define names. The
+    /// error is a name that is used but not defined.
+    pub(super) fn of_last_field(record: &Schema) -> Result<Self, String> {
         let mut builder = Builder { parts: Vec::new(), named: HashMap::new() };
-        let whole = builder.add(schema, None)?;
-        Ok(Self { parts: builder.parts, whole })
+        let last = match builder.part(record, None)? {
+            Part::Record(fields) => fields.last().map(|field| field.part),
+            _ => None,
+        };
+        let whole = last.ok_or("has no type")?;
+        Ok(Self { parts: builder.parts, whole, targets: Targets::default() })
     }
 
+    #[inline]
     pub(super) fn part(&self, part: usize) -> &Part {
-        &self.parts[part]
+        &self.parts[part].0
+    }
+
+    #[inline]
+    pub(super) fn logical(&self, part: usize) -> Option<Logical> {
+        self.parts[part].1
+    }
+
+    pub(super) const fn targets(&self) -> &Targets {
+        &self.targets
     }
 
     pub(super) const fn whole(&self) -> usize {
@@ -67,7 +95,7 @@ fn undefined(name: &Name) -> String {
 }
 
 struct Builder {
-    parts: Vec<Part>,
+    parts: Vec<(Part, Option<Logical>)>,
     /// Types that have been defined so far, by name.
     named: HashMap<Name, usize>,
 }
@@ -81,14 +109,14 @@ impl Builder {
         }
         let place = self.parts.len();
         // Reserves the place first, so that a recursive type can refer to itself.
-        self.parts.push(Part::Null);
+        self.parts.push((Part::Null, Logical::of(schema)));
         let mut within = namespace.map(str::to_owned);
         if let Some(name) = schema.name() {
             let name = name.fully_qualified_name(namespace).into_owned();
             within = name.namespace().map(str::to_owned);
             self.named.insert(name, place);
         }
-        self.parts[place] = self.part(schema, within.as_deref())?;
+        self.parts[place].0 = self.part(schema, within.as_deref())?;
         Ok(place)
     }
 
@@ -122,7 +150,9 @@ impl Builder {
                 let types = union.variants().iter();
                 let types = types.map(|it| {
                     let part = self.add(it, within)?;
-                    Ok(Named { name: self.type_name(it, part), part })
+                    let name = self.type_name(it, part);
+                    let full_name = it.name().map_or_else(|| name.clone(), |it| it.fullname(None));
+                    Ok(Member { name, full_name, part })
                 });
                 Part::Union(types.collect::<Result<_, String>>()?)
             }
@@ -143,7 +173,7 @@ impl Builder {
         if let Some(name) = schema.name() {
             return name.name().to_owned();
         }
-        let name = match &self.parts[part] {
+        let name = match &self.parts[part].0 {
             Part::Null => "null",
             Part::Boolean => "boolean",
             Part::Int => "int",

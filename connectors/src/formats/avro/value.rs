@@ -3,28 +3,36 @@
 
 use std::fmt;
 
+use gear_core::time::EventTime;
 use serde::de::value::{BorrowedStrDeserializer, SeqDeserializer, StrDeserializer};
 use serde::de::{
     Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error as _, IntoDeserializer,
     MapAccess, SeqAccess, VariantAccess, Visitor,
 };
-use serde::forward_to_deserialize_any;
 
-use super::plan::{Named, Part, Plan};
+use super::buffered::{Offer, Offers};
+use super::logical::{self, Decimal, Logical, Time};
+use super::plan::{Member, Named, Part, Plan};
 use super::{DEPTH_MAX, Error, VALUES_MAX, reason};
 
 /// Longest encoded number, in bytes.
 const VARINT_BYTES_MAX: u32 = 10;
 
-/// Decodes a value from all of the bytes.
-pub(super) fn decode<'r, V: Deserialize<'r>>(plan: &Plan, bytes: &'r [u8]) -> Result<V, Error> {
-    let mut input = Input { plan, rest: bytes, values: 0 };
-    let decoded = input.value(plan.whole(), 0).and_then(V::deserialize);
-    let decoded = decoded.and_then(|value| match input.rest {
-        [] => Ok(value),
-        _ => Err(DecodeError::new("more bytes follow the end of the value")),
-    });
-    decoded.map_err(|wrong| wrong.at(bytes.len() - input.rest.len()))
+/// Decodes a value from all of the bytes. `is_bare` says that it is bytes without their length.
+pub(super) fn decode<'r, V: Deserialize<'r>>(
+    plan: &Plan,
+    bytes: &'r [u8],
+    is_bare: bool,
+) -> Result<V, Error> {
+    plan.targets().decode(|offers| {
+        let mut input = Input { plan, offers, rest: bytes, is_bare, values: 0 };
+        let decoded = input.value(plan.whole(), 0).and_then(V::deserialize);
+        let decoded = decoded.and_then(|value| match input.rest {
+            [] => Ok(value),
+            _ => Err(DecodeError::new("more bytes follow the end of the value")),
+        });
+        decoded.map_err(|wrong| wrong.at(bytes.len() - input.rest.len()))
+    })
 }
 
 /// What is wrong with a value, and the names of the fields that lead to it, innermost first.
@@ -50,6 +58,12 @@ impl DecodeError {
     }
 }
 
+impl From<String> for DecodeError {
+    fn from(what: String) -> Self {
+        Self::new(what)
+    }
+}
+
 impl serde::de::Error for DecodeError {
     fn custom<T: fmt::Display>(what: T) -> Self {
         Self::new(reason(what))
@@ -59,7 +73,10 @@ impl serde::de::Error for DecodeError {
 /// The bytes that are left, and how many values have been decoded.
 struct Input<'r, 'p> {
     plan: &'p Plan,
+    offers: &'p mut Offers,
     rest: &'r [u8],
+    /// True if all of the input is one value of the type `bytes`, without a length.
+    is_bare: bool,
     values: usize,
 }
 
@@ -73,8 +90,7 @@ impl<'r, 'p> Input<'r, 'p> {
         if depth > DEPTH_MAX {
             return Err(DecodeError::new(format!("is nested more than {DEPTH_MAX} levels deep")));
         }
-        let part = self.plan.part(part);
-        Ok(Value { input: self, part, depth })
+        Ok(Value { input: self, index: part, depth, member: None, is_optional: false })
     }
 
     fn take(&mut self, len: usize) -> Result<&'r [u8], DecodeError> {
@@ -126,10 +142,6 @@ impl<'r, 'p> Input<'r, 'p> {
         index.and_then(|index| of.get(index)).ok_or_else(|| DecodeError::new(else_wrong))
     }
 
-    fn branch(&mut self, types: &'p [Named]) -> Result<&'p Named, DecodeError> {
-        self.choice(types, "is not one of the types of its union")
-    }
-
     fn symbol(&mut self, symbols: &'p [String]) -> Result<&'p str, DecodeError> {
         self.choice(symbols, "is not a symbol of its enum").map(String::as_str)
     }
@@ -138,15 +150,139 @@ impl<'r, 'p> Input<'r, 'p> {
 /// A value that has not been decoded yet.
 struct Value<'i, 'r, 'p> {
     input: &'i mut Input<'r, 'p>,
-    part: &'p Part,
+    /// The index of its type in the plan.
+    index: usize,
     depth: usize,
+    /// Its type in the union that it was in.
+    member: Option<&'p Member>,
+    /// True if that union only said whether there is a value.
+    is_optional: bool,
 }
 
 impl<'r, 'p> Value<'_, 'r, 'p> {
-    /// The value in a union.
-    fn inside<'v>(&'v mut self, types: &'p [Named]) -> Result<Value<'v, 'r, 'p>, DecodeError> {
-        let part = self.input.branch(types)?.part;
-        self.input.value(part, self.depth + 1)
+    #[inline]
+    fn part(&self) -> &'p Part {
+        self.input.plan.part(self.index)
+    }
+
+    #[inline]
+    fn logical(&self) -> Option<Logical> {
+        self.input.plan.logical(self.index)
+    }
+
+    /// The value in a union, or else the value itself.
+    #[inline]
+    fn chosen(self) -> Result<Self, DecodeError> {
+        let Part::Union(members) = self.part() else { return Ok(self) };
+        let member = self.input.choice(members, "is not one of the types of its union")?;
+        let Self { input, depth, .. } = self;
+        Ok(Self { member: Some(member), ..input.value(member.part, depth + 1)? })
+    }
+
+    /// The bytes of a value of the type `fixed` or `bytes`.
+    fn bytes(&mut self) -> Result<&'r [u8], DecodeError> {
+        match self.part() {
+            Part::Fixed(len) => self.input.take(*len),
+            _ if self.input.is_bare => Ok(std::mem::take(&mut self.input.rest)),
+            _ => self.input.bytes(),
+        }
+    }
+
+    /// Gives the value as it is written, whatever its logical type.
+    fn plain<V: Visitor<'r>>(mut self, visitor: V) -> Result<V::Value, DecodeError> {
+        match self.part() {
+            Part::Null => visitor.visit_unit(),
+            Part::Boolean => match self.input.array()? {
+                [0] => visitor.visit_bool(false),
+                [1] => visitor.visit_bool(true),
+                _ => Err(DecodeError::new("is not a boolean")),
+            },
+            Part::Int => match i32::try_from(self.input.long()?) {
+                Ok(int) => visitor.visit_i32(int),
+                Err(_) => Err(DecodeError::new("is not an int")),
+            },
+            Part::Long => visitor.visit_i64(self.input.long()?),
+            Part::Float => visitor.visit_f32(f32::from_le_bytes(self.input.array()?)),
+            Part::Double => visitor.visit_f64(f64::from_le_bytes(self.input.array()?)),
+            Part::Fixed(_) | Part::Bytes => visitor.visit_borrowed_bytes(self.bytes()?),
+            Part::Text => visitor.visit_borrowed_str(self.input.text()?),
+            Part::Enum(symbols) => visitor.visit_str(self.input.symbol(symbols)?),
+            Part::Array(items) => self.seq_of(*items, visitor),
+            Part::Map(values) => self.map_of(*values, visitor),
+            Part::Union(_) => self.chosen()?.plain(visitor),
+            Part::Record(fields) => self.record(fields, |it: V, of| it.visit_map(of), visitor),
+        }
+    }
+
+    fn decimal(&mut self, scale: Option<i64>) -> Result<Decimal, DecodeError> {
+        let bytes = self.bytes()?;
+        if let Some(scale) = scale {
+            return Ok(Decimal::new(bytes, scale)?);
+        }
+        // These bytes hold two values: the digits and the scale.
+        let after = std::mem::replace(&mut self.input.rest, bytes);
+        let parts = (self.input.bytes(), self.input.long());
+        match (parts, std::mem::replace(&mut self.input.rest, after)) {
+            ((Ok(digits), Ok(scale)), []) => Ok(Decimal::new(digits, scale)?),
+            _ => Err(DecodeError::new("is not a big-decimal")),
+        }
+    }
+
+    /// A value of a logical type as text.
+    fn text(mut self, logical: Logical) -> Result<String, DecodeError> {
+        Ok(match logical {
+            Logical::Time(time) => time.text(self.input.long()?)?,
+            Logical::Decimal { scale } => self.decimal(scale)?.text(),
+            Logical::Uuid => logical::uuid(self.bytes()?)?,
+            Logical::Duration => logical::duration(self.bytes()?)?,
+        })
+    }
+
+    /// Gives a time to a type that takes any value.
+    fn any_time<V: Visitor<'r>>(self, time: Time, visitor: V) -> Result<V::Value, DecodeError> {
+        let count = self.input.long()?;
+        if EventTime::is_read_by::<V>() {
+            return visitor.visit_i64(time.event_time(count)?.0);
+        }
+        match self.input.offers.of(self.input.plan.targets(), self.index) {
+            Offer::Number => visitor.visit_i64(count),
+            Offer::Time => visitor.visit_string(time.event_time(count)?.to_string()),
+            Offer::Trial(text) => visitor.visit_str(text),
+        }
+    }
+
+    #[inline]
+    fn integer<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        let mut value = self.chosen()?;
+        let Some(Logical::Decimal { scale }) = value.logical() else { return value.plain(visitor) };
+        let integer = value.decimal(scale)?.integer()?;
+        // The visitors of narrower integers do not take an `i128`.
+        match (i64::try_from(integer), u64::try_from(integer)) {
+            (Ok(integer), _) => visitor.visit_i64(integer),
+            (_, Ok(integer)) => visitor.visit_u64(integer),
+            _ => visitor.visit_i128(integer),
+        }
+    }
+
+    /// Reads a text or the symbol of an enum.
+    fn symbol<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        match self.part() {
+            Part::Enum(symbols) => {
+                visitor.visit_enum(self.input.symbol(symbols)?.into_deserializer())
+            }
+            _ => visitor.visit_enum(BorrowedStrDeserializer::new(self.input.text()?)),
+        }
+    }
+
+    /// True if the text or the symbol that comes next is one of `names`. It stays unread.
+    fn is_one_of(&mut self, names: &[&str]) -> bool {
+        let rest = self.input.rest;
+        let is_named = match self.part() {
+            Part::Enum(symbols) => self.input.symbol(symbols).is_ok_and(|it| names.contains(&it)),
+            _ => self.input.text().is_ok_and(|it| names.contains(&it)),
+        };
+        self.input.rest = rest;
+        is_named
     }
 
     fn seq_of<V: Visitor<'r>>(self, items: usize, visitor: V) -> Result<V::Value, DecodeError> {
@@ -181,47 +317,65 @@ impl<'r, 'p> Value<'_, 'r, 'p> {
     }
 }
 
+/// Methods of a deserializer that all call one method of [`Value`].
+macro_rules! forward {
+    ($to:ident: $($method:ident($($ignored:ty),*))*) => {$(
+        #[inline]
+        fn $method<V: Visitor<'r>>(
+            self,
+            $(_: $ignored,)*
+            visitor: V,
+        ) -> Result<V::Value, DecodeError> {
+            self.$to(visitor)
+        }
+    )*};
+}
+
 impl<'r> Deserializer<'r> for Value<'_, 'r, '_> {
     type Error = DecodeError;
 
-    fn deserialize_any<V: Visitor<'r>>(mut self, visitor: V) -> Result<V::Value, DecodeError> {
-        let input = &mut *self.input;
-        match self.part {
-            Part::Null => visitor.visit_unit(),
-            Part::Boolean => match input.array()? {
-                [0] => visitor.visit_bool(false),
-                [1] => visitor.visit_bool(true),
-                _ => Err(DecodeError::new("is not a boolean")),
-            },
-            Part::Int => match i32::try_from(input.long()?) {
-                Ok(int) => visitor.visit_i32(int),
-                Err(_) => Err(DecodeError::new("is not an int")),
-            },
-            Part::Long => visitor.visit_i64(input.long()?),
-            Part::Float => visitor.visit_f32(f32::from_le_bytes(input.array()?)),
-            Part::Double => visitor.visit_f64(f64::from_le_bytes(input.array()?)),
-            Part::Fixed(len) => visitor.visit_borrowed_bytes(input.take(*len)?),
-            Part::Bytes => visitor.visit_borrowed_bytes(input.bytes()?),
-            Part::Text => visitor.visit_borrowed_str(input.text()?),
-            Part::Enum(symbols) => visitor.visit_str(input.symbol(symbols)?),
-            Part::Array(items) => self.seq_of(*items, visitor),
-            Part::Map(values) => self.map_of(*values, visitor),
-            Part::Union(types) => self.inside(types)?.deserialize_any(visitor),
-            Part::Record(fields) => self.record(fields, |it: V, of| it.visit_map(of), visitor),
+    fn deserialize_any<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        let value = self.chosen()?;
+        match value.logical() {
+            None => value.plain(visitor),
+            Some(Logical::Time(time)) => value.any_time(time, visitor),
+            // An event time would take the text of a whole decimal for microseconds.
+            Some(_) if EventTime::is_read_by::<V>() => Err(DecodeError::new("is not a time")),
+            Some(logical) => visitor.visit_string(value.text(logical)?),
         }
     }
 
-    fn deserialize_option<V: Visitor<'r>>(mut self, visitor: V) -> Result<V::Value, DecodeError> {
-        match self.part {
+    #[inline]
+    fn deserialize_str<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        let value = self.chosen()?;
+        match value.logical() {
+            None => value.plain(visitor),
+            Some(logical) => visitor.visit_string(value.text(logical)?),
+        }
+    }
+
+    fn deserialize_f32<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        let mut value = self.chosen()?;
+        match value.logical() {
+            Some(Logical::Decimal { scale }) => visitor.visit_f32(value.decimal(scale)?.float()?),
+            _ => value.plain(visitor),
+        }
+    }
+
+    fn deserialize_f64<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        let mut value = self.chosen()?;
+        match value.logical() {
+            Some(Logical::Decimal { scale }) => visitor.visit_f64(value.decimal(scale)?.float()?),
+            _ => value.plain(visitor),
+        }
+    }
+
+    fn deserialize_option<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        let is_optional = matches!(self.part(), Part::Union(members) if members.len() <= 2);
+        let value = self.chosen()?;
+        match value.part() {
             Part::Null => visitor.visit_none(),
-            Part::Union(types) => {
-                let inside = self.inside(types)?;
-                match inside.part {
-                    Part::Null => visitor.visit_none(),
-                    _ => visitor.visit_some(inside),
-                }
-            }
-            _ => visitor.visit_some(self),
+            _ => visitor.visit_some(Self { is_optional, ..value }),
         }
     }
 
@@ -233,15 +387,14 @@ impl<'r> Deserializer<'r> for Value<'_, 'r, '_> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_seq<V: Visitor<'r>>(mut self, visitor: V) -> Result<V::Value, DecodeError> {
-        let bytes = match self.part {
-            Part::Union(types) => return self.inside(types)?.deserialize_seq(visitor),
+    fn deserialize_seq<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        let mut chosen = self.chosen()?;
+        let bytes = match chosen.part() {
             Part::Record(fields) => {
-                return self.record(fields, |it: V, of| it.visit_seq(of), visitor);
+                return chosen.record(fields, |it: V, of| it.visit_seq(of), visitor);
             }
-            Part::Fixed(len) => self.input.take(*len)?,
-            Part::Bytes => self.input.bytes()?,
-            _ => return self.deserialize_any(visitor),
+            Part::Fixed(_) | Part::Bytes => chosen.bytes()?,
+            _ => return chosen.plain(visitor),
         };
         let mut bytes = SeqDeserializer::<_, DecodeError>::new(bytes.iter().copied());
         let value = visitor.visit_seq(&mut bytes)?;
@@ -249,41 +402,28 @@ impl<'r> Deserializer<'r> for Value<'_, 'r, '_> {
         Ok(value)
     }
 
-    fn deserialize_tuple<V: Visitor<'r>>(
-        self,
-        _: usize,
-        visitor: V,
-    ) -> Result<V::Value, DecodeError> {
-        self.deserialize_seq(visitor)
-    }
-
-    fn deserialize_tuple_struct<V: Visitor<'r>>(
-        self,
-        _: &'static str,
-        _: usize,
-        visitor: V,
-    ) -> Result<V::Value, DecodeError> {
-        self.deserialize_seq(visitor)
-    }
-
     fn deserialize_enum<V: Visitor<'r>>(
         self,
         _: &'static str,
-        _: &'static [&'static str],
+        variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, DecodeError> {
-        match self.part {
-            Part::Enum(symbols) => {
-                visitor.visit_enum(self.input.symbol(symbols)?.into_deserializer())
-            }
-            Part::Text => visitor.visit_enum(BorrowedStrDeserializer::new(self.input.text()?)),
-            Part::Union(types) => {
-                let of = self.input.branch(types)?;
-                let value = self.input.value(of.part, self.depth + 1)?;
-                visitor.visit_enum(Branch { name: &of.name, value })
-            }
-            _ => self.deserialize_any(visitor),
+        let mut value = self.chosen()?;
+        // The variants are named like the types of a union, or like the symbols of one of them.
+        let member = value.member;
+        let name = member.and_then(|member| {
+            let names = [member.full_name.as_str(), member.name.as_str()];
+            names.into_iter().find(|name| variants.contains(name))
+        });
+        if matches!(value.part(), Part::Enum(_) | Part::Text)
+            && (name.is_none() || (value.is_optional && value.is_one_of(variants)))
+        {
+            return value.symbol(visitor);
         }
+        let Some(member) = member else { return value.plain(visitor) };
+        // The content of the variant is not in a union any more.
+        let value = Self { member: None, ..value };
+        visitor.visit_enum(Branch { name: name.unwrap_or(member.name.as_str()), value })
     }
 
     fn is_human_readable(&self) -> bool {
@@ -291,10 +431,18 @@ impl<'r> Deserializer<'r> for Value<'_, 'r, '_> {
         true
     }
 
-    forward_to_deserialize_any! {
-        <V: Visitor<'r>>
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit
-        unit_struct map struct identifier ignored_any
+    forward! { integer:
+        deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
+        deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128()
+    }
+    forward! { deserialize_str: deserialize_string() deserialize_char() deserialize_identifier() }
+    forward! { deserialize_seq:
+        deserialize_tuple(usize) deserialize_tuple_struct(&'static str, usize)
+    }
+    forward! { plain:
+        deserialize_bool() deserialize_bytes() deserialize_byte_buf() deserialize_unit()
+        deserialize_unit_struct(&'static str) deserialize_map() deserialize_ignored_any()
+        deserialize_struct(&'static str, &'static [&'static str])
     }
 }
 
@@ -475,6 +623,6 @@ impl<'r> VariantAccess<'r> for Value<'_, 'r, '_> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, DecodeError> {
-        self.deserialize_any(visitor)
+        self.plain(visitor)
     }
 }

@@ -1,5 +1,9 @@
 //! Compares with what apache-avro writes.
 
+mod logical;
+mod registry;
+mod unions;
+
 use std::collections::BTreeMap;
 
 use apache_avro::writer::datum::GenericDatumWriter;
