@@ -1,12 +1,16 @@
 //! Protocol Buffers, with the crate prost.
 //!
 //! A message type can be a record if it derives both traits: add the derive to prost's code
-//! generator with `type_attribute(".", "#[derive(gear_node::prelude::Record)]")`.
+//! generator with `type_attribute(".", "#[derive(gear_node::prelude::Record)]")`. For the
+//! well-known types of times, name [`Timestamp`] and [`Duration`] with `extern_path`.
+
+mod time;
 
 use prost::Message;
 
 use super::confluent;
 use super::{Error, bounded, reason};
+pub use time::{Duration, Timestamp};
 
 /// How deeply messages may be nested; this is prost's own limit.
 pub const DEPTH_MAX: usize = 100;
