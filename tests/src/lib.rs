@@ -141,6 +141,8 @@ pub mod pages {
     pub struct Recipes;
     #[doc = include_str!("../../docs/guide/event-time.md")]
     pub struct EventTime;
+    #[doc = include_str!("../../docs/guide/reading-times.md")]
+    pub struct ReadingTimes;
     #[doc = include_str!("../../docs/guide/backfill.md")]
     pub struct Backfill;
     #[doc = include_str!("../../docs/guide/windows.md")]
@@ -164,6 +166,12 @@ pub mod pages {
     #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/connectors/csv.md")]
     pub struct Csv;
+    #[cfg(feature = "services")]
+    #[doc = include_str!("../../docs/connectors/protobuf.md")]
+    pub struct Protobuf;
+    #[cfg(feature = "services")]
+    #[doc = include_str!("../../docs/connectors/avro.md")]
+    pub struct Avro;
     #[doc = include_str!("../../docs/guide/testing.md")]
     pub struct Testing;
     #[doc = include_str!("../../docs/start/coming-from.md")]

@@ -29,6 +29,10 @@ pub(super) enum Logical {
 }
 
 impl Logical {
+    pub(super) const fn is_time(self) -> bool {
+        matches!(self, Self::Time(_))
+    }
+
     pub(super) fn of(schema: &Schema) -> Option<Self> {
         Some(match schema {
             Schema::Date => Self::Time(Time::Date),

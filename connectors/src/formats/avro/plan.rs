@@ -6,7 +6,6 @@ use std::collections::HashMap;
 use apache_avro::Schema;
 use apache_avro::schema::{InnerDecimalSchema, Name, UuidSchema};
 
-use super::buffered::Targets;
 use super::logical::Logical;
 use super::reason;
 
@@ -15,7 +14,6 @@ use super::reason;
 pub(super) struct Plan {
     parts: Vec<(Part, Option<Logical>)>,
     whole: usize,
-    targets: Targets,
 }
 
 /// A type. It refers to the types in it by their index in the list.
@@ -68,7 +66,7 @@ impl Plan {
             _ => None,
         };
         let whole = last.ok_or("has no type")?;
-        Ok(Self { parts: builder.parts, whole, targets: Targets::default() })
+        Ok(Self { parts: builder.parts, whole })
     }
 
     #[inline]
@@ -79,10 +77,6 @@ impl Plan {
     #[inline]
     pub(super) fn logical(&self, part: usize) -> Option<Logical> {
         self.parts[part].1
-    }
-
-    pub(super) const fn targets(&self) -> &Targets {
-        &self.targets
     }
 
     pub(super) const fn whole(&self) -> usize {

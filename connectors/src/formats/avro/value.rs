@@ -1,17 +1,18 @@
 //! Decodes values into serde types, directly from the bytes. The bytes are not trusted: lengths and
 //! counts are checked, and memory is only allocated for data that is really there.
 
+use std::any::type_name;
 use std::fmt;
 
 use gear_core::time::EventTime;
 use serde::de::value::{BorrowedStrDeserializer, SeqDeserializer, StrDeserializer};
 use serde::de::{
-    Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error as _, IntoDeserializer,
-    MapAccess, SeqAccess, VariantAccess, Visitor,
+    Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error as _, IgnoredAny,
+    IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
-use super::buffered::{Offer, Offers};
-use super::logical::{self, Decimal, Logical, Time};
+use super::buffered::{self, Offer, Offers};
+use super::logical::{self, Decimal, Logical};
 use super::plan::{Member, Named, Part, Plan};
 use super::{DEPTH_MAX, Error, VALUES_MAX, reason};
 
@@ -24,7 +25,7 @@ pub(super) fn decode<'r, V: Deserialize<'r>>(
     bytes: &'r [u8],
     is_bare: bool,
 ) -> Result<V, Error> {
-    plan.targets().decode(|offers| {
+    buffered::decode(|offers| {
         let mut input = Input { plan, offers, rest: bytes, is_bare, values: 0 };
         let decoded = input.value(plan.whole(), 0).and_then(V::deserialize);
         let decoded = decoded.and_then(|value| match input.rest {
@@ -238,16 +239,32 @@ impl<'r, 'p> Value<'_, 'r, 'p> {
         })
     }
 
-    /// Gives a time to a type that takes any value.
-    fn any_time<V: Visitor<'r>>(self, time: Time, visitor: V) -> Result<V::Value, DecodeError> {
-        let count = self.input.long()?;
+    /// Gives a value of a logical type to a type that takes any value.
+    fn any<V: Visitor<'r>>(self, logical: Logical, visitor: V) -> Result<V::Value, DecodeError> {
         if EventTime::is_read_by::<V>() {
-            return visitor.visit_i64(time.event_time(count)?.0);
+            let Logical::Time(time) = logical else {
+                return Err(DecodeError::new("is not a time"));
+            };
+            return visitor.visit_i64(time.event_time(self.input.long()?)?.0);
         }
-        match self.input.offers.of(self.input.plan.targets(), self.index) {
-            Offer::Number => visitor.visit_i64(count),
-            Offer::Time => visitor.visit_string(time.event_time(count)?.to_string()),
-            Offer::Trial(text) => visitor.visit_str(text),
+        // A value of serde_json is a common target that needs no trials.
+        let offer = if type_name::<V::Value>() != type_name::<serde_json::Value>() {
+            self.input.offers.of(self.index, logical)
+        } else if logical.is_time() {
+            Offer::Written
+        } else {
+            Offer::Converted
+        };
+        match (offer, logical) {
+            (Offer::Written, _) => self.plain(visitor),
+            (Offer::Converted, Logical::Time(time)) => {
+                visitor.visit_string(time.event_time(self.input.long()?)?.to_string())
+            }
+            (Offer::Converted, _) => visitor.visit_string(self.text(logical)?),
+            (Offer::Text(text), _) => self.plain(IgnoredAny).and_then(|_| visitor.visit_str(text)),
+            (Offer::Bytes(bytes), _) => {
+                self.plain(IgnoredAny).and_then(|_| visitor.visit_borrowed_bytes(bytes))
+            }
         }
     }
 
@@ -338,10 +355,7 @@ impl<'r> Deserializer<'r> for Value<'_, 'r, '_> {
         let value = self.chosen()?;
         match value.logical() {
             None => value.plain(visitor),
-            Some(Logical::Time(time)) => value.any_time(time, visitor),
-            // An event time would take the text of a whole decimal for microseconds.
-            Some(_) if EventTime::is_read_by::<V>() => Err(DecodeError::new("is not a time")),
-            Some(logical) => visitor.visit_string(value.text(logical)?),
+            Some(logical) => value.any(logical, visitor),
         }
     }
 
@@ -596,7 +610,7 @@ impl<'i, 'r, 'p> EnumAccess<'r> for Branch<'i, 'r, 'p> {
         self,
         seed: T,
     ) -> Result<(T::Value, Self::Variant), DecodeError> {
-        Ok((seed.deserialize(StrDeserializer::new(self.name))?, self.value))
+        Ok((seed.deserialize(StrDeserializer::<DecodeError>::new(self.name))?, self.value))
     }
 }
 

@@ -98,7 +98,6 @@ fn a_flattened_time_has_its_unit_too() {
     let field = |name| format!(r#"{{"name": "{name}", "type": {{"type": {MILLIS}}}}}"#);
     let fields = ["at", "number", "any"].map(field).join(", ");
     let times = schema(&format!(r#"{{"type": "record", "name": "R", "fields": [{fields}]}}"#));
-    // The first record shows what the type takes, and the second uses that.
     for (hex, at) in [(AT_MILLIS, AT), ("01", EventTime::from_millis(-1))] {
         let inner = Times { at, number: at.as_millis(), any: json!(at.as_millis()) };
         assert_eq!(times.decode(&bytes(&hex.repeat(3))), Ok(Flat { inner }));
@@ -108,6 +107,50 @@ fn a_flattened_time_has_its_unit_too() {
     assert!(error.to_string().contains("(value): is a local timestamp"), "{error}");
     let number = local.decode::<Flat<Field<i64>>>(&bytes(AT_MILLIS)).unwrap();
     assert_eq!(number.inner.value, AT.as_millis());
+}
+
+#[test]
+fn each_variant_gets_what_its_own_field_needs() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(tag = "kind")]
+    enum Tagged {
+        Ping,
+        Click { at: EventTime },
+        Count { at: i64 },
+    }
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(untagged)]
+    enum Untagged {
+        Timed { at: EventTime },
+        Other(Value),
+    }
+    let events = schema(&format!(
+        r#"{{"type": "record", "name": "R", "fields": [
+            {{"name": "kind", "type": {{"type": "enum", "name": "K",
+                "symbols": ["Ping", "Click", "Count"]}}}},
+            {{"name": "at", "type": {{"type": {MILLIS}}}}}
+        ]}}"#
+    ));
+    let event = |kind: &str| bytes(&[kind, AT_MILLIS].concat());
+    for _ in 0..2 {
+        assert_eq!(events.decode(&event("00")), Ok(Tagged::Ping));
+        assert_eq!(events.decode(&event("02")), Ok(Tagged::Click { at: AT }));
+        assert_eq!(events.decode(&event("04")), Ok(Tagged::Count { at: AT.as_millis() }));
+    }
+    assert_eq!(events.decode(&event("00")), Ok(Untagged::Timed { at: AT }));
+}
+
+#[test]
+fn a_flattened_decimal_is_text_or_bytes_as_its_field_needs() {
+    /// Takes text too, as the types of `serde_bytes` do.
+    type Bytes = std::ffi::CString;
+    let (decimal, written) = (schema(&record(DECIMAL)), bytes("0404d2"));
+    let text: Flat<Field<String>> = decimal.decode(&written).unwrap();
+    assert_eq!(text.inner.value, "12.34");
+    let owned: Flat<Field<Bytes>> = decimal.decode(&written).unwrap();
+    assert_eq!(owned.inner.value.as_bytes(), [4, 0xd2]);
+    let borrowed: Flat<Field<&[u8]>> = decimal.decode(&written).unwrap();
+    assert_eq!(borrowed.inner.value, [4, 0xd2]);
 }
 
 #[test]
