@@ -44,7 +44,7 @@ pub fn sink<T: Record>(
 
 /// Prints each record as a line, formatted by `Display`. See [`sink`].
 ///
-/// A record with a line break is quarantined, because it would be read as several.
+/// A record with a line break is printed with a warning: see [`Stdout::strict_lines`].
 #[must_use]
 pub fn lines<T: Record>() -> Stdout<T>
 where
@@ -61,6 +61,14 @@ pub struct Stdout<T: Record> {
 }
 
 impl<T: Record> Stdout<T> {
+    /// Quarantines a record that would not be read back as one line, above all a text with a line
+    /// break. Otherwise it is written as it is.
+    #[must_use]
+    pub fn strict_lines(mut self) -> Self {
+        self.format = self.format.with_strict_lines();
+        self
+    }
+
     /// Prints records at once instead of with their epoch. After a crash, records that are
     /// processed again are also printed again.
     #[must_use]
@@ -231,7 +239,7 @@ impl<T: Record> Sink for Printer<T> {
         cx: &mut SinkContext<'_>,
     ) -> Result<(), String> {
         self.buffer.truncate(self.buffered);
-        self.format.write(view, &mut self.buffer);
+        self.format.write(view, &mut self.buffer, cx.io);
         self.buffered = self.buffer.len();
         if self.immediate {
             if self.buffered >= PRINT_BYTES {

@@ -2,9 +2,11 @@
 
 use std::fmt::{self, Display};
 use std::io::Write as _;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use gear_core::api::Record;
+use gear_core::api::sink::IoQueue;
 
 use crate::files::text::lines::END_MARK;
 use crate::scan::any_of;
@@ -19,36 +21,45 @@ pub struct Format<T: Record> {
     call: Arc<Call<T>>,
     /// What begins each file. A format may learn it from its first record.
     header: Option<Arc<OnceLock<Vec<u8>>>>,
+    check: Check,
+}
+
+/// What happens to a record that a reader of lines would get as another text, or as several.
+#[derive(Clone)]
+enum Check {
+    /// The format is not one of lines, or it looks after them itself.
+    Nothing,
+    /// It is written, because a job may want several lines. True once the user was told.
+    Warn(Arc<AtomicBool>),
+    Refuse,
 }
 
 impl<T: Record> Format<T> {
     /// A format defined by a closure.
     pub fn new(call: impl for<'a> Fn(T::View<'a>, &mut Vec<u8>) + Send + Sync + 'static) -> Self {
-        Self { call: Arc::new(call), header: None }
+        Self { call: Arc::new(call), header: None, check: Check::Nothing }
     }
 
     /// One line per record, formatted by `Display`.
     ///
-    /// The format panics if a reader of lines would get another text than the record's, above all
-    /// if that has a line break. The record is then quarantined.
+    /// A sink warns once if a reader of lines would get another text than the record's, above all
+    /// if that has a line break.
     #[must_use]
     pub fn display() -> Self
     where
         for<'a> T::View<'a>: Display,
     {
-        Self::new(|view, out: &mut Vec<u8>| {
-            let begin = out.len();
+        let format = Self::new(|view, out: &mut Vec<u8>| {
             // Writing to a `Vec` cannot fail; only the record's own `Display` could return an
             // error.
             let _ = writeln!(out, "{view}");
-            if let Some(why) = not_a_line(&out[begin..]) {
-                out.truncate(begin);
-                panic!(
-                    "the record cannot be written as a line: {why}; change the text, write it as \
-                     JSON, or give `sink(..)` a function that appends it as it is"
-                );
-            }
-        })
+        });
+        Self { check: Check::Warn(Arc::default()), ..format }
+    }
+
+    /// The same format, which refuses a record that would not be read back as one line.
+    pub(crate) fn with_strict_lines(self) -> Self {
+        Self { check: Check::Refuse, ..self }
     }
 
     /// The same format for files that begin with these bytes.
@@ -70,9 +81,29 @@ impl<T: Record> Format<T> {
         self.header.as_deref().and_then(OnceLock::get).map_or(&[], Vec::as_slice)
     }
 
+    /// Appends a record, or refuses it through `io`.
     #[inline]
-    pub(crate) fn write(&self, view: T::View<'_>, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, view: T::View<'_>, out: &mut Vec<u8>, io: &mut IoQueue) {
+        let begin = out.len();
         (self.call)(view, out);
+        if matches!(self.check, Check::Nothing) {
+            return;
+        }
+        let Some(why) = not_a_line(&out[begin..]) else { return };
+        match &self.check {
+            Check::Warn(is_told) if !is_told.swap(true, Ordering::Relaxed) => io.warn(format!(
+                "a record would not be read back as one line: {why}; such records are written as \
+                 they are; to quarantine them, call `.strict_lines()` of the sink; if they are \
+                 meant so, give `sink(..)` a function that appends them"
+            )),
+            Check::Refuse => {
+                out.truncate(begin);
+                io.refuse(format!(
+                    "the record cannot be written as a line: {why}; change the text, or write JSON"
+                ));
+            }
+            Check::Warn(_) | Check::Nothing => {}
+        }
     }
 }
 
@@ -80,17 +111,23 @@ impl<T: Record> Format<T> {
 #[inline]
 fn not_a_line(bytes: &[u8]) -> Option<&'static str> {
     match bytes {
+        [] => None,
         [0, ..] => Some("it begins with a zero byte, which readers skip"),
         [0xef, 0xbb, 0xbf, ..] => Some("it begins with a byte-order mark, which readers skip"),
         [END_MARK, b'\n'] => Some("it is the character with which Windows ends a file"),
         [text @ .., b'\n'] if any_of(text, 0, [b'\n'; 3]) == text.len() => None,
-        _ => Some("it has a line break"),
+        [.., b'\n'] => Some("it has a line break"),
+        _ => Some("it does not end with a line break"),
     }
 }
 
 impl<T: Record> Clone for Format<T> {
     fn clone(&self) -> Self {
-        Self { call: Arc::clone(&self.call), header: self.header.clone() }
+        Self {
+            call: Arc::clone(&self.call),
+            header: self.header.clone(),
+            check: self.check.clone(),
+        }
     }
 }
 

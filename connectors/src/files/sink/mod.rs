@@ -94,6 +94,14 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
         self
     }
 
+    /// Quarantines a record that would not be read back as one line, above all a text with a line
+    /// break. Otherwise it is written as it is.
+    #[must_use]
+    pub fn strict_lines(mut self) -> Self {
+        self.format = self.format.with_strict_lines();
+        self
+    }
+
     /// Closes a file at the first epoch at which it has this many bytes.
     #[must_use]
     pub const fn roll_bytes(mut self, bytes: u64) -> Self {
@@ -264,7 +272,7 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
         cx: &mut SinkContext<'_>,
     ) -> Result<(), String> {
         self.buffer.truncate(self.buffered);
-        self.format.write(view, &mut self.buffer);
+        self.format.write(view, &mut self.buffer, cx.io);
         self.buffered = self.buffer.len();
         if self.buffered >= WRITE_BYTES {
             self.flush(cx);

@@ -1,17 +1,17 @@
-//! A record that is written as a line is read as that line.
+//! A record that is written as a line is read as that line, or the user hears of it.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
+use gear_core::api::sink::IoQueue;
 use proptest::prelude::*;
 
 use super::Format;
 use crate::files::Line;
 use crate::files::text::lines::{Lines, NextLine};
 
-/// Appends the line of a text, or says why it is refused.
-fn write(text: &str, out: &mut Vec<u8>) -> Result<(), String> {
-    catch_unwind(AssertUnwindSafe(|| Format::<String>::display().write(text.to_owned(), out)))
-        .map_err(|panic| *panic.downcast::<String>().unwrap())
+/// Appends the line of a text in the strict format. False if it is refused.
+fn write(text: &str, out: &mut Vec<u8>) -> bool {
+    let (format, before) = (Format::<String>::display().with_strict_lines(), out.len());
+    format.write(text.to_owned(), out, &mut IoQueue::default());
+    out.len() > before
 }
 
 proptest! {
@@ -21,7 +21,7 @@ proptest! {
     ) {
         let mut out = Vec::new();
         let written: Vec<String> =
-            texts.into_iter().filter(|text| write(text, &mut out).is_ok()).collect();
+            texts.into_iter().filter(|text| write(text, &mut out)).collect();
         let (mut lines, mut read) = (Lines::new(), Vec::new());
         lines.put::<str>(out, u64::MAX);
         while lines.advance::<str>(usize::MAX) == NextLine::Line {
@@ -34,12 +34,24 @@ proptest! {
 #[test]
 fn only_a_text_that_would_change_is_refused() {
     let mut out = Vec::new();
-    for text in ["", "a\tb\r", "a\0\u{feff}"] {
-        write(text, &mut out).unwrap();
-    }
-    for (text, why) in [("a\nb", "a line break"), ("a\n", "a line break"), ("\0a", "a zero byte")] {
-        let reason = write(text, &mut out).unwrap_err();
-        assert!(reason.contains(why), "{reason}");
-    }
+    assert_eq!(["", "a\tb\r", "a\0\u{feff}"].map(|text| write(text, &mut out)), [true; 3]);
+    assert_eq!(["a\nb", "a\n", "\0a", "\x1a"].map(|text| write(text, &mut out)), [false; 4]);
     assert_eq!(out, "\na\tb\r\na\0\u{feff}\n".as_bytes());
+}
+
+#[test]
+fn several_lines_are_written_with_one_warning_unless_a_function_appends_them() {
+    let (mut out, mut io) = (Vec::new(), IoQueue::default());
+    let own = Format::<String>::new(|text, out: &mut Vec<u8>| out.extend(text.bytes()));
+    own.write("a\nb\n".to_owned(), &mut out, &mut io);
+    let first = Format::<String>::display();
+    first.write("c".to_owned(), &mut out, &mut io);
+    assert!(io.take_warnings().is_empty());
+    // Each folder of a sink has a copy of the format.
+    for format in [first.clone(), first] {
+        format.write("d\ne".to_owned(), &mut out, &mut io);
+    }
+    assert_eq!(out, b"a\nb\nc\nd\ne\nd\ne\n");
+    let warnings = io.take_warnings();
+    assert!(matches!(&warnings[..], [it] if it.contains("`.strict_lines()`")), "{warnings:?}");
 }
