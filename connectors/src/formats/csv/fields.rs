@@ -28,6 +28,8 @@ pub(super) struct RowFields<'r> {
     pub(super) marks: Marks,
     /// The value is dropped, so any number can stand for an ambiguous one.
     pub(super) is_trial: bool,
+    /// The row is below a header without needless quotes.
+    pub(super) has_plain_header: bool,
     /// How many fields were taken.
     taken: usize,
     /// How many names of columns were given.
@@ -88,6 +90,7 @@ impl<'r> RowFields<'r> {
             style,
             marks: Marks::default(),
             is_trial: false,
+            has_plain_header: false,
             taken: 0,
             named: 0,
             has_list: false,
@@ -124,8 +127,8 @@ impl<'r> RowFields<'r> {
     /// True if the quotes of the next field say that it is a text, and not a missing value.
     #[inline]
     fn is_quoted_text(&mut self) -> bool {
-        let (row, style) = (self.row, self.style);
-        let is_telling = || texts::has_telling_quotes(row, style);
+        let (row, has_plain_header, style) = (self.row, self.has_plain_header, self.style);
+        let is_telling = || texts::has_telling_quotes(row, has_plain_header, style);
         !self.is_trial
             && row.in_quotes().binary_search(&self.taken).is_ok()
             && *self.has_telling_quotes.get_or_insert_with(is_telling)

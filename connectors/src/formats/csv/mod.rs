@@ -88,6 +88,8 @@ struct Style {
     numbers: Numbers,
     /// A text that a spreadsheet would take for a formula has `'` in front of it.
     escapes_formulas: bool,
+    /// A field in quotes is never a missing value.
+    has_quoted_texts: bool,
     /// These are the options of [`source`], which reads `1.0` as an integer.
     is_source: bool,
 }
@@ -102,6 +104,7 @@ impl Style {
             has_header: false,
             numbers: Numbers::Plain,
             escapes_formulas: false,
+            has_quoted_texts: false,
             is_source: false,
         }
     }
@@ -184,8 +187,8 @@ impl Rows {
     }
 
     /// Texts that databases and spreadsheets write where there is no value. A field of type
-    /// `Option` is then `None`, as it is for an empty field. In quotes they are a text, unless the
-    /// row also has quotes that are not needed.
+    /// `Option` is then `None`, as it is for an empty field. For those in quotes, see
+    /// [`Self::quoted_texts`].
     ///
     /// ```
     /// use gear_connectors::formats::csv;
@@ -197,6 +200,14 @@ impl Rows {
     pub fn null_values<N: Into<String>>(self, texts: impl IntoIterator<Item = N>) -> Self {
         let nulls = texts.into_iter().map(Into::into).collect();
         Self::new(Style { nulls, ..self.style })
+    }
+
+    /// A field in quotes is a text, so `""` is `Some("")` and not `None`. Gear, PostgreSQL and
+    /// Spark write rows like this, while Python may write `""` for `None`. Without this option,
+    /// only a file shows which it is: by a header and a row that have no needless quotes.
+    #[must_use]
+    pub fn quoted_texts(self) -> Self {
+        Self::new(Style { has_quoted_texts: true, ..self.style })
     }
 
     /// Takes the names of the columns from the header of each file, so the files may have their

@@ -121,6 +121,13 @@ impl<T> RecordsSource<T, Csv> {
         self
     }
 
+    /// See [`Rows::quoted_texts`](super::Rows::quoted_texts).
+    #[must_use]
+    pub const fn quoted_texts(mut self) -> Self {
+        self.format.style.has_quoted_texts = true;
+        self
+    }
+
     /// Removes the marks that [`Rows::escape_formulas`](super::Rows::escape_formulas) has written.
     #[must_use]
     pub const fn escape_formulas(mut self) -> Self {

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use super::fields::{Cause, Refused, RowFields};
 use super::names;
 use super::row::{NoRow, Row, Split, Written};
-use super::{FIELDS_MAX, Style, quotes};
+use super::{FIELDS_MAX, Style, quotes, texts};
 use crate::formats::shape::Shape;
 use crate::formats::{Error, OTHER_ENCODING, SEPARATORS, bounded, reason};
 
@@ -23,12 +23,14 @@ pub(super) struct Columns {
     pub(super) names: Result<Row, String>,
     /// True if they come from the header of a file.
     is_header: bool,
+    /// True if that header has no needless quotes.
+    is_plain: bool,
 }
 
 impl Columns {
     /// Columns that the job has named.
     pub(super) fn given(names: Row) -> Self {
-        Self { written: names.clone(), names: Ok(names), is_header: false }
+        Self { written: names.clone(), names: Ok(names), is_header: false, is_plain: false }
     }
 
     /// The columns that the first row in `bytes` names, and the length of that row.
@@ -47,7 +49,7 @@ impl Columns {
         check_utf8(split, None)?;
         let written = row.trimmed();
         let names = names::matched(&written, shape.fields());
-        Ok((Self { written, names, is_header: true }, len))
+        Ok((Self { written, names, is_header: true, is_plain: texts::is_plain(&row, style) }, len))
     }
 }
 
@@ -80,8 +82,9 @@ impl<'t> Table<'t> {
         row: &mut Row,
     ) -> Result<V, Wrong> {
         let names = self.checked(bytes, row, Shape::of::<V>())?;
-        V::deserialize(&mut RowFields::new(row, names, self.style))
-            .or_else(|error| self.decode_trimmed(row, names, error))
+        let mut fields = RowFields::new(row, names, self.style);
+        fields.has_plain_header = self.columns.is_some_and(|columns| columns.is_plain);
+        V::deserialize(&mut fields).or_else(|error| self.decode_trimmed(row, names, error))
     }
 
     fn written(self) -> Option<&'t Row> {

@@ -52,15 +52,19 @@ pub(super) fn put_quoted(text: &str, quote: u8, escape: Option<u8>, out: &mut Ve
 }
 
 /// True if the quotes in a row tell a text from a missing value, as those of Gear, PostgreSQL and
-/// Spark do. Other programs quote every text, also one that is missing.
-pub(super) fn has_telling_quotes(row: &Row, style: &Style) -> bool {
+/// Spark do. Other programs quote every text, also one that is missing, and also their header.
+pub(super) fn has_telling_quotes(row: &Row, has_plain_header: bool, style: &Style) -> bool {
     // Without quotes, a row with one missing value would be an empty line.
     let is_empty_line = row.len() == 1 && row.get(0) == Some("");
-    let is_needed = |column: &usize| {
+    !is_empty_line && (style.has_quoted_texts || has_plain_header && is_plain(row, style))
+}
+
+/// True if a row has no quotes that Gear would leave out.
+pub(super) fn is_plain(row: &Row, style: &Style) -> bool {
+    row.in_quotes().iter().all(|column| {
         let text = row.get(*column).unwrap_or_default();
         is_null(text, style) || needs_quotes(text, *column, style)
-    };
-    !is_empty_line && row.in_quotes().iter().all(is_needed)
+    })
 }
 
 /// The text as it is written if the style keeps spreadsheets from taking it for a formula.

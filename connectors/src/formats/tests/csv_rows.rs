@@ -3,11 +3,12 @@
 use std::fmt::Debug;
 
 use gear_core::api::Record;
+use gear_core::time::EventTime;
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{Found, TEXTS, written};
+use super::{Found, PATH, TEXTS, read, written};
 use crate::formats::csv::{self, Rows};
 
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize, Record)]
@@ -80,7 +81,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
     #[test]
     fn a_row_is_read_back_or_lacks_quotes(sale in sales(), options in options()) {
-        let rows = options.rows();
+        let rows = options.rows().quoted_texts();
         match row(&rows, &sale) {
             Ok(row) => prop_assert_eq!(rows.decode::<Sale>(&row), Ok(sale), "{:?}", row),
             Err(reason) => prop_assert!(options.quote.is_none(), "{}", reason),
@@ -163,16 +164,37 @@ fn a_formula_gets_a_mark_only_with_the_option() {
 
 #[test]
 fn quotes_tell_a_text_from_a_missing_value() {
-    let rows = csv::rows().null_values(["NULL"]);
+    let rows = csv::rows().null_values(["NULL"]).quoted_texts();
     let texts = [Some(String::new()), None, Some("NULL".to_owned()), Some("a,b".to_owned())];
     check(&rows, texts, r#""",,"NULL","a,b""#);
     check(&rows, None::<String>, "\"\"");
     check_refused(&rows, Some(""), "would be read as `None`");
     check_refused(&rows, (1, Some(None::<u8>)), "would be read as `None`");
     check_refused(&rows.clone().quote(None), (1, Some("")), "would be read as `None`");
-    // These programs quote all fields, or all that are not numbers.
-    assert_eq!(rows.decode::<(u8, Option<String>)>(r#""1","""#), Ok((1, None)));
     assert_eq!(rows.decode::<(u8, Option<u8>)>(r#"1,"""#), Ok((1, None)));
+}
+
+#[test]
+fn a_missing_value_that_another_program_has_quoted_is_none() {
+    type Pair = (u8, Option<String>);
+    let rows = csv::rows().null_values(["NULL"]);
+    // Python's `QUOTE_ALL` and `QUOTE_NONNUMERIC`, which pandas has too, and R with `na = ""`.
+    for row in [r#""1","""#, r#"1,"""#, r#"1,"NULL""#, "1,"] {
+        assert_eq!(rows.decode::<Pair>(row), Ok((1, None)), "{row}");
+        for header in [r#""id","note""#, r#""","note""#] {
+            let file = format!("{header}\n{row}\n");
+            let source = csv::source::<Pair>([PATH]).header().null_values(["NULL"]);
+            assert_eq!(read(&source, &file), Ok(vec![Ok((1, None))]), "{file}");
+        }
+    }
+    let rows = rows.header();
+    assert_eq!(rows.decode::<Pair>("id,note\n\"1\",\"\""), Ok((1, None)));
+    assert_eq!(rows.decode::<(Option<String>,)>("note\n\"\""), Ok((None,)));
+    // PostgreSQL means an empty text, which other types do not have.
+    assert_eq!(rows.decode::<Pair>("id,note\n1,\"\""), Ok((1, Some(String::new()))));
+    type Others = (u8, Option<f64>, Option<bool>, Option<EventTime>);
+    let others = rows.decode::<Others>("id,amount,sold,at\n1,\"\",\"\",\"\"");
+    assert_eq!(others, Ok((1, None, None, None)));
 }
 
 #[test]
