@@ -115,7 +115,7 @@ fn is_piece(bytes: &[u8]) -> bool {
 /// Appends a value as JSON on one line, without a line break; for sinks of messages.
 ///
 /// # Panics
-/// If JSON cannot hold the value: NaN, infinity, `Some(None)`, or a map whose keys are not text.
+/// If JSON cannot hold the value: NaN, infinity, or a map whose keys are not text.
 /// The record is then quarantined.
 pub fn encode(value: impl Serialize, out: &mut Vec<u8>) {
     let begin = out.len();

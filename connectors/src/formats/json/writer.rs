@@ -1,4 +1,4 @@
-//! Writes values as serde_json does, but refuses those that would be read as another value.
+//! Writes values as serde_json does, but refuses NaN and infinity, for which it writes `null`.
 //!
 //! serde_json looks at each byte of a text by itself, and appends each quote with a call of its
 //! own. That takes longer than to read the record.
@@ -138,13 +138,7 @@ impl<'o> Serializer for Writer<'o> {
 
     #[inline]
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Error> {
-        let begin = self.0.len();
-        value.serialize(Writer(self.0))?;
-        // No other value begins like `null`.
-        if self.0.get(begin) == Some(&b'n') {
-            return Err(Error::custom("a `Some` that holds `null` would be read as `None`"));
-        }
-        Ok(())
+        value.serialize(self)
     }
 
     #[inline]

@@ -15,14 +15,14 @@ struct Sale {
     customer: String,
     amount: Option<f64>,
     weights: Vec<f32>,
-    note: Option<Option<String>>,
+    note: Option<String>,
     total: i64,
 }
 
 fn sales() -> impl Strategy<Value = Sale> {
     let amount = prop::option::of(prop::num::f64::ANY);
     let weights = prop::collection::vec(prop::num::f32::ANY, 0..3);
-    let note = prop::option::of(prop::option::weighted(0.8, ".{0,3}"));
+    let note = prop::option::of(".{0,3}");
     (TEXTS, amount, weights, note, any::<i64>()).prop_map(
         |(customer, amount, weights, note, total)| Sale { customer, amount, weights, note, total },
     )
@@ -38,7 +38,7 @@ proptest! {
             let is_finite = sale.amount.is_none_or(f64::is_finite)
                 && sale.weights.iter().all(|weight| weight.is_finite());
             let line = written(|out| json::lines::<Sale>()(sale.clone(), out));
-            prop_assert_eq!(line.is_ok(), is_finite && sale.note != Some(None), "{:?}", line);
+            prop_assert_eq!(line.is_ok(), is_finite, "{:?}", line);
             if let Ok(line) = line {
                 prop_assert_eq!(json::decode::<Sale>(&line), Ok(sale.clone()));
                 file.extend(line);
@@ -64,6 +64,11 @@ fn a_number_that_is_not_finite_is_refused_with_its_field() {
     let raw: &RawValue = json::decode("[1]").unwrap();
     assert!(refusal((raw, f32::NAN)).contains("NaN is not a number"));
     assert!(refusal(BTreeMap::from([(1, f64::NAN)])).contains("NaN is not a number"));
+}
+
+#[test]
+fn a_patch_can_set_a_field_to_null() {
+    assert_eq!(written(|out| json::encode(Some(None::<u8>), out)).unwrap(), b"null");
 }
 
 #[test]
