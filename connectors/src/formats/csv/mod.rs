@@ -90,6 +90,8 @@ struct Style {
     escapes_formulas: bool,
     /// A field in quotes is never a missing value.
     has_quoted_texts: bool,
+    /// A record is refused if its own type cannot read its structure from a row.
+    is_strict: bool,
     /// These are the options of [`source`], which reads `1.0` as an integer.
     is_source: bool,
 }
@@ -105,6 +107,7 @@ impl Style {
             numbers: Numbers::Plain,
             escapes_formulas: false,
             has_quoted_texts: false,
+            is_strict: false,
             is_source: false,
         }
     }
@@ -280,6 +283,14 @@ impl Rows {
         Self::new(Style { escapes_formulas: true, ..self.style })
     }
 
+    /// Quarantines a record whose structure these rows could not decode again: a variant with a
+    /// value, a list that is not the last field, or fields that do not fit [`Self::columns`].
+    /// Otherwise its values are written in their order. [`sink()`] is always strict.
+    #[must_use]
+    pub fn strict(self) -> Self {
+        Self::new(Style { is_strict: true, ..self.style })
+    }
+
     /// Decodes a row. Spaces around a field belong to it if it is text; around a number they do not
     /// matter.
     ///
@@ -410,8 +421,8 @@ impl Rows {
     /// Appends a value as a row, without a line break; for sinks of messages.
     ///
     /// # Panics
-    /// If these rows could not decode the value again, such as one that contains a map, or a text
-    /// with the delimiter while there are no quotes. The record is then quarantined.
+    /// If a row cannot hold the value, such as a map, or a text with the delimiter while there are
+    /// no quotes; see also [`Self::strict`]. The record is then quarantined.
     pub fn encode(&self, value: impl Serialize, out: &mut Vec<u8>) {
         or_panic(out, |out| self.writer(false).write(&value, out));
         out.pop();

@@ -33,7 +33,8 @@ where
     for<'a> T::View<'a>: Serialize,
 {
     let line = Arc::new(OnceLock::new());
-    let headed = Headed { style: rows.style, head: OnceLock::new(), line: Arc::clone(&line) };
+    let style = rows.strict().style;
+    let headed = Headed { style, head: OnceLock::new(), line: Arc::clone(&line) };
     let format = Format::<T>::new(move |view, out: &mut Vec<u8>| {
         or_panic(out, |out| headed.write(&view, out));
     });

@@ -100,16 +100,17 @@ impl Writer<'_> {
         let names = alike.as_ref().unwrap_or(columns);
         let mut fields = Fields::new(self, out);
         let stays = |(at, field): (usize, &&str)| place(names, field).is_none_or(|it| it == at);
-        if !own.is_empty() && has_all(names) {
+        if !own.is_empty() && own.len() == cells.len() && has_all(names) {
             for name in names.iter() {
                 match cells.iter().find(|cell| cell.name == Some(name)) {
                     Some(cell) => fields.put_cell(cell)?,
                     None => fields.put("")?,
                 }
             }
-        } else if self.style.columns.is_some()
-            && cells.len() == columns.len()
-            && own.iter().enumerate().all(stays)
+        } else if !self.style.is_strict
+            || self.style.columns.is_some()
+                && cells.len() == columns.len()
+                && own.iter().enumerate().all(stays)
         {
             cells.iter().try_for_each(|cell| fields.put_cell(cell))?;
         } else {
@@ -150,6 +151,8 @@ struct Fields<'w> {
     /// If set, it gets the fields instead of `out`.
     cells: Option<Vec<Cell>>,
     count: usize,
+    /// How many fields serde has skipped since the last one that was written.
+    skipped: usize,
     /// How many structs, tuples and lists are open.
     depth: usize,
     list: List,
@@ -172,6 +175,7 @@ impl<'w> Fields<'w> {
             out,
             cells: None,
             count: 0,
+            skipped: 0,
             depth: 0,
             list: List::NotBegun,
             name: None,
@@ -188,10 +192,33 @@ impl<'w> Fields<'w> {
         Err(Refusal(format!("field {}{name} {what}", self.count + 1)))
     }
 
+    /// Refuses a structure that the record's own type cannot read from a row, if the rows are
+    /// strict. Other programs may well read it.
+    fn refuse_if_strict(&self, what: &str) -> Result<(), Refusal> {
+        if self.writer.style.is_strict { self.refuse(what) } else { Ok(()) }
+    }
+
+    /// True if the columns have names, or are getting some.
+    const fn is_named(&self) -> bool {
+        self.writer.columns.is_some() || self.cells.is_some()
+    }
+
+    /// Adds an empty field for each skipped one, so that the next field stays in its column.
+    #[cold]
+    fn put_skipped(&mut self) -> Result<(), Refusal> {
+        let is_some = std::mem::take(&mut self.is_some);
+        (0..std::mem::take(&mut self.skipped)).try_for_each(|_| self.put(""))?;
+        self.is_some = is_some;
+        Ok(())
+    }
+
     /// Adds a field that a reader gets as this text.
     fn put(&mut self, text: &str) -> Result<(), Refusal> {
         if self.list == List::Ended {
-            return self.refuse("follows a list, whose end a row does not show; put the list last");
+            self.refuse_if_strict("follows a list, whose end a row does not show; put it last")?;
+        }
+        if self.skipped > 0 {
+            self.put_skipped()?;
         }
         let (style, is_some) = (self.writer.style, std::mem::take(&mut self.is_some));
         if let Some(cells) = &mut self.cells {
@@ -236,10 +263,11 @@ impl<'w> Fields<'w> {
     /// Begins a struct, a tuple or a list.
     #[inline]
     fn open(&mut self) -> Result<&mut Self, Refusal> {
-        if self.name.is_some() && (self.writer.columns.is_some() || self.cells.is_some()) {
-            return self.refuse(
+        if self.name.is_some() && self.is_named() {
+            self.refuse_if_strict(
                 "has several values, and a column has only one; write a struct without nested ones",
-            );
+            )?;
+            self.name = None;
         }
         self.depth += 1;
         Ok(self)
@@ -389,14 +417,15 @@ impl Serializer for &mut Fields<'_> {
         _: &'static str,
         _: u32,
         _: &'static str,
-        _: &T,
+        value: &T,
     ) -> Result<(), Refusal> {
-        self.refuse(VARIANT)
+        self.refuse_if_strict(VARIANT)?;
+        value.serialize(self)
     }
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Self, Refusal> {
         if self.list != List::NotBegun {
-            return self.refuse("begins a second list, and a row does not show where a list ends");
+            self.refuse_if_strict("begins a second list, and a row does not show where one ends")?;
         }
         self.list = List::Open(self.count);
         self.open()
@@ -472,7 +501,7 @@ impl SerializeSeq for &mut Fields<'_> {
     fn end(self) -> Result<(), Refusal> {
         // At the end of a row, the reader only looks for a list among the record's own fields.
         if self.list == List::Open(self.count) && self.depth > 2 {
-            return self.refuse("is an empty list in a nested value; move the list to the record");
+            self.refuse_if_strict("is an empty list in a nested value; move it to the record")?;
         }
         self.list = List::Ended;
         self.close()
@@ -494,9 +523,13 @@ impl SerializeStruct for &mut Fields<'_> {
         value.serialize(&mut **self)
     }
 
-    /// The column stays, so that the fields behind it do not move.
+    /// At the end of a row without names the field is left out, and its type takes its default.
     fn skip_field(&mut self, name: &'static str) -> Result<(), Refusal> {
-        SerializeStruct::serialize_field(self, name, &None::<()>)
+        if self.is_named() || self.is_some {
+            return SerializeStruct::serialize_field(self, name, &None::<()>);
+        }
+        self.skipped += 1;
+        Ok(())
     }
 
     fn end(self) -> Result<(), Refusal> {

@@ -199,7 +199,7 @@ fn a_missing_value_that_another_program_has_quoted_is_none() {
 
 #[test]
 fn fields_go_to_the_columns_with_their_names() {
-    let named = |names: &[&str]| csv::rows().columns(names);
+    let named = |names: &[&str]| csv::rows().columns(names).strict();
     check(&named(&["unit_price", "since", "name", "weight"]), ware("tea"), "3,,tea,");
     assert_eq!(row(&named(&["Unit Price", "Name", "Weight"]), ware("tea")).unwrap(), "3,tea,");
     assert_eq!(row(&named(&["ware", "kg", "price"]), ware("tea")).unwrap(), "tea,,3");
@@ -216,7 +216,12 @@ fn a_value_keeps_its_structure_or_is_refused() {
     struct Nested {
         pair: (u8, u8),
     }
-    let rows = csv::rows();
+    // Jobs write these for other programs.
+    assert_eq!(row(&csv::rows(), (vec![1, 2], Ok::<u8, u8>(3))).unwrap(), "1,2,3");
+    let named = csv::rows().columns(["pair"]);
+    assert_eq!(row(&named, Nested { pair: (1, 2) }).unwrap(), "1,2");
+    assert_eq!(row(&named, ware("tea")).unwrap(), "tea,,3");
+    let rows = csv::rows().strict();
     check(&rows, ((), 1, ware("tea"), vec![2, 3]), ",1,tea,,3,2,3");
     check(&rows, (1, Vec::<u8>::new()), "1");
     check_refused(&rows, (vec![1], 2), "field 2 follows a list");
@@ -229,4 +234,16 @@ fn a_value_keeps_its_structure_or_is_refused() {
     check_refused(&rows.clone().columns(["a", "b"]), Nested { pair: (1, 2) }, "several values");
     let blank = written(|out| rows.lines::<(String, Option<u8>)>()((" ".to_owned(), None), out));
     assert!(blank.unwrap_err().contains("all its fields are blank"));
+}
+
+#[test]
+fn a_skipped_field_at_the_end_is_read_as_its_default() {
+    #[derive(Debug, PartialEq, Deserialize, Serialize)]
+    struct Tagged {
+        id: u8,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        tags: Vec<String>,
+    }
+    check(&csv::rows(), Tagged { id: 1, tags: Vec::new() }, "1");
+    check(&csv::rows(), Tagged { id: 1, tags: vec![String::new()] }, "1,");
 }
