@@ -37,13 +37,15 @@ pub struct AnyFiles {
     systems: Vec<Box<dyn Files + Send>>,
     registry: Registry,
     tell: Tell,
-    /// The lists that other threads are making: at most one for each request, and
-    /// [`LISTS_MAX`] altogether.
-    lists: BTreeMap<ListRequest, PendingListing>,
+    /// The lists that other threads are making: at most one for each request and kind of
+    /// identities, and [`LISTS_MAX`] altogether.
+    lists: BTreeMap<(ListRequest, bool), PendingListing>,
     /// When the present second has begun, and for how long lists were waited for in it.
     waited: (Instant, Duration),
     /// The globs that were listed. A job has few.
     globs: BTreeSet<String>,
+    /// See [`Files::set_portable_identities`].
+    are_portable: bool,
 }
 
 impl fmt::Debug for AnyFiles {
@@ -80,7 +82,15 @@ impl AnyFiles {
     pub fn with(registry: Registry, tell: Tell) -> Self {
         let systems = SYSTEMS.iter().map(|system| system.files(&registry, tell)).collect();
         let waited = (Instant::now(), Duration::ZERO);
-        Self { systems, registry, tell, lists: BTreeMap::new(), waited, globs: BTreeSet::new() }
+        Self {
+            systems,
+            registry,
+            tell,
+            lists: BTreeMap::new(),
+            waited,
+            globs: BTreeSet::new(),
+            are_portable: false,
+        }
     }
 
     /// For a process that only looks at the output of a job whose tasks can run on other machines:
@@ -119,15 +129,16 @@ impl AnyFiles {
     /// The answer, if it is there after a moment. The same request has to be asked again if not.
     fn answer_soon(&mut self, request: ListRequest) -> Result<Option<Vec<FileInfo>>, IoError> {
         let at = Instant::now();
+        let key = (request, self.are_portable);
         // Only the first call waits.
-        let (list, wait) = match self.lists.remove(&request) {
+        let (list, wait) = match self.lists.remove(&key) {
             Some(pending) => (pending.list, Duration::ZERO),
             None => {
                 self.lists.retain(|_, pending| at.duration_since(pending.at) < LIST_KEPT);
                 if self.lists.len() >= LISTS_MAX {
                     return Ok(None);
                 }
-                let list = answer_apart(request.clone(), self.registry.clone(), self.tell);
+                let list = answer_apart(key.clone(), self.registry.clone(), self.tell);
                 (list, self.patience(at))
             }
         };
@@ -138,11 +149,11 @@ impl AnyFiles {
         match answer {
             Ok(found) => found.map(Some),
             Err(RecvTimeoutError::Timeout) => {
-                self.lists.insert(request, PendingListing { at, list });
+                self.lists.insert(key, PendingListing { at, list });
                 Ok(None)
             }
             // The thread could not be started, or has panicked.
-            Err(RecvTimeoutError::Disconnected) => self.answer(&request).map(Some),
+            Err(RecvTimeoutError::Disconnected) => self.answer(&key.0).map(Some),
         }
     }
 
@@ -191,6 +202,11 @@ impl Files for AnyFiles {
         self.of(path).times(path)
     }
 
+    fn set_portable_identities(&mut self, are_portable: bool) -> bool {
+        self.systems[0].set_portable_identities(are_portable);
+        std::mem::replace(&mut self.are_portable, are_portable)
+    }
+
     fn earlier_identities(&mut self, file: &FileInfo) -> Vec<u64> {
         self.of(&file.path).earlier_identities(file)
     }
@@ -206,14 +222,18 @@ impl Files for AnyFiles {
 
 /// Lists files in a thread of its own.
 fn answer_apart(
-    request: ListRequest,
+    (request, are_portable): (ListRequest, bool),
     registry: Registry,
     tell: Tell,
 ) -> Receiver<Result<Vec<FileInfo>, IoError>> {
     let (sender, list) = channel();
     let thread = Builder::new().name("gear-list".into());
     // The caller may have ended by then. If there is no thread, the caller notices that.
-    let _ = thread.spawn(move || sender.send(AnyFiles::with(registry, tell).answer(&request)));
+    let _ = thread.spawn(move || {
+        let mut files = AnyFiles::with(registry, tell);
+        files.set_portable_identities(are_portable);
+        sender.send(files.answer(&request))
+    });
     list
 }
 

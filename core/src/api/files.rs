@@ -65,9 +65,18 @@ pub trait Files {
         None
     }
 
-    /// The identities that the second release of Gear has given to a file of this machine, with and
-    /// without its creation time. Stored positions can have them. A driver that wraps another one
-    /// passes the call on.
+    /// Chooses other identities for the files of this machine: those in which Gear's file source
+    /// can compare inodes without creation times. Returns the choice before, which the caller has
+    /// to restore before it returns, because all sources of a thread share the driver. A driver
+    /// that wraps another one passes the call on.
+    fn set_portable_identities(&mut self, are_portable: bool) -> bool {
+        let _ = are_portable;
+        false
+    }
+
+    /// The usual identities of a file of this machine, with and without its creation time, whatever
+    /// [`Self::set_portable_identities`] has chosen. The file source of the second release has
+    /// stored them. A driver that wraps another one passes the call on.
     fn earlier_identities(&mut self, file: &FileInfo) -> Vec<u64> {
         let _ = file;
         Vec::new()

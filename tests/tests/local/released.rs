@@ -202,7 +202,7 @@ fn give_identities(room: &Room) {
         let mut record = fs::read(&path).expect("the record can be read");
         for (name, had) in had {
             let file = files.stat(&room.path(name).to_string_lossy()).expect("it was unpacked");
-            let has = files.earlier_identities(&file)[0];
+            let has = file.identity;
             while let Some(at) = record.windows(8).position(|it| it == had.to_le_bytes()) {
                 record[at..at + 8].copy_from_slice(&has.to_le_bytes());
             }

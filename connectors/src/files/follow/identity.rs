@@ -1,6 +1,6 @@
 //! What tells a file apart from others, also on another machine.
 //!
-//! An identity has three parts, from its first bits to its last ones:
+//! The source asks its driver for portable identities. One has three parts, from first to last:
 //!
 //! - The inode.
 //! - A hash of the creation time, because inodes are soon reused, and whether that time is known.

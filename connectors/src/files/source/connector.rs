@@ -11,6 +11,7 @@ use gear_core::message::Partition;
 use gear_core::time::{Time, WallTime};
 
 use super::changes::Changes;
+use super::portable;
 use super::position::discovery_name;
 use super::reader::FilesReader;
 use super::reconcile::reconcile;
@@ -316,7 +317,7 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
 
     fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {
         if self.follow {
-            return self.followed(files);
+            return portable::with_files(files, |files| self.followed(files));
         }
         let found = self.files(files)?;
         let total = found.iter().map(|file| file.len).filter(|len| *len != ONCE).sum();
@@ -363,9 +364,11 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
         if self.follow {
             return Ok(None);
         }
-        let mut found = self.files(files)?;
-        leave_out(&self.patterns, &mut found);
-        Ok(Changes::of(read, &found, finished, files).text())
+        portable::with_files(files, |files| {
+            let mut found = self.files(files)?;
+            leave_out(&self.patterns, &mut found);
+            Ok(Changes::of(read, &found, finished, files).text())
+        })
     }
 
     fn reconcile(&self, partitions: &mut [Partition]) {

@@ -10,6 +10,7 @@ pub(crate) mod hidden;
 mod order;
 mod part;
 mod parts;
+mod portable;
 mod position;
 mod probe;
 pub(super) mod reader;

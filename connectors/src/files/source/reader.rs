@@ -15,6 +15,7 @@ use gear_core::time::{EventTime, WallTime};
 use super::fill::Filler;
 use super::part::Part;
 use super::parts::Parts;
+use super::portable;
 use super::probe::{self, Prober, Sampled, TakeSample};
 use super::schedule::Scheduler;
 use crate::faults::{Fault, Faults, NoFaults};
@@ -57,7 +58,9 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
     type Out = L::Out;
 
     fn open(&mut self, partitions: &[Partition], cx: &mut SourceContext<'_>) -> Result<(), String> {
-        let parts = partitions.iter().map(|it| Part::open(it, cx.files)).collect::<Result<_, _>>();
+        let parts = portable::with_files(cx.files, |files| {
+            partitions.iter().map(|it| Part::open(it, files)).collect::<Result<Vec<_>, _>>()
+        });
         let parts = parts.map_err(|error| self.failed(error))?;
         self.parts.open(parts, cx.now);
         self.base = 0;
@@ -195,7 +198,8 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     ) -> Probed {
         let Some(part) = self.parts.get(partition as usize) else { return Probed::Unknown };
         let new = || Box::new(Prober::new(Self::new(&[], self.options.for_samples())));
-        self.prober.get_or_insert_with(new).probe(partition, part, take, cx)
+        let prober = self.prober.get_or_insert_with(new);
+        portable::with_context(cx, |cx| prober.probe(partition, part, take, cx))
     }
 
     /// Gives the current row, or the next one of the buffer, behind the header of its file.
@@ -249,7 +253,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     ) -> Result<Advance, String> {
         let reason = match found {
             NextLine::Line => return Ok(Advance::Record),
-            NextLine::Nothing => return self.refill(cx),
+            NextLine::Nothing => return portable::with_context(cx, |cx| self.refill(cx)),
             NextLine::TooLong => self.options.too_long(self.cursor(), self.lines.line()),
             NextLine::NotUtf8 => format!(
                 "{} is not UTF-8; if the file has another encoding, name it with `.encoding(..)` \

@@ -59,6 +59,8 @@ pub struct OsFiles {
     seen: BTreeMap<String, u64>,
     /// Pipes that are being read: at most one for each pattern of a source.
     once: BTreeMap<String, Once>,
+    /// See [`Files::set_portable_identities`].
+    are_portable: bool,
     claims: Claims,
     registry: Registry,
 }
@@ -138,7 +140,7 @@ impl Files for OsFiles {
         let (paths, is_named) = find::find(pattern, LISTED_FILES_MAX)?;
         let mut found = Vec::with_capacity(paths.len());
         for path in &paths {
-            match info(utf8(path)?) {
+            match info(utf8(path)?, self.are_portable) {
                 // It was renamed or removed after the folder was listed.
                 Err(error) if error.kind == IoErrorKind::NotFound && !is_named => {}
                 info => found.push(info?),
@@ -156,16 +158,16 @@ impl Files for OsFiles {
             // A link is a second name of a file, which has its own. A file may be gone by now.
             let file = entry.metadata().ok().filter(Metadata::is_file);
             if let (Some(name), Some(file)) = (entry.file_name().to_str(), file) {
-                found.push(of_file(&format!("{folder}{name}"), &file));
+                found.push(of_file(&format!("{folder}{name}"), &file, self.are_portable));
             }
         }
         Ok(found)
     }
 
     fn stat(&mut self, path: &str) -> Result<FileInfo, IoError> {
-        let info = info(path)?;
+        let info = info(path, self.are_portable)?;
         let stale = self.open.files.get(path).is_some_and(|(file, _)| {
-            file.0.metadata().map(|metadata| identity_of(&metadata)).ok() != Some(info.identity)
+            !file.0.metadata().is_ok_and(|metadata| has_identity(&metadata, info.identity))
         });
         if stale {
             self.open.forget(path);
@@ -192,7 +194,7 @@ impl Files for OsFiles {
             let file = self.open.get(path, || {
                 let file = File::open(path)?;
                 let same = seen.is_none_or(|seen| {
-                    file.metadata().is_ok_and(|metadata| identity_of(&metadata) == *seen)
+                    file.metadata().is_ok_and(|metadata| has_identity(&metadata, *seen))
                 });
                 if same { Ok(file) } else { Err(io::ErrorKind::NotFound.into()) }
             });
@@ -227,11 +229,13 @@ impl Files for OsFiles {
         is_sound.then_some(FileTimes { written, changed, created })
     }
 
+    fn set_portable_identities(&mut self, are_portable: bool) -> bool {
+        std::mem::replace(&mut self.are_portable, are_portable)
+    }
+
     fn earlier_identities(&mut self, file: &FileInfo) -> Vec<u64> {
-        let metadata = fs::metadata(&file.path).ok().filter(|it| identity_of(it) == file.identity);
-        let Some(metadata) = metadata else { return Vec::new() };
-        let hashes = [created(&metadata), 0].map(|created| mix(mix(metadata.ino()) ^ created));
-        hashes.map(|hash| identity::identity(hash, number_of(metadata.dev()))).to_vec()
+        let metadata = fs::metadata(&file.path).ok().filter(|it| has_identity(it, file.identity));
+        metadata.map_or_else(Vec::new, |it| vec![hash_of(&it, created(&it)), hash_of(&it, 0)])
     }
 
     fn service(&mut self, kind: &str) -> Option<&mut dyn std::any::Any> {
@@ -262,7 +266,7 @@ fn utf8(path: &Path) -> Result<&str, IoError> {
     path.to_str().ok_or_else(|| io_error(&path.to_string_lossy(), reason, IoErrorKind::Other))
 }
 
-fn info(path: &str) -> Result<FileInfo, IoError> {
+fn info(path: &str, is_portable: bool) -> Result<FileInfo, IoError> {
     let found = if path == "-" { None } else { Some(fs::metadata(path)) };
     let found = found.transpose().map_err(|error| failed(path, &error))?;
     let Some(metadata) = found.filter(|metadata| !once::is_stream(metadata)) else {
@@ -273,7 +277,7 @@ fn info(path: &str) -> Result<FileInfo, IoError> {
         let reason = "this is neither a file nor a pipe; name a file, a folder or a pattern";
         return Err(io_error(path, reason, IoErrorKind::Other));
     }
-    let file = of_file(path, &metadata);
+    let file = of_file(path, &metadata, is_portable);
     Ok(if once::is_from_kernel(&metadata) { FileInfo { len: ONCE, ..file } } else { file })
 }
 
@@ -296,15 +300,29 @@ fn without_links(found: Vec<FileInfo>) -> Vec<FileInfo> {
     found.into_iter().filter(is_needed).collect()
 }
 
-fn of_file(path: &str, metadata: &Metadata) -> FileInfo {
-    let identity = identity_of(metadata);
+fn of_file(path: &str, metadata: &Metadata, is_portable: bool) -> FileInfo {
+    let identity = identity_of(metadata, is_portable);
     // The first release of Gear hashed the number of the file system as well.
     let earlier = mix(mix(mix(metadata.dev()) ^ metadata.ino()) ^ created(metadata));
     FileInfo { path: path.to_owned(), len: metadata.len(), identity, version: identity ^ earlier }
 }
 
-fn identity_of(metadata: &Metadata) -> u64 {
-    identity::of_inode(metadata.ino(), created(metadata), number_of(metadata.dev()))
+fn identity_of(metadata: &Metadata, is_portable: bool) -> u64 {
+    if is_portable {
+        identity::of_inode(metadata.ino(), created(metadata), number_of(metadata.dev()))
+    } else {
+        hash_of(metadata, created(metadata))
+    }
+}
+
+/// The usual identity. Sources of users store it, so it must never change.
+fn hash_of(metadata: &Metadata, created: u64) -> u64 {
+    identity::identity(mix(mix(metadata.ino()) ^ created), number_of(metadata.dev()))
+}
+
+/// True if this is the file's identity, of either kind.
+fn has_identity(metadata: &Metadata, identity: u64) -> bool {
+    identity_of(metadata, true) == identity || identity_of(metadata, false) == identity
 }
 
 /// The number of a file system. A machine counts the disks of each kind from the beginning, so the

@@ -255,6 +255,7 @@ fn a_file_is_known_by_what_the_first_release_has_saved() {
 fn a_file_is_known_by_what_the_second_release_has_saved_on_any_machine() {
     let folder = tempfile::tempdir().unwrap();
     let mut files = OsFiles::default();
+    files.set_portable_identities(true);
     let [file, other] = ["log", "other"].map(|name| {
         fs::write(text(folder.path(), name), "abc").unwrap();
         files.stat(&text(folder.path(), name)).unwrap()
@@ -264,6 +265,38 @@ fn a_file_is_known_by_what_the_second_release_has_saved_on_any_machine() {
         let saved = (mix(mix(metadata.ino()) ^ time) & !0xfff) | 0x123;
         assert!(identity::is_of_restored(saved, &file, &mut files));
         assert!(!identity::is_of_restored(saved, &other, &mut files));
+    }
+}
+
+#[test]
+fn only_the_file_source_sees_portable_identities() {
+    use gear_core::api::source::{Advance, Source as _, SourceConnector as _, SourceContext};
+    use gear_core::message::Partition;
+    use gear_core::time::Time;
+
+    let folder = tempfile::tempdir().unwrap();
+    let path = text(folder.path(), "log");
+    fs::write(&path, "a\nb\n").unwrap();
+    let metadata = fs::metadata(&path).unwrap();
+    let mut files = crate::schemes::AnyFiles::new(|_| {});
+    let connector = crate::files::source([path.as_str()]);
+    let partition = Partition::new(&connector.partitions(&mut files).unwrap()[0]);
+    let mut reader = connector.source();
+    let mut cx = SourceContext { now: Time::ZERO, wall: WallTime(0), files: &mut files };
+    reader.open(&[partition], &mut cx).unwrap();
+    assert!((0..9).any(|_| matches!(reader.advance(&mut cx), Ok(Advance::Record))));
+    let portable = identity_of(&metadata, true);
+    assert_eq!(reader.positions()[0].position.as_ref().unwrap()[2..10], portable.to_le_bytes());
+    // What the two releases have given to all sources.
+    let (inode, time) = (metadata.ino(), created(&metadata));
+    let first = mix(mix(mix(metadata.dev()) ^ inode) ^ time);
+    let second = (mix(mix(inode) ^ time) & !0xfff) | (number_of(metadata.dev()) & 0xfff);
+    let file = files.stat(&path).unwrap();
+    assert_eq!((file.identity ^ file.version, file.identity), (first, second));
+    for (is_portable, identity) in [(true, portable), (false, second)] {
+        files.set_portable_identities(is_portable);
+        let listed = std::iter::repeat_with(|| files.list_soon(&path).unwrap()).flatten().next();
+        assert_eq!(listed.unwrap()[0].identity, identity);
     }
 }
 

@@ -176,6 +176,10 @@ impl Files for WatchedFiles {
         self.read(path, |files| files.times(path))
     }
 
+    fn set_portable_identities(&mut self, are_portable: bool) -> bool {
+        self.files.set_portable_identities(are_portable)
+    }
+
     fn earlier_identities(&mut self, file: &FileInfo) -> Vec<u64> {
         self.read(&file.path, |files| files.earlier_identities(file))
     }
