@@ -88,9 +88,7 @@ fn standard(text: &str, local: Option<&TimeZone>) -> Result<EventTime, Unreadabl
         // `CST` stands for several offsets. The abbreviation of a zone has at least three letters:
         // `BC` and `PM` change the time, and must not be ignored.
         Some(word) if word.bytes().all(|byte| byte.is_ascii_uppercase()) => {
-            if offset.is_none() || word.len() < 3 {
-                return Err(Unreadable::Abbreviation);
-            }
+            offset = Some(offset.filter(|_| word.len() >= 3).ok_or(Unreadable::Abbreviation)?);
         }
         Some(word) => {
             // Beside an offset the rules are not needed, but any other word is a mistake.
