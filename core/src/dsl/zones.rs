@@ -134,7 +134,7 @@ impl LocalTime {
     /// As [`Self::parse`], for a time in a format of `strftime`, such as `%d.%m.%Y %H:%M`.
     ///
     /// # Errors
-    /// If the text has another format, or if there is no such date.
+    /// If the text has another format, or if the date does not exist.
     pub fn parse_with(&self, format: &str, text: &str) -> Result<EventTime, WrongTime> {
         text::read_with(format, text, Some(&self.0))
     }

@@ -1,4 +1,4 @@
-//! Writes a value as a row that the same options read as that value, or says why there is none.
+//! Writes a value as a row of CSV, or refuses it with the reason why a row cannot hold it.
 //!
 //! The writer of the crate csv does not know the options of the reader, and never refuses a text.
 //! Where its row can be read back, this one has the same bytes.

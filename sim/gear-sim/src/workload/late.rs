@@ -42,7 +42,7 @@ impl Reported {
         reported
     }
 
-    /// Removes one report of this record; false if there is none.
+    /// Removes one report of this record; false if it was not reported.
     pub(crate) fn take(&mut self, operator: &str, at: EventTime, record: &[u8]) -> bool {
         let times = self.0.get_mut(operator).and_then(|all| all.get_mut(&(at.0, digest(record))));
         let Some(times) = times.filter(|times| **times > 0) else { return false };

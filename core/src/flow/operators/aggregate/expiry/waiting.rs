@@ -62,7 +62,7 @@ impl<V: Owned> Waiting<V> {
         self.records = states.waiting::<(u64, EventTime, T)>("waiting records");
     }
 
-    /// The time to live for which the buckets were made; none if there are no buckets.
+    /// The time to live for which the buckets were made. Only a key with buckets has it.
     pub(super) fn width<O: Record, T: Record>(&self, cx: &ProcessContext<'_, O, T>) -> Option<i64> {
         cx.get(self.buckets).map(|(_, width, _)| width)
     }
