@@ -1,13 +1,15 @@
-//! Reads the commit log of a job without taking part in it.
+//! Reads or fences the commit log of a job, without leading the job.
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gear_core::checkpoint::history::Records;
 use gear_core::checkpoint::record::{FOLDER, Record, number_of};
-use gear_core::effect::{StoreReply, StoreRequest};
+use gear_core::checkpoint::{Log, LogError, LogEvent};
+use gear_core::effect::{Effect, StoreReply, StoreRequest};
 use gear_core::id::LogNumber;
-use gear_core::time::WallTime;
+use gear_core::time::{Time, WallTime};
 use object_store::ObjectStore;
 
 use crate::job::drivers::store::perform;
@@ -42,6 +44,36 @@ async fn read(store: &dyn ObjectStore, number: LogNumber, name: String) -> Resul
         // The record belongs to an epoch that was deleted in the meantime.
         StoreReply::Missing => Ok(Records::new()),
         other => Err(format!("{name} cannot be read: {other}")),
+    }
+}
+
+/// Starts a log, and performs its requests until it is open.
+///
+/// # Errors
+/// Why it does not open.
+pub(crate) async fn open(store: &dyn ObjectStore, log: &mut Log) -> Result<(), LogError> {
+    let (mut now, mut effects) = (Time::ZERO, Vec::new());
+    log.start(&mut effects);
+    loop {
+        let requests = std::mem::take(&mut effects).into_iter().filter_map(|effect| match effect {
+            Effect::Store { token, request } => {
+                Some(async move { (token, perform(store, request).await) })
+            }
+            _ => None,
+        });
+        for (token, reply) in join_all(requests).await {
+            match log.handle_stored(now, token, reply, &mut effects) {
+                Some(LogEvent::Failed(error)) => return Err(error),
+                Some(_) => return Ok(()),
+                None => {}
+            }
+        }
+        if effects.is_empty() {
+            let retry = log.next_timeout().expect("invariant: a log that opens has a request");
+            tokio::time::sleep(Duration::from_nanos(retry.0.saturating_sub(now.0))).await;
+            now = retry;
+            log.handle_timeout(now, &mut effects);
+        }
     }
 }
 

@@ -24,8 +24,7 @@ pub struct Log {
     identity: Identity,
     /// Distinguishes our fence from that of another app master that chose the same term.
     incarnation: u64,
-    /// The term that the masters have granted; none if only the log decides who leads.
-    granted: Option<AppTerm>,
+    claim: Claim,
     term: AppTerm,
     phase: Phase,
     requests: Requests<Purpose>,
@@ -41,6 +40,17 @@ pub struct Log {
     writing: Option<Writing>,
     /// The number of the next record.
     next: LogNumber,
+}
+
+/// Why the fence is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Claim {
+    /// To lead a job in one process, where only the log decides who leads.
+    Alone,
+    /// To lead an app with the term that the masters have granted.
+    Granted(AppTerm),
+    /// To remove the job's state.
+    Discard,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,7 +167,7 @@ impl Log {
         Self {
             identity,
             incarnation,
-            granted,
+            claim: granted.map_or(Claim::Alone, Claim::Granted),
             term: granted.unwrap_or_default(),
             phase: Phase::New,
             requests: Requests::new(0),
@@ -168,6 +178,21 @@ impl Log {
             writing: None,
             next: LogNumber(1),
         }
+    }
+
+    /// A log that only fences off whoever still leads, before the job's state is removed.
+    ///
+    /// So the records may have other arguments and another format version, and `incarnation` may
+    /// have been used before. An empty log opens without a fence.
+    #[must_use]
+    pub fn to_discard(identity: Identity, incarnation: u64) -> Self {
+        Self { claim: Claim::Discard, ..Self::new(identity, incarnation, None) }
+    }
+
+    /// The number of our fence, once it is written.
+    #[must_use]
+    pub const fn fence(&self) -> Option<LogNumber> {
+        self.fence
     }
 
     /// The job to which the log belongs. Every record has to name it.
@@ -295,15 +320,20 @@ impl Log {
     /// Writes our fence after all records that have been read.
     fn write_fence(&mut self, out: &mut Vec<Effect>) -> Step {
         self.check_identity()?;
-        self.check_versions()?;
+        if self.claim != Claim::Discard {
+            self.check_versions()?;
+        } else if self.last().is_none() {
+            self.phase = Phase::Open;
+            return Ok(Some(LogEvent::Opened(Box::default())));
+        }
         self.keep_identity();
         let highest = self.highest_foreign_term();
         // An unreadable record may be a fence, so each counts as one more term.
         let unreadable = self.records.values().filter(|record| record.is_err()).count() as u64;
-        self.term = match self.granted {
-            Some(granted) if granted <= highest => return Err(self.superseded(highest)),
-            Some(granted) => granted,
-            None => AppTerm(self.term.max(highest).0 + unreadable + 1),
+        self.term = match self.claim {
+            Claim::Granted(granted) if granted <= highest => return Err(self.superseded(highest)),
+            Claim::Granted(granted) => granted,
+            Claim::Alone | Claim::Discard => AppTerm(self.term.max(highest).0 + unreadable + 1),
         };
         assert!(self.term > highest);
         if let Some(last) = self.last() {
@@ -332,9 +362,9 @@ impl Log {
     /// name of the job: the masters keep every other app out of it, and a new version of the job
     /// may have other arguments.
     fn check_identity(&self) -> Result<(), LogError> {
-        let is_ours = |found: &Identity| match self.granted {
-            Some(_) => found.app == self.identity.app,
-            None => found.same_job(&self.identity),
+        let is_ours = |found: &Identity| match self.claim {
+            Claim::Granted(_) | Claim::Discard => found.app == self.identity.app,
+            Claim::Alone => found.same_job(&self.identity),
         };
         match self.found_identity() {
             Some(found) if !is_ours(found) => Err(LogError::OtherJob {
@@ -349,7 +379,9 @@ impl Log {
     /// the first release compare them. Such a program could not return otherwise if a later version
     /// with other arguments fails.
     fn keep_identity(&mut self) {
-        if let Some(found) = self.found_identity().filter(|_| self.granted.is_some()) {
+        if let Some(found) =
+            self.found_identity().filter(|_| matches!(self.claim, Claim::Granted(_)))
+        {
             self.identity = found.clone();
         }
     }
@@ -379,7 +411,9 @@ impl Log {
     /// The highest term of all records but our own fences; 0 if there is none.
     fn highest_foreign_term(&self) -> AppTerm {
         let foreign = self.records.values().flatten().filter(|record| match record {
-            Record::Fence(fence) => fence.incarnation != self.incarnation,
+            Record::Fence(fence) => {
+                self.claim == Claim::Discard || fence.incarnation != self.incarnation
+            }
             Record::Epoch(_) | Record::Closed(_) | Record::Attempt(_) => true,
         });
         foreign.map(Record::term).max().unwrap_or_default()

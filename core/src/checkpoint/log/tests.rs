@@ -141,3 +141,30 @@ fn something_unreadable_in_the_way_is_named() {
     let Some(LogEvent::Failed(error)) = event else { panic!("{event:?}") };
     assert!(error.to_string().contains("log/0000000002"), "{error}");
 }
+
+#[test]
+fn a_log_that_is_discarded_may_have_other_arguments_and_versions_and_our_incarnation() {
+    let ours = Identity { digest: 2, arguments: "other".into(), ..Identity::default() };
+    let StoreReply::Bytes(mut newer) = fence(3) else { unreachable!("it is bytes") };
+    newer[6] = 77;
+    // An unreadable record counts as one term.
+    for (found, term) in [(fence(3), 4), (StoreReply::Bytes(newer), 2)] {
+        let (mut log, mut out) = (Log::to_discard(ours.clone(), 8), Vec::new());
+        let names = |last| StoreReply::Names((1..=last).map(LogNumber).map(object_name).collect());
+        log.start(&mut out);
+        for reply in [names(1), found, StoreReply::Done] {
+            assert_eq!(answer(&mut log, &mut out, reply), None);
+        }
+        assert!(matches!(answer(&mut log, &mut out, names(2)), Some(LogEvent::Opened(_))));
+        assert_eq!((log.fence(), log.term()), (Some(LogNumber(2)), AppTerm(term)));
+    }
+}
+
+#[test]
+fn an_empty_log_is_discarded_without_a_fence() {
+    let (mut log, mut out) = (Log::to_discard(Identity::default(), 8), Vec::new());
+    log.start(&mut out);
+    let opened = answer(&mut log, &mut out, StoreReply::Names(Vec::new()));
+    assert!(matches!(opened, Some(LogEvent::Opened(_))), "{opened:?}");
+    assert_eq!((log.fence(), out), (None, Vec::new()));
+}

@@ -10,11 +10,11 @@ use gear_connectors::files;
 use gear_connectors::schemes::{AnyFiles, AnyPerformer};
 use gear_core::checkpoint::history::Records;
 use gear_core::checkpoint::record::{
-    EpochRecord, FOLDER, Fence, Identity, Record, number_of, object_name,
+    EpochRecord, FOLDER, Identity, Record, number_of, object_name,
 };
 use gear_core::checkpoint::retention::{OUTPUT, QUARANTINE, STATE};
-use gear_core::effect::{Blob, IoRequest, StoreReply, StoreRequest};
-use gear_core::id::{AppTerm, LogNumber};
+use gear_core::checkpoint::{Log, LogError};
+use gear_core::effect::{IoRequest, StoreReply, StoreRequest};
 use object_store::ObjectStore;
 
 use super::lock::StateLock;
@@ -25,10 +25,6 @@ use crate::job::drivers::store::{local_runtime, perform};
 /// The incarnation in the fence if the user has asked for the removal. Any other fence has a random
 /// one.
 pub(super) const ASKED: u64 = u64::MAX;
-
-/// How often a fence is written. It comes too late only if this process stalls for several epochs
-/// of the other one.
-const FENCES_MAX: usize = 100;
 
 /// True if a run was ended before it had removed all of these records, as the user had asked. The
 /// job may look as if it could continue, but a part of its output is gone.
@@ -47,19 +43,20 @@ pub(super) fn remove(
     incarnation: u64,
 ) -> Result<(), String> {
     let runtime = local_runtime().map_err(|error| error.to_string())?;
-    let records = runtime.block_on(commit_log::records(store))?;
-    let found = records.values().rev().find_map(|record| record.as_ref().ok());
-    if let Some(found) = found.map(Record::identity).filter(|found| found.app != identity.app) {
-        return Err(format!(
-            "they belong to the job `{}`, and this is `{}`; choose another folder with `--state`",
-            found.app, identity.app
-        ));
-    }
-    let fence = match runtime.block_on(fence_off(store, records, identity, incarnation)) {
+    let mut log = Log::to_discard(identity.clone(), incarnation);
+    match runtime.block_on(commit_log::open(store, &mut log)) {
+        Ok(()) => {}
         // A full disk takes no record, and what follows makes room.
-        Err(_) if lock.is_ours() => None,
-        fence => fence?,
-    };
+        Err(LogError::Store { .. }) if lock.is_ours() => {}
+        Err(LogError::OtherJob { found, .. }) => {
+            return Err(format!(
+                "they belong to the job `{}`, and this is `{}`; choose another folder with `--state`",
+                found.app, identity.app
+            ));
+        }
+        Err(error) => return Err(error.to_string()),
+    }
+    let fence = log.fence().map(object_name);
     // It may still show output that has committed.
     lock.wait_until_ours();
     let mut has_begun = false;
@@ -74,61 +71,6 @@ pub(super) fn remove(
         let _ = runtime.block_on(delete(store, fence.into_iter().collect()));
     }
     removed
-}
-
-/// Writes a fence behind the last record, so that no other process commits anything more. Returns
-/// its name; none if the log is empty. `records` is what the log had a moment ago.
-async fn fence_off(
-    store: &dyn ObjectStore,
-    mut records: Records,
-    identity: &Identity,
-    incarnation: u64,
-) -> Result<Option<String>, String> {
-    for _ in 0..FENCES_MAX {
-        let fence = write_fence(store, &records, identity, incarnation).await?;
-        let log = names(store, FOLDER).await?;
-        let mut numbers: Vec<LogNumber> = log.iter().filter_map(|name| number_of(name)).collect();
-        numbers.sort_unstable();
-        // A number is also free if the other process has gone on, and has deleted its old records.
-        // A fence in that gap stops nothing.
-        let is_last = match numbers[..] {
-            [.., before, last] => fence == Some(last) && before.next() == last,
-            _ => fence.is_none() && numbers.is_empty(),
-        };
-        let name = fence.map(object_name);
-        if is_last {
-            return Ok(name);
-        }
-        delete(store, name.into_iter().collect()).await?;
-        records = commit_log::records(store).await?;
-    }
-    Err("another process keeps writing to the commit log: stop it, and start again".into())
-}
-
-/// Writes a fence at the first free number behind these records, if there are any.
-async fn write_fence(
-    store: &dyn ObjectStore,
-    records: &Records,
-    identity: &Identity,
-    incarnation: u64,
-) -> Result<Option<LogNumber>, String> {
-    let Some((last, _)) = records.last_key_value() else { return Ok(None) };
-    // An unreadable record may be a fence, so each counts as one more term.
-    let unreadable = records.values().filter(|record| record.is_err()).count() as u64;
-    let highest = records.values().flatten().map(Record::term).max().unwrap_or_default();
-    let (term, identity) = (AppTerm(highest.0 + unreadable + 1), identity.clone());
-    let bytes = Blob::from(Record::Fence(Fence { term, incarnation, identity }).encode());
-    let mut number = last.next();
-    loop {
-        let name = object_name(number);
-        let request = StoreRequest::Create { name: name.clone(), bytes: bytes.clone() };
-        match commit_log::ask(store, request).await {
-            StoreReply::Done => return Ok(Some(number)),
-            // The other process has just committed an epoch.
-            StoreReply::Exists => number = number.next(),
-            other => return Err(format!("{name} cannot be written: {other}")),
-        }
-    }
 }
 
 /// The descriptions of output in a record.
@@ -217,9 +159,11 @@ async fn delete(store: &dyn ObjectStore, names: Vec<String>) -> Result<(), Strin
 
 #[cfg(test)]
 mod tests {
-    use gear_core::checkpoint::record::TaskKey;
-    use gear_core::id::Epoch;
+    use gear_core::checkpoint::record::{Fence, TaskKey};
+    use gear_core::effect::Effect;
+    use gear_core::id::{AppTerm, Epoch, LogNumber};
     use gear_core::message::TaskSnapshot;
+    use gear_core::time::Time;
     use object_store::memory::InMemory;
 
     use super::super::RunError;
@@ -303,18 +247,27 @@ mod tests {
 
     #[test]
     fn the_fence_is_last_although_the_other_process_has_gone_on_and_deleted_old_records() {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         // The records may also have been deleted between the listing and their reading.
-        for has_read_any in [true, false] {
+        for answers_before in [1, 3] {
             let store = with_epoch(&[]);
-            let mut records = runtime.block_on(commit_log::records(&store)).unwrap();
-            let epoch = records[&LogNumber(8)].clone().unwrap();
-            records.retain(|_, _| has_read_any);
-            put(&store, &object_name(LogNumber(20)), epoch.encode());
-            runtime.block_on(delete(&store, vec![object_name(LogNumber(8))])).unwrap();
-            let fence = runtime.block_on(fence_off(&store, records, &Identity::default(), ASKED));
-            assert_eq!(fence, Ok(Some(object_name(LogNumber(21)))));
-            assert_eq!(names_in(&store), [1, 20, 21].map(|it| object_name(LogNumber(it))));
+            let (mut log, mut out) = (Log::to_discard(Identity::default(), ASKED), Vec::new());
+            log.start(&mut out);
+            let mut answers = 0;
+            while let Some(Effect::Store { token, request }) = out.pop() {
+                log.handle_stored(Time::ZERO, token, ask(&store, request), &mut out);
+                answers += 1;
+                if answers == answers_before {
+                    let name = object_name(LogNumber(8));
+                    let epoch = ask(&store, StoreRequest::Get { name: name.clone() });
+                    let StoreReply::Bytes(epoch) = epoch else { panic!("it is there") };
+                    put(&store, &object_name(LogNumber(20)), epoch);
+                    ask(&store, StoreRequest::Delete { name });
+                }
+            }
+            assert!(log.is_idle());
+            assert_eq!(log.fence(), Some(LogNumber(21)));
+            start_over(&store, &Identity::default()).unwrap();
+            assert_eq!(names_in(&store), [object_name(LogNumber(22))]);
         }
     }
 
@@ -323,8 +276,8 @@ mod tests {
         let (store, identity) = (with_epoch(&[]), Identity::default());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         // The process is killed right after this.
-        let records = runtime.block_on(commit_log::records(&store)).unwrap();
-        runtime.block_on(fence_off(&store, records, &identity, ASKED)).unwrap();
+        let mut log = Log::to_discard(identity.clone(), ASKED);
+        runtime.block_on(commit_log::open(&store, &mut log)).unwrap();
         assert!(matches!(Earlier::read(&store), Err(RunError::HalfRemoved)));
         start_over(&store, &identity).unwrap();
         assert!(Earlier::read(&store).is_ok());
