@@ -24,15 +24,25 @@ use crate::time::Duration;
 /// are less than the time to live apart belong to one value, in whatever order they arrive. A value
 /// is emitted when the stream's time has reached its expiry, or at the end of the input.
 ///
-/// A record waits as long as it is not known to which value it belongs: if it continues no value,
-/// until the watermark is less than the time to live before it and the value before has expired. A
-/// record for a value that has expired is late: it is counted, and `.late()` has it.
+/// The first record of a key begins a value at once. A record that does not continue that value
+/// waits until it is known whether it begins another one. A record for a value that has expired is
+/// late: it is counted, and `.late()` has it.
 pub struct ExpiringStream<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> {
     pub(crate) keyed: KeyedStream<K, T, C, KF>,
     pub(crate) after: Duration,
+    pub(crate) is_strict: bool,
 }
 
 impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> ExpiringStream<K, T, C, KF> {
+    /// Treats a record as late if it is the time to live or more behind the watermark, and its key
+    /// has no value. Without this, it begins one, although its key may have been forgotten: so
+    /// `distinct` loses no new key, but can pass a very late duplicate.
+    #[must_use]
+    pub const fn strict(mut self) -> Self {
+        self.is_strict = true;
+        self
+    }
+
     /// Runs a process that forgets keys. `process` gets when they expire.
     fn forgetting<R>(
         self,
@@ -42,7 +52,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> ExpiringStream<K, T, 
     where
         R: Process<Key = K, In = T, Side = T>,
     {
-        let Self { keyed, after } = self;
+        let Self { keyed, after, is_strict } = self;
         keyed.stream.builder.borrow_mut().check_time_to_live(name, after);
         keyed.stream.builder.borrow_mut().check_expiry(name, &keyed.stream.draft);
         let stands = keyed.stream.builder.borrow().why_timers_wait(&keyed.stream.draft).is_some();
@@ -51,7 +61,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> ExpiringStream<K, T, 
             (true, true) => Clock::Stopped,
             (false, _) => Clock::Wall,
         };
-        let process = process(Expiry { time_to_live: after, clock });
+        let process = process(Expiry { time_to_live: after, clock, is_strict });
         let mut stream = keyed.with_late(name, process, ModelOp::Opaque);
         // The author does not set its timers, and knows from the check if they wait.
         stream.flow.processed.timers_wait = None;

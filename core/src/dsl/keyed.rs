@@ -377,7 +377,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
     /// # }
     /// ```
     pub fn time_to_live(self, after: Duration) -> ExpiringStream<K, T, C, KF> {
-        ExpiringStream { keyed: self, after }
+        ExpiringStream { keyed: self, after, is_strict: false }
     }
 
     /// Runs an operator of your own, with state and timers for each key.

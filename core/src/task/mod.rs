@@ -380,6 +380,7 @@ impl<F: Faults> Task<F> {
     /// Sends the clock to the readers, after all output that its advance has caused.
     fn forward(&mut self) {
         if let Some(at) = self.forward.take() {
+            let at = self.logic.reached(at);
             self.logic.outputs().watermark(at);
         }
         // An operator that waits for an epoch still has results to give, and their watermark.

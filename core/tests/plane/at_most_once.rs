@@ -201,7 +201,7 @@ fn a_record_that_has_waited_for_its_value_is_not_repeated() {
     }));
     for (stops, passed) in [(false, vec![]), (true, vec![(100, 1)])] {
         let mut rig = plane.task("w", 1);
-        rig.batch::<u64>(0, &[(100, 1)]);
+        rig.batch::<u64>(0, &[(0, 0), (100, 1)]);
         if stops {
             rig.stop(0, 1);
         } else {

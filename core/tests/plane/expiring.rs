@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use gear_core::api::key::KeyArena;
 use gear_core::api::{Key, Malformed, Record};
 use gear_core::dsl::Stream;
+use gear_core::message::Item;
 use gear_core::time::{Duration, WallTime};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -102,6 +103,10 @@ impl Op {
 }
 
 fn plane(timed: bool, op: Op, after: i64) -> Plane {
+    plane_that_is(false, timed, op, after)
+}
+
+fn plane_that_is(strict: bool, timed: bool, op: Op, after: i64) -> Plane {
     macro_rules! ends {
         ($results:expr, $shown:expr) => {{
             let results = $results;
@@ -112,6 +117,7 @@ fn plane(timed: bool, op: Op, after: i64) -> Plane {
     Plane::of(timed, move |events: Stream<Event>| {
         let keyed = events.key_by(|event| Counted(event.0));
         let expiring = keyed.time_to_live(Duration::from_micros(after as u64));
+        let expiring = if strict { expiring.strict() } else { expiring };
         let value = |(key, value): (Counted, u64)| (key.0, value);
         let passed = |event: Event| (event.0, 0_u64);
         let add = |sum: &mut u64, event: Event| {
@@ -148,6 +154,25 @@ fn got(rig: &mut Rig) -> Vec<(i64, (u8, u64))> {
     rig.records::<(u8, u64)>(0)
 }
 
+/// Fails if a result is behind a watermark that was sent before it. `sent` is the last of those.
+fn check_punctual(rig: &mut Rig, sent: &mut i64) {
+    rig.settle();
+    let edge = rig.edge_of(0);
+    for (_, item) in rig.out.iter().filter(|(channel, _)| channel.edge == edge) {
+        match item {
+            Item::Watermark(at) => *sent = at.0.max(*sent),
+            Item::Batch(batch) => {
+                let mut reader = batch.reader(0);
+                while let Some((at, _)) = reader.next::<(u8, u64)>().unwrap() {
+                    assert!(at.0 >= *sent, "{} is behind {sent}", at.0);
+                }
+            }
+            _ => {}
+        }
+    }
+    rig.out.retain(|(_, item)| !matches!(item, Item::Watermark(_)));
+}
+
 /// Records of the key 1 with these times.
 fn of_one_key(times: impl IntoIterator<Item = i64>) -> Vec<(i64, Event)> {
     times.into_iter().map(|at| (at, (1, 1))).collect()
@@ -173,12 +198,13 @@ fn expected(op: Op, records: &[(i64, Event)], clock: i64) -> Vec<(u8, u64)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 1_000, ..ProptestConfig::default() })]
 
     #[test]
     fn the_values_are_those_of_the_records_in_order_without_the_late_ones(
         timed in proptest::bool::weighted(0.8),
         is_punctual in any::<bool>(),
+        strict in any::<bool>(),
         op in proptest::sample::select(OPS.to_vec()),
         steps in vec(prop_oneof![
             5 => vec((0..4_u8, -50..90_i8), 1..8).prop_map(Step::Records),
@@ -186,19 +212,20 @@ proptest! {
             1 => Just(Step::Restart),
         ], 1..60),
     ) {
-        let plane = plane(timed, op, AFTER);
+        let plane = plane_that_is(strict, timed, op, AFTER);
         let mut rig = plane.task("e", 1);
-        let (mut taken, mut results) = (Vec::new(), Vec::new());
+        let (mut taken, mut results, mut sent) = (Vec::new(), Vec::new(), i64::MIN);
         let (mut clock, mut epoch, mut number) = (0, 0, 0_u16);
         rig.watermark(0, clock);
         for step in steps {
-            let before = clock;
             match step {
                 Step::Records(records) => {
                     let mut batch = Vec::new();
                     for (key, by) in records {
                         number += 1;
                         let by = if is_punctual { by.abs() } else { by };
+                        // Only a strict operator knows that an older record is late.
+                        let by = if strict { by } else { by.max(1 - AFTER as i8) };
                         batch.push((clock + i64::from(by), (key, number)));
                     }
                     rig.batch::<Event>(0, &batch);
@@ -222,20 +249,20 @@ proptest! {
                     rig.wall = WallTime(clock);
                 }
             }
-            for (at, result) in got(&mut rig) {
-                prop_assert!(!(timed && is_punctual) || at >= before, "{} is late", at);
-                results.push(result);
+            if timed && is_punctual {
+                check_punctual(&mut rig, &mut sent);
             }
+            results.extend(got(&mut rig).into_iter().map(|(_, result)| result));
             results.sort_unstable();
             if op.emits_at_expiry() {
                 prop_assert_eq!(&results, &expected(op, &taken, clock));
             }
         }
         rig.end();
-        for (at, result) in got(&mut rig) {
-            prop_assert!(!(timed && is_punctual) || at >= clock, "{} is late", at);
-            results.push(result);
+        if timed && is_punctual {
+            check_punctual(&mut rig, &mut sent);
         }
+        results.extend(got(&mut rig).into_iter().map(|(_, result)| result));
         results.sort_unstable();
         prop_assert_eq!(results, expected(op, &taken, i64::MAX));
     }
@@ -271,11 +298,79 @@ fn a_record_does_not_wait_if_its_value_is_known() {
 #[test]
 fn records_that_have_waited_keep_their_order() {
     for (op, right) in [(Op::Scan, vec![16, 0, 8]), (Op::Distinct, vec![16])] {
-        let mut rig = plane(true, op, 10).task("e", 1);
-        rig.batch(0, &of_one_key([16, 0, 8]));
-        rig.end();
-        assert_eq!(got(&mut rig).into_iter().map(|(at, _)| at).collect::<Vec<_>>(), right);
+        for other in [-100, 100] {
+            let mut rig = plane(true, op, 10).task("e", 1);
+            rig.batch(0, &of_one_key([other, 16, 0, 8]));
+            rig.end();
+            let times: Vec<i64> = got(&mut rig).into_iter().map(|(at, _)| at).collect();
+            assert_eq!(times, [&[other][..], &right].concat());
+        }
     }
+}
+
+#[test]
+fn a_new_key_has_its_results_at_once_and_keeps_no_record_without_a_watermark() {
+    for op in OPS {
+        let mut rig = plane(true, op, 10).task("e", 1);
+        let mut bytes = Vec::new();
+        for times in [0..1_000, 1_000..10_000] {
+            for at in times {
+                rig.batch(0, &of_one_key([at]));
+                rig.settle();
+                let is_due =
+                    !op.emits_at_expiry() && op.results(&[1; 3]).len() > at.min(2) as usize;
+                assert_eq!(got(&mut rig).len(), usize::from(is_due), "{op:?} at {at}");
+            }
+            bytes.push(rig.task.figures().state_bytes);
+        }
+        assert_eq!(bytes[0], bytes[1], "{op:?}");
+    }
+}
+
+#[test]
+fn an_earlier_value_holds_the_watermark_only_until_it_expires_also_after_a_restart() {
+    for op in OPS {
+        let plane = plane(true, op, 10);
+        let (mut rig, mut sent) = (plane.task("e", 1), i64::MIN);
+        rig.batch(0, &of_one_key([100, 5, 14]));
+        let held = |at| if op.emits_at_expiry() { at } else { 5 };
+        for (epoch, (at, passed_on)) in
+            (1..).zip([(4, 4), (20, held(20)), (23, held(23)), (24, 24)])
+        {
+            rig.watermark(0, at);
+            check_punctual(&mut rig, &mut sent);
+            assert_eq!(sent, passed_on, "{op:?} at {at}");
+            rig.barrier(0, epoch, None);
+            rig.settle();
+            rig = plane.start("e", 1, restore(epoch, &[&rig]));
+        }
+    }
+}
+
+#[test]
+fn a_record_from_the_future_does_not_make_its_key_wait() {
+    const YEAR: i64 = 365 * 24 * HOUR;
+    for (watermark, wrong) in [(i64::MIN, 100 * YEAR), (0, HOUR)] {
+        let mut rig = plane(true, Op::Updates, 10).task("e", 1);
+        rig.watermark(0, watermark);
+        rig.batch(0, &of_one_key([wrong, 1, 2]));
+        if watermark == i64::MIN {
+            rig.watermark(0, 0);
+        }
+        assert_eq!(got(&mut rig), [(1, (1, 1)), (2, (1, 2))]);
+    }
+}
+
+#[test]
+fn a_key_that_was_never_seen_is_not_late_but_its_duplicate_is() {
+    let mut rig = plane(true, Op::Distinct, 10).task("e", 1);
+    rig.watermark(0, 1_000);
+    for passed in [vec![(5, (1, 0))], vec![]] {
+        rig.batch(0, &of_one_key([5]));
+        assert_eq!(got(&mut rig), passed);
+    }
+    assert_eq!(rig.records::<Event>(1), of_one_key([5]));
+    assert!(matches!(&rig.notices[..], [one] if one.contains("`.strict()`")), "{:?}", rig.notices);
 }
 
 #[test]
@@ -310,7 +405,7 @@ fn a_job_can_choose_a_time_to_live_when_it_runs() {
 
 #[test]
 fn a_record_for_a_value_that_has_expired_is_late() {
-    let mut rig = plane(true, Op::Count, 10).task("e", 1);
+    let mut rig = plane_that_is(true, true, Op::Count, 10).task("e", 1);
     rig.batch(0, &of_one_key([0]));
     rig.watermark(0, 12);
     // The other keys have had no value: one would have expired, and one would still live.
@@ -325,9 +420,12 @@ fn a_record_for_a_value_that_has_expired_is_late() {
 #[test]
 fn a_panic_costs_only_its_record_also_if_that_has_waited() {
     let mut rig = plane(true, Op::Sum, 10).task("e", 1);
-    rig.batch::<Event>(0, &[(3, (1, 4)), (2, (1, REFUSED)), (1, (1, 5)), (30, (1, REFUSED))]);
+    rig.batch::<Event>(
+        0,
+        &[(50, (1, 1)), (3, (1, 4)), (2, (1, REFUSED)), (1, (1, 5)), (30, (1, REFUSED))],
+    );
     rig.end();
-    assert_eq!(got(&mut rig), [(13, (1, 9))]);
+    assert_eq!(got(&mut rig), [(13, (1, 9)), (60, (1, 1))]);
     let times: Vec<i64> = rig.all_quarantined().iter().map(|it| it.at.0).collect();
     assert_eq!(times, [2, 30]);
 }
@@ -337,12 +435,13 @@ fn records_that_wait_are_kept_if_the_time_to_live_changes() {
     for op in OPS {
         for (after, values) in [(5, vec![1, 1, 1, 1]), (100, vec![3, 1])] {
             let mut rig = plane(true, op, 10).task("e", 1);
-            rig.batch(0, &of_one_key([100, 125, 150, 400]));
+            rig.batch(0, &of_one_key([125, 100, 150, 400]));
             rig.barrier(0, 1, None);
-            rig.settle();
+            let before = got(&mut rig);
             let mut rig = plane(true, op, after).start("e", 1, restore(1, &[&rig]));
             rig.end();
-            let results: Vec<u64> = got(&mut rig).into_iter().map(|(_, (_, it))| it).collect();
+            let results = before.into_iter().chain(got(&mut rig));
+            let results: Vec<u64> = results.map(|(_, (_, it))| it).collect();
             let right = values.into_iter().flat_map(|count| op.results(&vec![1; count]));
             assert_eq!(results, right.collect::<Vec<_>>(), "{op:?} with {after}");
         }
@@ -360,7 +459,7 @@ fn the_input_can_get_another_type_unless_records_wait() {
     for waits in [false, true] {
         let mut rig = plane(true, Op::Sum, 10).task("e", 1);
         rig.watermark(0, 0);
-        rig.batch(0, &of_one_key([if waits { 50 } else { 5 }]));
+        rig.batch(0, &of_one_key([5, 50].into_iter().take(1 + usize::from(waits))));
         rig.barrier(0, 1, None);
         rig.settle();
         let mut rig = texts.start("e", 1, restore(1, &[&rig]));
@@ -418,7 +517,7 @@ fn a_value_comes_after_each_record_if_the_job_asks_for_that() {
     rig.batch::<Event>(0, &[(0, (1, 2)), (9, (1, 3)), (19, (1, 4)), (19, (2, 5))]);
     rig.end();
     let sums = rig.records::<(u8, u64)>(0);
-    assert_eq!(sums, [(0, (1, 2)), (9, (1, 5)), (19, (1, 4)), (19, (2, 5))]);
+    assert_eq!(sums, [(0, (1, 2)), (9, (1, 5)), (19, (2, 5)), (19, (1, 4))]);
 }
 
 #[test]
@@ -431,7 +530,7 @@ fn a_new_value_changes_the_count_at_once_if_the_job_asks_for_that() {
     rig.batch::<Event>(0, &[(0, (1, 7)), (5, (1, 8)), (9, (1, 7)), (30, (1, 7)), (31, (2, 7))]);
     rig.end();
     let counts = rig.records::<(u8, u64)>(0);
-    assert_eq!(counts, [(0, (1, 1)), (5, (1, 2)), (30, (1, 1)), (31, (2, 1))]);
+    assert_eq!(counts, [(0, (1, 1)), (5, (1, 2)), (31, (2, 1)), (30, (1, 1))]);
 }
 
 const HOUR: i64 = 3_600_000_000;

@@ -568,6 +568,11 @@ impl Rig {
         self.perform(effects);
     }
 
+    /// The edge at a port.
+    pub(crate) fn edge_of(&self, port: usize) -> u32 {
+        *self.ports_of_edges.iter().find(|(_, it)| **it == port).expect("it has readers").0
+    }
+
     /// Takes the records that left by a port, in order.
     pub(crate) fn records<T: Owned>(&mut self, port: usize) -> Vec<(i64, T)> {
         let mut records = Vec::new();

@@ -148,6 +148,7 @@ fn the_side_output_has_the_type_of_the_releases_and_no_late_record() {
         both.sink("l-out", drain());
     });
     let mut rig = plane.task("d", 1);
+    rig.batch::<Event>(0, &[(100, (1, 1))]);
     rig.watermark(0, 100);
     rig.settle();
     rig.batch::<Event>(0, &[(5, (1, 2))]);

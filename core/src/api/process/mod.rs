@@ -1,6 +1,6 @@
 //! Keyed operators of your own: named state, timers and side outputs.
 
-pub(crate) mod deletions;
+pub(crate) mod forgotten;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -9,7 +9,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 
-use self::deletions::Forgotten;
+use self::forgotten::Forgotten;
 use crate::api::conversion::{Compare, Conversion, KnownType, StoredType};
 use crate::api::key::Key;
 use crate::api::record::{Owned, Record};
@@ -343,6 +343,9 @@ pub(crate) struct Again {
     pub(crate) records: Vec<(u64, EventTime, Vec<u8>)>,
     /// True if the record at hand is such a record.
     pub(crate) is_at_hand: bool,
+    /// A watermark hold of the present call: records from its start on may come again, until the
+    /// clock reaches its end.
+    pub(crate) hold: Option<core::ops::Range<EventTime>>,
 }
 
 impl<O: Record, S: Record> ProcessContext<'_, O, S> {

@@ -140,7 +140,7 @@ pub trait Logic: Send {
         Some(at)
     }
 
-    /// The event time that the operators have reached if the task's watermark is `at`.
+    /// The event time that the output of the operators has reached if the task's watermark is `at`.
     fn reached(&self, at: EventTime) -> EventTime {
         at
     }

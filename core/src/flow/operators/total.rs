@@ -8,7 +8,7 @@ use core::marker::PhantomData;
 use core::ops::{Add, Sub};
 
 use crate::api::key::Key;
-use crate::api::process::deletions::DELETION_KEPT;
+use crate::api::process::forgotten::DELETION_KEPT;
 use crate::api::process::{Process, ProcessContext, States, ValueState};
 use crate::api::record::{Owned, Record, encoded};
 use crate::flow::chain::tail::KeyFn;

@@ -8,6 +8,7 @@ use core::ops::Range;
 use crate::api::key::key_group;
 use crate::api::record::Record;
 pub(crate) use crate::clock::LAST;
+use crate::flow::state::holds::Holds;
 use crate::time::EventTime;
 
 /// A range of key groups (from the first to before the second), and the event time that their task
@@ -25,13 +26,21 @@ pub(crate) struct GroupClocks {
     groups: (Range<u32>, u32),
     /// The clocks in the last object of each task whose state was restored, by its groups.
     restored: BTreeMap<(u32, u32), Vec<GroupClock>>,
+    pub(crate) holds: Holds,
 }
 
 impl GroupClocks {
     /// The clocks of a task with these key groups, and the number of groups that the app has.
     pub(crate) const fn new(groups: (Range<u32>, u32)) -> Self {
         let (clock, claimed) = (EventTime::MIN, EventTime::MIN);
-        Self { clock, claimed, ahead: Vec::new(), groups, restored: BTreeMap::new() }
+        Self {
+            clock,
+            claimed,
+            ahead: Vec::new(),
+            groups,
+            restored: BTreeMap::new(),
+            holds: Holds::new(),
+        }
     }
 
     /// The key groups of the task, and the number of groups that the app has.
@@ -74,6 +83,19 @@ impl GroupClocks {
         if at > self.clock {
             self.ahead.retain(|(_, _, clock)| *clock > at);
             self.clock = at;
+            self.holds.advance(at);
+        }
+    }
+
+    /// The watermark that the task may pass on if its own is `at`.
+    pub(crate) fn passed_on(&self, at: EventTime) -> EventTime {
+        self.holds.first(self.clock).map_or(at, |held| held.min(at))
+    }
+
+    /// Adds a watermark hold, as [`Holds::add`] does.
+    pub(crate) fn hold(&mut self, times: Range<EventTime>) {
+        if times.end > self.clock {
+            self.holds.add(times);
         }
     }
 

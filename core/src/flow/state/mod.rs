@@ -16,6 +16,7 @@ pub mod entries;
 mod epochs;
 mod group;
 pub(super) mod growth;
+mod holds;
 mod index;
 mod keyed;
 pub mod layers;

@@ -168,6 +168,11 @@ pub(crate) trait StatefulOperator: Send {
         self.store_mut().advance(at);
     }
 
+    /// The watermark that the task may pass on if the operator has reached `at`.
+    fn passed_on(&self, at: EventTime) -> EventTime {
+        at
+    }
+
     /// Puts into the store what the operator holds beside it, because a snapshot begins.
     fn before_snapshot(&mut self) {}
 
@@ -451,7 +456,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
     }
 
     fn reached(&self, at: EventTime) -> EventTime {
-        self.claims.as_ref().map_or(at, |claims| claims.reached().min(at))
+        self.step.passed_on(self.claims.as_ref().map_or(at, |claims| claims.reached().min(at)))
     }
 
     fn is_held_back(&self) -> bool {

@@ -78,6 +78,7 @@ where
     type Side = T;
 
     fn open(&mut self, states: &mut States) {
+        self.begun.emits_updates = self.updates;
         self.begun.open::<T>(states, |states| {
             self.counts = states.map("counts");
             self.seen = states.map("seen");

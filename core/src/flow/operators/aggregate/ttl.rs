@@ -56,7 +56,9 @@ where
     A::Value: Owned,
 {
     pub(crate) fn new(aggregator: A, expiry: Expiry) -> Self {
-        Self { aggregator, values: Values::new(expiry, Keeps::Records), types: PhantomData }
+        let mut values = Values::new(expiry, Keeps::Records);
+        values.emits_updates = false;
+        Self { aggregator, values, types: PhantomData }
     }
 
     /// Lets records that wait be added to a value of their own, which needs less memory. `combine`
@@ -111,7 +113,7 @@ pub struct ExpiringUpdates<K, T: Record, A: Aggregator<T>, KF> {
 impl<K, T: Record, A: Aggregator<T>, KF> ExpiringUpdates<K, T, A, KF> {
     /// `key` gives the key of a record.
     pub(crate) fn new(mut expiring: Expiring<K, T, A>, key: KF) -> Self {
-        expiring.values.keeps = Keeps::Records;
+        (expiring.values.keeps, expiring.values.emits_updates) = (Keeps::Records, true);
         Self { expiring, key }
     }
 }

@@ -18,7 +18,7 @@ use core::ops::Range;
 use crate::api::conversion::Conversion;
 use crate::api::either::Either;
 use crate::api::key::{Key, Scoped};
-use crate::api::process::deletions::{DELETION_KEPT, Forgotten};
+use crate::api::process::forgotten::{DELETION_KEPT, Forgotten};
 use crate::api::record::{Malformed, Meta, Record, Ref};
 use crate::api::state::State;
 use crate::flow::chain::tail::KeyFn;

@@ -3,7 +3,7 @@
 
 use alloc::sync::Arc;
 
-use crate::api::process::deletions::DELETION_KEPT;
+use crate::api::process::forgotten::DELETION_KEPT;
 use crate::api::process::{ProcessContext, States, ValueState};
 use crate::api::record::{Owned, Record};
 use crate::flow::state::clocks::LAST;

@@ -11,7 +11,7 @@ use core::ops::Range;
 
 use crate::api::conversion::Conversion;
 use crate::api::key::Key;
-use crate::api::process::deletions::Forgotten;
+use crate::api::process::forgotten::Forgotten;
 use crate::api::process::{Again, Process, ProcessContext, States, Timer, is_bookkeeping};
 use crate::api::record::{Malformed, Meta, Record};
 use crate::api::table::TableCopy;
@@ -134,6 +134,9 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
         };
         call(&mut self.process, view::<R::Key>(&self.encoded), &mut cx);
         self.states.store.count_late(late);
+        if let Some(times) = self.again.hold.take() {
+            self.states.store.hold_watermark(times);
+        }
         if !self.again.records.is_empty() {
             self.released.add(&self.encoded, core::mem::take(&mut self.again.records));
         }
@@ -197,6 +200,10 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
 
     fn waits_for_clock(&self) -> bool {
         self.states.store.next_wake().is_some()
+    }
+
+    fn passed_on(&self, at: EventTime) -> EventTime {
+        self.states.store.clocks().passed_on(at)
     }
 
     fn store(&self) -> &Self::Store {
@@ -344,13 +351,18 @@ impl<K: Key> Format<StateKey<K>, Blob> for States {
     fn save(&self, clocks: &GroupClocks, has_gap: bool, out: &mut Vec<u8>) {
         EventTime::encode(&clocks.saved(), out);
         let has_gap = has_gap && self.of_waiting().is_some();
-        let has_clocks = clocks.is_split() || has_gap;
+        // Each of the optional parts needs those before it.
+        let has_holds = !clocks.holds.is_empty();
+        let has_clocks = clocks.is_split() || has_gap || has_holds;
         Self::save(self, has_clocks, out);
         if has_clocks {
             clocks.save(out);
         }
-        if has_gap {
-            bool::encode(&true, out);
+        if has_gap || has_holds {
+            bool::encode(&has_gap, out);
+        }
+        if has_holds {
+            clocks.holds.save(out);
         }
     }
 
@@ -373,6 +385,9 @@ impl<K: Key> Format<StateKey<K>, Blob> for States {
             clocks.restore_one(&section.groups, clock);
         }
         let has_gap = !meta.is_empty() && bool::decode(&mut meta).map_err(malformed)?;
+        if !meta.is_empty() {
+            clocks.holds.restore(&mut meta).map_err(malformed)?;
+        }
         Ok(Loaded { conversions, lacks_fields, has_gap })
     }
 

@@ -150,6 +150,12 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
         &self.clocks
     }
 
+    /// Holds the watermark that the task passes on at the start of this range, until its clock
+    /// reaches the end.
+    pub(crate) fn hold_watermark(&mut self, times: Range<EventTime>) {
+        self.clocks.hold(times);
+    }
+
     /// The event time that was reached for the key of an entry.
     pub(crate) fn clock_of(&self, entry: Handle) -> EventTime {
         self.clocks.of_group(self.storage.key_group(entry.0))

@@ -134,7 +134,9 @@ impl Builder<'_> {
         // The schedule decides the order of the rows of a value. So where each of them can have a
         // result, they are equal.
         let plain = move |row: Row| value(if at_expiry { row.0 } else { row.1 }, row.1);
-        let rows = stream.map(&format!("{name}p"), plain).key_by(|row| row.1).time_to_live(after);
+        let rows = stream.map(&format!("{name}p"), plain).key_by(|row| row.1);
+        // Otherwise the schedule would decide whether a key is forgotten before a very late row.
+        let rows = rows.time_to_live(after).strict();
         if step.op == Op::Expiring {
             let sums = rows.fold(name, (0, 0), |(count, sum): &mut (u64, u64), row: Row| {
                 *count += 1;

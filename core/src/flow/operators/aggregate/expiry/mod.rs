@@ -2,13 +2,16 @@
 //!
 //! Records of a key that are less than the time to live apart belong to one value, in whatever
 //! order they come. Two values of a `fold` cannot be made one, and what a `scan` has emitted cannot
-//! be taken back. So a key has one value at a time, and that begins only when the watermark is less
-//! than the time to live before it: every earlier record that is not behind the watermark then
-//! belongs to it, too.
+//! be taken back. So a key has one *present* value. Its first record begins that, and each record
+//! that continues it, forwards or backwards, is added at once.
 //!
-//! A record that belongs to this value is added at once. A later one waits, until other records
-//! connect it with the value or until it can begin the next one. That is at the latest when the
-//! watermark reaches its time, so no result of it is late.
+//! Any other record waits, until further ones connect it with the present value, or until the
+//! watermark shows that none can:
+//!
+//! - A later value begins when the present one has expired, and the watermark is less than the time
+//!   to live before it. So none of its results is late.
+//! - An earlier value is known only when it expires. If the operator has results for single
+//!   records, a *watermark hold* keeps them from being late.
 
 mod older;
 mod waiting;
@@ -20,7 +23,12 @@ pub(crate) use self::waiting::Keeps;
 use self::waiting::{Bucket, Waiting};
 use crate::api::process::{ProcessContext, States, ValueState};
 use crate::api::record::{Owned, Record};
-use crate::time::{Duration, EventTime, WallTime, micros};
+use crate::time::{Duration, EventTime, WallTime, hours, micros, minutes};
+
+/// A record that is further ahead of the machine's clock probably has a wrong time.
+const CLOCK_SKEW_MAX: Duration = minutes(1);
+/// The same until the first watermark shows whether the whole stream is ahead of that clock.
+const FIRST_CLOCK_SKEW_MAX: Duration = hours(10 * 365 * 24);
 
 /// The time by which values expire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +63,8 @@ impl Times {
 pub(crate) struct Expiry {
     pub(crate) time_to_live: Duration,
     pub(crate) clock: Clock,
+    /// True if a record that is a time to live behind the watermark never begins a value.
+    pub(crate) is_strict: bool,
 }
 
 impl Expiry {
@@ -75,7 +85,12 @@ impl Expiry {
         now == nearest || now.abs_diff(nearest) < self.span().unsigned_abs()
     }
 
-    /// The watermark from which on a record of the time `now` can begin a value.
+    /// True if records with these times belong to one value.
+    fn connects(self, one: Times, other: Times) -> bool {
+        self.covers(one, one.first.clamp(other.first, other.last))
+    }
+
+    /// The watermark from which on no punctual record can begin a value before the time `now`.
     fn opens_at(self, now: i64) -> i64 {
         now.saturating_sub(self.span() - 1)
     }
@@ -94,6 +109,14 @@ impl Expiry {
             cx.set_event_timer(EventTime(at));
         }
     }
+}
+
+/// True if the record at hand is far ahead of the machine's clock, and its stream is not. If it
+/// began a value, all other records of its key would wait, and hold the watermark.
+fn is_from_the_future<O: Record, T: Record>(cx: &ProcessContext<'_, O, T>) -> bool {
+    let skew = if cx.watermark == EventTime::MIN { FIRST_CLOCK_SKEW_MAX } else { CLOCK_SKEW_MAX };
+    let present = EventTime(cx.wall.0) + skew;
+    cx.watermark <= present && present < cx.at
 }
 
 /// Where a record belongs.
@@ -121,6 +144,8 @@ pub(crate) struct Values<V> {
     pub(crate) keeps: Keeps,
     /// Adds up two values, if their records may have been kept as [`Keeps::Value`].
     pub(crate) combine: Option<fn(&mut V, V)>,
+    /// True if the operator has results with the times of single records.
+    pub(crate) emits_updates: bool,
     /// The latest time of a record of the present value.
     last: ValueState<i64>,
     /// The earliest one, if it is another.
@@ -128,9 +153,11 @@ pub(crate) struct Values<V> {
     /// The present value; none if values are only about time.
     value: Option<ValueState<V>>,
     older: Older<V>,
-    /// When the value before has expired, as long as a record can come that only this makes late.
+    /// When the value before has expired: a tombstone, by which its records are late.
     expired: ValueState<i64>,
     waiting: Waiting<V>,
+    /// The times of the waiting records that the watermark is passing before the present value.
+    earlier: ValueState<(i64, i64)>,
 }
 
 impl<V: Owned> Values<V> {
@@ -139,12 +166,14 @@ impl<V: Owned> Values<V> {
             expiry,
             keeps,
             combine: None,
+            emits_updates: true,
             last: ValueState::default(),
             first: ValueState::default(),
             value: None,
             older: Older::new(expiry),
             expired: ValueState::default(),
             waiting: Waiting::new(expiry),
+            earlier: ValueState::default(),
         }
     }
 
@@ -160,6 +189,7 @@ impl<V: Owned> Values<V> {
         if self.expiry.clock == Clock::Watermark {
             self.expired = states.value("expired");
             self.waiting.open::<T>(states);
+            self.earlier = states.value("earlier");
         }
     }
 
@@ -203,9 +233,13 @@ impl<V: Owned> Values<V> {
         if present.is_some_and(|times| (times.first..=times.last).contains(&now)) {
             return Place::Present;
         }
-        if now < watermark
-            && !cx.again.is_at_hand
-            && (expiry.after(now) <= watermark || cx.get(self.expired).is_some_and(|at| now < at))
+        let is_behind = now < watermark && !cx.again.is_at_hand;
+        let is_too_old = is_behind && expiry.after(now) <= watermark;
+        // The first value of the key that has not expired.
+        let next = if is_behind { self.earlier(cx).or(present) } else { None };
+        let is_inside = next.is_some_and(|next| now >= next.first);
+        if is_behind && cx.get(self.expired).is_some_and(|at| now < at)
+            || is_too_old && !is_inside && (next.is_some() || expiry.is_strict)
         {
             return Place::Late;
         }
@@ -216,16 +250,17 @@ impl<V: Owned> Values<V> {
         if let Some(last) = self.older.extend(now, cx) {
             return Place::Older(last);
         }
-        match present {
-            Some(times) if now > times.last => return Place::Waiting,
-            // The record is behind the watermark, and the next value has begun.
-            Some(times) if expiry.opens_at(times.first) <= watermark => return Place::Late,
-            // It was restored, and has begun by another rule or with a longer time to live.
-            Some(times) => self.put_aside(times, cx),
-            None => {}
+        let has_begun = |next: Times| expiry.opens_at(next.first) <= watermark;
+        if !is_inside && next.is_some_and(|next| has_begun(next) && !expiry.covers(next, now)) {
+            return Place::Late;
         }
-        if expiry.opens_at(now) > watermark {
+        if present.is_some()
+            || expiry.opens_at(now) > watermark && (has_waiting || is_from_the_future(cx))
+        {
             return Place::Waiting;
+        }
+        if is_too_old {
+            cx.forgotten.note_key(cx.at, cx.watermark);
         }
         self.grow(None, Times::at(now), has_waiting, cx);
         Place::First
@@ -260,6 +295,10 @@ impl<V: Owned> Values<V> {
         Some(Times { first: cx.get(self.first).unwrap_or(last), last })
     }
 
+    fn earlier<O: Record, T: Record>(&self, cx: &ProcessContext<'_, O, T>) -> Option<Times> {
+        cx.get(self.earlier).map(|(first, last)| Times { first, last })
+    }
+
     /// Gives the present value these times, and the waiting records that then belong to it. It
     /// begins if it had no times `before`.
     fn grow<O: Record, T: Record>(
@@ -269,9 +308,13 @@ impl<V: Owned> Values<V> {
         has_waiting: bool,
         cx: &mut ProcessContext<'_, O, T>,
     ) {
-        while has_waiting && let Some(bucket) = self.waiting.behind(times, cx) {
-            times = times.join(bucket.times);
-            self.take_in(bucket, false, cx);
+        if has_waiting {
+            let buckets;
+            (times, buckets) = self.waiting.connected(times, cx);
+            if !buckets.is_empty() && self.earlier(cx).is_some_and(|it| it.last >= times.first) {
+                cx.clear(self.earlier);
+            }
+            self.take_in(buckets, false, cx);
         }
         if before.is_none_or(|before| before.last != times.last) {
             cx.set(self.last, &times.last);
@@ -285,20 +328,39 @@ impl<V: Owned> Values<V> {
         }
     }
 
-    /// Moves the records of a bucket to the present value, which they may begin.
+    /// Moves the records of buckets to the present value, which they may begin.
     fn take_in<O: Record, T: Record>(
         &self,
-        bucket: Bucket,
+        buckets: Vec<Bucket>,
         begins: bool,
         cx: &mut ProcessContext<'_, O, T>,
     ) {
-        let part = self.waiting.take(bucket, begins || self.value.is_some(), cx);
+        let part = self.release(buckets, begins, cx);
         if part.is_some()
             && let Some(state) = self.value
             && let Some(value) = self.combined(cx.get(state), part)
         {
             cx.set(state, &value);
         }
+    }
+
+    /// Removes the buckets of one value, which they may begin. Their records come to the operator
+    /// again, or are in the returned value.
+    fn release<O: Record, T: Record>(
+        &self,
+        buckets: Vec<Bucket>,
+        begins: bool,
+        cx: &mut ProcessContext<'_, O, T>,
+    ) -> Option<V> {
+        let (others, mut value) = (cx.again.records.len(), None);
+        for bucket in buckets {
+            value = self.combined(value, self.waiting.take(bucket, cx));
+        }
+        if self.keeps == Keeps::First {
+            cx.again.records[others..].sort_unstable();
+            cx.again.records.truncate(others + usize::from(begins));
+        }
+        value
     }
 
     fn combined(&self, mut value: Option<V>, part: Option<V>) -> Option<V> {
@@ -340,21 +402,21 @@ impl<V: Owned> Values<V> {
     /// records go to the values that they form as far as is known.
     #[cold]
     fn end_waiting<O: Record, T: Record>(&self, cx: &mut ProcessContext<'_, O, T>) {
-        let mut buckets = self.waiting.all(cx).into_iter().peekable();
-        let is_near = |times, bucket: &Bucket| self.expiry.covers(times, bucket.times.first);
-        while let Some(times) = self.times(cx)
-            && let Some(bucket) = buckets.next_if(|bucket| is_near(times, bucket))
-        {
-            self.grow(Some(times), times.join(bucket.times), false, cx);
-            self.take_in(bucket, false, cx);
-        }
-        while let Some(bucket) = buckets.next() {
-            let (mut times, mut value) = (bucket.times, self.waiting.take(bucket, true, cx));
-            while let Some(bucket) = buckets.next_if(|bucket| is_near(times, bucket)) {
-                times = times.join(bucket.times);
-                value = self.combined(value, self.waiting.take(bucket, self.value.is_some(), cx));
+        cx.clear(self.earlier);
+        let present = self.times(cx);
+        let mut parts: Vec<_> =
+            self.waiting.all(cx).into_iter().map(|bucket| (bucket.times, Some(bucket))).collect();
+        parts.extend(present.map(|times| (times, None)));
+        parts.sort_by_key(|(times, _)| *times);
+        for value in parts.chunk_by(|one, next| self.expiry.connects(one.0, next.0)) {
+            let times = value.iter().fold(value[0].0, |times, part| times.join(part.0));
+            let buckets: Vec<Bucket> = value.iter().filter_map(|part| part.1).collect();
+            if buckets.len() < value.len() {
+                self.grow(present, times, false, cx);
+                self.take_in(buckets, false, cx);
+            } else {
+                self.older.insert(times, self.release(buckets, true, cx), cx);
             }
-            self.older.insert(times, value, cx);
         }
     }
 
@@ -383,47 +445,71 @@ impl<V: Owned> Values<V> {
             }
         }
         if expiry.clock == Clock::Watermark {
-            self.remember_expiry(has_expired.then_some(at), cx);
+            self.remember_expiry(at, has_expired, cx);
         }
-        if has_waiting
-            && cx.get(self.last).is_none()
-            && let Some(bucket) = self.waiting.open_at(at, cx)
-        {
-            self.begin_with(bucket, cx);
+        if has_waiting {
+            self.pass_waiting(at, cx);
         }
         expired
     }
 
-    /// Begins the present value with the records of a bucket, and of those that continue it.
-    fn begin_with<O: Record, T: Record>(&self, first: Bucket, cx: &mut ProcessContext<'_, O, T>) {
-        let (mut times, mut next) = (first.times, Some(first));
-        while let Some(bucket) = next {
-            times = times.join(bucket.times);
-            self.take_in(bucket, true, cx);
-            next = self.waiting.behind(times, cx);
+    /// The watermark has reached `at`: the first records that wait begin the next value, or are
+    /// followed until they have expired if they are before the present one.
+    fn pass_waiting<O: Record, T: Record>(&self, at: i64, cx: &mut ProcessContext<'_, O, T>) {
+        let open = |cx: &ProcessContext<'_, O, T>| Some(self.waiting.open_at(at, cx)?.times);
+        let Some(first) = self.earlier(cx).or_else(|| open(cx)) else { return };
+        match self.times(cx) {
+            None => {
+                let (times, buckets) = self.waiting.connected(first, cx);
+                self.take_in(buckets, true, cx);
+                self.grow(None, times, false, cx);
+            }
+            Some(present) if first.last < present.first => self.follow_earlier(first, at, cx),
+            Some(_) => {}
         }
-        if self.keeps == Keeps::First {
-            cx.again.records.sort_unstable();
-            cx.again.records.truncate(1);
-        }
-        self.grow(None, times, false, cx);
     }
 
-    /// Notes that a value has expired `now`, if one has. That is forgotten a time to live later:
-    /// from then on, each record for that value is late by its own time.
-    fn remember_expiry<O: Record, T: Record>(
+    /// Keeps the records that are connected with these times until they expire. No record can then
+    /// connect them with the present value, so they are a value of their own.
+    fn follow_earlier<O: Record, T: Record>(
         &self,
-        now: Option<i64>,
+        known: Times,
+        at: i64,
         cx: &mut ProcessContext<'_, O, T>,
     ) {
-        let Some(at) = now.or_else(|| cx.get(self.expired)) else { return };
-        if self.expiry.after(at) <= cx.watermark.0 {
-            cx.clear(self.expired);
+        let (times, _) = self.waiting.connected(known, cx);
+        let expires = self.expiry.after(times.last);
+        if expires > at {
+            cx.set(self.earlier, &(times.first, times.last));
+            self.expiry.set_timer(expires, cx);
+            if self.emits_updates {
+                cx.again.hold = Some(EventTime(times.first)..EventTime(expires));
+            }
             return;
         }
-        if now.is_some() {
+        cx.clear(self.earlier);
+        let (_, buckets) = self.waiting.connected(Times::at(times.last), cx);
+        // Its timer is due at once, and also passes the records that wait next.
+        self.older.insert(times, self.release(buckets, true, cx), cx);
+    }
+
+    /// Notes if a value has expired `at` this time. That is forgotten when the watermark has
+    /// advanced by another time to live.
+    fn remember_expiry<O: Record, T: Record>(
+        &self,
+        at: i64,
+        has_expired: bool,
+        cx: &mut ProcessContext<'_, O, T>,
+    ) {
+        if has_expired && cx.watermark < EventTime::MAX {
             cx.set(self.expired, &at);
+            self.expiry.set_timer(self.expiry.after(at.max(cx.watermark.0)), cx);
+        } else if let Some(expired) = cx.get(self.expired) {
+            match self.expiry.after(expired) {
+                until if until <= at => cx.clear(self.expired),
+                // The job may have had a shorter time to live.
+                until => self.expiry.set_timer(until, cx),
+            }
         }
-        self.expiry.set_timer(self.expiry.after(at), cx);
     }
 }

@@ -1,8 +1,9 @@
 //! Values of a key beside its present one.
 //!
 //! Without a watermark that moves, these are values that a later record has ended before their
-//! timer came. With one, a key has them only after a restore: an earlier release began a value for
-//! each record that had none, and so does a job whose time to live has changed.
+//! timer came. With one, an earlier value is here while its records come again, just before it
+//! expires. Others are restored: from a release that began a value for each record that had none,
+//! or from a job with another time to live.
 
 use alloc::vec::Vec;
 
@@ -41,7 +42,7 @@ impl<V: Owned> Older<V> {
         if let Some((values, value)) = self.values.zip(value) {
             cx.map_set(values, &times.last, &value);
         }
-        self.expiry.set_timer(times.last.saturating_add(micros(self.expiry.time_to_live)), cx);
+        self.expiry.set_timer(self.expiry.after(times.last), cx);
     }
 
     fn remove<O: Record, S: Record>(
@@ -94,10 +95,12 @@ impl<V: Owned> Older<V> {
         expired: &mut Vec<V>,
         cx: &mut ProcessContext<'_, O, S>,
     ) -> bool {
-        let last = at.saturating_sub(micros(self.expiry.time_to_live));
+        // With a time to live of 0, a restored timer can be a microsecond early.
+        let ago = |span| at.saturating_sub(span);
+        let lasts = ago(self.expiry.span())..=ago(micros(self.expiry.time_to_live));
         let mut due = match at {
             i64::MAX => cx.map_keys(self.firsts),
-            _ => cx.map_get(self.firsts, &last).map(|_| last).into_iter().collect(),
+            _ => lasts.filter(|last| cx.map_get(self.firsts, last).is_some()).collect(),
         };
         due.sort_unstable();
         expired.extend(due.iter().filter_map(|last| self.remove(*last, cx)));

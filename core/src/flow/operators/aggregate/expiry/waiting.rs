@@ -80,24 +80,28 @@ impl<V: Owned> Waiting<V> {
         Some(Bucket { number, times: Times { first, last } })
     }
 
-    /// The bucket of this time and the next one, if they have records.
-    fn near<O: Record, T: Record>(
+    /// Extends the times of a value, forwards and backwards, by the buckets that continue it.
+    /// Returns those too.
+    pub(super) fn connected<O: Record, T: Record>(
         &self,
-        at: i64,
+        mut times: Times,
         cx: &ProcessContext<'_, O, T>,
-    ) -> [Option<Bucket>; 2] {
-        let number = self.number_of(at);
-        [self.get(number, cx), self.get(number.saturating_add(1), cx)]
-    }
-
-    /// A bucket whose records continue a value with these times.
-    pub(super) fn behind<O: Record, T: Record>(
-        &self,
-        times: Times,
-        cx: &ProcessContext<'_, O, T>,
-    ) -> Option<Bucket> {
-        let mut near = self.near(times.last, cx).into_iter().flatten();
-        near.find(|bucket| self.expiry.covers(times, bucket.times.first))
+    ) -> (Times, Vec<Bucket>) {
+        let (low, high) = (self.number_of(times.first), self.number_of(times.last));
+        let mut buckets = Vec::new();
+        let mut join = |number| {
+            let bucket = self.get(number, cx).filter(|it| self.expiry.connects(times, it.times))?;
+            times = times.join(bucket.times);
+            buckets.push(bucket);
+            Some(())
+        };
+        join(high);
+        if low < high {
+            join(low);
+        }
+        (high..=i64::MAX).skip(1).try_for_each(&mut join);
+        (i64::MIN..low).rev().try_for_each(&mut join);
+        (times, buckets)
     }
 
     /// The bucket that can begin a value at this watermark.
@@ -106,15 +110,14 @@ impl<V: Owned> Waiting<V> {
         at: i64,
         cx: &ProcessContext<'_, O, T>,
     ) -> Option<Bucket> {
-        let mut near = self.near(at, cx).into_iter().flatten();
+        let number = self.number_of(at);
+        let mut near = (number..=number.saturating_add(1)).filter_map(|it| self.get(it, cx));
         near.find(|bucket| self.expiry.opens_at(bucket.times.first) <= at)
     }
 
-    /// All buckets, the earliest first.
+    /// All buckets.
     pub(super) fn all<O: Record, T: Record>(&self, cx: &ProcessContext<'_, O, T>) -> Vec<Bucket> {
-        let mut numbers = cx.map_keys(self.times);
-        numbers.sort_unstable();
-        numbers.into_iter().filter_map(|number| self.get(number, cx)).collect()
+        cx.map_keys(self.times).into_iter().filter_map(|number| self.get(number, cx)).collect()
     }
 
     /// Lets the record at hand wait. `add` adds it to a value, if that is what buckets keep.
@@ -149,12 +152,11 @@ impl<V: Owned> Waiting<V> {
         }
     }
 
-    /// Removes a bucket, and returns its value if it has one. If its records are `wanted`, they
-    /// come to the operator again.
+    /// Removes a bucket, and returns its value if it has one. Its records come to the operator
+    /// again.
     pub(super) fn take<O: Record, T: Record>(
         &self,
         Bucket { number, .. }: Bucket,
-        wanted: bool,
         cx: &mut ProcessContext<'_, O, T>,
     ) -> Option<V> {
         match cx.get(self.buckets) {
@@ -166,7 +168,7 @@ impl<V: Owned> Waiting<V> {
         cx.map_remove(self.times, &number);
         let field = number.to_le_bytes();
         let mut rest = cx.states.read(self.records, &field).unwrap_or_default();
-        while wanted && !rest.is_empty() {
+        while !rest.is_empty() {
             let (arrival, at) = <(u64, EventTime)>::decode(&mut rest).expect(WAS_ENCODED);
             let record = rest;
             T::decode(&mut rest).expect(WAS_ENCODED);

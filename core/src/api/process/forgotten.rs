@@ -1,5 +1,5 @@
-//! Tables forget their deletions after some time. A row that comes even later may bring its key
-//! back, and the user has to know that.
+//! Tables forget their deletions after some time, and a time to live forgets keys. A record that
+//! comes even later may bring its key back, and the user has to know that.
 
 use alloc::format;
 use alloc::string::String;
@@ -33,14 +33,10 @@ impl Forgotten {
         self.latest = self.latest.max(at);
     }
 
-    /// A table takes a row of this time, and knows nothing of its key. Tells of the first, the
-    /// tenth, the hundredth one that is older than a forgotten deletion, and so on.
+    /// A table takes a row of this time, and knows nothing of its key. Tells if it is older than
+    /// a forgotten deletion.
     pub(crate) fn note_row(&mut self, at: EventTime) {
-        if at >= self.latest {
-            return;
-        }
-        self.rows += 1;
-        if self.rows == 10_u64.pow(self.rows.ilog10()) {
+        if at < self.latest && self.count() {
             self.notice = Some(format!(
                 "an old row may have brought a deleted key back: its time is {at}, and the table \
                  has forgotten the deletions until {}, because it keeps them for 24 hours of \
@@ -49,6 +45,26 @@ impl Forgotten {
                 self.latest, self.rows
             ));
         }
+    }
+
+    /// A record of this time begins a value, although that has expired by the watermark.
+    pub(crate) fn note_key(&mut self, at: EventTime, watermark: EventTime) {
+        if self.count() {
+            self.notice = Some(format!(
+                "an old record was taken as the first one of its key: its time is {at}, and the \
+                 watermark is {watermark}, so its key may have been forgotten. Such records so \
+                 far: {}. To wait longer for old records, raise the time in \
+                 `Watermarks::bounded(..)`; to treat them as late, add `.strict()` behind \
+                 `.time_to_live(..)`",
+                self.rows
+            ));
+        }
+    }
+
+    /// Counts an old record. True for the first, the tenth, the hundredth one, and so on.
+    fn count(&mut self) -> bool {
+        self.rows += 1;
+        self.rows == 10_u64.pow(self.rows.ilog10())
     }
 
     /// What the user should know, and does not yet.
