@@ -17,6 +17,14 @@ struct Options {
     #[arg(long)]
     sorted: bool,
 
+    /// The records of a file are in any order
+    #[arg(long)]
+    any_order: bool,
+
+    /// Seconds by which the records may be out of order
+    #[arg(long, default_value_t = 0)]
+    bound: u64,
+
     /// Follows the files. They are idle after an hour
     #[arg(long)]
     follow: bool,
@@ -49,17 +57,20 @@ fn main() -> ExitCode {
 }
 
 fn job(app: &mut App<Options>) -> Result<()> {
-    let Options { left, right, sorted, follow, hold, split, out } = app.options().clone();
+    let Options { left, right, sorted, any_order, bound, follow, hold, split, out } =
+        app.options().clone();
     if hold {
         let ticks = generate::from_fn(u64::MAX, 1, |number| number).rate(1);
         app.source("ticks", ticks).sink("nowhere", blackhole::sink::<u64>());
     }
     let mut read = |name: &str, pattern: String| {
         let files = files::source([pattern]).split_bytes(split);
+        let files = if any_order { files.in_any_order() } else { files };
+        let watermarks = Watermarks::bounded(seconds(bound));
         let (files, watermarks) = if follow {
-            (files.follow(), Watermarks::monotonic().idle_after(minutes(60)))
+            (files.follow(), watermarks.idle_after(minutes(60)))
         } else {
-            (files, Watermarks::monotonic())
+            (files, watermarks)
         };
         app.source(name, if sorted { files.in_time_order() } else { files })
             .parse(&format!("parse-{name}"), |line| row(line))

@@ -137,10 +137,16 @@ pub enum TimeOrder {
     /// [`Source::probe`] where each begins, and has the earliest read first. So windows close while
     /// other partitions are still unread. Partitions wait like those of a stream.
     Sorted,
-    /// Nothing is known about the order, as for a file that is sorted by key. A partition that has
-    /// not been begun holds the watermark back. The source reads in an order of its own and never
-    /// waits: the engine calls neither [`Source::probe`] nor [`Source::set_order`].
+    /// Nothing is known about where the partitions begin, so one that has not been begun holds the
+    /// watermark back. While one is read, its watermark follows its records. The source reads in an
+    /// order of its own and never waits: the engine calls neither [`Source::probe`] nor
+    /// [`Source::set_order`].
     Any,
+    /// The records of a partition are in any order, as in a file that is sorted by key. It holds
+    /// the watermark back until it has been read, or as far as it goes if it has no end. If the job
+    /// runs short of memory, the engine asks [`Source::scan`] where each partition begins, and goes
+    /// on as for [`Self::Sorted`].
+    Unsorted,
 }
 
 /// Takes the sample records of [`Source::probe`].
@@ -284,6 +290,22 @@ pub trait Source: Send + 'static {
     ///   about 256 KiB at one place. Then go to the next place, even if the engine wants more.
     /// - Report no error and no notice. Return [`Probed::Unknown`]: reading meets the same fault.
     fn probe(
+        &mut self,
+        partition: u32,
+        samples: &mut dyn Samples<Self::Out>,
+        cx: &mut SourceContext<'_>,
+    ) -> Probed {
+        let _ = (partition, samples, cx);
+        Probed::Unknown
+    }
+
+    /// Gives all records that are left in a partition, with place 0, so that the engine learns the
+    /// earliest of their times. Some that were read already may be among them. Otherwise this is
+    /// like [`Self::probe`]: return [`Probed::Later`] after about 256 KiB.
+    ///
+    /// Called between two calls of [`Self::advance`], at most once for each partition that is not
+    /// in the order of its time, and only if the job is short of memory.
+    fn scan(
         &mut self,
         partition: u32,
         samples: &mut dyn Samples<Self::Out>,

@@ -65,7 +65,7 @@ impl Paces {
             {
                 let text = format!(
                     "{source}: {partition} is not in the order of its time, within the bound of \
-                     the watermarks. No window closes until such partitions have been read. If the \
+                     the watermarks. None of its windows closes until it has been read. If the \
                      input is sorted by something else, add `.in_any_order()` to the source; if it \
                      is nearly in order, raise the bound"
                 );

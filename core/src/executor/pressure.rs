@@ -210,9 +210,10 @@ impl<F: Faults> Executor<F> {
         });
         own.or_else(|| self.pacing.unordered.clone()).map_or_else(String::new, |source| {
             format!(
-                ". `{source}` reads its files in any order, so windows and joins keep all records \
-                 until the last file has been begun. If each file is in the order of its time, add \
-                 `.in_time_order()` to the source: the job then needs much less memory"
+                ". `{source}` does not know when its files begin, so windows and joins keep all \
+                 records until the last file has been begun. If each file is in the order of its \
+                 time, add `.in_time_order()` to the source, and otherwise `.in_any_order()`: the \
+                 job then reads the earliest file first"
             )
         })
     }

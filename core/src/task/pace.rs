@@ -32,8 +32,9 @@ impl<F: Faults> Task<F> {
             }
             (self.pace.is_probed, self.pace.has_news) = (true, true);
         }
-        if core::mem::take(&mut self.pace.is_new) {
-            self.logic.set_limit(self.pace.limit.clone());
+        if core::mem::take(&mut self.pace.is_new) && self.logic.set_limit(self.pace.limit.clone()) {
+            self.pace.is_probed = false;
+            return Some(Polled::More);
         }
         None
     }

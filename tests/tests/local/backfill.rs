@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::io::Write as _;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
 
 use gear_tests::history::{BEGIN, daily_logs, rows};
@@ -47,7 +47,7 @@ fn sessions_over_300_daily_logs_need_little_memory_if_they_are_read_in_time_orde
 }
 
 #[test]
-fn sessions_over_daily_logs_in_any_order_outgrow_the_memory_and_are_right() {
+fn sessions_over_daily_logs_in_an_unknown_order_outgrow_the_memory_and_are_right() {
     let room = Room::new(BACKFILL);
     let sessions = daily_logs(&room.path("in"), 12, 1_000);
     let _ = run(&room, "in/*.log --parallelism 1 --memory 2M").0.ok();
@@ -139,5 +139,60 @@ fn late_records_of_a_file_that_seemed_sorted_name_the_option() {
     room.write("log", [rows(0..90_000, 1), early, rows(90_000..100_000, 1)].concat());
     let ended = run(&room, "log --sorted --parallelism 1").0.ok();
     assert_eq!(ended.summary("late"), 1);
-    let _ = ended.says(&["records were late, and `left` reads", "`.in_any_order()`"]);
+    let _ = ended.says(&["records were late, and `left` reads", "`.in_any_order()`", "the bound"]);
+    for advised in ["--any-order", "--sorted --bound 101000"] {
+        let ended = run(&room, &format!("log --fresh --parallelism 1 {advised}")).0.ok();
+        assert!(!ended.err.contains("late"), "{ended:?}");
+        assert_eq!(room.lines("out").len(), 100_001, "{advised}");
+    }
+}
+
+#[test]
+fn in_any_order_no_record_of_a_file_is_late_whether_it_is_compressed_or_followed() {
+    let (room, text) = (Room::new(BACKFILL), by_key(0..30, 1_000));
+    room.write("log", &text);
+    room.write("packed", &text);
+    assert!(Command::new("gzip").arg(room.path("packed")).status().unwrap().success());
+    for input in ["log", "log --split 100000", "packed.gz"] {
+        let ended = run(&room, &format!("{input} --fresh --any-order --parallelism 2")).0.ok();
+        assert!(!ended.err.contains("WARN"), "{ended:?}");
+        assert_eq!(room.lines("out").len(), 30_000, "{input}");
+    }
+    let mut running = room.start(&["log", "--fresh", "--any-order", "--follow", "--out", "live"]);
+    // The sessions of the last hour stay open.
+    let has_all = || room.path("live").exists() && room.lines("live").len() == 30 * 999;
+    assert!(running.wait_until(has_all), "{}", running.err());
+}
+
+/// Runs the job on daily logs whose lines `reorder` has moved, and demands that its state fits.
+fn reordered_logs_need_little_memory(options: &str, reorder: fn(&mut [&str])) {
+    let room = Room::new(BACKFILL);
+    let sessions = daily_logs(&room.path("in"), 150, gear_tests::size(700, 2_000));
+    for log in fs::read_dir(room.path("in")).unwrap().map(|log| log.unwrap().path()) {
+        let text = fs::read_to_string(&log).unwrap();
+        let mut lines: Vec<&str> = text.lines().collect();
+        reorder(&mut lines);
+        fs::write(log, lines.join("\n")).unwrap();
+    }
+    let memory = gear_tests::size("16M", "32M");
+    let (ended, _) = run(&room, &format!("in/*.log --parallelism 2 --memory {memory} {options}"));
+    assert!(!ended.clone().ok().err.contains("does not fit into the memory"), "{ended:?}");
+    let lines = room.lines("out");
+    assert_eq!(lines.len() as u64, sessions);
+    assert!(lines.iter().all(|line| line.ends_with(" 2")), "each session has both of its records");
+}
+
+#[test]
+fn daily_logs_with_the_newest_line_first_need_little_memory() {
+    reordered_logs_need_little_memory("--sorted", |lines| lines.reverse());
+}
+
+#[test]
+fn daily_logs_that_are_slightly_out_of_order_need_little_memory() {
+    reordered_logs_need_little_memory("--sorted", |it| it.chunks_mut(5).for_each(<[_]>::reverse));
+}
+
+#[test]
+fn daily_logs_that_are_sorted_by_user_need_little_memory_in_any_order() {
+    reordered_logs_need_little_memory("--any-order", |it| it.sort_by_key(|line| &line[11..]));
 }

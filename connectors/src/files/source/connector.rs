@@ -49,7 +49,7 @@ const SPLITS_WANTED: u64 = 16 * 1_024;
 pub struct FilesSource<L: Line + ?Sized = str, F: Faults = NoFaults> {
     pub(super) patterns: Vec<String>,
     follow: bool,
-    is_in_time_order: bool,
+    order: TimeOrder,
     /// The size of a partition, if the job has chosen one.
     split_bytes: Option<u64>,
     /// The size of a partition otherwise, for files in any order.
@@ -64,7 +64,7 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
         Self {
             patterns,
             follow: false,
-            is_in_time_order: false,
+            order: TimeOrder::Any,
             split_bytes: None,
             split_bytes_default: SPLIT_BYTES_DEFAULT,
             text: TextOptions::new(),
@@ -96,17 +96,16 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     /// back until it has been read. Other records that break the bound are late, as in any stream.
     #[must_use]
     pub const fn in_time_order(mut self) -> Self {
-        self.is_in_time_order = true;
+        self.order = TimeOrder::Sorted;
         self
     }
 
-    /// Says that nothing is known about the order of the records, as in files that are sorted by
-    /// key. A partition that has not been begun holds the watermark back, so the job keeps the
-    /// state of nearly all windows until the end. This is the default of
-    /// [`source`](crate::files::source()).
+    /// Says that the records of a file are in any order, as if it is sorted by key. Each file holds
+    /// the watermark back until it has been read, so none of its records is late. If memory gets
+    /// short, the job reads the files twice: first to find out when each one begins.
     #[must_use]
     pub const fn in_any_order(mut self) -> Self {
-        self.is_in_time_order = false;
+        self.order = TimeOrder::Unsorted;
         self
     }
 
@@ -195,7 +194,7 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
         FilesSource {
             patterns: self.patterns,
             follow: self.follow,
-            is_in_time_order: self.is_in_time_order,
+            order: self.order,
             split_bytes: self.split_bytes,
             split_bytes_default: self.split_bytes_default,
             text: self.text,
@@ -236,7 +235,7 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
         if self.text.framing != Framing::Lines {
             return u64::MAX;
         }
-        if !self.is_in_time_order {
+        if self.order != TimeOrder::Sorted {
             return self.split_bytes.unwrap_or(self.split_bytes_default);
         }
         // The first partition reads all of such a file. The empty ones behind it could make the
@@ -329,7 +328,7 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
                 continue;
             }
             names.extend(partition::ranges(*len, self.split_bytes_of(path, total)).map(|range| {
-                if self.is_in_time_order {
+                if self.order == TimeOrder::Sorted {
                     partition::sortable_name(path, &range, *len)
                 } else {
                     partition::name(path, range.start, Some(range.end))
@@ -352,7 +351,7 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
     }
 
     fn time_order(&self) -> TimeOrder {
-        if self.is_in_time_order { TimeOrder::Sorted } else { TimeOrder::Any }
+        self.order
     }
 
     fn changed(

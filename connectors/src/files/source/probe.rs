@@ -106,11 +106,13 @@ impl<R: Sampled> Prober<R> {
         Self { reader, folders: ListingCache::default(), waiting: None }
     }
 
-    /// Gives samples of the partition with this number, or goes on with them.
+    /// Gives samples of the partition with this number, or goes on with them. If it `scans`, all
+    /// records are samples.
     pub(crate) fn probe(
         &mut self,
         number: u32,
         part: &Part,
+        scans: bool,
         take: &mut TakeSample<'_, R>,
         cx: &mut SourceContext<'_>,
     ) -> Probed {
@@ -124,6 +126,10 @@ impl<R: Sampled> Prober<R> {
                 Left::Stopped(probed) => {
                     self.waiting = matches!(probed, Probed::Later(_)).then_some(probe);
                     return probed;
+                }
+                Left::Enough if scans => {
+                    self.waiting = Some(Probe { place: Place::default(), ..probe });
+                    return Probed::Later(cx.now);
                 }
                 Left::AtEnd if probe.has_sample || part.split().is_some() => return Probed::Done,
                 // The first record is further on, or in the next file of the log.

@@ -41,7 +41,7 @@ pub struct FilesReader<L: Line + ?Sized = str, F: Faults = NoFaults> {
     named: Lines,
     /// Bytes of the lines that earlier buffers held.
     read: u64,
-    /// Takes samples until the first record is read.
+    /// Takes samples until the buffer is filled again.
     prober: Option<Box<Prober<Self>>>,
     /// True after an error that no retry can repair, such as a replaced input file.
     has_failed_for_good: bool,
@@ -87,8 +87,19 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
         samples: &mut dyn Samples<L::Out>,
         cx: &mut SourceContext<'_>,
     ) -> Probed {
-        self.probe_with(partition, cx, &mut |place, meta, reader| {
-            samples.take(place, meta, reader.current().1)
+        self.probe_with(partition, false, cx, &mut |at, meta, it| {
+            samples.take(at, meta, it.current().1)
+        })
+    }
+
+    fn scan(
+        &mut self,
+        partition: u32,
+        samples: &mut dyn Samples<L::Out>,
+        cx: &mut SourceContext<'_>,
+    ) -> Probed {
+        self.probe_with(partition, true, cx, &mut |at, meta, it| {
+            samples.take(at, meta, it.current().1)
         })
     }
 
@@ -189,17 +200,18 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         self.parts.current().cursor()
     }
 
-    /// As [`Source::probe`], with a function that finds each sample in a reader.
+    /// As [`Source::probe`] or [`Source::scan`], with a function that finds samples in a reader.
     pub(super) fn probe_with(
         &mut self,
         partition: u32,
+        scans: bool,
         cx: &mut SourceContext<'_>,
         take: &mut TakeSample<'_, Self>,
     ) -> Probed {
         let Some(part) = self.parts.get(partition as usize) else { return Probed::Unknown };
         let new = || Box::new(Prober::new(Self::new(&[], self.options.for_samples())));
         let prober = self.prober.get_or_insert_with(new);
-        portable::with_context(cx, |cx| prober.probe(partition, part, take, cx))
+        portable::with_context(cx, |cx| prober.probe(partition, part, scans, take, cx))
     }
 
     /// Gives the current row, or the next one of the buffer, behind the header of its file.

@@ -216,6 +216,14 @@ fn decode<T: DeserializeOwned>(
     guarded(|| format.decode(lines.current().1, layout)).map_err(NoRecord::Malformed)?
 }
 
+/// Gives the lines that are records as samples.
+fn sampler<T: Owned + DeserializeOwned>(
+    format: &mut impl RecordFormat,
+    samples: &mut dyn Samples<T>,
+) -> impl FnMut(u32, Meta, &FilesReader) -> bool {
+    |place, meta, lines| decode(lines, format).map_or(true, |it| samples.take(place, meta, it))
+}
+
 impl<T, F> RecordsReader<T, F> {
     /// What the quarantine keeps of the current line: the line behind the header of its file.
     fn kept(&self) -> Vec<u8> {
@@ -300,10 +308,16 @@ impl<T: Owned + DeserializeOwned, F: RecordFormat> Source for RecordsReader<T, F
         samples: &mut dyn Samples<T>,
         cx: &mut SourceContext<'_>,
     ) -> Probed {
-        let format = &mut self.format;
-        self.lines.probe_with(partition, cx, &mut |place, meta, lines| {
-            decode(lines, format).map_or(true, |record| samples.take(place, meta, record))
-        })
+        self.lines.probe_with(partition, false, cx, &mut sampler(&mut self.format, samples))
+    }
+
+    fn scan(
+        &mut self,
+        partition: u32,
+        samples: &mut dyn Samples<T>,
+        cx: &mut SourceContext<'_>,
+    ) -> Probed {
+        self.lines.probe_with(partition, true, cx, &mut sampler(&mut self.format, samples))
     }
 
     fn set_order(&mut self, order: ReadOrder<'_>) -> bool {

@@ -126,7 +126,7 @@ impl<T: Owned + DeserializeOwned> SourceConnector for ParquetSource<T> {
     }
 
     fn time_order(&self) -> TimeOrder {
-        TimeOrder::Any
+        TimeOrder::Unsorted
     }
 
     fn changed(

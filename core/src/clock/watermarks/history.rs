@@ -10,8 +10,9 @@ use crate::time::{Duration, EventTime, Time};
 pub(super) enum Outlook {
     /// Its watermark is at least this one.
     From(EventTime),
-    /// Its probes break the declared bound, so any time may follow until it has been read.
-    Unsorted,
+    /// Its records do not keep the declared bound, so its watermark stays at this one until it has
+    /// been read.
+    Unsorted(EventTime),
 }
 
 impl Outlook {
@@ -80,8 +81,10 @@ impl PartitionClocks {
 
     /// Takes what the samples of a partition have shown. A record that keeps the declared bound is
     /// not earlier than the watermark behind the first record, so the partition begins with that.
+    /// Of a partition that is known to be unsorted, the samples are all of its records.
     pub(crate) fn learn(&mut self, partition: u32, probe: &Probe) {
-        if probe.is_unsorted {
+        let is_scan = self.is_unsorted(partition);
+        if probe.is_unsorted && !is_scan {
             return self.set_unsorted(partition);
         }
         // As in reading, one or two records from the future may have a wrong time.
@@ -90,23 +93,29 @@ impl PartitionClocks {
         let Some(first) = probe.first.filter(is_sure) else { return };
         let mut alone = self.probe();
         alone.take(first, true);
-        self.outlooks[partition as usize] = Outlook::From(watermark(&alone.strategy, first));
+        let outlook = if is_scan { Outlook::Unsorted } else { Outlook::From };
+        self.outlooks[partition as usize] = outlook(watermark(&alone.strategy, first));
     }
 
     /// The partition holds the watermark back until it has been read.
     pub(crate) fn set_unsorted(&mut self, partition: u32) {
-        self.outlooks[partition as usize] = Outlook::Unsorted;
+        self.outlooks[partition as usize] = Outlook::Unsorted(EventTime::MIN);
     }
 
     pub(crate) fn is_unsorted(&self, partition: u32) -> bool {
-        self.outlooks[partition as usize] == Outlook::Unsorted
+        matches!(self.outlooks[partition as usize], Outlook::Unsorted(_))
+    }
+
+    /// True if an unsorted partition holds the watermark at the beginning of time.
+    pub(crate) fn needs_scan(&self, partition: u32) -> bool {
+        self.is_unsorted(partition) && self.rank(partition) == Some(EventTime::MIN)
     }
 
     /// A partition that never ends has been read as far as it goes. From here on, its watermark
     /// follows its records as in any stream.
     pub(crate) fn release_unsorted(&mut self, is_read: impl Fn(u32) -> bool) {
         for (partition, outlook) in (0..).zip(&mut self.outlooks) {
-            if *outlook == Outlook::Unsorted && is_read(partition) {
+            if matches!(outlook, Outlook::Unsorted(_)) && is_read(partition) {
                 *outlook = Outlook::UNKNOWN;
             }
         }
@@ -192,6 +201,23 @@ mod tests {
         assert_eq!(clocks.watermark(Time::ZERO), Emit::Unchanged);
         clocks.release_unsorted(|_| true);
         assert_eq!(clocks.watermark(Time::ZERO), advance(145));
+    }
+
+    #[test]
+    fn a_scan_lets_an_unsorted_partition_hold_the_watermark_at_its_earliest_time() {
+        let watermarks = Watermarks::bounded(seconds(5)).any_jump();
+        let mut clocks = clocks(watermarks, &[&[150, 140], &[200, 201]]);
+        assert!(clocks.needs_scan(0) && !clocks.needs_scan(1));
+        let mut scan = clocks.probe();
+        [150, 140, 100, 130]
+            .into_iter()
+            .for_each(|at| scan.take(EventTime::from_seconds(at), true));
+        clocks.learn(0, &scan);
+        clocks.on_batch(0, Time::ZERO);
+        clocks.on_record(0, EventTime::from_seconds(150));
+        assert_eq!(clocks.watermark(Time::ZERO), advance(95));
+        clocks.done(0);
+        assert_eq!(clocks.watermark(Time::ZERO), advance(195));
     }
 
     #[test]

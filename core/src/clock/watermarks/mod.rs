@@ -563,7 +563,10 @@ impl PartitionClocks {
 
     fn watermark_of(&self, partition: u32) -> EventTime {
         let maximum = self.maxima[partition as usize];
-        let Outlook::From(least) = self.outlooks[partition as usize] else { return EventTime::MIN };
+        let least = match self.outlooks[partition as usize] {
+            Outlook::From(least) => least,
+            Outlook::Unsorted(held) => return held,
+        };
         let read = match &self.watermarks.strategy {
             Strategy::None => EventTime::MIN,
             Strategy::Monotonic => maximum,

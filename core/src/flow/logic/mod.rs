@@ -191,8 +191,11 @@ pub trait Logic: Send {
         None
     }
 
-    /// How far a source may be ahead of the others from now on; none if it reads freely.
-    fn set_limit(&mut self, _limit: Option<Limit>) {}
+    /// How far a source may be ahead of the others from now on; none if it reads freely. True if
+    /// [`Self::probe`] is to be called again because of that.
+    fn set_limit(&mut self, _limit: Option<Limit>) -> bool {
+        false
+    }
 
     /// How far a source is in event time.
     fn standing(&mut self) -> Standing {

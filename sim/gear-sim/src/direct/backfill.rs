@@ -141,7 +141,9 @@ impl Backfill {
         config.sources.clear();
         for number in 0..count as u64 {
             let sorted = TimeOrder::Sorted;
-            let order = random.pick(&[sorted, sorted, sorted, TimeOrder::Stream, TimeOrder::Any]);
+            let other =
+                if mix(seed).is_multiple_of(3) { TimeOrder::Any } else { TimeOrder::Unsorted };
+            let order = random.pick(&[sorted, sorted, sorted, TimeOrder::Stream, other]);
             let is_stream = order == TimeOrder::Stream;
             let overlaps = is_stream || random.permille(300);
             let layout = if overlaps { Layout::Overlapping } else { Layout::Consecutive };
@@ -153,9 +155,12 @@ impl Backfill {
                     is_in_order &= !(random.permille(500) && disorder(random, file, bound));
                 }
             }
+            if order == TimeOrder::Unsorted {
+                files.iter_mut().for_each(|file| file.sort_by_key(|row| row.1));
+            }
             let obeys = random.permille(850);
             let partitions = Arc::new(named(random, files));
-            is_in_order &= order != TimeOrder::Any && (obeys || partitions.len() == 1);
+            is_in_order &= order != other && (obeys || partitions.len() == 1);
             let (chunk, probes_slowly) = (random.pick(&[1, 4, 16]), random.permille(300));
             manners.push(Manner { order, obeys, chunk, probes_slowly });
             let gap = Duration::from_micros(random.pick(&[100, 3_000]));

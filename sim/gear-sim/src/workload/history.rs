@@ -163,6 +163,20 @@ impl Source for HistoryReader {
         Probed::Done
     }
 
+    fn scan(
+        &mut self,
+        partition: u32,
+        samples: &mut dyn Samples<Row>,
+        cx: &mut SourceContext<'_>,
+    ) -> Probed {
+        if self.history.manner.probes_slowly && self.probed_until.take().is_none() {
+            self.probed_until = Some(0);
+            return Probed::Later(cx.now + self.history.rows.pace.gap);
+        }
+        self.sample(partition, 0, self.open[partition as usize].next, samples);
+        Probed::Done
+    }
+
     fn set_order(&mut self, order: ReadOrder<'_>) -> bool {
         if self.history.manner.obeys {
             (self.listed, self.pauses_others) = (order.partitions.to_vec(), order.pauses_others);

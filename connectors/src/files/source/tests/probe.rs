@@ -82,7 +82,7 @@ fn only_a_source_that_says_so_is_in_time_order() {
     assert_eq!(source(["in"]).time_order(), TimeOrder::Any);
     assert_eq!(crate::hdfs::source(["hdfs://h:1/in"]).time_order(), TimeOrder::Any);
     assert_eq!(source(["in"]).in_time_order().bytes().time_order(), TimeOrder::Sorted);
-    assert_eq!(source(["in"]).in_time_order().in_any_order().time_order(), TimeOrder::Any);
+    assert_eq!(source(["in"]).in_time_order().in_any_order().time_order(), TimeOrder::Unsorted);
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod positions;
 mod probes;
 mod ranking;
 mod standing;
+mod watermark;
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -17,17 +18,13 @@ use crate::api::record::{Meta, type_name};
 use crate::api::source::{
     Advance, ConnectorFigure, Partition, Source, SourceConnector, SourceContext, TimeOrder,
 };
-use crate::clock::Emit;
 use crate::fault::Fault;
 use crate::flow::chain::push::{Guard, Push, Quarantined, REPLAYED, ReplayOutcome};
 use crate::flow::logic::at_most_once::{ReadClaims, put_claim, take_claim};
 use crate::flow::logic::{Assignment, Captured, Cx, Logic, Polled, SnapshotOrder, Work};
 use crate::flow::outputs::Outputs;
 use crate::id::Epoch;
-use crate::limits::{
-    PACE_REPEAT, RECORDS_PER_READER, RECORDS_PER_SLICE, SLICES_PER_TURN, WATERMARK_INTERVAL,
-    WATERMARK_INTERVAL_MAX, WATERMARK_READERS_MAX,
-};
+use crate::limits::{PACE_REPEAT, RECORDS_PER_SLICE, SLICES_PER_TURN};
 use crate::pace::{Limit, Standing};
 use crate::time::{Duration, EventTime, Time, WallTime};
 
@@ -69,6 +66,8 @@ pub(crate) struct SourceLogic<S, P> {
     probes: Probes,
     /// The partitions whose probes were not in the order of their time.
     unsorted: Vec<u32>,
+    /// It says so of all its partitions.
+    is_unsorted: bool,
     pacer: Pacer,
     feeding: Feeding,
     /// The last epoch of which the task has heard that it has committed.
@@ -103,6 +102,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             claims: None,
             probes: Probes::default(),
             unsorted: Vec::new(),
+            is_unsorted: follows_records && connector.time_order() == TimeOrder::Unsorted,
             pacer: Pacer::new(connector.time_order(), follows_records),
             feeding: Feeding::Nothing,
             committed: Epoch(0),
@@ -185,6 +185,9 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                             clocks.add(now);
                         }
                     }
+                }
+                if let Some(clocks) = self.next.clocks().filter(|_| self.is_unsorted) {
+                    clocks.set_unsorted(number as u32);
                 }
                 self.pacer.touch(number as u32);
                 self.next.outputs().name_partition(number, name);
@@ -313,7 +316,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             if has_read_all {
                 clocks.on_caught_up();
             }
-            if self.discovers && !self.unsorted.is_empty() {
+            if self.discovers && (self.is_unsorted || !self.unsorted.is_empty()) {
                 clocks
                     .release_unsorted(|it| !self.pacer.is_paused(it) && !self.source.is_unread(it));
             }
@@ -331,49 +334,6 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             [clocks.next_idle(), clocks.next_settle(now), clocks.next_step(now)]
         });
         Polled::Wait(due.flatten().fold(until, Time::min))
-    }
-
-    /// Sends the stream's watermark if it has advanced and the last one is old enough.
-    fn watermark(&mut self, now: Time, force: bool) {
-        let records = self.records.saturating_sub(self.watermark_records);
-        let readers = self.next.outputs().most_lanes();
-        if !force && !is_watermark_due(now.since(self.watermark_at), records, readers) {
-            return;
-        }
-        self.watermark_at = now;
-        self.watermark_records = self.records;
-        let Some(clocks) = self.next.clocks() else { return };
-        if !force {
-            clocks.on_busy();
-        }
-        self.pacer.pass_over(now, clocks, |partition| self.source.is_unread(partition));
-        clocks.settle(now, false);
-        clocks.keep_unread(now, |partition| self.source.is_unread(partition));
-        // The end of the stream follows. An idle source would let other inputs advance the clock
-        // downstream, and the results of windows that are still open there would come late.
-        let is_over = clocks.all_done() && !self.discovers;
-        let emit = clocks.watermark(now);
-        self.pacer.refresh(clocks);
-        match emit {
-            Emit::Advance(at) => {
-                self.idle = false;
-                self.next.outputs().watermark(at);
-            }
-            Emit::Idle => self.idle |= !is_over,
-            Emit::Unchanged => {}
-        }
-        // A batch of records that do not move event time has woken the readers.
-        if self.idle && !is_over && !self.next.outputs().is_idle() {
-            self.next.outputs().idle();
-        }
-        if self.idle
-            && let Some(clocks) = self.next.clocks()
-            && let Some(at) = clocks.advance_in_silence(now)
-        {
-            let outputs = self.next.outputs();
-            outputs.watermark(at);
-            outputs.idle();
-        }
     }
 }
 
@@ -438,6 +398,9 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
                         clocks.set_unsorted(opened);
                     }
                 }
+                if self.is_unsorted {
+                    clocks.set_unsorted(opened);
+                }
                 if partition.done {
                     clocks.done(opened);
                 }
@@ -486,18 +449,19 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
         let Some(clocks) = clocks else { return polled };
         let is_open = |partition: &u32| clocks.rank(*partition).is_some();
         let unsorted = (0..clocks.count()).filter(|partition| clocks.is_unsorted(*partition));
-        self.unsorted = unsorted.filter(is_open).collect();
+        self.unsorted = unsorted.filter(|it| is_open(it) && !self.is_unsorted).collect();
         self.pacer.refresh(clocks);
         None
     }
 
-    fn set_limit(&mut self, limit: Option<Limit>) {
+    fn set_limit(&mut self, limit: Option<Limit>) -> bool {
         // The other sources may be waiting for the table.
         let limit = limit.filter(|_| self.feeding == Feeding::Nothing);
         let sent = self.next.outputs().emitted();
-        if let Some(clocks) = self.next.clocks().filter(|clocks| clocks.follows_records()) {
+        self.next.clocks().filter(|clocks| clocks.follows_records()).is_some_and(|clocks| {
             self.pacer.set_limit(limit, sent, clocks);
-        }
+            self.pacer.is_limited() && self.probes.begin_scans(clocks)
+        })
     }
 
     fn standing(&mut self) -> Standing {
@@ -626,7 +590,7 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
 
     fn notice(&mut self) -> Option<String> {
         if let Some(clocks) = self.next.clocks()
-            && let Some(far) = clocks.take_far()
+            && let Some(far) = clocks.take_far().filter(|_| !self.is_unsorted)
         {
             let partition = self.partitions.get(far.partition as usize);
             return Some(far.describe(partition.map_or("", String::as_str), clocks.clock()));
@@ -650,31 +614,7 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
     }
 }
 
-/// True if a busy source sends its next watermark, after this time and this number of records.
-/// Batches that would be nearly empty take longer than their records, so they wait.
-fn is_watermark_due(passed: Duration, records: u64, readers: usize) -> bool {
-    let is_worth = readers <= WATERMARK_READERS_MAX
-        || records >= (readers * RECORDS_PER_READER) as u64
-        || passed >= WATERMARK_INTERVAL_MAX;
-    passed >= WATERMARK_INTERVAL && is_worth
-}
-
 /// A monotonic time in microseconds.
 const fn micros(time: Time) -> i64 {
     (time.0 / 1_000) as i64
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_watermark_for_many_readers_waits_until_their_batches_have_something() {
-        let due = |millis, records, readers| {
-            is_watermark_due(Duration::from_millis(millis), records, readers)
-        };
-        assert!(!due(19, 1_000_000, 1) && due(20, 1, 1) && due(20, 1, 64));
-        assert!(!due(19, 1_000_000, 100) && !due(20, 6_399, 100) && due(20, 6_400, 100));
-        assert!(!due(999, 1, 100) && due(1_000, 1, 100));
-    }
 }

@@ -1,8 +1,11 @@
-//! Finds out where the partitions of a source begin in event time, before any of them is read.
+//! Finds out where the partitions of a source begin in event time.
+//!
+//! Before any of them is read, samples show that for those that are sorted. For the others, only a
+//! *scan* of all their records does. That reads them twice, so it waits until memory is short.
 
 use crate::api::record::{Meta, Record};
 use crate::api::source::{Probed, Samples, Source, SourceContext};
-use crate::clock::Probe;
+use crate::clock::{PartitionClocks, Probe};
 use crate::flow::chain::push::{Guard, Push, guarded};
 use crate::flow::logic::Polled;
 use crate::limits::{PROBED_PER_TURN, SAMPLES_FIRST, SAMPLES_FURTHER};
@@ -14,6 +17,8 @@ pub(super) struct Probes {
     next: u32,
     /// Its samples so far, if the source had to wait for more.
     begun: Option<Sampled>,
+    /// True from the first pressure on.
+    scans: bool,
 }
 
 #[derive(Debug)]
@@ -28,6 +33,7 @@ struct Sampler<'a, P> {
     chain: &'a mut P,
     guard: &'a mut dyn Guard,
     sampled: &'a mut Sampled,
+    wants_all: bool,
 }
 
 impl<T: Record, P: Push<T>> Samples<T> for Sampler<'_, P> {
@@ -42,11 +48,20 @@ impl<T: Record, P: Push<T>> Samples<T> for Sampler<'_, P> {
         };
         // A record that panics says nothing. It is quarantined when the source reads it.
         let _ = guarded(self.guard, || self.chain.probe(meta, record, &mut take));
-        *timed < if place == 0 { SAMPLES_FIRST } else { SAMPLES_FURTHER }
+        self.wants_all || *timed < if place == 0 { SAMPLES_FIRST } else { SAMPLES_FURTHER }
     }
 }
 
 impl Probes {
+    /// Memory is short. True if there are partitions to scan now.
+    pub(super) fn begin_scans(&mut self, clocks: &PartitionClocks) -> bool {
+        let begins = !self.scans && (0..clocks.count()).any(|it| clocks.needs_scan(it));
+        if begins {
+            *self = Self { scans: true, ..Self::default() };
+        }
+        begins
+    }
+
     /// Probes some partitions. Returns none when all have been probed.
     pub(super) fn turn<S: Source, P: Push<S::Out>>(
         &mut self,
@@ -56,13 +71,17 @@ impl Probes {
         cx: &mut SourceContext<'_>,
     ) -> Option<Polled> {
         let waited = cx.files.waited();
+        let is_needed =
+            if self.scans { PartitionClocks::needs_scan } else { PartitionClocks::needs_probe };
+        let look = if self.scans { S::scan } else { S::probe };
         for _ in 0..PROBED_PER_TURN {
             let clocks = chain.clocks()?;
-            let partition = (self.next..clocks.count()).find(|it| clocks.needs_probe(*it))?;
+            let partition = (self.next..clocks.count()).find(|it| is_needed(clocks, *it))?;
             let new = || Sampled { probe: clocks.probe(), place: (0, 0) };
             let mut sampled = self.begun.take().unwrap_or_else(new);
-            let mut sampler = Sampler { chain, guard, sampled: &mut sampled };
-            match source.probe(partition, &mut sampler, cx) {
+            let mut sampler =
+                Sampler { chain, guard, sampled: &mut sampled, wants_all: self.scans };
+            match look(source, partition, &mut sampler, cx) {
                 Probed::Done => chain.clocks()?.learn(partition, &sampled.probe),
                 Probed::Unknown => {}
                 Probed::Later(until) => {

@@ -63,7 +63,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             figures.push(figure(SILENT_SINCE, self.partition_name(partition), self.second(since)));
         }
         figures.push(figure(IDLE_PARTITIONS, String::new(), idle));
-        if self.pacer.is_sorted() {
+        if self.pacer.is_sorted() && !self.is_unsorted {
             figures.push(figure(UNSORTED_PARTITIONS, String::new(), self.unsorted.len() as u64));
         }
         let (since, first) = (self.pacer.waits_since(), self.pacer.paused().next());
