@@ -44,6 +44,10 @@ impl SourceConnector for Socket {
         Ok(vec![format!("tcp:{}", self.address)])
     }
 
+    fn is_sequential(&self) -> bool {
+        true
+    }
+
     fn source(&self) -> LineStream {
         let Self { address, listen } = self.clone();
         let what = format!("tcp:{address}");

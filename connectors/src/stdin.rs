@@ -29,6 +29,10 @@ impl SourceConnector for Stdin {
         Ok(vec!["stdin".to_owned()])
     }
 
+    fn is_sequential(&self) -> bool {
+        true
+    }
+
     fn source(&self) -> LineStream {
         LineStream::new("stdin".to_owned(), Arc::new(|| Ok(Box::new(io::stdin()))))
     }

@@ -81,6 +81,13 @@ pub trait SourceConnector: Send + Sync + 'static {
         TimeOrder::Stream
     }
 
+    /// True if its records have one order: that within each partition, and then that of the names
+    /// of the partitions. If they are the changes of a table, one task then reads them in this
+    /// order, so a source with several partitions has to follow [`Source::set_order`].
+    fn is_sequential(&self) -> bool {
+        false
+    }
+
     /// How the input has changed since these partitions were read to their ends, at the time
     /// `finished`: the end of a sentence, for the user. `None` if it has not changed, or if the
     /// source cannot know that. Called when a job that has finished is started again, and at the

@@ -79,6 +79,9 @@ impl<O> App<O> {
         builder.claim(name, None);
         let id = builder.reserve();
         let node = builder.node(name, Vec::new(), String::new(), ModelOp::Source);
+        if connector.is_sequential() {
+            builder.sequential.insert(id, false);
+        }
         let admin = Arc::clone(&connector);
         builder.sources.push(SourceInfo {
             processor: id,
@@ -115,6 +118,7 @@ impl<O> App<O> {
     pub fn finish(self) -> Result<Job, Vec<JobError>> {
         let mut builder = self.builder.take();
         builder.prepare_tables();
+        builder.prepare_sequential();
         let mut errors = core::mem::take(&mut builder.errors);
         let mut own_warnings = core::mem::take(&mut builder.warnings);
         own_warnings.append(&mut builder.never_emitted());

@@ -39,6 +39,8 @@ pub(crate) struct Builder {
     pub(crate) same_parallelism: BTreeMap<ProcessorId, ProcessorId>,
     /// The tables of processors.
     pub(crate) tables: BTreeMap<ProcessorId, DraftTable>,
+    /// The sources whose records have an order, and whether a table needs it.
+    pub(super) sequential: BTreeMap<ProcessorId, bool>,
     half_timed: Vec<HalfTimed>,
     /// The places in the model of streams whose event time does not move before they end.
     standing: BTreeSet<usize>,

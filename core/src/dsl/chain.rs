@@ -382,7 +382,8 @@ where
 chain! {
     /// A join of two inputs, at the head of a task.
     Joined<T, U, K, KF, M> {
-        name: Arc<str>, key: KF, partners: Partners, deletes: Option<DeletesEncoded>
+        name: Arc<str>, key: KF, partners: Partners, deletes: Option<DeletesEncoded>,
+        is_in_order: bool
     }
     types (T, U, K, M)
 }
@@ -400,7 +401,8 @@ where
     fn build<P: Push<M::Out> + 'static>(&self, task: &TaskInfo, next: P) -> Box<dyn Logic> {
         let (key, groups) = (self.key.clone(), groups(task));
         if let Partners::AsOf { within } = self.partners {
-            let step = AsOfStep::<T, U, K, KF, M>::new(key, within, self.deletes.clone(), groups);
+            let (deletes, is_in_order) = (self.deletes.clone(), self.is_in_order);
+            let step = AsOfStep::<T, U, K, KF, M>::new(key, within, deletes, is_in_order, groups);
             return Stateful::boxed(&self.name, step, next);
         }
         let step = JoinStep::<T, U, K, KF, M>::new(key, self.partners.clone(), groups);

@@ -73,7 +73,7 @@ impl<P: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, P>> KeyedStream<P, T, C, 
     /// A result is emitted for each left row that has changed, and for all left rows that name a
     /// right row that has changed. It replaces the one before of the same left key. Changes count
     /// in the order of event time, when the clock has passed them. If several records of a key have
-    /// the same time, the one that came last counts.
+    /// the same time, the later one in files counts, and otherwise the one that came last.
     ///
     /// A record that is earlier than the task's clock is a change at the time of the clock. It is
     /// late only if the join has a newer one of its key, or if its time to live is over. Then it
@@ -202,7 +202,8 @@ where
         deletes: Option<(Deletes<T>, Deletes<U>)>,
         pairing: Pairing<P, T, U, O>,
     ) -> Joined<P, T, U, O> {
-        let Self { rows, others, foreign, time_to_live } = self;
+        let Self { mut rows, mut others, foreign, time_to_live } = self;
+        let (are_rows_in_order, are_others_in_order) = (rows.keep_order(), others.keep_order());
         let builder = Rc::clone(&rows.stream.builder);
         let (left, right) = (&rows.stream.draft, &others.stream.draft);
         // For the reference model, the whole join is one operator.
@@ -247,7 +248,12 @@ where
             let join = core::mem::replace(&mut op, results);
             inputs = Vec::from([builder.borrow_mut().node(&name, inputs, reads, join)]);
         }
-        let moves = Moves::<P, T, F, G>::new(foreign, left_deletes.clone(), time_to_live);
+        let moves = Moves::<P, T, F, G>::new(
+            foreign,
+            left_deletes.clone(),
+            time_to_live,
+            are_rows_in_order,
+        );
         let nothing = step::<T, _>(|_, _, _| {});
         let changes = rows.processed(&[name, ".rows"].concat(), moves, nothing, "side");
         let changes: KeyedStream<F, Change<F, P, T>, _, _> = KeyedStream {
@@ -258,8 +264,13 @@ where
             types: PhantomData,
         };
         let EitherStream { keyed, .. } = changes.either(others);
-        let lookup =
-            Lookup::<F, P, T, U, O>::new(pairing, left_deletes, right_deletes, time_to_live);
+        let lookup = Lookup::<F, P, T, U, O>::new(
+            pairing,
+            left_deletes,
+            right_deletes,
+            time_to_live,
+            are_others_in_order,
+        );
         let joined = keyed.processed(name, lookup, op, LATE_OUTPUT);
         builder.borrow_mut().model.nodes[joined.draft.node.0].inputs = inputs;
         builder.borrow_mut().note_updates(joined.draft.node);

@@ -66,7 +66,8 @@ impl Within {
 /// A left record is emitted when the clock has passed it, with its own event time. So the result
 /// does not depend on which of the two streams is ahead. If the right one changes rarely, add
 /// [`idle_after`](crate::clock::Watermarks::idle_after) to its watermarks: it holds the clock back.
-/// If several right records have the same time, the one that came last counts.
+/// If several right records have the same time, the later one in files counts, and otherwise the one
+/// that came last.
 ///
 /// A right record that comes after the clock has passed its time counts for the left records that
 /// follow. It is late only if there is a newer one, or if it is too old for [`Self::within`]. The
@@ -151,6 +152,8 @@ where
     both: EitherStream<K, T, U, C, D, KF, KG>,
     partners: Partners,
     deletes: Option<DeletesEncoded>,
+    /// True if the right records are a table, and come in the order of their input.
+    is_in_order: bool,
 }
 
 /// The model of an operator that makes records those of one of two inputs.
@@ -265,7 +268,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
     /// ```
     pub fn join<U: Record, D: Flow<Out = U>, KG: KeyFn<U, K>>(
         self,
-        other: KeyedStream<K, U, D, KG>,
+        mut other: KeyedStream<K, U, D, KG>,
         partners: impl Into<Partners>,
     ) -> JoinedStream<K, T, U, C, D, KF, KG> {
         let partners = partners.into();
@@ -273,7 +276,8 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
             let error = JobError::AgeWithoutTime(other.stream.draft.uid.clone());
             other.stream.builder.borrow_mut().errors.push(error);
         }
-        JoinedStream { both: self.either(other), partners, deletes: None }
+        let is_in_order = matches!(partners, Partners::AsOf { .. }) && other.keep_order();
+        JoinedStream { both: self.either(other), partners, deletes: None, is_in_order }
     }
 }
 
@@ -490,7 +494,7 @@ where
     }
 
     fn matching<M: Matching<T, U>>(self, name: &str) -> Join<T, U, K, KF, KG, M> {
-        let Self { both: EitherStream { keyed, .. }, partners, deletes } = self;
+        let Self { both: EitherStream { keyed, .. }, partners, deletes, is_in_order } = self;
         {
             let mut builder = keyed.stream.builder.borrow_mut();
             if matches!(partners, Partners::AsOf { .. }) {
@@ -522,7 +526,14 @@ where
             keyed.stream.builder.borrow_mut().node(&name, both, type_name::<Either<T, U>>(), join)
         });
         let key = keyed.key.clone();
-        let flow = Joined { name: Arc::from(name), key, partners, deletes, types: PhantomData };
+        let flow = Joined {
+            name: Arc::from(name),
+            key,
+            partners,
+            deletes,
+            is_in_order,
+            types: PhantomData,
+        };
         let joined = keyed.head(name, op, Vec::from([port::<Either<T, U>>(LATE_OUTPUT)]), flow);
         if let Some(pairs) = pairs {
             joined.builder.borrow_mut().model.nodes[joined.draft.node.0].inputs =

@@ -44,6 +44,7 @@ mod join;
 mod keyed;
 mod low_level;
 mod model;
+mod sequential;
 mod session;
 mod stream;
 mod table;

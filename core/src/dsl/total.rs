@@ -31,7 +31,8 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
     /// end of the input, or after each change with [`Stream::updates`].
     ///
     /// Of the rows of a source and the results of a join, the one with the latest event time
-    /// counts. Of the results of other operators, the one that came last counts.
+    /// counts, and then the later one in files. Of the results of other operators, the one that
+    /// came last counts.
     ///
     /// The part of each key is kept under the name `NAME.rows`: until it is `None`, or as long as
     /// [`Self::time_to_live`] says.
@@ -64,16 +65,23 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
         self.totals(name, None, part)
     }
 
-    fn totals<G, V, F>(self, name: &str, time_to_live: Option<Duration>, part: F) -> Totals<G, V>
+    fn totals<G, V, F>(
+        mut self,
+        name: &str,
+        time_to_live: Option<Duration>,
+        part: F,
+    ) -> Totals<G, V>
     where
         G: Key + Owned,
         V: Amount,
         F: Fn(T::View<'_>) -> Option<(G, V)> + Clone + Send + Sync + 'static,
     {
         let rows = [name, ".rows"].concat();
+        let is_in_order = self.keep_order();
         let (rule, stamped) = {
             let (mut builder, draft) = (self.stream.builder.borrow_mut(), &self.stream.draft);
-            let by_time = draft.has_times && is_ordered_by_time(&builder.model, draft.node.0);
+            let has_rows = is_ordered_by_time(&builder.model, draft.node.0);
+            let (by_time, has_ties) = (has_rows && draft.has_times, has_rows && !is_in_order);
             builder.check_total(name, draft, by_time);
             // The model gives a scan no event time, so a step writes it into the record. That has
             // the operator's name, under which a record is quarantined if `part` panics.
@@ -83,7 +91,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
                 emit(0, at, encoded::<Stamped<G, V>>(&(key, at, part(view))));
             });
             let stamped = builder.node(&rows, Vec::from([draft.node]), type_name::<T>(), stamp);
-            (Replacing { by_time, has_watermarks: draft.timed, time_to_live }, stamped)
+            (Replacing { by_time, has_ties, has_watermarks: draft.timed, time_to_live }, stamped)
         };
         let (process, op) = (Parts::<K, T, G, V, F>::new(rule, part), model::<G, V>(rule));
         let stream = self.processed(&rows, process, op, "side");

@@ -2,6 +2,7 @@
 
 mod backfill;
 mod broadcast;
+mod changes;
 mod command_line;
 mod dashboard;
 mod examples;

@@ -338,6 +338,10 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
         Ok(names)
     }
 
+    fn is_sequential(&self) -> bool {
+        true
+    }
+
     fn source(&self) -> FilesReader<L, F> {
         FilesReader::new(&self.patterns, self.text_options())
     }

@@ -137,6 +137,10 @@ impl<T: Owned + DeserializeOwned, F: RecordFormat> SourceConnector for RecordsSo
         self.files.partitions(files)
     }
 
+    fn is_sequential(&self) -> bool {
+        true
+    }
+
     fn source(&self) -> RecordsReader<T, F> {
         let (mut options, format) = (self.files.text_options(), self.format.clone());
         options.has_header = F::HAS_HEADER;

@@ -1,6 +1,7 @@
 //! Keyed operators of your own: named state, timers and side outputs.
 
 pub(crate) mod forgotten;
+pub(crate) mod ties;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -10,6 +11,7 @@ use alloc::vec::Vec;
 use core::marker::PhantomData;
 
 use self::forgotten::Forgotten;
+use self::ties::Ties;
 use crate::api::conversion::{Compare, Conversion, KnownType, StoredType};
 use crate::api::key::Key;
 use crate::api::record::{Owned, Record};
@@ -333,6 +335,7 @@ pub struct ProcessContext<'a, O: Record, S: Record> {
     pub(crate) more: &'a mut bool,
     pub(crate) again: &'a mut Again,
     pub(crate) forgotten: &'a mut Forgotten,
+    pub(crate) ties: &'a mut Ties,
 }
 
 /// Records that a process takes out of its state, so that [`Process::on_record`] gets them again.

@@ -41,6 +41,7 @@ fn call(states: &mut OneKey, f: impl FnOnce(&mut ProcessContext<'_, (), ()>)) {
         more: &mut false,
         again: &mut Again::default(),
         forgotten: &mut Forgotten::at_start(EventTime::MIN),
+        ties: &mut Ties::default(),
     };
     f(&mut cx);
 }

@@ -121,6 +121,10 @@ pub trait Logic: Send {
     /// its first contents. Called before any other method.
     fn feed_table(&mut self, _waits: bool) {}
 
+    /// This source, which has this many tasks, has to read its partitions in the order of their
+    /// names. Called before the task starts.
+    fn keep_order(&mut self, _tasks: u32) {}
+
     /// True while a source must begin no epoch, because it reads the first contents of a table.
     fn holds_epochs(&self) -> bool {
         false

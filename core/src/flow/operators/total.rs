@@ -36,6 +36,8 @@ pub(crate) type Change<G, V> = (G, V, V);
 pub(crate) struct Replacing {
     /// True if it is the one with the latest event time, and not the one that came last.
     pub(crate) by_time: bool,
+    /// True if records of one key and time can overtake each other.
+    pub(crate) has_ties: bool,
     pub(crate) has_watermarks: bool,
     pub(crate) time_to_live: Option<Duration>,
 }
@@ -130,7 +132,14 @@ where
         {
             cx.forgotten.note_row(at);
         }
-        if !self.rule.replace::<G, V>(&mut row, at, part, |change| cx.emit(change)) {
+        let is_tie = self.rule.has_ties && row.as_ref().is_some_and(|(since, _)| *since == at);
+        let emit = |change| {
+            if is_tie {
+                cx.ties.note(at);
+            }
+            cx.emit(change);
+        };
+        if !self.rule.replace::<G, V>(&mut row, at, part, emit) {
             return;
         }
         if let Some(until) = cx.get(self.until) {

@@ -139,6 +139,10 @@ impl<T: Record> SourceConnector for InputSource<T> {
         Ok(vec![PARTITION.into()])
     }
 
+    fn is_sequential(&self) -> bool {
+        true
+    }
+
     fn source(&self) -> InputReader<T> {
         InputReader {
             shared: Arc::clone(&self.0.shared),

@@ -7,6 +7,7 @@ mod places;
 mod positions;
 mod probes;
 mod ranking;
+mod sequence;
 mod standing;
 mod watermark;
 
@@ -35,6 +36,7 @@ pub(crate) use positions::change_as_given;
 use positions::{Times, put_times, take_times};
 pub use positions::{as_given, claim_of};
 use probes::Probes;
+use sequence::Sequence;
 
 /// A source and the chain behind it.
 pub(crate) struct SourceLogic<S, P> {
@@ -69,6 +71,8 @@ pub(crate) struct SourceLogic<S, P> {
     /// It says so of all its partitions.
     is_unsorted: bool,
     pacer: Pacer,
+    /// Takes the place of the pacer's order if the records are the changes of a table.
+    sequence: Option<Sequence>,
     feeding: Feeding,
     /// The last epoch of which the task has heard that it has committed.
     committed: Epoch,
@@ -104,6 +108,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             unsorted: Vec::new(),
             is_unsorted: follows_records && connector.time_order() == TimeOrder::Unsorted,
             pacer: Pacer::new(connector.time_order(), follows_records),
+            sequence: None,
             feeding: Feeding::Nothing,
             committed: Epoch(0),
         }
@@ -189,6 +194,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                 if let Some(clocks) = self.next.clocks().filter(|_| self.is_unsorted) {
                     clocks.set_unsorted(number as u32);
                 }
+                self.sequence.iter_mut().for_each(|sequence| sequence.is_stale = true);
                 self.pacer.touch(number as u32);
                 self.next.outputs().name_partition(number, name);
                 Ok(None)
@@ -236,6 +242,9 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                 self.busy = Some((cx.now, Duration::ZERO));
                 return Ok(Polled::Wait(cx.now + PACE_REPEAT));
             }
+            if let Some(sequence) = &mut self.sequence {
+                sequence.tell(&self.partitions, &mut self.source);
+            }
             match self.slice(cx)? {
                 None => {}
                 Some(Polled::Wait(until)) => {
@@ -261,7 +270,8 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
     #[inline(never)]
     fn keep_pace(&mut self, now: Time) -> bool {
         let is_due = self.note_slice() | self.leave_finished(now);
-        let reads = self.pacer.decide(now, |order| self.source.set_order(order));
+        let reads =
+            self.pacer.decide(now, |order| self.sequence.is_none() && self.source.set_order(order));
         // The others must know how far a task is that waits for them.
         if is_due || !reads {
             if let Some(clocks) = self.next.clocks() {
@@ -344,6 +354,10 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
 
     fn feed_table(&mut self, waits: bool) {
         self.feeding = if waits { Feeding::FirstContents } else { Feeding::Changes };
+    }
+
+    fn keep_order(&mut self, tasks: u32) {
+        self.sequence = Some(Sequence::new(tasks));
     }
 
     fn holds_epochs(&self) -> bool {
@@ -602,7 +616,7 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
         if let Some(notice) = self.claims.as_mut().and_then(|claims| claims.notice(&self.name)) {
             return Some(notice);
         }
-        self.source.notice()
+        self.sequence.as_mut().and_then(|it| it.notice.take()).or_else(|| self.source.notice())
     }
 
     fn figures(&self) -> Vec<ConnectorFigure> {

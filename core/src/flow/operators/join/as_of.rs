@@ -19,6 +19,7 @@ use crate::api::conversion::Conversion;
 use crate::api::either::Either;
 use crate::api::key::{Key, Scoped};
 use crate::api::process::forgotten::{DELETION_KEPT, Forgotten};
+use crate::api::process::ties::Ties;
 use crate::api::record::{Malformed, Meta, Record, Ref};
 use crate::api::state::State;
 use crate::flow::chain::tail::KeyFn;
@@ -78,6 +79,12 @@ impl Moment {
             Some((at, Right::Row(row))) => Some((*at, row)),
             _ => None,
         }
+    }
+
+    /// True if it has a right record of this time that says something else.
+    fn has_other(&self, at: EventTime, right: &Right) -> bool {
+        let row = if let Right::Row(row) = right { Some((at, row)) } else { None };
+        self.right.as_ref().is_some_and(|(since, _)| *since == at) && self.row() != row
     }
 
     /// As [`Right::over`].
@@ -215,6 +222,8 @@ pub(crate) struct AsOfStep<T, U, K: Key, KF, M> {
     rows: Rows<Place<K>, Moment>,
     missed: Missed,
     forgotten: Forgotten,
+    /// None if the right records come in the order of their input.
+    ties: Option<Ties>,
     /// The record at hand, or the key of the row at hand, encoded.
     encoded: Vec<u8>,
     /// Where to go on in a row of which only a part of the left records has been emitted.
@@ -250,12 +259,25 @@ impl<T: Record, U: Record, K: Key, KF, M> AsOfStep<T, U, K, KF, M> {
         key: KF,
         within: Option<Duration>,
         deletes: Option<DeletesEncoded>,
+        is_in_order: bool,
         groups: (Range<u32>, u32),
     ) -> Self {
         let rows = Rows::new(groups, Shape::holding::<Either<T, U>>("a join as of a time".into()));
         let (missed, encoded) = (Missed::new(), Vec::new());
         let forgotten = Forgotten::at_start(EventTime::MIN);
-        Self { key, within, deletes, rows, missed, forgotten, encoded, from: 0, types: PhantomData }
+        let ties = (!is_in_order).then(Ties::default);
+        Self {
+            key,
+            within,
+            deletes,
+            rows,
+            missed,
+            forgotten,
+            ties,
+            encoded,
+            from: 0,
+            types: PhantomData,
+        }
     }
 }
 
@@ -300,6 +322,13 @@ where
                 Right::Row(encoded.clone())
             }
         });
+        if let Some((ties, right)) = self.ties.as_mut().zip(right.as_ref()) {
+            let place = if meta.at < clock { NEWEST } else { (false, meta.at) };
+            let known = rows.get(hash, &(place, key.clone()));
+            if known.is_some_and(|(_, row)| row.value.has_other(meta.at, right)) {
+                ties.note(meta.at);
+            }
+        }
         if meta.at < clock {
             // Left records that are on time can still get it.
             let right = right.filter(|_| within.is_none_or(|span| meta.at + span >= clock));
@@ -397,7 +426,8 @@ where
     }
 
     fn notice(&mut self) -> Option<String> {
-        self.forgotten.take_notice().or_else(|| self.missed.notice.take())
+        let notice = self.forgotten.take_notice().or_else(|| self.missed.notice.take());
+        notice.or_else(|| self.ties.as_mut()?.take_notice())
     }
 
     fn next_result(&self) -> Option<EventTime> {

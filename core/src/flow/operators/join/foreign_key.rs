@@ -111,6 +111,7 @@ impl<P, T: Owned, F: Owned, G> Moves<P, T, F, G> {
         foreign: G,
         deletes: Option<Deletes<T>>,
         time_to_live: Option<Duration>,
+        is_in_order: bool,
     ) -> Self {
         Self {
             foreign,
@@ -118,7 +119,7 @@ impl<P, T: Owned, F: Owned, G> Moves<P, T, F, G> {
             expiry: Expiry::new(time_to_live),
             waiting: MapState::default(),
             last: ValueState::default(),
-            arrivals: Arrivals::new(time_to_live),
+            arrivals: Arrivals::new(time_to_live, is_in_order),
             types: PhantomData,
         }
     }
@@ -169,8 +170,7 @@ where
         let at = now - MICRO;
         let last = cx.get(self.last);
         let overdue = self.arrivals.pass(at, cx);
-        // Of several rows at one time, the one that came last counts.
-        let newest = cx.take_at(self.waiting, &at).pop().map(|row| (at, row)).or(overdue);
+        let newest = self.arrivals.last(cx.take_at(self.waiting, &at), at, cx).or(overdue);
         let Some((since, (foreign, row))) = newest else {
             let over = last.clone().filter(|(since, _)| self.expiry.is_over(*since, at));
             let since = last.filter(|_| over.is_none()).map(|(since, _)| since);
@@ -229,6 +229,7 @@ impl<F, P: Owned, T: Owned, U: Owned, O: Owned> Lookup<F, P, T, U, O> {
         left_deletes: Option<Deletes<T>>,
         right_deletes: Option<Deletes<U>>,
         time_to_live: Option<Duration>,
+        is_in_order: bool,
     ) -> Self {
         Self {
             pairing,
@@ -240,7 +241,7 @@ impl<F, P: Owned, T: Owned, U: Owned, O: Owned> Lookup<F, P, T, U, O> {
             versions: MapState::default(),
             waiting_versions: MapState::default(),
             other: ValueState::default(),
-            arrivals: Arrivals::new(time_to_live),
+            arrivals: Arrivals::new(time_to_live, is_in_order),
             changed: (Vec::new(), 0),
             types: PhantomData,
         }
@@ -254,7 +255,8 @@ impl<F, P: Owned, T: Owned, U: Owned, O: Owned> Lookup<F, P, T, U, O> {
 
     /// Applies all changes of a time, and notes the left rows that have new results.
     fn apply(&mut self, at: EventTime, cx: &mut Context<'_, P, T, U, O>) {
-        let (mut newest, mut changed) = (self.arrivals.pass(at, cx), Vec::new());
+        let (overdue, mut others, mut changed) =
+            (self.arrivals.pass(at, cx), Vec::new(), Vec::new());
         let changes = cx.take_at(self.waiting, &at);
         let versions = cx.take_at(self.waiting_versions, &at);
         // Rows that a release has saved come first, and have no version.
@@ -268,10 +270,10 @@ impl<F, P: Owned, T: Owned, U: Owned, O: Owned> Lookup<F, P, T, U, O> {
                     cx.map_set(self.versions, &key, &versions.next().unwrap_or(at));
                     P::encode(&key, &mut changed);
                 }
-                // Of several right rows, the one that came last counts.
-                Either::Right(row) => newest = Some((at, row)),
+                Either::Right(row) => others.push(row),
             }
         }
+        let newest = self.arrivals.last(others, at, cx).or(overdue);
         let is_new = newest.is_some();
         let before = || cx.get(self.other).filter(|(since, _)| !self.expiry.is_over(*since, at));
         let mut other = newest.or_else(before);

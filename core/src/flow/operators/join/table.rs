@@ -2,10 +2,11 @@
 //! some rows delete their key.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::api::process::forgotten::DELETION_KEPT;
 use crate::api::process::{ProcessContext, States, ValueState};
-use crate::api::record::{Owned, Record};
+use crate::api::record::{Owned, Record, encoded};
 use crate::flow::state::clocks::LAST;
 use crate::time::{Duration, EventTime, MICRO};
 
@@ -16,6 +17,8 @@ pub(crate) type Deletes<T> = Arc<dyn Fn(&T) -> bool + Send + Sync>;
 /// row is the newest.
 pub(super) struct Arrivals<V> {
     time_to_live: Option<Duration>,
+    /// True if the rows come in the order of their input.
+    is_in_order: bool,
     /// A row that the clock had passed when it came: the clock then, its own time, and the row.
     overdue: ValueState<(EventTime, EventTime, V)>,
     /// The time of the row that has deleted the key, and when that is forgotten.
@@ -31,8 +34,13 @@ impl<V> Clone for Arrivals<V> {
 impl<V> Copy for Arrivals<V> {}
 
 impl<V: Owned> Arrivals<V> {
-    pub(super) fn new(time_to_live: Option<Duration>) -> Self {
-        Self { time_to_live, overdue: ValueState::default(), deleted: ValueState::default() }
+    pub(super) fn new(time_to_live: Option<Duration>, is_in_order: bool) -> Self {
+        Self {
+            time_to_live,
+            is_in_order,
+            overdue: ValueState::default(),
+            deleted: ValueState::default(),
+        }
     }
 
     pub(super) fn open(&mut self, states: &mut States) {
@@ -63,9 +71,26 @@ impl<V: Owned> Arrivals<V> {
         if can_return && newest.is_none() && self.time_to_live.is_none() {
             cx.forgotten.note_row(own);
         }
+        if newest == Some(own) && !self.is_in_order {
+            cx.ties.note(own);
+        }
         cx.set(self.overdue, &(at, own, row));
         cx.set_event_timer(at + MICRO);
         None
+    }
+
+    /// Of the rows of the time `at`, the one that came last counts.
+    pub(super) fn last<O: Record, S: Record>(
+        self,
+        mut rows: Vec<V>,
+        at: EventTime,
+        cx: &mut ProcessContext<'_, O, S>,
+    ) -> Option<(EventTime, V)> {
+        let last = rows.pop()?;
+        if !self.is_in_order && rows.iter().any(|row| encoded::<V>(row) != encoded::<V>(&last)) {
+            cx.ties.note(at);
+        }
+        Some((at, last))
     }
 
     /// The clock has passed the time `at`. Gives the row that [`Self::offer`] has taken for this

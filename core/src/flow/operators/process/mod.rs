@@ -12,6 +12,7 @@ use core::ops::Range;
 use crate::api::conversion::Conversion;
 use crate::api::key::Key;
 use crate::api::process::forgotten::Forgotten;
+use crate::api::process::ties::Ties;
 use crate::api::process::{Again, Process, ProcessContext, States, Timer, is_bookkeeping};
 use crate::api::record::{Malformed, Meta, Record};
 use crate::api::table::TableCopy;
@@ -44,6 +45,7 @@ pub(crate) struct ProcessStep<R: Process, KF> {
     states: NamedStates<R::Key>,
     again: Again,
     forgotten: Forgotten,
+    ties: Ties,
     released: Released,
     /// The released record at hand, with its time.
     at_hand: Option<(EventTime, Vec<u8>)>,
@@ -83,6 +85,7 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
             states: NamedStates::new(groups, declared),
             again: Again::default(),
             forgotten: Forgotten::at_start(EventTime::MIN),
+            ties: Ties::default(),
             released: Released::default(),
             at_hand: None,
             encoded: Vec::new(),
@@ -131,6 +134,7 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
             more: &mut self.more,
             again: &mut self.again,
             forgotten: &mut self.forgotten,
+            ties: &mut self.ties,
         };
         call(&mut self.process, view::<R::Key>(&self.encoded), &mut cx);
         self.states.store.count_late(late);
@@ -339,7 +343,10 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
     }
 
     fn notice(&mut self) -> Option<String> {
-        self.notice.take().or_else(|| self.forgotten.take_notice())
+        self.notice
+            .take()
+            .or_else(|| self.forgotten.take_notice())
+            .or_else(|| self.ties.take_notice())
     }
 }
 
