@@ -447,7 +447,8 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
 
     fn find_layout(&mut self, cx: &mut SourceContext<'_>) -> Result<bool, ReadError> {
         let input = self.parts.current().input();
-        self.options.find_layout(self.parts.current_mut().cursor_mut(), input, cx.files)
+        let cursor = self.parts.current_mut().cursor_mut();
+        self.options.find_layout(cursor, input, self.warnings, cx.files)
     }
 
     fn read_header(&mut self, cx: &mut SourceContext<'_>) -> Result<bool, ReadError> {

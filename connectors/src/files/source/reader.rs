@@ -190,6 +190,11 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         }
     }
 
+    #[cfg(any(feature = "csv", feature = "json"))]
+    pub(super) fn follows_gap(&self) -> bool {
+        self.lines.follows_gap()
+    }
+
     pub(super) const fn parts(&self) -> &Parts {
         &self.parts
     }
@@ -317,6 +322,9 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             tail.polling.note_data(cx.now);
         }
         self.base = part.cursor().offset;
+        let name = crc32c::crc32c(part.cursor().path.as_bytes());
+        let file = u64::from(name) ^ part.tail().and_then(|it| it.cursor.identity).unwrap_or(0);
+        (self.lines.file, self.named.file) = (file, file);
         let end = part.end().filter(|_| part.cursor().coded.is_none()).unwrap_or(u64::MAX);
         // Its first line may begin with zeros that reach into the next partition.
         self.lines.put::<L>(buffer, end.saturating_sub(self.base).max(1));

@@ -39,6 +39,7 @@ pub(crate) trait RecordFormat: Clone + Send + Sync + RefUnwindSafe + 'static {
         &self,
         text: &[u8],
         rest: Rest,
+        first_files: &[Layout],
     ) -> Result<Option<Layout>, String>;
 
     /// Decodes a record of a file with this layout.
@@ -58,6 +59,9 @@ pub(crate) enum NoRecord {
     /// The job has to change before it can read this file, so it ends.
     #[cfg_attr(not(feature = "csv"), expect(dead_code, reason = "JSON is never ambiguous"))]
     WholeFile(String),
+    /// It is quarantined for the first reason. Below a gap, the second one ends the job.
+    #[cfg_attr(not(feature = "csv"), expect(dead_code, reason = "JSON has no header"))]
+    MaybeHeader(String, String),
 }
 
 /// Runs code of the job's type. A panic there refuses one record, as it does in an operator.
@@ -144,7 +148,9 @@ impl<T: Owned + DeserializeOwned, F: RecordFormat> SourceConnector for RecordsSo
     fn source(&self) -> RecordsReader<T, F> {
         let (mut options, format) = (self.files.text_options(), self.format.clone());
         options.has_header = F::HAS_HEADER;
-        options.detect = Some(Arc::new(move |text, rest| format.detect::<T>(text, rest)));
+        options.detect =
+            Some(Arc::new(move |text, rest, first| format.detect::<T>(text, rest, first)));
+        options.patterns.clone_from(&self.files.patterns);
         let (kept_max, patterns) =
             (MALFORMED_BYTES_KEPT.min(options.line_bytes_max), &self.files.patterns);
         let lines = FilesReader::new(patterns, options);
@@ -245,8 +251,11 @@ impl<T, F> RecordsReader<T, F> {
         why: NoRecord,
         cx: &mut SourceContext<'_>,
     ) -> Result<Option<Advance>, String> {
-        let (NoRecord::Malformed(reason) | NoRecord::WholeFile(reason)) = &why else {
-            return Ok(None);
+        let (reason, is_final) = match why {
+            NoRecord::Blank => return Ok(None),
+            NoRecord::MaybeHeader(_, reason) if self.lines.follows_gap() => (reason, true),
+            NoRecord::Malformed(reason) | NoRecord::MaybeHeader(reason, _) => (reason, false),
+            NoRecord::WholeFile(reason) => (reason, true),
         };
         let at = self.lines.line_offset();
         let number = (at <= NUMBERED_BYTES_MAX).then(|| self.lines.line_number(at, cx)).flatten();
@@ -254,7 +263,7 @@ impl<T, F> RecordsReader<T, F> {
         // In backquotes, the name does not make a group of its own in the quarantine.
         let path = &self.lines.cursor().path;
         let reason = format!("{place} of `{path}`: {reason}");
-        if matches!(why, NoRecord::WholeFile(_)) {
+        if is_final {
             return Err(self.lines.failed(ReadError::Final(reason)));
         }
         Ok(Some(self.lines.parts().malformed(at, self.kept(), reason)))

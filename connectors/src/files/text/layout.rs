@@ -16,6 +16,10 @@ pub(crate) struct Layout {
     /// What the format needs to decode the records.
     #[cfg_attr(not(feature = "csv"), expect(dead_code, reason = "only CSV needs a plan"))]
     pub(crate) plan: Box<dyn Any + Send + Sync + RefUnwindSafe>,
+    /// True if the other files of the source may show something else.
+    pub(crate) is_guess: bool,
+    /// What the user should know about all files.
+    pub(crate) notice: Option<String>,
 }
 
 /// What follows the text that a format gets to see.
@@ -29,6 +33,8 @@ pub(crate) enum Rest {
     Unwritten,
 }
 
-/// Finds the layout of a file; `None` if it needs more text. The error is for the user.
-pub(crate) type Detect =
-    Arc<dyn Fn(&[u8], Rest) -> Result<Option<Layout>, String> + Send + Sync + RefUnwindSafe>;
+/// Finds the layout of a file; `None` if it needs more text. The error is for the user. After an
+/// error or a guess, it is called again with the layouts of the source's first files.
+pub(crate) type Detect = Arc<
+    dyn Fn(&[u8], Rest, &[Layout]) -> Result<Option<Layout>, String> + Send + Sync + RefUnwindSafe,
+>;

@@ -12,28 +12,22 @@ use super::utf8::text_of;
 pub(crate) const END_MARK: u8 = 0x1a;
 
 thread_local! {
-    /// The addresses of the buffers whose lines the sources of this thread are giving.
-    static BUFFERS: RefCell<Vec<Range<usize>>> = const { RefCell::new(Vec::new()) };
+    /// The addresses of the buffers whose lines the sources of this thread are giving, each with a
+    /// number for its file.
+    static BUFFERS: RefCell<Vec<(Range<usize>, u64)>> = const { RefCell::new(Vec::new()) };
 }
 
-/// True if these bytes are a line that a source is giving, and not for example a message. A decoder
-/// gets nothing but the bytes, so it asks by their address. This costs a line nothing.
+/// A number for the file of these bytes, if they are a line that a source is giving and not for
+/// example a message. A decoder gets nothing but the bytes, so it asks by their address.
 #[cfg(feature = "csv")]
-pub(crate) fn is_in_a_buffer(bytes: &[u8]) -> bool {
-    BUFFERS.with_borrow(|buffers| buffers.iter().any(|it| it.contains(&bytes.as_ptr().addr())))
+pub(crate) fn file_of(bytes: &[u8]) -> Option<u64> {
+    let address = bytes.as_ptr().addr();
+    BUFFERS.with_borrow(|all| all.iter().find(|(it, _)| it.contains(&address)).map(|it| it.1))
 }
 
 /// The entry of a buffer in [`BUFFERS`], which goes with it.
 #[derive(Debug)]
-struct Listed(Range<usize>);
-
-impl Listed {
-    fn new(bytes: &[u8]) -> Self {
-        let addresses = bytes.as_ptr().addr()..bytes.as_ptr().addr() + bytes.len();
-        BUFFERS.with_borrow_mut(|buffers| buffers.push(addresses.clone()));
-        Self(addresses)
-    }
-}
+struct Listed((Range<usize>, u64));
 
 impl Drop for Listed {
     fn drop(&mut self) {
@@ -106,6 +100,8 @@ pub struct Lines {
     breaks: (usize, u64),
     /// Set while the buffer has lines to give.
     listed: Option<Listed>,
+    /// A number for the file whose lines are put into the buffer next.
+    pub(crate) file: u64,
 }
 
 /// UTF-8 is checked for a whole chunk, which is several times as fast as checking line by line.
@@ -135,6 +131,7 @@ impl Lines {
             records: (Vec::new(), 0),
             breaks: (0, 0),
             listed: None,
+            file: 0,
         }
     }
 
@@ -182,6 +179,13 @@ impl Lines {
         self.line.0
     }
 
+    /// True if one of the two lines above the current one has no value.
+    #[cfg(any(feature = "csv", feature = "json"))]
+    pub(crate) fn follows_gap(&self) -> bool {
+        let above = self.bytes()[..self.line.0].split_inclusive(|byte| *byte == b'\n');
+        above.rev().take(2).any(|line| line.iter().all(|byte| b" \r\n,;|\t".contains(byte)))
+    }
+
     /// The bytes of the file before the next line.
     pub(crate) fn read(&self) -> &[u8] {
         self.bytes().get(..self.consumed()).unwrap_or_default()
@@ -210,7 +214,7 @@ impl Lines {
     pub(crate) fn take(&mut self) -> Vec<u8> {
         let content = std::mem::replace(&mut self.content, Content::Raw(Vec::new()));
         (self.line, self.next, self.owned, self.len) = ((0, 0), 0, 0, 0);
-        (self.records, self.breaks, self.listed) = ((Vec::new(), 0), (0, 0), None);
+        (self.records, self.breaks) = ((Vec::new(), 0), (0, 0));
         let mut bytes = match content {
             Content::Text(text) => text.into_bytes(),
             Content::Raw(bytes) => bytes,
@@ -227,7 +231,12 @@ impl Lines {
             bytes.push(b'\n');
         }
         self.owned = usize::try_from(owned).unwrap_or(usize::MAX).min(self.len);
-        self.listed = (self.owned > 0).then(|| Listed::new(&bytes));
+        let address = bytes.as_ptr().addr();
+        let entry = (self.len > 0).then(|| (address..address + bytes.capacity(), self.file));
+        if self.listed.as_ref().map(|listed| &listed.0) != entry.as_ref() {
+            BUFFERS.with_borrow_mut(|buffers| buffers.extend(entry.clone()));
+            self.listed = entry.map(Listed);
+        }
         self.content = if L::IS_TEXT {
             text_of(bytes).map_or_else(Content::Raw, Content::Text)
         } else {

@@ -13,12 +13,16 @@ use super::kind::{Encoding, Form};
 use super::layout::{Detect, Layout, Rest};
 use super::lines::Line;
 use super::records::Framing;
-use super::warnings::hint_for_long;
+use super::warnings::{Warnings, hint_for_long};
 use crate::files::LINE_BYTES_MAX_DEFAULT;
+use crate::files::partition::ONCE;
 
 /// How much text a format gets to see, unless its first record is longer. Titles and notes above a
 /// table are far shorter.
 const SAMPLE_BYTES: usize = 64 * 1_024;
+
+/// How many files show the dialect of a source. Each task looks at them at most once.
+const FIRST_FILES_MAX: usize = 16;
 
 /// What can happen to a file while it is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +66,10 @@ pub(crate) struct TextOptions {
     /// The path and the layout of the last split that was begun. The next is often of the same
     /// file.
     last_layout: Option<(String, Arc<Layout>)>,
+    /// The patterns of a source of typed records.
+    pub(crate) patterns: Vec<String>,
+    /// The path of its first file, and the layouts of the first ones, once they were needed.
+    first_files: Option<Arc<(String, Vec<Layout>)>>,
 }
 
 impl TextOptions {
@@ -74,6 +82,8 @@ impl TextOptions {
             detect: None,
             takes_samples: false,
             last_layout: None,
+            patterns: Vec::new(),
+            first_files: None,
         }
     }
 
@@ -96,14 +106,54 @@ impl TextOptions {
         )
     }
 
+    /// The layouts of the source's first files, as far as each shows one by itself. They are the
+    /// same for all tasks.
+    fn first_files(
+        &mut self,
+        detect: &Detect,
+        files: &mut dyn Files,
+    ) -> Result<Arc<(String, Vec<Layout>)>, ReadError> {
+        if let Some(first) = &self.first_files {
+            return Ok(Arc::clone(first));
+        }
+        let (mut paths, mut layouts) = (Vec::new(), Vec::new());
+        for pattern in &self.patterns {
+            let listed = match files.list(pattern) {
+                Err(it) if it.kind == IoErrorKind::Unavailable => {
+                    return Err(ReadError::Unavailable(it));
+                }
+                listed => listed.unwrap_or_default().into_iter(),
+            };
+            paths.extend(listed.filter(|it| (1..ONCE).contains(&it.len)).map(|it| it.path));
+        }
+        for path in paths.iter().take(FIRST_FILES_MAX) {
+            let mut coded = Coded::new(self.encoding, Framing::Lines);
+            match coded.read_ahead(path, SAMPLE_BYTES, false, files) {
+                Ok(rest) => layouts.extend(detect(coded.ahead(), rest, &[]).ok().flatten()),
+                // A prober hears of the end of a followed file as of an outage.
+                Err(CodedError::Io(it)) if it.kind == IoErrorKind::Unavailable => {
+                    if !self.takes_samples {
+                        return Err(ReadError::Unavailable(it));
+                    }
+                    layouts.extend(detect(coded.ahead(), Rest::Unwritten, &[]).ok().flatten());
+                }
+                // The task that reads the file reports this.
+                Err(_) => {}
+            }
+        }
+        let first = paths.into_iter().next().unwrap_or_default();
+        Ok(Arc::clone(self.first_files.insert(Arc::new((first, layouts)))))
+    }
+
     /// Finds the layout of a file. False if a followed file does not show it yet.
     pub(crate) fn find_layout(
         &mut self,
         cursor: &mut Cursor,
         input: Input,
+        warnings: &mut Warnings,
         files: &mut dyn Files,
     ) -> Result<bool, ReadError> {
-        let (Some(detect), None) = (&self.detect, &cursor.layout) else { return Ok(true) };
+        let (Some(detect), None) = (self.detect.clone(), &cursor.layout) else { return Ok(true) };
         let (path, is_once, is_split) =
             (cursor.at.clone(), input == Input::Pipe, input == Input::Split);
         if let Some((_, layout)) = self.last_layout.as_ref().filter(|it| is_split && it.0 == path) {
@@ -116,7 +166,7 @@ impl TextOptions {
         // The text of a pipe cannot be read again, so its own decoder keeps the sample.
         let mut own = Coded::new(self.encoding, Framing::Lines);
         let coded = cursor.coded.as_deref_mut().filter(|_| is_once).unwrap_or(&mut own);
-        let (max, mut wanted) = (self.line_bytes_max, SAMPLE_BYTES);
+        let (max, mut wanted, mut tells) = (self.line_bytes_max, SAMPLE_BYTES, is_once);
         let layout = loop {
             let (rest, waits) = match coded.read_ahead(&path, wanted, may_grow, files) {
                 Ok(rest) => (rest, None),
@@ -131,7 +181,14 @@ impl TextOptions {
                 }
                 Err(error) => return Err(error.of(&path)),
             };
-            let found = detect(coded.ahead(), rest);
+            let mut found = detect(coded.ahead(), rest, &[]);
+            if !is_once
+                && found.as_ref().map_or(true, |it| it.as_ref().is_some_and(|it| it.is_guess))
+            {
+                let (first, layouts) = &*self.first_files(&detect, files)?;
+                found = detect(coded.ahead(), rest, layouts);
+                tells = *first == path && cursor.offset == 0;
+            }
             match found.map_err(|reason| ReadError::Final(format!("{path}: {reason}")))? {
                 Some(layout) => break layout,
                 None if rest == Rest::Unwritten => {
@@ -148,6 +205,9 @@ impl TextOptions {
             }
         };
         coded.set_framing(layout.framing);
+        if let Some(notice) = layout.notice.as_ref().filter(|_| tells) {
+            warnings.push(format!("{path}: {notice}"));
+        }
         let layout = Arc::new(layout);
         self.last_layout = is_split.then(|| (path, Arc::clone(&layout)));
         cursor.set_layout(layout);

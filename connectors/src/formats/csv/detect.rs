@@ -9,60 +9,23 @@ use std::ops::Range;
 
 use serde::de::DeserializeOwned;
 
-use super::Style;
-use super::fields::RowFields;
+use super::dialect::Plan;
+use super::fields::{Cause, RowFields};
 use super::names;
 use super::numbers::{Marks, Numbers, advice_for_null};
 use super::row::{Dialect, Row};
 use super::source::Csv;
-use super::table::{Columns, Table, Wrong, list};
+use super::table::{Columns, Table, list};
+use super::{Style, texts};
 use crate::files::source::typed::guarded;
-use crate::files::text::header::{Header, names_in};
+use crate::files::text::header::names_in;
 use crate::files::text::layout::{Layout, Rest};
 use crate::files::text::records::{Framing, whole_records};
 use crate::formats::shape::Shape;
-use crate::formats::{Error, HINT, SEPARATORS, reason};
+use crate::formats::{HINT, SEPARATORS, reason};
 
 /// How many rows are looked at. More would cost time in each of many small files.
 const ROWS_MAX: usize = 100;
-
-/// How the rows of one file are decoded.
-pub(super) struct Plan {
-    style: Style,
-    columns: Option<Columns>,
-    /// The row above the records, and its offset. It is empty if the file has no header.
-    header: Vec<u8>,
-    header_at: usize,
-    /// The most fields of a row without names. Further ones would shift values in silence.
-    fields_max: usize,
-}
-
-impl Plan {
-    #[inline]
-    const fn table(&self) -> Table<'_> {
-        Table { style: &self.style, columns: self.columns.as_ref() }
-    }
-
-    /// Decodes a row. `row` is a buffer.
-    #[inline]
-    pub(super) fn decode<T: DeserializeOwned>(
-        &self,
-        text: &str,
-        row: &mut Row,
-    ) -> Result<T, Wrong> {
-        let value = self.table().decode(text, row)?;
-        if row.len() > self.fields_max {
-            let what = format!("the row has {} fields, not {}", row.len(), self.fields_max);
-            return Err(Error::Whole(what).into());
-        }
-        Ok(value)
-    }
-
-    pub(super) fn into_layout(self) -> Layout {
-        let header = Some(Header::new(&self.header, self.header_at as u64));
-        Layout { framing: framing(&self.style), header, plan: Box::new(self) }
-    }
-}
 
 pub(super) const fn framing(style: &Style) -> Framing {
     let Dialect { delimiter, quote, escape } = style.dialect;
@@ -74,6 +37,8 @@ pub(super) const fn framing(style: &Style) -> Framing {
 struct Trial {
     /// It has taken all fields.
     fits: bool,
+    /// It lacks a column, or has one twice.
+    has_wrong_columns: bool,
     marks: Marks,
 }
 
@@ -88,9 +53,9 @@ fn trial<T: DeserializeOwned>(table: Table<'_>, bytes: &[u8]) -> Trial {
     }
     let mut fields = RowFields::new(&row, names, table.style);
     fields.is_trial = true;
-    let fits =
-        matches!(guarded(|| T::deserialize(&mut fields)), Ok(Ok(_))) && fields.has_taken_all();
-    Trial { fits, marks: fields.marks }
+    let cause = guarded(|| T::deserialize(&mut fields).err().map(|error| error.cause));
+    let fits = cause == Ok(None) && fields.has_taken_all();
+    Trial { fits, has_wrong_columns: cause == Ok(Some(Cause::Columns)), marks: fields.marks }
 }
 
 /// The first rows of a file, as one delimiter cuts them. Blank rows are left out.
@@ -140,8 +105,68 @@ impl<'s> Sample<'s> {
         Self { options, text, rest, shape: Shape::of::<T>(), trial: trial::<T>, readings }
     }
 
-    /// `None` if more text is needed.
-    pub(super) fn plan(&self) -> Result<Option<Plan>, String> {
+    /// The layout of the file; `None` if more text is needed. What the file does not show by itself
+    /// is as in the source's `first_files`.
+    pub(super) fn layout(&self, first_files: &[Layout]) -> Result<Option<Layout>, String> {
+        let (own, others) = (self.plan(), || first_files.iter().map(Plan::of));
+        let lacks_header =
+            |plan: &Plan| self.options.has_header.is_none() && plan.columns.is_none();
+        let has_header = own.as_ref().is_ok_and(|plan| !plan.as_ref().is_some_and(lacks_header));
+        let continued = others().filter(|_| !has_header).find(|other| self.continues(other));
+        let continued = continued.map(|other| Plan { table_at: 0, ..other.clone() });
+        let Some(mut plan) = continued.map_or(own, |plan| Ok(Some(plan)))? else { return Ok(None) };
+        // With commas between fields, a decimal comma is too rare to look for it.
+        let Style { numbers, dialect: Dialect { delimiter, .. }, .. } = plan.style;
+        let is_unknown = |numbers| matches!(numbers, Numbers::Unknown { .. });
+        let lacks_mark = is_unknown(numbers) && delimiter != b',';
+        let alike = others().map(|it| &it.style).filter(|it| it.dialect.delimiter == delimiter);
+        let mark = alike.map(|style| style.numbers).find(|it| lacks_mark && !is_unknown(*it));
+        plan.style.numbers = mark.unwrap_or(numbers);
+        let lacks = |plan: &Plan, field| {
+            let names = plan.columns.as_ref().and_then(|columns| columns.names.as_ref().ok());
+            names.is_some_and(|names| names.iter().all(|name| name != field))
+        };
+        let mut missing = self.shape.fields().to_vec();
+        missing.retain(|field| lacks(&plan, *field) && others().all(|other| lacks(other, *field)));
+        missing.retain(|field| self.is_optional(&plan, field));
+        let is_guess = lacks_header(&plan) || lacks_mark || !missing.is_empty();
+        let notice = (!missing.is_empty()).then(|| {
+            format!(
+                "neither this file nor the next ones have a column for {}, so no record has a value \
+                 there; if the column has another name, write `#[serde(rename = \"...\")]` above \
+                 the field",
+                reason(missing.join(", "))
+            )
+        });
+        Ok(Some(plan.into_layout(is_guess, notice)))
+    }
+
+    /// True if the file goes on with the table of another one, as the parts do that `split` makes.
+    fn continues(&self, other: &Plan) -> bool {
+        let first =
+            whole_records(self.text, framing(&other.style), self.rest == Rest::Nothing).next();
+        let width = other.columns.as_ref().map_or(0, |columns| columns.written.len());
+        let words =
+            vec!["word"; width].join(&char::from(other.style.dialect.delimiter).to_string());
+        let fits = |row: &[u8]| (self.trial)(other.table(), row).fits;
+        // If the type takes any text, the first row could be another header.
+        width > 0 && first.is_some_and(|row| fits(&self.text[row])) && !fits(words.as_bytes())
+    }
+
+    /// True if the type can do without this field, and it is not the alias of one that the file has.
+    fn is_optional(&self, plan: &Plan, field: &str) -> bool {
+        let Some(Ok(names)) = plan.columns.as_ref().map(|it| &it.names) else { return false };
+        let rows = whole_records(self.text, framing(&plan.style), self.rest == Rest::Nothing);
+        let mut rows = rows.take(ROWS_MAX).map(|row| self.text[row].trim_ascii_end());
+        let Some(row) = rows.find(|row| (self.trial)(plan.table(), row).fits) else { return false };
+        let columns = Columns::given(names.iter().chain([field]).collect());
+        let longer = [row, &[plan.style.dialect.delimiter]].concat();
+        !(self.trial)(Table { style: &plan.style, columns: Some(&columns) }, &longer)
+            .has_wrong_columns
+    }
+
+    /// The plan as far as the file shows it; `None` if more text is needed.
+    fn plan(&self) -> Result<Option<Plan>, String> {
         let likeliest = &self.readings[0];
         if likeliest.rows.is_empty() {
             // A quote that is never closed is reported when the rows are read.
@@ -168,7 +193,8 @@ impl<'s> Sample<'s> {
             let first = reading.rows.first().map(|(_, row)| row);
             first.map(|row| (names::count_named(row, self.shape.fields()), row.len()))
         };
-        let with_header = self.readings.iter().filter(|it| it.rows.len() == 2).max_by_key(rank);
+        let with_header =
+            self.readings.iter().filter(|it| it.rows.len() == 2).rev().max_by_key(rank);
         let found = match (with_header, &self.options.style.columns) {
             (Some(reading), _) => Some((reading, Some(0))),
             (None, Some(columns)) => Some(self.for_columns(&columns.written, None)),
@@ -305,7 +331,6 @@ impl<'s> Sample<'s> {
             }
             (None, None) => None,
         };
-        let header_at = header.map_or(0, |header| reading.rows[header].0.start);
         let fields_max = match (&columns, self.shape) {
             (Some(_), _) | (_, Shape::List) => usize::MAX,
             (None, _) => {
@@ -313,7 +338,21 @@ impl<'s> Sample<'s> {
                 fitting.unwrap_or_else(|| reading.usual_width().0)
             }
         };
-        let mut plan = Plan { style, columns, header: text.to_vec(), header_at, fields_max };
+        let mut plan = Plan { style, columns, header: text.to_vec(), table_at: 0, fields_max };
+        // `sort` moves a header below other rows. A title has few values.
+        let is_record = |(place, row): &&(Range<usize>, Row)| {
+            2 * row.iter().filter(|text| !text.is_empty()).count() > row.len().max(2)
+                && (self.trial)(plan.table(), &self.text[place.clone()]).fits
+        };
+        if let Some(header) = header {
+            let first = reading.rows[..header].iter().find(is_record);
+            plan.table_at = first.unwrap_or(&reading.rows[header]).0.start;
+        }
+        if let Some(columns) = plan.columns.as_mut().filter(|columns| columns.is_plain) {
+            let plain = reading.rows.iter().filter(|(_, row)| texts::is_plain(row, &plan.style));
+            plan.style.has_quoted_texts |= 2 * plain.count() > reading.rows.len();
+            columns.is_plain = false;
+        }
         if self.options.style.numbers == Numbers::Plain {
             let rows = header.map_or(0, |header| header + 1)..reading.rows.len();
             let trials = rows.map(|row| (self.trial)(plan.table(), self.bytes(reading, row)).marks);
@@ -347,8 +386,8 @@ fn readings(options: &Csv, text: &[u8], rest: Rest, shape: Shape) -> Vec<Reading
     let is_possible = |delimiter: &u8| b",;".contains(delimiter) || text.contains(delimiter);
     let delimiters: Vec<u8> =
         given.map_or_else(|| SEPARATORS.into_iter().filter(is_possible).collect(), |it| vec![it]);
-    let read = |delimiter, most| {
-        let mut style = options.style.clone();
+    let read = |delimiter, most, ends_with_delimiter| {
+        let mut style = Style { ends_with_delimiter, ..options.style.clone() };
         style.dialect.delimiter = delimiter;
         if style.numbers == Numbers::Plain {
             style.numbers = Numbers::Unknown { is_point_likely: false };
@@ -359,6 +398,9 @@ fn readings(options: &Csv, text: &[u8], rest: Rest, shape: Shape) -> Vec<Reading
             // A row of separators is blank, whichever of them the file has.
             let bytes = names_in(&text[place.clone()], Framing::Lines)?;
             row.split(names_in(bytes, framing)?, style.dialect).ok()?;
+            if ends_with_delimiter {
+                row.pop_empty();
+            }
             Some((place, row))
         });
         let rows = rows.take(most).collect();
@@ -366,11 +408,21 @@ fn readings(options: &Csv, text: &[u8], rest: Rest, shape: Shape) -> Vec<Reading
     };
     // Most files begin with their header, and there can be very many of them.
     let has_header = |delimiter: &u8| {
-        let (first, fields) = (read(*delimiter, 1).rows.pop(), shape.fields());
+        let (first, fields) = (read(*delimiter, 1, false).rows.pop(), shape.fields());
         first.is_some_and(|(_, row)| names::count_named(&row, fields) >= fields.len().max(2))
     };
     let delimiters = delimiters.iter().copied().find(has_header).map_or(delimiters, |it| vec![it]);
-    let mut readings: Vec<Reading> = delimiters.into_iter().map(|it| read(it, ROWS_MAX)).collect();
+    let mut readings = Vec::new();
+    for delimiter in delimiters {
+        let reading = read(delimiter, ROWS_MAX, false);
+        let (width, _) = reading.usual_width();
+        let mut usual = reading.rows.iter().filter(|(_, row)| row.len() == width);
+        let may_end = width > 1 && usual.all(|(_, row)| row.get(width - 1) == Some(""));
+        readings.push(reading);
+        if may_end && options.has_header != Some(false) {
+            readings.push(read(delimiter, ROWS_MAX, true));
+        }
+    }
     // The right delimiter gives all rows the same number of fields. A comma may be a decimal mark.
     readings.sort_by_cached_key(|reading| {
         let (width, count) = reading.usual_width();

@@ -56,7 +56,7 @@ pub(super) struct Refused {
 pub(super) enum Cause {
     /// The type misses a column, or has it twice.
     Columns,
-    /// A number has two readings.
+    /// The file has two readings.
     Ambiguous,
     OpenQuote,
     NoValues,
@@ -252,11 +252,12 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
 
     fn deserialize_bool<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
         let text = self.take()?;
-        // Spreadsheets write capital letters.
+        // Spreadsheets write capital letters, and databases single ones or digits.
+        let is_any = |words: [&str; 3]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
         let value = match text.parse::<bool>() {
             Ok(value) => value,
-            Err(_) if text.eq_ignore_ascii_case("true") => true,
-            Err(_) if text.eq_ignore_ascii_case("false") => false,
+            Err(_) if is_any(["true", "t", "1"]) => true,
+            Err(_) if is_any(["false", "f", "0"]) => false,
             Err(error) => return Err(self.wrong(error, advice_for_null(text))),
         };
         visitor.visit_bool(value)

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 
 use super::shape::Shape;
 use super::{Error, HINT, bounded};
-use crate::files::text::lines::is_in_a_buffer;
+use crate::files::text::lines::file_of;
 use fields::Cause;
 use numbers::Numbers;
 use open_text::OpenText;
@@ -23,6 +23,7 @@ use table::{Columns, Table};
 use writer::{Writer, or_panic};
 
 mod detect;
+mod dialect;
 mod fields;
 mod names;
 mod numbers;
@@ -94,6 +95,12 @@ struct Style {
     is_strict: bool,
     /// These are the options of [`source`], which reads `1.0` as an integer.
     is_source: bool,
+    /// The job has not said whether fields are quoted, so a row can show that they are not.
+    guesses_quotes: bool,
+    /// The delimiter also stands behind the last field.
+    ends_with_delimiter: bool,
+    /// Files begin with a byte-order mark.
+    has_mark: bool,
 }
 
 impl Style {
@@ -109,6 +116,9 @@ impl Style {
             has_quoted_texts: false,
             is_strict: false,
             is_source: false,
+            guesses_quotes: false,
+            ends_with_delimiter: false,
+            has_mark: false,
         }
     }
 
@@ -317,15 +327,18 @@ impl Rows {
             let value = Table { style: &self.style, columns }.decode(bytes, &mut memory.row);
             let text = &mut memory.open_text;
             // A message is a whole row, whatever is wrong with the one before it.
-            let is_line = || self.style.has_header || is_in_a_buffer(bytes);
-            let is_piece =
-                text.is_open() && is_line() && text.takes(bytes, value.is_ok(), self.style.dialect);
+            let file = || file_of(row.as_ref());
+            let is_line = || self.style.has_header || file().is_some();
+            let is_piece = text.is_open()
+                && is_line()
+                && text.file == file()
+                && text.takes(bytes, value.is_ok(), self.style.dialect);
             match value {
                 Ok(_) if is_piece => Err(open_text::piece_of_text()),
                 Ok(value) => Ok(value),
                 Err(wrong) => {
                     if wrong.cause == Cause::OpenQuote && !is_piece && is_line() {
-                        text.open();
+                        text.open(file());
                     }
                     Err(wrong.error)
                 }

@@ -1,5 +1,6 @@
 //! The names of columns, and the fields of a struct to which they belong.
 
+use super::numbers::advice_for_null;
 use super::row::Row;
 use super::table::list;
 use crate::formats::{self, SEPARATORS, reason};
@@ -26,6 +27,21 @@ pub(super) fn is_header(record: &Row, columns: Option<&Row>, fields: &[&str]) ->
         Some(columns) => record == columns && !is_numbered(columns),
         None => record.iter().all(|text| fields.contains(&text)),
     }
+}
+
+/// True if a row has several fields, and each could be the name of another column.
+pub(super) fn are_names(row: &Row) -> bool {
+    let is_name = |(column, text): (usize, &str)| {
+        text.trim_start().starts_with(|letter: char| letter.is_alphabetic() || letter == '_')
+            && advice_for_null(text).is_empty()
+            && row.iter().take(column).all(|other| other != text)
+    };
+    row.len() > 1 && row.iter().enumerate().all(is_name)
+}
+
+/// True if two names stand for the same column.
+pub(super) fn is_same(one: &str, other: &str) -> bool {
+    is_alike(one, other, MORE_MARKS)
 }
 
 /// True if the names of the columns are numbers.

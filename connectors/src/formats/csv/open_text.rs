@@ -18,6 +18,8 @@ pub(super) struct OpenText {
     rows_bytes: Option<usize>,
     /// How many bytes the text has so far.
     bytes: usize,
+    /// The file that it is in, if that is known. A text does not go on in another one.
+    pub(super) file: Option<u64>,
 }
 
 impl OpenText {
@@ -26,8 +28,8 @@ impl OpenText {
         self.rows_bytes.is_some()
     }
 
-    pub(super) const fn open(&mut self) {
-        (self.rows_bytes, self.bytes) = (Some(0), 0);
+    pub(super) const fn open(&mut self, file: Option<u64>) {
+        *self = Self { rows_bytes: Some(0), bytes: 0, file };
     }
 
     /// Looks at the next line while a text is open. True if the line is a piece of the text's row.

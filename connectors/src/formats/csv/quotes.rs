@@ -1,6 +1,8 @@
 //! Quotes as programs and people write them: behind spaces, and marked with a backslash instead of
 //! written twice.
 
+use super::row::Dialect;
+
 /// A row without the spaces around its fields, as in `"Ada", "Lovelace"`. Those inside of quotes
 /// stay.
 pub(super) fn without_spaces(
@@ -25,25 +27,20 @@ pub(super) fn without_spaces(
     trimmed
 }
 
-/// True if a quoted field has a quote that a backslash marks as text. Read as if it ended the
-/// field, it would change the text and perhaps the number of fields.
-///
-/// A row is never taken for one of these if its quotes are written twice: a quote that ends a field
-/// has the end of the field behind it. In `"C:\dir\"` the backslash is text.
-#[cold]
-pub(super) fn has_backslashes(row: &[u8], delimiter: u8, quote: u8) -> bool {
-    let mut rest = row;
-    while !rest.is_empty() {
-        let quoted = quoted_bytes(rest, quote, None);
-        let end = end_of_field(rest, quoted, delimiter);
-        let is_marked = rest[..quoted].ends_with(&[b'\\', quote]);
+/// The quoted texts of a row behind which their field goes on, with their quotes. In `"a \"b\""`,
+/// a backslash has marked the quote as text. In `"C:\dir\"` the field ends, so it has not.
+pub(super) fn before_text(mut rest: &[u8], dialect: Dialect) -> Vec<&[u8]> {
+    let mut found = Vec::new();
+    while let Some(quote) = dialect.quote.filter(|_| !rest.is_empty()) {
+        let quoted = quoted_bytes(rest, quote, dialect.escape);
+        let end = end_of_field(rest, quoted, dialect.delimiter);
         // People put spaces behind a field.
-        if is_marked && !rest[quoted..end].trim_ascii().is_empty() {
-            return true;
+        if quoted > 0 && !rest[quoted..end].trim_ascii().is_empty() {
+            found.push(&rest[..quoted]);
         }
         rest = rest.get(end + 1..).unwrap_or_default();
     }
-    false
+    found
 }
 
 /// The length of the quoted text at the beginning of a field, with its quotes; 0 without one.
@@ -92,6 +89,7 @@ mod tests {
 
     #[test]
     fn marked_quotes_are_told_from_the_ends_of_fields() {
+        let quote = Some(b'"');
         for (row, has_some) in [
             (r#"1,"say \"hi\"",2"#, true),
             (r#""\"hi\" she said",2"#, true),
@@ -108,10 +106,11 @@ mod tests {
                 // Otherwise a space in the text would end the field.
                 let row = if delimiter == ' ' { row.replace(' ', "") } else { row.to_owned() };
                 let row = row.replace(',', &delimiter.to_string());
-                let found = has_backslashes(row.as_bytes(), delimiter as u8, b'"');
-                assert_eq!(found, has_some, "{row}");
+                let dialect = Dialect { delimiter: delimiter as u8, quote, escape: None };
+                assert_eq!(!before_text(row.as_bytes(), dialect).is_empty(), has_some, "{row}");
             }
         }
-        assert!(!has_backslashes(b"\"C:\\\"\r\n", b',', b'"'));
+        let dialect = Dialect { delimiter: b',', quote, escape: None };
+        assert!(before_text(b"\"C:\\\"\r\n", dialect).is_empty());
     }
 }

@@ -94,6 +94,13 @@ impl Row {
         self.quoted.clear();
     }
 
+    /// Removes the last field if it is empty, and not the only one. True if it has done so.
+    pub(super) fn pop_empty(&mut self) -> bool {
+        let last = self.len().saturating_sub(1);
+        let is_plain = last > 0 && self.quoted.last() != Some(&last);
+        self.fields.pop_if(|field| is_plain && field.start == field.end).is_some()
+    }
+
     /// The same fields without the spaces around them.
     pub(super) fn trimmed(&self) -> Self {
         self.iter().map(str::trim).collect()

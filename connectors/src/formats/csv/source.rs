@@ -1,13 +1,13 @@
 //! Files of CSV as a source of typed records.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use gear_core::api::Owned;
 use serde::de::DeserializeOwned;
 
 use super::Style;
-use super::detect::{Plan, Sample};
+use super::detect::Sample;
+use super::dialect::Plan;
 use super::fields::Cause;
 use super::numbers::Numbers;
 use super::row::Row;
@@ -57,7 +57,7 @@ pub struct Csv {
 pub fn source<T: Owned + DeserializeOwned>(
     patterns: impl IntoIterator<Item = impl Into<String>>,
 ) -> RecordsSource<T, Csv> {
-    let style = Style { is_source: true, ..Style::new() };
+    let style = Style { is_source: true, guesses_quotes: true, ..Style::new() };
     let format = Csv { style, delimiter: None, has_header: None, row: Row::default() };
     RecordsSource::new(patterns.into_iter().map(Into::into).collect(), format)
 }
@@ -95,7 +95,7 @@ impl<T> RecordsSource<T, Csv> {
     /// See [`Rows::quote`](super::Rows::quote).
     #[must_use]
     pub const fn quote(mut self, quote: Option<u8>) -> Self {
-        self.format.style.dialect.quote = quote;
+        (self.format.style.dialect.quote, self.format.style.guesses_quotes) = (quote, false);
         self
     }
 
@@ -157,14 +157,14 @@ impl RecordFormat for Csv {
         &self,
         text: &[u8],
         rest: Rest,
+        first_files: &[Layout],
     ) -> Result<Option<Layout>, String> {
-        Ok(Sample::new::<T>(self, text, rest).plan()?.map(Plan::into_layout))
+        Sample::new::<T>(self, text, rest).layout(first_files)
     }
 
     #[inline]
     fn decode<T: DeserializeOwned>(&mut self, text: &str, layout: &Layout) -> Result<T, NoRecord> {
-        let plan: &dyn Any = &*layout.plan;
-        let plan: &Plan = plan.downcast_ref().expect("this format has made the layout");
+        let plan = Plan::of(layout);
         plan.decode(text, &mut self.row).map_err(|wrong| match wrong.cause {
             Cause::NoValues => NoRecord::Blank,
             _ if text.trim().is_empty() => NoRecord::Blank,
@@ -177,7 +177,7 @@ impl RecordFormat for Csv {
                     wrong.error
                 ))
             }
-            _ => NoRecord::Malformed(wrong.error.to_string()),
+            _ => plan.refuse(&self.row, Shape::of::<T>().fields(), wrong.error.to_string()),
         })
     }
 

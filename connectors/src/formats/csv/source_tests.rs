@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use gear_core::api::Record;
+use gear_core::api::source::{Advance, Source as _};
 use proptest::prelude::*;
 use serde::Deserialize;
 
 use super::source;
 use crate::files::CHUNK_BYTES;
-use crate::formats::tests::{PATH, disk, follow, read, read_with_stops, replayed};
+use crate::formats::tests::{PATH, cx, disk, follow, opened, read, read_with_stops, replayed};
+use crate::model::ModelDisk;
 
 #[derive(Clone, Debug, PartialEq, Deserialize, Record)]
 struct Sale {
@@ -44,6 +46,12 @@ fn files_as_people_and_programs_write_them_give_the_same_records() {
         "shop,units,unit_price\na,1,2.5\n\u{feff}shop,units,unit_price\nb,1200,1234\n",
         "a\t1\t2.5\nb\t1200\t1234\n",
         "a;1;2,5\nb;1200;1234\n",
+        // A delimiter behind each row, and `sort`.
+        "shop,units,unit_price\na,1,2.5,\nb,1200,1234,\n",
+        "shop,units,unit_price,\na,1,2.5,\nb,1200,1234,\n",
+        "a|1|2.5|\nb|1200|1234|\n",
+        "1,a,2.5\n1200,b,1234\nunits,shop,unit_price\n",
+        "Sales,,\n1,a,2.5\nunits,shop,unit_price\n1200,b,1234\n",
     ];
     let files = texts.map(|text| text.as_bytes().to_vec()).into_iter();
     for content in files.chain([gzip.finish().unwrap(), utf16.flat_map(u16::to_le_bytes).collect()])
@@ -85,10 +93,102 @@ fn an_ambiguous_file_gets_one_message_and_the_option_in_it_helps() {
         ("shop,units\na,1\n", "`in/a`: missing field `unit_price`; the columns are: shop, units"),
         ("shop,units,unit price (EUR)\na,1,2", "`#[serde(rename = \"unit price (EUR)\")]`"),
         ("shop,units,unit_price\na,1,2\nunits,shop,unit_price\n", "in another order"),
+        ("shop,units,unit_price\na,1,2\nshop,weight,height\nb,1,2", "another table"),
+        ("shop,units,unit_price\na,1,2\n\nStaff\nname,age,pay\nb,1,2", "another table"),
+        ("shop,units,unit_price\n\"a\" b,1,2\n", "call `.quote(None)`"),
+        ("shop\tunits\tunit_price\n\"a\t1\t2\nb\"\t1\t2\n", "call `.quote(None)`"),
         ("shop,units,unit_price\n\"a,1,2\nb,1,2\n", "line 2 has a quote that is not closed"),
     ] {
         let message = read(&sales(), content).unwrap_err();
         assert!(message.contains(says), "{content:?}: {message}");
+    }
+}
+
+#[test]
+fn a_row_is_only_quarantined_if_it_does_not_refute_a_guess() {
+    let quoted = source::<Sale>([PATH]).quote(Some(b'"'));
+    for row in ["not,a,row", "SHOP,Units,unit price", "\"a\" b,1,2"] {
+        let found = read(&quoted, format!("shop,units,unit_price\n{row}\na,1,2\n")).unwrap();
+        assert!(matches!(found[..], [Err(_), Ok(_)]), "{found:?}");
+    }
+    let lines = "shop\tunits\tunit_price\n\"a\t1\t2\nb\"\t1\t2\n";
+    assert_eq!(read(&quoted, lines), Ok(vec![Ok(sale("a\t1\t2\nb", 1, 2.0))]));
+}
+
+fn folder(contents: &[&str]) -> ModelDisk {
+    let mut disk = ModelDisk::new(0);
+    (0..).zip(contents).for_each(|(name, content)| disk.put(&format!("in/{name}"), *content));
+    disk
+}
+
+#[test]
+fn a_file_is_written_like_the_others_unless_it_shows_otherwise() {
+    let expected = Ok(vec![Ok(sale("a", 1, 2.5)), Ok(sale("b", 3, 1_234.0))]);
+    for files in [
+        ["shop,unit_price,units\na,2.5,1\n", "b,1234,3\n"],
+        ["unit_price;units;shop\n2,5;1;a\n", "1.234;3;b\n"],
+        ["a,2.5,1\n", "shop,unit_price,units\nb,1234,3\n"],
+        ["shop\tunits\tunit_price\na\t1\t2,5\n", "shop\tunits\tunit_price\nb\t3\t1.234\n"],
+        ["shop;units;unit_price\na;1;2,5\n", "units,shop,unit_price\n3,b,1234.0\n"],
+    ] {
+        let found = read_with_stops(&source::<Sale>(["in"]), &mut folder(&files), 1);
+        assert_eq!(found, expected, "{files:?}");
+    }
+}
+
+#[test]
+fn an_optional_field_that_no_file_has_is_told_once() {
+    #[derive(Clone, Debug, Deserialize, Record)]
+    struct Shop {
+        #[serde(alias = "store")]
+        shop: String,
+        open: bool,
+        note: Option<String>,
+    }
+    let without = "shop,open,remark\na,t,x\nb,0,y\n";
+    for (other, told) in [(without, 1), ("store,open,note\nc,F,z\n", 0)] {
+        let disk = &mut folder(&[without, other]);
+        let mut reader = opened(&source::<Shop>(["in"]).split_bytes(8), disk);
+        loop {
+            match reader.advance(&mut cx(disk, 0)).unwrap() {
+                Advance::Malformed { reason, .. } => panic!("{reason}"),
+                Advance::End => break,
+                _ => {}
+            }
+        }
+        let notices: Vec<String> = std::iter::from_fn(|| reader.notice()).collect();
+        assert_eq!(notices.len(), told, "{notices:?}");
+        assert!(notices.iter().all(|it| it.contains("a column for note, so")), "{notices:?}");
+    }
+}
+
+#[test]
+fn empty_quotes_mean_the_same_in_all_rows_of_a_file() {
+    let notes = |content| {
+        let found = read(&source::<(u8, String, Option<String>)>([PATH]), content).unwrap();
+        found.into_iter().map(|row| row.unwrap().2.is_some()).collect::<Vec<_>>()
+    };
+    // DuckDB also quotes a text with `#`.
+    assert_eq!(notes("id,tag,note\n1,a,\"\"\n2,\"#1\",\"\"\n"), [true, true]);
+    assert_eq!(notes("id,tag,note\n\"1\",\"a\",\"\"\n\"2\",\"b\",\"\"\n"), [false, false]);
+}
+
+#[test]
+fn a_quote_that_one_file_leaves_open_does_not_go_on_in_the_next() {
+    for has_header in [false, true] {
+        let disk = &mut folder(&["id,note\n1,\"cut\n2,piece\n", "id,note\n3,whole\n"]);
+        let (lines, rows) = (crate::files::source(["in"]), super::rows());
+        let (lines, rows) =
+            if has_header { (lines.header(), rows.header()) } else { (lines, rows) };
+        let (mut reader, mut ids) = (opened(&lines, disk), Vec::new());
+        loop {
+            match reader.advance(&mut cx(disk, 0)).unwrap() {
+                Advance::Record => ids.extend(rows.decode::<(u8, String)>(reader.current().1)),
+                Advance::End => break,
+                _ => {}
+            }
+        }
+        assert_eq!(ids, [(3, "whole".to_owned())]);
     }
 }
 

@@ -24,7 +24,7 @@ pub(super) struct Columns {
     /// True if they come from the header of a file.
     is_header: bool,
     /// True if that header has no needless quotes.
-    is_plain: bool,
+    pub(super) is_plain: bool,
 }
 
 impl Columns {
@@ -47,6 +47,9 @@ impl Columns {
             split = trimmed.map_err(|why| no_row(why, None).error)?;
         }
         check_utf8(split, None)?;
+        if style.ends_with_delimiter {
+            row.pop_empty();
+        }
         let written = row.trimmed();
         let names = names::matched(&written, shape.fields());
         Ok((Self { written, names, is_header: true, is_plain: texts::is_plain(&row, style) }, len))
@@ -105,6 +108,9 @@ impl<'t> Table<'t> {
         let names = self.columns.map(|columns| columns.names.as_ref()).transpose();
         let names = names.map_err(|wrong| Error::Whole(wrong.clone()))?;
         self.split(bytes, row)?;
+        if self.style.ends_with_delimiter {
+            row.pop_empty();
+        }
         if let Some(columns) = self.written().filter(|columns| columns.len() != row.len()) {
             return Err(self.other_columns(row, columns, bytes.as_ref()).into());
         }
@@ -139,8 +145,8 @@ impl<'t> Table<'t> {
     #[cold]
     fn check_unusual(self, bytes: &[u8], split: Result<Split, NoRow>) -> Result<(), Wrong> {
         let dialect = self.style.dialect;
-        let quote = dialect.quote.filter(|_| dialect.escape.is_none());
-        if quote.is_some_and(|quote| quotes::has_backslashes(bytes, dialect.delimiter, quote)) {
+        let before_text = quotes::before_text(bytes, dialect);
+        if dialect.escape.is_none() && before_text.iter().any(|it| matches!(it, [.., b'\\', _])) {
             let owner = if self.style.is_source {
                 "of the source"
             } else {
@@ -150,6 +156,9 @@ impl<'t> Table<'t> {
                 "a quoted field has `\\\"` in it, which some programs write for a quote; call \
                  `.escape(Some(b'\\\\'))` {owner}"
             ))));
+        }
+        if self.style.is_source && !before_text.is_empty() {
+            return Err(doubtful_quotes("text follows the closing quote of a field", self.style));
         }
         let split = split.map_err(|why| no_row(why, self.written()))?;
         if bytes[split.len..].iter().any(|byte| !b"\r\n".contains(byte)) {
@@ -218,6 +227,16 @@ impl<'t> Table<'t> {
         }
         Error::Whole(text)
     }
+}
+
+/// The error for a row that suggests that the quotes of its file are text.
+#[cold]
+pub(super) fn doubtful_quotes(what: &str, style: &Style) -> Wrong {
+    let error = Error::Whole(format!(
+        "{what}; if quotes are text in these files, call `.quote(None)` of the source; if they \
+         stand around fields, `.quote(Some(b'\"'))`"
+    ));
+    Wrong { error, cause: if style.guesses_quotes { Cause::Ambiguous } else { Cause::Other } }
 }
 
 fn has_spaces(text: &str) -> bool {

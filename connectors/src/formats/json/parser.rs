@@ -33,7 +33,8 @@ pub(super) struct Parser<'de> {
     depth: u8,
     /// A type may catch an error and go on. Two parsers would then go on at different places.
     has_failed: bool,
-    /// The places of fractions such as `.0` behind integers; `None` if they are not accepted.
+    /// The places of `.0` behind integers and of quotes around numbers; `None` if they are not
+    /// accepted.
     fractions: Option<Vec<Range<usize>>>,
 }
 
@@ -45,13 +46,13 @@ impl<'de> Parser<'de> {
     }
 
     /// Unlike serde_json, accepts `1.0` for an integer. pandas writes all numbers of a column like
-    /// this if one of them is missing.
+    /// this if one of them is missing. Also accepts a number in quotes, as in protobuf's JSON.
     #[inline]
     pub(super) fn with_fractions(self) -> Self {
         Self { fractions: Some(Vec::new()), ..self }
     }
 
-    /// The places of the fractions that were accepted behind integers.
+    /// The places of the fractions and the quotes that were accepted.
     pub(super) fn fractions(&self) -> &[Range<usize>] {
         self.fractions.as_deref().unwrap_or_default()
     }
@@ -97,13 +98,26 @@ impl<'de> Parser<'de> {
         })
     }
 
+    /// Takes a number, and also gives the offset behind its digits.
+    #[inline(always)]
+    fn digits(&mut self) -> Option<(Number<'de>, usize)> {
+        if self.tokens.peek()? != b'"' {
+            return Some((self.tokens.number()?, self.tokens.offset()));
+        }
+        let begin = self.tokens.offset();
+        self.tokens.word(b"\"")?;
+        let (number, end) = (self.tokens.number()?, self.tokens.offset());
+        self.tokens.word(b"\"")?;
+        self.fractions.as_mut()?.extend([begin..begin + 1, end..end + 1]);
+        Some((number, end))
+    }
+
     #[inline(always)]
     fn integer<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value, Error> {
         self.read(|parser| {
-            let number = parser.tokens.number()?;
+            let (number, end) = parser.digits()?;
             if let Some((first, digits)) = number.rest.split_first() {
                 let is_whole = *first == b'.' && digits.iter().all(|digit| *digit == b'0');
-                let end = parser.tokens.offset();
                 parser.fractions.as_mut().filter(|_| is_whole)?.push(end - number.rest.len()..end);
             }
             visit_integer(&number, visitor)
@@ -117,7 +131,7 @@ impl<'de> Parser<'de> {
         visitor: V,
         float: impl FnOnce(&str) -> Option<f64>,
     ) -> Result<V::Value, Error> {
-        self.read(|parser| match parser.tokens.number()? {
+        self.read(|parser| match parser.digits()?.0 {
             number if number.rest.is_empty() => visit_integer(&number, visitor),
             number => Some(visitor.visit_f64(float(number.text).filter(|it| it.is_finite())?)),
         })

@@ -22,7 +22,7 @@ pub struct Json {
 ///
 /// The first value of a file shows how it is written: one value on each line, values over several
 /// lines, or an array around all values. Tasks share a large file of the first kind. Empty lines
-/// are left out, and a field of an integer type accepts `1.0`.
+/// are left out, a field of an integer type accepts `1.0`, and a number may be in quotes.
 ///
 /// ```
 /// use gear_connectors::files;
@@ -63,6 +63,7 @@ impl RecordFormat for Json {
         &self,
         text: &[u8],
         rest: Rest,
+        _: &[Layout],
     ) -> Result<Option<Layout>, String> {
         // Only the type shows whether an array is a record, or stands around records.
         let takes_arrays = matches!(Shape::of::<T>(), Shape::Tuple | Shape::List);
@@ -77,7 +78,13 @@ impl RecordFormat for Json {
             None if rest != Rest::Unwritten => Some(Framing::Lines),
             framing => framing,
         };
-        Ok(framing.map(|framing| Layout { framing, header: None, plan: Box::new(()) }))
+        Ok(framing.map(|framing| Layout {
+            framing,
+            header: None,
+            plan: Box::new(()),
+            is_guess: false,
+            notice: None,
+        }))
     }
 
     #[inline]

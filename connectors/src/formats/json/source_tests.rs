@@ -32,6 +32,7 @@ fn lines_arrays_and_values_over_several_lines_are_told_apart() {
         format!("{one},\n{two},\n"),
         format!("\u{1e}{one}\n\u{1e}{two}\n"),
         format!("{}\n{}", one.replace('1', "1.0"), two.replace('2', "2.00")),
+        format!("{}\n{}", one.replace('1', "\"1\""), two.replace('2', "\"2.0\"")),
     ] {
         for (split, stop) in [(5, 1), (31, 3), (1_000, 1)] {
             let clicks = source::<Click>([PATH]).split_bytes(split);
