@@ -4,6 +4,7 @@
 //! timestamps end on 9999-12-30, and databases write 9999-12-31 for "valid until further notice".
 
 use alloc::format;
+use alloc::string::String;
 
 use jiff::civil::DateTime;
 use jiff::fmt::strtime;
@@ -49,7 +50,11 @@ pub(crate) fn read_with(
 fn formatted(format: &str, text: &str, local: Option<&TimeZone>) -> Result<EventTime, Unreadable> {
     let parts = strtime::parse(format, text).map_err(Unreadable::Syntax)?;
     if let Some(time) = parts.timestamp() {
-        return Ok(EventTime(time.as_microsecond()));
+        // jiff keeps the fraction of `%s%.f` apart. It has the sign of the seconds.
+        let sign = if time.as_second() < 0 || text.trim_start().starts_with('-') { -1 } else { 1 };
+        let fraction =
+            EventTime::from_nanos(sign * i64::from(parts.subsec_nanosecond().unwrap_or(0)));
+        return Ok(EventTime(time.as_second() * SECOND + fraction.0));
     }
     let shown = parts.to_datetime().map_err(Unreadable::Syntax)?;
     moment(shown, parts.offset(), parts.iana_time_zone(), local)
@@ -61,6 +66,9 @@ fn standard(text: &str, local: Option<&TimeZone>) -> Result<EventTime, Unreadabl
         "-infinity" => return Ok(EventTime::MIN),
         _ => {}
     }
+    let text = without_ending_of_go(text);
+    let shorter = with_short_fraction(text);
+    let text = shorter.as_deref().unwrap_or(text);
     // Unlike in RFC 3339, the name of a zone may follow, and a space may come before the offset.
     let (text, word) = match text.rsplit_once(' ') {
         Some((front, word)) if word.starts_with(char::is_alphabetic) => (front, Some(word)),
@@ -99,6 +107,26 @@ fn standard(text: &str, local: Option<&TimeZone>) -> Result<EventTime, Unreadabl
         }
     }
     moment(shown, offset, zone, local)
+}
+
+/// Behind the offset, Go prints the abbreviation of the zone, which can be a number such as `-03`.
+/// Then it prints the monotonic clock, as `m=+0.1`.
+fn without_ending_of_go(text: &str) -> &str {
+    let Some((front, last)) = text.rsplit_once(' ') else { return text };
+    let is_offset = |word: &str| word.starts_with(['+', '-']);
+    if last.starts_with("m=") && !front.contains(" m=") {
+        return without_ending_of_go(front);
+    }
+    let before = front.rsplit_once(' ').map_or("", |(_, word)| word);
+    if is_offset(before) && is_offset(last) && before.starts_with(last) { front } else { text }
+}
+
+/// The text without the digits behind nanoseconds, if it has some. RFC 3339 has no limit, jiff has.
+fn with_short_fraction(text: &str) -> Option<String> {
+    // That many bytes have a date, a time of day, and a fraction of ten digits.
+    let (front, rest) = (text.len() >= 26).then(|| text.split_once('.'))??;
+    let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
+    (digits > 9).then(|| [front, ".", &rest[..9], &rest[digits..]].concat())
 }
 
 /// When clocks showed a time. The offset counts before the zone, because it also tells the two

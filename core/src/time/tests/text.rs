@@ -23,6 +23,10 @@ fn the_forms_of_databases_are_read() {
         "2026-11-20 08:00:00.000 Z",
         "2026-11-20 08:00:00 UTC",
         "2026-11-20 09:00:00 +0100 CET",
+        "2026-11-20 05:00:00 -0300 -03",
+        "2026-11-20 13:45:00 +0545 +0545 m=+0.000012345",
+        "2026-11-20 08:00:00 +0000 UTC m=+0.1",
+        "2026-11-20T08:00:00.000000999999Z",
         "2026-11-20 09:00:00.000 Europe/Berlin",
         "2026-11-20 09:00:00 +01:00 Europe/Berlin",
         "2026-11-20T09:00[Europe/Berlin]",
@@ -49,6 +53,9 @@ fn the_first_and_the_last_time_of_a_database_are_read() {
     }
     let last = EventTime::parse("%d.%m.%Y %H:%M %z", "31.12.9999 23:59 +0000");
     assert_eq!(last, "9999-12-31T23:59:00Z".parse());
+    for (text, micros) in [("1795161600.750", 1_795_161_600_750_000), ("-0.5", -500_000)] {
+        assert_eq!(EventTime::parse("%s%.f", text), Ok(EventTime(micros)));
+    }
     let number = |number| EventTime::deserialize(F64Deserializer::<Error>::new(number)).ok();
     assert_eq!(number(f64::INFINITY), Some(EventTime::MAX));
     assert_eq!([number(1.5), number(f64::NAN)], [None, None]);
