@@ -150,6 +150,11 @@ macro_rules! message {
                     let range = "they are the fraction of a second";
                     return Err(out_of_range(nanos.into(), "nanoseconds", range));
                 }
+                // The fraction of a timestamp is never negative, also before 1970.
+                if Self::NANOS.contains(&-1) && seconds.signum() * i64::from(nanos) < 0 {
+                    let range = "they have the sign of the seconds";
+                    return Err(out_of_range(nanos.into(), "nanoseconds", range));
+                }
                 *self = Self { seconds, nanos };
                 Ok(())
             }
@@ -217,6 +222,8 @@ mod tests {
         assert_eq!(span.as_nanos(), -1_500_000_000);
         assert!(std::time::Duration::try_from(span).is_err());
         assert!(Duration::try_from(std::time::Duration::MAX).is_err());
+        let mixed = decode::<Duration>(&[&negative[..11], b"\x10\x01"].concat()).unwrap_err();
+        assert!(mixed.to_string().contains("the sign of the seconds"), "{mixed}");
     }
 
     #[test]
