@@ -94,7 +94,7 @@ impl Admission {
             (1..=NAME_BYTES_MAX).contains(&name.len())
                 && !name.starts_with('.')
                 && !is_hidden(name)
-                && !name.contains(|c: char| c.is_control() || (!allows_colons && c == ':'))
+                && !name.contains(|c: char| c.is_ascii_control() || (!allows_colons && c == ':'))
         };
         if !folder.split('/').all(is_name) {
             let colons = if allows_colons { "" } else { " or colons" };

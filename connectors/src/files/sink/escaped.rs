@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Write as _};
 
 use crate::files::source::hidden::is_hidden;
 
-/// What Hive escapes besides control characters.
+/// What Hive escapes besides the control characters of ASCII.
 const ESCAPED: &str = "\"#%'*/:=?[\\]^{";
 /// What Hive writes for an empty value. Its readers take it for `NULL`.
 const EMPTY: &str = "__HIVE_DEFAULT_PARTITION__";
@@ -95,8 +95,8 @@ struct Escaping<'a>(&'a mut String);
 impl fmt::Write for Escaping<'_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         for character in text.chars() {
-            // Hive reads the digits as a code point. That of each control character is below 256.
-            if character.is_control() || ESCAPED.contains(character) {
+            // Beyond ASCII, Hive reads the digits as a code point and DuckDB as a byte of UTF-8.
+            if character.is_ascii_control() || ESCAPED.contains(character) {
                 write!(self.0, "%{:02X}", u32::from(character))?;
             } else {
                 self.0.push(character);

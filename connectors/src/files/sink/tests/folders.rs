@@ -137,6 +137,8 @@ fn names_are_escaped_as_hive_does() {
         assert_eq!(folder.to_string(), format!("{column}/{name}"));
     }
     assert_eq!(Folder::new().column("_a=b", 1).to_string(), "%5Fa%3Db=1");
+    // DuckDB and pyarrow refuse `%92`, which is not UTF-8.
+    assert_eq!(Folder::new().name("O\u{92}Neil\x7f").to_string(), "O\u{92}Neil%7F");
 }
 
 proptest! {
