@@ -316,6 +316,7 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
         if self.root.batched.is_some() {
             return self.root.prepare(epoch, last, cx);
         }
+        self.root.keep_folder(last);
         let mut account =
             Divided { root: self.root.settle(epoch, last, cx)?, folders: BTreeMap::new() };
         let kept = if last { 0 } else { self.open_max.min(FOLDERS_MAX) };

@@ -351,6 +351,7 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
         last: bool,
         cx: &mut SinkContext<'_>,
     ) -> Result<Vec<u8>, String> {
+        self.keep_folder(last);
         match &mut self.batched {
             Some(batched) => batched.prepare(epoch, last, cx),
             None => self.settle(epoch, last, cx)?.encode(),
@@ -553,6 +554,13 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
             self.commit(epoch, cx)?;
         }
         Ok(account)
+    }
+
+    /// From the `last` epoch on, the folder stays even if it is empty.
+    fn keep_folder(&self, last: bool) {
+        if let Some(claim) = &self.claim {
+            claim.is_complete.fetch_or(last, std::sync::atomic::Ordering::Relaxed);
+        }
     }
 
     fn name_staged(&mut self) -> String {

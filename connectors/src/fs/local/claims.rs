@@ -9,6 +9,7 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -63,6 +64,8 @@ pub(crate) struct Claim {
     path: PathBuf,
     /// The folders that did not exist before, the innermost first.
     made: Vec<PathBuf>,
+    /// The output is complete, so its folder stays even if it is empty: the next step lists it.
+    pub(crate) is_complete: AtomicBool,
 }
 
 impl Claims {
@@ -124,7 +127,8 @@ impl Claims {
             match lock(&path, &owner) {
                 Ok(Locked::Ours(file)) => {
                     let path = fs::canonicalize(&path).unwrap_or_else(|_| path.clone());
-                    let claim = Arc::new(Claim { file, path: path.clone(), made });
+                    let is_complete = AtomicBool::new(false);
+                    let claim = Arc::new(Claim { file, path: path.clone(), made, is_complete });
                     claims.insert(path, Arc::downgrade(&claim));
                     return Ok(Some(claim));
                 }
@@ -204,7 +208,8 @@ impl Drop for Claim {
         let is_last = self.file.unlock().is_ok() && self.file.try_lock().is_ok();
         if is_last && fs::remove_file(&self.path).is_ok() {
             let staged = self.path.parent().map(Path::to_owned);
-            for folder in staged.iter().chain(&self.made) {
+            let made = if *self.is_complete.get_mut() { &[][..] } else { &self.made };
+            for folder in staged.iter().chain(made) {
                 let _ = fs::remove_dir(folder);
             }
         }
