@@ -361,6 +361,8 @@ impl<F: Faults> Task<F> {
         }
         self.forward();
         if self.phase == Phase::Ending {
+            // The timers that were due at the end of the input may have something to say.
+            self.tell(fx);
             self.finish(world, fx)?;
             return Ok(Turn::Busy);
         }
