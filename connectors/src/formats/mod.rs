@@ -47,6 +47,8 @@ pub mod json;
 pub(crate) mod parquet;
 #[cfg(feature = "protobuf")]
 pub mod protobuf;
+#[doc(hidden)]
+pub mod refusal;
 #[cfg(any(feature = "csv", feature = "json"))]
 mod shape;
 #[cfg(test)]

@@ -11,6 +11,7 @@ use serde::ser::{self, Impossible, Serialize, Serializer};
 use super::logical::Logical;
 use super::plan::{Member, Named, Part, Plan};
 use super::reason;
+use crate::formats::refusal::refuse;
 
 /// Appends a value.
 ///
@@ -22,7 +23,7 @@ pub(crate) fn encode(plan: &Plan, value: &impl Serialize, out: &mut Vec<u8>) {
         let (what, mut path) = *misfit;
         path.reverse();
         let place = if path.is_empty() { "it".into() } else { format!("`{}`", path.join(".")) };
-        panic!("the record does not fit its schema: {place} {what}");
+        refuse(format_args!("the record does not fit its schema: {place} {what}"));
     }
 }
 

@@ -14,6 +14,7 @@ use super::numbers::Numbers;
 use super::row::{Dialect, Row};
 use super::{FIELDS_MAX, Style, names, texts};
 use crate::formats::reason;
+use crate::formats::refusal::refuse;
 
 /// Why a value is not written.
 #[derive(Debug, thiserror::Error)]
@@ -33,7 +34,7 @@ pub(super) fn or_panic(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Re
     let begin = out.len();
     if let Err(refusal) = write(out) {
         out.truncate(begin);
-        panic!("the record cannot be written as a CSV row: {refusal}");
+        refuse(format_args!("the record cannot be written as a CSV row: {refusal}"));
     }
     out.push(b'\n');
 }

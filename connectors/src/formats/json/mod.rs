@@ -8,6 +8,7 @@ use gear_core::api::Record;
 use serde::{Deserialize, Serialize};
 
 use super::{Error, OTHER_ENCODING, bounded, confluent, reason};
+use crate::formats::refusal::refuse;
 use parser::Parser;
 pub use source::{Json, source};
 use writer::Writer;
@@ -121,7 +122,7 @@ pub fn encode(value: impl Serialize, out: &mut Vec<u8>) {
     let begin = out.len();
     if let Err(error) = value.serialize(Writer(out)) {
         out.truncate(begin);
-        panic!("the record cannot be written as JSON: {error}");
+        refuse(format_args!("the record cannot be written as JSON: {error}"));
     }
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind};
 use std::sync::{Mutex, Once, PoisonError};
 
+use gear_connectors::formats::refusal::is_refusal;
 use gear_core::effect::Level;
 use gear_core::flow::chain::push::{Guard, Pause};
 use gear_core::id::TaskId;
@@ -36,10 +37,10 @@ impl CatchPanic {
         HOOK.call_once(|| {
             let before = std::panic::take_hook();
             std::panic::set_hook(Box::new(move |info| {
-                if GUARDED.get() {
-                    name_place(info);
-                } else {
+                if !GUARDED.get() {
                     before(info);
+                } else if !is_refusal() {
+                    name_place(info);
                 }
             }));
         });
