@@ -112,7 +112,7 @@ impl<'r> RowFields<'r> {
     }
 
     #[inline]
-    fn take_text(&mut self) -> Result<&'r str, Refused> {
+    fn take_text(&mut self) -> Result<Cow<'r, str>, Refused> {
         Ok(texts::unguarded(self.take()?, self.style))
     }
 
@@ -223,7 +223,7 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
         let text = self.take()?;
         let unguarded = texts::unguarded(text, self.style);
         if unguarded.len() < text.len() {
-            return visitor.visit_str(unguarded);
+            return visitor.visit_str(&unguarded);
         }
         // A time would otherwise be tried as five kinds of numbers.
         if any_of(text.as_bytes(), 0, [b':'; 3]) < text.len() {
@@ -264,7 +264,8 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
     }
 
     fn deserialize_char<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        let mut characters = self.take_text()?.chars();
+        let text = self.take_text()?;
+        let mut characters = text.chars();
         match (characters.next(), characters.next()) {
             (Some(character), None) => visitor.visit_char(character),
             _ => Err(self.wrong("the field has to be a single character", "")),
@@ -273,16 +274,22 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
 
     #[inline]
     fn deserialize_str<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_borrowed_str(self.take_text()?)
+        match self.take_text()? {
+            Cow::Borrowed(text) => visitor.visit_borrowed_str(text),
+            Cow::Owned(text) => visitor.visit_string(text),
+        }
     }
 
     #[inline]
     fn deserialize_string<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_str(self.take_text()?)
+        visitor.visit_str(&self.take_text()?)
     }
 
     fn deserialize_bytes<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_borrowed_bytes(self.take_text()?.as_bytes())
+        match self.take_text()? {
+            Cow::Borrowed(text) => visitor.visit_borrowed_bytes(text.as_bytes()),
+            Cow::Owned(text) => visitor.visit_byte_buf(text.into_bytes()),
+        }
     }
 
     fn deserialize_byte_buf<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
@@ -456,7 +463,7 @@ impl<'r> EnumAccess<'r> for &mut RowFields<'r> {
     type Variant = Self;
 
     fn variant_seed<S: DeserializeSeed<'r>>(self, seed: S) -> Result<(S::Value, Self), Refused> {
-        let name = BorrowedStrDeserializer::<Refused>::new(self.take_text()?);
+        let name = serde::de::value::CowStrDeserializer::<Refused>::new(self.take_text()?);
         Ok((seed.deserialize(name)?, self))
     }
 }

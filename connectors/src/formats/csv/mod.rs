@@ -185,8 +185,7 @@ impl Rows {
 
     /// The character in front of a quote inside of a quoted field: with `Some(b'\\')`, the field
     /// `"a \"b\""` is `a "b"`. Spark writes its files like this. Otherwise such a quote is written
-    /// twice, as in `"a ""b"""`. Rows that are encoded always have this second form, and the
-    /// escape character twice.
+    /// twice, as in `"a ""b"""`. Rows that are encoded have the same form.
     #[must_use]
     pub fn escape(self, escape: Option<u8>) -> Self {
         Self::new(Style { dialect: Dialect { escape, ..self.style.dialect }, ..self.style })
@@ -278,7 +277,8 @@ impl Rows {
 
     /// Keeps spreadsheets from taking a text for a formula, which they would run even in quotes: a
     /// text that begins with `=`, `+`, `-`, `@`, a tab or a line break is written with `'` in front
-    /// of it. Numbers stay as they are. Decoding with this option removes the mark.
+    /// of it. So is such a part behind `;`, `,`, a tab or a line break, where a spreadsheet may
+    /// begin a cell. Numbers stay as they are. Decoding with this option removes the mark.
     ///
     /// ```
     /// use gear_connectors::formats::csv;
@@ -291,6 +291,13 @@ impl Rows {
     #[must_use]
     pub fn escape_formulas(self) -> Self {
         Self::new(Style { escapes_formulas: true, ..self.style })
+    }
+
+    /// Lets [`sink()`] begin each file with a byte-order mark. Without one, Excel does not take the
+    /// file for UTF-8.
+    #[must_use]
+    pub fn byte_order_mark(self) -> Self {
+        Self::new(Style { has_mark: true, ..self.style })
     }
 
     /// Quarantines a record whose structure these rows could not decode again: a variant with a

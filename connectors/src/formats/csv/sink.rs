@@ -65,7 +65,8 @@ impl Headed {
             Some(head) => head,
             None => self.first_head(value)?,
         };
-        self.line.get_or_init(|| [head.row.as_slice(), b"\n".as_slice()].concat());
+        let mark = if self.style.has_mark { "\u{feff}" } else { "" };
+        self.line.get_or_init(|| [mark.as_bytes(), &head.row, b"\n"].concat());
         head.write(&self.style, value, out)
     }
 

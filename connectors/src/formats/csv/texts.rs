@@ -8,7 +8,7 @@ use crate::formats::HINT;
 use crate::scan::any_of;
 
 /// With this in front of it, a spreadsheet takes a field for text.
-const GUARD: char = '\'';
+const GUARD: &str = "'";
 /// What begins a formula in some spreadsheet. East Asian versions also take the wide forms.
 const FORMULAS: [char; 11] =
     ['=', '+', '-', '@', '\t', '\r', '\n', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}'];
@@ -32,12 +32,14 @@ pub(super) fn needs_quotes(text: &str, column: usize, style: &Style) -> bool {
 /// True if a line that begins like this may be a mark or a hint, which readers of files skip.
 #[inline]
 fn is_skipped(bytes: &[u8]) -> bool {
-    matches!(bytes, [0 | 0x1a, ..] | [0xef, 0xbb, 0xbf, ..])
+    // `\.` ends the input of PostgreSQL's `COPY`.
+    matches!(bytes, [0 | 0x1a, ..] | [0xef, 0xbb, 0xbf, ..] | br"\.")
         || bytes.starts_with(HINT)
         || bytes.starts_with(b"#TYPE ")
 }
 
-/// Appends a text in quotes. The quote and the escape byte are written twice.
+/// Appends a text in quotes. Each quote and escape byte gets the escape byte in front of it, or
+/// else a quote.
 pub(super) fn put_quoted(text: &str, quote: u8, escape: Option<u8>, out: &mut Vec<u8>) {
     let (bytes, mut at) = (text.as_bytes(), 0);
     out.push(quote);
@@ -45,7 +47,7 @@ pub(super) fn put_quoted(text: &str, quote: u8, escape: Option<u8>, out: &mut Ve
         let found = any_of(bytes, at, [quote, quote, escape.unwrap_or(quote)]);
         out.extend_from_slice(&bytes[at..found]);
         let Some(byte) = bytes.get(found) else { break };
-        out.extend_from_slice(&[*byte; 2]);
+        out.extend_from_slice(&[escape.unwrap_or(quote), *byte]);
         at = found + 1;
     }
     out.push(quote);
@@ -70,24 +72,30 @@ pub(super) fn is_plain(row: &Row, style: &Style) -> bool {
 /// The text as it is written if the style keeps spreadsheets from taking it for a formula.
 #[inline]
 pub(super) fn guarded<'t>(text: &'t str, style: &Style) -> Cow<'t, str> {
-    if style.escapes_formulas && is_formula(text) {
-        Cow::Owned(format!("{GUARD}{text}"))
-    } else {
-        Cow::Borrowed(text)
+    if !style.escapes_formulas || !cells(text).any(is_formula) {
+        return Cow::Borrowed(text);
     }
+    cells(text).flat_map(|cell| [if is_formula(cell) { GUARD } else { "" }, cell]).collect()
 }
 
 /// The text from which [`guarded`] has made this one.
 #[inline]
-pub(super) fn unguarded<'t>(text: &'t str, style: &Style) -> &'t str {
-    if !style.escapes_formulas {
-        return text;
+pub(super) fn unguarded<'t>(text: &'t str, style: &Style) -> Cow<'t, str> {
+    if !style.escapes_formulas || !text.contains(GUARD) {
+        return Cow::Borrowed(text);
     }
-    text.strip_prefix(GUARD).filter(|rest| is_formula(rest)).unwrap_or(text)
+    let plain =
+        |cell: &'t str| cell.strip_prefix(GUARD).filter(|it| is_formula(it)).unwrap_or(cell);
+    cells(text).map(plain).collect()
+}
+
+/// A spreadsheet that expects another delimiter than the file has cuts a text into these cells.
+fn cells(text: &str) -> impl Iterator<Item = &str> {
+    text.split_inclusive([';', ',', '\t', '\n'])
 }
 
 /// Spreadsheets may drop spaces and quotes in front of a formula. A text that has the guard already
 /// gets a second one, so that the reader can always remove one.
 fn is_formula(text: &str) -> bool {
-    text.trim_start_matches([GUARD, ' ', '"']).starts_with(FORMULAS)
+    text.trim_start_matches(['\'', ' ', '"']).starts_with(FORMULAS)
 }

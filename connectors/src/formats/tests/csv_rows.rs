@@ -144,11 +144,17 @@ fn a_text_makes_no_further_column_or_row() {
 }
 
 #[test]
-fn the_escape_byte_is_written_twice_in_quotes() {
+fn the_escape_byte_is_written_before_itself_and_before_a_quote() {
     let rows = csv::rows().escape(Some(b'\\'));
     check(&rows, ware(r"C:\tmp, x"), r#""C:\\tmp, x",,3"#);
     check(&rows, ware(r"x,\"), r#""x,\\",,3"#);
     check(&rows, ware(r"C:\tmp"), r"C:\tmp,,3");
+    check(&rows, ware(r#"a "b" c"#), r#""a \"b\" c",,3"#);
+}
+
+#[test]
+fn a_text_that_would_end_the_input_of_postgresql_is_quoted() {
+    check(&csv::rows(), r"\.".to_owned(), r#""\.""#);
 }
 
 #[test]
@@ -159,6 +165,7 @@ fn a_formula_gets_a_mark_only_with_the_option() {
         check(&rows, ware(name), &format!("'{name},,3"));
     }
     check(&rows, ware("=F(\"a\")"), r#""'=F(""a"")",,3"#);
+    check(&rows, ware("x;=1+1;'@a;b"), "x;'=1+1;''@a;b,,3");
     check(&rows, ("'a-b".to_owned(), -1, -2.5, '='), "'a-b,-1,-2.5,'=");
 }
 
