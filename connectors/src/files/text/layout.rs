@@ -20,6 +20,8 @@ pub(crate) struct Layout {
     pub(crate) is_guess: bool,
     /// What the user should know about all files.
     pub(crate) notice: Option<String>,
+    /// What the user should know about this one.
+    pub(crate) doubt: Option<&'static str>,
 }
 
 /// What follows the text that a format gets to see.

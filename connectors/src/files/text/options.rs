@@ -166,7 +166,7 @@ impl TextOptions {
         // The text of a pipe cannot be read again, so its own decoder keeps the sample.
         let mut own = Coded::new(self.encoding, Framing::Lines);
         let coded = cursor.coded.as_deref_mut().filter(|_| is_once).unwrap_or(&mut own);
-        let (max, mut wanted, mut tells) = (self.line_bytes_max, SAMPLE_BYTES, is_once);
+        let (max, mut wanted, mut is_first) = (self.line_bytes_max, SAMPLE_BYTES, is_once);
         let layout = loop {
             let (rest, waits) = match coded.read_ahead(&path, wanted, may_grow, files) {
                 Ok(rest) => (rest, None),
@@ -187,7 +187,7 @@ impl TextOptions {
             {
                 let (first, layouts) = &*self.first_files(&detect, files)?;
                 found = detect(coded.ahead(), rest, layouts);
-                tells = *first == path && cursor.offset == 0;
+                is_first = *first == path;
             }
             match found.map_err(|reason| ReadError::Final(format!("{path}: {reason}")))? {
                 Some(layout) => break layout,
@@ -205,8 +205,9 @@ impl TextOptions {
             }
         };
         coded.set_framing(layout.framing);
-        if let Some(notice) = layout.notice.as_ref().filter(|_| tells) {
-            warnings.push(format!("{path}: {notice}"));
+        if cursor.offset == 0 {
+            layout.notice.iter().filter(|_| is_first).for_each(|it| warnings.push(it.clone()));
+            layout.doubt.iter().for_each(|doubt| warnings.push(format!("{path}: {doubt}")));
         }
         let layout = Arc::new(layout);
         self.last_layout = is_split.then(|| (path, Arc::clone(&layout)));

@@ -113,7 +113,8 @@ impl<'s> Sample<'s> {
             |plan: &Plan| self.options.has_header.is_none() && plan.columns.is_none();
         let has_header = own.as_ref().is_ok_and(|plan| !plan.as_ref().is_some_and(lacks_header));
         let continued = others().filter(|_| !has_header).find(|other| self.continues(other));
-        let continued = continued.map(|other| Plan { table_at: 0, ..other.clone() });
+        let continued =
+            continued.map(|other| Plan { table_at: 0, has_records_above: false, ..other.clone() });
         let Some(mut plan) = continued.map_or(own, |plan| Ok(Some(plan)))? else { return Ok(None) };
         // With commas between fields, a decimal comma is too rare to look for it.
         let Style { numbers, dialect: Dialect { delimiter, .. }, .. } = plan.style;
@@ -132,9 +133,9 @@ impl<'s> Sample<'s> {
         let is_guess = lacks_header(&plan) || lacks_mark || !missing.is_empty();
         let notice = (!missing.is_empty()).then(|| {
             format!(
-                "neither this file nor the next ones have a column for {}, so no record has a value \
-                 there; if the column has another name, write `#[serde(rename = \"...\")]` above \
-                 the field",
+                "no file at the beginning of the input has a column for {}, so records have no \
+                 value there; if the column has another name, write \
+                 `#[serde(rename = \"...\")]` above the field",
                 reason(missing.join(", "))
             )
         });
@@ -153,7 +154,7 @@ impl<'s> Sample<'s> {
         width > 0 && first.is_some_and(|row| fits(&self.text[row])) && !fits(words.as_bytes())
     }
 
-    /// True if the type can do without this field, and it is not the alias of one that the file has.
+    /// True if the type can do without this field, and it is not an alias of one in the file.
     fn is_optional(&self, plan: &Plan, field: &str) -> bool {
         let Some(Ok(names)) = plan.columns.as_ref().map(|it| &it.names) else { return false };
         let rows = whole_records(self.text, framing(&plan.style), self.rest == Rest::Nothing);
@@ -338,15 +339,23 @@ impl<'s> Sample<'s> {
                 fitting.unwrap_or_else(|| reading.usual_width().0)
             }
         };
-        let mut plan = Plan { style, columns, header: text.to_vec(), table_at: 0, fields_max };
+        let mut plan = Plan {
+            style,
+            columns,
+            header: text.to_vec(),
+            table_at: 0,
+            has_records_above: false,
+            fields_max,
+        };
         // `sort` moves a header below other rows. A title has few values.
         let is_record = |(place, row): &&(Range<usize>, Row)| {
-            2 * row.iter().filter(|text| !text.is_empty()).count() > row.len().max(2)
+            2 * row.iter().filter(|text| !text.is_empty()).count() > row.len()
                 && (self.trial)(plan.table(), &self.text[place.clone()]).fits
         };
         if let Some(header) = header {
             let first = reading.rows[..header].iter().find(is_record);
             plan.table_at = first.unwrap_or(&reading.rows[header]).0.start;
+            plan.has_records_above = first.is_some();
         }
         if let Some(columns) = plan.columns.as_mut().filter(|columns| columns.is_plain) {
             let plain = reading.rows.iter().filter(|(_, row)| texts::is_plain(row, &plan.style));

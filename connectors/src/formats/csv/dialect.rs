@@ -12,6 +12,9 @@ use crate::files::text::header::Header;
 use crate::files::text::layout::Layout;
 use crate::formats::{Error, reason};
 
+const ABOVE: &str = "rows above the header fit the type, as after `sort`, so they are read as \
+                     records; if they are a title, remove them";
+
 /// How the rows of one file are decoded.
 #[derive(Clone)]
 pub(super) struct Plan {
@@ -21,6 +24,8 @@ pub(super) struct Plan {
     pub(super) header: Vec<u8>,
     /// What is above this offset is a title.
     pub(super) table_at: usize,
+    /// True if the table begins above its header.
+    pub(super) has_records_above: bool,
     /// The most fields of a row without names. Further ones would shift values in silence.
     pub(super) fields_max: usize,
 }
@@ -90,6 +95,7 @@ impl Plan {
 
     pub(super) fn into_layout(self, is_guess: bool, notice: Option<String>) -> Layout {
         let header = Some(Header::new(&self.header, self.table_at as u64));
-        Layout { framing: framing(&self.style), header, plan: Box::new(self), is_guess, notice }
+        let (framing, doubt) = (framing(&self.style), self.has_records_above.then_some(ABOVE));
+        Layout { framing, header, plan: Box::new(self), is_guess, notice, doubt }
     }
 }

@@ -163,6 +163,25 @@ fn an_optional_field_that_no_file_has_is_told_once() {
 }
 
 #[test]
+fn rows_above_a_header_that_may_be_a_title_are_records_with_a_warning() {
+    #[derive(Clone, Debug, Deserialize, Record)]
+    struct Name {
+        name: String,
+    }
+    let disk = &mut disk("ada\nbob\nname\nzoe\n");
+    let (mut reader, mut names) = (opened(&source::<Name>([PATH]), disk), Vec::new());
+    loop {
+        match reader.advance(&mut cx(disk, 0)).unwrap() {
+            Advance::Record => names.push(reader.current().1.name),
+            Advance::End => break,
+            _ => {}
+        }
+    }
+    assert_eq!(names, ["ada", "bob", "zoe"]);
+    assert!(reader.notice().unwrap().starts_with("in/a: rows above the header"));
+}
+
+#[test]
 fn empty_quotes_mean_the_same_in_all_rows_of_a_file() {
     let notes = |content| {
         let found = read(&source::<(u8, String, Option<String>)>([PATH]), content).unwrap();

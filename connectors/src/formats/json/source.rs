@@ -84,6 +84,7 @@ impl RecordFormat for Json {
             plan: Box::new(()),
             is_guess: false,
             notice: None,
+            doubt: None,
         }))
     }
 
