@@ -88,6 +88,12 @@ pub trait SourceConnector: Send + Sync + 'static {
         false
     }
 
+    /// True if it decodes its input to a type of the job. A job in one process fails at its end if
+    /// such a source has refused all of its records: the type or an option is then wrong.
+    fn is_typed(&self) -> bool {
+        false
+    }
+
     /// How the input has changed since these partitions were read to their ends, at the time
     /// `finished`: the end of a sentence, for the user. `None` if it has not changed, or if the
     /// source cannot know that. Called when a job that has finished is started again, and at the

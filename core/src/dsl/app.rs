@@ -380,6 +380,11 @@ pub trait SourceAdmin: Send + Sync {
     /// # Errors
     /// See there.
     fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError>;
+    /// See [`SourceConnector::is_typed`].
+    fn is_typed(&self) -> bool {
+        false
+    }
+
     /// See [`SourceConnector::discovers`].
     fn discovers(&self) -> bool;
     /// See [`SourceConnector::rewinds`].
@@ -425,6 +430,10 @@ impl<S: SourceConnector> SourceAdmin for S {
 
     fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {
         SourceConnector::partitions(self, files)
+    }
+
+    fn is_typed(&self) -> bool {
+        SourceConnector::is_typed(self)
     }
 
     fn discovers(&self) -> bool {

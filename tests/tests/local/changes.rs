@@ -47,3 +47,21 @@ fn a_table_that_several_tasks_read_tells_of_a_tie_once() {
         }
     }
 }
+
+#[test]
+fn a_run_fails_only_if_its_source_refuses_all_records() {
+    let room = Room::new(CHANGES);
+    room.write("in/a.csv", [HEADER, "noon,1,5\nnight,2,5\n"].concat());
+    let ended = room.run(&["total", "in", "--parallelism", "2"]);
+    let _ = ended.refused(&["`changes` has refused all of its 2 records", "field 1 (at)"]);
+    room.write("in/b.csv", [HEADER, "1700000000,1,5\n"].concat());
+    assert_eq!(room.run(&["total", "in", "--fresh"]).ok().summary("quarantined"), 2);
+}
+
+#[test]
+fn a_job_without_results_leaves_its_folder() {
+    let room = Room::new(CHANGES);
+    room.write("none.csv", HEADER);
+    let _ = room.run(&["total", "none.csv"]).ok();
+    assert!(room.path("out").is_dir() && room.lines("out").is_empty());
+}

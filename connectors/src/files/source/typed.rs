@@ -173,6 +173,10 @@ impl<T: Owned + DeserializeOwned, F: RecordFormat> SourceConnector for RecordsSo
         self.files.has_event_time()
     }
 
+    fn is_typed(&self) -> bool {
+        true
+    }
+
     fn time_order(&self) -> TimeOrder {
         self.files.time_order()
     }

@@ -125,6 +125,10 @@ impl<T: Owned + DeserializeOwned> SourceConnector for ParquetSource<T> {
         false
     }
 
+    fn is_typed(&self) -> bool {
+        true
+    }
+
     fn time_order(&self) -> TimeOrder {
         TimeOrder::Unsorted
     }

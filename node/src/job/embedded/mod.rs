@@ -212,6 +212,19 @@ pub enum RunError {
     /// The quarantined records could not be written to a file.
     #[error("the quarantined records cannot be written to a file: {0}")]
     Quarantine(String),
+    /// A source of typed records has read all of its input, and has refused each record.
+    #[error(
+        "`{name}` has refused all of its {records} records, so the job's type or an option of the \
+         source does not fit the input; correct that, and start again with `--fresh`. {most}"
+    )]
+    AllRefused {
+        /// The source.
+        name: String,
+        /// How many records it has read.
+        records: u64,
+        /// The most frequent reason, with its first record.
+        most: String,
+    },
 }
 
 /// The whole path of a state folder: cron and systemd start jobs in other folders than their users.
@@ -337,7 +350,20 @@ pub(crate) fn run_with(
             ))
         })?;
     }
-    Ok(report)
+    all_refused(job, &report).map_or(Ok(report), Err)
+}
+
+/// The error for a job that has finished, and of which a typed source has yielded no record.
+fn all_refused(job: &Job, report: &Report) -> Option<RunError> {
+    let has_finished = matches!(report.outcome, Outcome::Finished { .. });
+    job.sources.iter().filter(|it| has_finished && it.connector.is_typed()).find_map(|source| {
+        let tasks = report.tasks.iter().filter(|(_, task, _)| task.processor == source.processor);
+        let records: u64 = tasks.map(|(_, _, figures)| figures.records_in).sum();
+        let kinds = report.refused.iter().filter(|it| it.operator == source.name);
+        let most = kinds.clone().max_by_key(|kind| kind.count)?.to_string();
+        let is_all = kinds.map(|kind| kind.count).sum::<u64>() >= records;
+        is_all.then(|| RunError::AllRefused { name: source.name.clone(), records, most })
+    })
 }
 
 /// Opens the store with the epochs and the commit log of a job.
