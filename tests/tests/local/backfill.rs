@@ -57,6 +57,19 @@ fn sessions_over_daily_logs_in_an_unknown_order_outgrow_the_memory_and_are_right
 }
 
 #[test]
+fn a_hundred_logs_that_overlap_in_time_are_right_with_little_memory() {
+    let (room, lines) = (Room::new(BACKFILL), gear_tests::size(600, 6_000));
+    for log in 0..100 {
+        let line = |line: u64| format!("{}\tu{log}-{}\n", BEGIN + line * 300 + log, line / 2);
+        room.write(&format!("in/{log}.log"), (0..lines).map(line).collect::<String>());
+    }
+    let _ = run(&room, "in/*.log --sorted --parallelism 2 --memory 8M").0.ok();
+    let sessions = room.lines("out");
+    assert_eq!(sessions.len() as u64, 50 * lines);
+    assert!(sessions.iter().all(|it| it.ends_with(" 2")), "each session has both of its records");
+}
+
+#[test]
 fn followed_logs_of_past_days_do_not_each_take_the_idle_time() {
     let room = Room::new(BACKFILL);
     let sessions = daily_logs(&room.path("in"), 100, 1_500);
@@ -168,11 +181,11 @@ fn in_any_order_no_record_of_a_file_is_late_whether_it_is_compressed_or_followed
 fn reordered_logs_need_little_memory(options: &str, reorder: fn(&mut [&str])) {
     let room = Room::new(BACKFILL);
     let sessions = daily_logs(&room.path("in"), 150, gear_tests::size(700, 2_000));
-    for log in fs::read_dir(room.path("in")).unwrap().map(|log| log.unwrap().path()) {
-        let text = fs::read_to_string(&log).unwrap();
+    for log in (0..150).map(|day| format!("in/{day:03}.log")) {
+        let text = fs::read_to_string(room.path(&log)).expect("it was just written");
         let mut lines: Vec<&str> = text.lines().collect();
         reorder(&mut lines);
-        fs::write(log, lines.join("\n")).unwrap();
+        room.write(&log, lines.join("\n"));
     }
     let memory = gear_tests::size("16M", "32M");
     let (ended, _) = run(&room, &format!("in/*.log --parallelism 2 --memory {memory} {options}"));
