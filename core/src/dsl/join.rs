@@ -66,8 +66,8 @@ impl Within {
 /// A left record is emitted when the clock has passed it, with its own event time. So the result
 /// does not depend on which of the two streams is ahead. If the right one changes rarely, add
 /// [`idle_after`](crate::clock::Watermarks::idle_after) to its watermarks: it holds the clock back.
-/// If several right records have the same time, the later one in files counts, and otherwise the one
-/// that came last.
+/// If several right records have the same time, the later one in files counts, and otherwise the
+/// one that came last.
 ///
 /// A right record that comes after the clock has passed its time counts for the left records that
 /// follow. It is late only if there is a newer one, or if it is too old for [`Self::within`]. The

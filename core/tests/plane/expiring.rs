@@ -163,7 +163,7 @@ fn check_punctual(rig: &mut Rig, sent: &mut i64) {
             Item::Watermark(at) => *sent = at.0.max(*sent),
             Item::Batch(batch) => {
                 let mut reader = batch.reader(0);
-                while let Some((at, _)) = reader.next::<(u8, u64)>().unwrap() {
+                while let Some((at, _)) = reader.next::<(u8, u64)>().expect("it is a result") {
                     assert!(at.0 >= *sent, "{} is behind {sent}", at.0);
                 }
             }

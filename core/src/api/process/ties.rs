@@ -8,10 +8,10 @@ use crate::time::EventTime;
 
 /// What a task says about its first tie.
 const TIE: &str = "two changes of a key have the same event time, and the one that arrived last \
-    counts. That is the right one if all changes of a key are in one partition, and reach the table \
-    through one task. Otherwise the result can differ from run to run: give the changes finer \
-    times, or read them from files and call `.key_by(..)` in the chain of that source, without \
-    `.set_parallelism(..)`";
+    counts. That is the right one if all changes of a key are in one partition, and reach the \
+    table through one task. Otherwise the result can differ from run to run: give the changes \
+    finer times, or read them from files and call `.key_by(..)` in the chain of that source, \
+    without `.set_parallelism(..)`";
 
 /// Tells the user once of a tie in a table whose input has no known order.
 #[derive(Debug, Default)]

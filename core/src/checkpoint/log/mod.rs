@@ -180,7 +180,7 @@ impl Log {
         }
     }
 
-    /// A log that only fences off whoever still leads, before the job's state is removed.
+    /// A log that only fences off a process that still leads, before the job's state is removed.
     ///
     /// So the records may have other arguments and another format version, and `incarnation` may
     /// have been used before. An empty log opens without a fence.

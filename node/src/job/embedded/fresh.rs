@@ -50,7 +50,8 @@ pub(super) fn remove(
         Err(LogError::Store { .. }) if lock.is_ours() => {}
         Err(LogError::OtherJob { found, .. }) => {
             return Err(format!(
-                "they belong to the job `{}`, and this is `{}`; choose another folder with `--state`",
+                "they belong to the job `{}`, and this is `{}`; choose another folder with \
+                 `--state`",
                 found.app, identity.app
             ));
         }

@@ -20,8 +20,8 @@ impl Sequence {
     pub(super) fn new(tasks: u32) -> Self {
         let notice = (tasks > 1).then(|| {
             format!(
-                "{tasks} tasks read the changes of a table, so changes of a key with the same event \
-                 time can overtake each other; scale the source to 1 task"
+                "{tasks} tasks read the changes of a table, so changes of a key with the same \
+                 event time can overtake each other; scale the source to 1 task"
             )
         });
         Self { is_stale: true, notice }
