@@ -1,7 +1,13 @@
-//! The output of the second release for the job `tests/upgrade/operators.rs`, without its faults.
+//! The output of the releases for the job `tests/upgrade/operators.rs`, without their faults.
 
-/// Its wrong lines. Its join by a foreign key dropped rows with old times, although they were the
-/// newest of their keys. And with a time to live, the late events 122 and 123 each began a value.
+/// The second release.
+pub const SECOND: &str = "de59f94f";
+/// The releases that have run this job, and the folders of their fixtures.
+pub const LATER_RELEASES: [&str; 2] = [SECOND, "a7c9c448"];
+
+/// The wrong lines of the second release. Its join by a foreign key dropped rows with old times,
+/// although they were the newest of their keys. And with a time to live, the late events 122 and
+/// 123 each began a value.
 const CORRECTED_OUT: &[&str] = &[
     "foreign-late left #120",
     "foreign-late right #121",
@@ -50,9 +56,11 @@ const RACES: [Race; 3] = [
 /// The right lines, in order, for the text of the fixture `all.txt`. `found`, the output of a run,
 /// only says which input has won each race.
 #[must_use]
-pub fn corrected<'a>(text: &'a str, found: &[String]) -> Vec<&'a str> {
+pub fn corrected<'a>(release: &str, text: &'a str, found: &[String]) -> Vec<&'a str> {
     let mut lines: Vec<&str> = text.lines().collect();
-    replace(&mut lines, CORRECTED_OUT, CORRECTED_IN);
+    if release == SECOND {
+        replace(&mut lines, CORRECTED_OUT, CORRECTED_IN);
+    }
     for Race { on_time, late } in RACES {
         if !found.iter().any(|line| on_time.contains(&line.as_str())) {
             replace(&mut lines, on_time, late);

@@ -8,7 +8,7 @@ use std::process::Command;
 use gear_core::control::AppOutcome;
 use gear_core::id::AppId;
 use gear_tests::cluster::Cluster;
-use gear_tests::released::corrected;
+use gear_tests::released::{LATER_RELEASES, corrected};
 use gear_tests::rest;
 
 const NODE: &str = env!("CARGO_BIN_EXE_node_program");
@@ -85,11 +85,15 @@ fn masters_open_an_earlier_disk_and_apps_continue_from_its_checkpoints() {
 }
 
 #[test]
-fn every_keyed_operator_continues_from_a_savepoint_and_an_epoch_of_the_second_release() {
+fn every_keyed_operator_continues_from_a_savepoint_and_an_epoch_of_the_later_releases() {
+    LATER_RELEASES.into_iter().for_each(continue_every_keyed_operator);
+}
+
+fn continue_every_keyed_operator(release: &str) {
     let mut cluster = Cluster::new(NODE, 1);
     let node = cluster.add();
-    unpack("de59f94f/cluster", &cluster.path(""));
-    unpack("de59f94f/expected", &cluster.path("expected"));
+    unpack(&format!("{release}/cluster"), &cluster.path(""));
+    unpack(&format!("{release}/expected"), &cluster.path("expected"));
     fs::rename(cluster.path("node"), cluster.data(node)).expect("the fixture has a node");
     cluster.start_node(node);
     cluster.wait_for("the node is ready", |cluster| cluster.is_ready(node));
@@ -113,7 +117,7 @@ fn every_keyed_operator_continues_from_a_savepoint_and_an_epoch_of_the_second_re
             found.extend(lines(&folder.join(sink)).iter().map(|line| format!("{sink} {line}")));
         }
         found.sort_unstable();
-        let expected = corrected(&expected, &found).into_iter().filter(is_certain);
-        assert_eq!(found, expected.collect::<Vec<_>>(), "{app}");
+        let expected = corrected(release, &expected, &found).into_iter().filter(is_certain);
+        assert_eq!(found, expected.collect::<Vec<_>>(), "{app} of {release}");
     }
 }

@@ -1,5 +1,5 @@
 //! What the releases have written is read, and jobs continue from it. The scripts `fixtures` and
-//! `fixtures-de59f94f` in `tests/upgrade` have made the files with the programs of these releases.
+//! `fixtures-of` in `tests/upgrade` have made the files with the programs of these releases.
 
 use std::fmt::Debug;
 use std::fs::{self, OpenOptions};
@@ -14,7 +14,7 @@ use gear_core::master::state::State;
 use gear_core::wire::message::HEADER_BYTES;
 use gear_core::wire::{decode_message, encode_message};
 use gear_tests::process::Room;
-use gear_tests::released::corrected;
+use gear_tests::released::{LATER_RELEASES, SECOND, corrected};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -129,23 +129,23 @@ fn visible(room: &Room, folder: &str) -> Vec<String> {
     lines
 }
 
-/// The lines that the second release has written after it continued from the fixture `operators`.
-fn fixture(file: &str) -> String {
-    let text = fs::read_to_string(room(OPERATORS, "de59f94f/expected").path(file));
+fn expected_by(release: &str, file: &str) -> String {
+    let text = fs::read_to_string(room(OPERATORS, &format!("{release}/expected")).path(file));
     text.expect("the fixture has the file")
 }
 
-/// Compares the output of the sinks that `is_chosen` names with the corrected lines of a fixture.
-fn assert_same(room: &Room, fixture: &str, is_chosen: fn(&str) -> bool) {
-    let found = &results(room, is_chosen);
-    let expected = corrected(fixture, found).into_iter().filter(|line| is_chosen(line));
+/// Compares the output of the sinks that `is_chosen` names with the corrected lines that a release
+/// has written to this file, after it continued from its fixture `operators`.
+fn assert_same(room: &Room, release: &str, file: &str, is_chosen: fn(&str) -> bool) {
+    let (found, fixture) = (&results(room, is_chosen), expected_by(release, file));
+    let expected = corrected(release, &fixture, found).into_iter().filter(|line| is_chosen(line));
     let expected = &expected.map(str::to_owned).collect::<Vec<_>>();
     let only = |one: &[String], other: &[String]| -> Vec<String> {
         one.iter().filter(|line| other.binary_search(line).is_err()).take(30).cloned().collect()
     };
     assert!(
         found == expected,
-        "{} lines instead of {}\nmissing: {:#?}\nunexpected: {:#?}",
+        "{release}: {} lines instead of {}\nmissing: {:#?}\nunexpected: {:#?}",
         found.len(),
         expected.len(),
         only(expected, found),
@@ -159,27 +159,29 @@ fn is_wall(sink: &str) -> bool {
 }
 
 #[test]
-fn every_keyed_operator_of_the_second_release_continues_with_fewer_or_more_tasks() {
-    for parallelism in ["1", "3"] {
-        let room = room(OPERATORS, "de59f94f/operators");
+fn every_keyed_operator_of_the_later_releases_continues_with_fewer_or_more_tasks() {
+    for (release, parallelism) in LATER_RELEASES.into_iter().flat_map(|it| [(it, "1"), (it, "3")]) {
+        let room = room(OPERATORS, &format!("{release}/operators"));
         let _ = room.run(&["--parallelism", parallelism]).ok();
-        assert_same(&room, &fixture("all.txt"), |it| !is_wall(it));
+        assert_same(&room, release, "all.txt", |it| !is_wall(it));
     }
 }
 
 #[test]
-fn timers_of_the_second_release_fire_and_its_state_survives_further_epochs() {
-    let room = room(OPERATORS, "de59f94f/operators");
-    let due = fixture("due.txt");
-    let timers = due.lines().filter(|line| is_wall(line)).count();
-    let mut paused = room.start(&["--pause", "--parallelism", "2", "--epoch-interval", "200ms"]);
-    let has_fired = paused.wait_until(|| results(&room, is_wall).len() >= timers);
-    assert!(has_fired, "{}", paused.kill().err);
-    let _ = paused.kill();
-    assert_same(&room, &due, is_wall);
+fn timers_of_the_later_releases_fire_and_their_state_survives_further_epochs() {
+    for release in LATER_RELEASES {
+        let room = room(OPERATORS, &format!("{release}/operators"));
+        let timers = expected_by(release, "due.txt").lines().filter(|line| is_wall(line)).count();
+        let mut paused =
+            room.start(&["--pause", "--parallelism", "2", "--epoch-interval", "200ms"]);
+        let has_fired = paused.wait_until(|| results(&room, is_wall).len() >= timers);
+        assert!(has_fired, "{}", paused.kill().err);
+        let _ = paused.kill();
+        assert_same(&room, release, "due.txt", is_wall);
 
-    let _ = room.run(&["--parallelism", "2"]).ok();
-    assert_same(&room, &fixture("all.txt"), |_| true);
+        let _ = room.run(&["--parallelism", "2"]).ok();
+        assert_same(&room, release, "all.txt", |_| true);
+    }
 }
 
 fn assert_each_once(lines: &[String], last: u32) {
@@ -188,18 +190,21 @@ fn assert_each_once(lines: &[String], last: u32) {
     assert_eq!(numbers, Vec::from_iter(1..=last));
 }
 
-/// Unpacked files have other inodes. Puts the identities that the second release would have given
+/// Unpacked files have other inodes. Puts the identities that the release would have given
 /// them into the commit log, in place of those that the fixture's files had.
-fn give_identities(room: &Room) {
+fn give_identities(room: &Room, release: &str) {
     use gear_core::api::Files as _;
 
-    let had: [(&str, u64); 4] = [
-        ("in/numbers.csv", 0x5ad1_8b0a_aa61_2e00),
-        ("in/numbers.gz", 0x5402_8a6d_86ec_ee00),
-        ("in/numbers.json", 0x98f6_4c38_2523_5e00),
-        ("in/split/a.txt", 0x273c_44e1_2dbf_ce00),
+    let had: [(&str, u64, u64); 4] = [
+        ("in/numbers.csv", 0x5ad1_8b0a_aa61_2e00, 0x0130_d1d1_81e4_7e00),
+        ("in/numbers.gz", 0x5402_8a6d_86ec_ee00, 0x0130_d1cd_c896_fe00),
+        ("in/numbers.json", 0x98f6_4c38_2523_5e00, 0x0130_d1cf_6a08_1e00),
+        ("in/split/a.txt", 0x273c_44e1_2dbf_ce00, 0x0130_d1c8_fdec_fe00),
     ];
+    let had =
+        had.map(|(name, second, third)| (name, if release == SECOND { second } else { third }));
     let mut files = gear_connectors::os::OsFiles::default();
+    files.set_portable_identities(release != SECOND);
     for entry in fs::read_dir(room.path("gear-state/operators/log")).expect("there is a log") {
         let path = entry.expect("the log can be listed").path();
         let mut record = fs::read(&path).expect("the record can be read");
@@ -217,22 +222,28 @@ fn give_identities(room: &Room) {
 }
 
 #[test]
-fn files_that_the_second_release_has_partly_read_are_read_to_their_ends() {
-    let room = room(OPERATORS, "de59f94f/files");
-    give_identities(&room);
-    let _ = room.run(&["--read", "in", "--parallelism", "3"]).ok();
-    for sink in ["split", "gzip", "json", "csv"] {
-        // Most records have no number, and give an empty line.
-        let mut lines = visible(&room, &format!("out/{sink}"));
-        assert_eq!(lines.len(), 100_000, "{sink}");
-        lines.retain(|line| !line.is_empty());
-        assert_each_once(&lines, 200);
+fn files_that_the_later_releases_have_partly_read_are_read_to_their_ends() {
+    for release in LATER_RELEASES {
+        let room = room(OPERATORS, &format!("{release}/files"));
+        give_identities(&room, release);
+        let _ = room.run(&["--read", "in", "--parallelism", "3"]).ok();
+        for sink in ["split", "gzip", "json", "csv"] {
+            // Most records have no number, and give an empty line.
+            let mut lines = visible(&room, &format!("out/{sink}"));
+            assert_eq!(lines.len(), 100_000, "{sink} of {release}");
+            lines.retain(|line| !line.is_empty());
+            assert_each_once(&lines, 200);
+        }
     }
 }
 
 #[test]
-fn logs_that_the_second_release_has_followed_are_followed_through_a_rotation() {
-    let room = room(OPERATORS, "de59f94f/logs");
+fn logs_that_the_later_releases_have_followed_are_followed_through_a_rotation() {
+    LATER_RELEASES.into_iter().for_each(follow_through_a_rotation);
+}
+
+fn follow_through_a_rotation(release: &str) {
+    let room = room(OPERATORS, &format!("{release}/logs"));
     let numbers =
         |all: RangeInclusive<u32>| all.map(|it| it.to_string() + "\n").collect::<String>();
     let append = |log: &str, text: &str| {
