@@ -66,10 +66,12 @@ pub(crate) struct TextOptions {
     /// The path and the layout of the last split that was begun. The next is often of the same
     /// file.
     last_layout: Option<(String, Arc<Layout>)>,
-    /// The patterns of a source of typed records.
+    /// The patterns of a source of typed records that have not been listed for `first_paths`.
     pub(crate) patterns: Vec<String>,
-    /// The path of its first file, and the layouts of the first ones, once they were needed.
-    first_files: Option<Arc<(String, Vec<Layout>)>>,
+    /// Its first files. A server may answer only at a later try, so each pattern is listed once.
+    first_paths: Vec<String>,
+    /// Their layouts, once they were needed.
+    first_files: Option<Arc<[Layout]>>,
 }
 
 impl TextOptions {
@@ -83,6 +85,7 @@ impl TextOptions {
             takes_samples: false,
             last_layout: None,
             patterns: Vec::new(),
+            first_paths: Vec::new(),
             first_files: None,
         }
     }
@@ -112,21 +115,25 @@ impl TextOptions {
         &mut self,
         detect: &Detect,
         files: &mut dyn Files,
-    ) -> Result<Arc<(String, Vec<Layout>)>, ReadError> {
+    ) -> Result<Arc<[Layout]>, ReadError> {
         if let Some(first) = &self.first_files {
             return Ok(Arc::clone(first));
         }
-        let (mut paths, mut layouts) = (Vec::new(), Vec::new());
-        for pattern in &self.patterns {
+        while let Some(pattern) = self.patterns.first()
+            && self.first_paths.len() < FIRST_FILES_MAX
+        {
             let listed = match files.list(pattern) {
                 Err(it) if it.kind == IoErrorKind::Unavailable => {
                     return Err(ReadError::Unavailable(it));
                 }
                 listed => listed.unwrap_or_default().into_iter(),
             };
-            paths.extend(listed.filter(|it| (1..ONCE).contains(&it.len)).map(|it| it.path));
+            let paths = listed.filter(|it| (1..ONCE).contains(&it.len)).map(|it| it.path);
+            self.first_paths.extend(paths.take(FIRST_FILES_MAX - self.first_paths.len()));
+            self.patterns.remove(0);
         }
-        for path in paths.iter().take(FIRST_FILES_MAX) {
+        let mut layouts = Vec::new();
+        for path in &self.first_paths {
             let mut coded = Coded::new(self.encoding, Framing::Lines);
             match coded.read_ahead(path, SAMPLE_BYTES, false, files) {
                 Ok(rest) => layouts.extend(detect(coded.ahead(), rest, &[]).ok().flatten()),
@@ -141,8 +148,7 @@ impl TextOptions {
                 Err(_) => {}
             }
         }
-        let first = paths.into_iter().next().unwrap_or_default();
-        Ok(Arc::clone(self.first_files.insert(Arc::new((first, layouts)))))
+        Ok(Arc::clone(self.first_files.insert(layouts.into())))
     }
 
     /// Finds the layout of a file. False if a followed file does not show it yet.
@@ -185,9 +191,8 @@ impl TextOptions {
             if !is_once
                 && found.as_ref().map_or(true, |it| it.as_ref().is_some_and(|it| it.is_guess))
             {
-                let (first, layouts) = &*self.first_files(&detect, files)?;
-                found = detect(coded.ahead(), rest, layouts);
-                is_first = *first == path;
+                found = detect(coded.ahead(), rest, &self.first_files(&detect, files)?);
+                is_first = self.first_paths.first() == Some(&path);
             }
             match found.map_err(|reason| ReadError::Final(format!("{path}: {reason}")))? {
                 Some(layout) => break layout,
