@@ -31,7 +31,7 @@ fn main() -> ExitCode {
 fn job(app: &mut App<Options>) -> Result<()> {
     let Options { table, changes, readers } = app.options().clone();
     let mut read = |name: &str, pattern: &str| {
-        let rows = app.source(name, csv::source::<Change>([pattern]).split_bytes(20_000)).timed(
+        let rows = app.source(name, json::source::<Change>([pattern]).split_bytes(20_000)).timed(
             &format!("{name}-time"),
             Watermarks::bounded(seconds(100)),
             |change| EventTime::from_seconds(change.at),
@@ -43,12 +43,12 @@ fn job(app: &mut App<Options>) -> Result<()> {
     let sums = match table.as_str() {
         "total" => changes.total("sum", |change| Some((0_u8, change.amount))).fork(),
         "foreign" => changes
-            .join_foreign(read("ids", "ids.csv"), |change| change.id)
+            .join_foreign(read("ids", "ids.json"), |change| change.id)
             .inner("joined")
             .key_by(|(change, _)| change.id)
             .total("sum", |(change, _)| Some((0_u8, change.amount)))
             .fork(),
-        _ => read("ids", "ids.csv")
+        _ => read("ids", "ids.json")
             .join(changes, AsOf::event_time())
             .inner("joined")
             .key_by(|_| 0_u8)
