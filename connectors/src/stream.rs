@@ -14,8 +14,8 @@ use gear_core::message::Partition;
 use gear_core::time::EventTime;
 
 use crate::files::Line;
-use crate::files::text::lines::{Lines, NextLine, is_end_mark, room};
-use crate::files::text::stream::text_of;
+use crate::files::text::lines::{Lines, NextLine, is_end_mark, read_into};
+use crate::files::text::stream::Text;
 use crate::files::{LINE_BYTES_MAX_DEFAULT, MALFORMED_BYTES_KEPT};
 
 /// Bytes per read.
@@ -57,13 +57,13 @@ impl std::fmt::Debug for LineStream {
 
 impl LineStream {
     /// `what` is the name of the stream in messages.
-    pub(crate) const fn new(what: String, open: Open) -> Self {
+    pub(crate) fn new(what: String, open: Open) -> Self {
         Self {
             what,
             open,
             blocks: None,
             partitions: Vec::new(),
-            lines: Lines::new(),
+            lines: Lines::default(),
             base: 0,
             read: 0,
         }
@@ -136,7 +136,7 @@ impl Source for LineStream {
         let open = Arc::clone(&self.open);
         let thread = thread::Builder::new().name(format!("read {}", self.what));
         let spawned = thread.spawn(move || {
-            let result = open().and_then(text_of).and_then(|stream| pump(stream, &sender));
+            let result = open().and_then(|stream| pump(Text::new(stream), &sender));
             if let Err(error) = result {
                 // Sending fails only if the source no longer exists.
                 let _ = sender.send(Block::Failed(error.to_string()));
@@ -169,21 +169,16 @@ impl Source for LineStream {
 }
 
 /// Reads to the end of the stream and puts whole lines into the queue.
-fn pump(mut stream: Box<dyn Read + Send>, blocks: &SyncSender<Block>) -> io::Result<()> {
+fn pump(mut stream: impl Read, blocks: &SyncSender<Block>) -> io::Result<()> {
     let mut buffer = Vec::new();
     let mut at = 0;
     // True while the rest of a line that is too long is skipped; its beginning has been reported.
     let mut passing = false;
     loop {
-        let from = buffer.len();
-        let read = match stream.read(room(&mut buffer, BLOCK_BYTES)) {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {
-                buffer.truncate(from);
-                continue;
-            }
+        let read = match read_into(&mut buffer, BLOCK_BYTES, |room| stream.read(room)) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             other => other?,
         };
-        buffer.truncate(from + read);
         if read == 0 && is_end_mark(&buffer) {
             buffer.clear();
         }

@@ -624,8 +624,8 @@ pub(crate) struct Discovery {
 }
 
 impl Discovery {
-    pub(crate) const fn new(known: DiscoveredFiles) -> Self {
-        Self { known, lister: Lister::new(), done: false }
+    pub(crate) fn new(known: DiscoveredFiles) -> Self {
+        Self { known, lister: Lister::default(), done: false }
     }
 }
 

@@ -9,7 +9,8 @@ use gear_core::effect::{IoError, IoErrorKind};
 use super::listing::LogFile;
 use crate::files::text::access::{bytes_at, is_at, look};
 use crate::files::text::cursor::Cursor;
-use crate::files::text::decoded::{Coded, CodedError};
+use crate::files::text::decoded::Coded;
+use crate::files::text::error::CodedError;
 use crate::files::text::kind::{Encoding, marked};
 use crate::files::text::records::Framing;
 

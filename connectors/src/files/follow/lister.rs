@@ -19,11 +19,12 @@ const LISTED_PER_SECOND: usize = 10_000;
 const LIST_POLL: Duration = Duration::from_millis(50);
 
 /// Lists the patterns of a source now and then.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Lister {
     /// When to list next.
     at: Time,
-    is_first: bool,
+    /// True once [`Self::list`] has returned the files that were there at the start.
+    pub(crate) has_listed: bool,
     /// The last trouble that the user was told of.
     trouble: String,
     /// What the patterns before `next` have given, and what is wrong with one of them.
@@ -33,16 +34,6 @@ pub(crate) struct Lister {
 }
 
 impl Lister {
-    pub(crate) const fn new() -> Self {
-        let found = (Vec::new(), String::new());
-        Self { at: Time::ZERO, is_first: true, trouble: String::new(), found, next: 0 }
-    }
-
-    /// True if [`Self::list`] has returned the files that were there at the start.
-    pub(crate) const fn has_listed(&self) -> bool {
-        !self.is_first
-    }
-
     /// When [`Self::list`] has something to do.
     pub(crate) const fn next_due(&self) -> Time {
         self.at
@@ -80,7 +71,7 @@ impl Lister {
         self.next = 0;
         let (mut found, mut trouble) = std::mem::take(&mut self.found);
         let has_own = leave_out(patterns, &mut found);
-        if found.is_empty() && trouble.is_empty() && (has_own || self.is_first) {
+        if found.is_empty() && trouble.is_empty() && (has_own || !self.has_listed) {
             let what = if has_own {
                 "there is only output of this job, which the source leaves out; if it is input \
                  too, name the files, as in `out/part-*`"
@@ -89,7 +80,7 @@ impl Lister {
             };
             trouble = format!("{}: {what}", patterns.join(", "));
         }
-        self.is_first = false;
+        self.has_listed = true;
         if !trouble.is_empty() && trouble != self.trouble {
             warnings.push(trouble.clone());
         }

@@ -9,7 +9,7 @@ use crate::fs::capabilities;
 
 /// The patterns of a source. A shell may have expanded one into thousands of names, so a file is
 /// not compared with each of them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Patterns {
     /// As the user has written them.
     pub(crate) texts: Vec<String>,

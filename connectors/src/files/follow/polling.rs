@@ -13,9 +13,9 @@ pub(crate) struct Polling {
     /// When the file had its last text, or when the task began to follow it.
     last_data_at: Time,
     /// When the file was last written to, if all of its lines have been given.
-    silent_since: Option<WallTime>,
+    pub(crate) silent_since: Option<WallTime>,
     /// When to look for new lines.
-    look_at: Time,
+    pub(crate) look_at: Time,
 }
 
 impl Polling {
@@ -25,18 +25,6 @@ impl Polling {
 
     pub(crate) fn quiet_for(&self, now: Time) -> Duration {
         now.since(self.last_data_at)
-    }
-
-    pub(crate) const fn silent_since(&self) -> Option<WallTime> {
-        self.silent_since
-    }
-
-    pub(crate) const fn set_silent_since(&mut self, written: Option<WallTime>) {
-        self.silent_since = written;
-    }
-
-    pub(crate) const fn look_at(&self) -> Time {
-        self.look_at
     }
 
     /// Leaves the file alone until this time, which it returns.

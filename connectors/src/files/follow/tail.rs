@@ -13,8 +13,7 @@ use crate::files::partition::name;
 use crate::files::text::access::{bytes_at, is_at};
 use crate::files::text::cursor::Cursor;
 use crate::files::text::error::ReadError;
-use crate::files::text::kind::{Encoding, Form};
-use crate::files::text::records::Framing;
+use crate::files::text::kind::Form;
 
 /// A question for the files of a log, which only a later list of its folder can answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,9 +43,10 @@ impl Next {
 }
 
 /// What a tail is doing.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) enum TailState {
     /// It has to find out where its file is.
+    #[default]
     Searching,
     /// It reads the file at the path of its cursor.
     Reading,
@@ -114,9 +114,10 @@ impl TailState {
 }
 
 /// Which files belong to a tail.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Scope {
     /// Each file that gets its path, and the rotated files between them.
+    #[default]
     Log,
     /// One rotated file, under any name, and not the one that has its name next.
     OneFile,
@@ -135,6 +136,7 @@ impl Scope {
 }
 
 /// A followed log, and how far it has been read.
+#[derive(Default)]
 pub(crate) struct Tail {
     pub(crate) cursor: Cursor,
     pub(crate) state: TailState,
@@ -164,22 +166,7 @@ pub(crate) struct Tail {
 impl Tail {
     /// A log that has not been read.
     pub(crate) fn new(name: &str, path: &str) -> Self {
-        Self {
-            cursor: Cursor::new(name, path, 0),
-            state: TailState::Searching,
-            scope: Scope::Log,
-            history: History::default(),
-            is_compressed: false,
-            is_copy: false,
-            read: ReadBytes::default(),
-            is_compared: false,
-            end_len: 0,
-            end_written: None,
-            warned_of_denial: false,
-            warned_of_last_line: false,
-            missed: None,
-            polling: Polling::default(),
-        }
+        Self { cursor: Cursor::new(name, path, 0), ..Self::default() }
     }
 
     /// A partition that has this rotated file alone, or begins with it if the file may belong to
@@ -220,13 +207,8 @@ impl Tail {
         }
     }
 
-    /// Sets what has to be done to get the text.
-    pub(crate) fn set_form(
-        &mut self,
-        form: Form,
-        encoding: Encoding,
-        framing: Framing,
-    ) -> Result<(), ReadError> {
+    /// Notes the form of the current file, and refuses one in which it was not read before.
+    pub(crate) fn check_form(&mut self, form: Form) -> Result<(), ReadError> {
         if !self.is_copy && self.cursor.was_read_in_other_form(form) {
             if !matches!(form, Form::Coded { compression: Some(_) }) {
                 return Err(self.cursor.other_form());
@@ -237,7 +219,6 @@ impl Tail {
         if let Form::Plain { mark } = form {
             self.read.set_mark(mark);
         }
-        self.cursor.set_form(form, encoding, framing);
         Ok(())
     }
 

@@ -3,25 +3,17 @@
 use std::collections::BTreeMap;
 
 use gear_core::api::{FileInfo, Files};
-use gear_core::effect::IoErrorKind;
 use gear_core::message::Partition;
 use gear_core::time::WallTime;
 
 use super::position::identity_in;
 use crate::files::follow::identity::is_of_restored;
 use crate::files::partition::{ONCE, parse};
+use crate::files::text::error::is_missing;
 
 /// Linux takes the times of files from a clock that is up to this much behind, so a file that was
 /// written right after a moment can have a time before it.
 const FILE_CLOCK_LAG_US: i64 = 10_000;
-
-/// The files that differ from what was read.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Changes {
-    new: Vec<String>,
-    changed: Vec<String>,
-    gone: Vec<String>,
-}
 
 /// What is known about a file that was read.
 #[derive(Clone, Copy, Default)]
@@ -30,57 +22,47 @@ struct Before {
     identity: Option<u64>,
 }
 
-impl Changes {
-    /// Compares the partitions that were read to their ends until `finished` with the files that
-    /// the source lists now.
-    pub(crate) fn of(
-        read: &[Partition],
-        now: &[FileInfo],
-        finished: WallTime,
-        files: &mut dyn Files,
-    ) -> Self {
-        let mut before: BTreeMap<&str, Before> = BTreeMap::new();
-        for partition in read {
-            let Some((path, _, end)) = parse(&partition.name) else { continue };
-            let before = before.entry(path).or_default();
-            before.len = before.len.max(end.unwrap_or(ONCE));
-            before.identity = before.identity.or_else(|| identity_in(partition));
-        }
-        let mut changes = Self::default();
-        for file in now.iter().filter(|file| file.len != ONCE) {
-            let path = || file.path.clone();
-            match before.remove(file.path.as_str()) {
-                None => changes.new.push(path()),
-                Some(before) if before.is(file, finished, files) => {}
-                Some(_) => changes.changed.push(path()),
-            }
-        }
-        // A file that exists and is not listed is no longer input, for example because a newer
-        // version of the source skips it.
-        let is_gone =
-            |path: &&str| files.stat(path).is_err_and(|error| error.kind == IoErrorKind::NotFound);
-        changes.gone = before.into_keys().filter(is_gone).map(str::to_owned).collect();
-        changes
+/// Compares the partitions that were read to their ends until `finished` with the files that the
+/// source lists now. Returns the changes in words; `None` if there are none.
+pub(crate) fn changes(
+    read: &[Partition],
+    now: &[FileInfo],
+    finished: WallTime,
+    files: &mut dyn Files,
+) -> Option<String> {
+    let mut before: BTreeMap<&str, Before> = BTreeMap::new();
+    for partition in read {
+        let Some((path, _, end)) = parse(&partition.name) else { continue };
+        let before = before.entry(path).or_default();
+        before.len = before.len.max(end.unwrap_or(ONCE));
+        before.identity = before.identity.or_else(|| identity_in(partition));
     }
-
-    /// The changes in words; `None` if there are none.
-    pub(crate) fn text(&self) -> Option<String> {
-        let part = |files: &[String], one: &str, many: &str| {
-            let (first, others) = files.split_first()?;
-            Some(match others.len() {
-                0 => format!("`{first}` {one}"),
-                1 => format!("`{first}` and 1 other file {many}"),
-                count => format!("`{first}` and {count} other files {many}"),
-            })
-        };
-        let parts = [
-            part(&self.new, "is new", "are new"),
-            part(&self.changed, "has changed", "have changed"),
-            part(&self.gone, "is gone", "are gone"),
-        ];
-        let parts: Vec<String> = parts.into_iter().flatten().collect();
-        (!parts.is_empty()).then(|| parts.join(", and "))
+    let (mut new, mut changed) = (Vec::new(), Vec::new());
+    for file in now.iter().filter(|file| file.len != ONCE) {
+        match before.remove(file.path.as_str()) {
+            None => new.push(file.path.as_str()),
+            Some(before) if before.is(file, finished, files) => {}
+            Some(_) => changed.push(file.path.as_str()),
+        }
     }
+    // A file that exists and is not listed is no longer input, for example because a newer version
+    // of the source skips it.
+    let is_gone = |path: &&str| files.stat(path).is_err_and(|error| is_missing(&error));
+    let gone = before.into_keys().filter(is_gone).collect();
+    let kinds = [
+        (new, "is new", "are new"),
+        (changed, "has changed", "have changed"),
+        (gone, "is gone", "are gone"),
+    ];
+    let texts = kinds.iter().filter_map(|(paths, one, many)| {
+        let (first, others) = paths.split_first()?;
+        Some(match others.len() {
+            0 => format!("`{first}` {one}"),
+            1 => format!("`{first}` and 1 other file {many}"),
+            count => format!("`{first}` and {count} other files {many}"),
+        })
+    });
+    texts.reduce(|all, text| format!("{all}, and {text}"))
 }
 
 impl Before {

@@ -10,7 +10,7 @@ use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::message::Partition;
 use gear_core::time::{Time, WallTime};
 
-use super::changes::Changes;
+use super::changes::changes;
 use super::portable;
 use super::position::discovery_name;
 use super::reader::FilesReader;
@@ -28,7 +28,7 @@ use crate::files::text::error::is_missing;
 use crate::files::text::kind::Encoding;
 use crate::files::text::lines::Line;
 use crate::files::text::options::TextOptions;
-use crate::files::text::records::Framing;
+use crate::files::text::records::{Dialect, Framing};
 use crate::fs::capabilities;
 use crate::os::once::{is_once, is_stdin};
 
@@ -60,7 +60,7 @@ pub struct FilesSource<L: Line + ?Sized = str, F: Faults = NoFaults> {
 }
 
 impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
-    pub(crate) const fn new(patterns: Vec<String>) -> Self {
+    pub(crate) fn new(patterns: Vec<String>) -> Self {
         Self {
             patterns,
             follow: false,
@@ -152,8 +152,7 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     /// file. The fields are separated by `delimiter`, such as `b','`. Empty rows are skipped.
     #[must_use]
     pub const fn csv(mut self, delimiter: u8) -> Self {
-        self.text.framing =
-            Framing::Csv { delimiter, quote: Some(b'"'), escape: None, skips_spaces: false };
+        self.text.framing = Framing::Csv(Dialect::of(delimiter));
         self
     }
 
@@ -205,8 +204,8 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
 
     pub(super) fn text_options(&self) -> TextOptions {
         let mut options = self.text.clone();
-        if let Framing::Csv { escape, .. } = &mut options.framing {
-            *escape = self.escape;
+        if let Framing::Csv(dialect) = &mut options.framing {
+            dialect.escape = self.escape;
         }
         options
     }
@@ -370,7 +369,7 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
         portable::with_files(files, |files| {
             let mut found = self.files(files)?;
             leave_out(&self.patterns, &mut found);
-            Ok(Changes::of(read, &found, finished, files).text())
+            Ok(changes(read, &found, finished, files))
         })
     }
 

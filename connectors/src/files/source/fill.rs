@@ -17,15 +17,13 @@ use crate::files::follow::following::Fill;
 use crate::files::follow::names::uncompressed;
 use crate::files::follow::tail::Tail;
 use crate::files::text::access::bytes_at;
-use crate::files::text::cursor::Passing;
-use crate::files::text::decoded::{
-    Coded, CodedError, Piece, READ_BYTES_MIN, not_followed, refused,
-};
-use crate::files::text::error::{ReadError, is_missing, read_error};
+use crate::files::text::cursor::{Cursor, Passing};
+use crate::files::text::decoded::{Coded, Piece, READ_BYTES_MIN, not_followed, refused};
+use crate::files::text::error::{CodedError, ReadError, is_missing, read_error};
 use crate::files::text::kind::{
     ARCHIVE_MARK, ARCHIVE_MARK_AT, Form, HEAD_BYTES, unmarked, without_data,
 };
-use crate::files::text::lines::{Line, is_end_mark, room, zeros};
+use crate::files::text::lines::{Line, is_end_mark, read_into, zeros};
 use crate::files::text::options::TextOptions;
 use crate::files::text::preallocated::{has_only_zeros, read_written};
 use crate::files::text::records::Framing;
@@ -143,7 +141,7 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
             (part.input().may_grow(), part.cursor().at.clone(), part.cursor().offset);
         let is_draining = part.tail().is_some_and(|tail| tail.state.next().is_some());
         let Some(coded) = &mut part.cursor_mut().coded else { return Ok(Fill::Nothing) };
-        coded.piece_bytes = self.piece_bytes;
+        coded.decoder.piece_bytes = self.piece_bytes;
         let before = coded.bytes_read();
         let max = self.options.line_bytes_max;
         let mut piece = coded.fill(&path, from, is_followed, max, buffer, cx.files);
@@ -230,54 +228,38 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
             part.cursor_mut().form = Some(Form::Coded { compression: None });
             return Ok(None);
         }
-        let mut head = Vec::new();
+        let (mut head, Cursor { at: path, offset, .. }) = (Vec::new(), part.cursor());
+        let failed = |error| read_error(error, *offset);
         while head.len() < HEAD_BYTES {
-            let from = head.len();
-            head.resize(HEAD_BYTES, 0);
-            let read = match cx.files.read_at(&part.cursor().at, from as u64, &mut head[from..]) {
-                Err(error) if error.kind == IoErrorKind::NotFound && part.tail().is_some() => 0,
-                read => read.map_err(|error| read_error(error, part.cursor().offset))?,
-            };
-            head.truncate(from + read);
-            if read == 0 {
+            let (at, wanted) = (head.len() as u64, HEAD_BYTES - head.len());
+            let read = read_into(&mut head, wanted, |room| cx.files.read_at(path, at, room));
+            if is_at_end(part, read).map_err(failed)? {
                 break;
             }
         }
         let is_blank = !head.is_empty() && head.iter().all(|byte| *byte == 0);
-        if is_blank
-            && part.tail().is_some_and(Tail::waits_for_text)
-            && has_only_zeros(&part.cursor().at, 0, cx.files)
-                .map_err(|error| read_error(error, part.cursor().offset))?
-        {
+        let may_grow = part.tail().is_some_and(Tail::waits_for_text);
+        if is_blank && may_grow && has_only_zeros(path, 0, cx.files).map_err(failed)? {
             head.clear();
         }
-        if head.is_empty()
-            && part.tail().is_some()
-            && (part.cursor().offset == 0 || part.cursor().is_coded)
-        {
+        if head.is_empty() && part.tail().is_some() && (*offset == 0 || part.cursor().is_coded) {
             // The first line of a followed file is still to come, or another file has its name.
             return self.at_end(&[], cx).map(Some);
         }
-        add_archive_mark(&part.cursor().at, &mut head, cx.files)
-            .map_err(|error| read_error(error, part.cursor().offset))?;
+        add_archive_mark(path, &mut head, cx.files).map_err(failed)?;
         let may_skip = self.parts.may_skip();
         let path = &self.parts.current().cursor().at;
-        let form = Form::of(&head, self.options.encoding);
-        let kind = match form {
-            Err(kind) => Some(kind),
-            Ok(Form::Plain { .. }) => {
-                unmarked(path, &head).or_else(|| without_data(&head).filter(|_| may_skip))
-            }
-            Ok(Form::Coded { .. }) => None,
+        let form = Form::of(&head, self.options.encoding).and_then(|form| {
+            let kind = unmarked(path, &head).or_else(|| without_data(&head).filter(|_| may_skip));
+            kind.filter(|_| matches!(form, Form::Plain { .. })).map_or(Ok(form), Err)
+        });
+        let form = match form {
+            Ok(form) => form,
+            Err(kind) if may_skip => return self.skip_refused(kind, cx).map(Some),
+            Err(kind) => return Err(ReadError::Final(format!("{path}: {}", refused(kind)))),
         };
-        if let Some(kind) = kind {
-            if may_skip {
-                return self.skip_refused(kind, cx).map(Some);
-            }
-            return Err(ReadError::Final(format!("{path}: {}", refused(kind))));
-        }
         let cursor = self.parts.current().cursor();
-        let is_skipped = matches!(form, Ok(Form::Coded { compression: Some(_) }))
+        let is_skipped = matches!(form, Form::Coded { compression: Some(_) })
             && (self.parts.current().start() > 0
                 || self.parts.current().tail().is_some() && cursor.at == cursor.path);
         if !is_skipped && !self.find_layout(cx)? {
@@ -285,9 +267,9 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
         }
         let framing = self.framing();
         let part = self.parts.current_mut();
-        part.set_form(&head, self.options.encoding, framing)?;
+        part.set_form(form, self.options.encoding, framing)?;
         let is_entered = match (part, form, framing) {
-            (Part::Split(split), Ok(Form::Plain { mark }), Framing::Csv { .. })
+            (Part::Split(split), Form::Plain { mark }, Framing::Csv(_))
                 if self.options.detect.is_some() =>
             {
                 let is_exact = !self.options.takes_samples;
@@ -473,26 +455,28 @@ fn append(
     if part.tail().and_then(|tail| tail.state.next()).is_some_and(|next| next.is_due) {
         return Ok(true);
     }
-    let from = buffer.len();
     // To clear a whole buffer for each of very many small files would take longer than to read
     // them. There is often nothing after the last end of a followed file.
     let is_end = part.tail().is_some_and(|tail| offset == tail.end_len);
     let rest = part.end().and_then(|end| end.checked_sub(offset)).unwrap_or(u64::MAX);
     let rest = usize::try_from(if is_end { 0 } else { rest }).unwrap_or(CHUNK_BYTES);
     let wanted = rest.clamp(READ_BYTES_MIN, CHUNK_BYTES);
-    let (path, room) = (&part.cursor().at, room(buffer, wanted));
-    let result = if part.tail().is_some_and(Tail::waits_for_text) {
-        read_written(path, offset, room, 1, cx.files)
-    } else {
-        cx.files.read_at(path, offset, room)
-    };
-    let read = match result {
-        Ok(read) => read.min(CHUNK_BYTES),
-        Err(error) if error.kind == IoErrorKind::NotFound && part.tail().is_some() => 0,
-        Err(error) => return Err(read_error(error, offset)),
-    };
-    buffer.truncate(from + read);
-    Ok(read == 0)
+    let read = read_into(buffer, wanted, |room| {
+        if part.tail().is_some_and(Tail::waits_for_text) {
+            read_written(&part.cursor().at, offset, room, 1, cx.files)
+        } else {
+            cx.files.read_at(&part.cursor().at, offset, room)
+        }
+    });
+    is_at_end(part, read).map_err(|error| read_error(error, offset))
+}
+
+/// True if a read has found no bytes. A followed file may have been renamed.
+fn is_at_end(part: &Part, read: Result<usize, IoError>) -> Result<bool, IoError> {
+    match read {
+        Err(error) if error.kind == IoErrorKind::NotFound && part.tail().is_some() => Ok(true),
+        read => Ok(read? == 0),
+    }
 }
 
 /// Adds the mark of a tar archive to the first bytes of a file that has one. Such an archive begins

@@ -63,7 +63,7 @@ impl Order {
 
     /// True for a followed file that may have lines, and has had to wait for others.
     pub(super) fn has_passed_over(&self, part: &Part) -> bool {
-        part.tail().is_some_and(|tail| tail.polling.look_at() <= self.looked_at)
+        part.tail().is_some_and(|tail| tail.polling.look_at <= self.looked_at)
     }
 
     /// The partition to read in place of this one. A half-read file cannot give up its decoder,

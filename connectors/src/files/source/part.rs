@@ -19,7 +19,7 @@ use crate::files::follow::tail::Tail;
 use crate::files::partition::parse;
 use crate::files::text::cursor::Cursor;
 use crate::files::text::error::ReadError;
-use crate::files::text::kind::Encoding;
+use crate::files::text::kind::{Encoding, Form};
 use crate::files::text::options::Input;
 use crate::files::text::records::Framing;
 
@@ -201,19 +201,24 @@ impl Part {
         }
     }
 
-    /// Sets what has to be done to get the text, from the first bytes of the file.
+    /// Sets what has to be done to get the text. Records of several lines are cut as decoded text.
     pub(crate) fn set_form(
         &mut self,
-        head: &[u8],
+        form: Form,
         encoding: Encoding,
         framing: Framing,
     ) -> Result<(), ReadError> {
-        let form = self.cursor().form_of(head, encoding, framing)?;
+        let is_cut = matches!(form, Form::Plain { .. }) && framing != Framing::Lines;
+        let form = if is_cut { Form::Coded { compression: None } } else { form };
         match self {
-            Self::Split(split) => split.set_form(form, encoding, framing),
-            Self::Tail(tail) => tail.set_form(form, encoding, framing),
-            Self::Discovery(_) | Self::Free => Ok(()),
+            Self::Split(split) if split.begun && split.cursor.was_read_in_other_form(form) => {
+                return Err(split.cursor.other_form());
+            }
+            Self::Tail(tail) => tail.check_form(form)?,
+            _ => {}
         }
+        self.cursor_mut().set_form(form, encoding, framing);
+        Ok(())
     }
 
     /// Moves the offset behind these bytes, which have been given.

@@ -23,6 +23,7 @@ use crate::files::text::warnings::Warnings;
 use crate::fs::capabilities;
 
 /// The partitions by their numbers, and what the followed ones among them share.
+#[derive(Default)]
 pub(crate) struct Parts {
     parts: Vec<Part>,
     /// The number of the partition whose lines are in the buffer.
@@ -54,17 +55,7 @@ impl Deref for Parts {
 
 impl Parts {
     pub(crate) fn new(patterns: &[String]) -> Self {
-        Self {
-            parts: Vec::new(),
-            current: 0,
-            patterns: Patterns::new(patterns),
-            folders: ListingCache::default(),
-            earlier: BTreeSet::new(),
-            discovery: None,
-            pending: VecDeque::new(),
-            taken: None,
-            free: Vec::new(),
-        }
+        Self { patterns: Patterns::new(patterns), ..Self::default() }
     }
 
     pub(crate) fn open(&mut self, parts: Vec<Part>, now: Time) {
@@ -115,7 +106,7 @@ impl Parts {
     pub(crate) fn are_all_known(&self) -> bool {
         let is_known = |part: &Part| match part {
             Part::Tail(tail) => tail.missed.is_none(),
-            Part::Discovery(it) => it.lister.has_listed() && it.known.is_complete(),
+            Part::Discovery(it) => it.lister.has_listed && it.known.is_complete(),
             Part::Split(_) | Part::Free => true,
         };
         self.pending.is_empty() && self.parts.iter().all(is_known)

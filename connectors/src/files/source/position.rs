@@ -1,5 +1,7 @@
 //! The bytes with which an epoch saves how far a partition of a file source has been read. No other
 //! file knows their flags.
+//!
+//! Versions without a name are those of earlier releases: the same formats, with other identities.
 
 use std::collections::BTreeMap;
 
@@ -17,9 +19,6 @@ use crate::files::text::cursor::Cursor;
 
 /// The format of a position: version, flags, identity and offset, little endian.
 const POSITION_VERSION: u8 = 6;
-/// The same with the identities of earlier releases. The first one wrote it for followed files too.
-const POSITION_VERSION_BEFORE: u8 = 1;
-const POSITION_VERSION_SECOND: u8 = 3;
 const POSITION_BYTES: usize = 18;
 /// The format for followed files: the same, then the length of the tail, the tail, and the
 /// identities of the files before this one. If no task has looked for the file, the machine that
@@ -28,10 +27,6 @@ const POSITION_VERSION_FOLLOWED: u8 = 7;
 /// The same with a fingerprint behind the offset: the length of the byte-order mark, the number of
 /// bytes, and their checksum.
 const POSITION_VERSION_FINGERPRINT: u8 = 8;
-/// The formats for followed files with the identities of earlier releases.
-const POSITION_VERSION_FOLLOWED_BEFORE: u8 = 2;
-const POSITION_VERSION_FOLLOWED_SECOND: u8 = 4;
-const POSITION_VERSION_FINGERPRINT_SECOND: u8 = 5;
 /// The flag of a position after the line that belongs to the previous partition.
 const BEGUN: u8 = 1;
 /// The flag of an offset in decoded text instead of in the file.
@@ -51,11 +46,6 @@ const KNOWN_VERSION: u8 = 5;
 /// The format if files are remembered that have no partition: version, the length of the first
 /// format, the same numbers, and these files with `postcard`. The followers of logs are among them.
 const KNOWN_VERSION_READ: u8 = 6;
-/// The same two formats with the identities of earlier versions of Gear.
-const KNOWN_VERSION_BEFORE: u8 = 1;
-const KNOWN_VERSION_READ_BEFORE: u8 = 2;
-const KNOWN_VERSION_SECOND: u8 = 3;
-const KNOWN_VERSION_READ_SECOND: u8 = 4;
 /// Digits of a number in the name of the partition for the files that appear later.
 const DIGITS: usize = 16;
 
@@ -115,11 +105,10 @@ const fn flag(is_set: bool, flag: u8) -> u8 {
 /// False if these bytes are not a position in this split.
 pub(crate) fn restore_split(split: &mut Split, bytes: &[u8]) -> bool {
     let Some((head, rest)) = Head::parse(bytes) else { return false };
-    let is_known = matches!(
-        head.version,
-        POSITION_VERSION | POSITION_VERSION_SECOND | POSITION_VERSION_BEFORE
-    );
-    if !is_known || !head.is_plain(rest) || head.offset < split.start {
+    if !matches!(head.version, 1 | 3 | POSITION_VERSION)
+        || !head.is_plain(rest)
+        || head.offset < split.start
+    {
         return false;
     }
     head.restore(&mut split.cursor);
@@ -141,13 +130,10 @@ pub(crate) fn restore_tail(tail: &mut Tail, bytes: &[u8]) -> bool {
     let Some((head, rest)) = Head::parse(bytes) else { return false };
     let flags = head.flags;
     let is_known = match head.version {
-        POSITION_VERSION_BEFORE => head.is_plain(rest),
-        POSITION_VERSION_FOLLOWED
-        | POSITION_VERSION_FOLLOWED_SECOND
-        | POSITION_VERSION_FOLLOWED_BEFORE => {
-            set_context(tail, &head, Fingerprint::default(), rest)
-        }
-        POSITION_VERSION_FINGERPRINT | POSITION_VERSION_FINGERPRINT_SECOND => {
+        // The first release wrote the format of splits for followed files too.
+        1 => head.is_plain(rest),
+        2 | 4 | POSITION_VERSION_FOLLOWED => set_context(tail, &head, Fingerprint::default(), rest),
+        5 | POSITION_VERSION_FINGERPRINT => {
             parse_fingerprint(rest).is_some_and(|(it, rest)| set_context(tail, &head, it, rest))
         }
         _ => false,
@@ -286,8 +272,8 @@ pub(crate) fn restore_discovery(known: &mut DiscoveredFiles, bytes: &[u8]) -> bo
 fn parse_known(bytes: &[u8]) -> Option<DiscoveredFiles> {
     let (version, rest) = bytes.split_first()?;
     let (numbers, mut read) = match *version {
-        KNOWN_VERSION | KNOWN_VERSION_SECOND | KNOWN_VERSION_BEFORE => (rest, &[][..]),
-        KNOWN_VERSION_READ | KNOWN_VERSION_READ_SECOND | KNOWN_VERSION_READ_BEFORE => {
+        1 | 3 | KNOWN_VERSION => (rest, &[][..]),
+        2 | 4 | KNOWN_VERSION_READ => {
             let (count, rest) = rest.split_first_chunk()?;
             let count = usize::try_from(u64::from_le_bytes(*count)).ok()?;
             rest.split_at_checked(count.checked_add(1)?.checked_mul(size_of::<u64>())?)?

@@ -34,7 +34,7 @@ pub struct FilesReader<L: Line + ?Sized = str, F: Faults = NoFaults> {
     scheduler: Scheduler,
     options: TextOptions,
     warnings: Warnings,
-    lines: Lines,
+    pub(super) lines: Lines,
     /// Offset in the file at which `lines` begins.
     base: u64,
     /// The current row behind its header.
@@ -141,7 +141,7 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
     }
 
     fn silent_since(&self, partition: u32) -> Option<WallTime> {
-        self.parts.get(partition as usize)?.tail()?.polling.silent_since()
+        self.parts.get(partition as usize)?.tail()?.polling.silent_since
     }
 
     fn taken_number(&self) -> Option<u32> {
@@ -180,19 +180,14 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             scheduler: Scheduler::default(),
             options,
             warnings: Warnings::default(),
-            lines: Lines::new(),
+            lines: Lines::default(),
             base: 0,
-            named: Lines::new(),
+            named: Lines::default(),
             read: 0,
             prober: None,
             has_failed_for_good: false,
             kind: PhantomData,
         }
-    }
-
-    #[cfg(any(feature = "csv", feature = "json"))]
-    pub(super) fn follows_gap(&self) -> bool {
-        self.lines.follows_gap()
     }
 
     pub(super) const fn parts(&self) -> &Parts {

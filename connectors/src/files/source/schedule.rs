@@ -73,8 +73,8 @@ impl Scheduler {
             if part.file().is_none_or(|cursor| cursor.done) {
                 continue;
             }
-            if let Some(tail) = part.tail().filter(|tail| cx.now < tail.polling.look_at()) {
-                due = due.min(tail.polling.look_at());
+            if let Some(tail) = part.tail().filter(|tail| cx.now < tail.polling.look_at) {
+                due = due.min(tail.polling.look_at);
                 continue;
             }
             if polls == POLLS_PER_TURN || self.turn.is_over(cx) {
@@ -125,7 +125,7 @@ impl Scheduler {
         if let Some(tail) = filler.parts.current_mut().tail_mut() {
             tail.missed = None;
             if !matches!(filled, Fill::Nothing) {
-                tail.polling.set_silent_since(None);
+                tail.polling.silent_since = None;
             }
         }
         if let Some(order) = &mut self.order {
@@ -156,9 +156,9 @@ impl Scheduler {
             if tail.state.is_gone() && !was_gone {
                 tail.polling.note_data(cx.now);
             }
-            if is_at_end && self.order.is_some() && tail.polling.silent_since().is_none() {
+            if is_at_end && self.order.is_some() && tail.polling.silent_since.is_none() {
                 let times = cx.files.times(&tail.cursor.at);
-                tail.polling.set_silent_since(times.map(|times| times.written));
+                tail.polling.silent_since = times.map(|times| times.written);
             }
             return Tried::Quiet(tail.polling.rest(cx.now, slowest, pause));
         }

@@ -7,8 +7,6 @@ use crate::files::partition::ONCE;
 use crate::files::text::cursor::Cursor;
 use crate::files::text::entry::Entry;
 use crate::files::text::error::{ReadError, read_error};
-use crate::files::text::kind::{Encoding, Form};
-use crate::files::text::records::Framing;
 
 /// The lines that begin at `start` or later and before `end`.
 pub(crate) struct Split {
@@ -38,20 +36,6 @@ impl Split {
             Some(coded) => coded.bytes_read() >= self.end && coded.is_drained(),
             None => self.cursor.offset >= self.end,
         }
-    }
-
-    /// Sets what has to be done to get the text.
-    pub(crate) fn set_form(
-        &mut self,
-        form: Form,
-        encoding: Encoding,
-        framing: Framing,
-    ) -> Result<(), ReadError> {
-        if self.begun && self.cursor.was_read_in_other_form(form) {
-            return Err(self.cursor.other_form());
-        }
-        self.cursor.set_form(form, encoding, framing);
-        Ok(())
     }
 
     /// Lets the split read its own rows of a file of CSV, whose text begins behind `mark` bytes.

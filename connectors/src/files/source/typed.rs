@@ -29,6 +29,15 @@ pub(crate) const SKIPPED_PER_TURN: usize = 10_000;
 /// file is read again for it, and there can be many such records.
 const NUMBERED_BYTES_MAX: u64 = 4 * 1_024 * 1_024;
 
+/// Passes these methods of a trait on to a field.
+macro_rules! forward {
+    ($field:ident: $(fn $name:ident(&self $(, $argument:ident: $type:ty)*) $(-> $out:ty)?;)*) => {
+        $(fn $name(&self $(, $argument: $type)*) $(-> $out)? {
+            self.$field.$name($($argument),*)
+        })*
+    };
+}
+
 /// A format of files, with the options of the job. Each task has a copy.
 pub(crate) trait RecordFormat: Clone + Send + Sync + RefUnwindSafe + 'static {
     /// True if a file cannot be decoded without its beginning.
@@ -133,16 +142,20 @@ impl<T, F> fmt::Debug for RecordsSource<T, F> {
 impl<T: Owned + DeserializeOwned, F: RecordFormat> SourceConnector for RecordsSource<T, F> {
     type Source = RecordsReader<T, F>;
 
-    fn kind(&self) -> Option<&'static str> {
-        Some("files")
-    }
-
-    fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {
-        self.files.partitions(files)
-    }
-
-    fn is_sequential(&self) -> bool {
-        true
+    forward! { files:
+        fn kind(&self) -> Option<&'static str>;
+        fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError>;
+        fn is_sequential(&self) -> bool;
+        fn discovers(&self) -> bool;
+        fn rewinds(&self) -> bool;
+        fn reads_stdin(&self) -> bool;
+        fn has_event_time(&self) -> bool;
+        fn time_order(&self) -> TimeOrder;
+        fn changed(&self, read: &[Partition], finished: WallTime, files: &mut dyn Files)
+            -> Result<Option<String>, IoError>;
+        fn reconcile(&self, partitions: &mut [Partition]);
+        fn distributed_files(&self, files: &mut dyn Files) -> Vec<FileInfo>;
+        fn total_bytes(&self, files: &mut dyn Files) -> Option<u64>;
     }
 
     fn source(&self) -> RecordsReader<T, F> {
@@ -157,49 +170,8 @@ impl<T: Owned + DeserializeOwned, F: RecordFormat> SourceConnector for RecordsSo
         RecordsReader { lines, kept_max, format: self.format.clone(), record: Cell::new(None) }
     }
 
-    fn discovers(&self) -> bool {
-        self.files.discovers()
-    }
-
-    fn rewinds(&self) -> bool {
-        self.files.rewinds()
-    }
-
-    fn reads_stdin(&self) -> bool {
-        self.files.reads_stdin()
-    }
-
-    fn has_event_time(&self) -> bool {
-        self.files.has_event_time()
-    }
-
     fn is_typed(&self) -> bool {
         true
-    }
-
-    fn time_order(&self) -> TimeOrder {
-        self.files.time_order()
-    }
-
-    fn changed(
-        &self,
-        read: &[Partition],
-        finished: WallTime,
-        files: &mut dyn Files,
-    ) -> Result<Option<String>, IoError> {
-        self.files.changed(read, finished, files)
-    }
-
-    fn reconcile(&self, partitions: &mut [Partition]) {
-        self.files.reconcile(partitions);
-    }
-
-    fn distributed_files(&self, files: &mut dyn Files) -> Vec<FileInfo> {
-        self.files.distributed_files(files)
-    }
-
-    fn total_bytes(&self, files: &mut dyn Files) -> Option<u64> {
-        self.files.total_bytes(files)
     }
 }
 
@@ -257,7 +229,7 @@ impl<T, F> RecordsReader<T, F> {
     ) -> Result<Option<Advance>, String> {
         let (reason, is_final) = match why {
             NoRecord::Blank => return Ok(None),
-            NoRecord::MaybeHeader(_, reason) if self.lines.follows_gap() => (reason, true),
+            NoRecord::MaybeHeader(_, reason) if self.lines.lines.follows_gap() => (reason, true),
             NoRecord::Malformed(reason) | NoRecord::MaybeHeader(reason, _) => (reason, false),
             NoRecord::WholeFile(reason) => (reason, true),
         };
@@ -341,36 +313,15 @@ impl<T: Owned + DeserializeOwned, F: RecordFormat> Source for RecordsReader<T, F
         self.lines.set_order(order)
     }
 
-    fn positions(&self) -> Vec<Partition> {
-        self.lines.positions()
-    }
-
-    fn has_failed_for_good(&self) -> bool {
-        self.lines.has_failed_for_good()
-    }
-
-    fn is_read_once(&self, partition: u32) -> bool {
-        self.lines.is_read_once(partition)
-    }
-
-    fn is_unread(&self, partition: u32) -> bool {
-        self.lines.is_unread(partition)
-    }
-
-    fn silent_since(&self, partition: u32) -> Option<WallTime> {
-        self.lines.silent_since(partition)
-    }
-
-    fn taken_number(&self) -> Option<u32> {
-        self.lines.taken_number()
-    }
-
-    fn is_caught_up(&self) -> bool {
-        self.lines.is_caught_up()
-    }
-
-    fn bytes_read(&self) -> u64 {
-        self.lines.bytes_read()
+    forward! { lines:
+        fn positions(&self) -> Vec<Partition>;
+        fn has_failed_for_good(&self) -> bool;
+        fn is_read_once(&self, partition: u32) -> bool;
+        fn is_unread(&self, partition: u32) -> bool;
+        fn silent_since(&self, partition: u32) -> Option<WallTime>;
+        fn taken_number(&self) -> Option<u32>;
+        fn is_caught_up(&self) -> bool;
+        fn bytes_read(&self) -> u64;
     }
 
     fn notice(&mut self) -> Option<String> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use gear_core::api::Files;
 
-use super::decoded::{Coded, refused};
+use super::decoded::Coded;
 use super::error::ReadError;
 use super::header::Header;
 use super::kind::{Encoding, Form};
@@ -24,6 +24,7 @@ pub(crate) struct Passing {
 }
 
 /// What a split and a tail share: a file, and how far it has been read.
+#[derive(Default)]
 pub(crate) struct Cursor {
     /// The name of the partition.
     pub(crate) name: String,
@@ -58,37 +59,8 @@ pub(crate) struct Cursor {
 impl Cursor {
     /// The place in a file that has not been seen.
     pub(crate) fn new(name: &str, path: &str, offset: u64) -> Self {
-        Self {
-            name: name.to_owned(),
-            path: path.to_owned(),
-            at: path.to_owned(),
-            identity: None,
-            is_seen: false,
-            offset,
-            done: false,
-            form: None,
-            header: None,
-            layout: None,
-            coded: None,
-            is_coded: false,
-            passing: None,
-            zeros: 0,
-            counted: (0, 0),
-        }
-    }
-
-    /// The form of the file, by its first bytes.
-    pub(crate) fn form_of(
-        &self,
-        head: &[u8],
-        encoding: Encoding,
-        framing: Framing,
-    ) -> Result<Form, ReadError> {
-        let refused = |kind| ReadError::Final(format!("{}: {}", self.at, refused(kind)));
-        Ok(match Form::of(head, encoding).map_err(refused)? {
-            Form::Plain { .. } if framing != Framing::Lines => Form::Coded { compression: None },
-            form => form,
-        })
+        let (name, path, at) = (name.to_owned(), path.to_owned(), path.to_owned());
+        Self { name, path, at, offset, ..Self::default() }
     }
 
     /// True if the offset is one in decoded text and the file needs no decoding, or the reverse.

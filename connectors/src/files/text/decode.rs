@@ -8,7 +8,8 @@ use flate2::write::GzDecoder;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
-use super::kind::{CONTENT_HEAD_BYTES, Compression, Encoding, marked, unsupported};
+use super::error::CodedError;
+use super::kind::{CONTENT_HEAD_BYTES, Compression, Encoding, HEAD_BYTES, marked, unsupported};
 use crate::files::CHUNK_BYTES;
 
 /// The bytes of gzip data that are expanded at a time are this part of a piece of text: 4 KiB of a
@@ -22,53 +23,26 @@ const WINDOWS: [char; 32] = [
     '\u{90}', '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}', 'ž', 'Ÿ',
 ];
 
-/// What is wrong with the content of a file, to be put behind its name.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ContentError {
-    /// It is of a kind that has no lines, or needs too much memory.
-    #[error("{0}")]
-    Refused(String),
-    /// It is damaged, or its writer has not finished it.
-    #[error("{0}")]
-    Damaged(String),
-}
-
-impl From<String> for ContentError {
-    fn from(reason: String) -> Self {
-        Self::Damaged(reason)
-    }
-}
-
-impl ContentError {
-    /// The same with what to do about the file.
-    pub(crate) fn with_advice(self) -> Self {
-        let leave_out = "leave the file out of the source's pattern, and start over with --fresh";
-        match self {
-            Self::Refused(reason) => {
-                Self::Refused(format!("{reason}; convert it to text, or {leave_out}"))
-            }
-            Self::Damaged(reason) => Self::Damaged(format!(
-                "{reason}; start the job again when the file is complete, or {leave_out}"
-            )),
-        }
-    }
-}
-
 /// Turns the bytes of a file into text. It keeps no more than it needs for the next piece.
+#[derive(Default)]
 pub(crate) struct Decoder {
     expander: Expander,
     /// Bytes of the file that are not expanded yet.
-    input: Vec<u8>,
+    pub(super) input: Vec<u8>,
     /// Expanded bytes that are not text yet.
     expanded: Vec<u8>,
     encoding: Encoding,
     /// True once the first expanded bytes have been looked at.
     begun: bool,
     /// About how many bytes it expands at a time.
-    piece_bytes: usize,
+    pub(crate) piece_bytes: usize,
 }
 
+#[derive(Default)]
 enum Expander {
+    /// The first bytes have not shown it yet.
+    #[default]
+    Unknown,
     None,
     Gzip(Box<GzDecoder<Vec<u8>>>),
     /// With the bytes to skip before the next frame.
@@ -78,20 +52,30 @@ enum Expander {
 }
 
 impl Decoder {
-    pub(crate) fn new(compression: Option<Compression>, encoding: Encoding) -> Self {
-        let expander = match compression {
-            None => Expander::None,
-            Some(Compression::Gzip) => Expander::Gzip(Box::new(GzDecoder::new(Vec::new()))),
-            Some(Compression::Zstd) => Expander::Zstd(Box::new(FrameDecoder::new()), 0),
-            Some(Compression::Bzip2) => Expander::Bzip2(Decompress::new(false), false),
-        };
-        let (input, expanded) = (Vec::new(), Vec::new());
-        Self { expander, input, expanded, encoding, begun: false, piece_bytes: CHUNK_BYTES }
+    pub(crate) fn new(encoding: Encoding) -> Self {
+        Self { encoding, piece_bytes: CHUNK_BYTES, ..Self::default() }
+    }
+
+    /// Finds out how the input is compressed. False if it is too short for that, and has not
+    /// `ended`. The writer of a pipe may wait for the answer to a short line; the first bytes of
+    /// other formats have no line break.
+    pub(crate) fn knows_format(&mut self, ended: bool) -> bool {
+        let has_head = ended || self.input.len() >= HEAD_BYTES || self.input.contains(&b'\n');
+        if has_head && matches!(self.expander, Expander::Unknown) {
+            self.expander = match Compression::of(&self.input) {
+                None => Expander::None,
+                Some(Compression::Gzip) => Expander::Gzip(Box::new(GzDecoder::new(Vec::new()))),
+                Some(Compression::Zstd) => Expander::Zstd(Box::new(FrameDecoder::new()), 0),
+                Some(Compression::Bzip2) => Expander::Bzip2(Decompress::new(false), false),
+            };
+        }
+        !matches!(self.expander, Expander::Unknown)
     }
 
     /// True if more bytes of the file are needed for the next piece of text.
     pub(crate) fn needs_input(&self) -> bool {
         match self.expander {
+            Expander::Unknown => true,
             Expander::Zstd(..) => self.input.len() < ZSTD_BLOCK_BYTES,
             _ => self.input.is_empty(),
         }
@@ -100,11 +84,6 @@ impl Decoder {
     /// True if it has no bytes that wait to be expanded or converted.
     pub(crate) const fn is_drained(&self) -> bool {
         self.input.is_empty() && self.expanded.is_empty()
-    }
-
-    /// Expands about this many bytes at a time, and not a chunk.
-    pub(crate) const fn set_piece_bytes(&mut self, bytes: usize) {
-        self.piece_bytes = bytes;
     }
 
     /// Frees the unused room of its buffers.
@@ -116,22 +95,16 @@ impl Decoder {
         }
     }
 
-    /// The bytes that follow in the file.
-    pub(crate) fn input(&mut self) -> &mut Vec<u8> {
-        &mut self.input
-    }
-
     /// Appends the next piece to the text. `ended` says that the file has no more bytes than those
-    /// in the input. False if there is nothing left.
+    /// in the input. False if there is nothing left. Call [`Self::knows_format`] first.
     ///
     /// # Errors
     /// What is wrong with the content.
-    pub(crate) fn decode(&mut self, ended: bool, text: &mut Vec<u8>) -> Result<bool, ContentError> {
+    pub(crate) fn decode(&mut self, ended: bool, text: &mut Vec<u8>) -> Result<bool, CodedError> {
         let before = (self.input.len(), self.expanded.len());
         self.expand(ended)?;
         let is_last = ended && self.input.is_empty() && self.expanded.len() <= before.1;
         if !self.begun {
-            // Without compression the caller has looked at the first bytes already.
             let is_compressed = !matches!(self.expander, Expander::None);
             let is_whole = ended && self.input.is_empty();
             if is_compressed && self.expanded.len() < CONTENT_HEAD_BYTES && !is_whole {
@@ -140,7 +113,7 @@ impl Decoder {
             self.begun = true;
             if let Some(kind) = unsupported(&self.expanded) {
                 let reason = format!("its content is {kind}, which cannot be read as lines");
-                return Err(ContentError::Refused(reason));
+                return Err(CodedError::Refused(reason));
             }
             if let Some((encoding, mark)) = marked(&self.expanded) {
                 self.encoding = encoding;
@@ -153,11 +126,11 @@ impl Decoder {
     }
 
     /// Expands some of the input.
-    fn expand(&mut self, ended: bool) -> Result<(), ContentError> {
+    fn expand(&mut self, ended: bool) -> Result<(), CodedError> {
         let most = self.piece_bytes;
         let Self { expander, input, expanded, .. } = self;
         match expander {
-            Expander::None => expanded.append(input),
+            Expander::Unknown | Expander::None => expanded.append(input),
             Expander::Gzip(decoder) => {
                 let mut used = 0;
                 while used < input.len() && expanded.len() < most {
@@ -258,7 +231,7 @@ fn expand_gzip(
     decoder: &mut GzDecoder<Vec<u8>>,
     input: &[u8],
     expanded: &mut Vec<u8>,
-) -> Result<usize, ContentError> {
+) -> Result<usize, CodedError> {
     let used = decoder.write(input).map_err(|error| damaged("gzip", &error))?;
     if used > 0 {
         expanded.append(decoder.get_mut());
@@ -280,7 +253,7 @@ fn expand_zstd(
     skip: &mut u64,
     input: &[u8],
     expanded: &mut Vec<u8>,
-) -> Result<usize, ContentError> {
+) -> Result<usize, CodedError> {
     if *skip > 0 {
         let skipped = (*skip).min(input.len() as u64);
         *skip -= skipped;
@@ -298,7 +271,7 @@ fn expand_zstd(
                 ..
             })) => *skip = u64::from(length),
             Err(FrameDecoderError::WindowSizeTooBig { requested, max }) => {
-                return Err(ContentError::Refused(format!(
+                return Err(CodedError::Refused(format!(
                     "its zstd data needs a window of {} MiB in memory, and the limit is {} MiB; \
                      compress it again without `--long`, or with `--long={}`",
                     requested.div_ceil(1 << 20),
@@ -320,6 +293,6 @@ fn expand_zstd(
     Ok(input.len() - rest.len())
 }
 
-fn damaged(kind: &str, error: &dyn std::fmt::Display) -> ContentError {
-    ContentError::Damaged(format!("its {kind} data is damaged or incomplete: {error}"))
+fn damaged(kind: &str, error: &dyn std::fmt::Display) -> CodedError {
+    CodedError::Damaged(format!("its {kind} data is damaged or incomplete: {error}"))
 }

@@ -6,12 +6,12 @@ use std::ops::Range;
 use gear_core::api::Files;
 use gear_core::effect::IoError;
 
-use super::decode::{ContentError, Decoder};
+use super::decode::Decoder;
 use super::entry::Entry;
-use super::error::{ReadError, read_error};
-use super::kind::{Compression, Encoding, Form, HEAD_BYTES};
+use super::error::CodedError;
+use super::kind::{Compression, Encoding};
 use super::layout::Rest;
-use super::lines::room;
+use super::lines::read_into;
 use super::preallocated::read_written;
 use super::records::{Cutter, Framing, Step};
 use crate::files::{CHUNK_BYTES, MALFORMED_BYTES_KEPT, PASSED_PER_TURN};
@@ -21,12 +21,9 @@ pub(crate) const READ_BYTES_MIN: usize = 4 * 1_024;
 
 /// The decoded text of one partition. It keeps an unfinished line, so that a file which is
 /// unavailable for a moment is not decoded again.
+#[derive(Default)]
 pub(crate) struct Coded {
-    encoding: Encoding,
-    /// None until the first bytes have arrived.
-    decoder: Option<Decoder>,
-    /// The first bytes, until they are enough to choose the decoder.
-    head: Vec<u8>,
+    pub(crate) decoder: Decoder,
     /// How many bytes of the file have been read.
     next: u64,
     /// True if the file has no more bytes.
@@ -55,8 +52,6 @@ pub(crate) struct Coded {
     /// How many fields the first row has.
     columns: Option<usize>,
     uneven: Option<Uneven>,
-    /// About how much text is decoded at a time.
-    pub(crate) piece_bytes: usize,
     /// Set if the partition has only some rows of a file that needs no decoding.
     window: Option<Window>,
 }
@@ -94,36 +89,9 @@ pub(crate) enum Piece {
     Later,
 }
 
-/// Why there is no text.
-pub(crate) enum CodedError {
-    Io(IoError),
-    Content(ContentError),
-}
-
 impl Coded {
     pub(crate) fn new(encoding: Encoding, framing: Framing) -> Self {
-        Self {
-            encoding,
-            decoder: None,
-            head: Vec::new(),
-            next: 0,
-            ended: false,
-            finished: false,
-            text: Vec::new(),
-            at: 0,
-            searched: 0,
-            lines: 0,
-            given: 0,
-            passing: None,
-            cutter: Cutter::new(framing),
-            begun: None,
-            breaks: 0,
-            records: Vec::new(),
-            columns: None,
-            uneven: None,
-            piece_bytes: CHUNK_BYTES,
-            window: None,
-        }
+        Self { decoder: Decoder::new(encoding), cutter: Cutter::new(framing), ..Self::default() }
     }
 
     /// Reads only the rows that begin in this range of the text, which begins `mark` bytes into the
@@ -204,14 +172,13 @@ impl Coded {
         if self.window.is_some() {
             return self.text.trim_ascii().is_empty();
         }
-        self.text.is_empty() && self.decoder.as_ref().is_some_and(Decoder::is_drained)
+        self.text.is_empty() && self.decoder.is_drained()
     }
 
     /// Frees the unused room of its buffers, because very many files wait for their turn.
     pub(crate) fn shrink(&mut self) {
         self.text.shrink_to_fit();
-        self.head.shrink_to_fit();
-        self.decoder.iter_mut().for_each(Decoder::shrink);
+        self.decoder.shrink();
     }
 
     /// True if the list of records in which the text is has no end so far.
@@ -242,14 +209,13 @@ impl Coded {
         files: &mut dyn Files,
     ) -> Result<Piece, CodedError> {
         self.lines += std::mem::take(&mut self.given);
-        if !self.find_entry(path, buffer, files).map_err(CodedError::Io)? {
+        if !self.find_entry(path, buffer, files)? {
             return Ok(Piece::Later);
         }
         let begun = self.passed();
         loop {
             let piece = if self.cutter.is_some() {
-                let records = self.records_of_text(from, line_bytes_max, buffer);
-                records.map_err(|reason| CodedError::Content(reason.into()))?
+                self.records_of_text(from, line_bytes_max, buffer).map_err(CodedError::Damaged)?
             } else {
                 self.skip_to(from);
                 self.lines_of_text(from, line_bytes_max, buffer)
@@ -521,54 +487,29 @@ impl Coded {
         is_followed: bool,
         files: &mut dyn Files,
     ) -> Result<bool, CodedError> {
-        let wanted = wanted.min(CHUNK_BYTES);
+        let (wanted, at) = (wanted.min(CHUNK_BYTES), self.next);
         if let Some(window) = &self.window {
-            let left = (window.end.saturating_add(window.mark)).saturating_sub(self.next);
+            let left = (window.end.saturating_add(window.mark)).saturating_sub(at);
             let wanted = left.min(wanted as u64).max(READ_BYTES_MIN as u64) as usize;
-            let from = self.text.len();
-            let read = files.read_at(path, self.next, room(&mut self.text, wanted));
-            self.text.truncate(from + read.as_ref().map_or(0, |read| (*read).min(wanted)));
-            self.next += (self.text.len() - from) as u64;
-            self.finished = read.map_err(CodedError::Io)? == 0;
+            let read = read_into(&mut self.text, wanted, |room| files.read_at(path, at, room))?;
+            (self.next, self.finished) = (at + read as u64, read == 0);
             return Ok(!self.finished);
         }
-        let needs_input = self.decoder.as_ref().is_none_or(Decoder::needs_input);
-        if needs_input && !self.ended {
-            let input = self.decoder.as_mut().map_or(&mut self.head, Decoder::input);
-            let from = input.len();
-            let buffer = room(input, wanted);
-            let read = if is_followed {
-                read_written(path, self.next, buffer, 2, files)
-            } else {
-                files.read_at(path, self.next, buffer)
-            };
-            input.truncate(from + read.as_ref().map_or(0, |read| (*read).min(wanted)));
-            self.next += (input.len() - from) as u64;
-            self.ended = read.map_err(CodedError::Io)? == 0;
+        let decoder = &mut self.decoder;
+        if decoder.needs_input() && !self.ended {
+            let read = read_into(&mut decoder.input, wanted, |room| match is_followed {
+                true => read_written(path, at, room, 2, files),
+                false => files.read_at(path, at, room),
+            })?;
+            (self.next, self.ended) = (at + read as u64, read == 0);
         }
-        let Some(decoder) = &mut self.decoder else {
-            // The writer of a pipe may wait for the answer to a short line. The first bytes of
-            // other formats have no line break.
-            if self.head.len() < HEAD_BYTES && !self.head.contains(&b'\n') && !self.ended {
-                return Ok(true);
-            }
-            let form = Form::of(&self.head, self.encoding);
-            let form = form.map_err(|kind| ContentError::Refused(refused(kind)));
-            let compression = match form.map_err(CodedError::Content)? {
-                Form::Plain { .. } => None,
-                Form::Coded { compression } => compression,
-            };
-            let mut decoder = Decoder::new(compression, self.encoding);
-            decoder.input().append(&mut self.head);
-            self.decoder = Some(decoder);
+        if !decoder.knows_format(self.ended) {
             return Ok(true);
-        };
+        }
         // A followed file may go on in the middle of a character, so it is never decoded to an end.
         let (before, is_whole) = (self.text.len(), self.ended && !is_followed);
-        decoder.set_piece_bytes(self.piece_bytes);
-        let more = decoder.decode(is_whole, &mut self.text);
-        let more = more.map_err(|error| CodedError::Content(error.with_advice()))?;
-        self.finished = !more;
+        self.finished =
+            !decoder.decode(is_whole, &mut self.text).map_err(CodedError::with_advice)?;
         Ok(!self.ended || self.text.len() > before)
     }
 }
@@ -588,19 +529,4 @@ pub(crate) fn not_followed(path: &str, compression: Compression) -> String {
          source without `.follow()` if its lines are needed",
         compression.name()
     )
-}
-
-impl CodedError {
-    /// The error of the file at this path.
-    pub(crate) fn of(self, path: &str) -> ReadError {
-        match self {
-            Self::Io(error) => read_error(error, 0),
-            Self::Content(ContentError::Refused(reason)) => {
-                ReadError::Final(format!("{path}: {reason}"))
-            }
-            Self::Content(ContentError::Damaged(reason)) => {
-                ReadError::Failed(format!("{path}: {reason}"))
-            }
-        }
-    }
 }

@@ -9,7 +9,7 @@
 use gear_core::api::Files;
 use gear_core::effect::IoError;
 
-use super::lines::room;
+use super::lines::read_into;
 use super::records::Cutter;
 use crate::files::CHUNK_BYTES;
 
@@ -66,9 +66,7 @@ impl Entry {
     ) -> Result<Option<Cutter>, IoError> {
         let wanted = (self.target - self.at).min(CHUNK_BYTES as u64) as usize;
         buffer.clear();
-        let read = files.read_at(path, mark + self.at, room(buffer, wanted));
-        buffer.truncate(read.as_ref().map_or(0, |read| (*read).min(wanted)));
-        read?;
+        read_into(buffer, wanted, |room| files.read_at(path, mark + self.at, room))?;
         // Most readings agree after a few bytes.
         let (beginning, rest) = buffer.split_at(buffer.len().min(16));
         self.read(beginning);

@@ -35,23 +35,52 @@ impl From<String> for ReadError {
     }
 }
 
+/// Why a file gives no text. What is wrong with its content is to be put behind its name.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CodedError {
+    #[error(transparent)]
+    Io(#[from] IoError),
+    /// It is of a kind that has no lines, or needs too much memory.
+    #[error("{0}")]
+    Refused(String),
+    /// It is damaged, or its writer has not finished it.
+    #[error("{0}")]
+    Damaged(String),
+}
+
+impl CodedError {
+    /// The same with what to do about the file.
+    pub(super) fn with_advice(mut self) -> Self {
+        let (reason, advice) = match &mut self {
+            Self::Io(_) => return self,
+            Self::Refused(reason) => (reason, "; convert it to text"),
+            Self::Damaged(reason) => (reason, "; start the job again when the file is complete"),
+        };
+        *reason += advice;
+        *reason += ", or leave the file out of the source's pattern, and start over with --fresh";
+        self
+    }
+
+    /// The error of the file at this path.
+    pub(crate) fn of(self, path: &str) -> ReadError {
+        match self {
+            Self::Io(error) => read_error(error, 0),
+            Self::Refused(reason) => ReadError::Final(format!("{path}: {reason}")),
+            Self::Damaged(reason) => ReadError::Failed(format!("{path}: {reason}")),
+        }
+    }
+}
+
 /// Decides whether an error is retried or fails the task.
 pub(crate) fn read_error(error: IoError, offset: u64) -> ReadError {
     match error.kind {
         IoErrorKind::Unavailable => ReadError::Unavailable(error),
         IoErrorKind::Denied => ReadError::Denied(error),
-        _ => ReadError::Failed(explain(&error, offset)),
-    }
-}
-
-/// The text for the user about a file that cannot be read.
-fn explain(error: &IoError, offset: u64) -> String {
-    match error.kind {
-        IoErrorKind::NotFound => format!(
+        IoErrorKind::NotFound => ReadError::Failed(format!(
             "{error}: the file disappeared before the job had read it from byte {offset} on; put \
              it back, or start over with --fresh"
-        ),
-        _ => format!("{error}; start the job again when the file can be read"),
+        )),
+        _ => ReadError::Failed(format!("{error}; start the job again when the file can be read")),
     }
 }
 

@@ -37,7 +37,7 @@ impl Header {
     /// or the second byte shows that.
     #[inline]
     pub(crate) fn is_ordinary(&self, line: &[u8], at: u64, framing: Framing) -> bool {
-        let delimiter = if let Framing::Csv { delimiter, .. } = framing { delimiter } else { b',' };
+        let delimiter = if let Framing::Csv(it) = framing { it.delimiter } else { b',' };
         let is_other = |byte: &u8| {
             (self.letters[usize::from(byte / 64)] >> (byte % 64)) & 1 == 0 && *byte != delimiter
         };
@@ -137,7 +137,7 @@ fn is_blank(row: &[u8], names: &[u8], framing: Framing) -> bool {
 /// True for a byte that separates the fields of a row. `names` is the header, which shows it.
 fn separates(byte: u8, names: &[u8], framing: Framing) -> bool {
     match framing {
-        Framing::Csv { delimiter, .. } => byte == delimiter,
+        Framing::Csv(dialect) => byte == dialect.delimiter,
         Framing::Lines | Framing::Json => SEPARATORS.contains(&byte) && names.contains(&byte),
     }
 }

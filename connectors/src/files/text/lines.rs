@@ -82,7 +82,7 @@ impl Line for [u8] {
 }
 
 /// Bytes of a file that end with a whole line.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Lines {
     content: Content,
     /// The current line, without its line break.
@@ -111,6 +111,12 @@ enum Content {
     Raw(Vec<u8>),
 }
 
+impl Default for Content {
+    fn default() -> Self {
+        Self::Raw(Vec::new())
+    }
+}
+
 /// Result of [`Lines::advance`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NextLine {
@@ -121,20 +127,6 @@ pub(crate) enum NextLine {
 }
 
 impl Lines {
-    pub(crate) const fn new() -> Self {
-        Self {
-            content: Content::Raw(Vec::new()),
-            line: (0, 0),
-            next: 0,
-            owned: 0,
-            len: 0,
-            records: (Vec::new(), 0),
-            breaks: (0, 0),
-            listed: None,
-            file: 0,
-        }
-    }
-
     /// Moves to the next line.
     #[inline]
     pub(crate) fn advance<L: Line + ?Sized>(&mut self, line_bytes_max: usize) -> NextLine {
@@ -212,9 +204,8 @@ impl Lines {
 
     /// Takes the buffer, emptied, to fill it again.
     pub(crate) fn take(&mut self) -> Vec<u8> {
-        let content = std::mem::replace(&mut self.content, Content::Raw(Vec::new()));
-        (self.line, self.next, self.owned, self.len) = ((0, 0), 0, 0, 0);
-        (self.records, self.breaks) = ((Vec::new(), 0), (0, 0));
+        let empty = Self { listed: self.listed.take(), file: self.file, ..Self::default() };
+        let Self { content, .. } = std::mem::replace(self, empty);
         let mut bytes = match content {
             Content::Text(text) => text.into_bytes(),
             Content::Raw(bytes) => bytes,
@@ -282,18 +273,22 @@ pub(crate) fn is_end_mark(line: &[u8]) -> bool {
     line == [END_MARK]
 }
 
-/// Appends bytes for a read to overwrite, and returns them.
-///
-/// Without optimization, `Vec::resize` writes each byte by itself. This takes longer than the read.
-pub(crate) fn room(buffer: &mut Vec<u8>, bytes: usize) -> &mut [u8] {
+/// Appends what `read` writes into room for this many bytes, and returns how many that are.
+pub(crate) fn read_into<E>(
+    buffer: &mut Vec<u8>,
+    bytes: usize,
+    read: impl FnOnce(&mut [u8]) -> Result<usize, E>,
+) -> Result<usize, E> {
+    // Without optimization, `Vec::resize` writes each byte by itself, which is slower than a read.
     const ZEROS: &[u8] = &[0; 4 * 1_024];
     let from = buffer.len();
     buffer.reserve(bytes);
     while buffer.len() < from + bytes {
-        let left = from + bytes - buffer.len();
-        buffer.extend_from_slice(&ZEROS[..left.min(ZEROS.len())]);
+        buffer.extend_from_slice(&ZEROS[..ZEROS.len().min(from + bytes - buffer.len())]);
     }
-    &mut buffer[from..]
+    let read = read(&mut buffer[from..]).map(|read| read.min(bytes));
+    buffer.truncate(from + read.as_ref().map_or(0, |read| *read));
+    read
 }
 
 /// How many zeros the bytes begin with.
@@ -307,11 +302,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_has_its_length_and_leaves_what_is_there() {
+    fn a_read_has_its_room_and_leaves_what_is_there() {
         for bytes in [0, 1, 4_096, 10_000] {
             let mut buffer = b"text".to_vec();
-            assert_eq!(room(&mut buffer, bytes), vec![0_u8; bytes]);
-            assert_eq!((buffer.len(), &buffer[..4]), (4 + bytes, &b"text"[..]));
+            let read = read_into(&mut buffer, bytes, |room| {
+                assert_eq!(room, vec![0_u8; bytes]);
+                Ok::<_, ()>(bytes / 2)
+            });
+            assert_eq!(read_into(&mut buffer, bytes, |_| Err(())), Err(()));
+            assert_eq!((read, buffer.len()), (Ok(bytes / 2), 4 + bytes / 2));
+            assert_eq!(&buffer[..4], b"text");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 pub(super) mod access;
 pub(super) mod cursor;
-mod decode;
+pub(super) mod decode;
 pub(super) mod decoded;
 pub(super) mod entry;
 pub(super) mod error;

@@ -6,8 +6,8 @@ use gear_core::api::Files;
 use gear_core::effect::IoErrorKind;
 
 use super::cursor::Cursor;
-use super::decoded::{Coded, CodedError, Piece};
-use super::error::{ReadError, is_missing};
+use super::decoded::{Coded, Piece};
+use super::error::{CodedError, ReadError, is_missing};
 use super::header::{Header, first_row};
 use super::kind::{Encoding, Form};
 use super::layout::{Detect, Layout, Rest};
@@ -51,7 +51,7 @@ impl Input {
 }
 
 /// The options of a source for the text of its files.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct TextOptions {
     pub(crate) line_bytes_max: usize,
     pub(crate) encoding: Encoding,
@@ -75,19 +75,8 @@ pub(crate) struct TextOptions {
 }
 
 impl TextOptions {
-    pub(crate) const fn new() -> Self {
-        Self {
-            line_bytes_max: LINE_BYTES_MAX_DEFAULT,
-            encoding: Encoding::Utf8,
-            framing: Framing::Lines,
-            has_header: false,
-            detect: None,
-            takes_samples: false,
-            last_layout: None,
-            patterns: Vec::new(),
-            first_paths: Vec::new(),
-            first_files: None,
-        }
+    pub(crate) fn new() -> Self {
+        Self { line_bytes_max: LINE_BYTES_MAX_DEFAULT, ..Self::default() }
     }
 
     pub(crate) fn for_samples(&self) -> Self {

@@ -12,21 +12,37 @@ const MARK: [u8; 3] = *b"\xef\xbb\xbf";
 const RECORD_SEPARATOR: u8 = 0x1e;
 
 /// What a record of a text is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Framing {
+    #[default]
     Lines,
     /// JSON values. The elements of an array around them are records of their own, but an array of
     /// numbers or texts in one line is a row.
     Json,
-    /// Rows whose fields have this separator and may be quoted. A quote inside of a quoted field is
-    /// written twice, or behind the byte `escape`.
-    Csv {
-        delimiter: u8,
-        quote: Option<u8>,
-        escape: Option<u8>,
-        /// A quote may begin a field behind spaces.
-        skips_spaces: bool,
-    },
+    Csv(Dialect),
+}
+
+/// The bytes that give a row of CSV its structure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Dialect {
+    pub(crate) delimiter: u8,
+    pub(crate) quote: Option<u8>,
+    /// A quote inside of a quoted field is written twice, or behind this byte.
+    pub(crate) escape: Option<u8>,
+    /// Spaces around a field do not belong to it, so a quote may begin a field behind them.
+    pub(crate) is_trimmed: bool,
+}
+
+impl Default for Dialect {
+    fn default() -> Self {
+        Self::of(b',')
+    }
+}
+
+impl Dialect {
+    pub(crate) const fn of(delimiter: u8) -> Self {
+        Self { delimiter, quote: Some(b'"'), escape: None, is_trimmed: false }
+    }
 }
 
 /// What a byte does.
@@ -59,9 +75,9 @@ impl Cutter {
         match framing {
             Framing::Lines => None,
             Framing::Json => Some(Self::Json(Json::default())),
-            Framing::Csv { delimiter, quote, escape, skips_spaces } => {
-                let (state, skips_spaces) = (Row::Start, skips_spaces && delimiter != b' ');
-                Some(Self::Csv(Csv { delimiter, quote, escape, skips_spaces, state, fields: 0 }))
+            Framing::Csv(mut dialect) => {
+                dialect.is_trimmed &= dialect.delimiter != b' ';
+                Some(Self::Csv(Csv { dialect, state: Row::Start, fields: 0 }))
             }
         }
     }
@@ -100,8 +116,8 @@ impl Cutter {
 
     /// True if the text has the quote of this cutter of rows.
     pub(crate) fn finds_quote(&self, text: &[u8]) -> bool {
-        let Self::Csv(Csv { quote: Some(quote), .. }) = self else { return false };
-        memchr::memchr(*quote, text).is_some()
+        let Self::Csv(Csv { dialect, .. }) = self else { return false };
+        dialect.quote.is_some_and(|quote| memchr::memchr(quote, text).is_some())
     }
 
     /// True behind the line break that ends a row.
@@ -161,10 +177,7 @@ enum Row {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Csv {
-    delimiter: u8,
-    quote: Option<u8>,
-    escape: Option<u8>,
-    skips_spaces: bool,
+    dialect: Dialect,
     state: Row,
     /// How many fields of the present row have begun.
     fields: usize,
@@ -174,12 +187,12 @@ impl Csv {
     /// Passes whole fields, up to a line break. Escapes and spaces are left to [`Self::step`].
     #[inline]
     fn skip(&mut self, text: &[u8], counts_fields: bool) -> usize {
-        let (quote, mut at) = (self.quote.unwrap_or(b'\n'), 0);
+        let (quote, mut at) = (self.dialect.quote.unwrap_or(b'\n'), 0);
         loop {
             if self.state == Row::Quoted {
-                at = any_of(text, at, [quote, self.escape.unwrap_or(quote), b'\n']);
+                at = any_of(text, at, [quote, self.dialect.escape.unwrap_or(quote), b'\n']);
             } else if self.state == Row::Field
-                || self.state == Row::FieldStart && !self.skips_spaces
+                || self.state == Row::FieldStart && !self.dialect.is_trimmed
             {
                 let from = at;
                 at = any_of(text, from, [quote, b'\n', b'\r']);
@@ -189,7 +202,7 @@ impl Csv {
                 (_, None | Some(b'\n' | b'\r')) => return at,
                 (Row::Quoted, Some(byte)) if *byte == quote => Row::Quote,
                 (Row::Quote | Row::FieldStart, Some(byte)) if *byte == quote => Row::Quoted,
-                (Row::Quote, Some(byte)) if *byte == self.delimiter => {
+                (Row::Quote, Some(byte)) if *byte == self.dialect.delimiter => {
                     self.fields += 1;
                     Row::FieldStart
                 }
@@ -202,20 +215,20 @@ impl Csv {
     /// Passes a piece of a row that has neither a quote nor a line break.
     #[inline]
     fn pass_unquoted(&mut self, text: &[u8], counts_fields: bool) {
-        if let Some(last) = text.iter().rfind(|byte| **byte != b' ' || !self.skips_spaces) {
-            self.state = if *last == self.delimiter { Row::FieldStart } else { Row::Field };
+        if let Some(last) = text.iter().rfind(|byte| **byte != b' ' || !self.dialect.is_trimmed) {
+            self.state = if *last == self.dialect.delimiter { Row::FieldStart } else { Row::Field };
         }
         if counts_fields {
-            self.fields += memchr::memchr_iter(self.delimiter, text).count();
+            self.fields += memchr::memchr_iter(self.dialect.delimiter, text).count();
         }
     }
 
     #[inline]
     fn step(&mut self, byte: u8) -> Step {
-        let (before, is_quote) = (self.state, self.quote == Some(byte));
+        let (before, is_quote) = (self.state, self.dialect.quote == Some(byte));
         self.state = match (before, byte) {
             (Row::Quoted, _) if is_quote => Row::Quote,
-            (Row::Quoted, byte) if self.escape == Some(byte) => Row::Escape,
+            (Row::Quoted, byte) if self.dialect.escape == Some(byte) => Row::Escape,
             (Row::Quoted | Row::Escape, _) => Row::Quoted,
             (Row::Quote, _) if is_quote => Row::Quoted,
             (Row::Start, END_MARK) => Row::EndMark,
@@ -224,9 +237,9 @@ impl Csv {
             (Row::Mark(1), byte) if byte == MARK[1] => Row::Mark(2),
             // Some programs on a Mac end rows with `\r` alone.
             (_, b'\n' | b'\r') => Row::Start,
-            (_, byte) if byte == self.delimiter => Row::FieldStart,
+            (_, byte) if byte == self.dialect.delimiter => Row::FieldStart,
             (Row::Start | Row::FieldStart, _) if is_quote => Row::Quoted,
-            (Row::Start | Row::FieldStart, b' ') if self.skips_spaces => Row::FieldStart,
+            (Row::Start | Row::FieldStart, b' ') if self.dialect.is_trimmed => Row::FieldStart,
             _ => Row::Field,
         };
         let fields = if before == Row::Start { 1 } else { self.fields };
@@ -528,7 +541,7 @@ mod tests {
     use super::*;
 
     fn csv(delimiter: u8, escape: Option<u8>) -> Framing {
-        Framing::Csv { delimiter, quote: Some(b'"'), escape, skips_spaces: false }
+        Framing::Csv(Dialect { escape, ..Dialect::of(delimiter) })
     }
 
     fn cut(framing: Framing, text: &str) -> Result<Vec<&str>, &'static str> {

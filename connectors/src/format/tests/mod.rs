@@ -22,7 +22,7 @@ proptest! {
         let mut out = Vec::new();
         let written: Vec<String> =
             texts.into_iter().filter(|text| write(text, &mut out)).collect();
-        let (mut lines, mut read) = (Lines::new(), Vec::new());
+        let (mut lines, mut read) = (Lines::default(), Vec::new());
         lines.put::<str>(out, u64::MAX);
         while lines.advance::<str>(usize::MAX) == NextLine::Line {
             read.push(<str as Line>::view(&lines).to_owned());

@@ -27,11 +27,6 @@ use crate::formats::{HINT, SEPARATORS, reason};
 /// How many rows are looked at. More would cost time in each of many small files.
 const ROWS_MAX: usize = 100;
 
-pub(super) const fn framing(style: &Style) -> Framing {
-    let Dialect { delimiter, quote, escape } = style.dialect;
-    Framing::Csv { delimiter, quote, escape, skips_spaces: style.is_trimmed }
-}
-
 /// What the job's type makes of one row.
 #[derive(Clone, Copy, Default)]
 struct Trial {
@@ -145,7 +140,8 @@ impl<'s> Sample<'s> {
     /// True if the file goes on with the table of another one, as the parts do that `split` makes.
     fn continues(&self, other: &Plan) -> bool {
         let first =
-            whole_records(self.text, framing(&other.style), self.rest == Rest::Nothing).next();
+            whole_records(self.text, Framing::Csv(other.style.dialect), self.rest == Rest::Nothing)
+                .next();
         let width = other.columns.as_ref().map_or(0, |columns| columns.written.len());
         let words =
             vec!["word"; width].join(&char::from(other.style.dialect.delimiter).to_string());
@@ -157,7 +153,8 @@ impl<'s> Sample<'s> {
     /// True if the type can do without this field, and it is not an alias of one in the file.
     fn is_optional(&self, plan: &Plan, field: &str) -> bool {
         let Some(Ok(names)) = plan.columns.as_ref().map(|it| &it.names) else { return false };
-        let rows = whole_records(self.text, framing(&plan.style), self.rest == Rest::Nothing);
+        let rows =
+            whole_records(self.text, Framing::Csv(plan.style.dialect), self.rest == Rest::Nothing);
         let mut rows = rows.take(ROWS_MAX).map(|row| self.text[row].trim_ascii_end());
         let Some(row) = rows.find(|row| (self.trial)(plan.table(), row).fits) else { return false };
         let columns = Columns::given(names.iter().chain([field]).collect());
@@ -320,7 +317,7 @@ impl<'s> Sample<'s> {
         let mut style = reading.style.clone();
         let names = header.map(|header| &reading.rows[header].1);
         let is_spaced = |names: &Row| names.iter().skip(1).all(|name| name.starts_with(' '));
-        style.is_trimmed |= names.is_some_and(|names| names.len() > 1 && is_spaced(names));
+        style.dialect.is_trimmed |= names.is_some_and(|names| names.len() > 1 && is_spaced(names));
         let text = header.map_or(&[][..], |header| self.bytes(reading, header));
         let columns = match (&style.columns, header) {
             (Some(columns), _) => Some(Columns::clone(columns)),
@@ -401,7 +398,7 @@ fn readings(options: &Csv, text: &[u8], rest: Rest, shape: Shape) -> Vec<Reading
         if style.numbers == Numbers::Plain {
             style.numbers = Numbers::Unknown { is_point_likely: false };
         }
-        let framing = framing(&style);
+        let framing = Framing::Csv(style.dialect);
         let rows = whole_records(text, framing, rest == Rest::Nothing).filter_map(|place| {
             let mut row = Row::default();
             // A row of separators is blank, whichever of them the file has.

@@ -3,13 +3,13 @@
 use serde::de::DeserializeOwned;
 
 use super::Style;
-use super::detect::framing;
 use super::names;
 use super::row::{Dialect, Row};
 use super::table::{Columns, Table, Wrong, doubtful_quotes, list};
 use crate::files::source::typed::NoRecord;
 use crate::files::text::header::Header;
 use crate::files::text::layout::Layout;
+use crate::files::text::records::Framing;
 use crate::formats::{Error, reason};
 
 const ABOVE: &str = "rows above the header fit the type, as after `sort`, so they are read as \
@@ -95,7 +95,8 @@ impl Plan {
 
     pub(super) fn into_layout(self, is_guess: bool, notice: Option<String>) -> Layout {
         let header = Some(Header::new(&self.header, self.table_at as u64));
-        let (framing, doubt) = (framing(&self.style), self.has_records_above.then_some(ABOVE));
+        let (framing, doubt) =
+            (Framing::Csv(self.style.dialect), self.has_records_above.then_some(ABOVE));
         Layout { framing, header, plan: Box::new(self), is_guess, notice, doubt }
     }
 }

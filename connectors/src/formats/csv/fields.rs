@@ -5,14 +5,11 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use serde::de::value::{BorrowedStrDeserializer, SeqDeserializer};
-use serde::de::{
-    DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, Unexpected,
-    VariantAccess, Visitor,
-};
+use serde::de::value::{BorrowedStrDeserializer, CowStrDeserializer, SeqDeserializer};
+use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde::forward_to_deserialize_any;
 
-use super::numbers::{self, Guess, Marks, Numbers, advice_for_null};
+use super::numbers::{self, Marks, Numbers, advice_for_null};
 use super::row::Row;
 use super::{Style, texts};
 use crate::formats::reason;
@@ -165,9 +162,9 @@ impl<'r> RowFields<'r> {
         is_integer: bool,
     ) -> Result<(Cow<'r, str>, Numbers), Refused> {
         let numbers = match self.style.numbers.guess(text, is_integer, &mut self.marks) {
-            Guess::Read(numbers) => numbers,
-            Guess::Ambiguous if self.is_trial => return Ok((Cow::Borrowed("0"), Numbers::Plain)),
-            Guess::Ambiguous => {
+            Some(numbers) => numbers,
+            None if self.is_trial => return Ok((Cow::Borrowed("0"), Numbers::Plain)),
+            None => {
                 let what = self.wrong(format_args!("`{text}`"), numbers::AMBIGUOUS);
                 return Err(Refused { cause: Cause::Ambiguous, ..what });
             }
@@ -374,7 +371,8 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Refused> {
-        visitor.visit_enum(self)
+        // A field can be a variant without a value.
+        visitor.visit_enum(CowStrDeserializer::new(self.take_text()?))
     }
 
     fn deserialize_identifier<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
@@ -455,40 +453,5 @@ impl<'r> MapAccess<'r> for &mut RowFields<'r> {
     #[inline]
     fn next_value_seed<S: DeserializeSeed<'r>>(&mut self, seed: S) -> Result<S::Value, Refused> {
         seed.deserialize(&mut **self)
-    }
-}
-
-impl<'r> EnumAccess<'r> for &mut RowFields<'r> {
-    type Error = Refused;
-    type Variant = Self;
-
-    fn variant_seed<S: DeserializeSeed<'r>>(self, seed: S) -> Result<(S::Value, Self), Refused> {
-        let name = serde::de::value::CowStrDeserializer::<Refused>::new(self.take_text()?);
-        Ok((seed.deserialize(name)?, self))
-    }
-}
-
-/// A field can be a variant without a value.
-impl<'r> VariantAccess<'r> for &mut RowFields<'r> {
-    type Error = Refused;
-
-    fn unit_variant(self) -> Result<(), Refused> {
-        Ok(())
-    }
-
-    fn newtype_variant_seed<S: DeserializeSeed<'r>>(self, _: S) -> Result<S::Value, Refused> {
-        Err(Refused::invalid_type(Unexpected::UnitVariant, &"newtype variant"))
-    }
-
-    fn tuple_variant<V: Visitor<'r>>(self, _: usize, _: V) -> Result<V::Value, Refused> {
-        Err(Refused::invalid_type(Unexpected::UnitVariant, &"tuple variant"))
-    }
-
-    fn struct_variant<V: Visitor<'r>>(
-        self,
-        _: &'static [&'static str],
-        _: V,
-    ) -> Result<V::Value, Refused> {
-        Err(Refused::invalid_type(Unexpected::UnitVariant, &"struct variant"))
     }
 }

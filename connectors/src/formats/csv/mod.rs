@@ -76,11 +76,9 @@ pub struct Rows {
 }
 
 /// How the rows are written.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Style {
     dialect: Dialect,
-    /// Spaces around a field do not belong to it.
-    is_trimmed: bool,
     /// Texts that stand for no value.
     nulls: Arc<[String]>,
     columns: Option<Arc<Columns>>,
@@ -101,32 +99,6 @@ struct Style {
     ends_with_delimiter: bool,
     /// Files begin with a byte-order mark.
     has_mark: bool,
-}
-
-impl Style {
-    fn new() -> Self {
-        Self {
-            dialect: Dialect { delimiter: b',', quote: Some(b'"'), escape: None },
-            is_trimmed: false,
-            nulls: Arc::default(),
-            columns: None,
-            has_header: false,
-            numbers: Numbers::Plain,
-            escapes_formulas: false,
-            has_quoted_texts: false,
-            is_strict: false,
-            is_source: false,
-            guesses_quotes: false,
-            ends_with_delimiter: false,
-            has_mark: false,
-        }
-    }
-
-    /// A row without the spaces around its fields.
-    fn trimmed(&self, row: &[u8]) -> Vec<u8> {
-        let Dialect { delimiter, quote, escape } = self.dialect;
-        quotes::without_spaces(row, delimiter, quote, escape)
-    }
 }
 
 /// What stays from one row to the next.
@@ -150,7 +122,7 @@ struct Header {
 /// Rows of comma-separated fields, quoted where necessary.
 #[must_use]
 pub fn rows() -> Rows {
-    Rows::new(Style::new())
+    Rows::new(Style::default())
 }
 
 impl Clone for Rows {
@@ -195,7 +167,8 @@ impl Rows {
     /// belong to a text, and a quote behind a space is text too.
     #[must_use]
     pub fn trim(self) -> Self {
-        Self::new(Style { is_trimmed: true, ..self.style })
+        let dialect = Dialect { is_trimmed: true, ..self.style.dialect };
+        Self::new(Style { dialect, ..self.style })
     }
 
     /// Texts that databases and spreadsheets write where there is no value. A field of type

@@ -61,14 +61,6 @@ impl Marks {
     }
 }
 
-/// How to read one number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Guess {
-    Read(Numbers),
-    /// The job has to say how.
-    Ambiguous,
-}
-
 impl Numbers {
     /// True if a number that Rust reads has that value.
     #[inline]
@@ -76,9 +68,9 @@ impl Numbers {
         matches!(self, Self::Plain | Self::Point | Self::Unknown { is_point_likely: true })
     }
 
-    /// How to read this number. If that is unknown, notes the mark that the number must have.
-    pub(super) fn guess(self, text: &str, is_integer: bool, marks: &mut Marks) -> Guess {
-        let Self::Unknown { is_point_likely } = self else { return Guess::Read(self) };
+    /// How to read this number; `None` if the job has to say so. Notes the mark that it must have.
+    pub(super) fn guess(self, text: &str, is_integer: bool, marks: &mut Marks) -> Option<Self> {
+        let Self::Unknown { is_point_likely } = self else { return Some(self) };
         let value = |numbers: Self| numbers.plain(text)?.parse::<f64>().ok();
         // People do not write 234 as `0.234`.
         let digits = text.trim_start_matches(['-', '+']);
@@ -89,19 +81,19 @@ impl Numbers {
                 // An integer with such a fraction is refused, so nothing is misread.
                 let is_wrong =
                     is_point_likely && is_integer && text.contains('.') && point.fract() != 0.0;
-                if is_wrong { Guess::Read(Self::Plain) } else { Guess::Ambiguous }
+                is_wrong.then_some(Self::Plain)
             }
             (Some(_), comma) => {
                 marks.point |= comma.is_none();
-                Guess::Read(Self::Point)
+                Some(Self::Point)
             }
             // Numbers like `1.234` may have been taken for fractions.
-            (None, Some(_)) if is_point_likely => Guess::Ambiguous,
+            (None, Some(_)) if is_point_likely => None,
             (None, Some(_)) => {
                 marks.comma = true;
-                Guess::Read(Self::Comma)
+                Some(Self::Comma)
             }
-            (None, None) => Guess::Read(Self::Plain),
+            (None, None) => Some(Self::Plain),
         }
     }
 

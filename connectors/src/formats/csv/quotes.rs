@@ -5,20 +5,14 @@ use super::row::Dialect;
 
 /// A row without the spaces around its fields, as in `"Ada", "Lovelace"`. Those inside of quotes
 /// stay.
-pub(super) fn without_spaces(
-    row: &[u8],
-    delimiter: u8,
-    quote: Option<u8>,
-    escape: Option<u8>,
-) -> Vec<u8> {
-    let is_space = |byte: &&u8| **byte == b' ' && delimiter != b' ';
+pub(super) fn without_spaces(row: &[u8], dialect: Dialect) -> Vec<u8> {
+    let is_space = |byte: &&u8| **byte == b' ' && dialect.delimiter != b' ';
     // The line break is not a part of the last field.
     let len = row.iter().rposition(|byte| !b"\r\n".contains(byte)).map_or(0, |last| last + 1);
     let (mut trimmed, mut rest) = (Vec::with_capacity(len), &row[..len]);
     while !rest.is_empty() {
         rest = &rest[rest.iter().take_while(is_space).count()..];
-        let quoted = quote.map_or(0, |quote| quoted_bytes(rest, quote, escape));
-        let end = end_of_field(rest, quoted, delimiter);
+        let (quoted, end) = first_field(rest, dialect);
         let spaces = rest[quoted..end].iter().rev().take_while(is_space).count();
         trimmed.extend_from_slice(&rest[..end - spaces]);
         trimmed.extend(rest.get(end));
@@ -31,9 +25,8 @@ pub(super) fn without_spaces(
 /// a backslash has marked the quote as text. In `"C:\dir\"` the field ends, so it has not.
 pub(super) fn before_text(mut rest: &[u8], dialect: Dialect) -> Vec<&[u8]> {
     let mut found = Vec::new();
-    while let Some(quote) = dialect.quote.filter(|_| !rest.is_empty()) {
-        let quoted = quoted_bytes(rest, quote, dialect.escape);
-        let end = end_of_field(rest, quoted, dialect.delimiter);
+    while !rest.is_empty() {
+        let (quoted, end) = first_field(rest, dialect);
         // People put spaces behind a field.
         if quoted > 0 && !rest[quoted..end].trim_ascii().is_empty() {
             found.push(&rest[..quoted]);
@@ -41,6 +34,12 @@ pub(super) fn before_text(mut rest: &[u8], dialect: Dialect) -> Vec<&[u8]> {
         rest = rest.get(end + 1..).unwrap_or_default();
     }
     found
+}
+
+/// The length of the quoted text with which a row begins, and where its first field ends.
+fn first_field(row: &[u8], dialect: Dialect) -> (usize, usize) {
+    let quoted = dialect.quote.map_or(0, |quote| quoted_bytes(row, quote, dialect.escape));
+    (quoted, memchr::memchr(dialect.delimiter, &row[quoted..]).map_or(row.len(), |at| quoted + at))
 }
 
 /// The length of the quoted text at the beginning of a field, with its quotes; 0 without one.
@@ -59,11 +58,6 @@ fn quoted_bytes(text: &[u8], quote: u8, escape: Option<u8>) -> usize {
     0
 }
 
-/// Where a field ends whose quoted text has this length.
-fn end_of_field(text: &[u8], quoted: usize, delimiter: u8) -> usize {
-    memchr::memchr(delimiter, &text[quoted..]).map_or(text.len(), |at| quoted + at)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -79,17 +73,17 @@ mod tests {
             ("a, ", "a,"),
             ("a ,b \r\n", "a,b"),
         ] {
-            let found = without_spaces(row.as_bytes(), b',', Some(b'"'), None);
+            let found = without_spaces(row.as_bytes(), Dialect::default());
             assert_eq!(str::from_utf8(&found).unwrap(), expected);
         }
-        let found = without_spaces(br#" "a\" b ", c"#, b',', Some(b'"'), Some(b'\\'));
+        let escaped = Dialect { escape: Some(b'\\'), ..Dialect::default() };
+        let found = without_spaces(br#" "a\" b ", c"#, escaped);
         assert_eq!(found, br#""a\" b ",c"#);
-        assert_eq!(without_spaces(b"a  b", b' ', None, None), b"a  b");
+        assert_eq!(without_spaces(b"a  b", Dialect { quote: None, ..Dialect::of(b' ') }), b"a  b");
     }
 
     #[test]
     fn marked_quotes_are_told_from_the_ends_of_fields() {
-        let quote = Some(b'"');
         for (row, has_some) in [
             (r#"1,"say \"hi\"",2"#, true),
             (r#""\"hi\" she said",2"#, true),
@@ -106,11 +100,11 @@ mod tests {
                 // Otherwise a space in the text would end the field.
                 let row = if delimiter == ' ' { row.replace(' ', "") } else { row.to_owned() };
                 let row = row.replace(',', &delimiter.to_string());
-                let dialect = Dialect { delimiter: delimiter as u8, quote, escape: None };
+                let dialect = Dialect::of(delimiter as u8);
                 assert_eq!(!before_text(row.as_bytes(), dialect).is_empty(), has_some, "{row}");
             }
         }
-        let dialect = Dialect { delimiter: b',', quote, escape: None };
+        let dialect = Dialect::default();
         assert!(before_text(b"\"C:\\\"\r\n", dialect).is_empty());
     }
 }

@@ -6,18 +6,11 @@
 use std::ops::Range;
 
 use super::FIELDS_MAX;
+pub(super) use crate::files::text::records::Dialect;
 use crate::scan::{any_of, delimiters};
 
 /// Room for this many fields spares a new row most of its growth.
 const FIELDS_USUAL: usize = 16;
-
-/// The bytes that give a row its structure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Dialect {
-    pub(super) delimiter: u8,
-    pub(super) quote: Option<u8>,
-    pub(super) escape: Option<u8>,
-}
 
 /// The bytes of a row, which may be known to be text.
 pub(super) trait Written: AsRef<[u8]> {
@@ -288,7 +281,7 @@ mod tests {
             let reader = reader.quoting(quote.is_some()).escape(escape).from_reader(&marked[..]);
             let expected = reader.into_byte_records().next().unwrap().unwrap();
             let mut row = Row::default();
-            match row.split(&bytes, Dialect { delimiter, quote, escape }) {
+            match row.split(&bytes, Dialect { quote, escape, ..Dialect::of(delimiter) }) {
                 Ok(split) => {
                     let texts = expected.iter().map(str::from_utf8);
                     prop_assert_eq!(split.not_utf8, texts.clone().position(|it| it.is_err()));

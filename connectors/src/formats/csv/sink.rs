@@ -6,12 +6,12 @@ use gear_core::api::Record;
 use serde::Serialize;
 use serde::ser::Error as _;
 
-use super::detect::framing;
 use super::row::Row;
 use super::writer::{Refusal, Writer, or_panic};
 use super::{Rows, Style};
 use crate::files::FilesSink;
 use crate::files::text::header::{self, Header};
+use crate::files::text::records::Framing;
 use crate::format::Format;
 
 /// Writes files of CSV to `folder`. Each begins with a header, and its name ends with `.csv`.
@@ -98,7 +98,7 @@ impl Head {
     ) -> Result<(), Refusal> {
         let begin = out.len();
         Writer { style, columns: Some(&self.names), is_for_file: true }.write(value, out)?;
-        let (row, at, framing) = (&out[begin..], 1, framing(style));
+        let (row, at, framing) = (&out[begin..], 1, Framing::Csv(style.dialect));
         if self.header.is_ordinary(row, at, framing)
             || header::classify(&mut Some(self.header.clone()), row, at, framing)
                 == header::Row::Values

@@ -57,7 +57,7 @@ pub struct Csv {
 pub fn source<T: Owned + DeserializeOwned>(
     patterns: impl IntoIterator<Item = impl Into<String>>,
 ) -> RecordsSource<T, Csv> {
-    let style = Style { is_source: true, guesses_quotes: true, ..Style::new() };
+    let style = Style { is_source: true, guesses_quotes: true, ..Style::default() };
     let format = Csv { style, delimiter: None, has_header: None, row: Row::default() };
     RecordsSource::new(patterns.into_iter().map(Into::into).collect(), format)
 }
@@ -110,7 +110,7 @@ impl<T> RecordsSource<T, Csv> {
     /// behind each delimiter.
     #[must_use]
     pub const fn trim(mut self) -> Self {
-        self.format.style.is_trimmed = true;
+        self.format.style.dialect.is_trimmed = true;
         self
     }
 

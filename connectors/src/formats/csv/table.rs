@@ -4,8 +4,9 @@ use serde::de::DeserializeOwned;
 
 use super::fields::{Cause, Refused, RowFields};
 use super::names;
+use super::quotes::{before_text, without_spaces};
 use super::row::{NoRow, Row, Split, Written};
-use super::{FIELDS_MAX, Style, quotes, texts};
+use super::{FIELDS_MAX, Style, texts};
 use crate::formats::shape::Shape;
 use crate::formats::{Error, OTHER_ENCODING, SEPARATORS, bounded, reason};
 
@@ -42,8 +43,8 @@ impl Columns {
         let mut row = Row::default();
         let mut split = row.split(bytes, style.dialect).map_err(|why| no_row(why, None).error)?;
         let len = split.len;
-        if style.is_trimmed {
-            let trimmed = row.split(&style.trimmed(&bytes[..len]), style.dialect);
+        if style.dialect.is_trimmed {
+            let trimmed = row.split(&without_spaces(&bytes[..len], style.dialect), style.dialect);
             split = trimmed.map_err(|why| no_row(why, None).error)?;
         }
         check_utf8(split, None)?;
@@ -128,8 +129,8 @@ impl<'t> Table<'t> {
     pub(super) fn split(self, bytes: &(impl Written + ?Sized), row: &mut Row) -> Result<(), Wrong> {
         let trimmed;
         let (bytes, text) = match bounded(bytes.as_ref())? {
-            whole if self.style.is_trimmed => {
-                trimmed = self.style.trimmed(whole);
+            whole if self.style.dialect.is_trimmed => {
+                trimmed = without_spaces(whole, self.style.dialect);
                 (&trimmed[..], trimmed.text())
             }
             whole => (whole, bytes.text()),
@@ -145,7 +146,7 @@ impl<'t> Table<'t> {
     #[cold]
     fn check_unusual(self, bytes: &[u8], split: Result<Split, NoRow>) -> Result<(), Wrong> {
         let dialect = self.style.dialect;
-        let before_text = quotes::before_text(bytes, dialect);
+        let before_text = before_text(bytes, dialect);
         if dialect.escape.is_none() && before_text.iter().any(|it| matches!(it, [.., b'\\', _])) {
             let owner = if self.style.is_source {
                 "of the source"

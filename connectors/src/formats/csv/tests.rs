@@ -335,7 +335,7 @@ fn what_is_no_row_panics_for_the_guard() {
 #[test]
 fn no_line_of_a_quoted_text_becomes_a_record() {
     let ids = |rows: &Rows, text: &str| -> Vec<u32> {
-        let (mut lines, mut ids) = (Lines::new(), Vec::new());
+        let (mut lines, mut ids) = (Lines::default(), Vec::new());
         lines.put::<[u8]>(text.into(), u64::MAX);
         while lines.advance::<[u8]>(usize::MAX) == NextLine::Line {
             ids.extend(rows.decode::<(u32, String, String)>(lines.line()).map(|row| row.0));

@@ -25,7 +25,7 @@ pub(super) fn needs_quotes(text: &str, column: usize, style: &Style) -> bool {
     let (bytes, Dialect { delimiter, quote, .. }) = (text.as_bytes(), style.dialect);
     any_of(bytes, 0, [delimiter, b'\n', b'\r']) < bytes.len()
         || quote.is_some_and(|quote| any_of(bytes, 0, [quote; 3]) < bytes.len())
-        || style.is_trimmed && (text.starts_with(' ') || text.ends_with(' '))
+        || style.dialect.is_trimmed && (text.starts_with(' ') || text.ends_with(' '))
         || column == 0 && is_skipped(bytes)
 }
 
