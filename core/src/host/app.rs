@@ -569,6 +569,7 @@ pub(super) fn shown(warning: Option<String>, failure: Option<String>) -> Option<
 impl<F: Faults> Process for AppProcess<F> {
     fn handle(&mut self, world: &mut World<'_>, input: ProcessInput, out: &mut Vec<ProcessEffect>) {
         let now = world.now;
+        self.links.wake(now);
         match self.sockets.handle(now, input, out) {
             Some(ProcessInput::Start) => self.tell(now, Input::Start),
             Some(ProcessInput::Stored { token, reply }) => {

@@ -422,6 +422,7 @@ impl<F: Faults> ExecutorProcess<F> {
 impl<F: Faults> Process for ExecutorProcess<F> {
     fn handle(&mut self, world: &mut World<'_>, input: ProcessInput, out: &mut Vec<ProcessEffect>) {
         let now = world.now;
+        self.links.wake(now);
         match self.sockets.handle(now, input, out) {
             Some(ProcessInput::Stored { token, reply }) => {
                 self.store.answered(now, token, &reply);

@@ -69,6 +69,8 @@ pub(crate) struct Links<F: Faults> {
     window_max: Option<usize>,
     /// Peers in a row that were given up before their link had been up.
     unreached: u32,
+    /// When the process last handled an input.
+    ran: Time,
 }
 
 /// The most empty buffers that are kept: as many as are being written while the next one is filled,
@@ -91,6 +93,7 @@ impl<F: Faults> Links<F> {
             spare: Vec::new(),
             window_max: None,
             unreached: 0,
+            ran: Time::ZERO,
         }
     }
 
@@ -359,9 +362,23 @@ impl<F: Faults> Links<F> {
         }
     }
 
-    /// When [`Self::handle_timeout`] is due.
+    /// When [`Self::handle_timeout`] is due: at least once in a [`HEARTBEAT_INTERVAL`], so that
+    /// [`Self::wake`] can tell a process that was held up from one that had nothing to do.
     pub(crate) fn next_timeout(&self) -> Option<Time> {
-        self.links.values().filter_map(|linked| linked.link.next_timeout()).min()
+        let first = self.links.values().filter_map(|linked| linked.link.next_timeout()).min();
+        first.map(|first| first.min(self.ran + HEARTBEAT_INTERVAL))
+    }
+
+    /// The process is about to handle an input. If a call of the job has held it up, that time is
+    /// not silence of its peers.
+    pub(crate) fn wake(&mut self, now: Time) {
+        let late = now.since(core::mem::replace(&mut self.ran, now) + HEARTBEAT_INTERVAL);
+        if late >= HEARTBEAT_INTERVAL {
+            for linked in self.links.values_mut() {
+                linked.link.held_up(now, late);
+                linked.wait.excuse(now, late);
+            }
+        }
     }
 
     pub(crate) fn handle_timeout(
@@ -370,15 +387,8 @@ impl<F: Faults> Links<F> {
         sockets: &mut Sockets,
         out: &mut Vec<ProcessEffect>,
     ) {
-        // A call of the job may have held this process up. What peers have sent meanwhile is still
-        // to be read.
-        let late = self.next_timeout().map_or(Duration::ZERO, |due| now.since(due));
         let mut silent = Vec::new();
         for (peer, linked) in &mut self.links {
-            if late >= HEARTBEAT_INTERVAL {
-                linked.link.held_up(now, late);
-                linked.wait.excuse(now, late);
-            }
             if linked.link.next_timeout().is_some_and(|at| at <= now) {
                 linked.link.handle_timeout(now);
             }

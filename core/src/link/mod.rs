@@ -189,6 +189,8 @@ pub struct Link<F: Faults = NoFaults> {
     connected: Time,
     /// When the peer's pulse last said that a call of the job holds the peer up.
     busy: Time,
+    /// When this process last went on after it had been held up.
+    woke: Option<Time>,
     /// When the peer's pulse was last asked; none if it has none.
     asked: Option<Time>,
     /// When something was last written to the peer.
@@ -239,6 +241,7 @@ impl<F: Faults> Link<F> {
             heard: now,
             connected: now,
             busy: Time::ZERO,
+            woke: None,
             asked: None,
             spoken: now,
             failed_dials: 0,
@@ -326,6 +329,10 @@ impl<F: Faults> Link<F> {
 
     /// A connection is open, and the handshake was successful.
     pub fn connected(&mut self, now: Time) {
+        // A peer that has dialled while this process was held up could not say more.
+        if self.woke.is_some_and(|woke| now.since(woke) < HEARTBEAT_INTERVAL) {
+            self.heard = now;
+        }
         self.connection = Connection::Opening;
         self.connected = now;
         self.spoken = now;

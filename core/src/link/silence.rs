@@ -36,12 +36,10 @@ impl<F: Faults> Link<F> {
     }
 
     /// This process did not run for a while, so it could not hear the peer. This time does not
-    /// count as silence. A peer that has dialled meanwhile gets the time to speak on its new
-    /// connection.
+    /// count as silence. Call this before anything that has arrived meanwhile is handled.
     pub fn held_up(&mut self, now: Time, span: Duration) {
-        let has_dialled = self.connection == Connection::Opening && self.connected == now;
-        let to_speak = HEARTBEAT_INTERVAL * HEARTBEATS_MISSED_MAX * u32::from(has_dialled);
-        self.heard = (self.heard + span + to_speak).min(now);
+        self.woke = Some(now);
+        self.heard = (self.heard + span).min(now);
         self.connected = (self.connected + span).min(now);
         if self.busy > Time::ZERO {
             self.busy = (self.busy + span).min(now);

@@ -557,8 +557,8 @@ fn a_peer_that_has_dialled_during_a_long_call_is_not_lost_at_its_end() {
     pair.disconnect();
     let late = Duration::from_secs(5);
     pair.now = pair.now + GRACE + late;
-    pair.connect();
     pair.links[1].held_up(pair.now, late);
+    pair.connect();
     pair.links[1].handle_timeout(pair.now);
     assert_eq!(pair.lost(1), None);
     pair.links[1].handle_timeout(pair.now + GRACE);
