@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use super::TaskFigures;
-use crate::api::source::{IDLE_PARTITIONS, SILENT_SINCE, UNSORTED_PARTITIONS};
+use crate::api::source::{IDLE_PARTITIONS, SILENT_SINCE, UNSORTED_PARTITIONS, WAITS_FOR_END};
 use crate::api::window::{NEXT_RESULT, WINDOW_END, WINDOW_KEYS};
 use crate::dag::graph::upstream;
 use crate::dag::{Edge, TABLE_INPUT};
@@ -55,7 +55,8 @@ pub struct HeldWindow {
     pub source: String,
     /// Its partition with the lowest event time; none if all are idle or have no watermarks.
     pub partition: Option<String>,
-    /// When the last record of the partition came, in whole seconds.
+    /// When the last record of the partition came, in whole seconds; none if no record helps, but
+    /// only its end.
     pub since: Option<WallTime>,
 }
 
@@ -101,7 +102,14 @@ impl fmt::Display for HeldWindow {
             ),
             HeldBy::Partition => {
                 let partition = self.partition.as_deref().unwrap_or_default();
-                let since = self.since.unwrap_or_default();
+                let Some(since) = self.since else {
+                    return write!(
+                        f,
+                        "the end of the partition {partition} of {source}, which is read in any \
+                         order. If it never ends, remove .in_any_order(), and raise the bound of \
+                         the watermarks"
+                    );
+                };
                 write!(
                     f,
                     "the partition {partition} of {source}, which had its last record at {since}: \
@@ -154,6 +162,7 @@ pub fn held_windows(edges: &[Edge], tasks: &BTreeMap<TaskId, TaskFigures>) -> Ve
             by => by,
         };
         let silent = figure(source, SILENT_SINCE);
+        let since = silent.filter(|_| figure(source, WAITS_FOR_END).is_none());
         let of = &tasks[&task];
         Some(HeldWindow {
             processor: of.uid.clone(),
@@ -164,7 +173,7 @@ pub fn held_windows(edges: &[Edge], tasks: &BTreeMap<TaskId, TaskFigures>) -> Ve
             by,
             source: source.uid.clone(),
             partition: silent.map(|(partition, _)| String::from(partition)),
-            since: silent.map(|(_, since)| moment(since)),
+            since: since.map(|(_, since)| moment(since)),
         })
     });
     held.collect()
@@ -306,6 +315,10 @@ mod tests {
         let expected = "the partition clicks#0 of clicks, which had its last record at \
                         1970-01-01T00:00:40Z: these results come with the next one. If other";
         assert!(silent.starts_with(&format!("{begin} {expected}")), "{silent}");
+        let pipe = [(SILENT_SINCE, "-", 40), (WAITS_FOR_END, "-", 1)];
+        let pipe = text(TaskFigures { is_source: true, ..figures("clicks", 0, &pipe) });
+        let expected = "the end of the partition - of clicks, which is read in any order.";
+        assert!(pipe.starts_with(&format!("{begin} {expected}")), "{pipe}");
         let table = text(TaskFigures { is_source: true, ..figures("clicks", 50, &[]) });
         assert_eq!(table, format!("{begin} the end of clicks, which has no watermarks"));
     }

@@ -97,6 +97,21 @@ impl PartitionClocks {
         self.outlooks[partition as usize] = outlook(watermark(&alone.strategy, first));
     }
 
+    /// The source says that the partitions that are added from now on are in any order.
+    pub(crate) const fn assume_unsorted(&mut self) {
+        self.assumed = Outlook::Unsorted(EventTime::MIN);
+    }
+
+    pub(crate) fn assumes_unsorted(&self) -> bool {
+        self.assumed != Outlook::UNKNOWN
+    }
+
+    /// The open partitions that should be sorted, but whose probes were not.
+    pub(crate) fn found_unsorted(&self) -> impl Iterator<Item = u32> {
+        let count = if self.assumes_unsorted() { 0 } else { self.count() };
+        (0..count).filter(|it| self.is_unsorted(*it) && self.rank(*it).is_some())
+    }
+
     /// The partition holds the watermark back until it has been read.
     pub(crate) fn set_unsorted(&mut self, partition: u32) {
         self.outlooks[partition as usize] = Outlook::Unsorted(EventTime::MIN);

@@ -54,6 +54,8 @@ pub struct PartitionClocks {
     activity: Vec<Activity>,
     /// What the probes of each partition have shown.
     outlooks: Vec<Outlook>,
+    /// What is known about a partition before its probes.
+    assumed: Outlook,
     /// A seeded bug.
     ignores_unread: bool,
     /// True for those that were idle before a restart, until they have a record.
@@ -106,6 +108,7 @@ impl PartitionClocks {
             generators: Vec::new(),
             activity: Vec::new(),
             outlooks: Vec::new(),
+            assumed: Outlook::UNKNOWN,
             ignores_unread: false,
             were_idle: Vec::new(),
             is_caught_up: false,
@@ -124,7 +127,7 @@ impl PartitionClocks {
         self.maxima.push(EventTime::MIN);
         self.jumps.add(now);
         self.activity.push(Activity::Since(now));
-        self.outlooks.push(Outlook::UNKNOWN);
+        self.outlooks.push(self.assumed);
         self.were_idle.push(false);
         if let Strategy::Custom(generator) = &self.watermarks.strategy {
             self.generators.push(generator.clone());
@@ -137,7 +140,7 @@ impl PartitionClocks {
         let place = partition as usize;
         self.silence.forgotten = self.silence.forgotten.max(self.watermark_of(partition));
         self.maxima[place] = EventTime::MIN;
-        self.outlooks[place] = Outlook::UNKNOWN;
+        self.outlooks[place] = self.assumed;
         self.jumps.restart(place, now);
         self.activity[place] = Activity::Since(now);
         self.were_idle[place] = false;
@@ -487,7 +490,7 @@ impl PartitionClocks {
 
     /// A record that is far ahead and of which the user should know. Each is given once.
     pub fn take_far(&mut self) -> Option<FarRecord> {
-        self.jumps.take_far()
+        self.jumps.take_far().filter(|_| !self.assumes_unsorted())
     }
 
     /// A record whose time was probably read with the wrong unit. Only one is given, once.

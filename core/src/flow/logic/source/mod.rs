@@ -19,6 +19,7 @@ use crate::api::record::{Meta, type_name};
 use crate::api::source::{
     Advance, ConnectorFigure, Partition, Source, SourceConnector, SourceContext, TimeOrder,
 };
+use crate::clock::PartitionClocks;
 use crate::fault::Fault;
 use crate::flow::chain::push::{Guard, Push, Quarantined, REPLAYED, ReplayOutcome};
 use crate::flow::logic::at_most_once::{ReadClaims, put_claim, take_claim};
@@ -68,8 +69,6 @@ pub(crate) struct SourceLogic<S, P> {
     probes: Probes,
     /// The partitions whose probes were not in the order of their time.
     unsorted: Vec<u32>,
-    /// It says so of all its partitions.
-    is_unsorted: bool,
     pacer: Pacer,
     /// Takes the place of the pacer's order if the records are the changes of a table.
     sequence: Option<Sequence>,
@@ -87,6 +86,9 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         C: SourceConnector<Source = S>,
     {
         let follows_records = next.clocks().is_some_and(|clocks| clocks.follows_records());
+        if follows_records && connector.time_order() == TimeOrder::Unsorted {
+            next.clocks().into_iter().for_each(PartitionClocks::assume_unsorted);
+        }
         Self {
             name,
             source: connector.source(),
@@ -106,7 +108,6 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             claims: None,
             probes: Probes::default(),
             unsorted: Vec::new(),
-            is_unsorted: follows_records && connector.time_order() == TimeOrder::Unsorted,
             pacer: Pacer::new(connector.time_order(), follows_records),
             sequence: None,
             feeding: Feeding::Nothing,
@@ -190,9 +191,6 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                             clocks.add(now);
                         }
                     }
-                }
-                if let Some(clocks) = self.next.clocks().filter(|_| self.is_unsorted) {
-                    clocks.set_unsorted(number as u32);
                 }
                 self.sequence.iter_mut().for_each(|sequence| sequence.is_stale = true);
                 self.pacer.touch(number as u32);
@@ -326,7 +324,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             if has_read_all {
                 clocks.on_caught_up();
             }
-            if self.discovers && (self.is_unsorted || !self.unsorted.is_empty()) {
+            if self.discovers && self.pacer.is_sorted() {
                 clocks
                     .release_unsorted(|it| !self.pacer.is_paused(it) && !self.source.is_unread(it));
             }
@@ -412,9 +410,6 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
                         clocks.set_unsorted(opened);
                     }
                 }
-                if self.is_unsorted {
-                    clocks.set_unsorted(opened);
-                }
                 if partition.done {
                     clocks.done(opened);
                 }
@@ -461,9 +456,7 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
         let polled = self.probes.turn(&mut self.source, &mut self.next, guard, &mut context);
         let clocks = self.next.clocks().filter(|_| polled.is_none());
         let Some(clocks) = clocks else { return polled };
-        let is_open = |partition: &u32| clocks.rank(*partition).is_some();
-        let unsorted = (0..clocks.count()).filter(|partition| clocks.is_unsorted(*partition));
-        self.unsorted = unsorted.filter(|it| is_open(it) && !self.is_unsorted).collect();
+        self.unsorted = clocks.found_unsorted().collect();
         self.pacer.refresh(clocks);
         None
     }
@@ -604,7 +597,7 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
 
     fn notice(&mut self) -> Option<String> {
         if let Some(clocks) = self.next.clocks()
-            && let Some(far) = clocks.take_far().filter(|_| !self.is_unsorted)
+            && let Some(far) = clocks.take_far()
         {
             let partition = self.partitions.get(far.partition as usize);
             return Some(far.describe(partition.map_or("", String::as_str), clocks.clock()));

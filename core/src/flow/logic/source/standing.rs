@@ -8,7 +8,7 @@ use super::pacer::Patience;
 use super::{SourceLogic, micros};
 use crate::api::source::{
     ConnectorFigure, IDLE_PARTITIONS, PAUSED_PARTITIONS, SILENT_SINCE, Source, UNSORTED_PARTITIONS,
-    WAITS_SINCE,
+    WAITS_FOR_END, WAITS_SINCE,
 };
 use crate::flow::chain::push::Push;
 use crate::pace::Standing;
@@ -56,14 +56,21 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         };
         let figure = |name: &str, of, value| ConnectorFigure { name: name.into(), of, value };
         let (idle, holder) = (clocks.idle() as u64, clocks.holder_since());
+        let should_be_sorted = self.pacer.is_sorted() && !clocks.assumes_unsorted();
+        let waits_for_end = holder.is_some_and(|(partition, _)| {
+            clocks.is_unsorted(partition) && self.source.is_read_once(partition)
+        });
         let mut figures = Vec::new();
         if let Some((partition, since)) = holder {
+            if waits_for_end {
+                figures.push(figure(WAITS_FOR_END, self.partition_name(partition), 1));
+            }
             // A partition that the source has not reached yet is not silent.
             let since = if self.source.is_unread(partition) { self.watermark_at } else { since };
             figures.push(figure(SILENT_SINCE, self.partition_name(partition), self.second(since)));
         }
         figures.push(figure(IDLE_PARTITIONS, String::new(), idle));
-        if self.pacer.is_sorted() && !self.is_unsorted {
+        if should_be_sorted {
             figures.push(figure(UNSORTED_PARTITIONS, String::new(), self.unsorted.len() as u64));
         }
         let (since, first) = (self.pacer.waits_since(), self.pacer.paused().next());
