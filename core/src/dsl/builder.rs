@@ -3,6 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::rc::Rc;
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cell::RefCell;
 use core::sync::atomic::Ordering;
@@ -15,7 +16,7 @@ pub use crate::dsl::error::JobError;
 use crate::dsl::model::{Model, ModelNode, ModelOp};
 use crate::dsl::stream::port;
 use crate::dsl::table::DraftTable;
-use crate::flow::logic::Factory;
+use crate::flow::logic::{Factory, Logic, TaskInfo};
 use crate::flow::operators::window::Spans;
 use crate::flow::operators::window::gaps::Bounds;
 use crate::id::ProcessorId;
@@ -168,6 +169,21 @@ impl Builder {
     pub(crate) fn reserve(&mut self) -> ProcessorId {
         self.slots.push(None);
         ProcessorId(self.slots.len() as u32 - 1)
+    }
+
+    /// Calls `prepare` for each new task of a processor, with what only the whole graph shows.
+    pub(super) fn prepare_tasks(
+        &mut self,
+        processor: ProcessorId,
+        prepare: impl Fn(&mut dyn Logic, &TaskInfo) + Send + Sync + 'static,
+    ) {
+        let Some((_, make)) = &mut self.slots[processor.0 as usize] else { return };
+        let inner = Arc::clone(make);
+        *make = Arc::new(move |task, outputs| {
+            let mut logic = inner(task, outputs);
+            prepare(&mut *logic, task);
+            logic
+        });
     }
 
     pub(crate) fn node(

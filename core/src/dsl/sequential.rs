@@ -4,7 +4,7 @@
 //! time. With several reading tasks, each record and each row in state would need its place in the
 //! input. The operators of the table still run in parallel.
 
-use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::api::key::Key;
 use crate::api::record::Record;
@@ -29,14 +29,9 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
 impl Builder {
     /// Tells the tasks of these sources so.
     pub(super) fn prepare_sequential(&mut self) {
-        for (source, _) in self.sequential.iter().filter(|(_, is_kept)| **is_kept) {
-            let Some((_, make)) = &mut self.slots[source.0 as usize] else { continue };
-            let inner = Arc::clone(make);
-            *make = Arc::new(move |task, outputs| {
-                let mut logic = inner(task, outputs);
-                logic.keep_order(task.parallelism);
-                logic
-            });
+        let kept = self.sequential.iter().filter(|(_, is_kept)| **is_kept);
+        for source in kept.map(|(source, _)| *source).collect::<Vec<_>>() {
+            self.prepare_tasks(source, |logic, task| logic.keep_order(task.parallelism));
         }
     }
 }

@@ -348,15 +348,7 @@ impl Builder {
             let other = (0..nodes.len()).find(|node| !is_harmless(node) && reads_it(node));
             let waits = *waits;
             match other {
-                None => {
-                    let Some((_, make)) = &mut self.slots[processor.0 as usize] else { continue };
-                    let inner = Arc::clone(make);
-                    *make = Arc::new(move |task, outputs| {
-                        let mut logic = inner(task, outputs);
-                        logic.feed_table(waits);
-                        logic
-                    });
-                }
+                None => self.prepare_tasks(processor, move |logic, _| logic.feed_table(waits)),
                 Some(other) if waits => self.errors.push(JobError::SharedTableSource {
                     table: nodes[*table].name.clone(),
                     source_name: name,
