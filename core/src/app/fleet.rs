@@ -146,24 +146,29 @@ impl Fleet {
     }
 
     /// The executor that runs a task: the one on the task's seat, or one of the others if this seat
-    /// is free. Neighbouring tasks have different seats, so that the work of each processor is
-    /// spread.
-    pub(super) fn place(&self, task: TaskId) -> ExecutorId {
-        let seat = seat_of(task, self.seats.len());
-        self.seats[seat].unwrap_or_else(|| {
+    /// is free. `parallelism` is that of its processor.
+    pub(super) fn place(&self, task: TaskId, parallelism: u32) -> ExecutorId {
+        let seats = self.seats.len();
+        let number = number_of(task, parallelism, seats);
+        self.seats[number % seats].unwrap_or_else(|| {
             let left: Vec<_> = self.usable().collect();
-            left[(number_of(task) / self.seats.len() + seat) % left.len()]
+            left[(number / seats + number % seats) % left.len()]
         })
     }
 
     /// As [`Self::place`], on an executor that may run the task. There has to be one.
-    pub(super) fn place_among(&self, task: TaskId, may: impl Fn(ExecutorId) -> bool) -> ExecutorId {
-        let first = self.place(task);
+    pub(super) fn place_among(
+        &self,
+        task: TaskId,
+        parallelism: u32,
+        may: impl Fn(ExecutorId) -> bool,
+    ) -> ExecutorId {
+        let first = self.place(task, parallelism);
         if may(first) {
             return first;
         }
         let left: Vec<_> = self.usable().filter(|executor| may(*executor)).collect();
-        left[number_of(task) % left.len()]
+        left[number_of(task, parallelism, self.seats.len()) % left.len()]
     }
 
     /// The executors that can get tasks.
@@ -182,15 +187,25 @@ impl Fleet {
     }
 }
 
-const fn number_of(task: TaskId) -> usize {
-    task.index as usize + task.processor.0 as usize
+/// Tasks take the seats in the order of this number. If the tasks of a processor fill all seats
+/// equally, they begin at the first one. So tasks with the same index share an executor, as with
+/// Flink's slot sharing, and records between them stay in the process. Other processors begin at
+/// different seats, so that each executor gets work.
+const fn number_of(task: TaskId, parallelism: u32, seats: usize) -> usize {
+    let is_even = (parallelism as usize).is_multiple_of(seats);
+    task.index as usize + if is_even { 0 } else { task.processor.0 as usize }
 }
 
-/// The seat to which a task belongs, if there are this many. The executors of an app sit in the
-/// order of their ids.
+/// The seat of a task whose processor has this parallelism, if there are this many seats. The
+/// executors of an app sit in the order of their ids.
+pub(crate) const fn seat_among(task: TaskId, parallelism: u32, seats: usize) -> usize {
+    number_of(task, parallelism, seats) % seats
+}
+
+/// The seat of a task whose processor's parallelism is not a multiple of the number of seats.
 #[must_use]
 pub const fn seat_of(task: TaskId, seats: usize) -> usize {
-    number_of(task) % seats
+    seat_among(task, 1, seats)
 }
 
 #[cfg(test)]
@@ -211,7 +226,7 @@ mod tests {
 
     fn places(fleet: &Fleet) -> Vec<u32> {
         let task = |index| TaskId { processor: ProcessorId(1), index };
-        (0..8).map(|index| fleet.place(task(index)).0).collect()
+        (0..8).map(|index| fleet.place(task(index), 11).0).collect()
     }
 
     #[test]
@@ -227,6 +242,18 @@ mod tests {
         assert!(fleet.up(ExecutorId(7), Address::default()));
         assert!(fleet.reported(ExecutorId(7)));
         assert_eq!(places(&fleet), [1, 7, 3, 0, 1, 7, 3, 0]);
+    }
+
+    #[test]
+    fn tasks_with_one_index_share_an_executor_if_all_get_as_many() {
+        let mut fleet = fleet(3, 3);
+        let places = |fleet: &Fleet, processor| -> Vec<u32> {
+            let task = |index| TaskId { processor: ProcessorId(processor), index };
+            (0..6).map(|index| fleet.place(task(index), 6).0).collect()
+        };
+        assert_eq!([1, 2].map(|it| places(&fleet, it)), [[0, 1, 2, 0, 1, 2]; 2]);
+        assert!(fleet.lose(Time::ZERO, ExecutorId(1)));
+        assert_eq!([1, 2].map(|it| places(&fleet, it)), [[0, 2, 2, 0, 0, 2]; 2]);
     }
 
     #[test]

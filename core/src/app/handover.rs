@@ -76,7 +76,7 @@ impl Inheritance {
     /// The executor that runs a task. There has to be one.
     pub(super) fn place(&self, fleet: &Fleet, plan: &AppPlan, task: TaskId) -> ExecutorId {
         let processor = plan.processor(task.processor);
-        fleet.place_among(task, |executor| {
+        fleet.place_among(task, processor.map_or(1, |it| it.parallelism), |executor| {
             processor.is_none_or(|processor| self.may_run(executor, processor, plan))
         })
     }

@@ -33,6 +33,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use fleet::seat_among;
 pub use fleet::{EXECUTORS_WAIT, REPLACEMENT_WAIT, seat_of};
 pub use job::{SourceError, plan_job};
 pub use master::{AppMaster, Timer};

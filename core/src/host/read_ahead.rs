@@ -16,7 +16,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::api::sink::ObjectRef;
-use crate::app::{EXECUTORS_WAIT, seat_of};
+use crate::app::{EXECUTORS_WAIT, seat_among};
 use crate::checkpoint::record::{EpochRecord, FOLDER, Record, TaskKey, number_of, object_name};
 use crate::checkpoint::retention::is_part;
 use crate::control::{LaunchOrder, Role};
@@ -267,7 +267,7 @@ impl ReadAhead {
             for index in 0..parallelism {
                 let task = TaskId { processor: id, index };
                 let key = TaskKey { uid: processor.uid.clone(), index, parallelism };
-                if seat_of(task, seats) != seat || self.failed.contains(&task) {
+                if seat_among(task, parallelism, seats) != seat || self.failed.contains(&task) {
                     continue;
                 }
                 let Some(part) = record.tasks.get(&key) else { continue };
