@@ -75,6 +75,17 @@ fn epochs_stay_fresh_under_overload() {
     }
 }
 
+#[test]
+fn seeds_of_overload_that_failed_stay_right() {
+    // An executor gave up its app master after a call of 4 s (two seeds). Two executors worked only
+    // in turn, because each had the other's sink. Windows opened wide in front of a task that
+    // waited for a slow sink.
+    for seed in [1_000_028, 1_000_080, 53_000_106, 53_000_318] {
+        let report = run_overload(seed, &Wanted::default(), &Options::default());
+        assert_eq!(report.violations, [""; 0], "seed {seed}");
+    }
+}
+
 /// Only a change of the parallelism while an app runs gives the engine these choices.
 const SCALING: [Rare; 2] = [Rare::PauseDeadline, Rare::ScaleDeadline];
 

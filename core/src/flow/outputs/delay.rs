@@ -16,6 +16,8 @@
 //!   slow would first fill a window that it never needed.
 //! * Above the floor, nothing is sent while the oldest batch is overdue. No estimate comes before
 //!   this batch is done.
+//! * Fast growth ends when a batch is late, as TCP's slow start does. A reader that waits for its
+//!   own readers looks infinitely fast whenever these have room.
 //! * An estimate gets its square root on top. Small windows gain more by that than large ones, so
 //!   the senders to one reader get equal shares.
 //! * The floor keeps readers busy: one full channel stops the sender for all of them.
@@ -84,6 +86,8 @@ pub(super) struct DelayWindow {
     period: Time,
     /// Since when nothing has been in flight, if that is so.
     idle_since: Time,
+    /// Until when the window grows slowly, because a batch was late.
+    congested_until: Time,
 }
 
 impl DelayWindow {
@@ -98,6 +102,7 @@ impl DelayWindow {
             best: 0,
             period: Time::ZERO,
             idle_since: Time::ZERO,
+            congested_until: Time::ZERO,
         }
     }
 
@@ -188,7 +193,8 @@ impl DelayWindow {
         self.round_trip = self.round_trip.min(delay);
         let target = self.target();
         // A fast reader has one batch at a time, and the next one must be able to be larger.
-        let growth = if self.bounds.is_one_of_many { GROWTH_OF_MANY } else { BATCHES };
+        let opens = self.bounds.is_one_of_many && now >= self.congested_until;
+        let growth = if opens { GROWTH_OF_MANY } else { BATCHES };
         let mut estimate = 2 * (done.in_flight + 1) + growth * done.records;
         if (4 + growth as u32) * delay > target {
             let fits = self.fits(done.in_flight, delay);
@@ -197,6 +203,7 @@ impl DelayWindow {
         estimate = estimate.max(self.bounds.floor);
         if delay > target {
             (self.records, self.best) = (estimate, estimate);
+            self.congested_until = now + CHANNEL_USE_PERIOD;
         } else {
             // A batch in a short queue says nothing against a longer one.
             (self.records, self.best) = (self.records.max(estimate), self.best.max(estimate));
@@ -290,6 +297,20 @@ mod tests {
                 window.processed(Time::ZERO, records);
             }
             assert!(window.batch_records() > 1_000, "{}", window.batch_records());
+        }
+    }
+
+    #[test]
+    fn one_quick_batch_does_not_open_a_window_of_many_after_a_late_one() {
+        let mut window = DelayWindow::new(DelayBounds { is_one_of_many: true, ..LOCAL });
+        window.sent(Time::ZERO, 80, 80);
+        let mut now = Time::ZERO + 2 * TARGET;
+        window.processed(now, 80);
+        for expected in [20..200, 1_000..2_000] {
+            window.sent(now, 20, 20);
+            window.processed(now, 20);
+            assert!(expected.contains(&window.records), "{}", window.records);
+            now = now + CHANNEL_USE_PERIOD;
         }
     }
 
