@@ -6,5 +6,6 @@ mod direct;
 mod hdfs;
 mod kafka;
 mod seeds;
+mod ties;
 mod turmoil;
 mod updates;
