@@ -19,4 +19,3 @@ mod released;
 mod rolling;
 mod state;
 mod strategies;
-mod voters;

@@ -3,6 +3,7 @@
 
 mod leases;
 mod overload;
+mod voters;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -12,7 +12,8 @@ use gear_tests::process::{Ended, Room};
 use gear_tests::rest;
 use serde_json::Value;
 
-const NODE: &str = env!("CARGO_BIN_EXE_node_program");
+use crate::{NODE, alone};
+
 const JOB: &str = env!("CARGO_BIN_EXE_job_chaos");
 const MASTERS: usize = 3;
 /// Longer than an election takes, so that any node that could lead does so.
@@ -20,8 +21,6 @@ const ELECTIONS: Duration = Duration::from_secs(4);
 
 /// A command that needs a silent master is refused within this time.
 const REFUSAL: Duration = Duration::from_secs(5);
-/// How often something is tried that fails if other processes stand still, as on a busy machine.
-const TRIES: u32 = 3;
 
 /// The id of a node, as the command line expects it.
 fn number(cluster: &Cluster, node: usize) -> String {
@@ -59,6 +58,7 @@ fn leader_and_followers(cluster: &mut Cluster) -> [usize; 3] {
 
 #[test]
 fn a_master_whose_data_folder_is_lost_votes_again_once_it_is_readmitted() {
+    let _alone = alone();
     let mut cluster = Cluster::start(NODE, MASTERS, MASTERS);
     let room = Room::new(NODE);
     let [leader, lost, other] = leader_and_followers(&mut cluster);
@@ -126,6 +126,7 @@ fn binaries(cluster: &Cluster, node: usize) -> usize {
 
 #[test]
 fn a_voter_that_is_gone_for_good_makes_way_for_another_node() {
+    let _alone = alone();
     let mut cluster = Cluster::start(NODE, MASTERS + 1, MASTERS);
     let room = Room::new(NODE);
     let [leader, stays, gone] = leader_and_followers(&mut cluster);
@@ -152,13 +153,9 @@ fn a_voter_that_is_gone_for_good_makes_way_for_another_node() {
     // The leader does not count on a voter that does not answer, and names it.
     let silent = [&*of_leader, &of_gone].join(",");
     let named = format!("node {} does not answer", cluster.listens(gone));
-    let is_soon_refused = (0..TRIES).any(|_| {
-        let asked = Instant::now();
-        let refused = voters(&room, &cluster, leader, &["--set", &silent]);
-        refused.refused(&[&named, "repeat the command"]);
-        asked.elapsed() < REFUSAL
-    });
-    assert!(is_soon_refused, "it takes more than {REFUSAL:?} to refuse the command");
+    let asked = Instant::now();
+    voters(&room, &cluster, leader, &["--set", &silent]).refused(&[&named, "repeat the command"]);
+    assert!(asked.elapsed() < REFUSAL, "it takes {:?} to refuse the command", asked.elapsed());
     assert_eq!(who_votes(&room, &cluster, leader), before);
     let fewer = [&*of_leader, &of_stays].join(",");
     let done = voters(&room, &cluster, MASTERS, &["--set", &fewer]).ok();
@@ -192,6 +189,7 @@ fn a_voter_that_is_gone_for_good_makes_way_for_another_node() {
 /// A node that has lost everything comes back as another node at the same address.
 #[test]
 fn a_master_whose_whole_folder_is_lost_votes_again_with_one_command() {
+    let _alone = alone();
     let mut cluster = Cluster::start(NODE, MASTERS, MASTERS);
     let room = Room::new(NODE);
     let [leader, lost, _] = leader_and_followers(&mut cluster);
@@ -221,6 +219,7 @@ fn a_master_whose_whole_folder_is_lost_votes_again_with_one_command() {
 /// The leader does not dial a node that it has forgotten.
 #[test]
 fn a_node_finds_the_masters_that_have_replaced_all_that_it_knew() {
+    let _alone = alone();
     let mut cluster = Cluster::start(NODE, 3, 1);
     let room = Room::new(NODE);
     let [old, new, away] = [0, 1, 2].map(|node| number(&cluster, node));
@@ -242,6 +241,7 @@ fn a_node_finds_the_masters_that_have_replaced_all_that_it_knew() {
 
 #[test]
 fn the_first_node_returns_to_its_cluster_after_its_whole_data_folder_was_lost() {
+    let _alone = alone();
     let mut cluster = Cluster::start(NODE, MASTERS, 1);
     let room = Room::new(NODE);
     let (_, id) = cluster.identity(0).expect("the node belongs to the cluster");
@@ -283,7 +283,7 @@ fn the_first_node_returns_to_its_cluster_after_its_whole_data_folder_was_lost() 
         lose(cluster);
         joins(cluster) == id
     };
-    assert!((0..TRIES).any(|_| returns(&mut cluster)), "{}", cluster.logs());
+    assert!(returns(&mut cluster), "{}", cluster.logs());
 
     // If no other node answers, it cannot know of the cluster, and creates another one. The other
     // nodes must continue nevertheless.
@@ -297,6 +297,6 @@ fn the_first_node_returns_to_its_cluster_after_its_whole_data_folder_was_lost() 
     });
     assert!(!cluster.has_ended(1) && !cluster.has_ended(2), "{}", cluster.logs());
     // The message says what to do.
-    assert!((0..TRIES).any(|_| returns(&mut cluster)), "{}", cluster.logs());
+    assert!(returns(&mut cluster), "{}", cluster.logs());
     cluster.wait_for("the node is ready", |cluster| cluster.is_ready(0));
 }
