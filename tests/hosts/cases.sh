@@ -121,6 +121,12 @@ case_packets() {
   loses_large_packets "$(app follower)"
 }
 
+# Commands ask this host first.
+case_first() {
+  runs_everywhere 20000
+  loses_large_packets "${HOSTS[0]}"
+}
+
 case_leader() {
   runs_everywhere 20000
   loses_large_packets "$(app leader)"

@@ -27,6 +27,8 @@ within() {
     fi
     sleep 0.5
   done
+  # The last try itself may have taken long.
+  ((SECONDS - began <= limit + slack)) || fail "only after $((SECONDS - began)) s of $limit: $what"
   echo "after $((SECONDS - began)) s of $limit: $what"
 }
 

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt as _};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use rustls::InvalidMessage::InvalidContentType;
 use serde::Serialize;
@@ -26,9 +27,9 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 /// Time limit for a transfer: enough for the largest binary over a slow connection.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(3_600);
-/// If a client knows several nodes, and one of them is silent for this long, it asks the next one.
-/// An answer takes less time, also if the masters first elect a leader.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// If a client knows several nodes, and one of them is silent for this long, it also asks the next
+/// one. Most answers take a few milliseconds.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
 /// Maximum size of an answer that is read as a whole.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
@@ -179,7 +180,7 @@ pub struct Client {
     token: Option<Token>,
     hops: bool,
     within: Option<Duration>,
-    /// Another node is asked if one is silent for this long.
+    /// Another node is also asked if one is silent for this long.
     silence: Duration,
     key: Option<String>,
     /// An answer may have been out of date.
@@ -346,35 +347,36 @@ impl Client {
     }
 
     /// Sends a request to the current node. If that cannot be reached, it has got nothing, and the
-    /// next one gets the request. A broken node may also accept connections and never answer. Then
-    /// the next one gets only a GET request, which changes nothing.
+    /// next one gets the request. A half-broken node may also be silent. Then the next one gets
+    /// only a GET request, which changes nothing, and the first answer counts (a hedged request).
     async fn send(&self, request: RequestBuilder) -> Result<Response, ClientError> {
         let mut request = request.build().map_err(|error| self.unreachable(&error))?;
         let path = request.url()[Position::BeforePath..].to_owned();
-        let mut more = self.nodes.all.len() - 1;
+        let Nodes { all, current } = &*self.nodes;
+        let (mut place, mut more) = (current.load(Ordering::Relaxed), all.len() - 1);
+        let mut asked = FuturesUnordered::new();
         loop {
-            let NodeAddress { at, base, .. } = self.nodes.current();
+            let NodeAddress { at, base, .. } = &all[place];
             let url = Url::parse(&format!("{base}{path}")).map_err(|error| {
                 let reason = format!("it is not a valid address: {error}");
                 ClientError::Unreachable { at: at.clone(), reason }
             });
             *request.url_mut() = url?;
             let again = request.try_clone().filter(|_| more > 0);
-            let is_harmless = again.as_ref().is_some_and(|it| it.method() == Method::GET);
+            let is_harmless = again.is_some() && request.method() == Method::GET;
             let patience = if is_harmless { self.silence } else { Duration::MAX };
-            request = match (timeout(patience, self.http.execute(request)).await, again) {
-                (Ok(Ok(response)), _) => return Ok(response),
-                (Ok(Err(error)), Some(again)) if error.is_connect() => again,
-                (Ok(Err(error)), _) => return Err(self.unreachable(&error)),
-                (Err(_), Some(again)) => again,
-                (Err(_), None) => {
-                    let (at, reason) = (at.clone(), "it did not answer in time".into());
-                    return Err(ClientError::Unreachable { at, reason });
+            asked.push(self.http.execute(request).map(move |answer| (place, answer)));
+            while let Ok(Some((from, answer))) = timeout(patience, asked.next()).await {
+                current.store(from, Ordering::Relaxed);
+                match answer {
+                    Ok(response) => return Ok(response),
+                    Err(error) if error.is_connect() && again.is_some() => break,
+                    Err(error) if asked.is_empty() => return Err(self.unreachable(&error)),
+                    Err(_) => {}
                 }
-            };
-            more -= 1;
-            let next = (self.nodes.current.load(Ordering::Relaxed) + 1) % self.nodes.all.len();
-            self.nodes.current.store(next, Ordering::Relaxed);
+            }
+            request = again.expect("the last node is waited for until all have answered");
+            (place, more) = ((place + 1) % all.len(), more - 1);
         }
     }
 
@@ -499,6 +501,21 @@ mod tests {
         let client = Client { silence: Duration::from_millis(50), ..client };
         assert!(client.get::<bool>("/ready").await.expect("the second node answers"));
         assert_eq!(client.address(), at[1], "the next request goes there at once");
+        answered.join().expect("it does not panic");
+    }
+
+    #[tokio::test]
+    async fn a_slow_answer_counts_although_another_node_was_asked_meanwhile() {
+        let [slow, broken] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
+        let at = [&slow, &broken].map(|it| it.local_addr().expect("it is bound").to_string());
+        let answered = std::thread::spawn(move || {
+            answer(&broken, "");
+            answer(&slow, "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ntrue")
+        });
+        let client = Http::new(None).expect("there is no authority").at(&at.join(","), None);
+        let client = Client { silence: Duration::from_millis(50), ..client };
+        assert!(client.get::<bool>("/ready").await.expect("the first node answers"));
+        assert_eq!(client.address(), at[0]);
         answered.join().expect("it does not panic");
     }
 
