@@ -133,6 +133,10 @@ export class Checkup {
     if (problem && !isUnknown && problem.code !== "file") {
       return h("p", { class: "reason" }, "The nodes were not checked: ", sentence(problem.message));
     }
+    // What does not answer takes seconds to fail, and meanwhile everything would look well.
+    if (!problem && !this.poll.answer) {
+      return h("p", { class: "reason" }, "The nodes are checking their peers and the store.");
+    }
     const found = (this.answer?.findings ?? []).filter(
       ({ nodes }) => nodes.every(isExpected) && (!node || nodes.includes(node)),
     );
