@@ -19,7 +19,7 @@ fn in_hdfs(bug: Bug, known: u64) {
 bugs! {
     faults::Fault, in_hdfs;
     position_of_read_ahead: PositionOfReadAhead, 124;
-    cut_lines: CutLines, 0;
+    cut_lines: CutLines, 5;
     leave_out_sync: LeaveOutSync, 19;
     publish_before_record: PublishBeforeRecord, 13;
     remove_before_record: RemoveBeforeRecord, 5;

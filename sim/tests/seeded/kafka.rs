@@ -30,10 +30,10 @@ bugs! {
     leave_out_epoch_number: LeaveOutEpochNumber, 22;
     look_before_fence: LookBeforeFence, 22;
     produce_newest_first: ProduceNewestFirst, 22;
-    collect_before_produced: CollectBeforeProduced, 315;
+    collect_before_produced: CollectBeforeProduced, 26;
     wait_for_uncommitted: WaitForUncommitted, 3;
     forget_part: ForgetPart, 22;
-    end_unheard: EndUnheard, 758;
+    end_unheard: EndUnheard, 1_076;
     latest_when_gone: LatestWhenGone, 52;
     begin_anew_out_of_range: BeginAnewOutOfRange, 90;
     earliest_for_latest: EarliestForLatest, 407;
@@ -65,7 +65,7 @@ fn in_growing(bug: Bug, known: u64) {
 // added. This does not happen in the first 1,500 seeds of `kafka`.
 bugs! {
     host::Fault, in_growing;
-    deal_again: DealAgain, 29;
+    deal_again: DealAgain, 0;
 }
 
 // To find `DeployUnrecorded`, an app master must be cut off together with an executor, while its
