@@ -30,6 +30,9 @@ const TRANSFER_TIME_MAX: Duration = Duration::from_secs(3_600);
 /// If a client knows several nodes, and one of them is silent for this long, it also asks the next
 /// one. Most answers take a few milliseconds.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// If one node cannot serve a request, the slower answer of another one is awaited for this long.
+/// An answer takes less time, also if the masters first elect a leader.
+const SLOW_ANSWER_MAX: Duration = Duration::from_secs(10);
 /// Maximum size of an answer that is read as a whole.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
@@ -369,6 +372,13 @@ impl Client {
             while let Ok(Some((from, answer))) = timeout(patience, asked.next()).await {
                 current.store(from, Ordering::Relaxed);
                 match answer {
+                    // A node that is still starting refuses at once, and must not win by that.
+                    Ok(refusal) if refusal.status().is_server_error() => {
+                        let slower = timeout(SLOW_ANSWER_MAX, asked.next()).await;
+                        let Ok(Some((from, Ok(response)))) = slower else { return Ok(refusal) };
+                        current.store(from, Ordering::Relaxed);
+                        return Ok(response);
+                    }
                     Ok(response) => return Ok(response),
                     Err(error) if error.is_connect() && again.is_some() => break,
                     Err(error) if asked.is_empty() => return Err(self.unreachable(&error)),
@@ -506,17 +516,20 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_answer_counts_although_another_node_was_asked_meanwhile() {
-        let [slow, broken] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
-        let at = [&slow, &broken].map(|it| it.local_addr().expect("it is bound").to_string());
-        let answered = std::thread::spawn(move || {
-            answer(&broken, "");
-            answer(&slow, "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ntrue")
-        });
-        let client = Http::new(None).expect("there is no authority").at(&at.join(","), None);
-        let client = Client { silence: Duration::from_millis(50), ..client };
-        assert!(client.get::<bool>("/ready").await.expect("the first node answers"));
-        assert_eq!(client.address(), at[0]);
-        answered.join().expect("it does not panic");
+        for failure in ["", "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n"] {
+            let [slow, broken] =
+                [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
+            let at = [&slow, &broken].map(|it| it.local_addr().expect("it is bound").to_string());
+            let answered = std::thread::spawn(move || {
+                answer(&broken, failure);
+                answer(&slow, "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ntrue")
+            });
+            let client = Http::new(None).expect("there is no authority").at(&at.join(","), None);
+            let client = Client { silence: Duration::from_millis(50), ..client };
+            assert!(client.get::<bool>("/ready").await.expect("the first node answers"));
+            assert_eq!(client.address(), at[0]);
+            answered.join().expect("it does not panic");
+        }
     }
 
     #[tokio::test]
