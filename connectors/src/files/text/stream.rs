@@ -28,6 +28,9 @@ impl<R: Read> Read for Text<R> {
         while self.text.position() == self.text.get_ref().len() as u64
             && let Some(decoder) = &mut self.decoder
         {
+            if let Some(stream) = self.stream.as_mut().filter(|_| decoder.is_needless()) {
+                return stream.read(buffer);
+            }
             self.text.set_position(0);
             self.text.get_mut().clear();
             if let Some(stream) = self.stream.as_mut().filter(|_| decoder.needs_input())
