@@ -100,6 +100,7 @@ impl PartitionClocks {
     /// The source says that the partitions that are added from now on are in any order.
     pub(crate) const fn assume_unsorted(&mut self) {
         self.assumed = Outlook::Unsorted(EventTime::MIN);
+        self.had_unsorted = true;
     }
 
     pub(crate) fn assumes_unsorted(&self) -> bool {
@@ -115,6 +116,7 @@ impl PartitionClocks {
     /// The partition holds the watermark back until it has been read.
     pub(crate) fn set_unsorted(&mut self, partition: u32) {
         self.outlooks[partition as usize] = Outlook::Unsorted(EventTime::MIN);
+        self.had_unsorted = true;
     }
 
     pub(crate) fn is_unsorted(&self, partition: u32) -> bool {
@@ -129,6 +131,9 @@ impl PartitionClocks {
     /// A partition that never ends has been read as far as it goes. From here on, its watermark
     /// follows its records as in any stream.
     pub(crate) fn release_unsorted(&mut self, is_read: impl Fn(u32) -> bool) {
+        if !self.had_unsorted {
+            return;
+        }
         for (partition, outlook) in (0..).zip(&mut self.outlooks) {
             if matches!(outlook, Outlook::Unsorted(_)) && is_read(partition) {
                 *outlook = Outlook::UNKNOWN;

@@ -54,6 +54,8 @@ pub struct PartitionClocks {
     activity: Vec<Activity>,
     /// What the probes of each partition have shown.
     outlooks: Vec<Outlook>,
+    /// False if no partition was ever unsorted, so that none has to be looked for.
+    had_unsorted: bool,
     /// What is known about a partition before its probes.
     assumed: Outlook,
     /// A seeded bug.
@@ -108,6 +110,7 @@ impl PartitionClocks {
             generators: Vec::new(),
             activity: Vec::new(),
             outlooks: Vec::new(),
+            had_unsorted: false,
             assumed: Outlook::UNKNOWN,
             ignores_unread: false,
             were_idle: Vec::new(),
