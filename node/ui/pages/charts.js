@@ -112,7 +112,9 @@ export class Charts {
     const asked = this.hasSpans ? place().query.get("span") : null;
     const span = SPANS.find((it) => it.id === asked) ?? SPANS[1];
     const to = answer.at.at(-1) ?? Date.now() / 1000;
-    const from = to - 60 * Number(span.id || MINUTES);
+    // The lines of a young app would be squeezed against the right edge.
+    const begun = Math.min(answer.at[0] ?? to, to - 60 * Number(SPANS[0].id));
+    const from = Math.max(begun, to - 60 * Number(span.id || MINUTES));
     const shown = CHARTS.filter(({ id }) =>
       which ? which.includes(id) : answer.figures(id).some((it) => it !== null),
     );

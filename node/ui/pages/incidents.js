@@ -69,8 +69,7 @@ const COLUMNS = [
     title: "Why",
     narrow: true,
     value: (row) => clip(row.text, 500),
-    view: (row) =>
-      h("span", null, row.process ? [named(row.process, 40), ": "] : null, sentence(row.text, 500)),
+    view: (row) => sentence((row.process ? `${clip(row.process, 40)}: ` : "") + row.text, 540),
   },
   {
     id: "by",
