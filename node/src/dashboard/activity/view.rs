@@ -351,9 +351,9 @@ pub struct Rescaled {
 }
 
 impl AppHistory {
-    /// Adds a point, whose figures are in the order of the lists; `NAN` stands for an unknown one.
-    pub(crate) fn push(&mut self, at: f64, point: &[f32; POINT_FIGURES]) {
-        let lists: [&mut Vec<Option<f32>>; POINT_FIGURES] = [
+    /// The lists of figures, in the order of a point.
+    const fn lists(&mut self) -> [&mut Vec<Option<f32>>; POINT_FIGURES] {
+        [
             &mut self.records_in_per_second,
             &mut self.records_out_per_second,
             &mut self.bytes_in_per_second,
@@ -363,10 +363,38 @@ impl AppHistory {
             &mut self.clock_lag_seconds,
             &mut self.latency_p99_seconds,
             &mut self.busy_most,
-        ];
+        ]
+    }
+
+    /// Adds a point; `NAN` stands for an unknown figure.
+    pub(crate) fn push(&mut self, at: f64, point: &[f32; POINT_FIGURES]) {
         self.at.push(at);
-        for (list, figure) in lists.into_iter().zip(point) {
+        for (list, figure) in self.lists().into_iter().zip(point) {
             list.push((!figure.is_nan()).then_some(*figure));
         }
+    }
+
+    /// Joins the histories of the nodes on which the app master has run, with a gap at each move.
+    #[cfg(feature = "server")]
+    pub(crate) fn joined(parts: Vec<Self>) -> Self {
+        let (mut joined, mut points) = (Self::default(), Vec::new());
+        for (node, mut part) in parts.into_iter().enumerate() {
+            for (place, at) in std::mem::take(&mut part.at).into_iter().enumerate() {
+                let figure = |list: &mut Vec<Option<f32>>| *list.get(place)?;
+                points.push((at, node, part.lists().map(|it| figure(it).unwrap_or(f32::NAN))));
+            }
+            joined.rescaled.append(&mut part.rescaled);
+            joined.processor = part.processor;
+        }
+        joined.rescaled.sort_by(|one, other| one.at.total_cmp(&other.at));
+        points.sort_by(|one, other| one.0.total_cmp(&other.0));
+        let mut last = None;
+        for (at, node, point) in points {
+            if let Some((before, _)) = last.replace((at, node)).filter(|(_, it)| *it != node) {
+                joined.push(at.midpoint(before), &[f32::NAN; POINT_FIGURES]);
+            }
+            joined.push(at, &point);
+        }
+        joined
     }
 }

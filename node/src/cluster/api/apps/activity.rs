@@ -179,8 +179,8 @@ pub(crate) async fn view(
     answer::<AppView>(&api, &api.app(&app).await?, AppQuery::View(query.tasks), forwarded).await
 }
 
-/// Shows what an app or one of its processors did during the last two hours. The history begins
-/// when the app master starts on its node, and is kept for two hours after the end of the app.
+/// Shows what an app or one of its processors did during the last two hours. Each node remembers
+/// the time in which the app master ran there, for two hours or until the node restarts.
 #[utoipa::path(get, path = "/apps/{app}/history", operation_id = "app_history", tag = TAG,
     params(("app" = String, Path), HistoryQuery),
     responses((status = 200, body = AppHistory), (status = "default", body = Problem)))]
@@ -190,8 +190,22 @@ pub(crate) async fn history(
     Params(query): Params<HistoryQuery>,
     forwarded: Forwarded,
 ) -> Result<Response, Problem> {
-    let query = AppQuery::History(query.processor);
-    answer::<AppHistory>(&api, &api.app(&app).await?, query, forwarded).await
+    let (app, processor) = (api.app(&app).await?, query.processor.as_deref());
+    if app.restarts > 0 {
+        let here = api.backend().recorder().and_then(|it| it.history(app.app, processor));
+        let mut parts = Vec::from_iter(here);
+        if !forwarded.0 {
+            let path = format!("/api/v1/apps/{}/history", app.app.0);
+            let (nodes, path) =
+                (api.others().reachable(), with_parameter(&path, "processor", processor));
+            let answers = api.others().ask::<AppHistory>(nodes, &path, NODE_TIME_MAX).await;
+            parts.extend(answers.into_iter().filter_map(|(_, answer)| answer.ok()));
+        }
+        if !parts.is_empty() {
+            return Ok(Json(AppHistory::joined(parts)).into_response());
+        }
+    }
+    answer::<AppHistory>(&api, &app, AppQuery::History(query.processor), forwarded).await
 }
 
 /// Says which window of an app gives no result yet, and which partition it waits for.

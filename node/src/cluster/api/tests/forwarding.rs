@@ -66,6 +66,21 @@ fn client(of: &RestServer) -> Client {
 }
 
 #[tokio::test]
+async fn the_history_of_an_app_goes_on_when_its_app_master_has_moved() {
+    let pair = pair([b"key", b"key"]);
+    for double in pair.doubles.iter().rev() {
+        double.apps.lock().expect("not poisoned")[0].restarts = 1;
+        double.recorder.take(&figures());
+    }
+    for served in &pair.served {
+        let history: AppHistory =
+            client(served).get("/api/v1/apps/1/history").await.expect("both tell");
+        assert_eq!(history.queue_bytes, [Some(0.0), None, Some(0.0)], "with a gap at the move");
+        assert!(history.at.is_sorted() && history.at.len() == 3, "{history:?}");
+    }
+}
+
+#[tokio::test]
 async fn what_concerns_an_app_is_asked_of_its_app_master_s_node() {
     let pair = pair([b"key", b"key"]);
     let client = client(&pair.served[1]);
