@@ -17,6 +17,7 @@ leaves_and_returns() {
   mapfile -t others < <(printf '%s\n' "${HOSTS[@]}" | grep -vx "$1")
   within 30 "the work has left $1" has_tasks_on "${others[@]}"
   commits 40
+  says "$(gear-node nodes)" shunned "node $1:7400 gets no work" || fail "$(gear-node nodes)"
   (($(app restarts) <= 6)) || fail "$(app restarts) restarts"
   heal "$1"
   began=$SECONDS

@@ -17,6 +17,7 @@ use crate::checkpoint::read_out;
 use crate::checkpoint::record::TaskKey;
 use crate::checkpoint::recovery::{self, RecoveryError};
 use crate::compat::{Reason, ReasonKind};
+use crate::control::Address;
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults, Rare};
 use crate::id::{Attempt, ExecutorId, TaskId};
@@ -102,7 +103,9 @@ impl<F: Faults> AppMaster<F> {
         let (Some(uid), Some(place)) = (self.plan.uid(task), self.tasks.region_of(task)) else {
             return;
         };
-        let mut failure_text = format!("`{uid}` (task {}) has failed: {reason}", task.index);
+        let host = self.tasks.placement.get(&task).and_then(|it| self.address_of(*it));
+        let host = host.map(|address| format!("at {address}, ")).unwrap_or_default();
+        let mut failure_text = format!("{host}`{uid}` (task {}) has failed: {reason}", task.index);
         self.scaling.note_trouble(&failure_text);
         // If a new task fails before its first epoch, the tasks before it come back.
         let kind = if self.scaling.tries(task.processor) { ErrorKind::Retry } else { kind };
@@ -125,8 +128,9 @@ impl<F: Faults> AppMaster<F> {
         let moves = kind == ErrorKind::Retry && self.last_move.allows_next(failures, of_app);
         let text = if is_outage {
             let index = task.index;
-            let text =
-                format!("`{uid}` (task {index}) has failed {failures} times in a row: {reason}");
+            let text = format!(
+                "{host}`{uid}` (task {index}) has failed {failures} times in a row: {reason}"
+            );
             failure_text = Reason::new(ReasonKind::Outage, &text).to_string();
             // If the masters end the app, this is the reason that they give.
             failure_text.clone()
@@ -146,6 +150,11 @@ impl<F: Faults> AppMaster<F> {
         if moves {
             self.replace(now, executor, out);
         }
+    }
+
+    /// Where an executor of a cluster listens, while its link is up.
+    pub(crate) fn address_of(&self, executor: ExecutorId) -> Option<&Address> {
+        self.fleet.as_ref()?.address(executor)
     }
 
     /// Why a task has failed last whose region has not made progress since. None if `warning`,

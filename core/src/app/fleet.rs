@@ -181,6 +181,10 @@ impl Fleet {
         self.up.keys().copied()
     }
 
+    pub(super) fn address(&self, executor: ExecutorId) -> Option<&Address> {
+        self.up.get(&executor).map(|up| &up.address)
+    }
+
     /// The addresses of all executors whose links are up.
     pub(super) fn addresses(&self) -> BTreeMap<ExecutorId, Address> {
         self.up.iter().map(|(executor, up)| (*executor, up.address.clone())).collect()

@@ -9,13 +9,13 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Address, Role};
+use super::{Address, ProcessId, Role};
 use crate::id::{AppId, AppTerm, NodeId};
 use crate::time::Duration;
 
 /// The first version of the protocol that has the messages of this module.
 pub(crate) const HEALTH_SINCE: u16 = 12;
-/// A process complains when it has waited this long for the checkpoint store or a peer.
+/// A process complains when it has waited this long for the checkpoint store, a peer or a folder.
 pub(crate) const COMPLAINT_AFTER: Duration = Duration::from_secs(3);
 /// Most complaints in a message. A few are enough to find the host, and a short message also passes
 /// a link that drops large packets.
@@ -37,7 +37,7 @@ pub enum HealthMessage {
         app: AppId,
         /// The app master's term.
         term: AppTerm,
-        /// The complaints; never empty.
+        /// The complaints.
         complaints: Vec<Complaint>,
     },
     /// Node to every master: its witness listens here, on a port that is chosen like a job's.
@@ -62,6 +62,37 @@ pub enum HealthMessage {
     },
 }
 
+/// Which nodes get no work, and why processes were taken from theirs. Only the leader knows this,
+/// and only since it leads.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HealthStatus {
+    /// The shunned nodes, each with the check that it has failed.
+    pub shunned: BTreeMap<NodeId, String>,
+    /// The processes that were last moved or given up, each with the reason.
+    pub removed: Vec<(ProcessId, Removal)>,
+}
+
+impl HealthStatus {
+    /// What it says to people.
+    pub(crate) fn texts(&mut self) -> impl Iterator<Item = &mut String> {
+        let lost = self.removed.iter_mut().filter_map(|(_, removal)| match removal {
+            Removal::Moved(_) => None,
+            Removal::Lost(why) => Some(why),
+        });
+        self.shunned.values_mut().chain(lost)
+    }
+}
+
+/// Why the leader has taken a process from its node. The node only learns that it has to stop it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Removal {
+    /// Another process has taken its place on this node, as planned.
+    Moved(NodeId),
+    /// It was given up, for this reason.
+    Lost(String),
+}
+
 /// A process of an app has waited for something for a while.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -79,9 +110,16 @@ pub(crate) enum Target {
     Store,
     /// Another process of the app, and where it listens.
     Process(Role, Address),
+    /// A folder to which a sink writes.
+    Folder(String),
 }
 
 impl Complaint {
+    /// True if a peer with this version of the protocol can read it.
+    pub(crate) const fn is_known_in(&self, version: u16) -> bool {
+        version >= if matches!(self.target, Target::Folder(_)) { 13 } else { HEALTH_SINCE }
+    }
+
     /// False while the target may only be slow.
     pub(crate) fn is_serious(&self) -> bool {
         !self.error.is_empty() || self.waited >= SLOW_AFTER
@@ -100,6 +138,7 @@ impl fmt::Display for Target {
         match self {
             Self::Store => f.write_str("the checkpoint store"),
             Self::Process(role, address) => write!(f, "{} at {address}", name(*role)),
+            Self::Folder(folder) => write!(f, "the file system of `{folder}`"),
         }
     }
 }

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 pub use earlier::{EarlierVersions, FoundEpoch};
-pub use health::{Complaint, HealthMessage};
+pub use health::{Complaint, HealthMessage, HealthStatus, Removal};
 pub use quorum::{Position, QuorumContent, QuorumMessage};
 
 use crate::id::{
@@ -237,6 +237,11 @@ impl ControlMessage {
     /// The report that a process of an earlier version gets in place of this one; none if it gets
     /// the message as it is.
     pub(crate) fn for_earlier(&self, version: u16) -> Option<Self> {
+        if let Self::Health(HealthMessage::Complaints { app, term, complaints }) = self {
+            let complaints = complaints.iter().filter(|it| it.is_known_in(version)).cloned();
+            let (app, term, complaints) = (*app, *term, complaints.collect());
+            return Some(Self::Health(HealthMessage::Complaints { app, term, complaints }));
+        }
         let Self::OriginReport { report, records, trouble, .. } = self else { return None };
         if version >= Self::ORIGIN_SINCE {
             return None;
@@ -454,6 +459,8 @@ pub enum Request {
         /// The app that prepares.
         app: AppId,
     },
+    /// Say which nodes are shunned, and why processes were moved or given up.
+    Health,
 }
 
 impl Request {
@@ -462,6 +469,7 @@ impl Request {
     #[must_use]
     pub const fn since(&self) -> u16 {
         match self {
+            Self::Health => 13,
             Self::CallOff { .. } => 9,
             Self::Input { .. } => 5,
             Self::Update { .. } => 4,
@@ -506,6 +514,8 @@ pub enum Reply {
         /// The reason, and what to do.
         reason: String,
     },
+    /// The answer to [`Request::Health`].
+    Health(HealthStatus),
 }
 
 /// What the masters know about an app.

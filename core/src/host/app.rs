@@ -449,7 +449,8 @@ impl<F: Faults> AppProcess<F> {
         let from = Role::AppMaster(term);
         let own =
             self.store.complaint(now, from).into_iter().chain(self.links.complaints(now, from));
-        let complaints = self.complaints.gather(now, own.collect(), &self.lost, out);
+        let address = |executor| self.app_master.address_of(executor);
+        let complaints = self.complaints.gather(now, own.collect(), &self.lost, address, out);
         if !complaints.is_empty() {
             let message = HealthMessage::Complaints { app, term, complaints };
             self.tell_masters(now, &ControlMessage::Health(message), out);

@@ -1,16 +1,17 @@
-//! Notices that a process of an app waits for its checkpoint store or for a peer, and gathers the
-//! complaints of an app for the masters.
+//! Notices that a process of an app waits for its checkpoint store, a peer or a folder, and gathers
+//! the complaints of an app for the masters.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::process::ProcessEffect;
 use crate::control::health::{COMPLAINT_AFTER, COMPLAINTS_MAX, Target, brief};
-use crate::control::{Complaint, Role};
-use crate::id::{ExecutorId, Token};
+use crate::control::{Address, Complaint, Role};
+use crate::id::{ExecutorId, TaskId, Token};
 use crate::limits::{FIGURES_INTERVAL, STORE_BACKOFF_MAX};
-use crate::request::{Level, Notice, Ranges, StoreReply, StoreRequest};
+use crate::request::{IoRequest, Level, Notice, Ranges, StoreReply, StoreRequest};
 use crate::time::{Duration, Time};
 
 /// A connection works if it stays open for this long. One that a link with too small packets cuts
@@ -83,6 +84,36 @@ impl StoreWaits {
     }
 }
 
+/// The open requests of sinks for files, with their times and folders. A mount that hangs gives no
+/// error, however long one waits.
+#[derive(Debug, Default)]
+pub(super) struct FolderWaits(BTreeMap<(TaskId, Token), (Time, String)>);
+
+impl FolderWaits {
+    pub(super) fn asked(&mut self, now: Time, task: TaskId, token: Token, request: &IoRequest) {
+        let path = match request {
+            IoRequest::Write { path, .. }
+            | IoRequest::Sync { path }
+            | IoRequest::Remove { path } => path,
+            IoRequest::CopyPrefix { to, .. } | IoRequest::Publish { to, .. } => to,
+            IoRequest::Print { .. } | IoRequest::Call { .. } | IoRequest::Ask(_) => return,
+        };
+        let folder = path.rsplit_once('/').map_or(".", |(folder, _)| folder);
+        self.0.insert((task, token), (now, brief(folder)));
+    }
+
+    pub(super) fn answered(&mut self, task: TaskId, token: Token) {
+        self.0.remove(&(task, token));
+    }
+
+    pub(super) fn complaint(&self, now: Time, from: Role) -> Option<Complaint> {
+        let (since, folder) = self.0.values().min()?;
+        let (waited, error) = (now.since(*since), String::new());
+        let target = (waited >= COMPLAINT_AFTER).then(|| Target::Folder(folder.clone()))?;
+        Some(Complaint { from, target, waited, error })
+    }
+}
+
 /// Since when a link has had no connection that works.
 #[derive(Debug)]
 pub(super) struct PeerWait {
@@ -148,11 +179,12 @@ impl Complaints {
 
     /// The complaints for the masters: the app master's `own`, and those of executors. New ones go
     /// to the log. Those of and about `lost` executors do not count.
-    pub(super) fn gather(
+    pub(super) fn gather<'a>(
         &mut self,
         now: Time,
         mut all: Vec<Complaint>,
         lost: &BTreeSet<ExecutorId>,
+        address: impl Fn(ExecutorId) -> Option<&'a Address>,
         out: &mut Vec<ProcessEffect>,
     ) -> Vec<Complaint> {
         self.heard.retain(|executor, (at, _)| {
@@ -168,7 +200,12 @@ impl Complaints {
         for complaint in all.iter().filter(|complaint| complaint.is_serious()) {
             let key = (complaint.from, complaint.target.clone());
             if !before.contains(&key) {
-                let text = complaint.describe("");
+                let at = match complaint.from {
+                    Role::Executor(executor) => address(executor),
+                    Role::AppMaster(_) => None,
+                };
+                let text =
+                    complaint.describe(&at.map(|at| format!(" at {at}")).unwrap_or_default());
                 out.push(ProcessEffect::Notice(Notice { level: Level::Warning, text }));
             }
             self.told.insert(key);
@@ -200,6 +237,21 @@ mod tests {
         assert_eq!(error(&wait, 15_000), Some("clock skew".into()));
         wait.answered(at(15_100), &StoreReply::Done);
         assert_eq!(error(&wait, 20_000), None);
+    }
+
+    #[test]
+    fn a_silent_folder_is_complained_about_to_peers_that_know_such_complaints() {
+        let (mut waits, from) = (FolderWaits::default(), Role::Executor(ExecutorId(1)));
+        let task = TaskId { processor: crate::id::ProcessorId(1), index: 0 };
+        waits.asked(at(0), task, Token(1), &IoRequest::Print { bytes: Vec::new() });
+        waits.asked(at(1_000), task, Token(2), &IoRequest::Sync { path: "/mnt/out/a".into() });
+        assert_eq!(waits.complaint(at(3_999), from), None);
+        let complaint = waits.complaint(at(12_000), from).expect("it has waited");
+        let text = "executor 1 has waited 11 s for the file system of `/mnt/out` (no answer)";
+        assert_eq!(complaint.describe(""), text);
+        assert_eq!((complaint.is_known_in(12), complaint.is_known_in(13)), (false, true));
+        waits.answered(task, Token(2));
+        assert_eq!(waits.complaint(at(12_000), from), None);
     }
 
     #[test]

@@ -7,14 +7,14 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::complaints::StoreWaits;
+use super::complaints::{FolderWaits, StoreWaits};
 use super::figures::ProcessFigures;
 use super::links::Links;
 use super::lost::LostExecutors;
 use super::process::{Answer, Command, Process, ProcessEffect, ProcessInput};
 use super::sockets::{Heard, Local, Sockets};
 use super::{Fault, Faults};
-use crate::control::health::{COMPLAINTS_MAX, HEALTH_SINCE};
+use crate::control::health::COMPLAINTS_MAX;
 use crate::control::{Address, LaunchOrder, Peer, Role};
 use crate::effect::Effect;
 use crate::executor::{Activity, Executor, PreparedState, Program};
@@ -55,6 +55,7 @@ pub struct ExecutorProcess<F: Faults> {
     app_master: Option<Peer>,
     lost: LostExecutors,
     store: StoreWaits,
+    folders: FolderWaits,
     /// Why a task has failed since the last deployment.
     failure: Option<String>,
     /// True after this process has asked to exit.
@@ -92,6 +93,7 @@ impl<F: Faults> ExecutorProcess<F> {
             app_master: None,
             lost: LostExecutors::default(),
             store: StoreWaits::default(),
+            folders: FolderWaits::default(),
             failure: None,
             exits: false,
             pulse: None,
@@ -355,11 +357,13 @@ impl<F: Faults> ExecutorProcess<F> {
     /// Tells the app master what this process has waited for in vain.
     fn complain(&mut self, now: Time) {
         let from = Role::Executor(self.id);
-        let all =
-            self.store.complaint(now, from).into_iter().chain(self.links.complaints(now, from));
-        let complaints: Vec<_> = all.take(COMPLAINTS_MAX).collect();
         let version = self.app_master.and_then(|peer| self.links.version(peer, &self.sockets));
-        if !complaints.is_empty() && version >= Some(HEALTH_SINCE) {
+        let all = self.store.complaint(now, from).into_iter();
+        let all =
+            all.chain(self.links.complaints(now, from)).chain(self.folders.complaint(now, from));
+        let known = all.filter(|it| version.is_some_and(|version| it.is_known_in(version)));
+        let complaints: Vec<_> = known.take(COMPLAINTS_MAX).collect();
+        if !complaints.is_empty() {
             self.tell_app_master(now, Message::Complaints(complaints));
         }
     }
@@ -410,6 +414,7 @@ impl<F: Faults> ExecutorProcess<F> {
                     out.push(ProcessEffect::Store { token, request });
                 }
                 Effect::Io { task, token, request } => {
+                    self.folders.asked(now, task, token, &request);
                     out.push(ProcessEffect::Io { task, token, request });
                 }
                 Effect::Notice(notice) => out.push(ProcessEffect::Notice(notice)),
@@ -430,6 +435,7 @@ impl<F: Faults> Process for ExecutorProcess<F> {
                 self.executor.handle(input, world, &mut self.effects);
             }
             Some(ProcessInput::IoDone { task, token, result }) => {
+                self.folders.answered(task, token);
                 let input = Input::IoDone { task, token, result };
                 self.executor.handle(input, world, &mut self.effects);
             }

@@ -401,6 +401,7 @@ impl<F: Faults> NodeProcess<F> {
                     Reply::Apps { apps, .. } => {
                         apps.iter_mut().for_each(|app| name_nodes(&mut app.waiting, address));
                     }
+                    Reply::Health(health) => health.texts().for_each(|it| name_nodes(it, address)),
                     _ => {}
                 }
             }

@@ -32,6 +32,8 @@ use crate::id::AppTerm;
 /// [`OriginReport`](crate::control::ControlMessage::OriginReport). With version 12, sources
 /// [wait for each other](crate::pace), readers send [receipts](crate::message::Message::Receipts),
 /// and processes [complain](crate::control::Complaint) about what they cannot reach.
+/// Version 13 adds [`Request::Health`](crate::control::Request::Health) and complaints
+/// about folders.
 ///
 /// [`Request::CallOff`]: crate::control::Request::CallOff
 /// [`Request::Forget`]: crate::control::Request::Forget
@@ -42,7 +44,7 @@ use crate::id::AppTerm;
 /// [`Command::ReplayGroup`]: crate::host::command::Command::ReplayGroup
 /// [`ControlMessage::Successor`]: crate::control::ControlMessage::Successor
 /// [`ControlMessage::TroubledReport`]: crate::control::ControlMessage::TroubledReport
-pub const VERSIONS: Versions = Versions { lowest: 2, highest: 12 };
+pub const VERSIONS: Versions = Versions { lowest: 2, highest: 13 };
 
 /// A range of protocol versions, including both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

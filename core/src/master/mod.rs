@@ -451,6 +451,7 @@ impl<F: Faults> Master<F> {
                 let status = self.cluster(now, false, workers);
                 reply(from, id, Reply::Cluster(status), said);
             }
+            Request::Health => reply(from, id, Reply::Health(leader.health_status()), said),
             Request::Input { job, nodes } => {
                 leader.note_input(job, nodes);
                 reply(from, id, Reply::Done, said);

@@ -504,6 +504,10 @@ export type SavepointTaken = {
   note?: string;
 };
 export type Severity = "error" | "warning";
+export type ShunnedNode = {
+  node: string;
+  reason: string;
+};
 export type Spec = {
   app_master: ResourcesInfo;
   arguments: string[];

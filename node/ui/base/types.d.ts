@@ -26,6 +26,7 @@ export type {
   OpenWindow,
   OwnMetric,
   PeerCheckup,
+  ShunnedNode,
   PlacedProcess,
   ProcessorInfo,
   QuarantineDropped,

@@ -13,7 +13,7 @@ import { sign } from "../parts/signs.js";
 import { Table } from "../parts/table.js";
 import { missingRole, nodeAction } from "./actions.js";
 import { Checkup, offsetText, peerTable, reachSign } from "./checkup.js";
-import { labels, state } from "./nodes.js";
+import { labels, Shunned, state } from "./nodes.js";
 import { fact } from "./now.js";
 import { nameOf } from "./processes.js";
 
@@ -111,6 +111,7 @@ function processTable() {
 /** @param {string} name its number or an address @returns {import("../main.js").Page} */
 export function node(name) {
   const [table, peers, checkup] = [processTable(), peerTable(), new Checkup()];
+  const shunned = new Shunned();
   const find = () =>
     store.nodes?.find((it) => it.node === name || it.listen === name || it.http === name);
   /** @type {Poll<NodeProcesses> | null} */
@@ -136,6 +137,7 @@ export function node(name) {
     close: () => {
       poll?.close();
       checkup.close();
+      shunned.close();
     },
     title: () => find()?.listen || `Node ${name}`,
     view: () => {
@@ -155,11 +157,12 @@ export function node(name) {
           "div",
           { class: "heading" },
           h("h1", null, named(found.listen || found.node)),
-          state(found),
+          state(found, shunned),
           h("span", { class: "quiet" }, `node ${found.node}`),
           h("div", { class: "buttons" }, nodeAction(found)),
         ),
         missingRole("operator"),
+        shunned.view([found]),
         checkup.findings(found.node),
         h(
           "dl",

@@ -2,9 +2,10 @@
 
 import { bytes, percent } from "../base/format.js";
 import { isGone, isStopped } from "../base/nodes.js";
+import { Poll } from "../base/poll.js";
 import { link } from "../base/route.js";
 import { store } from "../base/store.js";
-import { named } from "../base/text.js";
+import { named, sentence } from "../base/text.js";
 import { h } from "../base/view.js";
 import { asCommand } from "../parts/command.js";
 import { sign } from "../parts/signs.js";
@@ -18,21 +19,52 @@ import { Checkup } from "./checkup.js";
 /** The states of nodes, the worst first. @type {{word: string, state: State}[]} */
 const STATES = [
   { word: "lost", state: "failed" },
+  { word: "shunned", state: "failed" },
   { word: "stopped", state: "ended" },
   { word: "drained", state: "waits" },
   { word: "joining", state: "waits" },
   { word: "alive", state: "runs" },
 ];
 
-/** The place of a node's state in the list. @param {NodeEntry} node */
-function rank(node) {
-  const { worker } = node;
-  if (isGone(node)) return isStopped(node) ? 1 : 0;
-  return worker ? (worker.drains ? 2 : 4) : 3;
+const EVERY_MS = 3000;
+
+/**
+ * The nodes that get no work, because they are half broken.
+ * @extends {Poll<import("../base/types.js").ShunnedNode[]>}
+ */
+export class Shunned extends Poll {
+  constructor() {
+    super("shunned", EVERY_MS);
+  }
+
+  /** Why a node is shunned; undefined if it is not, or no leader says it. @param {NodeEntry} of */
+  why(of) {
+    return this.problem ? undefined : this.answer?.find((it) => it.node === of.node)?.reason;
+  }
+
+  /** A sentence for each of these nodes that is shunned. @param {NodeEntry[]} nodes */
+  view(nodes) {
+    return nodes.map((node) => {
+      const [why, name] = [this.why(node), named(node.listen || node.node)];
+      const props = { key: node.node, class: "reason" };
+      return why ? h("p", props, "Node ", name, " gets no work: ", sentence(why)) : null;
+    });
+  }
 }
 
-/** @param {NodeEntry} node */
-export const state = (node) => sign(STATES[rank(node)].state, STATES[rank(node)].word);
+/** The place of a node's state in the list. @param {NodeEntry} node @param {Shunned} shunned */
+function rank(node, shunned) {
+  const { worker } = node;
+  if (isGone(node)) return isStopped(node) ? 2 : 0;
+  if (!worker) return 4;
+  return worker.drains ? 3 : shunned.why(node) ? 1 : 5;
+}
+
+/** @param {NodeEntry} node @param {Shunned} shunned */
+export function state(node, shunned) {
+  const { state, word } = STATES[rank(node, shunned)];
+  return sign(state, word);
+}
 
 /** @param {NodeEntry} node */
 export function labels(node) {
@@ -42,11 +74,11 @@ export function labels(node) {
 
 /** @returns {import("../main.js").Page} */
 export function nodes() {
-  const checkup = new Checkup();
+  const [checkup, shunned] = [new Checkup(), new Shunned()];
   /** A table looks for its columns when it gets another list. */
   let known = { of: /** @type {unknown[]} */ ([]), rows: /** @type {NodeEntry[]} */ ([]) };
   const rows = () => {
-    const of = [store.nodes, checkup.answer];
+    const of = [store.nodes, checkup.answer, shunned.answer, shunned.problem];
     if (of.some((it, at) => it !== known.of[at])) known = { of, rows: [...(store.nodes ?? [])] };
     return known.rows;
   };
@@ -74,9 +106,9 @@ export function nodes() {
         id: "state",
         title: "State",
         narrow: true,
-        view: state,
-        value: rank,
-        copy: (node) => STATES[rank(node)].word,
+        view: (node) => state(node, shunned),
+        value: (/** @type {NodeEntry} */ node) => rank(node, shunned),
+        copy: (node) => STATES[rank(node, shunned)].word,
       },
       ...checkup.columns(),
       {
@@ -138,10 +170,14 @@ export function nodes() {
   });
   return {
     title: () => "Nodes",
-    close: () => checkup.close(),
+    close: () => {
+      checkup.close();
+      shunned.close();
+    },
     view: () => [
       h("h1", null, "Nodes"),
       missingRole("operator"),
+      shunned.view(store.nodes ?? []),
       checkup.findings(),
       store.nodes ? table.view(rows()) : null,
       asCommand("GET", "nodes", "nodes"),

@@ -399,6 +399,8 @@ export class MadeCluster {
     this.isOlder = false;
     /** True for a job in one process, which serves its own pages. */
     this.isJob = false;
+    /** @type {{node: string, reason: string}[]} */
+    this.shunned = [];
     /** Why the cluster is not ready. */
     this.waits = "";
     this.began = Date.now();
@@ -485,6 +487,7 @@ export class MadeCluster {
     // True if its app master reports. To make a whole report takes long for a large app.
     const isLive = found !== undefined && ![...ENDED, "waiting"].includes(found.state);
     if (method === "GET" && path === "incidents") return incidents();
+    if (method === "GET" && path === "shunned") return this.shunned;
     if (method === "GET" && /^nodes\/\w+\/processes$/.test(path)) {
       const of = answer("NodeProcesses");
       const seconds = (Date.now() - this.began) / 1000;

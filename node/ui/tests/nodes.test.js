@@ -47,6 +47,16 @@ test("without a leader, only the nodes that gossip misses are called lost", asyn
   });
 });
 
+test("a node that gets no work is called shunned, with the reason", async () => {
+  const cluster = new MadeCluster();
+  cluster.shunned = [{ node: cluster.nodes[2].node, reason: "it cannot reach the store" }];
+  await visit({ cluster }, async (page) => {
+    await page.getByRole("link", { name: "Nodes", exact: true }).click();
+    await shows(page, "Node 10.0.0.3:7400 gets no work: it cannot reach the store");
+    assert.equal(await page.locator("tbody tr", { hasText: "shunned" }).count(), 1);
+  });
+});
+
 test("a certificate that expires soon needs attention, on any node", async () => {
   const cluster = new MadeCluster();
   cluster.nodes[2].certificate_expires_at = Date.now() / 1000 + 8.5 * 86_400;

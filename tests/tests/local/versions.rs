@@ -8,7 +8,7 @@ use gear_core::link::handshake::VERSIONS;
 use gear_tests::{repository_files, root};
 
 /// The version, and the digest of the definitions that belong to it.
-const DIGESTED: (u16, u64) = (12, 0xfeac_f00a_b3b2_daed);
+const DIGESTED: (u16, u64) = (13, 0xb14d_8ea8_a370_46af);
 
 /// Types outside of `core` that a node and the processes of jobs exchange.
 const OF_CHILDREN: [&str; 2] =

@@ -15,10 +15,9 @@ use super::supervision::Fate;
 use super::versions::prepare::{early, runs_on};
 use super::versions::room::Room;
 use super::{Change, View, Waiting, Workers};
-use crate::control::{ProcessId, Role, Wish};
+use crate::control::{ProcessId, Removal, Role, Wish};
 use crate::id::{AppId, ExecutorId, NodeId};
 use crate::master::state::{App, AppMasterRecord, Assignment, Place};
-use crate::request::Level;
 
 /// Moves one process. It does nothing if this change already concerns an app, because that may
 /// need the same room.
@@ -38,7 +37,7 @@ pub(super) fn drain(view: &View<'_>, waiting: &mut Waiting, change: &mut Change)
         match (answer.placed.first(), answer.waiting) {
             (Some(to), _) => {
                 let place = view.workers.place_on(*to);
-                change.notice(Level::Info, format!("{process} moves from {node} to {to}"));
+                change.note_move(process, node, *to);
                 return move_to(place, process, app, change);
             }
             (None, why) => {
@@ -89,7 +88,10 @@ pub(super) fn relieve(
     if let (Some(old), Some(place)) = (assignment.replaces, assignment.place) {
         let listens = workers.listens(process, place);
         let is_well = *fate == Fate::Fine;
-        if is_well && (listens || app.executors.get(old.0.into()).is_none()) {
+        let old_runs = app.executors.get(old.0.into()).is_some();
+        if is_well && (listens || !old_runs) {
+            let moved = ProcessId { app: id, role: Role::Executor(old) };
+            change.removed.extend(old_runs.then_some((moved, Removal::Moved(place.worker))));
             remove(id, old, change);
             let assignment = Assignment { replaces: None, ..assignment.clone() };
             change.executor(id, executor, assignment);
@@ -112,11 +114,13 @@ pub(super) fn remove(id: AppId, executor: ExecutorId, change: &mut Change) {
 
 pub(super) fn move_to(place: Place, process: ProcessId, app: &App, change: &mut Change) {
     let assignment = Assignment { place: Some(place), ..Assignment::default() };
+    let moved = (process, Removal::Moved(place.worker));
     match process.role {
         Role::AppMaster(term) => {
             let first = app.master.as_ref().map_or(term, |master| master.get().first);
             let record = AppMasterRecord { term: term.next(), first, assignment };
             change.master(process.app, record);
+            change.removed.push(moved);
         }
         Role::Executor(executor) => {
             let fresh = u32::try_from(app.executors.next()).unwrap_or(u32::MAX);
@@ -124,6 +128,7 @@ pub(super) fn move_to(place: Place, process: ProcessId, app: &App, change: &mut 
             let replaces = app.master.is_some().then_some(executor);
             if replaces.is_none() {
                 remove(process.app, executor, change);
+                change.removed.push(moved);
             }
             let assignment = Assignment { replaces, ..assignment };
             change.executor(process.app, ExecutorId(fresh), assignment);

@@ -37,14 +37,15 @@ mod supervision;
 mod versions;
 pub(super) mod workers;
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 
 use super::quorum::UpdateNumber;
 use super::state::{App, AppMasterRecord, Assignment, State};
-use crate::control::{HealthMessage, Peer, Reply, WorkerReport};
+use crate::control::{HealthMessage, Peer, ProcessId, Removal, Reply, WorkerReport};
 use crate::crdt::{Register, Stamp};
 use crate::fault::Faults;
 use crate::id::{AppId, ExecutorId, MasterTerm, NodeId, RequestId};
@@ -87,6 +88,8 @@ pub use crate::limits::RESTARTS_MAX;
 pub const ENDED_APPS_KEPT: usize = 200;
 /// Time between two updates of the committed epochs in the state. They are for display only.
 pub const COMMITTED_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of processes of which the leader remembers why it has taken them from their nodes.
+const REMOVALS_KEPT: usize = 256;
 
 /// A change of the state, with what to send when a majority has it on disk.
 #[derive(Clone, Debug)]
@@ -97,6 +100,7 @@ pub(super) struct Change {
     replies: Vec<(Peer, RequestId, Reply)>,
     /// The notices for the user, sent at the same time.
     notices: Vec<Notice>,
+    removed: Vec<(ProcessId, Removal)>,
 }
 
 impl Change {
@@ -118,6 +122,17 @@ impl Change {
         let mut app = App::default();
         app.executors.put(executor.0.into(), &Register::new(self.stamp, assignment));
         self.app(id, &app);
+    }
+
+    /// Tells the user that a process begins to move.
+    fn note_move(&mut self, process: ProcessId, from: NodeId, to: NodeId) {
+        self.notice(Level::Info, format!("{process} moves from {from} to {to}"));
+    }
+
+    /// Tells the user that a process is given up.
+    fn note_loss(&mut self, process: ProcessId, why: String) {
+        self.notice(Level::Warning, format!("{process} is lost: {why}"));
+        self.removed.push((process, Removal::Lost(why)));
     }
 
     /// True if the app ends with this change.
@@ -169,6 +184,8 @@ pub(super) struct Leader<F> {
     requests: Requests,
     inputs: Inputs,
     health: Health,
+    /// The processes that it has last taken from their nodes, the oldest first.
+    removed: VecDeque<(ProcessId, Removal)>,
     outstanding: Option<Outstanding>,
     waiting: Waiting,
     successors: Successors,
@@ -207,6 +224,7 @@ impl<F: Faults> Leader<F> {
             requests: Requests::default(),
             inputs: Inputs::default(),
             health: Health::default(),
+            removed: VecDeque::new(),
             outstanding: None,
             waiting: BTreeMap::new(),
             successors: Successors::default(),
@@ -260,7 +278,7 @@ impl<F: Faults> Leader<F> {
         self.needs_decision = false;
         let stamp = Stamp { term: self.term, counter: self.changes + 1 };
         let (delta, replies, notices) = (State::default(), Vec::new(), Vec::new());
-        let mut change = Change { stamp, delta, replies, notices };
+        let mut change = Change { stamp, delta, replies, notices, removed: Vec::new() };
         self.answer_requests(now, state, scheduler, &mut change);
         self.workers.record_workers(now, state, &mut change);
         let (workers, apps, inputs) = (&self.workers, &self.apps, &self.inputs);
@@ -304,7 +322,9 @@ impl<F: Faults> Leader<F> {
     ) {
         let Some(done) = self.outstanding.take_if(|it| it.number <= number) else { return };
         self.needs_decision = true;
-        let Change { delta, replies, notices, .. } = done.change;
+        let Change { delta, replies, notices, removed, .. } = done.change;
+        self.removed.extend(removed);
+        self.removed.drain(..self.removed.len().saturating_sub(REMOVALS_KEPT));
         out.extend(notices.into_iter().map(MasterEffect::Notice));
         for (to, id, answer) in replies {
             reply(to, id, answer, out);

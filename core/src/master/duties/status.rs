@@ -6,7 +6,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{AppReports, Leader, orders};
-use crate::control::{AppStatus, Grant, ProcessId, ProcessState, Resources, Role, WorkerStatus};
+use crate::control::{
+    AppStatus, Grant, HealthStatus, ProcessId, ProcessState, Resources, Role, WorkerStatus,
+};
 use crate::fault::Faults;
 use crate::id::{AppId, NodeId};
 use crate::master::state::{App, State};
@@ -41,6 +43,12 @@ impl<F: Faults> Leader<F> {
             status
         };
         state.apps().map(status).collect()
+    }
+
+    pub(in crate::master) fn health_status(&self) -> HealthStatus {
+        let why = |node| Some((node, self.health.why_shunned(node)?.into()));
+        let shunned = self.health.shunned_nodes().into_iter().filter_map(why).collect();
+        HealthStatus { shunned, removed: self.removed.iter().cloned().collect() }
     }
 
     /// The status of every worker. Only the leader knows which workers are alive.

@@ -441,7 +441,7 @@ fn next(
         Fate::Fine => (budget.progresses && assignment.failures > 0 && assignment.place.is_some())
             .then(|| Assignment { failures: 0, avoid: None, ..assignment.clone() }),
         Fate::Lost(why) => {
-            change.notice(Level::Warning, format!("{process} is lost: {why}"));
+            change.note_loss(process, why);
             Some(Assignment { place: None, avoid: None, ..assignment.clone() })
         }
         Fate::Failed(reason) => {

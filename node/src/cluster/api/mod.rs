@@ -16,7 +16,8 @@ use std::time::Duration;
 use gear_core::change::Versions;
 use gear_core::checkpoint::history::{History, settle};
 use gear_core::control::{
-    AppOutcome, AppStatus, ClusterStatus, ProcessId, ProcessState, Reply, Request, Role,
+    AppOutcome, AppStatus, ClusterStatus, HealthStatus, ProcessId, ProcessState, Reply, Request,
+    Role,
 };
 use gear_core::host::process::Answer;
 use gear_core::id::{AppId, AppTerm, NodeId, RequestId};
@@ -241,6 +242,14 @@ impl Api {
     async fn cluster(&self) -> Result<ClusterStatus, Problem> {
         match self.ask(Request::Cluster).await? {
             Reply::Cluster(status) => Ok(status),
+            other => Err(Problem::of_reply(&other)),
+        }
+    }
+
+    /// What the leader knows about broken hosts. A leader of an earlier version refuses to say it.
+    async fn health(&self) -> Result<HealthStatus, Problem> {
+        match self.ask(Request::Health).await? {
+            Reply::Health(status) => Ok(status),
             other => Err(Problem::of_reply(&other)),
         }
     }

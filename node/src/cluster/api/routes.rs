@@ -50,6 +50,7 @@ fn viewer() -> Endpoints {
         .routes(routes!(cluster::workers))
         .routes(routes!(cluster::worker))
         .routes(routes!(voters::get))
+        .routes(routes!(cluster::shunned))
         .routes(routes!(checkup::cluster))
         .routes(routes!(checkup::node))
         .routes(routes!(checkup::echo))

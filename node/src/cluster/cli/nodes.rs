@@ -6,7 +6,9 @@ use serde_json::json;
 use super::CliResult;
 use super::lines::Lines;
 use super::output::{Output, bytes, staleness, table, warning};
-use crate::cluster::api::types::{Done, NodeEntry, Voter, Voters as Voting, VotersRequest};
+use crate::cluster::api::types::{
+    Done, NodeEntry, ShunnedNode, Voter, Voters as Voting, VotersRequest,
+};
 use crate::cluster::api::{Code, Problem};
 use crate::cluster::client::{Client, ClientError};
 
@@ -46,12 +48,23 @@ pub(super) async fn list(client: &Client, _: &Nodes, mut out: Output<'_>) -> Cli
     let nodes: Vec<NodeEntry> = client.get("/api/v1/nodes").await?;
     let warning = if out.json { Lines::default() } else { warning(client).await };
     let stale = staleness(client, out.json);
-    let is_stale = !stale.is_empty();
-    out.show(&nodes, || warning + &stale + &rows(&nodes, is_stale))
+    let rows = if out.json { Lines::default() } else { table_of(client, &nodes, &stale).await };
+    out.show(&nodes, || warning + &stale + &rows)
 }
 
-/// The table of nodes. A stale list cannot call a worker lost: only a leader hears the workers.
-pub(super) fn rows(nodes: &[NodeEntry], is_stale: bool) -> Lines {
+/// The table of nodes, and why nodes are shunned. `stale` is not empty if no leader has answered.
+pub(super) async fn table_of(client: &Client, nodes: &[NodeEntry], stale: &Lines) -> Lines {
+    if !stale.is_empty() {
+        return rows(nodes, &[], true);
+    }
+    // A node of an earlier version does not say it.
+    let shunned: Vec<ShunnedNode> = client.get("/api/v1/shunned").await.unwrap_or_default();
+    rows(nodes, &shunned, false)
+}
+
+/// A stale list cannot call a worker lost: only a leader hears the workers.
+fn rows(nodes: &[NodeEntry], shunned: &[ShunnedNode], is_stale: bool) -> Lines {
+    let why = |node: &NodeEntry| shunned.iter().find(|it| it.node == node.node);
     let row = |node: &NodeEntry| {
         let master = match (node.leads, node.votes) {
             (true, _) => "leader",
@@ -62,6 +75,7 @@ pub(super) fn rows(nodes: &[NodeEntry], is_stale: bool) -> Lines {
             None => "",
             Some(it) if it.drains && it.processes.is_empty() => "drained",
             Some(it) if it.drains => "draining",
+            Some(it) if it.alive && why(node).is_some() => "shunned",
             Some(it) if it.alive => "alive",
             Some(_) if is_stale => "unknown",
             Some(_) => "lost",
@@ -90,7 +104,11 @@ pub(super) fn rows(nodes: &[NodeEntry], is_stale: bool) -> Lines {
         "NODE#", "LISTENS", "REST", "STATE", "MASTER", "WORKER", "SLOTS#", "MEMORY#", "LOAD#",
         "VERSION",
     ];
-    table(&head, nodes.iter().map(row))
+    let mut text = table(&head, nodes.iter().map(row));
+    for (node, shunned) in nodes.iter().filter_map(|node| Some((node, why(node)?))) {
+        text.push(format_args!("{} gets no work: {}", node.name(), shunned.reason));
+    }
+    text
 }
 
 /// The list of voters with which a node votes from then on, or does not. None if that is so

@@ -97,7 +97,7 @@ async fn look(client: &Client) -> CliResult<(serde_json::Value, Lines)> {
         "cluster {}, term {}, leader {leader}, {} of {} slots in use",
         cluster.cluster, cluster.term, cluster.used.slots, cluster.capacity.slots
     ));
-    for table in [nodes::rows(&nodes, !stale.is_empty()), apps::rows(&apps)] {
+    for table in [nodes::table_of(client, &nodes, &stale).await, apps::rows(&apps)] {
         text.push("");
         text = text + &table;
     }

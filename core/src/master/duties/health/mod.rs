@@ -132,6 +132,11 @@ impl Health {
                     Some(peer) => (Resource::Ports, Some(peer)),
                     None => continue,
                 },
+                // Nodes do not check folders, so the user is only told.
+                Target::Folder(_) => {
+                    placed.push((node, complaint));
+                    continue;
+                }
             };
             for (node, peer) in [(node, peer)].into_iter().chain(peer.map(|it| (it, Some(node)))) {
                 if let Some(case) = self.case(node, resource) {
@@ -278,7 +283,7 @@ impl Health {
         }
     }
 
-    fn shunned_nodes(&self) -> BTreeSet<NodeId> {
+    pub(super) fn shunned_nodes(&self) -> BTreeSet<NodeId> {
         self.cases.keys().map(|(node, _)| *node).filter(|node| self.shuns(*node)).collect()
     }
 
@@ -312,11 +317,12 @@ impl Health {
         let fresh = self.complaints.get(&id).filter(|(at, _)| now.since(*at) < SHOWN_FOR);
         let explain = |(node, complaint): &(NodeId, Complaint)| {
             let resource = match complaint.target {
-                Target::Store => Resource::Store,
-                Target::Process(..) => Resource::Ports,
+                Target::Store => Some(Resource::Store),
+                Target::Process(..) => Some(Resource::Ports),
+                Target::Folder(_) => None,
             };
-            let case = self.cases.get(&(*node, resource));
-            let peer = case.and_then(|case| self.cases.get(&(case.peer?, resource)));
+            let case = resource.and_then(|resource| self.cases.get(&(*node, resource)));
+            let peer = case.and_then(|case| self.cases.get(&(case.peer?, resource?)));
             let text = complaint.describe(&format!(" on {node}"));
             match case.into_iter().chain(peer).find_map(|case| case.verdict.as_ref()) {
                 Some(Verdict::Broken(why) | Verdict::AllFail(why)) => {

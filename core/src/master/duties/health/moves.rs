@@ -11,7 +11,6 @@ use crate::master::duties::placement::request;
 use crate::master::duties::versions::room::Room;
 use crate::master::duties::{Change, View};
 use crate::master::state::App;
-use crate::request::Level;
 
 /// Why an executor on this node counts as lost; none if it stays. It stays as long as its app
 /// master is there as well, which reaches it, and if no other node could run it.
@@ -75,7 +74,7 @@ fn move_if(
     room.vacate(from, &request);
     let answer = room.place(&[request], view.scheduler).pop().unwrap_or_default();
     let Some(to) = answer.placed.first().filter(|to| wanted(**to)) else { return false };
-    change.notice(Level::Info, format!("{process} moves from {from} to {to}"));
+    change.note_move(process, from, *to);
     move_to(view.workers.place_on(*to), process, app, change);
     true
 }

@@ -420,7 +420,7 @@ mod tests {
             let mut state = State::default();
             state.apps.put(id.0, &app);
             let (delta, replies, notices) = (State::default(), Vec::new(), Vec::new());
-            let mut change = Change { stamp, delta, replies, notices };
+            let mut change = Change { stamp, delta, replies, notices, removed: Vec::new() };
             let (state, versions) = (&state, &Versions::new(&state, apps));
             let (workers, health) = (&heard, &Health::default());
             let view =

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use super::incidents::advised;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::types::{
-    ClusterInfo, Done, NodeEntry, ResourcesInfo, WorkerInfo, node_number, node_text,
+    ClusterInfo, Done, NodeEntry, ResourcesInfo, ShunnedNode, WorkerInfo, node_number, node_text,
 };
 use crate::cluster::api::{Api, types};
 use crate::cluster::client::ClientError;
@@ -126,6 +126,14 @@ pub(crate) async fn worker(
     found
         .map(Json)
         .ok_or_else(|| Problem::not_found(format!("the masters know of no worker on node {node}")))
+}
+
+/// Lists the nodes that get no work, because they are half broken. Only the leader knows them.
+#[utoipa::path(get, path = "/shunned", operation_id = "list_shunned", tag = TAG, responses(
+    (status = 200, body = Vec<ShunnedNode>), (status = "default", body = Problem)))]
+pub(crate) async fn shunned(State(api): State<Api>) -> Result<Json<Vec<ShunnedNode>>, Problem> {
+    let shunned = api.health().await?.shunned.into_iter();
+    Ok(Json(shunned.map(|(node, reason)| ShunnedNode { node: node_text(node), reason }).collect()))
 }
 
 async fn drains(api: &Api, node: &str, drains: bool) -> Result<String, Problem> {

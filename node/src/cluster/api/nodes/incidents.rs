@@ -11,7 +11,7 @@ use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use gear_core::control::{AppStatus, Grant, Role};
+use gear_core::control::{AppStatus, Grant, ProcessId, Removal, Role};
 use gear_core::id::MasterTerm;
 use serde::Deserialize;
 use tokio::time::timeout;
@@ -23,9 +23,11 @@ use crate::cluster::api::http::peers::problem;
 use crate::cluster::api::types::{
     AppState, Done, Incident, IncidentKind, Incidents, IncidentsQuery, node_text,
 };
-use crate::cluster::api::{Api, Backend, HOP_HEADER, ProcessExit};
+use crate::cluster::api::{Api, HOP_HEADER, ProcessExit};
+use crate::cluster::client::with_parameter;
 use crate::cluster::metrics::{RollBack, since_epoch};
 use crate::cluster::security::{self, Principal};
+use crate::cluster::supervisor::STOPPED_BY_NODE;
 
 /// Incidents in one answer, and those of one kind that a node remembers.
 const INCIDENTS_MAX: usize = 1_000;
@@ -33,8 +35,6 @@ const INCIDENTS_MAX: usize = 1_000;
 const NODE_TIME_MAX: Duration = Duration::from_secs(5);
 /// Time limit for the masters. People need the incidents most while those do not answer.
 const MASTERS_TIME_MAX: Duration = Duration::from_secs(2);
-/// The reason of a process that the masters have ordered to end.
-const STOPPED_BY_NODE: &str = "it was stopped by its node";
 /// The beginnings of the paths whose changes are incidents. Uploads of binaries are not.
 const NOTED: [&str; 3] = ["/api/v1/apps", "/api/v1/nodes", "/api/v1/voters"];
 /// The end of the paths that only say what a change would do.
@@ -218,22 +218,29 @@ fn mark_planned(incidents: &mut [Incident], apps: &[AppStatus], drained: &BTreeS
         }
     }
     for exit in incidents.iter_mut().filter(|it| it.kind == IncidentKind::Exit) {
-        // All app masters have one name, and only the newest is the last.
-        exit.planned = last.remove(&(exit.app, exit.process.clone(), exit.node.clone()))
+        // All app masters have one name, and only the newest is the last. A new leader does not
+        // know which processes the one before it has moved away from a drained node.
+        exit.planned |= last.remove(&(exit.app, exit.process.clone(), exit.node.clone()))
             || (drained.contains(&exit.node) && exit.text == STOPPED_BY_NODE);
     }
 }
 
-/// What has happened on this node.
-fn incidents_here(backend: &dyn Backend, actions: &Actions) -> Vec<Incident> {
+/// What has happened on this node. `removed` says why the leader has ordered processes to end.
+fn incidents_here(api: &Api, removed: &BTreeMap<ProcessId, Removal>) -> Vec<Incident> {
+    let backend = api.backend();
     let node = node_text(backend.here().node);
-    let exit = |exit: ProcessExit| Incident {
-        at: since_epoch(exit.at),
+    let exit = |ProcessExit { process, at, reason }| Incident {
+        at: since_epoch(at),
         kind: IncidentKind::Exit,
         node: node.clone(),
-        app: Some(exit.process.app.0),
-        process: Some(process_name(exit.process.role)),
-        text: exit.reason,
+        app: Some(process.app.0),
+        process: Some(process_name(process.role)),
+        text: match removed.get(&process) {
+            Some(Removal::Moved(to)) => format!("its work has moved to {}", api.others().name(*to)),
+            Some(Removal::Lost(why)) if reason == STOPPED_BY_NODE => format!("{reason}: {why}"),
+            _ => reason,
+        },
+        planned: matches!(removed.get(&process), Some(Removal::Moved(_))),
         ..Incident::default()
     };
     let roll_back = |it: RollBack| Incident {
@@ -256,7 +263,7 @@ fn incidents_here(backend: &dyn Backend, actions: &Actions) -> Vec<Incident> {
     };
     let led = backend.led_terms().map(LedTerms::all).unwrap_or_default();
     let roll_backs = backend.recorder().map(|it| it.roll_backs()).unwrap_or_default();
-    let mut all = actions.all();
+    let mut all = api.0.actions.all();
     all.extend(backend.exits().into_iter().map(exit));
     all.extend(roll_backs.into_iter().map(roll_back));
     all.extend(led.into_iter().map(lead));
@@ -279,19 +286,20 @@ pub(crate) async fn list(
         Some((_, Ok(number))) => Some(number),
         Some((name, Err(_))) => Some(api.app(name).await?.app.0),
     };
-    let incidents = incidents_here(api.backend(), &api.0.actions);
+    let others = async {
+        let path =
+            with_parameter("/api/v1/incidents", "app", app.map(|it| it.to_string()).as_deref());
+        if forwarded { Vec::new() } else { api.ask_others::<Incidents>(&path, NODE_TIME_MAX).await }
+    };
+    let (health, others) = tokio::join!(timeout(MASTERS_TIME_MAX, api.health()), others);
+    let removed = health.ok().and_then(Result::ok).unwrap_or_default().removed;
+    let incidents = incidents_here(&api, &removed.into_iter().collect());
     let mut all = Incidents { incidents, missing: Vec::new() };
-    if !forwarded {
-        let path = match app {
-            Some(app) => format!("/api/v1/incidents?app={app}"),
-            None => "/api/v1/incidents".to_owned(),
-        };
-        for (node, answer) in api.ask_others::<Incidents>(&path, NODE_TIME_MAX).await {
-            match answer {
-                Ok(theirs) => all.incidents.extend(theirs.incidents),
-                Err(error) => {
-                    all.missing.push(format!("{}: {}", api.others().name(node), problem(&error)));
-                }
+    for (node, answer) in others {
+        match answer {
+            Ok(theirs) => all.incidents.extend(theirs.incidents),
+            Err(error) => {
+                all.missing.push(format!("{}: {}", api.others().name(node), problem(&error)));
             }
         }
     }
@@ -322,7 +330,6 @@ mod tests {
 
     #[test]
     fn only_the_last_processes_of_a_stopped_app_and_those_of_a_drained_node_end_as_planned() {
-        assert!(include_str!("../../supervisor/children.rs").contains(STOPPED_BY_NODE));
         let exit = |process: &str, node: &str, text: &str| Incident {
             kind: IncidentKind::Exit,
             app: Some(1),

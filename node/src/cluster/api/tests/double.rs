@@ -58,6 +58,7 @@ pub(crate) struct Double {
     pub(crate) voters: Mutex<BTreeMap<NodeId, Address>>,
     /// Nodes that take no work, because they are drained.
     pub(crate) drained: Mutex<Vec<NodeId>>,
+    pub(crate) health: Mutex<gear_core::control::HealthStatus>,
     /// The masters have no leader, and answer with what they last knew.
     pub(crate) is_stale: AtomicBool,
     /// What the node waits for before it takes part in its cluster; empty if it does.
@@ -104,6 +105,7 @@ impl Double {
             apps: Mutex::new(vec![running(NodeId(1)), finished()]),
             voters: Mutex::new([(NodeId(node), Address(format!("127.0.0.{node}:7400")))].into()),
             drained: Mutex::default(),
+            health: Mutex::default(),
             is_stale: AtomicBool::new(false),
             waits: Mutex::default(),
             unanswered: Mutex::default(),
@@ -244,7 +246,7 @@ impl Backend for Double {
             let reason = self.waits.lock().expect("not poisoned").clone();
             return Answer::Refused { reason };
         }
-        let read = matches!(request, Request::Apps | Request::Cluster);
+        let read = matches!(request, Request::Apps | Request::Cluster | Request::Health);
         if let Some(refused) = self.refuses.lock().expect("not poisoned").clone().filter(|_| !read)
         {
             return refused;
@@ -265,6 +267,7 @@ impl Backend for Double {
                 Reply::Apps { stale: self.is_stale.load(Ordering::Relaxed), apps }
             }
             Request::Cluster => Reply::Cluster(self.cluster()),
+            Request::Health => Reply::Health(self.health.lock().expect("not poisoned").clone()),
             Request::Update { only_check: true, .. } => Reply::Done,
             Request::Submit(_) | Request::Restart { .. } | Request::Update { .. } => {
                 Reply::Submitted { app: AppId(3) }

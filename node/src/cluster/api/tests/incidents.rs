@@ -5,8 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use axum::body::Body;
 use axum::http::StatusCode;
+use gear_core::control::{self, ProcessId, Removal};
 use gear_core::host::figures::AppFigures;
-use gear_core::id::{AppId, Epoch, MasterTerm};
+use gear_core::id::{AppId, Epoch, ExecutorId, MasterTerm, NodeId};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -67,6 +68,27 @@ async fn ends_roll_backs_and_actions_are_listed_by_app() {
     assert_eq!((&exit["process"], &exit["at"]), (&json!("executor 7"), &json!(5.0)), "{exit}");
     let (_, of_other) = get(&router, "/api/v1/incidents?app=old").await;
     assert_eq!(of_other, json!({"incidents": [], "missing": []}));
+}
+
+#[tokio::test]
+async fn the_leader_says_why_a_node_gets_no_work_and_why_a_process_has_ended() {
+    let double = Arc::new(Double::new(1));
+    let router = open(&double);
+    let end = async |executor, removal| {
+        let process =
+            ProcessId { app: AppId(1), role: control::Role::Executor(ExecutorId(executor)) };
+        double.health.lock().expect("not poisoned").removed = vec![(process, removal)];
+        let exit = get(&router, "/api/v1/incidents").await.1["incidents"][0].take();
+        json!([exit["text"], exit["planned"]])
+    };
+    let moved = || Removal::Moved(NodeId(1));
+    assert_eq!(end(7, moved()).await, json!(["its work has moved to node 127.0.0.1:7400", true]));
+    assert_eq!(end(8, moved()).await, json!(["it was killed", false]));
+    let lost = Removal::Lost("its app master has given it up".into());
+    assert_eq!(end(7, lost).await, json!(["it was killed", false]), "its own reason says more");
+    double.health.lock().expect("not poisoned").shunned.insert(NodeId(3), "no store".into());
+    let (_, shunned) = get(&router, "/api/v1/shunned").await;
+    assert_eq!(shunned, json!([{"node": "3", "reason": "no store"}]));
 }
 
 #[tokio::test]

@@ -32,6 +32,7 @@ const ENDPOINTS: &[(&str, &str, Option<Role>)] = &[
     ("POST", "/api/v1/nodes/{node}/undrain", Some(Role::Operator)),
     ("POST", "/api/v1/nodes/{node}/readmit", Some(Role::Admin)),
     ("POST", "/api/v1/nodes/{node}/forget", Some(Role::Admin)),
+    ("GET", "/api/v1/shunned", Some(Role::Viewer)),
     ("GET", "/api/v1/checkup", Some(Role::Viewer)),
     ("GET", "/api/v1/checkup/node", Some(Role::Viewer)),
     ("GET", "/api/v1/checkup/echo", Some(Role::Viewer)),

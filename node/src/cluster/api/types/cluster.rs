@@ -170,6 +170,16 @@ pub struct WorkerInfo {
     pub processes: Vec<PlacedProcess>,
 }
 
+/// A node that gets no work, because it has failed checks that other nodes have passed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ShunnedNode {
+    /// The node.
+    pub node: String,
+    /// The check that it has failed.
+    pub reason: String,
+}
+
 impl WorkerInfo {
     pub(crate) fn new(node: NodeId, of: &WorkerStatus) -> Self {
         let process = |(process, state)| PlacedProcess::new(process, node, state);

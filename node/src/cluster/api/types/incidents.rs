@@ -33,7 +33,7 @@ pub struct Incident {
     pub by: Option<String>,
     /// What happened, or why.
     pub text: String,
-    /// True if a process has ended as planned: with its app, or because its node is drained.
+    /// True if a process has ended as planned: with its app, or because its work has moved.
     #[serde(default)]
     pub planned: bool,
 }

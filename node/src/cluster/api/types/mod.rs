@@ -21,7 +21,8 @@ pub use checkup::{
 };
 pub(crate) use checkup::{Echo, EchoQuery};
 pub use cluster::{
-    ClusterInfo, Done, NodeEntry, Ready, ResourcesInfo, Version, Voter, Voters, Whoami, WorkerInfo,
+    ClusterInfo, Done, NodeEntry, Ready, ResourcesInfo, ShunnedNode, Version, Voter, Voters,
+    Whoami, WorkerInfo,
 };
 pub(crate) use cluster::{is_forgotten, voters as cluster_voters};
 pub use incidents::{Incident, IncidentKind, Incidents, IncidentsQuery};
