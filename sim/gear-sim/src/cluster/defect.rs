@@ -28,6 +28,8 @@ const WITNESS_PORT: u16 = 999;
 const PACKET_BYTES: usize = 1_200;
 /// A request to a silent store fails after this time.
 const STORE_TIMEOUT: Duration = Duration::from_secs(30);
+/// What a mount says that refuses.
+pub(super) const STALE: &str = "Stale file handle";
 /// How long the defect lasts.
 const LASTS: Duration = Duration::from_secs(45);
 /// The run goes on for this long after the defect: the probation of a host, and the moves back.
@@ -49,6 +51,8 @@ enum Resource {
     OtherPorts,
     /// Its link drops large packets, at any port.
     LargePackets,
+    /// The mount of the folder to which the sinks write.
+    Folder,
 }
 
 /// A defect, and what has happened under it.
@@ -72,9 +76,9 @@ pub(super) struct Defect {
     working: [usize; 2],
 }
 
-/// What becomes of a packet.
+/// What becomes of a packet, or of a request to a mount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Firewall {
+pub(super) enum Passage {
     Passes,
     /// It arrives when the defect is over, because the sender repeats it.
     Drops(Time),
@@ -83,8 +87,8 @@ pub(super) enum Firewall {
 
 impl Defect {
     fn draw(setup: &Setup, random: &mut Random) -> Self {
-        use Resource::{LargePackets, OtherPorts, OwnPorts, Store};
-        let resource = random.pick(&[Store, OwnPorts, OtherPorts, LargePackets]);
+        use Resource::{Folder, LargePackets, OtherPorts, OwnPorts, Store};
+        let resource = random.pick(&[Store, OwnPorts, OtherPorts, LargePackets, Folder]);
         let workers: Vec<usize> = setup.workers().collect();
         let machine = random.pick(&workers);
         let has_all = random.permille(250) && resource != LargePackets;
@@ -113,6 +117,10 @@ impl Defect {
             && self.machine.is_none_or(|broken| broken == machine)
     }
 
+    fn passage(&self) -> Passage {
+        if self.refuses { Passage::Rejects } else { Passage::Drops(self.until()) }
+    }
+
     fn describe(&self) -> String {
         let Self { machine, resource, refuses, from, .. } = self;
         let whom = machine.map_or("all machines".into(), |machine| format!("machine {machine}"));
@@ -123,10 +131,12 @@ impl Defect {
     /// The rules that the run has broken. `executors` is how many the apps want together.
     fn judge(&self, executors: u32) -> Vec<String> {
         let mut wrong = Vec::new();
+        // Nodes do not check folders, so a mount that hangs is only named.
+        let moves = self.machine.is_some() && (self.resource != Resource::Folder || self.refuses);
         for (app, commits) in &self.commits {
             for (before, next) in [Time::ZERO].iter().chain(commits).zip(commits) {
                 let (stood, at) = (next.since(*before), before.since(Time::ZERO));
-                if stood > MOVED_WITHIN && self.machine.is_some() {
+                if stood > MOVED_WITHIN && moves {
                     wrong
                         .push(format!("liveness: {app} has stood still for {stood:?} from {at:?}"));
                 }
@@ -162,17 +172,14 @@ impl World<'_> {
     }
 
     /// What happens now to the packets of a connection.
-    pub(super) fn firewall(&self, conn: &Conn) -> Firewall {
+    pub(super) fn firewall(&self, conn: &Conn) -> Passage {
         let [from, to] = conn.ends.map(|end| end.machine);
         let blocks = |it: &&Defect| {
             it.hits(self.now, to, Resource::OwnPorts)
                 || it.hits(self.now, from, Resource::OtherPorts)
         };
-        match self.backend.defect.as_ref().filter(|_| conn.to_job && from != to).filter(blocks) {
-            None => Firewall::Passes,
-            Some(defect) if defect.refuses => Firewall::Rejects,
-            Some(defect) => Firewall::Drops(defect.until()),
-        }
+        let defect = self.backend.defect.as_ref().filter(|_| conn.to_job && from != to);
+        defect.filter(blocks).map_or(Passage::Passes, Defect::passage)
     }
 
     /// Until when a write of this size holds up its connection.
@@ -189,6 +196,13 @@ impl World<'_> {
         let defect = self.backend.defect.as_ref()?;
         let wait = if defect.refuses { Duration::from_millis(1) } else { STORE_TIMEOUT };
         defect.hits(self.now, self.processes[process].machine, Resource::Store).then_some(wait)
+    }
+
+    /// What happens now to the requests of this process for the files of its sinks.
+    pub(super) fn mount(&self, process: usize) -> Passage {
+        let hits =
+            |it: &&Defect| it.hits(self.now, self.processes[process].machine, Resource::Folder);
+        self.backend.defect.as_ref().filter(hits).map_or(Passage::Passes, Defect::passage)
     }
 
     /// An epoch of an app has committed.
@@ -217,9 +231,13 @@ impl World<'_> {
     /// Notes whether a person who reads this notice learns of the defect.
     pub(super) fn tells_of_defect(&mut self, text: &str) {
         let Some(defect) = &mut self.backend.defect else { return };
-        let what =
-            if defect.resource == Resource::Store { "checkpoint store" } else { "job ports" };
-        let host = defect.machine.map_or(String::new(), |machine| format!("node m{machine}:"));
+        let (what, node) = match defect.resource {
+            Resource::Store => ("checkpoint store", "node"),
+            Resource::Folder if defect.refuses => (STALE, "at"),
+            Resource::Folder => ("the file system of", "at"),
+            _ => ("job ports", "node"),
+        };
+        let host = defect.machine.map_or(String::new(), |machine| format!("{node} m{machine}:"));
         if text.contains(what) && text.contains(&host) {
             defect.named.get_or_insert(self.now);
         }
@@ -259,7 +277,12 @@ pub(crate) fn run<F: Bugs>(seed: u64, wanted: &Wanted, options: &Options) -> Rep
         let defect = world.backend.defect.take().expect("it was just set");
         report.fired.insert("lasting-defect", 1);
         if defect.named.is_some() {
-            *report.rare.entry("a notice named a half-broken host").or_default() += 1;
+            let named = match (defect.resource, defect.refuses) {
+                (Resource::Folder, true) => "a notice named a host whose mount refuses",
+                (Resource::Folder, false) => "a notice named a host whose mount hangs",
+                _ => "a notice named a half-broken host",
+            };
+            *report.rare.entry(named).or_default() += 1;
         }
         report.violations.extend(defect.judge(swarm.slots()));
         report

@@ -11,7 +11,7 @@ use gear_core::id::ConnectionId;
 use gear_core::time::Time;
 
 use super::conn::{Conn, End, Pipe, Segment, Side, chop};
-use super::defect::Firewall;
+use super::defect::Passage;
 use super::fault::FaultKind;
 use super::world::{Event, World};
 
@@ -137,9 +137,9 @@ impl World<'_> {
             return;
         }
         let listener = match self.firewall(&self.backend.conns[conn]) {
-            Firewall::Passes => self.listener(self.backend.conns[conn].to),
-            Firewall::Drops(until) => return self.push(until, Event::Syn { conn }),
-            Firewall::Rejects => None,
+            Passage::Passes => self.listener(self.backend.conns[conn].to),
+            Passage::Drops(until) => return self.push(until, Event::Syn { conn }),
+            Passage::Rejects => None,
         };
         let Some(process) = listener else {
             let at = self.travel(other.machine, dialler.machine);
@@ -260,11 +260,11 @@ impl World<'_> {
             return;
         }
         match self.firewall(there) {
-            Firewall::Passes => {}
-            Firewall::Drops(until) => {
+            Passage::Passes => {}
+            Passage::Drops(until) => {
                 return self.push(until, Event::Arrive { conn, side, number });
             }
-            Firewall::Rejects => return self.reset(conn, side, false),
+            Passage::Rejects => return self.reset(conn, side, false),
         }
         if side == 1 && !there.dialed {
             self.syn_ack(conn);

@@ -7,12 +7,13 @@ use std::cell::Cell;
 use gear_connectors::model::ModelDisk;
 use gear_core::api::{FileInfo, Files};
 use gear_core::control::AppSpec;
-use gear_core::effect::{IoError, IoRequest, StoreReply, StoreRequest};
+use gear_core::effect::{IoError, IoErrorKind, IoRequest, StoreReply, StoreRequest};
 use gear_core::host::process::ProcessInput;
 use gear_core::id::{AppId, TaskId, Token};
 use gear_core::time::Time;
 
 use super::brokers::Brokers;
+use super::defect::{Passage, STALE};
 use super::fault::FaultKind;
 use super::pauses::Reads;
 use super::remote::Performed;
@@ -241,10 +242,19 @@ impl World<'_> {
             }
             self.count(FaultKind::ZombieIo);
         }
+        let is_file = !matches!(request, IoRequest::Call { .. } | IoRequest::Print { .. });
+        let mount = if is_file { self.mount(process) } else { Passage::Passes };
+        if let Passage::Drops(at) = mount {
+            let (request, answer) = (request.clone(), answer.max(at));
+            return self.push(at, Event::Io { process, app, task, token, request, answer });
+        }
         let home = self.files_home(app);
         let Some(services) = self.services.get_mut(&home) else { return };
         let is_hdfs = services.disk.is_hdfs();
         let result = match request {
+            _ if mount == Passage::Rejects => {
+                Err(IoError { kind: IoErrorKind::Other, path: "out".into(), reason: STALE.into() })
+            }
             _ if is_hdfs => match self.perform_remotely(process, task, home, request) {
                 Performed::Answered(result) => result,
                 Performed::Later(at) => {
