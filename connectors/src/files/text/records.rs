@@ -243,7 +243,8 @@ impl Csv {
             _ => Row::Field,
         };
         let fields = if before == Row::Start { 1 } else { self.fields };
-        self.fields = fields + usize::from(self.state == Row::FieldStart);
+        self.fields =
+            fields + usize::from(self.state == Row::FieldStart && byte == self.dialect.delimiter);
         match (before, self.state) {
             // An empty row is not a record.
             (Row::Start, Row::Start) => Step::Inside,
@@ -643,6 +644,31 @@ mod tests {
             ("", false),
         ] {
             assert_eq!(is_json_on_lines(head.as_bytes()), is_it, "{head}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn skipping_leaves_a_cutter_of_rows_where_single_steps_do(
+            pieces in proptest::collection::vec(proptest::sample::select(vec![
+                "a", "a field that fills half of a block", ",", ",", "\"", "\"", "\\", " ", "\n",
+            ]), 0..40),
+            has_escape: bool,
+            is_trimmed: bool,
+        ) {
+            let (text, escape) = (pieces.concat(), has_escape.then_some(b'\\'));
+            let dialect = Dialect { escape, is_trimmed, ..Dialect::default() };
+            let mut skipping = Csv { dialect, state: Row::Start, fields: 0 };
+            let (mut stepping, mut rest) = (skipping.clone(), text.as_bytes());
+            while !rest.is_empty() {
+                let skipped;
+                (skipped, rest) = rest.split_at(skipping.skip(rest, true));
+                assert!(skipped.iter().all(|byte| stepping.step(*byte) == Step::Inside));
+                assert_eq!((skipping.state, skipping.fields), (stepping.state, stepping.fields));
+                if let Some(byte) = rest.split_off_first() {
+                    assert_eq!(skipping.step(*byte), stepping.step(*byte));
+                }
+            }
         }
     }
 }
