@@ -50,6 +50,12 @@ impl Batch {
         prefetch::for_writing(&self.bytes);
     }
 
+    /// Moves the records of another batch, which is timed if this one is, to the end of this one.
+    pub(crate) fn append(&mut self, other: &mut Self) {
+        self.bytes.append(&mut other.bytes);
+        self.count += core::mem::take(&mut other.count);
+    }
+
     /// Records in the batch.
     #[inline(always)]
     #[must_use]

@@ -482,7 +482,8 @@ impl<F: Faults> Task<F> {
                 return Ok(Turn::Busy);
             }
         }
-        if self.work.is_some() {
+        // The operators may take the records out of the batch.
+        if let Some(bytes) = self.work.as_ref().map(|work| work.batch.len() as u64) {
             self.call(world, |logic, work, cx| match work {
                 Some(work) => logic.work(work, cx),
                 None => Ok(()),
@@ -490,14 +491,13 @@ impl<F: Faults> Task<F> {
             if self.work.as_ref().is_some_and(Work::is_done)
                 && let Some(work) = self.work.take()
             {
-                self.consumed(work.channel as usize, work.batch);
+                self.consumed(work.channel as usize, bytes, work.batch);
             }
         }
         Ok(Turn::Busy)
     }
 
-    fn consumed(&mut self, input: usize, batch: Batch) {
-        let bytes = batch.len() as u64;
+    fn consumed(&mut self, input: usize, bytes: u64, batch: Batch) {
         let mut buffer = batch.into_buffer();
         buffer.clear();
         self.credits.push((self.inputs[input].id, bytes, buffer));

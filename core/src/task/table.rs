@@ -62,7 +62,7 @@ impl<F: Faults> Task<F> {
         self.inputs[input].records += u64::from(batch.count());
         self.records_in += u64::from(batch.count());
         self.bytes_in += batch.len() as u64;
-        self.consumed(input, batch);
+        self.consumed(input, batch.len() as u64, batch);
         Ok(None)
     }
 

@@ -9,6 +9,7 @@ use core::sync::atomic::{AtomicBool, Ordering};
 pub use crate::api::record::Meta;
 use crate::api::record::{Record, type_name};
 use crate::api::table::TableCopy;
+use crate::batch::Batch;
 use crate::clock::PartitionClocks;
 use crate::flow::outputs::Outputs;
 use crate::id::TaskId;
@@ -21,6 +22,13 @@ use crate::time::{EventTime, Time};
 pub trait Push<T: Record>: Send {
     /// Takes a record.
     fn push(&mut self, meta: Meta, view: T::View<'_>);
+
+    /// Takes all records out of a batch at once, if no operator has to see them. False if it has
+    /// taken none.
+    #[doc(hidden)]
+    fn push_batch(&mut self, _batch: &mut Batch) -> bool {
+        false
+    }
 
     /// Takes a record with a guard around every operator. This is for a record that has panicked
     /// without guards.

@@ -109,6 +109,12 @@ impl<T: Record, P: Push<T>> Logic for Stateless<T, P> {
     }
 
     fn work(&mut self, work: &mut Work, _: &mut Cx<'_>) -> Result<(), String> {
+        // A fork, or an exchange in front of a sink, only passes records on.
+        let next = &mut self.segment.next;
+        let is_whole = work.cursor == 0 && !work.batch.is_empty();
+        if is_whole && next.outputs().has_room() && next.push_batch(&mut work.batch) {
+            return Ok(());
+        }
         self.segment.run(&work.batch, &mut work.cursor, work.channel)
     }
 

@@ -8,12 +8,19 @@ use core::marker::PhantomData;
 use crate::api::either::Either;
 use crate::api::key::{Key, key_group, task_of_group};
 use crate::api::record::{Meta, Owned, Record, Ref};
+use crate::batch::Batch;
 use crate::clock::PartitionClocks;
 use crate::flow::chain::push::{Guard, Push, Quarantined, ReplayOutcome, enter_here, guarded};
 use crate::flow::outputs::Outputs;
 
 /// Chooses the lane of a record.
 pub trait Route<T: Record>: Send {
+    /// True if all records go into the first lane.
+    #[doc(hidden)]
+    fn is_one_lane(&self) -> bool {
+        false
+    }
+
     /// The lane, below `lanes`.
     fn lane(&mut self, view: &T::View<'_>, lanes: usize) -> usize;
 
@@ -30,6 +37,10 @@ pub trait Route<T: Record>: Send {
 pub(crate) struct OneLane;
 
 impl<T: Record> Route<T> for OneLane {
+    fn is_one_lane(&self) -> bool {
+        true
+    }
+
     #[inline(always)]
     fn lane(&mut self, _: &T::View<'_>, _: usize) -> usize {
         0
@@ -145,6 +156,10 @@ impl<T: Record, R: Route<T>> Push<T> for Emit<T, R> {
     #[inline(always)]
     fn push(&mut self, meta: Meta, view: T::View<'_>) {
         self.route.send(meta, view, &mut self.outputs);
+    }
+
+    fn push_batch(&mut self, batch: &mut Batch) -> bool {
+        self.route.is_one_lane() && self.outputs.push_batch(batch)
     }
 
     fn push_guarded(&mut self, meta: Meta, view: T::View<'_>, guard: &mut dyn Guard) {

@@ -266,6 +266,33 @@ impl Outputs {
         place.batch.push_ahead::<T>(meta.at, view);
     }
 
+    /// Takes all records out of a batch for the first lane, without decoding them. False if they
+    /// have to be pushed one by one, because the readers need other or smaller batches.
+    pub(crate) fn push_batch(&mut self, batch: &mut Batch) -> bool {
+        let timed = self.ports[0].timed;
+        if batch.is_timed() != timed || batch.count() > self.batch_records(0, 0) {
+            return false;
+        }
+        self.count_for_step(batch.count() as usize);
+        let lane = &self.ports[0].lanes[0];
+        if 2 * batch.len() >= lane.full_bytes {
+            // To join it with others would save less than the copy costs.
+            self.seal(0, 0);
+            let spare = Batch::new(self.pool.pop().unwrap_or_default(), timed);
+            self.distribute(0, 0, core::mem::replace(batch, spare));
+            return true;
+        }
+        let records = lane.batch.count().saturating_add(batch.count());
+        if lane.batch.is_empty()
+            || lane.batch.len() + batch.len() > lane.full_bytes
+            || records - 1 > lane.open_records
+        {
+            self.renew(0, 0);
+        }
+        self.ports[0].lanes[0].batch.append(batch);
+        true
+    }
+
     /// Prepares a lane that is full or empty for the next record.
     #[cold]
     fn make_room(&mut self, port: usize, lane: usize) -> &mut Lane {

@@ -51,6 +51,30 @@ fn the_output_of_a_record_that_panics_is_removed_from_all_batches() {
 }
 
 #[test]
+fn batches_that_are_passed_on_whole_keep_their_order_and_short_ones_are_joined() {
+    let (mut outputs, mut numbers) = (outputs(), 0_u64..);
+    let mut batch = |records, timed| {
+        let mut batch = Batch::new(Vec::new(), timed);
+        numbers.by_ref().take(records).for_each(|it| batch.push::<u64>(EventTime(7), &it));
+        batch
+    };
+    for records in [10, 20, BATCH_BYTES / 16, 5, 6] {
+        let mut batch = batch(records, true);
+        assert!(outputs.push_batch(&mut batch) && batch.is_empty());
+    }
+    assert!(!outputs.push_batch(&mut batch(1, false)), "the readers need the times");
+    let batches = sent(&mut outputs);
+    let counts: Vec<_> = batches.iter().map(|it| it.count() as usize).collect();
+    assert_eq!(counts, [30, BATCH_BYTES / 16, 11]);
+    let mut expected = (0..).map(|number| (EventTime(7), number));
+    for mut reader in batches.iter().map(|it| it.reader(0)) {
+        while let Some(record) = reader.next::<u64>().expect("they are numbers") {
+            assert_eq!(Some(record), expected.next());
+        }
+    }
+}
+
+#[test]
 fn what_an_idle_task_emits_by_itself_does_not_end_its_idleness() {
     let mut outputs = outputs();
     let items = |outputs: &mut Outputs| {
