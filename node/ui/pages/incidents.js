@@ -69,7 +69,14 @@ const COLUMNS = [
     title: "Why",
     narrow: true,
     value: (row) => clip(row.text, 500),
-    view: (row) => sentence((row.process ? `${clip(row.process, 40)}: ` : "") + row.text, 540),
+    // In one line with the process, a long reason would run into the next column.
+    view: (row) =>
+      h(
+        "div",
+        null,
+        row.process ? h("div", null, named(row.process, 40), ": ") : null,
+        sentence(row.text, 500),
+      ),
   },
   {
     id: "by",
