@@ -3,13 +3,14 @@
 //! It must run in a [`Runtime`](crate::runtime::Runtime) that has chosen io_uring. The reads and
 //! writes of all connections reach the kernel together, in one system call between two turns.
 //!
-//! The kernel receives into the buffer of the reader, and only while that reader waits. So a
-//! payload can stay where it arrived, and a connection that is not read takes no memory from the
-//! others: its data waits in its socket, which slows the peer down. An abandoned read would still
-//! consume the next data, so a half keeps an operation that it has started.
+//! A read starts when epoll has seen data, and never waits in the ring. A socket that both watch
+//! costs its sender two wake-ups for each packet. The kernel receives into the buffer of the
+//! reader, so a payload can stay where it arrived, and the data of a connection that is not read
+//! waits in its socket, which slows the peer down. An abandoned read would still consume data, so
+//! a half keeps an operation that it has started.
 //!
-//! A thread with nothing to do sleeps in epoll, where its timers and listeners are. The ring's own
-//! signal can take milliseconds to wake it, so epoll also watches the sockets.
+//! A write waits in the ring until its socket has room. The ring's own signal can take milliseconds
+//! to wake a sleeping thread, so epoll watches for that room, too.
 
 mod operation;
 mod ring;
@@ -25,11 +26,11 @@ use std::task::{Context, Poll, ready};
 use gear_core::control::Address;
 use gear_core::wire::frame::Framed;
 use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
-use tokio::io::unix::{AsyncFd, AsyncFdReadyGuard};
+use tokio::io::unix::AsyncFd;
 
 use self::operation::{Message, Operation};
+use self::ring::Ticket;
 pub(crate) use self::ring::{Mode, Ring};
-use self::ring::{Start, Ticket};
 use crate::driver::{Connection, Listener, ReadHalf, Transport, WriteHalf};
 use crate::halves::PART_BYTES;
 use crate::runtime::current_ring;
@@ -46,6 +47,12 @@ impl Uring {
     #[must_use]
     pub const fn new(tcp: Tcp) -> Self {
         Self { tcp }
+    }
+}
+
+impl From<Tcp> for Uring {
+    fn from(tcp: Tcp) -> Self {
+        Self::new(tcp)
     }
 }
 
@@ -83,50 +90,45 @@ fn halves(stream: tokio::net::TcpStream) -> io::Result<Connection<Uring>> {
         io::Error::new(ErrorKind::Unsupported, text)
     })?;
     let stream = stream.into_std()?;
-    // On older kernels, a read of a non-blocking socket would fail instead of waiting in the ring.
+    // On older kernels, a write to a non-blocking socket would fail instead of waiting in the ring.
     stream.set_nonblocking(false)?;
     let stream = Rc::new(stream);
     #[expect(deprecated, reason = "an owned descriptor is all that its unsafe successor asks for")]
     let watched = AsyncFd::new(Rc::clone(&stream))?;
     let socket = Rc::new(Socket { stream, watched, ring });
-    let read = UringRead { pending: None, socket: Rc::clone(&socket), room: 0, start: Start::Now };
+    let read = UringRead { pending: None, socket: Rc::clone(&socket), is_drained: false };
     Ok((read, UringWrite { pending: None, socket }))
 }
-
-/// A socket whose changes wake the thread.
-type Watched = AsyncFd<Rc<TcpStream>>;
-/// What epoll has seen of a socket in one direction.
-type Readiness<'a> = Poll<io::Result<AsyncFdReadyGuard<'a, Rc<TcpStream>>>>;
 
 /// A socket, which is shut down when both of its halves are dropped.
 struct Socket {
     /// Its operations keep it open until they have ended.
     stream: Rc<TcpStream>,
-    watched: Watched,
+    /// Its changes wake the thread.
+    watched: AsyncFd<Rc<TcpStream>>,
     ring: Rc<Ring>,
 }
 
 impl Socket {
-    fn start(&self, context: &Context<'_>, operation: Operation, start: Start) -> Ticket {
-        self.ring.start(context, &self.stream, operation, start)
+    fn start(&self, context: &Context<'_>, operation: Operation) -> Ticket {
+        self.ring.start(context, &self.stream, operation)
     }
 
-    /// Waits for an operation. The ring is served as soon as `readiness` shows that it can go on.
-    fn poll_end(
+    /// Waits for a write. The ring is served as soon as the socket has room.
+    fn poll_sent(
         &self,
         context: &mut Context<'_>,
         ticket: &mut Ticket,
-        readiness: for<'a> fn(&'a Watched, &mut Context<'_>) -> Readiness<'a>,
     ) -> Poll<(io::Result<usize>, Operation)> {
         let ended = ticket.poll(context);
         if ended.is_pending()
-            && let Poll::Ready(Ok(mut ready)) = readiness(&self.watched, context)
+            && let Poll::Ready(Ok(mut ready)) = self.watched.poll_write_ready(context)
         {
             ready.clear_ready();
             self.ring.wake_driver();
             // This waits for the next change. Only a socket that is closed stays ready, and then
             // the operation does not wait.
-            drop(readiness(&self.watched, context));
+            drop(self.watched.poll_write_ready(context));
         }
         ended
     }
@@ -144,10 +146,8 @@ impl Drop for Socket {
 pub struct UringRead {
     pending: Option<Ticket>,
     socket: Rc<Socket>,
-    /// The bytes for which the pending read has room.
-    room: usize,
-    /// How the next read starts. If the last one did not fill its buffer, the socket is empty.
-    start: Start,
+    /// True if the last read did not fill its buffer, so the socket was empty.
+    is_drained: bool,
 }
 
 impl ReadHalf for UringRead {
@@ -160,18 +160,24 @@ impl ReadHalf for UringRead {
         context: &mut Context<'_>,
         buffer: &mut Vec<u8>,
     ) -> Poll<io::Result<usize>> {
-        let pending = self.pending.get_or_insert_with(|| {
-            buffer.reserve(1);
-            self.room = buffer.capacity() - buffer.len();
-            self.socket.start(context, Operation::Receive(take(buffer)), self.start)
-        });
-        let (result, mut operation) =
-            ready!(self.socket.poll_end(context, pending, Watched::poll_read_ready));
-        self.pending = None;
-        *buffer = operation.take_buffer();
-        let is_full = result.as_ref().is_ok_and(|count| *count == self.room);
-        self.start = if is_full { Start::Now } else { Start::Soon };
-        Poll::Ready(result)
+        loop {
+            if self.is_drained {
+                // Data that comes from now on is either read below, or reported again.
+                ready!(self.socket.watched.poll_read_ready(context))?.clear_ready();
+                self.is_drained = false;
+            }
+            let pending = self.pending.get_or_insert_with(|| {
+                buffer.reserve(1);
+                self.socket.start(context, Operation::Receive(take(buffer)))
+            });
+            let (result, mut operation) = ready!(pending.poll(context));
+            self.pending = None;
+            *buffer = operation.take_buffer();
+            self.is_drained = buffer.len() < buffer.capacity();
+            if !result.as_ref().is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
+                return Poll::Ready(result);
+            }
+        }
     }
 }
 
@@ -188,9 +194,9 @@ impl UringWrite {
         context: &mut Context<'_>,
         operation: impl FnOnce() -> Operation,
     ) -> Poll<(io::Result<usize>, Operation)> {
-        let start = || self.socket.start(context, operation(), Start::Now);
+        let start = || self.socket.start(context, operation());
         let pending = self.pending.get_or_insert_with(start);
-        let sent = ready!(self.socket.poll_end(context, pending, Watched::poll_write_ready));
+        let sent = ready!(self.socket.poll_sent(context, pending));
         self.pending = None;
         Poll::Ready(sent)
     }

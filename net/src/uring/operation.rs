@@ -15,7 +15,7 @@ use crate::halves::{FRAMES_MAX, behind};
 /// A read or a write. All memory to which its [entry](Self::entry) points is on the heap and
 /// belongs to it, so it stays valid while the operation is moved, but not changed or dropped.
 pub(super) enum Operation {
-    /// Receives into the spare capacity of the buffer.
+    /// Receives into the spare capacity of the buffer. It fails if the socket is empty.
     Receive(Vec<u8>),
     /// Sends the buffer from this position on.
     Send { buffer: Vec<u8>, from: usize },
@@ -31,7 +31,8 @@ impl Operation {
         match self {
             Self::Receive(buffer) => {
                 let room = buffer.spare_capacity_mut();
-                opcode::Recv::new(socket, room.as_mut_ptr().cast(), length(room.len())).build()
+                let to = room.as_mut_ptr().cast();
+                opcode::Recv::new(socket, to, length(room.len())).flags(libc::MSG_DONTWAIT).build()
             }
             Self::Send { buffer, from } => {
                 let rest = &buffer[*from..];

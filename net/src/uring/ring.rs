@@ -45,16 +45,6 @@ pub(crate) enum Mode {
     Interrupting,
 }
 
-/// When an operation has to reach the kernel.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Start {
-    /// Before the next turn of the process.
-    Now,
-    /// With the next system call, and before the thread sleeps. It will probably have to wait for
-    /// its socket, so it is not worth a call of its own.
-    Soon,
-}
-
 /// An `io_uring`, and the operations that are under way in it.
 pub(crate) struct Ring {
     state: RefCell<State>,
@@ -70,7 +60,7 @@ struct State {
     slots: Slab<Slot>,
     /// Entries that are not in the kernel's queue yet: at most one for each half.
     backlog: VecDeque<squeue::Entry>,
-    /// True if an operation with [`Start::Now`] has not reached the kernel.
+    /// True if an operation was started since the ring was last served.
     is_urgent: bool,
     /// The task of [`Ring::drive`].
     driver: Option<Waker>,
@@ -131,14 +121,13 @@ impl Ring {
         context: &Context<'_>,
         socket: &Rc<TcpStream>,
         operation: Operation,
-        start: Start,
     ) -> Ticket {
         let mut state = self.state.borrow_mut();
         let stage = Stage::Running(context.waker().clone());
         let key = state.slots.insert(Slot { operation, socket: Rc::clone(socket), stage });
         let entry = state.slots[key].operation.entry(socket).user_data(key as u64);
         state.backlog.push_back(entry);
-        state.is_urgent |= start == Start::Now;
+        state.is_urgent = true;
         drop(state);
         self.wake_driver();
         Ticket { ring: Rc::clone(self), key: Some(key) }
@@ -176,10 +165,6 @@ impl Ring {
     pub(crate) async fn drive(self: Rc<Self>) -> Infallible {
         loop {
             poll_fn(|context| self.poll_work(context)).await;
-            if self.state.borrow().can_wait() {
-                // This ends when the other tasks have run, or when one starts another operation.
-                tokio::task::yield_now().await;
-            }
             self.serve();
             if self.state.borrow_mut().has_work() {
                 // Either more has come, or the kernel is short of memory.
@@ -221,11 +206,6 @@ impl State {
 
     fn has_work(&mut self) -> bool {
         self.needs_call() || !self.uring.completion().is_empty()
-    }
-
-    /// True if operations have been started, but only with [`Start::Soon`].
-    fn can_wait(&self) -> bool {
-        !self.is_urgent && !self.backlog.is_empty()
     }
 
     /// Submits the backlog, and takes the completions.

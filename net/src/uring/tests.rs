@@ -90,10 +90,10 @@ fn the_ring_keeps_the_memory_of_a_dropped_half_until_the_kernel_has_finished() {
     in_each_mode(async || {
         let [(mut read, mut write), _peer] = pair().await;
         let frame = frame();
-        begin_read(&mut read, &mut Vec::with_capacity(100)).await;
         fill(&mut write, &frame).await;
         drop(write);
         sleep(Duration::from_millis(10)).await;
+        begin_read(&mut read, &mut Vec::with_capacity(100)).await;
         assert_eq!((operations(), Arc::strong_count(&frame.payload)), (2, 2));
         drop(read);
         while operations() > 0 {
@@ -157,6 +157,25 @@ fn a_connection_that_is_not_read_stops_its_writer_and_no_other_connection() {
         };
         tokio::join!(halves::write_all(&mut write, &mut sent), reading).0.expect("it is read");
         assert!(came == sent);
+    });
+}
+
+#[test]
+fn a_read_of_an_empty_socket_waits_outside_of_the_ring() {
+    in_each_mode(async || {
+        let [(read_back, mut write), (mut read, _write)] = pair().await;
+        let mut came = Vec::with_capacity(10);
+        let short = Duration::from_millis(10);
+        assert!(timeout(short, halves::read(&mut read, &mut came)).await.is_err());
+        while operations() > 0 {
+            begin_read(&mut read, &mut came).await;
+            yield_now().await;
+        }
+        // The end comes together with the data, so epoll reports both only once.
+        halves::write_all(&mut write, &mut vec![1, 2]).await.expect("there is room");
+        drop((read_back, write));
+        assert_eq!(halves::read(&mut read, &mut came).await.ok(), Some(2));
+        assert_eq!(halves::read(&mut read, &mut came).await.ok(), Some(0));
     });
 }
 
