@@ -196,10 +196,22 @@ pub(crate) async fn history(
         let mut parts = Vec::from_iter(here);
         if !forwarded.0 {
             let path = format!("/api/v1/apps/{}/history", app.app.0);
-            let (nodes, path) =
-                (api.others().reachable(), with_parameter(&path, "processor", processor));
-            let answers = api.others().ask::<AppHistory>(nodes, &path, NODE_TIME_MAX).await;
-            parts.extend(answers.into_iter().filter_map(|(_, answer)| answer.ok()));
+            let path = with_parameter(&path, "processor", processor);
+            // The past can have gaps. But without the present, a chart would seem to stand still.
+            let present = api.app_master(&app).ok().and_then(|(_, elsewhere)| elsewhere);
+            let present = present.filter(|_| app.outcome.is_none());
+            let mut nodes = api.others().reachable();
+            nodes.retain(|it| Some(it.node) != present);
+            let (past, present) =
+                tokio::join!(api.others().ask::<AppHistory>(nodes, &path, NODE_TIME_MAX), async {
+                    Some(api.others().get::<AppHistory>(present?, &path).await)
+                });
+            parts.extend(past.into_iter().filter_map(|(_, answer)| answer.ok()));
+            match present {
+                // The new app master is still starting.
+                Some(Err(problem)) if problem.code == Code::Refused => {}
+                present => parts.extend(present.transpose()?),
+            }
         }
         if !parts.is_empty() {
             return Ok(Json(AppHistory::joined(parts)).into_response());

@@ -62,7 +62,7 @@ fn pair(keys: [&[u8]; 2]) -> Pair {
 }
 
 fn client(of: &RestServer) -> Client {
-    Http::new(None).expect("there is no authority").at(&of.address().to_string(), None)
+    Http::new(None).expect("no file is read").at(&of.address().to_string(), None)
 }
 
 #[tokio::test]
@@ -78,6 +78,13 @@ async fn the_history_of_an_app_goes_on_when_its_app_master_has_moved() {
         assert_eq!(history.queue_bytes, [Some(0.0), None, Some(0.0)], "with a gap at the move");
         assert!(history.at.is_sorted() && history.at.len() == 3, "{history:?}");
     }
+    pair.doubles[1].apps.lock().expect("not poisoned")[0]
+        .app_master
+        .as_mut()
+        .expect("one")
+        .worker = NodeId(9);
+    let history = client(&pair.served[1]).get::<AppHistory>("/api/v1/apps/1/history").await;
+    assert!(history.is_err(), "the past alone would look like the present: {history:?}");
 }
 
 #[tokio::test]
@@ -316,7 +323,7 @@ async fn a_client_uses_another_node_if_one_cannot_be_reached() {
     let pair = pair([b"key", b"key"]);
     let free = listener().local_addr().expect("it is bound").to_string();
     let at = pair.served[1].address().to_string();
-    let http = Http::new(None).expect("there is no authority");
+    let http = Http::new(None).expect("no file is read");
     let client = http.at(&format!("{free}, {at}"), None);
     for _ in 0..2 {
         let info: ClusterInfo = client.get("/api/v1/cluster").await.expect("node 2 answers");
@@ -331,7 +338,7 @@ async fn a_client_uses_another_node_if_one_cannot_be_reached() {
 #[tokio::test]
 async fn a_client_says_when_nobody_is_there_or_somebody_else() {
     let free = listener().local_addr().expect("it is bound").to_string();
-    let http = Http::new(None).expect("there is no authority");
+    let http = Http::new(None).expect("no file is read");
     let error = http.at(&free, None).get::<ClusterInfo>("/api/v1/cluster").await;
     assert!(matches!(error, Err(ClientError::Unreachable { .. })));
     let error = http.at("not an address", None).post::<ClusterInfo>("/x", &json!({})).await;
