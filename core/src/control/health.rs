@@ -87,7 +87,7 @@ impl HealthStatus {
 /// Why the leader has taken a process from its node. The node only learns that it has to stop it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Removal {
-    /// Another process has taken its place on this node, as planned.
+    /// Its work has moved to this other node, as planned.
     Moved(NodeId),
     /// It was given up, for this reason.
     Lost(String),

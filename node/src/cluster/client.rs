@@ -507,7 +507,7 @@ mod tests {
         let answered = std::thread::spawn(move || {
             answer(&other, "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ntrue")
         });
-        let client = Http::new(None).expect("there is no authority").at(&at.join(","), None);
+        let client = Http::new(None).expect("no file is read").at(&at.join(","), None);
         let client = Client { silence: Duration::from_millis(50), ..client };
         assert!(client.get::<bool>("/ready").await.expect("the second node answers"));
         assert_eq!(client.address(), at[1], "the next request goes there at once");
@@ -524,7 +524,7 @@ mod tests {
                 answer(&broken, failure);
                 answer(&slow, "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ntrue")
             });
-            let client = Http::new(None).expect("there is no authority").at(&at.join(","), None);
+            let client = Http::new(None).expect("no file is read").at(&at.join(","), None);
             let client = Client { silence: Duration::from_millis(50), ..client };
             assert!(client.get::<bool>("/ready").await.expect("the first node answers"));
             assert_eq!(client.address(), at[0]);
@@ -539,7 +539,7 @@ mod tests {
         let asked = std::thread::spawn(move || {
             answer(&proxy, "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ntrue")
         });
-        let client = Http::new(None).expect("there is no authority").at(&at, None);
+        let client = Http::new(None).expect("no file is read").at(&at, None);
         assert!(client.get::<bool>("/ready").await.expect("the proxy answers"));
         let asked = asked.join().expect("it does not panic");
         assert!(asked.starts_with("GET /gear/ready HTTP/1.1\r\n"), "{asked}");
@@ -553,7 +553,7 @@ mod tests {
         let answered = std::thread::spawn(move || {
             answer(&node, "HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\ntrue")
         });
-        let client = Http::new(None).expect("there is no authority").at(&at, None);
+        let client = Http::new(None).expect("no file is read").at(&at, None);
         let error = client.get::<bool>("/ready").await.expect_err("96 bytes are missing");
         let error = error.to_string();
         assert!(error.contains("before the whole answer had come"), "{error}");

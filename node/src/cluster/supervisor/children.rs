@@ -43,8 +43,6 @@ use crate::job::process::advice::for_cluster;
 use crate::job::process::ports::{JOB_PORTS, JobPorts};
 use crate::job::process::protocol::{CHILD, FromChild, Launch, ToChild, read, write};
 
-/// The reason of a process that the masters have ordered to end.
-pub(crate) const STOPPED_BY_NODE: &str = "it was stopped by its node";
 /// The environment variables that a job's process gets from its node: paths, language and time
 /// zone, backtraces of Rust, and the settings of HDFS and Kerberos. None of them holds a secret of
 /// the node. The process also gets the variables with which the checkpoint store is opened.
@@ -256,7 +254,7 @@ impl ChildProcess {
                 biased;
                 status = started.child.wait() => break status,
                 () = end.notified() => {
-                    channel.reason = Some(STOPPED_BY_NODE.into());
+                    channel.reason = Some(Reason::new(ReasonKind::Stopped, "").to_string());
                     kill(&started.child);
                 }
                 Some(message) = started.messages.recv() => self.on_message(message, &mut channel),

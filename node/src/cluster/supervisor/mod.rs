@@ -7,5 +7,5 @@ mod table;
 
 pub use ask::DescribeError;
 pub(crate) use ask::{input_files, misfits, output_obstacle, streams};
-pub(crate) use children::{ChildConfig, Children, STOPPED_BY_NODE};
+pub(crate) use children::{ChildConfig, Children};
 pub use table::{ChildInfo, ChildState, ChildTable};

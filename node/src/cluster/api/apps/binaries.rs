@@ -429,7 +429,7 @@ mod tests {
         let served = served.expect("it is served");
         let at = silent.local_addr().expect("it is bound").to_string();
         let nodes = vec![node(2, at, true), node(1, served.address().to_string(), false)];
-        let peers = Peers::new(None, None).expect("there is no authority");
+        let peers = Peers::new(None, None).expect("no file is read");
         let mut source = PeerBinaries::new(peers, move || nodes.clone());
         source.silence = Duration::from_secs(2);
         let here = Double::new(3);

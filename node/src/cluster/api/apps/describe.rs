@@ -192,7 +192,7 @@ mod tests {
     #[tokio::test]
     async fn a_disk_that_takes_no_binary_is_not_the_fault_of_the_binary() {
         let double = Arc::new(Double::new(1));
-        let peers = Peers::new(None, None).expect("there is no authority");
+        let peers = Peers::new(None, None).expect("no file is read");
         double.binaries().set_source(Arc::new(PeerBinaries::new(peers, Vec::new)));
         std::fs::remove_dir(double.folder.path().join("binaries")).expect("it is empty");
         let api = api(&double, Access::everybody(), None);

@@ -11,6 +11,7 @@ use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
+use gear_core::compat::ReasonKind;
 use gear_core::control::{AppStatus, Grant, ProcessId, Removal, Role};
 use gear_core::id::MasterTerm;
 use serde::Deserialize;
@@ -27,7 +28,6 @@ use crate::cluster::api::{Api, HOP_HEADER, ProcessExit};
 use crate::cluster::client::with_parameter;
 use crate::cluster::metrics::{RollBack, since_epoch};
 use crate::cluster::security::{self, Principal};
-use crate::cluster::supervisor::STOPPED_BY_NODE;
 
 /// Incidents in one answer, and those of one kind that a node remembers.
 const INCIDENTS_MAX: usize = 1_000;
@@ -221,7 +221,7 @@ fn mark_planned(incidents: &mut [Incident], apps: &[AppStatus], drained: &BTreeS
         // All app masters have one name, and only the newest is the last. A new leader does not
         // know which processes the one before it has moved away from a drained node.
         exit.planned |= last.remove(&(exit.app, exit.process.clone(), exit.node.clone()))
-            || (drained.contains(&exit.node) && exit.text == STOPPED_BY_NODE);
+            || (drained.contains(&exit.node) && ReasonKind::of(&exit.text) == ReasonKind::Stopped);
     }
 }
 
@@ -235,9 +235,12 @@ fn incidents_here(api: &Api, removed: &BTreeMap<ProcessId, Removal>) -> Vec<Inci
         node: node.clone(),
         app: Some(process.app.0),
         process: Some(process_name(process.role)),
-        text: match removed.get(&process) {
-            Some(Removal::Moved(to)) => format!("its work has moved to {}", api.others().name(*to)),
-            Some(Removal::Lost(why)) if reason == STOPPED_BY_NODE => format!("{reason}: {why}"),
+        text: match (removed.get(&process), ReasonKind::of(&reason)) {
+            (Some(Removal::Moved(to)), kind) => {
+                let moved = format!("its work has moved to {}", api.others().name(*to));
+                if kind == ReasonKind::Stopped { moved } else { format!("{moved}; {reason}") }
+            }
+            (Some(Removal::Lost(why)), ReasonKind::Stopped) => format!("{reason}: {why}"),
             _ => reason,
         },
         planned: matches!(removed.get(&process), Some(Removal::Moved(_))),
@@ -291,7 +294,13 @@ pub(crate) async fn list(
             with_parameter("/api/v1/incidents", "app", app.map(|it| it.to_string()).as_deref());
         if forwarded { Vec::new() } else { api.ask_others::<Incidents>(&path, NODE_TIME_MAX).await }
     };
-    let (health, others) = tokio::join!(timeout(MASTERS_TIME_MAX, api.health()), others);
+    let masters =
+        async { if forwarded { None } else { tokio::try_join!(api.apps(), api.cluster()).ok() } };
+    let (health, masters, others) = tokio::join!(
+        timeout(MASTERS_TIME_MAX, api.health()),
+        timeout(MASTERS_TIME_MAX, masters),
+        others
+    );
     let removed = health.ok().and_then(Result::ok).unwrap_or_default().removed;
     let incidents = incidents_here(&api, &removed.into_iter().collect());
     let mut all = Incidents { incidents, missing: Vec::new() };
@@ -306,8 +315,7 @@ pub(crate) async fn list(
     all.incidents.retain(|it| app.is_none() || it.app == app);
     all.incidents.sort_by(|a, b| b.at.total_cmp(&a.at));
     all.incidents.truncate(INCIDENTS_MAX);
-    let masters = async { tokio::try_join!(api.apps(), api.cluster()) };
-    if !forwarded && let Ok(Ok(((apps, _), cluster))) = timeout(MASTERS_TIME_MAX, masters).await {
+    if let Ok(Some(((apps, _), cluster))) = masters {
         let drained = cluster.workers.iter().filter(|(_, worker)| worker.drains);
         let drained = drained.map(|(node, _)| node_text(*node)).collect();
         mark_planned(&mut all.incidents, &apps, &drained);
@@ -322,6 +330,7 @@ pub(crate) async fn list(
 
 #[cfg(test)]
 mod tests {
+    use gear_core::compat::Reason;
     use gear_core::control::AppOutcome;
     use gear_core::id::NodeId;
 
@@ -338,13 +347,14 @@ mod tests {
             text: text.into(),
             ..Incident::default()
         };
+        let stopped = Reason::new(ReasonKind::Stopped, "").to_string();
         let planned = |outcome| {
             let mut all = [
-                exit("app master", "1", STOPPED_BY_NODE),
+                exit("app master", "1", &stopped),
                 exit("executor 1", "1", "the app has ended"),
                 exit("app master", "1", "it was killed"),
-                exit("executor 2", "1", STOPPED_BY_NODE),
-                exit("executor 3", "2", STOPPED_BY_NODE),
+                exit("executor 2", "1", &stopped),
+                exit("executor 3", "2", &stopped),
                 exit("executor 4", "2", "it was killed"),
             ];
             let app = AppStatus { outcome, ..running(NodeId(1)) };

@@ -82,7 +82,8 @@ async fn the_leader_says_why_a_node_gets_no_work_and_why_a_process_has_ended() {
         json!([exit["text"], exit["planned"]])
     };
     let moved = || Removal::Moved(NodeId(1));
-    assert_eq!(end(7, moved()).await, json!(["its work has moved to node 127.0.0.1:7400", true]));
+    let text = "its work has moved to node 127.0.0.1:7400; it was killed";
+    assert_eq!(end(7, moved()).await, json!([text, true]));
     assert_eq!(end(8, moved()).await, json!(["it was killed", false]));
     let lost = Removal::Lost("its app master has given it up".into());
     assert_eq!(end(7, lost).await, json!(["it was killed", false]), "its own reason says more");

@@ -83,7 +83,7 @@ async fn the_dashboard_is_kept_from_unknown_names_where_no_token_is_needed() {
 async fn pages_of_named_origins_read_and_change_nothing() {
     let mut origins = WebOrigins::default();
     origins.add_origin("https://a.example").expect("it is one");
-    let peers = Peers::new(None, None).expect("there is no authority");
+    let peers = Peers::new(None, None).expect("no file is read");
     let access = Access::everybody();
     let router = router(Api::with_origins(Arc::new(Double::new(1)), access, peers, origins));
     let ask = async |method: &str, path: &str, origin: &str| {
