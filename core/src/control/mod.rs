@@ -237,7 +237,9 @@ impl ControlMessage {
     /// The report that a process of an earlier version gets in place of this one; none if it gets
     /// the message as it is.
     pub(crate) fn for_earlier(&self, version: u16) -> Option<Self> {
-        if let Self::Health(HealthMessage::Complaints { app, term, complaints }) = self {
+        if let Self::Health(HealthMessage::Complaints { app, term, complaints }) = self
+            && !complaints.iter().all(|it| it.is_known_in(version))
+        {
             let complaints = complaints.iter().filter(|it| it.is_known_in(version)).cloned();
             let (app, term, complaints) = (*app, *term, complaints.collect());
             return Some(Self::Health(HealthMessage::Complaints { app, term, complaints }));
