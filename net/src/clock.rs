@@ -6,7 +6,6 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use gear_core::time::{Time, WallTime};
 
 use crate::driver::Clock;
-use crate::timer::Timer;
 
 /// About ten times what it costs to wake a thread on a virtual machine, both sides together.
 pub(crate) const ALERT: Duration = Duration::from_micros(50);
@@ -15,7 +14,8 @@ pub(crate) const ALERT: Duration = Duration::from_micros(50);
 /// is the same on all of its threads.
 #[derive(Debug, Default)]
 pub struct SystemClock {
-    timer: Timer,
+    #[cfg(target_os = "linux")]
+    timer: crate::timer::Timer,
 }
 
 impl Clock for SystemClock {
@@ -39,6 +39,9 @@ impl Clock for SystemClock {
     }
 
     async fn sleep(&self, span: Duration) {
+        #[cfg(target_os = "linux")]
         self.timer.sleep(span).await;
+        #[cfg(not(target_os = "linux"))]
+        tokio::time::sleep(span).await;
     }
 }

@@ -22,8 +22,10 @@ mod requests;
 pub mod runtime;
 pub mod shared;
 pub mod tcp;
+#[cfg(target_os = "linux")]
 mod timer;
 pub mod tls;
+#[cfg_attr(not(target_os = "linux"), path = "no_uring.rs")]
 pub mod uring;
 
 pub use chopped::{Chopped, ChoppedListener, ChoppedRead, ChoppedWrite};

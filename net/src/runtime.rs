@@ -142,7 +142,7 @@ impl Runtime {
     pub fn sockets(&self, tcp: Tcp) -> Sockets {
         match self.ring {
             None => Either::A(tcp),
-            Some(_) => Either::B(Uring::new(tcp)),
+            Some(_) => Either::B(Uring::from(tcp)),
         }
     }
 

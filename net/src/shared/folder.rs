@@ -45,6 +45,7 @@ impl Folder {
     /// [`ErrorKind::PermissionDenied`] if another user owns the folder or can enter it; otherwise
     /// the error of the operating system.
     pub fn open(path: PathBuf) -> io::Result<Self> {
+        let network = super::system::network()?;
         match DirBuilder::new().mode(0o700).create(&path) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
             _ => {}
@@ -62,7 +63,6 @@ impl Folder {
         // see that these sockets are in use, but leave out a folder that a process has locked. If
         // this fails, processes that start later use the other transport.
         let _ = file.try_lock_shared();
-        let network = fs::metadata("/proc/self/ns/net")?.ino();
         Ok(Self { path, file, network })
     }
 
@@ -112,7 +112,7 @@ impl Folder {
 }
 
 /// True if no process has the socket at this path any more. A process that has it does not notice
-/// the question, because the kernel refuses to connect sockets of different types.
+/// this check, because the kernel refuses to connect sockets of different types.
 fn is_abandoned(path: &Path) -> bool {
     let connected = UnixDatagram::unbound().and_then(|socket| socket.connect(path));
     connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)

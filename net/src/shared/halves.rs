@@ -41,7 +41,7 @@ impl Bell {
     fn ring(&self) {
         // If there is no room for a byte, there are enough to wake the peer. If the peer has closed
         // its end, this side notices it when it has to wait.
-        let _ = send(&self.socket, &[1], SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
+        let _ = send(&self.socket, &[1], SendFlags::DONTWAIT | super::system::NO_SIGNAL);
     }
 
     /// Waits until the peer rings, or closes its end.

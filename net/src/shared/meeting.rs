@@ -23,8 +23,8 @@ use std::time::Duration;
 use gear_core::control::Address;
 use rustix::cmsg_space;
 use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
+    RecvAncillaryBuffer, RecvAncillaryMessage, SendAncillaryBuffer, SendAncillaryMessage, recvmsg,
+    sendmsg,
 };
 use tokio::io::Interest;
 use tokio::net::{UnixListener, UnixStream};
@@ -34,6 +34,7 @@ use super::folder::{Folder, SocketFile};
 use super::halves::{Bell, SharedRead, SharedWrite};
 use super::memory::Memory;
 use super::ring::{Direction, FILE_BYTES, Reader, Writer};
+use super::system::{CLOSE_ON_EXEC, NO_SIGNAL};
 use crate::driver::{ReadHalf, WriteHalf};
 use crate::halves::{self, TokioRead, TokioWrite};
 use crate::tls::Credentials;
@@ -188,7 +189,7 @@ fn send_files(stream: &UnixStream, files: &[BorrowedFd<'_>; FILES]) -> io::Resul
     let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(FILES))];
     let mut control = SendAncillaryBuffer::new(&mut space);
     assert!(control.push(SendAncillaryMessage::ScmRights(files)), "there is space for them");
-    sendmsg(stream, &[IoSlice::new(&[VERSION])], &mut control, SendFlags::NOSIGNAL)?;
+    sendmsg(stream, &[IoSlice::new(&[VERSION])], &mut control, NO_SIGNAL)?;
     Ok(())
 }
 
@@ -198,7 +199,7 @@ fn receive_files(stream: &UnixStream) -> io::Result<[OwnedFd; FILES]> {
     let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(FILES))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let mut parts = [IoSliceMut::new(&mut version)];
-    recvmsg(stream, &mut parts, &mut control, RecvFlags::CMSG_CLOEXEC)?;
+    recvmsg(stream, &mut parts, &mut control, CLOSE_ON_EXEC)?;
     let mut files = Vec::new();
     for message in control.drain() {
         if let RecvAncillaryMessage::ScmRights(received) = message {

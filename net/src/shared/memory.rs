@@ -13,13 +13,10 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::ptr::{NonNull, copy_nonoverlapping, null_mut};
 use std::sync::atomic::AtomicU64;
 
-use rustix::fs::{
-    MemfdFlags, SealFlags, fcntl_add_seals, fcntl_get_seals, fstat, ftruncate, memfd_create,
-};
+use rustix::fs::fstat;
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 
-/// With these seals, no process can change the size of the file, or its seals.
-const SEALS: SealFlags = SealFlags::SHRINK.union(SealFlags::GROW).union(SealFlags::SEAL);
+use super::system::{is_sealed, sealed_file};
 
 /// A file without a name that consists of memory, mapped into this process.
 pub(super) struct Memory {
@@ -30,20 +27,14 @@ pub(super) struct Memory {
 impl Memory {
     /// Creates a file of this length, which is all zeros and takes memory only where it is used.
     pub(super) fn create(len: usize) -> io::Result<(Self, OwnedFd)> {
-        let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
-        // Linux before 6.3 does not know the last flag.
-        let file = memfd_create("gear-connection", flags | MemfdFlags::NOEXEC_SEAL)
-            .or_else(|_| memfd_create("gear-connection", flags))?;
-        ftruncate(&file, len as u64)?;
-        fcntl_add_seals(&file, SEALS)?;
+        let file = sealed_file(len)?;
         Ok((Self::open(&file, len)?, file))
     }
 
     /// Maps a file of the peer, if it has this length and keeps it.
     pub(super) fn open(file: impl AsFd, len: usize) -> io::Result<Self> {
         let file = file.as_fd();
-        let is_sealed = fcntl_get_seals(file)?.contains(SEALS);
-        if !is_sealed || usize::try_from(fstat(file)?.st_size) != Ok(len) {
+        if !is_sealed(file)? || usize::try_from(fstat(file)?.st_size) != Ok(len) {
             let text = "the peer offers memory of another size, or could change its size";
             return Err(io::Error::new(ErrorKind::InvalidData, text));
         }
@@ -137,6 +128,8 @@ impl Drop for Memory {
 
 #[cfg(test)]
 mod tests {
+    use rustix::fs::{MemfdFlags, ftruncate, memfd_create};
+
     use std::sync::atomic::Ordering;
 
     use super::*;

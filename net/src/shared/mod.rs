@@ -13,6 +13,7 @@ mod halves;
 mod meeting;
 mod memory;
 mod ring;
+mod system;
 
 use std::io;
 

@@ -225,9 +225,17 @@ pub(crate) fn machine_memory() -> u64 {
         .find_map(|line| line.strip_prefix("MemTotal:"))
         .and_then(|rest| rest.trim().strip_suffix(" kB"))
         .and_then(|kib| kib.parse::<u64>().ok())
-        .map_or(MEMORY_UNKNOWN, |kib| kib * 1_024);
+        .map(|kib| kib * 1_024)
+        .or_else(memory_of_macos)
+        .unwrap_or(MEMORY_UNKNOWN);
     let limit = memory_limit(Path::new(CONTROL_GROUPS), &read("/proc/self/cgroup"));
     limit.map_or(total, |limit| limit.min(total))
+}
+
+fn memory_of_macos() -> Option<u64> {
+    let mut sysctl = std::process::Command::new("/usr/sbin/sysctl");
+    let said = cfg!(target_os = "macos").then(|| sysctl.args(["-n", "hw.memsize"]).output())?;
+    String::from_utf8(said.ok()?.stdout).ok()?.trim().parse().ok()
 }
 
 /// The lowest memory limit of the control groups that contain a process, from the content of its

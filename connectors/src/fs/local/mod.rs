@@ -328,6 +328,8 @@ fn has_identity(metadata: &Metadata, identity: u64) -> bool {
 /// The number of a file system. A machine counts the disks of each kind from the beginning, so the
 /// kind is in it as well.
 fn number_of(device: u64) -> u64 {
+    // On macOS, it has 32 bits.
+    let device = device as rustix::fs::Dev;
     u64::from(minor(device) ^ (major(device) << 8))
 }
 

@@ -8,8 +8,6 @@ use std::sync::LazyLock;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 use std::thread;
 
-use rustix::fs::{PROC_SUPER_MAGIC, statfs};
-
 /// Bytes per read: what a pipe holds.
 const BLOCK_BYTES: usize = 64 * 1_024;
 /// Size of the queue, 512 KiB. When it is full, the thread waits, and so does the writer.
@@ -17,7 +15,11 @@ const QUEUE_BLOCKS: usize = 8;
 
 /// The number of the file system in which the kernel writes files.
 static PROC: LazyLock<Option<u64>> = LazyLock::new(|| {
-    let is_there = statfs("/proc").is_ok_and(|found| found.f_type == PROC_SUPER_MAGIC);
+    #[cfg(target_os = "linux")]
+    let is_there =
+        rustix::fs::statfs("/proc").is_ok_and(|it| it.f_type == rustix::fs::PROC_SUPER_MAGIC);
+    #[cfg(not(target_os = "linux"))]
+    let is_there = false;
     fs::metadata("/proc").ok().filter(|_| is_there).map(|found| found.dev())
 });
 

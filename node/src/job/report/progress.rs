@@ -87,7 +87,7 @@ fn uses_terminal(job: &Job) -> bool {
     let reads = job.sources.iter().any(|source| source.connector.reads_stdin());
     let writes = job.sinks.iter().any(|sink| sink.connector.writes_stdout());
     // In `job | less` and `job | grep`, the other program shows the output.
-    let is_file = || std::fs::metadata("/proc/self/fd/1").is_ok_and(|out| out.is_file());
+    let is_file = || std::fs::metadata("/dev/fd/1").is_ok_and(|out| out.is_file());
     reads && stdin().is_terminal() || writes && !is_file()
 }
 

@@ -26,7 +26,6 @@ use gear_core::id::{AppId, ExecutorId};
 use gear_core::task::QuarantineGroup;
 use gear_core::time::Time;
 use object_store::ObjectStore;
-use rustix::rand::{GetRandomFlags, getrandom};
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use tokio::sync::{oneshot, watch};
@@ -142,7 +141,7 @@ impl Dashboard {
         let listener = runtime.block_on(TcpListener::bind(at)).map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let mut secret = [0; 16];
-        getrandom(&mut secret, GetRandomFlags::empty()).map_err(|error| failed(error.into()))?;
+        getrandom::fill(&mut secret).map_err(|error| failed(io::Error::other(error)))?;
         let shared = Arc::new(ServedJob {
             token: hex(&secret),
             name: job.graph.name.clone(),
