@@ -11,7 +11,7 @@ use gear_tidy::documents::{Page, Row, codes, rows};
 /// What the options of a job belong to, beside the commands of `gear-node`.
 const JOB: &str = "a job";
 /// Commands that ask no cluster.
-const ALONE: [&str; 5] = ["start", "setup", "cert", "token", "completions"];
+const ALONE: [&str; 6] = ["new", "start", "setup", "cert", "token", "completions"];
 /// Whose options a table lists that has no column for it, by the begin of the title above it; the
 /// titles of other tables name the command.
 const TABLES: [(&str, &[&str]); 2] =

@@ -9,6 +9,7 @@ mod connection;
 mod doctor;
 mod incidents;
 mod lines;
+mod new;
 mod nodes;
 mod output;
 mod savepoints;
@@ -43,7 +44,7 @@ use output::Output;
 const EXIT_CODES: &str = "Exit codes: 0 done, 1 refused or failed, 2 wrong command line, 3 no \
                           cluster reachable, 4 not allowed, 5 not found";
 
-/// Runs the nodes of a Gear cluster, and manages the cluster.
+/// Creates jobs, runs the nodes of a Gear cluster, and manages the cluster.
 #[derive(Debug, Parser)]
 #[command(name = "gear-node", version = VERSION.as_str(), after_help = EXIT_CODES)]
 pub struct Cli {
@@ -53,6 +54,8 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Create the package of a job, with sample data and tests
+    New(new::New),
     /// Start a node
     ///
     /// Every option can be given on the command line, in the environment (GEAR_NODE_ and its name)
@@ -225,7 +228,7 @@ pub fn main_with(scheduler: Scheduler) -> ExitCode {
             // Behind a pointer, because the runtime would contain all commands three times.
             let running: Pin<Box<dyn Future<Output = _> + '_>> = Box::pin(run(cli, &mut out));
             let result = runtime.block_on(running);
-            // A question to a name server may still be open, and the user waits for the error.
+            // A request to a name server may still be open, and the user waits for the error.
             runtime.shutdown_background();
             result
         }
@@ -277,6 +280,7 @@ pub async fn run(cli: Cli, to: &mut dyn Write) -> Result<(), CliError> {
         Command::Undrain(it) => it.run(nodes::undrain, to).await,
         Command::Forget(it) => it.run(nodes::forget, to).await,
         Command::Top(it) => it.run(top::run, to).await,
+        Command::New(it) => new::run(&it, to),
         Command::Setup(it) => setup::run(&it, to),
         Command::Cert(it) => cert::run(it, to),
         Command::Token(it) => token::run(it, to),

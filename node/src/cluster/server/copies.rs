@@ -67,7 +67,7 @@ mod tests {
         let mut config = Config::resolve(StartOptions::default()).expect("it means something");
         config.data = place.path().into();
         let stored = StoredIdentity::open(&config).expect("the folder is ours");
-        let peers = Peers::new(None, None).expect("there is no authority");
+        let peers = Peers::new(None, None).expect("no file is read");
         let me = stored.identity().node;
         // Nothing listens there any more.
         let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());

@@ -1,0 +1,1 @@
+CREATE TABLE counts (minute timestamptz NOT NULL, page text NOT NULL, clicks bigint NOT NULL);
