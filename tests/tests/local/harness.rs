@@ -362,10 +362,9 @@ fn files_are_read_from_and_written_to_a_disk_in_memory() {
     let mut job = Harness::setup(describe).file("in/a.txt", "one\ntwo\n").start().unwrap();
     job.run();
     assert!(job.is_finished());
-    let names: Vec<String> = job.disk().names().map(str::to_owned).collect();
-    let visible: Vec<_> = names.iter().filter(|name| name.starts_with("out/part")).collect();
-    assert_eq!(visible.len(), 1, "{names:?}");
-    assert_eq!(job.disk().content(visible[0]), Some(&b"ONE\nTWO\n"[..]));
+    assert_eq!(job.lines("out"), ["ONE", "TWO"]);
+    assert_eq!((job.lines("out/").len(), job.lines("ou").len()), (2, 0));
+    assert_eq!(job.disk().names().filter(|name| name.starts_with("out/part")).count(), 1);
 }
 
 #[test]

@@ -312,6 +312,20 @@ impl Harness {
         &self.notices
     }
 
+    /// The lines of the visible files in a folder of the [disk](Self::disk) and below it, in the
+    /// order of the files' names. Bytes that are not UTF-8 become U+FFFD.
+    #[must_use]
+    pub fn lines(&self, folder: &str) -> Vec<String> {
+        let folder = format!("{}/", folder.trim_end_matches('/'));
+        let is_visible = |name: &&str| {
+            let below = name.strip_prefix(&folder);
+            below.is_some_and(|below| !below.split('/').any(|part| part.starts_with('.')))
+        };
+        let files = self.disk.names().filter(is_visible).filter_map(|name| self.disk.content(name));
+        let lines = |bytes| Vec::from_iter(String::from_utf8_lossy(bytes).lines().map(Into::into));
+        files.flat_map(lines).collect()
+    }
+
     /// The disk that the job reads from and writes to.
     pub const fn disk(&mut self) -> &mut ModelDisk {
         &mut self.disk
