@@ -115,9 +115,9 @@ pub fn missing(service: &str) -> IoError {
     IoError { path: service.to_owned(), reason, kind: IoErrorKind::Other }
 }
 
-/// The error for an operator's question that came to a driver of files.
+/// The error for an operator's request that came to a driver of files.
 pub(crate) fn misdirected(question: &Question) -> IoError {
-    let reason = "its question came to the driver of files; this is a defect of Gear: please \
+    let reason = "its request came to the driver of files; this is a defect of Gear: please \
                   report it";
     question.failed(reason.to_owned())
 }

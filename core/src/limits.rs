@@ -188,18 +188,18 @@ pub const IDLE_AGAIN_AFTER: Duration = Duration::from_secs(2);
 pub const CLOCK_ERROR_MAX: Duration = Duration::from_secs(60);
 /// A sink can have this many bytes of writes outstanding. Then its task waits.
 pub const SINK_BYTES_OUTSTANDING_MAX: usize = 8 * 1_024 * 1_024;
-/// Questions to a service that a task has under way, unless set.
+/// Requests to a service that a task has under way, unless set.
 pub const QUESTIONS_AT_ONCE_DEFAULT: usize = 100;
-/// Time in which a service has to answer a question, unless set.
+/// Time in which a service has to answer a request, unless set.
 pub const QUESTION_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
-/// How often a question is repeated that has failed, unless set.
+/// How often a request is repeated that has failed, unless set.
 pub const QUESTION_RETRIES_DEFAULT: u32 = 3;
-/// Wait before a question is repeated for the first time. It doubles up to
+/// Wait before a request is repeated for the first time. It doubles up to
 /// [`QUESTION_BACKOFF_MAX`].
 pub const QUESTION_BACKOFF_MIN: Duration = Duration::from_millis(100);
-/// Longest wait before a question is repeated.
+/// Longest wait before a request is repeated.
 pub const QUESTION_BACKOFF_MAX: Duration = Duration::from_secs(10);
-/// The longest time for which a record waits for a service that answers no question at all. Its
+/// The longest time for which a record waits for a service that answers no request at all. Its
 /// tries do not count meanwhile, because the record is not to blame.
 pub const SERVICE_SILENT_MAX: Duration = Duration::from_secs(3_600);
 /// The same for all records together at the end of the input. The last records may all be ones that

@@ -1,9 +1,9 @@
 //! The addresses of hosts, also while a name server is down.
 //!
 //! If the first name server does not answer, many resolvers ask the next one only after five
-//! seconds, and do so for each question. A dial has only [`DIAL_TIMEOUT`]. So a lookup goes on when
+//! seconds, and do so for each request. A dial has only [`DIAL_TIMEOUT`]. So a lookup goes on when
 //! its dial has been given up, and all later dials of the process can use its answer. Until then,
-//! they use the earlier addresses of the host at once: each further question would occupy a thread.
+//! they use the earlier addresses of the host at once: each further request would occupy a thread.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 /// How long a dial waits for an answer if it knows earlier addresses of the host. It is half of the
 /// time of a dial, so that the other half is left for the connection.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(DIAL_TIMEOUT.as_millis() as u64 / 2);
-/// A question without an answer is asked again after this time: longer than most resolvers wait.
+/// A request without an answer is sent again after this time: longer than most resolvers wait.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(60);
 /// Maximum number of hosts that are remembered: more than any cluster has nodes.
 const HOSTS_MAX: usize = 10_000;
@@ -97,7 +97,7 @@ fn lock() -> MutexGuard<'static, BTreeMap<String, KnownHost>> {
     KNOWN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Notes that the name server is asked for a host. If an earlier question has been open for long,
+/// Notes that the name server is asked for a host. If an earlier request has been open for long,
 /// returns the known addresses instead.
 fn ask(host: &str) -> Option<Vec<IpAddr>> {
     let mut known = lock();
@@ -171,7 +171,7 @@ mod tests {
         let earlier = HostAddresses { addresses: at(7), are_current: false };
         let found = find_by("three.example:7", pending()).await;
         assert_eq!(found.expect("it is known"), earlier);
-        // An answer to this question would have another port.
+        // An answer to this request would have another port.
         let found = find_by("three.example:7", ready(Ok(at(9)))).await;
         assert_eq!(found.expect("it is known"), earlier);
     }

@@ -46,7 +46,7 @@ pub(crate) async fn io<I: Io>(
     }
 }
 
-/// Asks a service for a task, which can have many questions under way.
+/// Asks a service for a task, which can have many requests under way.
 pub(crate) async fn question<I: Io>(
     io: I,
     task: TaskId,

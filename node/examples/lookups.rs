@@ -3,7 +3,7 @@
 //! `cargo run --release -p gear-node --example lookups -- --orders 20000`
 //!
 //! An answer takes five milliseconds, so 20,000 of them would take 100 seconds one after the other.
-//! Each task asks 100 questions at a time, and remembers the answers. The database does not know
+//! Each task sends 100 requests at a time, and remembers the answers. The database does not know
 //! some of the customers. Their orders go to a folder of their own, after three more attempts.
 
 use std::process::ExitCode;
@@ -23,7 +23,7 @@ pub struct Options {
     pub out: String,
 }
 
-/// A connection to the database, which answers one question at a time. It stands for a type such as
+/// A connection to the database, which answers one request at a time. It stands for a type such as
 /// `postgres::Client`.
 struct Connection;
 

@@ -330,7 +330,7 @@ pub struct IoQueue {
     /// Requests that replace others, until their time comes.
     later: BTreeMap<Token, (Time, Request)>,
     outstanding: BTreeSet<Token>,
-    /// Questions without an answer. No epoch waits for them.
+    /// Requests without an answer. No epoch waits for them.
     questions: BTreeSet<Token>,
     /// Deliveries of committed output. No epoch waits for them either.
     deliveries: BTreeSet<Token>,

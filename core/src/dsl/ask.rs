@@ -1,4 +1,4 @@
-//! Questions to services outside of the app, about each record of a stream.
+//! Requests to services outside of the app, about each record of a stream.
 
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
@@ -39,7 +39,7 @@ impl<T: Record, O: Record> Flow for Asked<T, O> {
     }
 }
 
-/// A function that begins to answer each question.
+/// A function that begins to answer each request.
 struct FnService<F>(F);
 
 impl<F: Fn(&Blob) -> Answering + Send + Sync> Service for FnService<F> {
@@ -48,7 +48,7 @@ impl<F: Fn(&Blob) -> Answering + Send + Sync> Service for FnService<F> {
     }
 }
 
-/// The service of [`Stream::ask`]: an async function that answers questions of type `Q`.
+/// The service of [`Stream::ask`]: an async function that answers requests of type `Q`.
 fn by_future<Q, U, E, F>(f: F) -> Arc<dyn Service>
 where
     Q: Record,
@@ -90,7 +90,7 @@ where
             };
             let mut bytes: &[u8] = &question;
             let view = Q::decode(&mut bytes).map_err(|malformed| malformed.to_string())?;
-            // After an error the connection may be broken, so the next question opens another one.
+            // After an error the connection may be broken, so the next request opens another one.
             let answer = (*f)(&mut connection, view).map_err(|error| error.to_string())?;
             *kept = Some(Box::new(connection));
             Ok::<_, String>(encoded::<U>(&answer))
@@ -103,11 +103,11 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
     /// the record. It runs on a thread of its own with a tokio runtime, so that it can use any
     /// client that needs one, and other records do not wait for it.
     ///
-    /// A question fails if `f` returns an error, panics, or takes too long. It is repeated a few
+    /// A request fails if `f` returns an error, panics, or takes too long. It is repeated a few
     /// times, with growing pauses. Then the record is quarantined, or goes to
     /// [`Self::dead_letters`].
     ///
-    /// While all questions fail, records are not quarantined, but wait for the service. So if it
+    /// While all requests fail, records are not quarantined, but wait for the service. So if it
     /// knows nothing of a record, return `Ok(None)` and not an error.
     ///
     /// After a crash, the service is asked again about the records that had no answer when the last
@@ -145,7 +145,7 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
     }
 
     /// As [`Self::ask`], for a function that blocks its thread until it has the answer. Each
-    /// question under way has a thread, also after its timeout: give the client a limit of its own.
+    /// request under way has a thread, also after its timeout: give the client a limit of its own.
     pub fn ask_blocking<U, E, F>(self, name: &str, f: F) -> Stream<U, Asked<T, U>>
     where
         U: Owned,
@@ -155,8 +155,8 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
         self.ask_with(name, || Ok(()), move |_: &mut (), view| f(view))
     }
 
-    /// As [`Self::ask_blocking`], for a client that answers one question at a time, as most
-    /// connections to databases do. `connect` opens a connection when a question finds none free,
+    /// As [`Self::ask_blocking`], for a client that answers one request at a time, as most
+    /// connections to databases do. `connect` opens a connection when a request finds none free,
     /// and `f` asks over it. If `f` returns an error, the connection is closed.
     pub fn ask_with<D, U, E, G, F>(self, name: &str, connect: G, f: F) -> Stream<U, Asked<T, U>>
     where
@@ -170,7 +170,7 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
     }
 
     /// Says what the next call asks about each record. The output is then the record together with
-    /// the answer. Equal questions can have one answer: see `remember`.
+    /// the answer. Equal requests can have one answer: see `remember`.
     ///
     /// ```
     /// # use gear_core::api::{SinkConnector, Sink, SourceConnector, Source};
@@ -229,7 +229,7 @@ pub struct AboutStream<T: Record, C: Flow<Out = T>, Q> {
 }
 
 impl<T: Record, C: Flow<Out = T>, Q: Owned> AboutStream<T, C, Q> {
-    /// As [`Stream::ask`]. Emits each record with the answer to its question.
+    /// As [`Stream::ask`]. Emits each record with the answer to its request.
     pub fn ask<U, E, F>(self, name: &str, f: F) -> Stream<(T, U), Asked<T, (T, U)>>
     where
         U: Owned,
@@ -239,7 +239,7 @@ impl<T: Record, C: Flow<Out = T>, Q: Owned> AboutStream<T, C, Q> {
         self.stream.asked(name, Ask::new(by_future::<Q, U, E, F>(f), Some(self.subject)))
     }
 
-    /// As [`Stream::ask_blocking`]. Emits each record with the answer to its question.
+    /// As [`Stream::ask_blocking`]. Emits each record with the answer to its request.
     pub fn ask_blocking<U, E, F>(self, name: &str, f: F) -> Stream<(T, U), Asked<T, (T, U)>>
     where
         U: Owned,
@@ -249,7 +249,7 @@ impl<T: Record, C: Flow<Out = T>, Q: Owned> AboutStream<T, C, Q> {
         self.ask_with(name, || Ok(()), move |_: &mut (), question| f(question))
     }
 
-    /// As [`Stream::ask_with`]. Emits each record with the answer to its question.
+    /// As [`Stream::ask_with`]. Emits each record with the answer to its request.
     pub fn ask_with<D, U, E, G, F>(
         self,
         name: &str,
@@ -269,7 +269,7 @@ impl<T: Record, C: Flow<Out = T>, Q: Owned> AboutStream<T, C, Q> {
 }
 
 impl<T: Record, O: Record> Stream<O, Asked<T, O>> {
-    /// The most questions that each task has under way; 100 unless set. Further records wait, and
+    /// The most requests that each task has under way; 100 unless set. Further records wait, and
     /// if there are many of them, so does the stream.
     #[must_use]
     pub fn at_once(mut self, questions: usize) -> Self {
@@ -285,7 +285,7 @@ impl<T: Record, O: Record> Stream<O, Asked<T, O>> {
         self
     }
 
-    /// How long the service has to answer a question; 10 seconds unless set. Then the question has
+    /// How long the service has to answer a request; 10 seconds unless set. Then the request has
     /// failed. Each repetition has as much time again.
     #[must_use]
     pub fn timeout(mut self, limit: Duration) -> Self {
@@ -293,7 +293,7 @@ impl<T: Record, O: Record> Stream<O, Asked<T, O>> {
         self
     }
 
-    /// How often a question is repeated that has failed; 3 times unless set. The first pause is a
+    /// How often a request is repeated that has failed; 3 times unless set. The first pause is a
     /// tenth of a second, and each later one is twice as long, up to ten seconds. While the service
     /// answers nothing at all, these tries do not count, unless the job reads the
     /// [`Self::dead_letters`].
@@ -304,7 +304,7 @@ impl<T: Record, O: Record> Stream<O, Asked<T, O>> {
     }
 
     /// Remembers this number of answers in each task, each for this time, and uses them for equal
-    /// questions. Saves nothing unless questions repeat: [`Stream::about`] says what is asked.
+    /// requests. Saves nothing unless requests repeat: [`Stream::about`] says what is asked.
     #[must_use]
     pub fn remember(mut self, answers: usize, age: Duration) -> Self {
         self.flow.ask.remembered = Some((answers, age));

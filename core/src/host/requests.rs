@@ -51,7 +51,7 @@ impl Open {
     }
 }
 
-/// A question to a master that has to be sent now.
+/// A request to a master that has to be sent now.
 #[derive(Debug, PartialEq)]
 pub(super) struct Ask {
     pub(super) master: NodeId,
@@ -87,12 +87,12 @@ impl Requests {
         self.open.insert(command, Open { id, request, deadline, asked, named, again, stale });
     }
 
-    /// When [`Self::due`] has a question or an answer.
+    /// When [`Self::due`] has a request or an answer.
     pub(super) fn next_timeout(&self) -> Option<Time> {
         self.open.values().map(Open::due).min()
     }
 
-    /// The questions that have to be sent now. Requests that have waited too long get an answer.
+    /// The requests that have to be sent now. Requests that have waited too long get an answer.
     pub(super) fn due(
         &mut self,
         now: Time,

@@ -4,7 +4,7 @@
 //! `next_timeout` returns when [`MasterInput::Timeout`] is due.
 //!
 //! The [`quorum`] elects a leader and replicates the [`state`]. The leader's [`duties`] decide what
-//! to change in the state, and which orders follow from it. The other masters answer questions
+//! to change in the state, and which orders follow from it. The other masters answer requests
 //! about the status from their own copy, which may be out of date. They refer all other requests to
 //! the leader.
 

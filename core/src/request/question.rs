@@ -1,7 +1,7 @@
-//! Questions to services outside of the app.
+//! Requests to services outside of the app.
 //!
 //! An operator decides when to ask, and what becomes of the answer. The driver calls the function
-//! of the job that talks to the service. So an operator stays a pure machine, although a question
+//! of the job that talks to the service. So an operator stays a pure machine, although a request
 //! carries that function.
 
 use alloc::boxed::Box;
@@ -20,14 +20,14 @@ use crate::time::Duration;
 /// The future of an answer. One thread polls it from the first time to the last.
 pub type AnswerFuture = Pin<Box<dyn Future<Output = Result<Vec<u8>, String>>>>;
 
-/// What a blocking function keeps for its next question, such as a connection to a database.
+/// What a blocking function keeps for its next request, such as a connection to a database.
 pub type Kept = Box<dyn Any + Send>;
 
 /// A call that blocks its thread until the answer is there. It gets what an earlier call of the
 /// same operator has kept, if no other call uses that now.
 pub type BlockingCall = Box<dyn FnOnce(&mut Option<Kept>) -> Result<Vec<u8>, String> + Send>;
 
-/// How the answer to a question comes.
+/// How the answer to a request comes.
 pub enum Answering {
     /// By a future.
     Future(AnswerFuture),
@@ -37,22 +37,22 @@ pub enum Answering {
 
 /// The function of a job that talks to a service.
 pub trait Service: Send + Sync {
-    /// Begins to answer an encoded question. The answer is encoded, too.
+    /// Begins to answer an encoded request. The answer is encoded, too.
     fn begin(&self, question: &Blob) -> Answering;
 }
 
-/// A question of an operator to a service.
+/// A request of an operator to a service.
 #[derive(Clone)]
 pub struct Question {
     /// The operator that asks.
     pub operator: Arc<str>,
-    /// The encoded question.
+    /// The encoded request.
     pub content: Blob,
-    /// How long the driver waits for the answer. Then the question has failed.
+    /// How long the driver waits for the answer. Then the request has failed.
     pub timeout: Duration,
-    /// How often this question has failed before.
+    /// How often this request has failed before.
     pub failures: u32,
-    /// True if it is not repeated after another failure, unless all other questions fail, too.
+    /// True if it is not repeated after another failure, unless all other requests fail, too.
     pub is_last: bool,
     /// Answers it.
     pub service: Arc<dyn Service>,
@@ -74,7 +74,7 @@ impl Question {
         answer_now(&*self.service, &self.content).map_err(|reason| self.failed(reason))
     }
 
-    /// The error with which a driver answers if the question has failed for this reason.
+    /// The error with which a driver answers if the request has failed for this reason.
     #[must_use]
     pub fn failed(&self, reason: String) -> IoError {
         IoError { path: self.operator.to_string(), reason, kind: IoErrorKind::Other }
@@ -107,7 +107,7 @@ impl Eq for Question {}
 /// How often a future is polled that should be ready at once: one that only yields is ready soon.
 const POLLS_MAX: u32 = 1_000;
 
-/// Answers a question on this thread, without a runtime.
+/// Answers a request on this thread, without a runtime.
 ///
 /// # Errors
 /// The error of the service, or that its answer does not come at once.

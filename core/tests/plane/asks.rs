@@ -51,7 +51,7 @@ fn asked(rig: &Rig) -> Vec<u64> {
     (0..rig.asked.len()).map(number).collect()
 }
 
-/// The service answers the question at this place.
+/// The service answers the request at this place.
 fn reply(rig: &mut Rig, place: usize) {
     let answer = question(rig, place).answer_now();
     let request = rig.asked.remove(place);
@@ -61,12 +61,12 @@ fn reply(rig: &mut Rig, place: usize) {
     assert_eq!(rig.failed, None);
 }
 
-/// All questions under way fail, as if the service did not run.
+/// All requests under way fail, as if the service did not run.
 fn fail(rig: &mut Rig) {
     fail_first(rig.asked.len(), rig);
 }
 
-/// The same for this number of questions, the oldest first.
+/// The same for this number of requests, the oldest first.
 fn fail_first(count: usize, rig: &mut Rig) {
     for _ in 0..count {
         let error = question(rig, 0).failed("connection refused".to_owned());
@@ -255,7 +255,7 @@ fn records_that_a_service_refuses_do_not_keep_it_from_the_others() {
     });
     let mut rig = plane.task("a", 1);
     give(&mut rig, &[13, 13, 13, 13, 13, 13, 2]);
-    // After five records, 20 questions have failed in a row.
+    // After five records, 20 requests have failed in a row.
     for _ in 0..40 {
         while !rig.asked.is_empty() {
             reply(&mut rig, 0);
@@ -266,7 +266,7 @@ fn records_that_a_service_refuses_do_not_keep_it_from_the_others() {
     assert_eq!(refused(&mut rig, 1), 6);
 }
 
-/// A task that repeats no question, as long as the service works.
+/// A task that repeats no request, as long as the service works.
 fn without_retries(at_once: usize) -> Rig {
     let plane = Plane::of(true, |numbers: Stream<u64>| {
         numbers.ask("a", double).retries(0).at_once(at_once).sink("out", drain());
@@ -316,7 +316,7 @@ fn a_question_that_was_asked_while_the_service_was_silent_does_not_count() {
     let mut rig = without_retries(100);
     give(&mut rig, &[1; 25]);
     fail_first(20, &mut rig);
-    // The service works again, but four of the questions that it got before have no answer.
+    // The service works again, but four of the requests that it got before have no answer.
     wait(&mut rig, seconds(1));
     reply(&mut rig, 0);
     fail(&mut rig);
@@ -356,7 +356,7 @@ fn a_known_answer_shows_whether_a_silent_service_works() {
     (0..25).for_each(|_| reply(&mut rig, 0));
     wait(&mut rig, seconds(1));
     give(&mut rig, &[101, 201]);
-    assert_eq!(asked(&rig), [1], "one question is enough");
+    assert_eq!(asked(&rig), [1], "one request is enough");
     // It fails, too, but there is an answer from before.
     fail(&mut rig);
     wait(&mut rig, seconds(1));

@@ -16,7 +16,7 @@ use gear_core::time::{Duration, EventTime, hours};
 
 use crate::rig::{Plane, Restore, drain};
 
-/// A sink whose place is only known after some questions.
+/// A sink whose place is only known after some requests.
 #[derive(Clone)]
 struct Late {
     questions: Arc<AtomicU32>,

@@ -24,7 +24,7 @@ bugs! {
 }
 
 /// Seeds from this one on have what the simulators got later: other choices than usual, sinks that
-/// are not transactional, timers of the wall clock, and questions to services.
+/// are not transactional, timers of the wall clock, and requests to services.
 const LATER: u64 = 10_000;
 
 fn in_later_seeds(bug: Bug, known: u64) {

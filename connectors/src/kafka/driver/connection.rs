@@ -22,7 +22,7 @@ pub const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a starting job waits for a topic that does not exist. A new topic is known to all
 /// brokers within this time.
 pub const TOPIC_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout of a question to the cluster; it is then asked again.
+/// Timeout of a request to the cluster; it is then sent again.
 pub(super) const QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// A client that has known no broker for this long is replaced.
 ///
@@ -30,7 +30,7 @@ pub(super) const QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// answers in the moment after its start. The library should then begin again with the addresses
 /// that it was given, but it may fail to do so, and the client would never read again.
 pub(super) const ALONE_MAX: Duration = Duration::from_secs(10);
-/// Pause after a question that failed at once.
+/// Pause after a request that failed at once.
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long a thread waits for a record before it checks for requests.
 pub(super) const POLL: Duration = Duration::from_millis(5);
@@ -216,7 +216,7 @@ pub(super) fn refuses(code: Code) -> bool {
 
 /// True if a client knows a broker that it can ask.
 pub(super) fn knows_a_broker(statistics: &Statistics) -> bool {
-    // The coordinator of the group has a second entry, which stays and gets no other questions.
+    // The coordinator of the group has a second entry, which stays and gets no other requests.
     statistics.brokers.values().any(|broker| broker.source != "logical")
 }
 

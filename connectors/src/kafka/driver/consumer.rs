@@ -50,7 +50,7 @@ const FULL: (Duration, Duration) = (Duration::from_micros(100), Duration::from_m
 /// If the task takes no event for this time, the thread asks where the partitions end, and again
 /// after each such time. People want to know the lag of a job that is stuck.
 const BLOCKED: Duration = Duration::from_secs(5);
-/// Timeout of this question. A task that takes events again may have to wait for the answer.
+/// Timeout of this request. A task that takes events again may have to wait for the answer.
 const ENDS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an error of a connection counts. The library repeats it every 30 s as long as it lasts.
 const BROKEN_MAX: Duration = Duration::from_secs(60);

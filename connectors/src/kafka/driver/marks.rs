@@ -48,7 +48,7 @@ pub(super) fn read_mark(
 ) -> Result<Reply, IoError> {
     let mut wanted = TopicPartitionList::new();
     wanted.add_partition(topic, MARK_PARTITION);
-    // Only a poll reports that access to the group is denied; the question itself gets no answer.
+    // Only a poll reports that access to the group is denied; the request itself gets no answer.
     // The context has seen its text, too, which may tell that no broker has refused anything.
     let is_refused = || group.context().cluster_error().is_some_and(|(code, _)| is_refusal(code));
     let refusal = || match group.poll(LOOK) {

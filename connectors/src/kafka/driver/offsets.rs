@@ -1,6 +1,6 @@
 //! Asks for the offsets of partitions.
 //!
-//! The library answers such a question only as a whole: if one broker is away, there are no offsets
+//! The library answers such a request only as a whole: if one broker is away, there are no offsets
 //! at all. It also asks a broker that has died for up to 15 minutes, although others lead its
 //! partitions by then. So after a failure, this asks who the leaders are, and then each one alone.
 
@@ -20,7 +20,7 @@ use crate::kafka::settings::ClientSettings;
 /// The offset of a position in a partition, if there is such a record.
 type Answer = Result<Option<u64>, Code>;
 
-/// Answers each of these questions. A partition without an answer to one of them is left out of the
+/// Answers each of these requests. A partition without an answer to one of them is left out of the
 /// later ones, because a broker that is away costs the whole timeout each time.
 pub(super) fn look_up(
     client: &RdConsumer,
@@ -119,7 +119,7 @@ pub(super) fn ask(
     Ok(of.iter().map(answer).collect())
 }
 
-/// Asks each leader alone, after the question about all partitions has failed with this code.
+/// Asks each leader alone, after the request about all partitions has failed with this code.
 fn ask_each_leader(
     client: &RdConsumer,
     place: OffsetSpec,
@@ -128,7 +128,7 @@ fn ask_each_leader(
 ) -> Vec<Answer> {
     let mut answers = vec![Err(code); of.len()];
     let leaders = by_leader(client, of).unwrap_or_default();
-    // If all partitions have the same leader, the next question goes to it.
+    // If all partitions have the same leader, the next request goes to it.
     for numbers in leaders.into_values().filter(|numbers| numbers.len() < of.len()) {
         let asked: Vec<&TopicPartition> = numbers.iter().map(|number| of[*number]).collect();
         let found = ask(client, place, &asked, QUESTION_TIMEOUT);
@@ -234,7 +234,7 @@ mod tests {
         let of = [0, 1].map(|partition| TopicPartition { topic: "t".to_owned(), partition });
         let places = [OffsetSpec::Latest, OffsetSpec::Earliest];
         let questions = places.map(|place| (place, of.to_vec()));
-        // Whether all questions about a partition have an answer, for each of them.
+        // Whether all requests about a partition have an answer, for each of them.
         let ask = || {
             let found = look_up(&client, &settings, &questions);
             [0, 1].map(|partition: usize| found.iter().all(|answers| answers[partition].is_ok()))

@@ -19,10 +19,10 @@ pub(super) struct Coordinator {
     ids: BTreeMap<String, Id>,
     /// By group and topic.
     marks: BTreeMap<(String, String), Mark>,
-    /// Marks of committed transactions that clients cannot read yet, and how many questions for
+    /// Marks of committed transactions that clients cannot read yet, and how many requests for
     /// each have no answer until then.
     coming: BTreeMap<(String, String), (Mark, u32)>,
-    /// How many questions for the mark of a new transaction have no answer.
+    /// How many requests for the mark of a new transaction have no answer.
     unanswered: u32,
     /// A seeded bug: clients do not wait for a mark that is coming, and read the one before it.
     reads_old_marks: bool,
@@ -147,7 +147,7 @@ impl ModelCluster {
     }
 
     /// From now on, the mark of a transaction can be read a little after the transaction has
-    /// committed, as with real brokers: this many questions for it have no answer.
+    /// committed, as with real brokers: this many requests for it have no answer.
     pub fn show_marks_late(&self, questions: u32) {
         self.state().coordinator.unanswered = questions;
     }

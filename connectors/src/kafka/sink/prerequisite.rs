@@ -13,7 +13,7 @@ use crate::kit::Outage;
 /// The limit for one try, which may be several requests.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A question that is repeated until it has an answer. An answer that is not empty is the reason
+/// A request that is repeated until it has an answer. An answer that is not empty is the reason
 /// for which the job stops.
 pub(super) struct Prerequisite {
     question: Question,

@@ -126,7 +126,7 @@ impl Store for RemoteStore {
 }
 
 /// The threads that perform the I/O of connectors, and ask services. The requests of one task are
-/// performed in order, except for its questions.
+/// performed in order, except for its requests.
 #[derive(Clone)]
 pub(crate) struct IoThread {
     threads: IoThreads,

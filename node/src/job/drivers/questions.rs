@@ -1,4 +1,4 @@
-//! The driver of questions: calls the functions with which a job asks services.
+//! The driver of requests: calls the functions with which a job asks services.
 //!
 //! All of them run on one thread with a tokio runtime, so that clients that need one work, and
 //! their futures need not be `Send`. Functions that block get threads of their own.
@@ -27,7 +27,7 @@ use crate::job::metrics::recording::Asker;
 /// The most functions that block at the same time. Further ones wait for a thread.
 const THREADS_MAX: usize = 512;
 
-/// Asks services. The thread begins with the first question, and ends when the last clone is
+/// Asks services. The thread begins with the first request, and ends when the last clone is
 /// dropped. Answers that have not come by then are given up.
 #[derive(Clone, Default)]
 pub(crate) struct Questions(Arc<OnceLock<UnboundedSender<Asked>>>);
@@ -43,7 +43,7 @@ impl Questions {
     /// of the task.
     pub(crate) fn ask(&self, task: TaskId, question: Question, answer: Answer) {
         let thread = self.0.get_or_init(start);
-        // Operators limit the number of their open questions.
+        // Operators limit the number of their open requests.
         if let Err(unsent) = thread.send(Asked { question, asker: Asker::new(task), answer }) {
             let Asked { question, answer, .. } = unsent.0;
             let reason = "the thread that asks services could not be started";
@@ -69,7 +69,7 @@ fn start() -> UnboundedSender<Asked> {
     sender
 }
 
-/// Answers questions until the last sender is gone. At most `threads` functions block at a time.
+/// Answers requests until the last sender is gone. At most `threads` functions block at a time.
 fn serve(mut incoming: UnboundedReceiver<Asked>, threads: usize) {
     let runtime = Builder::new_current_thread().enable_all().max_blocking_threads(threads).build();
     let Ok(runtime) = runtime else { return };
@@ -87,7 +87,7 @@ fn serve(mut incoming: UnboundedReceiver<Asked>, threads: usize) {
             });
         }
     });
-    // Some clients need the runtime when a question is given up, for example to close a connection.
+    // Some clients need the runtime when a request is given up, for example to close a connection.
     let entered = runtime.enter();
     drop(local);
     drop(entered);
@@ -120,8 +120,8 @@ async fn caught(
     .await
 }
 
-/// What blocking functions keep between two questions, by operator. There is at most one for each
-/// question that an operator has under way.
+/// What blocking functions keep between two requests, by operator. There is at most one for each
+/// request that an operator has under way.
 #[derive(Clone, Default)]
 struct Connections(Rc<RefCell<BTreeMap<Arc<str>, Vec<Kept>>>>);
 
@@ -133,7 +133,7 @@ impl Connections {
         call: BlockingCall,
     ) -> Result<Vec<u8>, String> {
         let mut kept = self.0.borrow_mut().get_mut(operator).and_then(Vec::pop);
-        // If the question fails before there is a thread for it, the end of the set cancels the
+        // If the request fails before there is a thread for it, the end of the set cancels the
         // call. So a service that is too slow does not also answer what nothing waits for.
         let mut calls = JoinSet::new();
         let asker = asker.clone();
@@ -164,7 +164,7 @@ mod tests {
 
     use super::*;
 
-    /// Answers with what the question says.
+    /// Answers with what the request says.
     struct Echo;
 
     impl Service for Echo {
@@ -278,7 +278,7 @@ mod tests {
         assert_eq!(calls.load(Ordering::Relaxed), 2);
     }
 
-    /// Tells when a question begins, and at its end whether a runtime is at hand.
+    /// Tells when a request begins, and at its end whether a runtime is at hand.
     struct Client(mpsc::Sender<Option<bool>>);
 
     impl Drop for Client {

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use gear_core::id::TaskId;
 use gear_core::metrics::own::OwnMetrics;
 
-/// What the questions of an executor's tasks have recorded, until the tasks take it.
+/// What the requests of an executor's tasks have recorded, until the tasks take it.
 type Asked = Arc<Mutex<BTreeMap<TaskId, OwnMetrics>>>;
 
 thread_local! {
@@ -29,7 +29,7 @@ pub(crate) fn swap(metrics: &mut Option<Box<OwnMetrics>>) {
     CURRENT.with_borrow_mut(|current| std::mem::swap(current, metrics));
 }
 
-/// Takes what the questions of a task of this thread have recorded.
+/// Takes what the requests of a task of this thread have recorded.
 pub(crate) fn take_asked(task: TaskId) -> Option<OwnMetrics> {
     ASKED.with(|asked| asked.lock().unwrap_or_else(PoisonError::into_inner).remove(&task))
 }

@@ -149,7 +149,7 @@ fn connectors(sources: &[SourceInfo], sinks: &[SinkInfo]) -> BTreeMap<String, St
     kinds.filter_map(|(name, kind)| Some((name.clone(), kind?.to_owned()))).collect()
 }
 
-/// True if this process was started to answer this question, a value of [`DESCRIBE`].
+/// True if this process was started to answer this request, a value of [`DESCRIBE`].
 pub(super) fn is_asked(question: &str) -> bool {
     std::env::var_os(DESCRIBE).is_some_and(|asked| asked == question)
 }

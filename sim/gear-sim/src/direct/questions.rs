@@ -9,12 +9,12 @@ use super::guard::catch;
 use super::world::{Event, World};
 use crate::random::Random;
 
-/// Of 1,000 questions, those that get no answer.
+/// Of 1,000 requests, those that get no answer.
 const UNANSWERED: u64 = 100;
 /// The state in which an operator has asked a service.
 pub(crate) const ASKED: &str = "a service was asked";
 
-/// Answers a question with the function of the job, or not at all. The last question about a record
+/// Answers a request with the function of the job, or not at all. The last request about a record
 /// always gets its answer, so the job alone decides which records are refused.
 pub(crate) fn answer(question: &Question, random: &mut Random) -> Result<Vec<u8>, IoError> {
     if !question.is_last && random.permille(UNANSWERED) {

@@ -1,5 +1,5 @@
 //! An answer that is not marked as stale shows everything that was acknowledged before the
-//! question.
+//! request.
 
 use std::collections::BTreeSet;
 

@@ -250,7 +250,7 @@ impl SimIo {
         }
     }
 
-    /// A service answers a question of an operator.
+    /// A service answers a request of an operator.
     fn answer(&self, question: &Question) -> Result<Vec<u8>, IoError> {
         let simulation = &mut *self.shared.simulation();
         simulation.seen(ASKED);

@@ -386,7 +386,7 @@ impl Plan {
         }
     }
 
-    /// Lets some plans begin with questions to a service. This has random numbers of its own, so it
+    /// Lets some plans begin with requests to a service. This has random numbers of its own, so it
     /// does not change what else a seed plans.
     pub fn draw_questions(&mut self, mut random: Random) {
         if random.permille(ASKING) {

@@ -81,7 +81,7 @@ impl Connection for Worker {
 struct Worker {
     /// The client that reads the properties of the topic; it is dropped after that.
     asker: Option<TopicClient>,
-    /// How often in a row the cluster has not answered the question for the topic's settings.
+    /// How often in a row the cluster has not answered the request for the topic's settings.
     unanswered: u32,
     /// The client that looks at the mark of another app.
     peeks: Option<MarkClient>,

@@ -18,10 +18,10 @@ use crate::kafka::driver::marks::{group, read_mark};
 use crate::kafka::driver::topic_settings::read_settings;
 use crate::kafka::sink::{Described, Reply, Values};
 
-/// Timeout of the question for a topic's settings. Without an answer the sink cannot tell which
+/// Timeout of the request for a topic's settings. Without an answer the sink cannot tell which
 /// records the topic refuses.
 const SETTINGS_TIME: Duration = Duration::from_secs(5);
-/// How often this question is repeated. It goes to the controller of the cluster, and it can take
+/// How often this request is repeated. It goes to the controller of the cluster, and it can take
 /// 20 seconds until there is another one after a broker has died.
 const SETTINGS_RETRIES: u32 = 5;
 

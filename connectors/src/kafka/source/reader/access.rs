@@ -63,7 +63,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
         if self.access.next_at.is_none() {
             self.trouble(error, now);
             self.plan_client(now);
-            // The questions to the old client remain without an answer.
+            // The requests to the old client remain without an answer.
             self.consumer = None;
             self.discovering = false;
             self.question.wanted.extend(self.question.asked.take().unwrap_or_default());

@@ -37,7 +37,7 @@ use crate::kafka::record::{Headers, Message};
 /// Polling interval if there are no events: shorter than people notice, and long enough that an
 /// idle job uses almost no processor time.
 const POLL: Duration = Duration::from_millis(2);
-/// Pauses before a question without an answer is asked again.
+/// Pauses before a request without an answer is sent again.
 const BACK_OFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// How long a cluster may not know a topic or a partition, or may have fewer records than were
 /// read. A broker that has just started learns within seconds what it has.
@@ -85,12 +85,12 @@ pub struct KafkaReader<S: Shape, F: Faults = NoFaults> {
     kind: PhantomData<fn() -> (S, F)>,
 }
 
-/// The questions about the offsets of partitions.
+/// The requests about the offsets of partitions.
 #[derive(Debug, Default)]
 struct Question {
-    /// The partitions of the question that was sent, in its order.
+    /// The partitions of the request that was sent, in its order.
     asked: Option<Vec<usize>>,
-    /// The partitions for the next question.
+    /// The partitions for the next request.
     wanted: BTreeSet<usize>,
     at: Time,
     failures: u32,

@@ -30,7 +30,7 @@ use crate::request::{Blob, IoError, Service, answer_now};
 use crate::time::{Duration, EventTime};
 use questions::{Done, Questions};
 
-/// Makes the encoded question about an encoded record.
+/// Makes the encoded request about an encoded record.
 pub(crate) type Subject = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
 
 /// What an operator asks, whom, and how.
@@ -38,15 +38,15 @@ pub(crate) type Subject = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
 pub(crate) struct Ask {
     pub(crate) service: Arc<dyn Service>,
     /// What the service is asked about a record, and the output is the record with the answer. If
-    /// there is no such function, the record is the question, and the output is the answer.
+    /// there is no such function, the record is the request, and the output is the answer.
     pub(crate) subject: Option<Subject>,
-    /// The most questions that a task has under way.
+    /// The most requests that a task has under way.
     pub(crate) at_once: usize,
     /// True if records go on in the order in which they came.
     pub(crate) in_order: bool,
     /// How long the service has to answer.
     pub(crate) timeout: Duration,
-    /// How often a question is repeated that has failed.
+    /// How often a request is repeated that has failed.
     pub(crate) retries: u32,
     /// How many answers are remembered, and for how long.
     pub(crate) remembered: Option<(usize, Duration)>,
@@ -65,7 +65,7 @@ impl Ask {
         }
     }
 
-    /// The encoded question about a record.
+    /// The encoded request about a record.
     fn question(&self, record: &Blob) -> Blob {
         self.subject.as_ref().map_or_else(|| record.clone(), |subject| subject(record).into())
     }
@@ -91,7 +91,7 @@ impl Ask {
 enum Running {
     /// Nothing that can be left out.
     Other,
-    /// The function that makes the question about this record.
+    /// The function that makes the request about this record.
     Question(u64),
     /// The chain behind the operator.
     Chain,
@@ -137,7 +137,7 @@ impl<T: Record, O: Record, P: Push<O>> AskLogic<T, O, P> {
         Ok(has_room)
     }
 
-    /// Sends the questions for which there is room.
+    /// Sends the requests for which there is room.
     fn ask(&mut self, cx: &mut Cx<'_>) {
         while let Some(number) = self.questions.next_to_ask() {
             self.running = Running::Question(number);
@@ -250,7 +250,7 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
         Ok(is_complete)
     }
 
-    /// Takes the whole batch. The questions follow when the task looks for more to do.
+    /// Takes the whole batch. The requests follow when the task looks for more to do.
     fn work(&mut self, work: &mut Work, _: &mut Cx<'_>) -> Result<(), String> {
         let mut reader = work.batch.reader(work.cursor);
         while let Some((at, view)) =

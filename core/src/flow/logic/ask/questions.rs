@@ -1,4 +1,4 @@
-//! What an operator decides about its questions: when it asks, what it does if no answer comes, and
+//! What an operator decides about its requests: when it sends them, what it does if no answer comes, and
 //! in which order the answers go on.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -34,7 +34,7 @@ const SECTION: &str = "asked";
 const OVERHEAD: usize = 256;
 /// Watermarks that wait for answers. Beyond that, those in the middle are left out.
 const WATERMARKS_MAX: usize = 64;
-/// When this many questions in a row have failed, the service may be down, and the user is told.
+/// When this many requests in a row have failed, the service may be down, and the user is told.
 const FAILED_IN_A_ROW: u32 = 20;
 
 /// A record about which a service is asked.
@@ -87,20 +87,20 @@ struct Held<T> {
     floor: EventTime,
     /// The input channel from which it came; 0 after a restart.
     channel: u32,
-    /// The answer, or why the last question has failed.
+    /// The answer, or why the last request has failed.
     answer: Option<Result<Blob, String>>,
     /// When its tries were used up for the first time while the service was silent.
     put_off: Option<Time>,
 }
 
-/// A question under way.
+/// A request under way.
 struct Open {
     /// The number of its record.
     number: u64,
     question: Question,
     /// When it was asked, or will be.
     asked_at: Time,
-    /// How many answers the service had given when this question failed for the first time.
+    /// How many answers the service had given when this request failed for the first time.
     answers: u64,
     /// True if it began again, after a pause, because the service was silent.
     is_put_off: bool,
@@ -118,7 +118,7 @@ pub(super) struct Done {
     pub(super) output: Result<Blob, String>,
 }
 
-/// The records of a task that wait for answers, and its questions.
+/// The records of a task that wait for answers, and its requests.
 pub(super) struct Questions<T: Record> {
     operator: Arc<str>,
     ask: Ask,
@@ -132,7 +132,7 @@ pub(super) struct Questions<T: Record> {
     records: Table<u64, AskedRecord<T>>,
     /// The last number in the table.
     last_saved: u64,
-    /// Those about which no question was sent yet.
+    /// Those about which no request was sent yet.
     waiting: VecDeque<u64>,
     asked: BTreeMap<Token, Open>,
     /// Records with an answer, in the order of the answers; empty if the records keep their order.
@@ -145,7 +145,7 @@ pub(super) struct Questions<T: Record> {
     clock: EventTime,
     /// Watermarks that were not passed on yet, the lowest first.
     watermarks: VecDeque<EventTime>,
-    /// How many questions the service has answered.
+    /// How many requests the service has answered.
     answers: u64,
     /// How many have failed since the last answer.
     failed_in_a_row: u32,
@@ -157,13 +157,13 @@ pub(super) struct Questions<T: Record> {
     ended_at: Option<Time>,
     /// How long a record waits for a service that answers nothing.
     patience: Duration,
-    /// When a question with a known answer was last asked, to find out whether the service works.
+    /// When a request with a known answer was last sent, to find out whether the service works.
     checked: Time,
     /// True if the job runs at most once: then nothing is asked again.
     at_most_once: bool,
 }
 
-/// The wait before a question is repeated that has failed this many times before.
+/// The wait before a request is repeated that has failed this many times before.
 fn pause(failures: u32) -> Duration {
     Backoff::new(QUESTION_BACKOFF_MIN, QUESTION_BACKOFF_MAX).pause(failures)
 }
@@ -217,7 +217,7 @@ impl<T: Record> Questions<T> {
         self.held.is_empty()
     }
 
-    /// How many records are held, and how many questions are under way.
+    /// How many records are held, and how many requests are under way.
     pub(super) fn counts(&self) -> (usize, usize) {
         (self.held.len(), self.asked.len())
     }
@@ -295,7 +295,7 @@ impl<T: Record> Questions<T> {
         self.waiting.pop_front()
     }
 
-    /// The question about a record. This may call a function of the job.
+    /// The request about a record. This may call a function of the job.
     pub(super) fn question(&self, number: u64) -> Blob {
         let held = self.held.get(&number).expect("a record is held until it goes on");
         self.ask.question(&held.record.bytes)
@@ -326,7 +326,7 @@ impl<T: Record> Questions<T> {
         self.failed_in_a_row >= FAILED_IN_A_ROW && !self.patience.is_zero()
     }
 
-    /// True if a question with a known answer should be asked all the same. It may be the only one
+    /// True if a request with a known answer should be sent all the same. It may be the only one
     /// that can show that the service works, and that the others fail because of their records.
     fn has_to_check(&mut self, now: Time) -> bool {
         let is_due = self.is_silent() && now.since(self.checked) >= QUESTION_BACKOFF_MIN;
@@ -336,7 +336,7 @@ impl<T: Record> Questions<T> {
         is_due
     }
 
-    /// An answer has come, or a question has failed. If it is repeated, it stays under way.
+    /// An answer has come, or a request has failed. If it is repeated, it stays under way.
     pub(super) fn answered(
         &mut self,
         token: Token,
@@ -384,7 +384,7 @@ impl<T: Record> Questions<T> {
         self.repeat(token, open, 0, now + QUESTION_BACKOFF_MAX)
     }
 
-    /// Asks again at this time. `failures` is how often the question has failed before.
+    /// Asks again at this time. `failures` is how often the request has failed before.
     fn repeat(&mut self, token: Token, mut open: Open, failures: u32, at: Time) -> Answered {
         open.asked_at = at;
         open.question.failures = failures;
@@ -432,7 +432,7 @@ impl<T: Record> Questions<T> {
             )
         };
         io.warn(format!(
-            "{FAILED_IN_A_ROW} questions to its service have failed in a row, the last one with: \
+            "{FAILED_IN_A_ROW} requests to its service have failed in a row, the last one with: \
              {reason}; {then}"
         ));
     }

@@ -1,4 +1,4 @@
-//! Answers of a service that are used again for equal questions.
+//! Answers of a service that are used again for equal requests.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use crate::request::Blob;
 use crate::time::{Duration, Time};
 
-/// Bytes that an answer needs besides the question and itself.
+/// Bytes that an answer needs besides the request and itself.
 const OVERHEAD: usize = 128;
 
 /// The last answers. They are not saved: after a restart, the service is asked again.
@@ -14,9 +14,9 @@ const OVERHEAD: usize = 128;
 pub(super) struct Remembered {
     /// How many there are at most, and for how long each is used.
     limits: Option<(usize, Duration)>,
-    /// The answers by question, each with the time when it came.
+    /// The answers by request, each with the time when it came.
     answers: BTreeMap<Arc<[u8]>, (Time, Blob)>,
-    /// The questions in the order of their answers. One that was answered again is there twice.
+    /// The requests in the order of their answers. One that was answered again is there twice.
     order: VecDeque<(Time, Arc<[u8]>)>,
     bytes: usize,
 }
@@ -30,7 +30,7 @@ impl Remembered {
         Self { limits, ..Self::default() }
     }
 
-    /// The answer to this question, if it is recent.
+    /// The answer to this request, if it is recent.
     pub(super) fn find(&self, question: &[u8], now: Time) -> Option<Blob> {
         let (_, age) = self.limits?;
         let (at, answer) = self.answers.get(question)?;
@@ -54,7 +54,7 @@ impl Remembered {
 
     fn forget_oldest(&mut self) {
         let Some((at, question)) = self.order.pop_front() else { return };
-        // A later answer to the same question stays.
+        // A later answer to the same request stays.
         if self.answers.get(&question).is_some_and(|(newest, _)| *newest == at)
             && let Some((_, answer)) = self.answers.remove(&question)
         {
