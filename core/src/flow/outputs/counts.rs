@@ -10,8 +10,8 @@ use crate::api::record::{Meta, Record};
 use crate::api::window::Window;
 use crate::time::EventTime;
 
-/// Counts that are known at a time: about as many as there are in a batch. Each has one place, and
-/// takes it from the one that is there. Then its key gets a second count in the batch.
+/// Entries of a direct-mapped cache of counts: about as many as there are in a batch. A key that
+/// is evicted gets a second count in the batch.
 const PLACES: usize = 4_096;
 /// Bytes of a count, and of an event time.
 const WORD: usize = size_of::<u64>();

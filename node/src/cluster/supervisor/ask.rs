@@ -151,7 +151,7 @@ pub(crate) async fn streams(binary: &Path, arguments: &[String]) -> Option<Strea
 }
 
 /// What a program answers in one line of JSON behind this prefix. None if it has no such line:
-/// binaries of earlier versions do not know every question.
+/// binaries of earlier versions do not know every request.
 pub(crate) async fn ask_json<T: DeserializeOwned>(
     command: Command,
     input: String,

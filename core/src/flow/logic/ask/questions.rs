@@ -1,4 +1,4 @@
-//! What an operator decides about its requests: when it sends them, what it does if no answer comes, and
+//! What an operator decides about its requests: when to send one, what to do without an answer, and
 //! in which order the answers go on.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
