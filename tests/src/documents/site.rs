@@ -15,6 +15,8 @@ use crate::system::{Blow, strike};
 
 /// Longer than a page takes on the slowest machine.
 const PAGE_MAX: Duration = Duration::from_secs(300);
+/// The same for pages that build Gear.
+const BUILDS_MAX: Duration = Duration::from_secs(3_600);
 /// Longer than processes take to end that were killed.
 const END_MAX: Duration = Duration::from_secs(10);
 /// Between two looks at what is being waited for.
@@ -35,6 +37,7 @@ pub struct Site {
     /// What a shell is started with, so that it has a network of its own; empty if it has none.
     network: &'static [&'static str],
     variables: Vec<(&'static str, PathBuf)>,
+    page_max: Duration,
 }
 
 impl Site {
@@ -57,6 +60,23 @@ impl Site {
         fs::write(tools.join("known"), cargo::known(&site.repository(), programs))
             .expect("there is room");
         write_program(&tools.join("cargo"), cargo::SCRIPT);
+        site
+    }
+
+    /// The same for pages that build packages of their own, with the real cargo. It uses the
+    /// libraries that it has downloaded for the workspace, and keeps its builds for the next run.
+    ///
+    /// # Panics
+    /// If there is no room for it.
+    #[must_use]
+    pub fn with_cargo(programs: &[(&str, &str)]) -> Self {
+        let mut site = Self::new(programs);
+        let builds = crate::metadata().target_directory.join("tutorial");
+        site.variables.push(("REAL_CARGO", env!("CARGO").into()));
+        site.variables.push(("CARGO_BUILD_BUILD_DIR", builds.into()));
+        site.variables.push(("CARGO_TARGET_DIR", "target".into()));
+        site.variables.push(("CARGO_NET_OFFLINE", "true".into()));
+        site.page_max = BUILDS_MAX;
         site
     }
 
@@ -89,7 +109,7 @@ impl Site {
 
     fn at(network: &'static [&'static str]) -> Self {
         let folder = TempDir::new().expect("there is room for a temporary folder");
-        let site = Self { folder, network, variables: Vec::new() };
+        let site = Self { folder, network, variables: Vec::new(), page_max: PAGE_MAX };
         for file in crate::repository_files() {
             let to = site.repository().join(&file);
             fs::create_dir_all(to.parent().expect("a file is in a folder")).expect("there is room");
@@ -191,8 +211,8 @@ impl Site {
             match child.try_wait().expect("it is our child") {
                 Some(status) if status.success() => break Ok(()),
                 Some(status) => break Err(status.to_string()),
-                None if began.elapsed() > PAGE_MAX => {
-                    break Err(format!("it still runs after {} s", PAGE_MAX.as_secs()));
+                None if began.elapsed() > self.page_max => {
+                    break Err(format!("it still runs after {} s", self.page_max.as_secs()));
                 }
                 None => sleep(PAUSE),
             }

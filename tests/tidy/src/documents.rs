@@ -60,6 +60,12 @@ impl Page {
         self.commands().any(|(block, _)| block.text.contains(SERVERS))
     }
 
+    /// True if it is a step of the tutorial, which continues the steps before it.
+    #[must_use]
+    pub fn is_tutorial(&self) -> bool {
+        self.path.starts_with("docs/tutorial/")
+    }
+
     /// The blocks of commands, each with what it prints if the page says so.
     pub fn commands(&self) -> impl Iterator<Item = (&Block, Option<&Block>)> {
         let printed = |index: usize| {

@@ -286,7 +286,8 @@ fn every_rust_block_is_tested() {
     for page in documents::pages().unwrap_or_else(|error| panic!("{error}")) {
         let mut blocks = page.blocks.iter().filter(|it| it.language == "rust").peekable();
         let include = format!("include_str!(\"../../{}\")", page.path);
-        if blocks.peek().is_some() && !library.contains(&include) {
+        // The test `tutorial` builds those of the tutorial in a package.
+        if blocks.peek().is_some() && !page.is_tutorial() && !library.contains(&include) {
             breaches.push(format!("tests/src/lib.rs does not test {}: add {include}", page.path));
         }
         let ignored = blocks.filter(|it| it.attributes.contains("ignore"));
