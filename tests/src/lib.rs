@@ -68,12 +68,6 @@ pub mod pages {
     pub struct CustomOperators;
     #[doc = include_str!("../../docs/start/recipes.md")]
     pub struct Recipes;
-    #[doc = include_str!("../../docs/guide/event-time.md")]
-    pub struct EventTime;
-    #[doc = include_str!("../../docs/guide/reading-times.md")]
-    pub struct ReadingTimes;
-    #[doc = include_str!("../../docs/guide/backfill.md")]
-    pub struct Backfill;
     #[doc = include_str!("../../docs/guide/windows.md")]
     pub struct Windows;
     #[doc = include_str!("../../docs/guide/window-results.md")]
@@ -86,8 +80,6 @@ pub mod pages {
     pub struct BroadcastState;
     #[doc = include_str!("../../docs/guide/metrics.md")]
     pub struct Metrics;
-    #[doc = include_str!("../../docs/guide/state.md")]
-    pub struct State;
     #[doc = include_str!("../../docs/guide/state-evolution.md")]
     pub struct StateEvolution;
     #[doc = include_str!("../../docs/guide/bad-records.md")]
@@ -113,14 +105,8 @@ pub mod pages {
     pub struct Kafka;
     #[doc = include_str!("../../docs/connectors/kafka-brokers.md")]
     pub struct KafkaBrokers;
-    #[doc = include_str!("../../docs/connectors/files.md")]
-    pub struct Files;
     #[doc = include_str!("../../docs/connectors/folders.md")]
     pub struct Folders;
-    #[doc = include_str!("../../docs/connectors/following-logs.md")]
-    pub struct FollowingLogs;
-    #[doc = include_str!("../../docs/connectors/hdfs.md")]
-    pub struct Hdfs;
     #[doc = include_str!("../../docs/connectors/object-stores.md")]
     pub struct ObjectStores;
     #[cfg(feature = "services")]

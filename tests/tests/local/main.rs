@@ -12,6 +12,7 @@ mod metrics;
 mod nexmark_queries;
 mod options;
 mod own_driver;
+mod pictures;
 mod prints;
 mod released;
 mod restarts;
