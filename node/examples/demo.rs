@@ -43,7 +43,7 @@ fn job(app: &mut App<Options>) -> Result<()> {
         .key_by(|click| click.user)
         .window(Session::gap(seconds(5)))
         .count("sessions")
-        .filter("long", |(_, _, clicks)| *clicks >= 20)
+        .filter("long", |(_, _, clicks)| *clicks >= 8)
         .map("visit", |(user, session, clicks)| format!("{} {user} {clicks}", session.start))
         .sink("visits", files::lines_sink::<String>("out/demo/visits"));
     Ok(())
