@@ -25,7 +25,8 @@ fn main() -> std::process::ExitCode {
 }
 
 fn job(app: &mut App<Options>) -> Result<()> {
-    let clicks = generate::source().rate(app.options().rate).map(|_, random| Click {
+    let numbers = generate::source().partitions(240).rate(app.options().rate);
+    let clicks = numbers.map(|_, random| Click {
         user: random % 100_000,
         product: (random >> 20) % 50,
         cents: (random >> 32).is_multiple_of(20).then_some(100 + (random >> 40) % 5_000),
