@@ -265,7 +265,7 @@ pub enum IoRequest {
         /// The data of the command. It is shared, because it can be large, and may be sent again.
         body: Blob,
     },
-    /// Ask a service for an operator. Other than the requests of a sink, the requests of a task
+    /// Ask a service for an operator. Unlike those of a sink, such requests of a task
     /// are answered in any order.
     Ask(Question),
 }

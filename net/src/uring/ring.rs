@@ -91,7 +91,7 @@ impl Ring {
             builder.setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag();
         }
         let uring = builder.build(ENTRIES)?;
-        // Linux 5.1 to 5.5 have a ring, but can neither receive nor answer this request.
+        // Linux 5.1 to 5.5 have a ring, but can neither receive nor answer this probe.
         let mut probe = Probe::new();
         uring.submitter().register_probe(&mut probe)?;
         let needed = [opcode::Recv::CODE, opcode::Send::CODE, opcode::SendMsg::CODE];

@@ -419,7 +419,7 @@ fn topics_inherited(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let swarm = Swarm::draw_killed::<Seeded>(seed);
     scripted_with::<Seeded>(TOPICS_INHERITED, seed, swarm, wanted, options, |setup, random| {
         setup.safety = Duration::from_secs(20);
-        // No producer breaks: the model would also break the request how far another app has
+        // No producer breaks: the model would also break the check of how far another app has
         // written, for which a real driver needs no producer.
         setup.rates.broker_refuses = random.pick(&[0, 20, 200]);
         setup.rates.broker_lost_replies = random.pick(&[0, 20, 200]);

@@ -1,6 +1,6 @@
 //! Asks for the offsets of partitions.
 //!
-//! The library answers such a request only as a whole: if one broker is away, there are no offsets
+//! The library answers such a request only as a whole: if one broker is away, it returns no offsets
 //! at all. It also asks a broker that has died for up to 15 minutes, although others lead its
 //! partitions by then. So after a failure, this asks who the leaders are, and then each one alone.
 

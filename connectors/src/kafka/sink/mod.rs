@@ -70,7 +70,7 @@ const IN_TRANSACTIONS: [(&str, &str); 2] =
 const LINGER_ALIAS: &str = "queue.buffering.max.ms";
 /// Defaults for the settings of a producer.
 const DEFAULTS: [(&str, &str); 8] = [
-    // Otherwise the request whether a topic exists creates it.
+    // Otherwise the check whether a topic exists creates it.
     ("allow.auto.create.topics", "false"),
     // By default librdkafka may notice only after 10 s that a broker is back.
     ("reconnect.backoff.ms", "50"),

@@ -38,7 +38,7 @@ pub(crate) type Subject = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
 pub(crate) struct Ask {
     pub(crate) service: Arc<dyn Service>,
     /// What the service is asked about a record, and the output is the record with the answer. If
-    /// there is no such function, the record is the request, and the output is the answer.
+    /// the job has given none, the record is the request, and the output is the answer.
     pub(crate) subject: Option<Subject>,
     /// The most requests that a task has under way.
     pub(crate) at_once: usize,

@@ -72,7 +72,7 @@ impl Holding {
         self.next
     }
 
-    /// The window that begins at a time, if it holds the time in request.
+    /// The window that begins at a time, if it holds the time in question.
     #[inline(always)]
     fn window(&self, start: i64) -> Option<Window> {
         let end = EventTime(start.saturating_add(self.size));

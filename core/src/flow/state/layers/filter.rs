@@ -1,4 +1,4 @@
-//! A Bloom filter over the hashes of a part. All bits of a hash lie in 32 bytes, so a request
+//! A Bloom filter over the hashes of a part. All bits of a hash lie in 32 bytes, so a look-up
 //! costs one cache miss.
 
 use alloc::vec::Vec;

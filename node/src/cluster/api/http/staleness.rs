@@ -18,7 +18,7 @@ tokio::task_local! {
 
 /// The masters have no leader, so what they have answered may be out of date.
 pub(crate) fn note() {
-    // Not every request to the masters belongs to a request.
+    // The node also asks the masters outside of a REST request.
     let _ = IS_STALE.try_with(|is_stale| is_stale.set(true));
 }
 

@@ -95,7 +95,7 @@ impl Request {
         self.headers("host").find(|host| !is_own(host))
     }
 
-    /// A parameter behind the request mark.
+    /// A parameter behind the question mark.
     pub(super) fn parameter(&self, name: &str) -> Option<String> {
         let mut all = form_urlencoded::parse(self.query.as_bytes());
         all.find(|(known, _)| known == name).map(|(_, value)| value.into_owned())
