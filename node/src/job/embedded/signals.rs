@@ -44,11 +44,11 @@ type Arrivals = (SignalKind, Signal);
 
 /// Takes over the signals from the operating system.
 fn listen() -> std::io::Result<(Runtime, Vec<Arrivals>)> {
-    let status = std::fs::read_to_string("/proc/self/status");
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
     // `nohup` starts programs with this signal ignored, and they have to leave it so. Only Linux
     // tells. Elsewhere, a closed terminal ends a job without a last epoch.
-    if status.is_ok_and(|status| !is_ignored(&status, SignalKind::hangup())) {
+    if cfg!(target_os = "linux") && !is_ignored(&status, SignalKind::hangup()) {
         kinds.push(SignalKind::hangup());
     }
     let runtime = Builder::new_current_thread().enable_io().build()?;
