@@ -8,12 +8,13 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::complaints::{FolderWaits, StoreWaits};
-use super::figures::ProcessFigures;
+use super::figures::{ProcessFigures, SAMPLED};
 use super::links::Links;
 use super::lost::LostExecutors;
 use super::process::{Answer, Command, Process, ProcessEffect, ProcessInput};
 use super::sockets::{Heard, Local, Sockets};
 use super::{Fault, Faults};
+use crate::api::ConnectorFigure;
 use crate::control::health::COMPLAINTS_MAX;
 use crate::control::{Address, LaunchOrder, Peer, Role};
 use crate::effect::Effect;
@@ -143,8 +144,11 @@ impl<F: Faults> ExecutorProcess<F> {
         &mut self.executor
     }
 
-    fn figures(&mut self) -> ProcessFigures {
-        let (tasks, links) = (self.executor.task_figures(), self.links.figures());
+    fn figures(&mut self, now: Time) -> ProcessFigures {
+        let (mut tasks, links) = (self.executor.task_figures(), self.links.figures());
+        let value = now.since(Time::ZERO).as_micros() as u64;
+        let sampled = ConnectorFigure { name: SAMPLED.into(), of: String::new(), value };
+        tasks.values_mut().for_each(|task| task.connector.push(sampled.clone()));
         ProcessFigures { tasks, links }
     }
 
@@ -444,14 +448,14 @@ impl<F: Faults> Process for ExecutorProcess<F> {
                 self.links.handle_timeout(now, &mut self.sockets, out);
                 if self.app_master.is_some() && self.figures_at <= now {
                     self.figures_at = now + FIGURES_INTERVAL;
-                    let figures = self.figures();
+                    let figures = self.figures(now);
                     self.tell_app_master(now, Message::Figures(Box::new(figures)));
                     self.complain(now);
                 }
             }
             Some(ProcessInput::Command { id, command }) => {
                 let answer = match command {
-                    Command::Status => Answer::Figures(Box::new(self.figures())),
+                    Command::Status => Answer::Figures(Box::new(self.figures(now))),
                     _ => {
                         let reason = "this is an executor: ask the app master or a node".into();
                         Answer::Refused { reason }

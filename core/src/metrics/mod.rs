@@ -23,6 +23,8 @@ use crate::time::{Duration, EventTime};
 /// The name under which [`TaskFigures::connector`] has [`TaskFigures::busy`]. Peers of earlier
 /// builds could not read a further field, but they pass on a metric that they do not know.
 pub const BUSY: &str = "busy_microseconds";
+/// The name under which [`TaskFigures::connector`] has [`TaskFigures::sampled`], as for [`BUSY`].
+pub const SAMPLED: &str = "sampled_microseconds";
 /// The figure of a task whose state is in layers that says how many bytes these have.
 pub const STATE_STORED_BYTES: &str = "state_stored_bytes";
 /// The figure that says how many layers there are.
@@ -178,6 +180,14 @@ impl TaskFigures {
     pub fn busy(&self) -> Option<Duration> {
         let busy = self.connector.iter().find(|figure| figure.name == BUSY)?;
         Some(Duration::from_micros(busy.value))
+    }
+
+    /// When these metrics were read, on the monotonic clock of the task's process. Only the
+    /// executors of a cluster say so, and not those of earlier builds.
+    #[must_use]
+    pub fn sampled(&self) -> Option<Duration> {
+        let sampled = self.connector.iter().find(|figure| figure.name == SAMPLED)?;
+        Some(Duration::from_micros(sampled.value))
     }
 
     /// True if the task holds back no event time, because all of its partitions or inputs are idle.

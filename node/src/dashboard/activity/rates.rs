@@ -10,8 +10,7 @@ use gear_core::time::EventTime;
 
 use super::figures::current_tasks;
 
-/// A rate is a mean over at least this time, and over at most twice as much. Executors report once
-/// per second, so over a shorter time it would depend on the moment of the report.
+/// A rate is a mean over at least this time, and over at most twice as much.
 const SPAN: Duration = Duration::from_secs(5);
 /// A task has no rates until it has run for this long.
 const SPAN_MIN: Duration = Duration::from_millis(1_500);
@@ -19,6 +18,9 @@ const SPAN_MIN: Duration = Duration::from_millis(1_500);
 /// bursts.
 const LONG_SPAN: Duration = Duration::from_secs(60);
 const LONG_SPAN_MIN: Duration = Duration::from_secs(15);
+/// Counters are at most about this old when they arrive: an executor and its app master each report
+/// once per second. Older ones are those of a silent executor, whose rates fall to 0.
+const AGE_MAX: Duration = Duration::from_secs(3);
 /// Skew is noise if the busiest task receives fewer records per second.
 const SKEW_RATE_MIN: f64 = 10.0;
 /// A processor crowds the others on an executor if it takes more than this share of its time.
@@ -85,8 +87,23 @@ impl<T: Copy> Earlier<T> {
 #[derive(Clone, Copy, Debug)]
 struct Track {
     attempt: Attempt,
+    /// When the last counters were read, on this node's clock and on that of their executor.
+    read: (Instant, Option<Duration>),
     counters: Earlier<Counters>,
     arrived: Earlier<f64>,
+}
+
+impl Track {
+    /// When these counters were read. The time of their arrival would be wrong by up to a second,
+    /// and a rate by a fifth.
+    fn date(&mut self, of: &TaskFigures, now: Instant) -> Instant {
+        let ((before, earlier), sampled) = (self.read, of.sampled());
+        let passed = sampled.zip(earlier).map(|(sampled, earlier)| sampled.saturating_sub(earlier));
+        let oldest = now.checked_sub(AGE_MAX).unwrap_or(before);
+        let at = passed.map_or(now, |passed| (before + passed).max(oldest).min(now + AGE_MAX));
+        self.read = (at, sampled);
+        at
+    }
 }
 
 /// Records per second of the tasks of a processor.
@@ -256,11 +273,13 @@ impl Rates {
             let known = before.remove(&task).filter(|track| track.attempt == of.attempt);
             let mut track = known.unwrap_or(Track {
                 attempt: of.attempt,
+                read: (now, None),
                 counters: Earlier::new(now, counters),
                 arrived: Earlier::new(now, arrived),
             });
             rates.add(of);
-            let (span, earlier) = track.counters.advance(now, counters, SPAN);
+            let read = track.date(of, now);
+            let (span, earlier) = track.counters.advance(read, counters, SPAN);
             if span >= SPAN_MIN {
                 rates.add_rates(task.index, span, &earlier, &counters);
                 if let Some((busy, earlier)) = counters.busy.zip(earlier.busy) {
@@ -269,7 +288,7 @@ impl Rates {
                     *shares.entry(executor).or_default().entry(place).or_default() += share;
                 }
             }
-            let (span, earlier) = track.arrived.advance(now, arrived, LONG_SPAN);
+            let (span, earlier) = track.arrived.advance(read, arrived, LONG_SPAN);
             if span >= LONG_SPAN_MIN {
                 rates.arrivals.add((arrived - earlier).max(0.0) / span.as_secs_f64());
             }
@@ -302,7 +321,9 @@ fn note_shares(shares: &BTreeMap<usize, f64>, figures: &AppFigures, all: &mut [P
 #[cfg(test)]
 mod tests {
     use gear_core::api::ConnectorFigure;
-    use gear_core::host::figures::{BUSY, ProcessFigures, ProcessorFigures, ProcessorKind};
+    use gear_core::host::figures::{
+        BUSY, ProcessFigures, ProcessorFigures, ProcessorKind, SAMPLED,
+    };
 
     use super::*;
     use crate::dashboard::activity::tests::figures;
@@ -355,6 +376,23 @@ mod tests {
         }
         // The counters of another attempt begin again.
         assert_eq!(take(12, 2).rated, 0);
+    }
+
+    #[test]
+    fn a_rate_does_not_depend_on_how_old_a_report_is_until_its_executor_is_silent() {
+        let (began, mut rates) = (Instant::now(), Rates::default());
+        let mut take = |arrived: u64, sampled: u64| {
+            let mut report = report(sampled, 1);
+            for of in report.executors.values_mut().flat_map(|it| it.tasks.values_mut()) {
+                let (name, value) = (SAMPLED.into(), (1_000 + sampled) * 1_000_000);
+                of.connector = vec![ConnectorFigure { name, of: String::new(), value }];
+            }
+            rates.take(&report, began + Duration::from_secs(arrived)).remove(0).records_in.sum
+        };
+        // Each third report of the app master just misses that of the executor.
+        let all = (0..30).map(|second| take(second, second - u64::from(second % 3 == 1)));
+        assert_eq!(all.skip(2).collect::<Vec<_>>(), [400.0; 28]);
+        assert_eq!((30..45).map(|second| take(second, 29)).collect::<Vec<_>>()[14], 0.0);
     }
 
     #[test]
