@@ -1,6 +1,7 @@
 //! An in-memory disk that can crash, fill up and fail; the same seed gives the same behaviour.
 
 use std::any::Any;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::api::{FileInfo, Files};
@@ -158,6 +159,20 @@ impl ModelDisk {
     /// The names of all files, in order.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.names.keys().map(String::as_str)
+    }
+
+    /// The paths and texts of the files below a folder, in order, without those that a name with a
+    /// dot hides there, such as staged output. `""` stands for all folders. Bytes that are not
+    /// UTF-8 become U+FFFD.
+    pub fn visible(&self, folder: &str) -> impl Iterator<Item = (&str, Cow<'_, str>)> {
+        let folder = folder.trim_end_matches('/');
+        let is_hidden = |name: &str| name.starts_with('.') && !matches!(name, "." | "..");
+        self.names().filter_map(move |path| {
+            let below = path.strip_prefix(folder)?;
+            let is_inside = folder.is_empty() || below.starts_with('/');
+            let content = self.content(path).filter(|_| !below.split('/').any(is_hidden));
+            Some((path, String::from_utf8_lossy(content.filter(|_| is_inside)?)))
+        })
     }
 
     /// Everything that was printed.

@@ -316,14 +316,8 @@ impl Harness {
     /// order of the files' names. Bytes that are not UTF-8 become U+FFFD.
     #[must_use]
     pub fn lines(&self, folder: &str) -> Vec<String> {
-        let folder = format!("{}/", folder.trim_end_matches('/'));
-        let is_visible = |name: &&str| {
-            let below = name.strip_prefix(&folder);
-            below.is_some_and(|below| !below.split('/').any(|part| part.starts_with('.')))
-        };
-        let files = self.disk.names().filter(is_visible).filter_map(|name| self.disk.content(name));
-        let lines = |bytes| Vec::from_iter(String::from_utf8_lossy(bytes).lines().map(Into::into));
-        files.flat_map(lines).collect()
+        let files = self.disk.visible(folder);
+        files.flat_map(|(_, text)| Vec::from_iter(text.lines().map(Into::into))).collect()
     }
 
     /// The disk that the job reads from and writes to.

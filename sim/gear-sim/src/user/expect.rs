@@ -32,13 +32,8 @@ const TOLD_MAX: usize = 5;
 /// The lines of all new files, without hidden ones.
 pub(crate) fn lines(disk: &ModelDisk, before: &ModelDisk) -> Lines {
     let mut lines = Lines::new();
-    for path in disk.names().filter(|path| before.content(path).is_none()) {
-        let hidden = path.split('/').any(|part| part.starts_with('.') && part.len() > 1);
-        if hidden {
-            continue;
-        }
+    for (path, text) in disk.visible("").filter(|(path, _)| before.content(path).is_none()) {
         let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
-        let text = String::from_utf8_lossy(disk.content(path).unwrap_or_default());
         let lines = lines.entry(folder.to_owned()).or_default();
         lines.extend(text.lines().map(str::to_owned));
     }
