@@ -13,23 +13,28 @@
 pub mod blackhole;
 pub mod collect;
 pub mod driver;
+mod errors;
 pub mod faults;
 pub mod files;
 mod format;
 pub mod formats;
 mod fs;
 pub mod generate;
+pub mod hdfs;
 #[cfg(feature = "http")]
 mod http;
 #[cfg(feature = "iceberg")]
 pub mod iceberg;
 pub mod kafka;
 pub mod kit;
+pub mod model;
+pub mod os;
 #[cfg(feature = "postgres")]
 pub mod postgres;
 mod random;
 #[cfg(feature = "registry")]
 pub mod registry;
+mod runtime;
 mod scan;
 pub mod schemes;
 pub mod services;
@@ -43,4 +48,3 @@ mod zipf;
 pub use format::Format;
 #[doc(hidden)]
 pub use fs::objects;
-pub use fs::{hdfs, local as os, model};

@@ -16,10 +16,10 @@ use gear_core::id::TaskId;
 
 use crate::driver::Registry;
 use crate::fs::local::{Claims, find};
-use crate::fs::{Performer, SYSTEMS, index_of, io_error};
+use crate::fs::{SYSTEMS, index_of, io_error, readers, subject, system_of};
 use crate::services::{Answer, Services};
 
-pub use crate::fs::{Capabilities, Tell, capabilities};
+pub use crate::fs::{AnyPerformer, Capabilities, Tell, capabilities};
 
 /// How long the caller waits for a list of files. Most lists are there by then.
 const LIST_WAIT: Duration = Duration::from_millis(20);
@@ -80,7 +80,7 @@ impl AnyFiles {
     /// The files of a job, and the clients of its drivers.
     #[must_use]
     pub fn with(registry: Registry, tell: Tell) -> Self {
-        let systems = SYSTEMS.iter().map(|system| system.files(&registry, tell)).collect();
+        let systems = readers(registry.owner.as_deref(), tell);
         let waited = (Instant::now(), Duration::ZERO);
         Self {
             systems,
@@ -216,7 +216,7 @@ impl Files for AnyFiles {
     }
 
     fn service(&mut self, kind: &str) -> Option<&mut dyn std::any::Any> {
-        self.systems[0].service(kind)
+        self.systems[0].service(kind).or_else(|| self.registry.service(kind))
     }
 }
 
@@ -235,65 +235,6 @@ fn answer_apart(
         sender.send(files.answer(&request))
     });
     list
-}
-
-/// Carries out requests for any path, one after the other.
-pub struct AnyPerformer(Vec<Performer>);
-
-// As in the releases. After a panic, as after an error, a request may or may not have taken effect.
-impl std::panic::UnwindSafe for AnyPerformer {}
-impl std::panic::RefUnwindSafe for AnyPerformer {}
-
-impl fmt::Debug for AnyPerformer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AnyPerformer").finish_non_exhaustive()
-    }
-}
-
-impl AnyPerformer {
-    /// `tell` shows notices to the user. Once `ended` is true, nothing is retried any more.
-    #[must_use]
-    pub fn new(tell: Tell, ended: Arc<AtomicBool>) -> Self {
-        Self(SYSTEMS.iter().map(|system| system.performer(tell, Arc::clone(&ended))).collect())
-    }
-
-    /// Carries out one request. It blocks, so do not call it on a thread of an async runtime.
-    ///
-    /// # Errors
-    /// [`IoError`]; the request may or may not have taken effect.
-    pub fn perform(&mut self, request: &IoRequest) -> Result<(), IoError> {
-        self.0[system_of(request)?](request)
-    }
-}
-
-/// The index of the file system that carries out a request.
-fn system_of(request: &IoRequest) -> Result<usize, IoError> {
-    match request {
-        IoRequest::CopyPrefix { from, to, .. } | IoRequest::Publish { from, to }
-            if index_of(from) != index_of(to) =>
-        {
-            let reason = format!(
-                "{from} is on another file system; keep all files of a sink on the same one"
-            );
-            Err(IoError { path: to.clone(), reason, kind: IoErrorKind::Other })
-        }
-        IoRequest::Call { .. } | IoRequest::Ask(_) => Ok(0),
-        request => Ok(index_of(subject(request))),
-    }
-}
-
-/// The file or server of a request, for messages.
-pub(crate) fn subject(request: &IoRequest) -> &str {
-    match request {
-        IoRequest::Write { path, .. }
-        | IoRequest::Sync { path }
-        | IoRequest::Remove { path }
-        | IoRequest::CopyPrefix { from: path, .. }
-        | IoRequest::Publish { from: path, .. } => path,
-        IoRequest::Print { .. } => "standard output",
-        IoRequest::Call { service, .. } => service,
-        IoRequest::Ask(question) => &question.operator,
-    }
 }
 
 struct Work {

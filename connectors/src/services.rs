@@ -7,16 +7,14 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SendError, Sender, channel};
 use std::thread::Builder;
 use std::time::Duration;
 
-use gear_core::effect::{Blob, IoError, IoErrorKind, Question};
+use gear_core::effect::{Blob, IoError, IoErrorKind};
 use gear_core::id::TaskId;
 
 use crate::driver::Registry;
+pub use crate::errors::missing;
 
 /// Receives the answer of a server.
 pub type Answer = Box<dyn FnOnce(Result<Vec<u8>, IoError>) + Send>;
-
-/// The drivers that a build can lack; each has a cargo feature with the same name.
-const KNOWN: [&str; 1] = ["kafka"];
 
 /// How long a thread waits for a call before it tells its connection that it is idle.
 const IDLE: Duration = Duration::from_millis(500);
@@ -99,36 +97,15 @@ fn serve(registry: &Registry, name: &str, calls: &Receiver<Call>) {
     }
 }
 
-/// The error for a server that this program has no connector for.
-#[must_use]
-pub fn missing(service: &str) -> IoError {
-    let reason = if KNOWN.contains(&service) {
-        format!(
-            "this program was built without this connector; build the job with `cargo build \
-             --features gear-node/{service}`"
-        )
-    } else {
-        "no connector of this job has a driver with this name; a sink brings it with \
-         `SinkConnector::driver`"
-            .to_owned()
-    };
-    IoError { path: service.to_owned(), reason, kind: IoErrorKind::Other }
-}
-
-/// The error for an operator's request that came to a driver of files.
-pub(crate) fn misdirected(question: &Question) -> IoError {
-    let reason = "its request came to the driver of files; this is a defect of Gear: please \
-                  report it";
-    question.failed(reason.to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
-    use gear_core::api::{Connection, Driver};
+    use gear_core::api::driver::Client;
+    use gear_core::api::{Connection, Driver, Files};
 
     use super::*;
+    use crate::schemes::AnyFiles;
 
     /// Answers each call with its number on this connection, and panics if it has no command.
     struct Counter(u8);
@@ -140,6 +117,10 @@ mod tests {
 
         fn connect(&self) -> Option<Box<dyn Connection>> {
             Some(Box::new(Self(0)))
+        }
+
+        fn client(&self) -> Option<Client> {
+            Some(Box::new(self.0))
         }
     }
 
@@ -166,6 +147,18 @@ mod tests {
         assert_eq!([call(0, "a"), call(0, "b"), call(1, "c")], [1, 2, 1].map(|it| Ok(vec![it])));
         assert_eq!(call(0, ""), Err("the driver has panicked".to_owned()));
         assert_eq!(call(0, "d"), Ok(vec![3]));
+    }
+
+    #[test]
+    fn a_source_gets_the_client_of_its_driver_by_its_type() {
+        let mut registry = Registry::empty();
+        registry.add(Arc::new(Counter(7)));
+        let files: &mut dyn Files = &mut AnyFiles::with(registry, drop);
+        *files.client::<u8>("counter").unwrap() += 1;
+        assert_eq!(files.client::<u8>("counter"), Ok(&mut 8));
+        let error = files.client::<u16>("counter").unwrap_err();
+        assert_eq!(error, "the client of the driver `counter` is not a `u16`");
+        assert!(files.client::<u8>("fax").unwrap_err().starts_with("no driver `fax`"));
     }
 
     #[test]

@@ -20,8 +20,6 @@ pub use source::typed::{RecordsReader, RecordsSource};
 pub use text::kind::Encoding;
 pub use text::lines::Line;
 
-pub(crate) use partition::ONCE;
-
 use gear_core::api::Record;
 
 use crate::format::Format;

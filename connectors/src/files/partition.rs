@@ -2,8 +2,6 @@
 
 use std::ops::Range;
 
-/// The length of a pipe or of standard input, which is unknown and can be read only once.
-pub(crate) const ONCE: u64 = u64::MAX;
 /// The first partition of a file has at least this many bytes, so that a byte-order mark does not
 /// hide the first line from it.
 const FIRST_BYTES_MIN: u64 = 4;

@@ -24,7 +24,7 @@ impl Absent {
 
     #[cfg_attr(all(feature = "cloud", feature = "hdfs"), expect(dead_code, reason = "none lacks"))]
     pub(crate) fn performer(self) -> Performer {
-        Box::new(move |request| Err(self.error(crate::schemes::subject(request))))
+        Box::new(move |request| Err(self.error(crate::fs::subject(request))))
     }
 }
 

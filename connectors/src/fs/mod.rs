@@ -1,15 +1,18 @@
 //! File systems. The scheme of a path chooses a [`FileSystem`], which makes the reader and the
 //! performer for its files. Its [`Capabilities`] say what the connectors in [`crate::files`] can
-//! rely on, so these never ask which file system they are on.
+//! rely on, so these never ask which file system they are on. A file system knows no connector.
 
 mod absent;
-pub mod hdfs;
+pub(crate) mod hdfs;
+pub(crate) mod hidden;
+pub(crate) mod identity;
 pub(crate) mod leftovers;
-pub mod local;
-pub mod model;
+pub(crate) mod local;
 pub(crate) mod not_local;
 pub mod objects;
-mod stale_copies;
+pub(crate) mod output_folders;
+mod performer;
+pub(crate) mod stale_copies;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -17,8 +20,12 @@ use std::sync::atomic::AtomicBool;
 use gear_core::api::Files;
 use gear_core::effect::{IoError, IoErrorKind, IoRequest, Notice};
 
-use crate::driver::Registry;
 use absent::Absent;
+pub use performer::AnyPerformer;
+pub(crate) use performer::{subject, system_of};
+
+/// The length of a pipe or of standard input, which is unknown and can be read only once.
+pub(crate) const ONCE: u64 = u64::MAX;
 
 /// Shows a notice to the user.
 pub type Tell = fn(Notice);
@@ -39,8 +46,8 @@ pub(crate) trait FileSystem: Sync {
         folder
     }
 
-    /// Reads its files for one thread. Lists leave out the output folders of the registry.
-    fn files(&self, registry: &Registry, tell: Tell) -> Box<dyn Files + Send>;
+    /// Reads its files for one thread. `owner` is the name in which it claims output folders.
+    fn files(&self, owner: Option<&str>, tell: Tell) -> Box<dyn Files + Send>;
 
     /// Writes its files for one thread. Once `ended` is true, nothing is retried any more.
     fn performer(&self, tell: Tell, ended: Arc<AtomicBool>) -> Performer;
@@ -79,6 +86,11 @@ pub(crate) static SYSTEMS: [&dyn FileSystem; 5] =
 /// The index in [`SYSTEMS`] of the file system of a path or a pattern.
 pub(crate) fn index_of(path: &str) -> usize {
     SYSTEMS.iter().rposition(|system| path.starts_with(system.scheme())).unwrap_or(0)
+}
+
+/// A reader of each file system, in the order of [`SYSTEMS`].
+pub(crate) fn readers(owner: Option<&str>, tell: Tell) -> Vec<Box<dyn Files + Send>> {
+    SYSTEMS.iter().map(|system| system.files(owner, tell)).collect()
 }
 
 /// The file system of a path or a pattern.

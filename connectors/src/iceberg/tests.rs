@@ -7,7 +7,6 @@ use gear_core::time::EventTime;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::kit::runtime;
 
 #[derive(Clone, Debug, Deserialize, Serialize, Record)]
 struct Click {
@@ -60,7 +59,7 @@ fn serve(table: Value) -> String {
 /// Why the job would stop at its start.
 fn refusal(catalog: Catalog, name: &str) -> Option<String> {
     let writer = catalog.warehouse("lake").table(name).append::<Click>().into_writer().unwrap();
-    let failure = runtime::call(TIMEOUT, writer.check()).err()?;
+    let failure = kit::call(TIMEOUT, writer.check()).err()?;
     assert!(failure.is_final(), "{failure}");
     Some(failure.to_string())
 }

@@ -2,10 +2,15 @@
 
 use std::error::Error;
 use std::fmt;
+use std::pin::pin;
+use std::time::Instant;
 
 use gear_core::backoff::Backoff;
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::{Duration, Time};
+
+use crate::errors::with_causes;
+use crate::runtime::{wait_until, within};
 
 /// Pauses between tries.
 const BACK_OFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
@@ -74,17 +79,16 @@ impl<E: Into<Box<dyn Error>>> From<E> for Refused {
     }
 }
 
-/// An error with its causes, in one line. Clients of HTTP name the reason only in the last one.
-pub(crate) fn with_causes(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    for cause in std::iter::successors(error.source(), |error| (*error).source()) {
-        let more = cause.to_string();
-        if !text.contains(&more) {
-            text.push_str(": ");
-            text.push_str(&more);
-        }
-    }
-    text
+/// Waits for a call to a server, but not longer than `limit`.
+pub(crate) fn call<T>(
+    limit: Duration,
+    future: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    // Some clients need the runtime when they are dropped.
+    let result = within(|| wait_until(pin!(future), Instant::now() + limit));
+    result.unwrap_or_else(|| {
+        Err(Failure::again(format_args!("no answer came within {} s", limit.as_secs_f32())))
+    })
 }
 
 /// The failures of a server since its last success.

@@ -9,7 +9,6 @@
 
 mod check;
 mod failure;
-pub(crate) mod runtime;
 pub(crate) mod sink;
 mod source;
 #[cfg(test)]
@@ -22,7 +21,7 @@ pub use sink::{Deliverer, KitSink, KitWriter, Writer, sink};
 pub use source::output::Output;
 pub use source::{KitReader, KitSource, Reader, source};
 
-pub(crate) use failure::{Outage, with_causes};
+pub(crate) use failure::{Outage, call};
 
 /// The password or token in a file, without the end of its line.
 #[cfg(any(feature = "http", feature = "postgres"))]

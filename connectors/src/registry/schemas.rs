@@ -12,8 +12,8 @@ use super::client::{Found, SchemaId, Trouble};
 use crate::formats::avro::Schema;
 use crate::formats::{Error, confluent};
 use crate::kafka::Headers;
-use crate::kit::runtime::{self, Polled};
 use crate::kit::{Failure, Outage};
+use crate::runtime::Polled;
 
 /// Confluent's clients can put the id of the schema into this header, and not before the value.
 const HEADER: &str = "__value_schema_id";
@@ -184,7 +184,7 @@ impl Schemas {
         let (_, found, _) = replayed.get_or_insert_with(|| {
             let ask = async { self.registry.schema(id).await.map_err(|it| it.failure(true)) };
             let away = |failure: Failure| Err(format!("{}: {failure}", self.registry.shown()));
-            let asked = || runtime::call(REPLAY_PATIENCE, ask).unwrap_or_else(away);
+            let asked = || crate::kit::call(REPLAY_PATIENCE, ask).unwrap_or_else(away);
             (id, self.given(id).unwrap_or_else(asked), Instant::now())
         });
         framed.decode(found)

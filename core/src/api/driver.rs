@@ -3,11 +3,11 @@
 //! Sources and sinks are state machines without I/O. A connector that needs a server brings a
 //! [`Driver`], and each process collects the drivers of its job by their names. A sink sends
 //! [`IoRequest::Call`] with such a name, and the [`Connection`] of its task carries the call out. A
-//! source gets a client from [`Files::service`]. A simulator puts a model of the server under the
-//! same name, so the connector runs there unchanged.
+//! source gets a client from [`SourceContext::client`]. A simulator puts a model of the server
+//! under the same name, so the connector runs there unchanged.
 //!
 //! [`IoRequest::Call`]: crate::request::IoRequest::Call
-//! [`Files::service`]: crate::api::Files::service
+//! [`SourceContext::client`]: crate::api::SourceContext::client
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -15,7 +15,7 @@ use core::any::Any;
 
 use crate::request::IoError;
 
-/// What a source reads with. The connector chooses the type, and downcasts to it.
+/// What a source reads with. The connector chooses the type.
 pub type Client = Box<dyn Any + Send + Sync>;
 
 /// Gives sources and sinks access to a server. Creating a driver should do no I/O: processes that

@@ -1,9 +1,10 @@
 //! Reading files, behind a trait: the operating system's files in production, a model in a
 //! simulator.
 
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::any::Any;
+use core::any::{Any, type_name};
 
 use crate::request::{IoError, IoErrorKind};
 use crate::time::{Duration, Time, WallTime};
@@ -100,11 +101,30 @@ pub trait Files {
         None
     }
 
-    /// The [client](crate::api::Driver::client) of the driver with this name, for a source that
-    /// reads from a server. `None` if the process has no such driver.
+    /// Offers the client of the driver with this name; `None` if the process has no such driver.
+    /// A source calls [`SourceContext::client`](crate::api::SourceContext::client) instead.
     fn service(&mut self, kind: &str) -> Option<&mut dyn Any> {
         let _ = kind;
         None
+    }
+}
+
+impl dyn Files + '_ {
+    /// The [client](crate::api::Driver::client) that the driver with this name has made for the
+    /// present thread.
+    ///
+    /// # Errors
+    /// The process has no such driver, or its client is not a `T`.
+    pub fn client<T: Any>(&mut self, driver: &str) -> Result<&mut T, String> {
+        let client = self.service(driver).ok_or_else(|| {
+            format!(
+                "no driver `{driver}` has a client for sources; return one from \
+                 `SourceConnector::driver`, and give a test its model with `.driver(..)`"
+            )
+        })?;
+        client.downcast_mut().ok_or_else(|| {
+            format!("the client of the driver `{driver}` is not a `{}`", type_name::<T>())
+        })
     }
 }
 

@@ -546,3 +546,13 @@ pub struct SourceContext<'a> {
     /// Files to read.
     pub files: &'a mut dyn Files,
 }
+
+impl SourceContext<'_> {
+    /// The [client](Driver::client) that the driver with this name has made for this thread.
+    ///
+    /// # Errors
+    /// The process has no such driver, or its client is not a `T`.
+    pub fn client<T: core::any::Any>(&mut self, driver: &str) -> Result<&mut T, String> {
+        self.files.client(driver)
+    }
+}

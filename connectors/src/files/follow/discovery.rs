@@ -12,16 +12,17 @@ use gear_core::time::Time;
 
 use super::facts::{Fact, PathFacts, had_number, of_path};
 use super::fingerprint::TAIL_BYTES;
-use super::identity::{self, earlier, elsewhere, file_system, is_of, same_in};
 use super::lister::Lister;
 use super::listing::{ListingCache, Log, LogFile};
 use super::names::{Age, LogName, compressed, plain, uncompressed};
 use super::patterns::Patterns;
 use super::tail::{Tail, WasRead};
 use crate::faults::{Fault, Faults};
-use crate::files::partition::{ONCE, name};
+use crate::files::partition::name;
 use crate::files::text::access::{bytes_at, is_written_after};
+use crate::fs::ONCE;
 use crate::fs::capabilities;
+use crate::fs::identity::{self, earlier, elsewhere, file_system, is_of, same_in};
 
 /// A file that has been gone for this long does not come back under another name.
 pub(crate) const GONE_FOR: Duration = Duration::from_secs(600);

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use gear_core::api::{Key, Ref};
 
-use super::identity::{file_system, identity};
 use super::names::{MARKS, plain};
+use crate::fs::identity::{file_system, identity};
 
 /// Hashes a path, however a list of files writes it.
 pub(crate) fn of_path(path: &str) -> u64 {

@@ -12,12 +12,12 @@ use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::{Duration, Time};
 
 use super::fingerprint::is_younger;
-use super::identity::check;
 use super::listing::{ListingCache, LogFile};
 use super::names::LogName;
 use super::patterns::Patterns;
 use super::plan::{Probe, Question, Situation, Step, Warning, plan};
 use super::tail::{Next, PendingListing, Scope, Tail, TailState};
+use super::unchanged::check;
 use crate::faults::{Fault, Faults};
 use crate::files::text::access::{is_at, is_written_after, look};
 use crate::files::text::error::{ReadError, read_error};

@@ -8,10 +8,10 @@ use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::Time;
 
-use super::identity::{earlier, elsewhere, is_of, is_of_restored, same_in};
 use super::names::{Age, LogName, Style, above, plain, uncompressed};
 use super::patterns::Patterns;
 use crate::files::text::access::{bytes_at, is_written_after};
+use crate::fs::identity::{earlier, elsewhere, is_of, is_of_restored, same_in};
 
 /// How long the list of a folder is used, so that many logs of one folder can rotate together. It
 /// is far shorter than the time between two rotations.

@@ -5,12 +5,11 @@
 //! returns steps, which `Following` carries out. `DiscoveredFiles` decides which of the files that
 //! appear need a tail of their own.
 
-pub(super) mod discovery;
+pub(crate) mod discovery;
 pub(super) mod facts;
 pub(super) mod fingerprint;
 pub(super) mod following;
 pub(super) mod history;
-pub(crate) mod identity;
 pub(super) mod lister;
 pub(super) mod listing;
 pub(super) mod names;
@@ -20,3 +19,4 @@ mod polling;
 pub(super) mod tail;
 #[cfg(test)]
 pub(super) mod tests;
+pub(crate) mod unchanged;

@@ -12,12 +12,12 @@ use std::collections::BTreeSet;
 use gear_core::api::FileInfo;
 use gear_core::time::{Duration, Time};
 
-use super::identity::is_among;
 use super::listing::{ListingCache, Log, LogFile};
 use super::names::{LogName, Style};
 use super::patterns::Patterns;
 use super::tail::{Next, PendingListing, Scope, Tail};
 use crate::faults::{Fault, Faults};
+use crate::fs::identity::is_among;
 
 /// How many files are compared to find the one that a partition was reading.
 const COMPARED_MAX: usize = 8;

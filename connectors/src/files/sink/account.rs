@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::at_most_once::DirectFile;
 use super::batched;
-use crate::files::source::hidden::is_hidden;
+use crate::fs::hidden::is_hidden;
 use crate::fs::io_error;
 use crate::kit::sink::batch::BatchId;
 use crate::versioned;

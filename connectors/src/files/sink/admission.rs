@@ -12,8 +12,8 @@ use gear_core::time::Time;
 use super::account::{Names, epoch_in};
 use super::own_folders::prefixes_in;
 use crate::files::WAITED_PER_TURN;
-use crate::files::source::hidden::is_hidden;
 use crate::fs::capabilities;
+use crate::fs::hidden::is_hidden;
 
 /// The longest name of a folder that file systems accept, in bytes.
 const NAME_BYTES_MAX: usize = 255;

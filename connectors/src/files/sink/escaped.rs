@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Write as _};
 
-use crate::files::source::hidden::is_hidden;
+use crate::fs::hidden::is_hidden;
 
 /// What Hive escapes besides the control characters of ASCII.
 const ESCAPED: &str = "\"#%'*/:=?[\\]^{";

@@ -20,10 +20,10 @@ use crate::faults::{Fault, Faults, NoFaults};
 use crate::files::sink::account::{Account, Closed, Divided, Names, Open};
 use crate::files::sink::admission::Admission;
 use crate::files::sink::at_most_once::DirectFile;
-use crate::files::sink::own_folders::OutputFolder;
-use crate::files::source::hidden::is_hidden;
 use crate::files::{FOLDERS_MAX, WRITE_BYTES};
 use crate::fs::capabilities;
+use crate::fs::hidden::is_hidden;
+use crate::fs::output_folders::OutputFolder;
 
 /// Bytes that the writers of a task collect together before all of them request their writes.
 const BUFFERED_BYTES_MAX: usize = 32 * WRITE_BYTES;
@@ -59,7 +59,7 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
             // error.
             let _ = write!(folder, "{}", f(view));
         });
-        let output = OutputFolder::new(&self.names, true);
+        let output = OutputFolder::new(&self.names.folder, &self.names.prefix, true);
         FoldersSink { files: Self { output, ..self }, choose }
     }
 }

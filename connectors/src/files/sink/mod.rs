@@ -28,12 +28,12 @@ use crate::faults::{Fault, Faults, NoFaults};
 use crate::format::Format;
 use crate::fs::local::{Claim, Claims};
 use crate::fs::not_local::not_local;
+use crate::fs::output_folders::OutputFolder;
 use crate::fs::{self, capabilities, leftovers};
 use crate::kit::sink::account::Account as BatchAccount;
 use account::{Account, Closed, Names, Open};
 use at_most_once::Direct;
 use batched::{Batched, Compression, Packing};
-use own_folders::OutputFolder;
 
 pub(crate) mod account;
 mod admission;
@@ -76,7 +76,7 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
         let folder = if folder.is_empty() { "." } else { folder };
         let names =
             Names { folder: folder.to_owned(), prefix: "part".to_owned(), suffix: String::new() };
-        let output = OutputFolder::new(&names, false);
+        let output = OutputFolder::new(&names.folder, &names.prefix, false);
         let (roll_bytes, packing) = (ROLL_BYTES_DEFAULT, Packing::default());
         Self { names, output, roll_bytes, roll_after: None, format, packing, faults: PhantomData }
     }
@@ -105,7 +105,7 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
     #[must_use]
     pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
         self.names.prefix = prefix.into();
-        self.output = OutputFolder::new(&self.names, false);
+        self.output = OutputFolder::new(&self.names.folder, &self.names.prefix, false);
         self
     }
 

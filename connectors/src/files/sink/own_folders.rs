@@ -1,75 +1,14 @@
-//! The folders to which the jobs of this process write. A source does not read them if it only
-//! finds them below its own folder: a job that runs in the folder of its input would otherwise read
-//! its own output.
-//!
-//! If the source's own folder is one of them, it may have other files too. Then a source that looks
-//! for new files leaves out those that have the names of a sink's.
+//! If the folder of a source is an [output folder](crate::fs::output_folders), it may have other
+//! files too. Then a source that looks for new files leaves out those that have the names of a
+//! sink's.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use gear_core::api::FileInfo;
 
-use super::account::{Names, epoch_in};
-
-/// Where each sink writes. Each removes its entry when it is dropped, which bounds the list by the
-/// sinks of the running jobs. The list is not in the registry of a job, because a connector that
-/// wraps a file sink hides that sink from the job.
-static SINKS: Mutex<Vec<Place>> = Mutex::new(Vec::new());
-
-/// The files of a sink.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Place {
-    folder: String,
-    /// How the names of the files begin, in the folder or below it.
-    prefix: String,
-    /// The files are in folders that the records choose.
-    is_divided: bool,
-}
-
-/// A folder that is an output for as long as this value lives.
-#[derive(Debug)]
-pub(crate) struct OutputFolder(Place);
-
-impl OutputFolder {
-    pub(crate) fn new(names: &Names, is_divided: bool) -> Self {
-        let Names { folder, prefix, .. } = names.clone();
-        let place = Place { folder, prefix, is_divided };
-        SINKS.lock().unwrap_or_else(PoisonError::into_inner).push(place.clone());
-        Self(place)
-    }
-}
-
-impl Drop for OutputFolder {
-    fn drop(&mut self) {
-        let mut sinks = SINKS.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(at) = sinks.iter().position(|place| *place == self.0) {
-            sinks.swap_remove(at);
-        }
-    }
-}
-
-fn sinks() -> Vec<Place> {
-    SINKS.lock().unwrap_or_else(PoisonError::into_inner).clone()
-}
-
-/// All output folders of the process, as the jobs name them.
-pub(crate) fn folders() -> BTreeSet<String> {
-    sinks().into_iter().map(|place| place.folder).collect()
-}
-
-/// Leaves out the files in output folders, unless the pattern is in that folder. For file systems
-/// without links.
-#[cfg(any(feature = "cloud", feature = "hdfs"))]
-pub(crate) fn leave_out_unnamed(pattern: &str, found: &mut Vec<FileInfo>) {
-    for folder in folders().into_iter().map(|folder| format!("{folder}/")) {
-        if !format!("{pattern}/").starts_with(&folder) {
-            found.retain(|file| !file.path.starts_with(&folder));
-        }
-    }
-}
+use super::account::epoch_in;
+use crate::fs::output_folders::{Place, sinks};
 
 /// How the names of the files begin that the sinks with this folder write, in it or below it.
 pub(super) fn prefixes_in(folder: &str) -> Vec<String> {

@@ -5,7 +5,7 @@ use gear_core::effect::IoErrorKind;
 use gear_core::id::Epoch;
 
 use super::account::{Account, Names};
-use crate::files::source::hidden::is_hidden;
+use crate::fs::hidden::is_hidden;
 
 /// Up to which epoch the files in a sink's folder are its own.
 ///

@@ -7,9 +7,10 @@ use gear_core::message::Partition;
 use gear_core::time::WallTime;
 
 use super::position::identity_in;
-use crate::files::follow::identity::is_of_restored;
-use crate::files::partition::{ONCE, parse};
+use crate::files::partition::parse;
 use crate::files::text::error::is_missing;
+use crate::fs::ONCE;
+use crate::fs::identity::is_of_restored;
 
 /// Linux takes the times of files from a clock that is up to this much behind, so a file that was
 /// written right after a moment can have a time before it.

@@ -22,13 +22,14 @@ use crate::files::follow::discovery::DiscoveredFiles;
 use crate::files::follow::listing::ListingCache;
 use crate::files::follow::names::{LogName, Style, uncompressed};
 use crate::files::follow::patterns::Patterns;
-use crate::files::partition::{self, ONCE};
+use crate::files::partition;
 use crate::files::sink::own_folders::leave_out;
 use crate::files::text::error::is_missing;
 use crate::files::text::kind::Encoding;
 use crate::files::text::lines::Line;
 use crate::files::text::options::TextOptions;
 use crate::files::text::records::{Dialect, Framing};
+use crate::fs::ONCE;
 use crate::fs::capabilities;
 use crate::os::once::{is_once, is_stdin};
 

@@ -6,7 +6,6 @@
 mod changes;
 pub(super) mod connector;
 mod fill;
-pub(crate) mod hidden;
 mod order;
 mod part;
 mod parts;

@@ -18,8 +18,8 @@ use crate::files::follow::lister::Lister;
 use crate::files::follow::listing::ListingCache;
 use crate::files::follow::patterns::Patterns;
 use crate::files::follow::tail::{Scope, Tail};
-use crate::files::partition::ONCE;
 use crate::files::text::warnings::Warnings;
+use crate::fs::ONCE;
 use crate::fs::capabilities;
 
 /// The partitions by their numbers, and what the followed ones among them share.

@@ -14,12 +14,12 @@ use gear_core::time::EventTime;
 use super::part::Part;
 use super::short_reads::ShortReads;
 use crate::files::UNAVAILABLE_POLL;
-use crate::files::follow::identity::is_of_restored;
 use crate::files::follow::listing::{ListingCache, LogFile};
 use crate::files::follow::tail::Tail;
 use crate::files::partition::name;
 use crate::files::text::access::look;
 use crate::fs::capabilities;
+use crate::fs::identity::is_of_restored;
 
 /// Bytes per read: a few dozen records of the usual size.
 pub(super) const READ_BYTES: usize = 8 * 1_024;

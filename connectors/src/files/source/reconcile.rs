@@ -15,8 +15,8 @@ use super::position::{
 };
 use crate::files::follow::discovery::{DiscoveredFiles, Follower, UNKNOWN};
 use crate::files::follow::facts::{Fact, of_path};
-use crate::files::follow::identity::{file_system, identity, is_same, same_in};
 use crate::files::follow::tail::Tail;
+use crate::fs::identity::{file_system, identity, is_same, same_in};
 
 /// Lets each partition know what the others have seen.
 pub(crate) fn reconcile(partitions: &mut [Partition]) {

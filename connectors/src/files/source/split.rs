@@ -2,11 +2,11 @@
 
 use gear_core::api::Files;
 
-use crate::files::follow::identity::check;
-use crate::files::partition::ONCE;
+use crate::files::follow::unchanged::check;
 use crate::files::text::cursor::Cursor;
 use crate::files::text::entry::Entry;
 use crate::files::text::error::{ReadError, read_error};
+use crate::fs::ONCE;
 
 /// The lines that begin at `start` or later and before `end`.
 pub(crate) struct Split {

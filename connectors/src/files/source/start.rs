@@ -16,7 +16,8 @@ use crate::files::follow::listing::ListingCache;
 use crate::files::follow::names::LogName;
 use crate::files::follow::patterns::Patterns;
 use crate::files::follow::tail::{Scope, Tail};
-use crate::files::partition::{ONCE, name};
+use crate::files::partition::name;
+use crate::fs::ONCE;
 use crate::fs::capabilities;
 
 /// The name of the partition of a file that is there when the job starts, with the position at

@@ -15,7 +15,7 @@ use super::lines::Line;
 use super::records::Framing;
 use super::warnings::{Warnings, hint_for_long};
 use crate::files::LINE_BYTES_MAX_DEFAULT;
-use crate::files::partition::ONCE;
+use crate::fs::ONCE;
 
 /// How much text a format gets to see, unless its first record is longer. Titles and notes above a
 /// table are far shorter.

@@ -63,7 +63,7 @@ impl<T> ParquetSource<T> {
         leave_out(&self.patterns, &mut found);
         found.sort_by(|one, other| one.path.cmp(&other.path));
         found.dedup_by(|one, other| one.path == other.path);
-        if let Some(pipe) = found.iter().find(|file| file.len == crate::files::ONCE) {
+        if let Some(pipe) = found.iter().find(|file| file.len == crate::fs::ONCE) {
             let reason = "Parquet cannot be read from a pipe, because its schema is at its end";
             return Err(crate::fs::io_error(&pipe.path, reason, IoErrorKind::Other));
         }

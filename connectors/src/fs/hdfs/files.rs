@@ -14,10 +14,10 @@ use super::client::{Hdfs, Pending, Tell, retry};
 use super::error::Fault;
 use super::location::Location;
 use super::{AHEAD_BYTES, BLOCK_MAX, OPEN_READS_MAX};
-use crate::files::sink::own_folders;
-use crate::files::source::hidden::{is_below_hidden, is_skipped};
+use crate::fs::hidden::{is_below_hidden, is_skipped};
 use crate::fs::io_error;
-use crate::os::{LISTED_FILES_MAX, too_many_files};
+use crate::fs::local::{LISTED_FILES_MAX, too_many_files};
+use crate::fs::output_folders;
 use crate::random::mix;
 
 /// How long the status of a file is cached, so that a large file does not need a call for each
@@ -135,7 +135,7 @@ impl Files for HdfsFiles {
         found.sort_by(|one, other| one.path.cmp(&other.path));
         found.dedup_by(|one, other| one.path == other.path);
         let mut found: Vec<_> = found.iter().map(|file| info(&at.url(&file.path), file)).collect();
-        own_folders::leave_out_unnamed(&at.url(&at.path), &mut found);
+        output_folders::leave_out_unnamed(&at.url(&at.path), &mut found);
         Ok(found)
     }
 

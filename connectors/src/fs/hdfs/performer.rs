@@ -12,9 +12,9 @@ use super::OPEN_FILES_MAX;
 use super::client::{Hdfs, Tell, Writer, retry};
 use super::error::Fault;
 use super::location::Location;
+use crate::fs::local::{damaged, occupied, taken};
 use crate::fs::stale_copies::Continued;
 use crate::fs::{io_error, leftovers};
-use crate::os::{damaged, occupied, taken};
 
 /// How many complete files are remembered, in some hundred bytes each. Publishing another one takes
 /// two calls more.

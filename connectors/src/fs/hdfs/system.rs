@@ -8,7 +8,6 @@ use gear_core::api::Files;
 
 use super::CONTINUED_FILES_MAX;
 use super::location::{Location, SCHEME};
-use crate::driver::Registry;
 use crate::fs::{Capabilities, FileSystem, Performer, Tell};
 
 #[cfg(not(feature = "hdfs"))]
@@ -41,7 +40,7 @@ impl FileSystem for HdfsSystem {
     }
 
     #[cfg(feature = "hdfs")]
-    fn files(&self, _: &Registry, tell: Tell) -> Box<dyn Files + Send> {
+    fn files(&self, _: Option<&str>, tell: Tell) -> Box<dyn Files + Send> {
         Box::new(super::HdfsFiles::new(tell))
     }
 
@@ -52,7 +51,7 @@ impl FileSystem for HdfsSystem {
     }
 
     #[cfg(not(feature = "hdfs"))]
-    fn files(&self, _: &Registry, _: Tell) -> Box<dyn Files + Send> {
+    fn files(&self, _: Option<&str>, _: Tell) -> Box<dyn Files + Send> {
         Box::new(ABSENT)
     }
 

@@ -75,7 +75,7 @@ impl Claims {
 
     /// The claims of a driver of files. A simulator has none.
     pub(crate) fn of(files: &mut dyn Files) -> Option<&mut Self> {
-        files.service(SERVICE)?.downcast_mut()
+        files.client(SERVICE).ok()
     }
 
     pub(crate) const fn only_look(&mut self) {

@@ -11,10 +11,10 @@ use gear_core::effect::{IoError, IoErrorKind};
 
 use super::once::is_stdin;
 use super::{cannot_read, failed, too_many_files};
-use crate::files::sink::own_folders;
-use crate::files::source::hidden::{is_hidden, is_skipped};
+use crate::fs::hidden::{is_hidden, is_skipped};
 use crate::fs::io_error;
 use crate::fs::not_local::not_local;
+use crate::fs::output_folders;
 
 /// What is in a state folder of a job.
 const STATE_ENTRIES: [&str; 6] = ["lock", "log", "output", "probes", "quarantine", "state"];
@@ -175,7 +175,8 @@ impl<'a> Found<'a> {
                 |path, part| path.join(part.trim_start_matches('/')),
             );
         let named = fs::canonicalize(&literal).unwrap_or(literal.clone());
-        let outputs = own_folders::folders().into_iter().filter_map(|it| fs::canonicalize(it).ok());
+        let outputs =
+            output_folders::folders().into_iter().filter_map(|it| fs::canonicalize(it).ok());
         let outputs = outputs.filter(|folder| !named.starts_with(folder)).collect();
         // What the pattern names itself is read, whatever it is.
         let own = literal.ancestors().map(|folder| (folder.to_owned(), false)).collect();

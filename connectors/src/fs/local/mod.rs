@@ -15,9 +15,8 @@ use gear_core::time::WallTime;
 use rustix::fs::{CWD, RenameFlags, major, minor, renameat_with};
 use rustix::io::Errno;
 
-use crate::driver::Registry;
-use crate::files::ONCE;
-use crate::files::follow::identity;
+use crate::fs::ONCE;
+use crate::fs::identity;
 use crate::fs::io_error;
 use crate::fs::stale_copies::Continued;
 use crate::random::mix;
@@ -52,7 +51,7 @@ pub const LISTED_FILES_MAX: usize = 1_000_000;
 /// the name since. If the old file is not open any more, the result is `NotFound`, or the other
 /// file if this path was not seen for long.
 #[derive(Debug, Default)]
-pub struct OsFiles {
+pub(crate) struct LocalFiles {
     open: Handles,
     /// The identity that `stat` saw last, for at most [`SEEN_MAX`] paths: a followed folder can get
     /// new files for years.
@@ -62,7 +61,6 @@ pub struct OsFiles {
     /// See [`Files::set_portable_identities`].
     are_portable: bool,
     claims: Claims,
-    registry: Registry,
 }
 
 /// Carries out the requests of sinks, in the order of the calls.
@@ -135,7 +133,7 @@ impl Handles {
     }
 }
 
-impl Files for OsFiles {
+impl Files for LocalFiles {
     fn list(&mut self, pattern: &str) -> Result<Vec<FileInfo>, IoError> {
         let (paths, is_named) = find::find(pattern, LISTED_FILES_MAX)?;
         let mut found = Vec::with_capacity(paths.len());
@@ -239,13 +237,13 @@ impl Files for OsFiles {
     }
 
     fn service(&mut self, kind: &str) -> Option<&mut dyn std::any::Any> {
-        if kind == claims::SERVICE { Some(&mut self.claims) } else { self.registry.service(kind) }
+        if kind == claims::SERVICE { Some(&mut self.claims) } else { None }
     }
 }
 
-impl OsFiles {
-    fn new(registry: Registry) -> Self {
-        Self { claims: Claims::new(registry.owner.clone()), registry, ..Self::default() }
+impl LocalFiles {
+    fn new(owner: Option<&str>) -> Self {
+        Self { claims: Claims::new(owner.map(Into::into)), ..Self::default() }
     }
 
     fn read_once(&mut self, path: &str, buffer: &mut [u8]) -> io::Result<usize> {
@@ -458,8 +456,8 @@ impl IoPerformer {
                 }
                 result.map_err(|error| failed("standard output", &error))
             }
-            IoRequest::Call { service, .. } => Err(crate::services::missing(service)),
-            IoRequest::Ask(question) => Err(crate::services::misdirected(question)),
+            IoRequest::Call { service, .. } => Err(crate::errors::missing(service)),
+            IoRequest::Ask(question) => Err(crate::errors::misdirected(question)),
         }
     }
 

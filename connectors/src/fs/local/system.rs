@@ -5,8 +5,7 @@ use std::sync::atomic::AtomicBool;
 
 use gear_core::api::Files;
 
-use super::{IoPerformer, OsFiles};
-use crate::driver::Registry;
+use super::{IoPerformer, LocalFiles};
 use crate::fs::{Capabilities, FileSystem, Performer, Tell};
 
 /// Local disks and mounted folders.
@@ -30,8 +29,8 @@ impl FileSystem for Local {
         }
     }
 
-    fn files(&self, registry: &Registry, _: Tell) -> Box<dyn Files + Send> {
-        Box::new(OsFiles::new(registry.clone()))
+    fn files(&self, owner: Option<&str>, _: Tell) -> Box<dyn Files + Send> {
+        Box::new(LocalFiles::new(owner))
     }
 
     fn performer(&self, _: Tell, _: Arc<AtomicBool>) -> Performer {

@@ -118,7 +118,7 @@ fn lists_files_folders_and_globs() {
     for name in ["b/2.txt", "b/1.txt", "a.txt"].into_iter().chain(hidden) {
         perform(&write(&text(folder.path(), name), 0, name.as_bytes())).unwrap();
     }
-    let mut files = OsFiles::default();
+    let mut files = LocalFiles::default();
     let mut names = |pattern: &str| -> Result<Vec<String>, IoError> {
         let found = files.list(&text(folder.path(), pattern))?;
         let root = text(folder.path(), "");
@@ -151,10 +151,10 @@ fn links_below_any_folder_are_followed_and_not_in_a_circle() {
     symlink(folder.path().join("other"), folder.path().join("in/link")).unwrap();
     let expected = ["in/a.csv", "in/b/c.csv", "in/link/d.csv"].map(|it| text(folder.path(), it));
     for pattern in ["in/**", "in/**/", "in/**/*", "in/**/*.csv", "i*/**/?.csv"] {
-        let found = OsFiles::default().list(&text(folder.path(), pattern)).unwrap();
+        let found = LocalFiles::default().list(&text(folder.path(), pattern)).unwrap();
         assert!(found.iter().map(|file| &file.path).eq(&expected), "{pattern}: {found:?}");
     }
-    let found = OsFiles::default().list(&text(folder.path(), "**/b/**/*.csv")).unwrap();
+    let found = LocalFiles::default().list(&text(folder.path(), "**/b/**/*.csv")).unwrap();
     assert!(matches!(&found[..], [file] if file.path == expected[1]), "{found:?}");
 }
 
@@ -191,7 +191,7 @@ fn a_search_goes_on_without_removed_folders_and_lost_and_found() {
 #[test]
 fn a_relative_path_that_is_not_there_is_named_with_where_it_begins() {
     let here = std::env::current_dir().unwrap().display().to_string();
-    let mut files = OsFiles::default();
+    let mut files = LocalFiles::default();
     for pattern in ["none.txt", "none-*.txt"] {
         let reason = files.list(pattern).unwrap_err().reason;
         assert!(reason.contains(&here), "{reason}");
@@ -208,7 +208,8 @@ fn a_path_that_only_other_programs_know_is_refused_and_not_waited_for() {
         ("s3://none/*.csv", "not on `s3://`"),
     ] {
         let source = crate::files::source([pattern]).follow();
-        let found = gear_core::api::SourceConnector::partitions(&source, &mut OsFiles::default());
+        let found =
+            gear_core::api::SourceConnector::partitions(&source, &mut LocalFiles::default());
         let reason = found.unwrap_err().reason;
         assert!(reason.contains(says), "{reason}");
     }
@@ -219,7 +220,7 @@ fn a_replaced_file_is_another_and_a_grown_one_is_not() {
     let folder = tempfile::tempdir().unwrap();
     let (path, other) = (text(folder.path(), "log"), text(folder.path(), "new"));
     perform(&write(&path, 0, b"abc")).unwrap();
-    let mut files = OsFiles::default();
+    let mut files = LocalFiles::default();
     let before = files.stat(&path).unwrap();
     let mut buffer = [0; 8];
     assert_eq!(files.read_at(&path, 1, &mut buffer).unwrap(), 2);
@@ -244,17 +245,17 @@ fn a_file_is_known_by_what_the_first_release_has_saved() {
     let created =
         metadata.created().map_or(0, |at| at.duration_since(UNIX_EPOCH).unwrap().as_nanos() as u64);
     let saved = mix(mix(mix(metadata.dev()) ^ metadata.ino()) ^ created);
-    let file = OsFiles::default().stat(&path).unwrap();
+    let file = LocalFiles::default().stat(&path).unwrap();
     assert!(identity::is_of(saved, &file) && saved != file.identity);
     fs::write(text(folder.path(), "other"), "abc").unwrap();
-    let other = OsFiles::default().stat(&text(folder.path(), "other")).unwrap();
+    let other = LocalFiles::default().stat(&text(folder.path(), "other")).unwrap();
     assert!(!identity::is_of(saved, &other) && !identity::is_of(file.identity, &other));
 }
 
 #[test]
 fn a_file_is_known_by_what_the_second_release_has_saved_on_any_machine() {
     let folder = tempfile::tempdir().unwrap();
-    let mut files = OsFiles::default();
+    let mut files = LocalFiles::default();
     files.set_portable_identities(true);
     let [file, other] = ["log", "other"].map(|name| {
         fs::write(text(folder.path(), name), "abc").unwrap();
@@ -311,7 +312,7 @@ fn the_first_disks_of_several_kinds_have_different_numbers() {
 #[test]
 fn few_files_stay_open() {
     let folder = tempfile::tempdir().unwrap();
-    let mut files = OsFiles::default();
+    let mut files = LocalFiles::default();
     for number in 0..3 * OPEN_FILES_MAX {
         let path = text(folder.path(), &number.to_string());
         perform(&write(&path, 0, &[number as u8])).unwrap();
@@ -323,7 +324,7 @@ fn few_files_stay_open() {
     }
     assert_eq!(files.open.files.len(), OPEN_FILES_MAX);
     // The threads of a process share its limit.
-    let mut threads: Vec<OsFiles> = (0..10).map(|_| OsFiles::default()).collect();
+    let mut threads: Vec<LocalFiles> = (0..10).map(|_| LocalFiles::default()).collect();
     for number in 0..OPEN_FILES_MAX {
         for files in &mut threads {
             files.read_at(&text(folder.path(), &number.to_string()), 0, &mut [0]).unwrap();
@@ -359,7 +360,7 @@ fn what_jobs_write_below_the_folder_is_not_input_unless_it_is_named() {
         perform(&write(&text(folder.path(), name), 0, content.as_bytes())).unwrap();
     }
     let sink = crate::files::lines_sink::<u64>(text(folder.path(), "./out/"));
-    let mut files = OsFiles::default();
+    let mut files = LocalFiles::default();
     let mut names = |pattern: &str| -> Vec<String> {
         let found = files.list(&text(folder.path(), pattern)).unwrap();
         let root = text(folder.path(), "");
@@ -392,7 +393,7 @@ fn a_second_name_of_a_file_is_not_read() {
     std::os::unix::fs::symlink(&path, text(folder.path(), "c")).unwrap();
     let patterns = [text(folder.path(), ""), text(folder.path(), "./a"), path.clone()];
     let source = crate::files::source(patterns);
-    let found = gear_core::api::SourceConnector::partitions(&source, &mut OsFiles::default());
+    let found = gear_core::api::SourceConnector::partitions(&source, &mut LocalFiles::default());
     assert_eq!(found.unwrap(), [format!("{path}#0-4")]);
 }
 
@@ -402,7 +403,7 @@ fn lines(patterns: &[String]) -> Vec<String> {
     use gear_core::message::Partition;
     use gear_core::time::{Time, WallTime};
     let connector = crate::files::source(patterns);
-    let mut files = OsFiles::default();
+    let mut files = LocalFiles::default();
     let names = connector.partitions(&mut files).unwrap();
     let new = |name| Partition { name, position: None, done: false };
     let partitions: Vec<Partition> = names.into_iter().map(new).collect();
@@ -436,11 +437,11 @@ fn files_with_odd_names_are_read_by_any_pattern() {
     assert_eq!(lines(&names.map(|name| text(folder.path(), name))), expected);
     let name = std::ffi::OsStr::from_bytes(b"caf\xe9.csv");
     fs::write(folder.path().join(name), "x").unwrap();
-    let error = OsFiles::default().list(&text(folder.path(), "")).unwrap_err().to_string();
+    let error = LocalFiles::default().list(&text(folder.path(), "")).unwrap_err().to_string();
     assert!(error.contains("caf") && error.contains("name is not UTF-8; rename it"), "{error}");
     for pattern in ["*.csv", "*", "**"] {
         let pattern = text(folder.path(), pattern);
-        let found = OsFiles::default().list(&pattern).unwrap();
+        let found = LocalFiles::default().list(&pattern).unwrap();
         assert_eq!(found.len(), names.len(), "{pattern}");
         let told = find::left_out(&pattern, &found).unwrap();
         assert!(told.contains("caf") && told.contains("is not UTF-8; rename it"), "{told}");
@@ -454,7 +455,7 @@ fn a_pattern_that_a_person_would_expect_to_match_is_explained() {
         fs::write(folder.path().join(name), "x").unwrap();
     }
     let pattern = text(folder.path(), "*.csv");
-    let found = OsFiles::default().list(&pattern).unwrap();
+    let found = LocalFiles::default().list(&pattern).unwrap();
     let told = find::left_out(&pattern, &found).unwrap();
     assert!(found.len() == 1 && told.contains("B.CSV does not match the pattern"), "{told}");
     for (pattern, says) in [
@@ -462,7 +463,7 @@ fn a_pattern_that_a_person_would_expect_to_match_is_explained() {
         ("{a,b}.csv", "write a pattern for each"),
         ("*/{a,b}.csv", "write a pattern for each"),
     ] {
-        let error = OsFiles::default().list(&text(folder.path(), pattern)).unwrap_err();
+        let error = LocalFiles::default().list(&text(folder.path(), pattern)).unwrap_err();
         assert!(error.kind == IoErrorKind::NotFound && error.reason.contains(says), "{error}");
     }
     assert_eq!(find::left_out(&text(folder.path(), "c*"), &[]), None);
@@ -493,7 +494,7 @@ fn a_pipe_is_read_once_whatever_it_carries() {
         let path = format!("/dev/fd/{}", reader.as_raw_fd());
         let source = crate::files::source([path.as_str()]);
         assert!(!source.rewinds() && !source.reads_stdin());
-        assert_eq!(source.total_bytes(&mut OsFiles::default()), None);
+        assert_eq!(source.total_bytes(&mut LocalFiles::default()), None);
         let writes = std::thread::spawn(move || writer.write_all(&bytes).unwrap());
         let found = lines(&[path]);
         assert_eq!(found.len(), 50_000);
@@ -520,7 +521,7 @@ fn an_error_of_a_pipe_is_not_its_end() {
     let path = text(folder.path(), "socket");
     // It counts as a pipe, and it cannot be opened as a file.
     let _socket = std::os::unix::net::UnixListener::bind(&path).unwrap();
-    let mut files = OsFiles::default();
+    let mut files = LocalFiles::default();
     for _ in 0..2 {
         let error = loop {
             match files.read_at(&path, 0, &mut [0; 8]) {
@@ -545,7 +546,7 @@ fn a_followed_file_does_not_wait_for_a_silent_pipe() {
     let (reader, _writer) = io::pipe().unwrap();
     let connector =
         crate::files::source([format!("/dev/fd/{}", reader.as_raw_fd()), path]).follow();
-    let mut files = OsFiles::default();
+    let mut files = LocalFiles::default();
     let names = connector.partitions(&mut files).unwrap();
     let partitions: Vec<Partition> = names.iter().map(|name| Partition::new(name)).collect();
     let mut source = connector.source();

@@ -10,7 +10,7 @@ use object_store::{Error, ObjectStore};
 
 use super::{AZURE, GCS, S3, clients, describe, is_too_large};
 use crate::fs::io_error;
-use crate::kit::runtime;
+use crate::runtime;
 
 /// The clients of the process, by bucket and timeout. A job names few buckets.
 type Clients = BTreeMap<(String, Option<Duration>), Arc<dyn ObjectStore>>;

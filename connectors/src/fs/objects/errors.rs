@@ -1,6 +1,6 @@
 //! What the errors of object stores mean. Their client gives most of them only as text.
 
-use crate::kit::with_causes;
+use crate::errors::with_causes;
 
 /// True if S3 reports a conflict with another request that is just creating or deleting the same
 /// object. Whether the object will exist is then unknown, although the client library reports that

@@ -15,12 +15,12 @@ use object_store::{Error, GetOptions, ObjectMeta, ObjectStoreExt as _};
 use tokio::task::JoinHandle;
 
 use super::bucket::{Bucket, failed};
-use crate::files::sink::own_folders;
-use crate::files::source::hidden::{is_below_hidden, is_skipped};
+use crate::fs::hidden::{is_below_hidden, is_skipped};
+use crate::fs::local::{LISTED_FILES_MAX, too_many_files};
+use crate::fs::output_folders;
 use crate::fs::{Tell, io_error};
-use crate::kit::runtime;
-use crate::os::{LISTED_FILES_MAX, too_many_files};
 use crate::random::mix;
+use crate::runtime;
 
 /// How long a call waits for a new request. The task's thread does nothing else meanwhile.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -189,7 +189,7 @@ impl Files for ObjectFiles {
         let mut found: Vec<_> = found.iter().map(|meta| info(url(meta), meta)).collect();
         // Servers promise no order.
         found.sort_by(|one, other| one.path.cmp(&other.path));
-        own_folders::leave_out_unnamed(pattern, &mut found);
+        output_folders::leave_out_unnamed(pattern, &mut found);
         Ok(found)
     }
 

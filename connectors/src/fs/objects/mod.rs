@@ -19,7 +19,6 @@ use std::sync::atomic::AtomicBool;
 use gear_core::api::Files;
 
 use super::{Absent, Capabilities, FileSystem, Performer, Tell};
-use crate::driver::Registry;
 pub use errors::{describe, is_too_large, is_undecided};
 
 /// The object store of one cloud. A build without its feature knows its paths too, because
@@ -66,7 +65,7 @@ impl FileSystem for Cloud {
     }
 
     #[cfg(feature = "cloud")]
-    fn files(&self, _: &Registry, tell: Tell) -> Box<dyn Files + Send> {
+    fn files(&self, _: Option<&str>, tell: Tell) -> Box<dyn Files + Send> {
         Box::new(files::ObjectFiles::new(tell))
     }
 
@@ -76,7 +75,7 @@ impl FileSystem for Cloud {
     }
 
     #[cfg(not(feature = "cloud"))]
-    fn files(&self, _: &Registry, _: Tell) -> Box<dyn Files + Send> {
+    fn files(&self, _: Option<&str>, _: Tell) -> Box<dyn Files + Send> {
         Box::new(self.absent)
     }
 

@@ -10,7 +10,7 @@ use object_store::{Error, ObjectStoreExt as _, PutMode};
 use super::bucket::{Bucket, failed};
 use super::is_undecided;
 use crate::fs::io_error;
-use crate::kit::runtime;
+use crate::runtime;
 
 /// The limit for one upload. A file of 128 MiB needs half a megabyte a second then.
 pub(crate) const TIMEOUT: Option<Duration> = Some(Duration::from_secs(300));
@@ -74,7 +74,7 @@ pub(super) fn perform(request: &IoRequest) -> Result<(), IoError> {
         IoRequest::Remove { path } => remove(path),
         other => {
             let reason = "an object can only be written whole; use a sink of `files`";
-            Err(io_error(crate::schemes::subject(other), reason, IoErrorKind::Other))
+            Err(io_error(crate::fs::subject(other), reason, IoErrorKind::Other))
         }
     }
 }

@@ -50,13 +50,7 @@ use crate::faults::{Faults, NoFaults};
 pub type Before = SinkProgress;
 
 /// Default size, in bytes, of a segment: the records that are stored, sent and fetched together.
-/// Each segment is a synced file in the checkpoint store, so it should be large, but only a small
-/// part of the memory of a task. It is slightly less than a power of two, because buffers grow to
-/// powers of two.
-///
-/// Measured with 5 million records: with segments of 1 MiB the sink wrote 72 % of what a bare
-/// producer wrote in the same time, and with 4 MiB 86 %.
-pub const SEGMENT_BYTES: usize = 4 * 1_024 * 1_024 - 64 * 1_024;
+pub const SEGMENT_BYTES: usize = crate::kit::sink::batches::SEGMENT_BYTES;
 /// How many bytes of output a task keeps in memory by default, in addition to the copy in the
 /// checkpoint store. This is about what a fast task writes in an epoch of one second, and a small
 /// part of the memory of a process.

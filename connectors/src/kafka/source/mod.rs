@@ -293,9 +293,7 @@ impl Plan {
 
 /// The factory for consumers of this process.
 pub(super) fn consumers(files: &mut dyn Files) -> Result<&mut Box<dyn Consumers>, KafkaError> {
-    let service = files.service(CONSUMERS);
-    let consumers = service.and_then(|service| service.downcast_mut());
-    consumers.ok_or(KafkaError::NotBuiltIn)
+    files.client(CONSUMERS).map_err(|_| KafkaError::NotBuiltIn)
 }
 
 impl<S: Shape, F: Faults> SourceConnector for KafkaSource<S, F> {

@@ -19,11 +19,18 @@ use super::account::{Account, SavedBatch, WHAT};
 use super::batch::{BatchId, Command};
 use super::staged::{Delivery, Segment, Staged};
 use crate::faults::{BatchFault, Faults};
-use crate::kafka::sink::SEGMENT_BYTES;
 use crate::kit::Outage;
 use crate::random::mix;
 use crate::versioned;
 
+/// The size, in bytes, of a segment: the records that are stored, sent and fetched together.
+/// Each segment is a synced file in the checkpoint store, so it should be large, but only a small
+/// part of the memory of a task. It is slightly less than a power of two, because buffers grow to
+/// powers of two.
+///
+/// Measured with 5 million records: with segments of 1 MiB Kafka's sink wrote 72 % of what a
+/// bare producer wrote in the same time, and with 4 MiB 86 %.
+pub(crate) const SEGMENT_BYTES: usize = 4 * 1_024 * 1_024 - 64 * 1_024;
 /// Bytes of segments that a task keeps in memory. It fetches the others when it delivers them.
 const MEMORY_BYTES: usize = if cfg!(test) { 100 } else { 32 * 1_024 * 1_024 };
 /// A batch with this many segments is full. Each epoch with records adds one, and each epoch's

@@ -19,7 +19,7 @@ use gear_core::api::sink::{
 use gear_core::effect::IoError;
 use gear_core::id::{Epoch, Token};
 
-use super::{Failure, Refused, runtime};
+use super::{Failure, Refused};
 use crate::faults::{Faults, NoFaults};
 use account::Account;
 use batch::{Batch, Command};
@@ -292,7 +292,7 @@ impl<W: Writer> Driver for Deliverer<W> {
 impl<W: Writer> Connection for Deliverer<W> {
     fn call(&mut self, command: &[u8], body: &[u8]) -> Result<Vec<u8>, IoError> {
         let batch = Command::decode(&self.name, command)?.batch(body);
-        let called = runtime::call(self.timeout, async {
+        let called = crate::kit::call(self.timeout, async {
             match &batch {
                 Some(batch) => self.writer.deliver(batch).await,
                 None => self.writer.check().await,

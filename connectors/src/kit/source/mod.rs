@@ -13,7 +13,7 @@ use gear_core::effect::IoError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Failure, Output, runtime};
+use super::{Failure, Output};
 pub use task::KitReader;
 
 /// How long a job that starts waits for the list of partitions.
@@ -86,7 +86,7 @@ impl<R: Reader> SourceConnector for KitSource<R> {
     type Source = KitReader<R>;
 
     fn partitions(&self, _: &mut dyn Files) -> Result<Vec<String>, IoError> {
-        let found = runtime::call(PARTITIONS_TIMEOUT, async { self.0.partitions().await });
+        let found = crate::kit::call(PARTITIONS_TIMEOUT, async { self.0.partitions().await });
         found.map_err(|failure| failure.at("its partitions"))
     }
 

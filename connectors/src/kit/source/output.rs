@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use gear_core::api::Record;
+use gear_core::limits::QUARANTINED_BYTES_MAX;
 
 use super::Reader;
-use crate::files::MALFORMED_BYTES_KEPT;
 
 /// A reader pauses when it has pushed this many bytes, or [`ITEMS_MAX`] items, in one turn.
 const BYTES_MAX: usize = 256 * 1_024;
@@ -84,7 +84,7 @@ impl<R: Reader> Output<R> {
         bytes: &[u8],
         reason: &dyn fmt::Display,
     ) -> impl Future<Output = ()> + Send + use<R> {
-        let kept = bytes[..bytes.len().min(MALFORMED_BYTES_KEPT)].to_vec();
+        let kept = bytes[..bytes.len().min(QUARANTINED_BYTES_MAX)].to_vec();
         self.add(position, |_| Item::Malformed(kept, reason.to_string()))
     }
 

@@ -14,8 +14,8 @@ use gear_core::time::{Duration, EventTime, Time};
 
 use super::Reader;
 use super::output::{Item, Output, Queue, Shared};
-use crate::kit::runtime::Polled;
 use crate::kit::{Failure, Outage};
+use crate::runtime::Polled;
 use crate::versioned;
 
 const TAG: u8 = b'R';

@@ -1,7 +1,7 @@
 //! Rules for the source and the documents that neither rustc nor clippy checks.
 
 mod architecture;
-mod core_modules;
 mod deployment;
+mod modules;
 mod references;
 mod style;

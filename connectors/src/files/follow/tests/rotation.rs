@@ -7,12 +7,12 @@ use gear_core::message::Partition;
 use proptest::prelude::*;
 
 use crate::faults::{Fault, Faults, NoFaults};
-use crate::files::follow::identity::earlier;
 use crate::files::source::tests::reading::{Read, cx, line, new, pass, read, saved, text};
 use crate::files::text::decoded::Coded;
 use crate::files::text::records::Framing;
 use crate::files::text::tests::decoded::gzip;
 use crate::files::{Encoding, FOLLOWED_FILES_KEPT, FilesReader, FilesSource, source};
+use crate::fs::identity::earlier;
 use crate::model::ModelDisk;
 
 pub(crate) const LOG: &str = "logs/app.log";

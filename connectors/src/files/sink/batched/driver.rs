@@ -4,16 +4,15 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
 use gear_core::api::driver::{Connection, Driver};
-use gear_core::api::files::Files as _;
+use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 use gear_core::id::Attempt;
 
 use super::layout::Layout;
 use crate::files::sink::account::Names;
-use crate::fs::{capabilities, io_error};
+use crate::fs::{AnyPerformer, capabilities, index_of, io_error, readers};
 use crate::kit::Batch;
 use crate::kit::sink::batch::{BatchId, Command};
-use crate::schemes::{AnyFiles, AnyPerformer};
 
 /// The name of the driver. It has no settings: each call names its folder.
 pub(crate) const SERVICE: &str = "whole files";
@@ -31,7 +30,7 @@ impl Driver for WholeFiles {
     fn connect(&self) -> Option<Box<dyn Connection>> {
         // The sink warns if calls fail.
         let performer = AnyPerformer::new(drop, Arc::default());
-        Some(Box::new(Writer { performer, files: AnyFiles::new(drop) }))
+        Some(Box::new(Writer { performer, files: readers(None, drop) }))
     }
 }
 
@@ -54,7 +53,7 @@ pub(crate) fn as_text(command: &[u8], body: &[u8]) -> Result<Vec<(String, Vec<u8
 
 struct Writer {
     performer: AnyPerformer,
-    files: AnyFiles,
+    files: Vec<Box<dyn Files + Send>>,
 }
 
 impl Connection for Writer {
@@ -100,8 +99,12 @@ impl Writer {
         Ok(())
     }
 
+    fn list(&mut self, path: &str) -> Vec<FileInfo> {
+        self.files[index_of(path)].list(path).unwrap_or_default()
+    }
+
     fn exists(&mut self, path: &str) -> bool {
-        self.files.list(path).is_ok_and(|found| found.iter().any(|file| file.path == path))
+        self.list(path).iter().any(|file| file.path == path)
     }
 
     /// Writes a file under a name that no other process uses, and renames it.
@@ -132,7 +135,7 @@ impl Writer {
     fn remove_leftovers(&mut self, names: &Names, id: BatchId) {
         let any = names.staged(id.index, id.start, Attempt(0), id.number);
         let (begin, end) = any.rsplit_once("-0-").expect("the name has the attempt");
-        let staged = self.files.list(&format!("{}/.staged", names.folder)).unwrap_or_default();
+        let staged = self.list(&format!("{}/.staged", names.folder));
         for path in staged.into_iter().map(|file| file.path) {
             if path.starts_with(begin) && path.rsplit('-').next() == Some(end) {
                 // They only take room.

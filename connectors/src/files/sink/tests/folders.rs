@@ -11,10 +11,11 @@ use proptest::prelude::*;
 use super::crashes::{META, alone, perform, visible};
 use crate::files::sink::account::Names;
 use crate::files::sink::admission::Admission;
-use crate::files::source::hidden::is_hidden;
 use crate::files::{FOLDERS_MAX, Folder, FoldersSink, lines_sink, sink};
-use crate::fs::local::{self, OsFiles};
+use crate::fs::hidden::is_hidden;
+use crate::fs::local;
 use crate::model::ModelDisk;
+use crate::os::OsFiles;
 
 /// Writes keys in the only epoch of a task. The requests stay in the queue.
 fn run(connector: &FoldersSink<String>, keys: &[&str], files: &mut dyn Files) -> IoQueue {

@@ -8,7 +8,8 @@ use gear_core::flow::chain::push::Meta;
 use super::reading::{ComesAndGoes, cx, new, read, saved, text};
 use crate::files::follow::tests::rotation::{LOG, Rotation, lines, more, start};
 use crate::files::text::tests::decoded::{bzip2, gzip, zstd};
-use crate::files::{FilesReader, FilesSource, ONCE, source};
+use crate::files::{FilesReader, FilesSource, source};
+use crate::fs::ONCE;
 use crate::model::ModelDisk;
 use crate::random::SplitMix;
 

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use hdfs_native::file::FileReader;
 
 use super::{Objects, retry_briefly, start};
-use crate::hdfs::client::{Hdfs, Pieces};
-use crate::hdfs::error::Fault;
+use crate::fs::hdfs::client::{Hdfs, Pieces};
+use crate::fs::hdfs::error::Fault;
 
 /// How much of an object is read at a time, in bytes: an object can have more than the memory of
 /// this process.

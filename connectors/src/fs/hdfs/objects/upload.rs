@@ -6,9 +6,9 @@ use bytes::Bytes;
 use tokio::sync::oneshot::{Receiver, channel};
 
 use super::{Objects, retry_briefly, start};
-use crate::hdfs::client::Writer;
-use crate::hdfs::error::Fault;
-use crate::hdfs::performer::lost;
+use crate::fs::hdfs::client::Writer;
+use crate::fs::hdfs::error::Fault;
+use crate::fs::hdfs::performer::lost;
 
 /// An object that is written in parts, and appears when it is complete. If it is dropped before,
 /// its parts are removed.

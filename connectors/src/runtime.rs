@@ -2,16 +2,14 @@
 //! one runtime only drive sockets, timers, and what client libraries spawn.
 
 use std::future::Future;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tokio::runtime::{Builder, Runtime};
-
-use super::Failure;
 
 /// The threads of the runtime. They also encrypt and decrypt.
 const THREADS: usize = 2;
@@ -54,25 +52,13 @@ pub(crate) fn wait_until<T>(
     }
 }
 
-/// Waits for a call to a server, but not longer than `limit`.
-pub(crate) fn call<T>(
-    limit: Duration,
-    future: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
-    // Some clients need the runtime when they are dropped.
-    let _entered = RUNTIME.enter();
-    wait_until(pin!(future), Instant::now() + limit).unwrap_or_else(|| {
-        Err(Failure::again(format_args!("no answer came within {} s", limit.as_secs_f32())))
-    })
-}
-
 /// Waits for a future that has a time limit of its own.
 #[cfg(feature = "cloud")]
 pub(crate) fn wait<T>(future: impl Future<Output = T>) -> T {
-    let mut future = pin!(future);
+    let mut future = std::pin::pin!(future);
     loop {
-        if let Some(result) = wait_until(future.as_mut(), Instant::now() + Duration::from_secs(60))
-        {
+        let later = Instant::now() + std::time::Duration::from_secs(60);
+        if let Some(result) = wait_until(future.as_mut(), later) {
             return result;
         }
     }

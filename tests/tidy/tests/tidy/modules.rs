@@ -1,4 +1,5 @@
-//! The top-level modules of the core form a stack: no import leads back to where it came from.
+//! The top-level modules of the core form a stack: no import leads back to where it came from. In
+//! the connectors, that holds for the file systems and the kit, on which the others stand.
 //!
 //! A module that is part of a circle can only be understood, moved or compiled together with all
 //! others of the circle.
@@ -39,11 +40,11 @@ fn without_tests(text: &str) -> (String, Vec<String>) {
 
 /// The first names of the paths that begin at the root of the crate. `supers` is how many times
 /// `super` leads there from this file.
-fn imported(code: &str, supers: usize) -> BTreeSet<String> {
+fn imported(code: &str, supers: usize, own_name: &str) -> BTreeSet<String> {
     let is_word = |c: char| c.is_alphanumeric() || c == '_';
     let up = "super::".repeat(supers);
     let mut names = BTreeSet::new();
-    for start in ["crate::", "gear_core::", &up] {
+    for start in ["crate::", own_name, &up] {
         for (at, _) in code.match_indices(start) {
             if code[..at].ends_with(is_word) || code[..at].ends_with("super::") {
                 continue;
@@ -71,11 +72,11 @@ fn imported(code: &str, supers: usize) -> BTreeSet<String> {
     names
 }
 
-/// The imports between the core's top-level modules.
-fn imports() -> Imports {
-    let source = Path::new("core/src");
-    let in_core = |file: PathBuf| file.strip_prefix(source).ok().map(Path::to_owned);
-    let files: Vec<PathBuf> = repository_files().into_iter().filter_map(in_core).collect();
+/// The imports between the top-level modules of the crate with this folder.
+fn imports(source: &str, own_name: &str) -> Imports {
+    let source = Path::new(source);
+    let in_crate = |file: PathBuf| file.strip_prefix(source).ok().map(Path::to_owned);
+    let files: Vec<PathBuf> = repository_files().into_iter().filter_map(in_crate).collect();
     let mut sources = Vec::new();
     let mut only_tests = Vec::new();
     for file in files.iter().filter(|file| file.extension().is_some_and(|it| it == "rs")) {
@@ -96,7 +97,7 @@ fn imports() -> Imports {
         }
         let supers = file.iter().count() - usize::from(file.ends_with("mod.rs"));
         let of_module = imports.entry(top.clone()).or_default();
-        for name in imported(&code, supers).into_iter().filter(|name| *name != top) {
+        for name in imported(&code, supers, own_name).into_iter().filter(|name| *name != top) {
             of_module.entry(name).or_insert_with(|| source.join(file));
         }
     }
@@ -128,10 +129,22 @@ fn circle(imports: &Imports, start: &str) -> Option<Vec<String>> {
 
 #[test]
 fn no_circle_of_imports_crosses_modules_of_the_core() {
-    let imports = imports();
+    let imports = imports("core/src", "gear_core::");
     assert!(imports.len() > 20, "modules are not found any more: {:?}", imports.keys());
     assert!(imports["task"].contains_key("flow"), "imports are not found any more");
-    let circles = imports.keys().filter_map(|module| circle(&imports, module));
+    assert_no_circle(&imports, imports.keys().map(String::as_str));
+}
+
+#[test]
+fn file_systems_and_the_kit_know_no_connector() {
+    let imports = imports("connectors/src", "gear_connectors::");
+    assert!(["fs", "kit"].iter().all(|lower| imports["files"].contains_key(*lower)));
+    assert_no_circle(&imports, ["fs", "kit"].into_iter());
+}
+
+#[track_caller]
+fn assert_no_circle<'a>(imports: &Imports, modules: impl Iterator<Item = &'a str>) {
+    let circles = modules.filter_map(|module| circle(imports, module));
     let Some(circle) = circles.min_by_key(Vec::len) else { return };
     let arrow = |pair: &[String]| {
         let file = imports[&pair[0]][&pair[1]].display();
@@ -139,7 +152,7 @@ fn no_circle_of_imports_crosses_modules_of_the_core() {
     };
     let arrows: Vec<String> = circle.windows(2).map(arrow).collect();
     panic!(
-        "modules of the core import each other in a circle:\n{}\nMove what the lower module needs \
+        "modules import each other in a circle:\n{}\nMove what the lower module needs \
          down, and re-export it where it was",
         arrows.join("\n")
     );
@@ -154,7 +167,7 @@ fn imports_are_found_in_all_their_forms() {
                 pub use gear_core::control::Peer;\n";
     let (code, test_modules) = without_tests(text);
     assert_eq!(test_modules, ["checks"]);
-    let names: Vec<String> = imported(&code, 2).into_iter().collect();
+    let names: Vec<String> = imported(&code, 2, "gear_core::").into_iter().collect();
     assert_eq!(names, ["control", "flow", "id", "link", "task", "time", "wire"]);
 }
 

@@ -8,8 +8,8 @@ use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 
 use crate::driver::Registry;
-use crate::files::follow::identity::{identity, of_inode};
-use crate::files::source::hidden::{is_below_hidden, is_skipped};
+use crate::fs::hidden::{is_below_hidden, is_skipped};
+use crate::fs::identity::{identity, of_inode};
 use crate::fs::io_error;
 use crate::fs::local::{not_a_folder, occupied};
 use crate::kafka::model::ModelConsumers;
@@ -341,7 +341,7 @@ impl ModelDisk {
             IoRequest::Call { service, .. } => {
                 Err(io_error(service, "a disk is not a server", IoErrorKind::Other))
             }
-            IoRequest::Ask(question) => Err(crate::services::misdirected(question)),
+            IoRequest::Ask(question) => Err(crate::errors::misdirected(question)),
         }
     }
 
