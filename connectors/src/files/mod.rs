@@ -10,7 +10,7 @@ pub(crate) mod text;
 
 #[cfg(feature = "parquet")]
 pub use crate::formats::parquet::{ParquetReader, ParquetSource, parquet, parquet_source};
-pub use crate::os::set_owner;
+pub use crate::fs::local::set_owner;
 pub use sink::account::{Written, written};
 pub use sink::{FilesSink, FilesWriter, Folder, FoldersSink, FoldersWriter};
 pub use source::connector::FilesSource;

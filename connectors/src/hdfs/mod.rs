@@ -22,7 +22,15 @@ mod kind_tests;
 use gear_core::api::Record;
 
 use crate::files::{FilesSink, FilesSource};
-pub use crate::fs::hdfs::*;
+pub use crate::fs::hdfs::{
+    AHEAD_BYTES, BLOCK_MAX, CALL_MAX_DEFAULT, CONTINUED_FILES_MAX, Fault, Location, OPEN_FILES_MAX,
+    OPEN_READS_MAX, ROLL_BYTES_DEFAULT, SPLIT_BYTES_DEFAULT, START_WAIT_MAX, WAIT_MAX_DEFAULT,
+    is_hdfs, web_addresses,
+};
+#[cfg(feature = "hdfs")]
+pub use crate::fs::hdfs::{
+    Created, HdfsFiles, HdfsPerformer, LimitError, Limits, Objects, Reading, Upload,
+};
 
 /// Reads the lines of files on HDFS as `Ref<str>`, without their `\n`. A line that is not UTF-8 is
 /// quarantined.

@@ -31,7 +31,7 @@ use crate::files::text::options::TextOptions;
 use crate::files::text::records::{Dialect, Framing};
 use crate::fs::ONCE;
 use crate::fs::capabilities;
-use crate::os::once::{is_once, is_stdin};
+use crate::fs::local::once::{is_once, is_stdin};
 
 /// The smallest default size of a partition of files in time order. Tasks read neighbouring
 /// partitions at once, so each is up to one partition ahead of the watermark, and the job keeps

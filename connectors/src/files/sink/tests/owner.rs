@@ -10,8 +10,9 @@ use gear_core::time::{EventTime, Time, WallTime};
 
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::files::{FilesSink, FilesWriter, lines_sink};
+use crate::fs::local::Claims;
 use crate::model::ModelDisk;
-use crate::os::{Claims, OsFiles};
+use crate::os::OsFiles;
 
 struct InheritOpenFiles;
 struct ShareFolder;
