@@ -14,9 +14,9 @@ struct Click {
 
 #[derive(clap::Args, Clone, Debug)]
 struct Options {
-    /// `write`, `read`, `produce` or `consume`
+    /// `write`, `pad`, `read`, `produce` or `consume`
     action: String,
-    /// `parquet`, `json`, `gzip` or `zstd`; or the URL of a schema registry
+    /// `parquet`, `json`, `lines`, `gzip` or `zstd`; or the URL of a schema registry
     format: String,
     /// A folder, or a pattern; or a topic
     place: String,
@@ -52,7 +52,15 @@ fn job(app: &mut App<Options>) -> Result<()> {
     let (json, schemas) = (|| files::json::<Click>(&place), registry::connect(&format));
     match (action.as_str(), format.as_str()) {
         ("read", "parquet") => list(app.source("clicks", files::parquet_source([place]))),
+        ("read", "lines") => app
+            .source("lines", files::source([place]))
+            .map("id", |line| line[..line.find(' ').unwrap_or(0)].to_owned())
+            .sink("ids", files::lines_sink::<String>("ids")),
         ("read", _) => list(app.source("clicks", json::source([place]))),
+        ("pad", _) => app
+            .source("clicks", clicks)
+            .map("pad", |it| format!("{:<10000}", it.id))
+            .sink("lake", files::lines_sink::<String>(place).zstd()),
         ("consume", _) => {
             list(app.source("clicks", kafka::source(brokers, [place]).until_end().avro(&schemas)));
         }

@@ -277,6 +277,21 @@ fn while_the_server_is_away_epochs_go_on_in_bounded_memory_until_too_much_waits(
 }
 
 #[test]
+fn a_batch_ends_early_if_it_would_not_fit_into_the_memory() {
+    let (server, count) = (Server::default(), 1_200_000);
+    let mut task = Task::new(&sink(server.clone()).batch_bytes(1 << 30).batch_after(seconds(9)));
+    task.io.set_memory(18 << 20);
+    task.call(|writer, cx| writer.open(&[], cx)).unwrap();
+    let meta = Meta { at: EventTime::MIN, partition: 0 };
+    task.call(|writer, cx| (0..count).try_for_each(|it| writer.write(meta, it, cx))).unwrap();
+    (1..=10).for_each(|epoch| drop(task.epoch(epoch, [])));
+    assert_eq!(server.numbers().len() as u64, count);
+    assert_eq!(server.books().files.len(), 3);
+    let warnings = task.io.take_warnings();
+    assert!(warnings.len() == 1 && warnings[0].contains("end at about 4 MiB"), "{warnings:?}");
+}
+
+#[test]
 fn a_savepoint_hands_on_only_what_is_not_delivered_and_only_for_the_same_place() {
     let server = Server::default();
     let connector = sink(server.clone()).batch_bytes(16).batch_after(seconds(60));

@@ -345,6 +345,7 @@ pub struct IoQueue {
     warnings: Vec<String>,
     /// The user stops the job with the epoch of the present barrier.
     stops: bool,
+    memory: Option<usize>,
 }
 
 /// A request to the checkpoint store for a sink.
@@ -489,6 +490,18 @@ impl IoQueue {
     #[must_use]
     pub const fn is_stopping(&self) -> bool {
         self.stops
+    }
+
+    /// The bytes that the sink should hold at most, as its share of the executor's memory budget;
+    /// `None` without a budget. It changes when the executor gets other tasks.
+    #[must_use]
+    pub const fn memory(&self) -> Option<usize> {
+        self.memory
+    }
+
+    /// Sets what [`Self::memory`] returns.
+    pub const fn set_memory(&mut self, bytes: usize) {
+        self.memory = Some(bytes);
     }
 
     /// Sets what [`Self::is_stopping`] returns.

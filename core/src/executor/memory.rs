@@ -72,7 +72,7 @@ impl<F: Faults> Executor<F> {
         }
     }
 
-    /// Gives each task with keyed state its share. Returns the bytes that each task holds.
+    /// Gives sinks and tasks with keyed state their shares. Returns the bytes that each task holds.
     pub(super) fn share_memory(&mut self) -> Vec<usize> {
         let held: Vec<usize> = self.tasks.iter_mut().map(|there| there.task.allocated()).collect();
         let tasks = self.tasks.iter_mut().map(|there| &mut there.task);
@@ -84,6 +84,10 @@ impl<F: Faults> Executor<F> {
         for (task, share) in tasks.into_iter().zip(shares(&sizes, available)) {
             task.set_share(share, self.memory);
         }
+        // Keyed state makes do with what the sinks leave.
+        let sinks: Vec<_> = self.tasks.iter_mut().filter_map(|it| it.task.sink_io()).collect();
+        let share = planned / sinks.len().max(1);
+        sinks.into_iter().for_each(|io| io.set_memory(share));
         held
     }
 }

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use super::{Phase, Task};
 use crate::api::ConnectorFigure;
+use crate::api::sink::IoQueue;
 use crate::api::source::IDLE;
 use crate::effect::Effect;
 use crate::fault::Faults;
@@ -52,6 +53,11 @@ impl<F: Faults> Task<F> {
             + self.logic.outputs().allocated()
             + self.io.bytes_outstanding()
             + self.logic.waiting().allocated
+    }
+
+    /// The queue of its I/O, if it is a sink.
+    pub(crate) fn sink_io(&mut self) -> Option<&mut IoQueue> {
+        self.is_sink.then_some(&mut self.io)
     }
 
     /// The dead letters of the task since it started, by operator.

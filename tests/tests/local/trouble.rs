@@ -10,6 +10,22 @@ use gear_tests::words;
 const WORD_COUNT: &str = env!("CARGO_BIN_EXE_job_word_count");
 const HOSTILE: &str = env!("CARGO_BIN_EXE_job_hostile");
 
+#[cfg(feature = "services")]
+#[test]
+fn files_that_are_written_whole_end_early_if_the_memory_is_small() {
+    let room = Room::new(env!("CARGO_BIN_EXE_job_lake"));
+    let words = "pad zstd lake --count 8000 --rate 4000 --memory 64M --parallelism 1";
+    let ended = room.run(&words.split(' ').collect::<Vec<_>>()).ok();
+    assert!(ended.err.contains("so that they fit into the memory"), "{ended:?}");
+    let room_of_reader = Room::new(env!("CARGO_BIN_EXE_job_lake"));
+    let read = room_of_reader.run(&["read", "lines", &room.path("lake").to_string_lossy()]).ok();
+    let ids: Vec<String> = (0..8_000).map(|id| id.to_string()).collect();
+    assert!(
+        gear_sim::compare("ids", &ids, &room_of_reader.lines("ids")).told.is_empty(),
+        "{read:?}"
+    );
+}
+
 #[test]
 fn bad_records_are_put_aside_with_their_context_and_counted() {
     let room = Room::new(HOSTILE);

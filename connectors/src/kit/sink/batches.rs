@@ -33,6 +33,9 @@ use crate::versioned;
 pub(crate) const SEGMENT_BYTES: usize = 4 * 1_024 * 1_024 - 64 * 1_024;
 /// Bytes of segments that a task keeps in memory. It fetches the others when it delivers them.
 const MEMORY_BYTES: usize = if cfg!(test) { 100 } else { 32 * 1_024 * 1_024 };
+/// A batch has at most this fraction of the sink's memory, and so have the segments. A delivery
+/// holds the batch, and about as much again for what the driver makes of it.
+const MEMORY_PARTS: usize = 3;
 /// A batch with this many segments is full. Each epoch with records adds one, and each epoch's
 /// record names all of them.
 const SEGMENTS_MAX: usize = 1_000;
@@ -49,6 +52,10 @@ pub(crate) struct Batching {
     pub(crate) place: String,
     pub(crate) bytes: u64,
     pub(crate) age: Duration,
+}
+
+fn part_of_memory(io: &IoQueue) -> usize {
+    io.memory().map_or(usize::MAX, |bytes| bytes / MEMORY_PARTS)
 }
 
 /// The output of one task.
@@ -75,6 +82,8 @@ pub(crate) struct Batches<F> {
     /// How many batches of earlier starts are still to be delivered before any of this one.
     inherited: usize,
     has_room: bool,
+    /// The user knows that batches are smaller than the sink's settings say.
+    has_told_of_memory: bool,
     outage: Outage,
     faults: PhantomData<fn() -> F>,
 }
@@ -97,6 +106,7 @@ impl<F: Faults> Batches<F> {
             checking: None,
             inherited: 0,
             has_room: true,
+            has_told_of_memory: false,
             outage: Outage::default(),
             faults: PhantomData,
         }
@@ -178,6 +188,23 @@ impl<F: Faults> Batches<F> {
             self.close(cx);
         } else if self.buffered >= SEGMENT_BYTES {
             self.flush(cx.io);
+            self.keep_within_memory(cx);
+        }
+    }
+
+    /// Ends the open batch if it could not be delivered with another segment.
+    fn keep_within_memory(&mut self, cx: &mut SinkContext<'_>) {
+        let bytes = self.open_bytes;
+        if bytes + SEGMENT_BYTES as u64 <= part_of_memory(cx.io) as u64 {
+            return;
+        }
+        self.close(cx);
+        if !std::mem::replace(&mut self.has_told_of_memory, true) {
+            cx.io.warn(format!(
+                "files or batches end at about {} MiB, so that they fit into the memory; for \
+                 larger ones, give the job more with --memory",
+                bytes.div_ceil(1 << 20)
+            ));
         }
     }
 
@@ -185,7 +212,15 @@ impl<F: Faults> Batches<F> {
         let len = std::mem::take(&mut self.buffered);
         if len > 0 {
             self.open_bytes += len as u64;
-            self.open.keep(self.buffer[..len].to_vec().into(), io);
+            self.buffer.truncate(len);
+            // A short segment must not hold the memory of the whole buffer.
+            let segment = match self.buffer.capacity() {
+                room if room - len < len / 8 => {
+                    std::mem::replace(&mut self.buffer, Vec::with_capacity(room))
+                }
+                _ => self.buffer.clone(),
+            };
+            self.open.keep(segment.into(), io);
         }
     }
 
@@ -206,6 +241,9 @@ impl<F: Faults> Batches<F> {
         cx: &mut SinkContext<'_>,
     ) -> Result<Vec<u8>, String> {
         self.flush(cx.io);
+        if self.open_bytes >= SEGMENT_BYTES as u64 {
+            self.keep_within_memory(cx);
+        }
         // A clock that was set back must not keep the batch open.
         let age = Duration::from_micros(cx.wall.0.abs_diff(self.since.0));
         let is_due = age >= self.batching.age || self.open.segments.len() >= SEGMENTS_MAX;
@@ -305,7 +343,7 @@ impl<F: Faults> Batches<F> {
                 (self.delivery, self.inherited) = (None, self.inherited.saturating_sub(1));
                 self.go_on(cx);
             }
-            _ => self.kept(token),
+            _ => self.kept(token, part_of_memory(cx.io)),
         }
         if is_call {
             self.outage.end();
@@ -323,8 +361,8 @@ impl<F: Faults> Batches<F> {
     }
 
     /// The checkpoint store has a segment, so it can leave the memory.
-    fn kept(&mut self, token: Token) {
-        let is_short = self.segments_allocated() > MEMORY_BYTES;
+    fn kept(&mut self, token: Token, memory: usize) {
+        let is_short = self.segments_allocated() > MEMORY_BYTES.min(memory);
         let batches = self.queue.iter_mut().chain([&mut self.open]);
         let mut segments = batches.flat_map(|batch| &mut batch.segments);
         if let Some(segment) = segments.rfind(|segment| segment.keeping == Some(token)) {

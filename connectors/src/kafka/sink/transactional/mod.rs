@@ -234,7 +234,7 @@ impl<T: Record, F: Faults> Transactional<T, F> {
     ) -> Result<Answered, String> {
         let Some((_, kind)) = self.outstanding.filter(|(sent, _)| *sent == token) else {
             let kept = result.map_err(|error| gear_core::api::sink::describe(&error));
-            return kept.map(|_| self.on_stored(token));
+            return kept.map(|_| self.on_stored(token, cx));
         };
         // Without an answer it is unknown whether the segment is part of the transaction.
         let is_known = result.is_ok() || matches!(kind, RequestKind::Fetch(_));
@@ -264,7 +264,7 @@ impl<T: Record, F: Faults> Transactional<T, F> {
         };
         self.outstanding = Some((token, kind));
         let request = self.start_request(kind, cx);
-        self.spill();
+        self.spill(cx);
         Ok(Answered::Again { request, at: at.unwrap_or(cx.now) })
     }
 
@@ -309,16 +309,16 @@ impl<T: Record, F: Faults> Transactional<T, F> {
     }
 
     /// Notes that a segment is in the checkpoint store.
-    fn on_stored(&mut self, token: Token) -> Answered {
+    fn on_stored(&mut self, token: Token, cx: &SinkContext<'_>) -> Answered {
         let segments = self.ids.iter_mut().flat_map(Id::segments_mut).chain(&mut self.segments);
         for segment in segments {
             segment.keeping.take_if(|keeping| *keeping == token);
         }
-        self.spill();
+        self.spill(cx);
         Answered::Done
     }
 
-    fn spill(&mut self) {
+    fn spill(&mut self, cx: &SinkContext<'_>) {
         // The segment that is being sent may have to be sent again, so it stays in memory.
         let busy = match self.outstanding {
             Some((_, RequestKind::Send(id) | RequestKind::Fetch(id))) => Some(id),
@@ -327,7 +327,7 @@ impl<T: Record, F: Faults> Transactional<T, F> {
         let held = busy.and_then(|id| self.ids[id].next_mut()?.bytes.take());
         let allocated = self.waiting().allocated;
         let segments = self.ids.iter_mut().flat_map(Id::segments_mut).chain(&mut self.segments);
-        spill(segments, allocated, self.choices.memory);
+        spill(segments, allocated, self.choices.memory.min(cx.io.memory().unwrap_or(usize::MAX)));
         if let Some(segment) = busy.and_then(|id| self.ids[id].next_mut()) {
             segment.bytes = held;
         }
