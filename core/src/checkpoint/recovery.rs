@@ -55,6 +55,17 @@ pub enum RecoveryError {
         /// The operator's name.
         uid: String,
     },
+    /// The job no longer has a sink whose committed output may not be visible.
+    #[error(
+        "the saved state holds output of the sink `{uid}`, which the job no longer has, and this \
+         output may not have been delivered: start the job once more with that sink and stop it, \
+         or lose the output with `--drop-state`"
+    )]
+    #[non_exhaustive]
+    MissingSink {
+        /// The sink's name.
+        uid: String,
+    },
     /// The record contradicts itself.
     #[error(
         "the record of {epoch} does not name every task of `{uid}` once: it was not written by \
@@ -119,9 +130,14 @@ pub fn deploy(
         plan.processors.iter().map(|processor| processor.uid.as_str()).collect();
     let is_visible = record.is_some_and(|record| record.sinks_committed >= record.epoch);
     let left = record.map(|record| left_behind(record, is_visible)).unwrap_or_default();
-    let missing = left.into_keys().find(|uid| !known.contains(*uid));
-    if let Some(uid) = missing.filter(|_| !plan.drop_state) {
-        return Err(RecoveryError::MissingProcessor { uid: uid.to_string() });
+    let missing = left.into_iter().find(|(uid, _)| !known.contains(uid));
+    if let Some((uid, left)) = missing.filter(|_| !plan.drop_state) {
+        let uid = uid.to_string();
+        return Err(if left.output {
+            RecoveryError::MissingSink { uid }
+        } else {
+            RecoveryError::MissingProcessor { uid }
+        });
     }
     let key_groups = record.map_or(plan.key_groups, |record| record.key_groups);
     let mut tasks = Vec::new();
@@ -543,6 +559,8 @@ mod tests {
             let record = chosen.record.as_deref().expect("there is an epoch");
             let left = left_behind(record, visible == 7);
             assert_eq!(left.is_empty(), may_go, "{left:?}");
+            let is_sink = matches!(deployed, Err(RecoveryError::MissingSink { .. }));
+            assert_eq!(is_sink, left.values().any(|left| left.output), "{deployed:?}");
             // Each object of these tests has one byte.
             let objects: usize = record.tasks.values().map(|task| task.chain.len()).sum();
             assert_eq!(left.get("gone").map_or(0, |left| left.state), objects as u64);
