@@ -119,8 +119,17 @@ impl<'a> Slot<'a> {
         misfit(format_args!("is {what}, and the schema has `{}`", self.part.kind()))
     }
 
-    #[inline]
+    #[inline(always)]
     fn integer(self, number: i128) -> Done {
+        // The usual case needs no call, and no numbers of 128 bits.
+        if let (Part::Long, Ok(long)) = (self.part, i64::try_from(number)) {
+            put_long(long, self.out);
+            return Ok(());
+        }
+        self.other_integer(number)
+    }
+
+    fn other_integer(self, number: i128) -> Done {
         let is_int = i32::try_from(number).is_ok();
         let it =
             self.choose(|_, it| matches!(it, Part::Long) || is_int && matches!(it, Part::Int))?;
@@ -135,6 +144,29 @@ impl<'a> Slot<'a> {
         };
         let Some(long) = long else { return it.refuse(number) };
         put_long(long, it.out);
+        Ok(())
+    }
+
+    fn other_text(self, text: &str) -> Done {
+        let it = self.choose(|_, part| match part {
+            Part::Enum(symbols) => symbols.iter().any(|symbol| symbol == text),
+            part => matches!(part, Part::Text),
+        })?;
+        match (it.part, it.logical) {
+            (Part::Text, _) => put_bytes(text.as_bytes(), it.out),
+            (Part::Enum(symbols), _) => match symbols.iter().position(|symbol| symbol == text) {
+                Some(index) => put_long(index as i64, it.out),
+                None => return misfit("is not a symbol of its enum"),
+            },
+            (_, Some(Logical::Decimal { .. })) => return it.decimal(text),
+            (_, Some(Logical::Time(_))) => return it.time(text.parse().or_else(misfit)?),
+            (_, Some(Logical::Uuid)) => match u128::from_str_radix(&text.replace('-', ""), 16) {
+                Ok(uuid) if text.len() == 36 => return it.serialize_bytes(&uuid.to_be_bytes()),
+                _ => return misfit("is not a UUID"),
+            },
+            (Part::Bytes | Part::Fixed(_), _) => return it.serialize_bytes(text.as_bytes()),
+            _ => return it.refuse("a text"),
+        }
         Ok(())
     }
 
@@ -246,26 +278,11 @@ impl<'a> Serializer for Slot<'a> {
 
     #[inline]
     fn serialize_str(self, text: &str) -> Done {
-        let it = self.choose(|_, part| match part {
-            Part::Enum(symbols) => symbols.iter().any(|symbol| symbol == text),
-            part => matches!(part, Part::Text),
-        })?;
-        match (it.part, it.logical) {
-            (Part::Text, _) => put_bytes(text.as_bytes(), it.out),
-            (Part::Enum(symbols), _) => match symbols.iter().position(|symbol| symbol == text) {
-                Some(index) => put_long(index as i64, it.out),
-                None => return misfit("is not a symbol of its enum"),
-            },
-            (_, Some(Logical::Decimal { .. })) => return it.decimal(text),
-            (_, Some(Logical::Time(_))) => return it.time(text.parse().or_else(misfit)?),
-            (_, Some(Logical::Uuid)) => match u128::from_str_radix(&text.replace('-', ""), 16) {
-                Ok(uuid) if text.len() == 36 => return it.serialize_bytes(&uuid.to_be_bytes()),
-                _ => return misfit("is not a UUID"),
-            },
-            (Part::Bytes | Part::Fixed(_), _) => return it.serialize_bytes(text.as_bytes()),
-            _ => return it.refuse("a text"),
+        if matches!(self.part, Part::Text) {
+            put_bytes(text.as_bytes(), self.out);
+            return Ok(());
         }
-        Ok(())
+        self.other_text(text)
     }
 
     fn serialize_bytes(self, bytes: &[u8]) -> Done {
@@ -436,30 +453,35 @@ struct Fields<'a> {
     out: &'a mut Vec<u8>,
 }
 
-fn within(field: &Named, result: Done) -> Done {
-    result.map_err(|mut misfit| {
-        misfit.0.1.push(field.name.clone());
-        misfit
-    })
+impl Misfit {
+    #[cold]
+    fn within(mut self, field: &Named) -> Self {
+        self.0.1.push(field.name.clone());
+        self
+    }
 }
 
-impl Fields<'_> {
-    /// Writes the field with this name, or the next one.
-    #[inline]
+impl<'a> Fields<'a> {
+    /// Writes the field with this name, or the next one. Inlined, it compares with a constant.
+    #[inline(always)]
     fn field<T: Serialize + ?Sized>(&mut self, name: Option<&str>, value: &T) -> Done {
-        let place = self.rest.iter().position(|it| name.is_none_or(|name| it.name == name));
-        let Some(place) = place else {
-            let name = name.unwrap_or("at its end");
+        let plan = self.plan;
+        let (field, out) = match self.rest {
+            [next, rest @ ..] if name.is_none_or(|name| next.name == name) => {
+                self.rest = rest;
+                (next, &mut *self.out)
+            }
+            _ => self.early(name.unwrap_or("at its end"))?,
+        };
+        value.serialize(Slot::new(plan, field.part, out)).map_err(|misfit| misfit.within(field))
+    }
+
+    /// A field before its turn, and the place for its encoding.
+    fn early(&mut self, name: &str) -> Result<(&'a Named, &mut Vec<u8>), Misfit> {
+        let Some(field) = self.rest.iter().find(|it| it.name == name) else {
             return misfit(format_args!("has a field that the schema lacks: {name}"));
         };
-        let field = &self.rest[place];
-        let out = if place == 0 {
-            self.rest = &self.rest[1..];
-            &mut *self.out
-        } else {
-            &mut self.early.push_mut((&field.name, Vec::new())).1
-        };
-        within(field, value.serialize(Slot::new(self.plan, field.part, out)))
+        Ok((field, &mut self.early.push_mut((&field.name, Vec::new())).1))
     }
 
     /// Writes the fields that came early. Those that the type has left out are null or empty.
@@ -470,7 +492,7 @@ impl Fields<'_> {
             match (self.early.iter().find(|(name, _)| *name == field.name), slot.part) {
                 (Some((_, bytes)), _) => slot.out.extend_from_slice(bytes),
                 (None, Part::Array(_) | Part::Map(_)) => slot.out.push(0),
-                (None, _) => within(field, slot.serialize_none())?,
+                (None, _) => slot.serialize_none().map_err(|misfit| misfit.within(field))?,
             }
         }
         Ok(())
@@ -483,7 +505,7 @@ macro_rules! fields {
             type Ok = ();
             type Error = Misfit;
 
-            #[inline]
+            #[inline(always)]
             fn $method<T: Serialize + ?Sized>(&mut self, $($name: &'static str,)? it: &T) -> Done {
                 self.field(None$(.or(Some($name)))?, it)
             }

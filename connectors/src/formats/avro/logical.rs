@@ -125,6 +125,7 @@ impl Time {
     #[inline]
     pub(super) fn count(self, EventTime(micros): EventTime) -> Result<i64, String> {
         match self {
+            Self::Utc(Unit { per_second: MICROS_PER_SECOND, .. }) => Ok(micros),
             Self::Utc(Unit { per_second, .. }) if per_second > MICROS_PER_SECOND => micros
                 .checked_mul(per_second / MICROS_PER_SECOND)
                 .ok_or_else(|| "is a time that nanoseconds cannot hold".to_owned()),

@@ -1,6 +1,7 @@
 //! Makes a file of staged rows. Nested values become columns with levels of definition and
 //! repetition, as in the paper on Dremel (Melnik et al., 2010).
 
+use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -10,13 +11,14 @@ use parquet::column::writer::ColumnWriter;
 use parquet::data_type::ByteArray;
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::ParquetMetaData;
-use parquet::file::properties::WriterProperties;
+use parquet::file::properties::{DEFAULT_DICTIONARY_PAGE_SIZE_LIMIT, WriterProperties};
 use parquet::file::writer::SerializedFileWriter;
-use parquet::schema::types::{Type, TypePtr};
+use parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
 
 use crate::files::sink::batched::Compression;
 use crate::formats::avro::encode::take_long;
 use crate::formats::avro::typed::Typed;
+use crate::random::mix;
 
 /// The rows of a row group have at most about this many bytes. It is in memory as columns too.
 const GROUP_BYTES: usize = 32 * 1_024 * 1_024;
@@ -51,13 +53,22 @@ pub(crate) fn file(
     let (mut walk, mut content) = (Walk { leaves: 0, ids }, Vec::new());
     let (types, node) = group_of(fields, Levels::default(), &mut walk)?;
     let schema = Type::group_type_builder("schema").with_fields(types).build()?;
-    let properties = WriterProperties::builder().set_compression(match compression {
+    let schema = SchemaDescriptor::new(Arc::new(schema));
+    let mut properties = WriterProperties::builder().set_compression(match compression {
         None => basic::Compression::SNAPPY,
         Some(Compression::Gzip) => basic::Compression::GZIP(basic::GzipLevel::default()),
         Some(Compression::Zstd) => basic::Compression::ZSTD(basic::ZstdLevel::default()),
     });
-    let mut file =
-        SerializedFileWriter::new(&mut content, Arc::new(schema), Arc::new(properties.build()))?;
+    // Rows that follow each other would hide values that repeat in a long cycle.
+    let pick = |at: usize| rows.get(mix(at as u64) as usize % rows.len().max(1)).copied();
+    let sample: Vec<_> = (0..rows.len().min(CHUNK_ROWS)).filter_map(pick).collect();
+    for (column, about) in node.columns(&sample, walk.leaves)?.iter().zip(schema.columns()) {
+        if column.overflows_dictionary(about.physical_type()) {
+            properties = properties.set_column_dictionary_enabled(about.path().clone(), false);
+        }
+    }
+    let (schema, properties) = (schema.root_schema_ptr(), Arc::new(properties.build()));
+    let mut file = SerializedFileWriter::new(&mut content, schema, properties)?;
     while !rows.is_empty() {
         let mut bytes = 0;
         let fits = |row: &&&[u8]| {
@@ -66,15 +77,8 @@ pub(crate) fn file(
         };
         let count = rows.iter().take_while(fits).count().max(1);
         let own = rows.split_off(..count).expect("they were counted");
-        let chunks = own.chunks(CHUNK_ROWS).map(|rows| {
-            let column =
-                |_| Column { numbers: Vec::with_capacity(rows.len()), ..Column::default() };
-            let mut columns: Vec<_> = (0..walk.leaves).map(column).collect();
-            rows.iter().try_for_each(|row| node.split(&mut &**row, 0, 0, &mut columns))?;
-            Some(columns)
-        });
-        let damaged = || ParquetError::General(crate::versioned::damaged("a staged row"));
-        let mut chunks = chunks.collect::<Option<Vec<_>>>().ok_or_else(damaged)?;
+        let chunks = own.chunks(CHUNK_ROWS).map(|rows| node.columns(rows, walk.leaves));
+        let mut chunks = chunks.collect::<Result<Vec<_>>>()?;
         let (mut group, mut leaf) = (file.next_row_group()?, 0);
         while let Some(mut writer) = group.next_column()? {
             for columns in &mut chunks {
@@ -174,6 +178,15 @@ fn field(
 }
 
 impl Node {
+    /// The columns of some rows.
+    fn columns(&self, rows: &[&[u8]], leaves: usize) -> Result<Vec<Column>> {
+        let column = |_| Column { numbers: Vec::with_capacity(rows.len()), ..Column::default() };
+        let mut columns: Vec<_> = (0..leaves).map(column).collect();
+        let split = rows.iter().try_for_each(|row| self.split(&mut &**row, 0, 0, &mut columns));
+        split.ok_or_else(|| ParquetError::General(crate::versioned::damaged("a staged row")))?;
+        Ok(columns)
+    }
+
     /// Moves a value from the front of a row to its columns. `definition` counts the fields around
     /// it that could be absent, and `repetition` is that of the list in which it is the next item.
     fn split(
@@ -254,6 +267,19 @@ impl Column {
         }
         self.numbers.push(number);
         Some(())
+    }
+
+    /// True if this random sample has more distinct values than one of a full dictionary would. The
+    /// library would fill the dictionary in each row group, and then give it up.
+    fn overflows_dictionary(&self, physical: Physical) -> bool {
+        let (count, mut texts) = (self.numbers.len(), &self.texts[..]);
+        let len = |number: i64| if physical == Physical::BYTE_ARRAY { number as usize } else { 0 };
+        let values = self.numbers.iter().map(|number| (number, texts.split_off(..len(*number))));
+        let distinct = values.collect::<HashSet<_>>().len() as f64;
+        let bytes = size_of::<i64>() + self.texts.len() / count.max(1);
+        let room = DEFAULT_DICTIONARY_PAGE_SIZE_LIMIT as f64 / bytes as f64;
+        // The birthday problem: n draws from N values hit about N (1 - exp(-n / N)) of them.
+        distinct > room * -(-(count as f64) / room).exp_m1()
     }
 
     fn write(self, writer: &mut ColumnWriter<'_>) -> Result<usize> {
