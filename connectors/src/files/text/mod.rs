@@ -16,5 +16,5 @@ pub(crate) mod records;
 pub(crate) mod stream;
 #[cfg(test)]
 pub(super) mod tests;
-mod utf8;
+pub(crate) mod utf8;
 pub(super) mod warnings;

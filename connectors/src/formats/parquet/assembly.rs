@@ -35,8 +35,8 @@ pub(super) struct Assembly {
     pub(super) plan: Plan,
     /// The indexes of the file's columns that they need.
     pub(super) leaves: Vec<usize>,
-    /// One for each of them, if all are plain.
-    pub(super) flat: Option<Vec<flat::Field>>,
+    /// Those columns, if all are plain.
+    pub(super) flat: Option<flat::Fields>,
     root: Node,
 }
 
@@ -84,13 +84,14 @@ impl Assembly {
                 (Node::Optional { inner, .. }, Part::Union(all)) => (true, &**inner, all[1].part),
                 _ => (false, node, field.part),
             };
-            let Node::Leaf { number: Number::Plain, .. } = node else { return None };
+            let Node::Leaf { number: Number::Plain, column } = node else { return None };
             let meant = (builder.plan.part(part), builder.plan.logical(part));
-            flat::Field::new(&field.name, is_optional, meant)
+            flat::Field::new((&field.name, *column), is_optional, meant)
         };
         let is_struct = !shape.fields().is_empty();
         let flat =
             fields.iter().zip(&nodes).map(plain).collect::<Option<_>>().filter(|_| is_struct);
+        let flat = flat.map(|fields| flat::Fields::new(fields, shape.fields()));
         // A type that is one value takes the only column, which the plan has got last.
         if fields.len() != 1 || !matches!(shape, Shape::Other) {
             builder.plan.add(Part::Record(fields), None);

@@ -15,6 +15,7 @@ use serde::de::Visitor;
 
 use super::flat::NotPlain;
 use super::pages::{Pages, wrong};
+use crate::files::text::utf8::short_text;
 use crate::formats::avro::encode::{put_bytes, put_long};
 
 /// How a number is put into a row.
@@ -129,7 +130,7 @@ impl Column {
     }
 
     /// Shows the next value to a type. Bytes count as a text.
-    #[inline]
+    #[inline(always)]
     pub(super) fn visit<'de, V: Visitor<'de>>(&self, visitor: V) -> Result<V::Value, NotPlain> {
         let at = self.value;
         match &self.values {
@@ -139,7 +140,7 @@ impl Column {
             AnyValues::Float(it) => visitor.visit_f32(*it.1.get(at).ok_or(NotPlain)?),
             AnyValues::Double(it) => visitor.visit_f64(*it.1.get(at).ok_or(NotPlain)?),
             AnyValues::Bytes(it) => {
-                let text = it.1.get(at).and_then(|bytes| str::from_utf8(bytes.data()).ok());
+                let text = it.1.get(at).and_then(|bytes| short_text(bytes.data()));
                 visitor.visit_str(text.ok_or(NotPlain)?)
             }
             AnyValues::Int96(_) | AnyValues::Fixed(_) => Err(NotPlain),

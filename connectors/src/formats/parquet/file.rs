@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use super::assembly::Assembly;
 use super::columns::Column;
-use super::flat;
 
 /// The largest size of a range. Those of a file have the same size. It is part of the meaning of
 /// saved positions.
@@ -162,10 +161,10 @@ impl Range {
     }
 
     /// The last record, if it was taken from the columns.
-    #[inline]
+    #[inline(always)]
     pub(super) fn peeked<T: DeserializeOwned>(&self) -> Option<T> {
         let fields = self.opened.as_ref()?.assembly.flat.as_ref().filter(|_| self.is_peeked)?;
-        catch_unwind(AssertUnwindSafe(|| flat::peek(fields, &self.columns))).ok()?
+        catch_unwind(AssertUnwindSafe(|| fields.peek(&self.columns))).ok()?
     }
 
     /// The type has decoded a row that it did not take from the columns, as it will further ones.

@@ -3,8 +3,10 @@
 //! type wants anything else, the row is made and decoded, which also says what is wrong.
 
 use gear_core::time::EventTime;
-use serde::de::value::{MapAccessDeserializer, StrDeserializer};
-use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, MapAccess, Visitor};
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer, StrDeserializer};
+use serde::de::{
+    self, DeserializeOwned, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor,
+};
 
 use super::columns::Column;
 use crate::formats::avro::logical::{Logical, Time};
@@ -13,6 +15,8 @@ use crate::formats::avro::plan::Part;
 /// A column that is not nested.
 pub(super) struct Field {
     name: String,
+    /// Its place among the columns that are read.
+    column: usize,
     is_optional: bool,
     time: Option<Time>,
 }
@@ -20,7 +24,7 @@ pub(super) struct Field {
 impl Field {
     /// `None` if its values need a conversion.
     pub(super) fn new(
-        name: &str,
+        (name, column): (&str, usize),
         is_optional: bool,
         meant: (&Part, Option<Logical>),
     ) -> Option<Self> {
@@ -30,15 +34,37 @@ impl Field {
             | (Part::Text, None) => None,
             _ => return None,
         };
-        Some(Self { name: name.to_owned(), is_optional, time })
+        Some(Self { name: name.to_owned(), column, is_optional, time })
     }
 }
 
-/// Decodes the next row, and leaves the columns where they are.
-#[inline]
-pub(super) fn peek<T: DeserializeOwned>(fields: &[Field], columns: &[Column]) -> Option<T> {
-    let mut row = Row { fields, columns };
-    T::deserialize(MapAccessDeserializer::new(&mut row)).ok().filter(|_| row.fields.is_empty())
+/// The columns of a struct.
+pub(super) struct Fields {
+    fields: Vec<Field>,
+    /// They are in the order of the type, which needs no names then.
+    is_in_order: bool,
+}
+
+impl Fields {
+    /// `names` are those that the type knows, aliases included. If each has a column, there is no
+    /// alias: the type would get one field twice.
+    pub(super) fn new(mut fields: Vec<Field>, names: &[&str]) -> Self {
+        fields.sort_by_key(|field| names.iter().position(|name| *name == field.name));
+        let is_in_order = fields.iter().map(|field| &field.name).eq(names);
+        Self { fields, is_in_order }
+    }
+
+    /// Decodes the next row, and leaves the columns where they are.
+    #[inline(always)]
+    pub(super) fn peek<T: DeserializeOwned>(&self, columns: &[Column]) -> Option<T> {
+        let mut row = Row { fields: &self.fields, columns };
+        let record = if self.is_in_order {
+            T::deserialize(SeqAccessDeserializer::new(&mut row))
+        } else {
+            T::deserialize(MapAccessDeserializer::new(&mut row))
+        };
+        record.ok().filter(|_| row.fields.is_empty())
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -68,12 +94,24 @@ impl<'de> MapAccess<'de> for Row<'_> {
         self.fields.first().map(|it| seed.deserialize(StrDeserializer::new(&it.name))).transpose()
     }
 
-    #[inline]
+    #[inline(always)]
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, NotPlain> {
-        let next = self.fields.split_off_first().zip(self.columns.split_off_first());
-        let (field, column) = next.ok_or(NotPlain)?;
+        let field = self.fields.split_off_first().ok_or(NotPlain)?;
+        let column = self.columns.get(field.column).ok_or(NotPlain)?;
         let is_null = field.is_optional && column.definition().ok_or(NotPlain)? == 0;
         seed.deserialize(Value { time: field.time, column, is_null })
+    }
+}
+
+impl<'de> SeqAccess<'de> for Row<'_> {
+    type Error = NotPlain;
+
+    #[inline(always)]
+    fn next_element_seed<V: DeserializeSeed<'de>>(
+        &mut self,
+        seed: V,
+    ) -> Result<Option<V::Value>, NotPlain> {
+        self.next_value_seed(seed).map(Some)
     }
 }
 
@@ -86,7 +124,7 @@ struct Value<'a> {
 impl<'de> Deserializer<'de> for Value<'_> {
     type Error = NotPlain;
 
-    #[inline]
+    #[inline(always)]
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NotPlain> {
         match self.time {
             _ if self.is_null => Err(NotPlain),

@@ -7,6 +7,7 @@ mod columns;
 mod file;
 mod flat;
 mod pages;
+mod reader;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -21,7 +22,8 @@ use super::avro::value;
 use crate::files::FilesSink;
 use crate::files::sink::batched::Compression;
 use crate::format::Format;
-pub use source::{ParquetReader, ParquetSource, parquet_source};
+pub use reader::ParquetReader;
+pub use source::{ParquetSource, parquet_source};
 
 /// Writes files of Parquet to `folder`, with a column for each field of the type. Their names end
 /// with `.parquet`, and their pages are compressed with Snappy.

@@ -1,31 +1,19 @@
 //! The source for files of Parquet. A partition is a range of a file, so a job starts without
 //! reading any footer.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 
-use gear_core::api::record::Meta;
-use gear_core::api::source::{
-    Advance, Partition, Source, SourceConnector, SourceContext, TimeOrder, begins_at,
-};
+use gear_core::api::source::{Partition, SourceConnector, TimeOrder, begins_at};
 use gear_core::api::{FileInfo, Files, Owned};
 use gear_core::effect::{IoError, IoErrorKind};
-use gear_core::time::{Duration, EventTime, WallTime};
+use gear_core::time::WallTime;
 use serde::de::DeserializeOwned;
 
-use super::file::{Pause, Position, RANGE_BYTES, Range};
-use crate::files::MALFORMED_BYTES_KEPT;
+use super::file::{Position, RANGE_BYTES};
+use super::reader::{ParquetReader, decode, encode};
 use crate::files::sink::own_folders::leave_out;
-use crate::files::source::typed::guarded;
-use crate::formats::avro::value;
-use crate::versioned;
-
-const TAG: u8 = b'Q';
-const VERSION: u8 = 1;
-/// Interval between looks for the answer of a server.
-const POLL: Duration = Duration::from_millis(10);
 
 /// Reads files of Parquet as records of the type `T`. Each pattern is a file, a folder or a glob.
 ///
@@ -78,20 +66,6 @@ impl<T> fmt::Debug for ParquetSource<T> {
     }
 }
 
-fn encode(position: &Position) -> Vec<u8> {
-    versioned::encode(TAG, VERSION, position).expect("postcard encodes numbers")
-}
-
-/// The file of a partition, the index of its range, and its position.
-fn decode(partition: &Partition) -> Result<(&str, u64, Position), String> {
-    let what = format!("the position of `{}`", partition.name);
-    let saved = partition.position.as_deref().unwrap_or_default();
-    let position = versioned::decode(TAG, VERSION, &what, saved)?;
-    let parts = partition.name.rsplit_once('#');
-    let parts = parts.and_then(|(path, index)| Some((path, index.parse().ok()?, position)));
-    parts.ok_or_else(|| versioned::damaged(&what))
-}
-
 impl<T: Owned + DeserializeOwned> SourceConnector for ParquetSource<T> {
     type Source = ParquetReader<T>;
 
@@ -105,16 +79,7 @@ impl<T: Owned + DeserializeOwned> SourceConnector for ParquetSource<T> {
     }
 
     fn source(&self) -> ParquetReader<T> {
-        ParquetReader {
-            assumes_utc: self.assumes_utc,
-            partitions: Vec::new(),
-            number: 0,
-            range: None,
-            row: Vec::new(),
-            record: Cell::new(None),
-            bytes: 0,
-            is_refused: false,
-        }
+        ParquetReader::new(self.assumes_utc)
     }
 
     fn kind(&self) -> Option<&'static str> {
@@ -145,142 +110,5 @@ impl<T: Owned + DeserializeOwned> SourceConnector for ParquetSource<T> {
             None => Some(format!("{} is new", file.path)),
             Some(len) => (*len != file.len).then(|| format!("{} has changed", file.path)),
         }))
-    }
-}
-
-/// Reads the partitions of a [`ParquetSource`] that one task has, one after the other.
-pub struct ParquetReader<T> {
-    assumes_utc: bool,
-    partitions: Vec<Partition>,
-    /// The partition that is being read. Those before it are done.
-    number: usize,
-    range: Option<(Range, Position)>,
-    row: Vec<u8>,
-    /// The current record, until the engine takes it.
-    record: Cell<Option<T>>,
-    /// The bytes of the ranges that are done.
-    bytes: u64,
-    is_refused: bool,
-}
-
-impl<T> fmt::Debug for ParquetReader<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ParquetReader").field("number", &self.number).finish_non_exhaustive()
-    }
-}
-
-#[inline]
-fn record<T: DeserializeOwned>(range: &Range, row: &[u8]) -> Result<T, String> {
-    let decoded = guarded(|| value::decode(&range.assembly().plan, row, false))?;
-    decoded.map_err(|error| match error {
-        // The byte in a row means nothing to the user.
-        crate::formats::Error::At { place, what } => match place.split_once('(') {
-            Some((_, field)) => format!("the column `{}`: {what}", field.trim_end_matches(')')),
-            None => what,
-        },
-        error => error.to_string(),
-    })
-}
-
-impl<T: Owned + DeserializeOwned> ParquetReader<T> {
-    #[cold]
-    fn without_row(&mut self, pause: Pause, cx: &SourceContext<'_>) -> Result<Advance, String> {
-        let (range, position) = self.range.as_ref().expect("a range has paused");
-        match pause {
-            Pause::Busy => Ok(Advance::Wait(cx.now)),
-            Pause::Io(error) if error.kind == IoErrorKind::Unavailable => {
-                Ok(Advance::Wait(cx.now + POLL))
-            }
-            Pause::Io(error) => Err(error.to_string()),
-            Pause::Refused(reason) => {
-                self.is_refused = true;
-                Err(format!("the file `{}` cannot be read: {reason}", range.path.escape_debug()))
-            }
-            Pause::End => {
-                let partition = &mut self.partitions[self.number];
-                (partition.position, partition.done) = (Some(encode(position)), true);
-                self.bytes += range.bytes_read();
-                self.range = None;
-                Ok(Advance::PartitionEnd(self.number as u32))
-            }
-        }
-    }
-
-    /// The quarantine gets the row as JSON.
-    #[cold]
-    fn malformed(&self, reason: &str) -> Advance {
-        let (range, Position { group, rows, .. }) = self.range.as_ref().expect("it has a row");
-        let json = record::<serde_json::Value>(range, &self.row);
-        let mut bytes = json.map_or_else(|_| self.row.clone(), |json| json.to_string().into());
-        bytes.truncate(MALFORMED_BYTES_KEPT);
-        let position = format!("row {rows} of row group {}", group + 1);
-        let reason = format!("{position} of `{}`: {reason}", range.path);
-        Advance::Malformed { partition: self.number as u32, position, bytes, reason }
-    }
-}
-
-impl<T: Owned + DeserializeOwned> Source for ParquetReader<T> {
-    type Out = T;
-
-    fn open(&mut self, partitions: &[Partition], _: &mut SourceContext<'_>) -> Result<(), String> {
-        self.partitions = partitions.to_vec();
-        Ok(())
-    }
-
-    #[inline]
-    fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
-        let (range, position) = match &mut self.range {
-            Some(reading) => reading,
-            None => {
-                let rest = self.partitions[self.number..].iter().position(|it| !it.done);
-                let Some(skipped) = rest else { return Ok(Advance::End) };
-                self.number += skipped;
-                let (path, index, position) = decode(&self.partitions[self.number])?;
-                self.range.insert((Range::new(path.into(), index, self.assumes_utc), position))
-            }
-        };
-        let decoded = match range.row::<T>(position, &mut self.row, cx.files) {
-            Ok(Some(record)) => Ok(record),
-            Ok(None) => record(range, &self.row).inspect(|_| range.make_all_rows()),
-            Err(pause) => return self.without_row(pause, cx),
-        };
-        Ok(match decoded {
-            Ok(record) => {
-                self.record.set(Some(record));
-                Advance::Record
-            }
-            Err(reason) => self.malformed(&reason),
-        })
-    }
-
-    #[inline]
-    fn current(&self) -> (Meta, T) {
-        // The engine asks a second time only after a panic, so the record is not cloned for that.
-        let record = self.record.take().unwrap_or_else(|| {
-            let (range, _) = self.range.as_ref().expect("it has a row");
-            let again = range.peeked().or_else(|| record(range, &self.row).ok());
-            again.expect("the row was decoded before")
-        });
-        (Meta { at: EventTime::MIN, partition: self.number as u32 }, record)
-    }
-
-    fn positions(&self) -> Vec<Partition> {
-        let mut partitions = self.partitions.clone();
-        if let Some((_, position)) = &self.range {
-            partitions[self.number].position = Some(encode(position));
-        }
-        partitions
-    }
-
-    fn has_failed_for_good(&self) -> bool {
-        self.is_refused
-    }
-
-    fn is_unread(&self, partition: u32) -> bool {
-        self.partitions.get(partition as usize).is_some_and(|partition| !partition.done)
-    }
-
-    fn bytes_read(&self) -> u64 {
-        self.bytes + self.range.as_ref().map_or(0, |(range, _)| range.bytes_read())
     }
 }

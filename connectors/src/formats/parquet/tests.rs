@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use gear_core::api::Owned;
+use gear_core::api::record::Meta;
 use gear_core::api::source::{
-    Advance, Partition, Source as _, SourceConnector as _, SourceContext,
+    Advance, Partition, Probed, ReadOrder, Samples, Source as _, SourceConnector as _,
+    SourceContext,
 };
 use gear_core::time::{EventTime, Time, WallTime};
 use proptest::prelude::*;
@@ -133,6 +135,43 @@ fn plain_columns_are_read_whether_or_not_the_type_takes_their_values_at_once() {
 }
 
 #[test]
+fn fields_get_their_own_columns_in_any_order() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Record)]
+    struct Written {
+        a: i64,
+        b: i64,
+        c: Option<i64>,
+    }
+    #[derive(Clone, Debug, PartialEq, Deserialize, Record)]
+    struct Reversed {
+        c: Option<i64>,
+        #[serde(skip)]
+        own: i64,
+        a: i64,
+    }
+    #[derive(Clone, Debug, PartialEq, Deserialize, Record)]
+    struct Renamed {
+        #[serde(alias = "b")]
+        z: i64,
+        a: i64,
+    }
+    let file = file(&[Written { a: 1, b: 2, c: None }, Written { a: 4, b: 5, c: Some(6) }], None);
+    let reversed = [Reversed { c: None, own: 0, a: 1 }, Reversed { c: Some(6), own: 0, a: 4 }];
+    assert_eq!(read(&file, 9), Ok(reversed.to_vec()));
+    assert_eq!(read(&file, 9), Ok(vec![Renamed { z: 2, a: 1 }, Renamed { z: 5, a: 4 }]));
+}
+
+#[test]
+fn only_a_column_whose_values_repeat_gets_a_dictionary() {
+    let rows = (0..200_000).map(|id: i64| (id, id % 5_000, (id < 500).then(|| "x".repeat(2_000))));
+    let file = bytes::Bytes::from(file(&rows.collect::<Vec<_>>(), None));
+    let footer = ::parquet::file::metadata::ParquetMetaDataReader::new().parse_and_finish(&file);
+    let columns = footer.unwrap().row_group(0).columns().to_vec();
+    let found: Vec<_> = columns.iter().map(|it| it.dictionary_page_offset().is_some()).collect();
+    assert_eq!(found, [false, true, true]);
+}
+
+#[test]
 fn a_restart_goes_on_at_its_row_and_refuses_another_file() {
     let numbers: Vec<u64> = (0..5_000).collect();
     for stride in [1_023, 1_024, 2_500] {
@@ -149,6 +188,49 @@ fn a_restart_goes_on_at_its_row_and_refuses_another_file() {
     let mut next = source.source();
     next.open(&reader.positions(), cx).unwrap();
     assert!(next.advance(cx).unwrap_err().contains("has changed"));
+}
+
+#[test]
+fn files_are_scanned_without_being_read_and_are_then_read_in_the_order_of_the_engine() {
+    struct Lowest(u64, usize);
+    impl Samples<u64> for Lowest {
+        fn take(&mut self, _: u32, _: Meta, number: u64) -> bool {
+            *self = Self(self.0.min(number), self.1 + 1);
+            true
+        }
+    }
+    let mut disk = ModelDisk::new(0);
+    for (name, first) in [("in/a", 20_000_u64), ("in/b", 10_000), ("in/c", 0)] {
+        disk.put(name, file(&Vec::from_iter((first..first + 10_000).rev()), None));
+    }
+    let source = parquet_source::<u64>(["in"]);
+    let (names, mut reader) = (source.partitions(&mut disk).unwrap(), source.source());
+    let cx = &mut SourceContext { now: Time::ZERO, wall: WallTime(0), files: &mut disk };
+    reader.open(&Vec::from_iter(names.iter().map(|it| Partition::new(it))), cx).unwrap();
+    let mut lowest = Lowest(u64::MAX, 0);
+    while reader.scan(1, &mut lowest, cx) != Probed::Done {}
+    assert_eq!((lowest.0, lowest.1), (10_000, 10_000));
+
+    // Each part ends when the reader has this many records, waits, or has no more.
+    let mut read = |order: ReadOrder<'_>, most: usize| {
+        assert!(reader.set_order(order));
+        let mut found = Vec::new();
+        while found.len() < most {
+            match reader.advance(cx).unwrap() {
+                Advance::Record => found.push(reader.current().1),
+                Advance::Wait(until) if until > Time::ZERO => break,
+                Advance::End => return (found, true),
+                _ => {}
+            }
+        }
+        (found, false)
+    };
+    let down = |range: std::ops::Range<u64>| Vec::from_iter(range.rev());
+    assert_eq!(read(ReadOrder::first(&[]), 1_500), (down(28_500..30_000), false));
+    assert_eq!(read(ReadOrder::only(&[]), 1), (Vec::new(), false));
+    assert_eq!(read(ReadOrder::only(&[2]), usize::MAX), (down(0..10_000), false));
+    let rest = [down(10_000..20_000), down(20_000..28_500)].concat();
+    assert_eq!(read(ReadOrder::first(&[2, 1]), usize::MAX), (rest, true));
 }
 
 #[test]

@@ -58,7 +58,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         let (idle, holder) = (clocks.idle() as u64, clocks.holder_since());
         let should_be_sorted = self.pacer.is_sorted() && !clocks.assumes_unsorted();
         let waits_for_end = holder.is_some_and(|(partition, _)| {
-            clocks.is_unsorted(partition) && self.source.is_read_once(partition)
+            clocks.is_unsorted(partition) && !self.rewinds && self.source.is_read_once(partition)
         });
         let mut figures = Vec::new();
         if let Some((partition, since)) = holder {
