@@ -126,6 +126,12 @@ impl Layout {
                     flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::new(3));
                 file.write_all(&text).and_then(|()| file.finish()).map_err(|it| it.to_string())?
             }
+            #[cfg(feature = "zstd")]
+            Some(Compression::Zstd) => {
+                zstd::bulk::compress(&text, 0).map_err(|it| it.to_string())?
+            }
+            // This library is in each job already, to read files.
+            #[cfg(not(feature = "zstd"))]
             Some(Compression::Zstd) => ruzstd::encoding::compress_to_vec(
                 &*text,
                 ruzstd::encoding::CompressionLevel::Fastest,
