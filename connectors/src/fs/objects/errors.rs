@@ -56,7 +56,7 @@ fn advice(text: &str) -> &'static str {
 }
 
 /// What errors say, and what the user can do. The first that fits counts.
-const ADVICE: [(&str, &str); 13] = [
+const ADVICE: [(&str, &str); 14] = [
     // With this address, a machine on EC2 begins to get its own access keys.
     (
         "//169.254.169.254/latest/api/token",
@@ -69,6 +69,7 @@ const ADVICE: [(&str, &str); 13] = [
         "; the environment has no access keys, and this machine has none of its own",
     ),
     ("NoSuchBucket", "; create the bucket, or correct its name or the region"),
+    ("ContainerNotFound", "; create the container, or correct its name or the account"),
     ("RequestTimeTooSkewed", WRONG_CLOCK),
     // This is the wording of Azure.
     ("Request date header too old", WRONG_CLOCK),

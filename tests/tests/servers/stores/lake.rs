@@ -1,4 +1,4 @@
-//! Files on S3 and on a disk that are written whole, and read back.
+//! Files on S3, HDFS and a disk that are written whole, and read back.
 
 use std::fs;
 use std::process::Command;
@@ -67,8 +67,9 @@ fn the_url_is_the_only_difference_and_a_second_run_does_not_double_the_files() {
     let place = Place::new("formats");
     for format in ["json", "gzip", "zstd", "parquet"] {
         let room = Room::new(LAKE);
-        for folder in [format!("{}/{format}", place.url()), room.path("lake").display().to_string()]
-        {
+        let [s3, hdfs] = [&place.url(), place.services.hdfs_url()];
+        let local = room.path("lake").display().to_string();
+        for folder in [format!("{s3}/{format}"), format!("{hdfs}/lake/{format}"), local] {
             let (write, first) = (format!("write {format} {folder}"), Room::new(LAKE));
             let _ = run(&place, &first, &write).ok();
             let _ = run(&place, &Room::new(LAKE), &write).refused(&["output of another run"]);
