@@ -33,6 +33,9 @@ CSV_OPTIONS = """auto_detect = false, header = true, delim = ',', quote = '"', e
 
 def query(job: str, shape: str) -> str:
     """The statement of a job, with the parameters `$files` and `$output`."""
+    if job == "lake":
+        # This only decodes the answer of another engine.
+        return "copy (from read_parquet($files)) to $output (format json, per_thread_output)"
     if job == "filter":
         views = f"read_ndjson($files, columns = {WHOLE[shape]})"
         return f"copy (from {views} where status < 400) to $output (format json, per_thread_output)"

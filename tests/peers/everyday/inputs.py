@@ -11,6 +11,8 @@ import programs
 from processes import CACHE, PEERS, Failure, output_of
 
 SERVICES = PEERS.parent / "services"
+SERVERS = CACHE / "run" / "everyday-servers"
+BUCKET = "gear"
 # The servers of the tests start quickly, but do not optimize their code.
 BROKER_JVM = "-Xmx1g -XX:TieredStopAtLevel=4"
 # This process has to stay small: Linux counts its peak memory for the engines that it starts.
@@ -60,6 +62,7 @@ class Views:
 
     def check(self, job: str, answer: Path) -> None:
         """Raises `Failure` unless the folder has the right answer of the job."""
+        job = "filter" if job == "lake" else job
         right = (self.folder / ("filter" if job == "filter" else "counts")).read_text().strip()
         found = output_of([programs.plain(), "digest", self.shape, job, answer]).strip()
         if found != right:
@@ -67,10 +70,11 @@ class Views:
 
 
 @dataclass(frozen=True)
-class Broker:
-    """A Kafka broker whose topic `views` has the input."""
+class Servers:
+    """A Kafka broker whose topic `views` has the input, and the variables for a server of S3."""
 
-    address: str
+    brokers: str
+    keys: dict[str, str]
 
     def create(self, *topics: str) -> None:
         self.ask("create", *topics)
@@ -80,27 +84,39 @@ class Broker:
         folder.mkdir()
         self.ask("read", topic, folder / "records")
 
+    def read_lake(self, name: str, folder: Path) -> None:
+        """Writes the rows in a folder of the bucket as JSON lines to a new folder."""
+        objects = SERVERS / "s3/data" / BUCKET / name
+        output_of([*programs.duckdb(), "lake", "flat", objects, folder])
+        shutil.rmtree(objects)
+
     def ask(self, *arguments: str | Path) -> None:
-        output_of([*programs.java(), "everyday.Topics", self.address, *arguments])
+        output_of([*programs.java(), "everyday.Topics", self.brokers, *arguments])
 
 
 @contextmanager
-def broker_with(views: Views) -> Iterator[Broker]:
-    """Starts a new broker and fills its topic. Afterwards stops it, and removes its data."""
-    folder = CACHE / "run" / "everyday-servers"
-    shutil.rmtree(folder, ignore_errors=True)
+def servers_with(views: Views, job: str) -> Iterator[Servers]:
+    """Starts new servers and fills the topic. Afterwards stops them, and removes their data."""
+    shutil.rmtree(SERVERS, ignore_errors=True)
     jvm = {"GEAR_SERVICES_JVM": os.environ.get("GEAR_SERVICES_JVM", BROKER_JVM)}
-    printed = output_of([SERVICES / "up", folder], jvm)
+    printed = output_of([SERVICES / "up", SERVERS], jvm)
     try:
         # `up` starts these too, and they would take processor time.
-        for server in "datanode1", "datanode2", "namenode", "s3":
-            output_of([SERVICES / "kill", server, folder])
+        for server in ["datanode1", "datanode2", "namenode"] + ([] if job == "lake" else ["s3"]):
+            output_of([SERVICES / "kill", server, SERVERS])
         addresses = dict(line.split("=", 1) for line in printed.splitlines())
-        broker = Broker(addresses["KAFKA_BROKERS"])
-        broker.create("views")
-        broker.ask("fill", "views", views.files("kafka"))
+        keys = {
+            "AWS_ENDPOINT_URL": addresses["S3_ENDPOINT"],
+            "AWS_ALLOW_HTTP": "true",
+            "AWS_REGION": "us-east-1",
+            "AWS_ACCESS_KEY_ID": "gear",
+            "AWS_SECRET_ACCESS_KEY": "known-to-every-test",
+        }
+        servers = Servers(addresses["KAFKA_BROKERS"], keys)
+        servers.create("views")
+        servers.ask("fill", "views", views.files("kafka"))
         os.sync()
-        yield broker
+        yield servers
     finally:
-        output_of([SERVICES / "down", "--now", folder])
-        shutil.rmtree(folder)
+        output_of([SERVICES / "down", "--now", SERVERS])
+        shutil.rmtree(SERVERS)

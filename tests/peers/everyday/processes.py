@@ -42,16 +42,16 @@ def output_of(command: Command, variables: dict[str, str] | None = None) -> str:
     return done.stdout
 
 
-def measure(command: Command, folder: Path) -> Cost:
+def measure(command: Command, folder: Path, variables: dict[str, str] | None = None) -> Cost:
     """Runs an engine in a folder, in which the file `log` gets what it prints.
 
     The times are those of the whole process, unless it prints `took SECONDS PROCESSOR_SECONDS`.
     """
-    log = folder / "log"
+    log, environment = folder / "log", os.environ | (variables or {})
     with log.open("wb") as out:
         began = time.perf_counter()
         process = subprocess.Popen(
-            command, cwd=folder, stdin=subprocess.DEVNULL, stdout=out, stderr=out
+            command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, stdout=out, stderr=out
         )
     watchdog = threading.Timer(PATIENCE, process.kill)
     watchdog.start()

@@ -34,7 +34,7 @@ def plain() -> Path:
 def gear() -> Path:
     """Gear's job, with the versions of the libraries that Gear is tested with."""
     shutil.copy(PEERS / "../../Cargo.lock", HERE / "job")
-    return built("job")
+    return built("job", "--bin", "everyday-job")
 
 
 @cache

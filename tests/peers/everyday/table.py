@@ -74,9 +74,9 @@ def summary(results: list[Result], engines: list[str]) -> str:
     """A row for each job, with each engine's time, and Gear's share in brackets."""
     rows = []
     for result in results:
-        # The broker shares the cores, so the elapsed time says little about the engine.
-        is_kafka = result.job == "kafka"
-        job = "kafka, processor time" if is_kafka else result.job
+        # The servers share the cores, so the elapsed time says little about the engine.
+        is_kafka = result.job in ("kafka", "lake")
+        job = f"{result.job}, processor time" if is_kafka else result.job
         figure = processor_seconds if is_kafka else seconds
         rows.append([job, result.about, *(result.summary(it, figure) for it in engines)])
     return markdown(["Job", "Input", *engines], rows)

@@ -1,13 +1,12 @@
 //! Measures Parquet beside a plain program with the same library, and Avro with a registry beside a
 //! fixed schema.
 //!
-//! `cargo run --release -p gear-tests --features measure --bin lake_figures`
+//! `tests/peers/run formats` builds it as a user builds a job, and starts a broker.
 //!
 //! Both sides have two threads, and take turns. A figure is the median of the rounds' ratios.
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -17,7 +16,6 @@ use clap::Parser;
 use gear_node::RuntimeOptions;
 use gear_node::core::dsl::Settings;
 use gear_node::prelude::*;
-use gear_tests::kafka::{Broker, fill, median};
 use parquet::basic::Compression;
 use parquet::column::reader::get_typed_column_reader;
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, DoubleType, Int64Type};
@@ -25,7 +23,6 @@ use parquet::file::properties::WriterProperties;
 use parquet::file::reader::{FileReader as _, RowGroupReader, SerializedFileReader};
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
 use parquet::schema::parser::parse_message_type;
-use rdkafka::config::ClientConfig;
 
 const THREADS: u64 = 2;
 /// The rows of a row group that the plain program writes, and those that it reads at once.
@@ -44,7 +41,7 @@ const AGENTS: [&str; 2] =
 
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Brokers to use; by default a broker is started
+    /// Brokers with an empty topic `avro`; without them Avro is left out
     #[arg(long, value_name = "HOST:PORT")]
     brokers: Option<String>,
 
@@ -55,10 +52,6 @@ struct Arguments {
     /// Rounds
     #[arg(long, value_name = "N", default_value_t = 5)]
     rounds: u32,
-
-    /// Leave out Avro, which needs a broker
-    #[arg(long)]
-    only_parquet: bool,
 }
 
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize, Record)]
@@ -195,12 +188,16 @@ fn compare(name: &str, arguments: &Arguments, thousands: u64, sides: [&dyn Fn();
         arguments.records as f64 / began.elapsed().as_secs_f64() / 1e6
     };
     let rounds: Vec<[f64; 2]> = (0..arguments.rounds).map(|_| sides.map(rate)).collect();
-    let of = |figure: fn(&[f64; 2]) -> f64| median(rounds.iter().map(figure).collect());
+    let of = |figure: fn(&[f64; 2]) -> f64| {
+        let mut all: Vec<f64> = rounds.iter().map(figure).collect();
+        all.sort_by(f64::total_cmp);
+        all[all.len() / 2]
+    };
     let (ours, reference, ratio) = (of(|it| it[0]), of(|it| it[1]), of(|it| it[0] / it[1]));
     println!("{name}: {ours:.2} M records/s beside {reference:.2}: {ratio:.2}");
 }
 
-fn main() -> ExitCode {
+fn main() {
     let arguments = Arguments::parse();
     let (records, room) = (arguments.records, tempfile::tempdir().expect("there is a folder"));
     let (ours, plain) = (room.path().join("ours").display().to_string(), room.path().join("plain"));
@@ -221,34 +218,15 @@ fn main() -> ExitCode {
     };
     let plain_read = || on_threads(|index| plain_read(&file(index)));
     compare("reading Parquet", &arguments, records.div_ceil(1_000), [&read, &plain_read]);
-    if arguments.only_parquet {
-        return ExitCode::SUCCESS;
-    }
 
-    let Some(broker) = Broker::reach(arguments.brokers.as_deref()) else {
-        return ExitCode::FAILURE;
-    };
-    let topic = format!("avro-{}", std::process::id());
-    broker.make_topic(&topic, THREADS as i32);
-    // The frame of schema 1; id, time, user and price; two texts with their lengths.
-    let value = [
-        &b"\0\0\0\0\x01\x02\x80\x80\x80\x80\x80\x80\x01\x80\x01"[..],
-        &[0; 8],
-        b"\x3c",
-        &[b'p'; 30],
-    ];
-    let value = [&value.concat()[..], b"\x4e", AGENTS[0].as_bytes()].concat();
-    let mut config = ClientConfig::new();
-    fill(
-        config.set("bootstrap.servers", broker.address()),
-        &topic,
-        THREADS as i32,
-        records,
-        &value,
-    );
-    let source = || kafka::source(broker.address(), [topic.as_str()]).until_end();
+    let Some(brokers) = &arguments.brokers else { return };
     // A registry is asked once for each schema, so none has to run.
     let registry = registry::connect("http://127.0.0.1:1").with_schema(1, AVRO);
+    gear(|app| {
+        let clicks = app.source("clicks", generate::from_fn(records, THREADS as u32, click));
+        clicks.sink("out", kafka::avro::<Click>(brokers, "avro", &registry));
+    });
+    let source = || kafka::source(brokers, ["avro"]).until_end();
     let by_id = || gear(|app| drain(app.source("in", source().avro(&registry))));
     let fixed = || {
         gear(|app| {
@@ -257,7 +235,5 @@ fn main() -> ExitCode {
             drain(values.try_map::<Click, _, _>("decode", move |value| schemas.decode(value)));
         });
     };
-    compare("Avro with a registry", &arguments, 0, [&by_id, &fixed]);
-    broker.remove_topic(&topic);
-    ExitCode::SUCCESS
+    compare("Avro with a registry", &arguments, records.div_ceil(1_000), [&by_id, &fixed]);
 }

@@ -13,6 +13,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import org.apache.avro.reflect.ReflectData;
 import org.apache.flink.api.common.eventtime.WatermarkStrategy;
 import org.apache.flink.api.common.functions.AggregateFunction;
 import org.apache.flink.api.common.serialization.Encoder;
@@ -29,10 +30,13 @@ import org.apache.flink.connector.kafka.sink.KafkaRecordSerializationSchema;
 import org.apache.flink.connector.kafka.sink.KafkaSink;
 import org.apache.flink.connector.kafka.source.KafkaSource;
 import org.apache.flink.connector.kafka.source.enumerator.initializer.OffsetsInitializer;
+import org.apache.flink.core.fs.FileSystem;
 import org.apache.flink.core.fs.Path;
 import org.apache.flink.formats.csv.CsvReaderFormat;
 import org.apache.flink.formats.json.JsonDeserializationSchema;
 import org.apache.flink.formats.json.JsonSerializationSchema;
+import org.apache.flink.formats.parquet.ParquetBuilder;
+import org.apache.flink.formats.parquet.ParquetWriterFactory;
 import org.apache.flink.shaded.jackson2.com.fasterxml.jackson.databind.ObjectMapper;
 import org.apache.flink.shaded.jackson2.com.fasterxml.jackson.dataformat.csv.CsvSchema;
 import org.apache.flink.streaming.api.datastream.DataStream;
@@ -42,6 +46,8 @@ import org.apache.flink.streaming.api.functions.windowing.ProcessWindowFunction;
 import org.apache.flink.streaming.api.windowing.assigners.TumblingEventTimeWindows;
 import org.apache.flink.streaming.api.windowing.windows.TimeWindow;
 import org.apache.flink.util.Collector;
+import org.apache.parquet.avro.AvroParquetWriter;
+import org.apache.parquet.hadoop.metadata.CompressionCodecName;
 
 /**
  * The everyday jobs for Flink, in one process: `Jobs JOB SHAPE STATE FIRST_INPUT FIRST_OUTPUT INPUT
@@ -51,6 +57,7 @@ import org.apache.flink.util.Collector;
 public final class Jobs {
   private static final int TASKS = 2;
   private static final long CHECKPOINT_MILLIS = 1_000;
+  private static final long LAKE_CHECKPOINT_MILLIS = 60_000;
   private static final ObjectMapper MAPPER = new ObjectMapper();
 
   private static final WatermarkStrategy<View> WATERMARKS =
@@ -70,7 +77,8 @@ public final class Jobs {
             "pipeline.generic-types", "false",
             "restart-strategy.type", "none");
     env = StreamExecutionEnvironment.createLocalEnvironment(TASKS, Configuration.fromMap(settings));
-    env.enableCheckpointing(CHECKPOINT_MILLIS);
+    // Flink closes its files of Parquet at each checkpoint, and Gear by default each minute.
+    env.enableCheckpointing(output.startsWith("s3:") ? LAKE_CHECKPOINT_MILLIS : CHECKPOINT_MILLIS);
     this.input = input;
     this.output = output;
   }
@@ -80,6 +88,9 @@ public final class Jobs {
     String shape = args[1];
     String state = args[2];
     String brokers = args.length > 7 ? args[7] : null;
+    if (job.equals("lake")) {
+      findS3();
+    }
     new Jobs(state, args[3], args[4]).run(job, shape, brokers);
     OperatingSystemMXBean system = ManagementFactory.getPlatformMXBean(OperatingSystemMXBean.class);
     long began = System.nanoTime();
@@ -103,6 +114,7 @@ public final class Jobs {
         filter(type);
       }
       case "kafka" -> countInKafka(brokers);
+      case "lake" -> copyToLake(brokers);
       default -> throw new IllegalArgumentException("the job " + job + " is unknown");
     }
     env.execute(job);
@@ -128,16 +140,47 @@ public final class Jobs {
         .sinkTo(sink(lines));
   }
 
+  private <T> KafkaSource<T> topic(String brokers, Class<T> type) {
+    return KafkaSource.<T>builder()
+        .setBootstrapServers(brokers)
+        .setTopics(input)
+        .setStartingOffsets(OffsetsInitializer.earliest())
+        .setBounded(OffsetsInitializer.latest())
+        .setProperty("isolation.level", "read_committed")
+        .setValueOnlyDeserializer(new JsonDeserializationSchema<>(type))
+        .build();
+  }
+
+  /** The pages are compressed with Snappy, as those of Gear are. */
+  private void copyToLake(String brokers) {
+    ParquetBuilder<Flat> writer =
+        file ->
+            AvroParquetWriter.<Flat>builder(file)
+                .withSchema(ReflectData.get().getSchema(Flat.class))
+                .withDataModel(ReflectData.get())
+                .withCompressionCodec(CompressionCodecName.SNAPPY)
+                .build();
+    env.fromSource(topic(brokers, Flat.class), WatermarkStrategy.noWatermarks(), "views")
+        .filter(view -> view.status < 400)
+        .sinkTo(
+            FileSink.forBulkFormat(new Path(output), new ParquetWriterFactory<>(writer))
+                .withBucketAssigner(new BasePathBucketAssigner<>())
+                .build());
+  }
+
+  /** Gives Flink's file system for S3 the server and the keys in the environment. */
+  private static void findS3() {
+    Map<String, String> settings =
+        Map.of(
+            "s3.endpoint", System.getenv("AWS_ENDPOINT_URL"),
+            "s3.endpoint.region", System.getenv("AWS_REGION"),
+            "s3.access-key", System.getenv("AWS_ACCESS_KEY_ID"),
+            "s3.secret-key", System.getenv("AWS_SECRET_ACCESS_KEY"),
+            "s3.path.style.access", "true");
+    FileSystem.initialize(Configuration.fromMap(settings), null);
+  }
+
   private void countInKafka(String brokers) {
-    KafkaSource<View> source =
-        KafkaSource.<View>builder()
-            .setBootstrapServers(brokers)
-            .setTopics(input)
-            .setStartingOffsets(OffsetsInitializer.earliest())
-            .setBounded(OffsetsInitializer.latest())
-            .setProperty("isolation.level", "read_committed")
-            .setValueOnlyDeserializer(new JsonDeserializationSchema<>(View.class))
-            .build();
     KafkaSink<Count> sink =
         KafkaSink.<Count>builder()
             .setBootstrapServers(brokers)
@@ -154,7 +197,7 @@ public final class Jobs {
                     .setValueSerializationSchema(new JsonSerializationSchema<Count>())
                     .build())
             .build();
-    perMinute(env.fromSource(source, WATERMARKS, "views")).sinkTo(sink);
+    perMinute(env.fromSource(topic(brokers, View.class), WATERMARKS, "views")).sinkTo(sink);
   }
 
   /**

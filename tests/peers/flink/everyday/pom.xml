@@ -10,5 +10,21 @@
       <artifactId>flink-connector-kafka</artifactId>
       <version>5.0.0-2.1</version>
     </dependency>
+    <!-- Parquet, which gets its schema from Avro, and S3 with the classes of Hadoop. -->
+    <dependency>
+      <groupId>org.apache.flink</groupId>
+      <artifactId>flink-parquet</artifactId>
+      <version>2.1.1</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.parquet</groupId>
+      <artifactId>parquet-avro</artifactId>
+      <version>1.15.2</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.flink</groupId>
+      <artifactId>flink-s3-fs-hadoop</artifactId>
+      <version>2.1.1</version>
+    </dependency>
   </dependencies>
 </project>
