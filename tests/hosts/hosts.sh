@@ -104,7 +104,7 @@ boot() {
   for folder in etc usr/local/bin var/lib tmp mnt/local; do mount --bind "$own/$folder" "/$folder"; done
   "machines/$host/install"
   chown gear:gear /var/lib/gear
-  cd /var/lib/gear
+  cd /var/lib/gear || exit
   # shellcheck disable=SC2046
   exec setpriv --reuid gear --regid gear --clear-groups env $(cat /etc/gear/environment) GEAR_NODE_CGROUPS=off \
     $(sed -n 's/^ExecStart=//p' /etc/systemd/system/gear-node.service)
@@ -124,7 +124,7 @@ start_cluster() {
   cp "$here"/{s3.py,app.py} "$room"
   chmod 755 "$room"
   mount --bind "$room" /mnt
-  cd /mnt
+  cd /mnt || exit
   PATH=/mnt/bin:$PATH
   mkdir local
   # The hosts have no systemd: `boot` starts the node.

@@ -346,7 +346,7 @@ running() {
 # Prints the class path of a server. Its order is fixed and it names no folders, because archives of
 # classes require both.
 class_path() {
-  local jar path= folder=$libraries/$1
+  local jar path='' folder=$libraries/$1
   [[ $1 != @(kdc|registry|catalog) ]] || folder=${!1}
   for jar in "$folder"/*.jar; do
     path+=$jar:
