@@ -59,10 +59,7 @@ pub(crate) fn file(
         Some(Compression::Gzip) => basic::Compression::GZIP(basic::GzipLevel::default()),
         Some(Compression::Zstd) => basic::Compression::ZSTD(basic::ZstdLevel::default()),
     });
-    // Rows that follow each other would hide values that repeat in a long cycle.
-    let pick = |at: usize| rows.get(mix(at as u64) as usize % rows.len().max(1)).copied();
-    let sample: Vec<_> = (0..rows.len().min(CHUNK_ROWS)).filter_map(pick).collect();
-    for (column, about) in node.columns(&sample, walk.leaves)?.iter().zip(schema.columns()) {
+    for (column, about) in node.columns(&sample(rows), walk.leaves)?.iter().zip(schema.columns()) {
         if column.overflows_dictionary(about.physical_type()) {
             properties = properties.set_column_dictionary_enabled(about.path().clone(), false);
         }
@@ -91,6 +88,18 @@ pub(crate) fn file(
     }
     let footer = file.close()?;
     Ok((content, footer))
+}
+
+/// Random rows, for one chunk at most. Rows that follow each other would hide values that repeat in
+/// a long cycle.
+fn sample<'a>(rows: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    let (count, mut bytes) = (rows.len(), 0);
+    let picked = (0..count.min(CHUNK_ROWS)).map(|at| rows[mix(at as u64) as usize % count]);
+    let fits = |row: &&[u8]| {
+        bytes += row.len();
+        bytes <= GROUP_BYTES
+    };
+    picked.take_while(fits).collect()
 }
 
 /// How many fields around a value can be absent, and how many of them are lists.
