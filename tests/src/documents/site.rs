@@ -46,7 +46,7 @@ impl Site {
     /// own, so that the ports that they name are free.
     ///
     /// # Panics
-    /// If there is no room for it.
+    /// If its folders or files cannot be created.
     #[must_use]
     pub fn new(programs: &[(&str, &str)]) -> Self {
         let permits = |network: &&&[&str]| {
@@ -67,7 +67,7 @@ impl Site {
     /// libraries that it has downloaded for the workspace, and keeps its builds for the next run.
     ///
     /// # Panics
-    /// If there is no room for it.
+    /// If its folders or files cannot be created.
     #[must_use]
     pub fn with_cargo(programs: &[(&str, &str)]) -> Self {
         let mut site = Self::new(programs);
@@ -83,7 +83,7 @@ impl Site {
     /// The same for pages that need these servers.
     ///
     /// # Panics
-    /// If there is no room for it.
+    /// If its folders or files cannot be created.
     #[must_use]
     pub fn with_servers(programs: &[(&str, &str)], services: &Services) -> Self {
         let mut site = Self::new(programs);

@@ -46,8 +46,8 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    /// `names` are those that the type knows, aliases included. If each has a column, there is no
-    /// alias: the type would get one field twice.
+    /// `names` are those that the type knows, aliases included. If a field and its alias both have
+    /// a column, the type leaves a value over, and [`Self::peek`] fails.
     pub(super) fn new(mut fields: Vec<Field>, names: &[&str]) -> Self {
         fields.sort_by_key(|field| names.iter().position(|name| *name == field.name));
         let is_in_order = fields.iter().map(|field| &field.name).eq(names);

@@ -51,7 +51,7 @@ pub struct ParquetReader<T> {
     /// The partitions that come first, and whether the others are paused.
     order: Vec<u32>,
     pauses_others: bool,
-    /// There is no present partition, or the order has changed since it was chosen.
+    /// True at the start, after the end of a partition, and after the engine has changed the order.
     must_choose: bool,
     /// The scan that is under way.
     scanned: Option<(u32, Range, Position)>,
@@ -115,8 +115,8 @@ impl<T: Owned + DeserializeOwned> ParquetReader<T> {
         }
     }
 
-    /// Chooses the partition to read, or says why there is none. A range is left half read only if
-    /// it is paused and another one is not, because its row group has to be decoded again.
+    /// Chooses the partition to read, or returns that the task ends or waits. It leaves a range
+    /// half read only for a pause, because it then has to decode its row group again.
     #[cold]
     fn choose(&mut self, cx: &SourceContext<'_>) -> Result<Option<Advance>, String> {
         let is_open = |number: &usize| self.partitions.get(*number).is_some_and(|it| !it.done);

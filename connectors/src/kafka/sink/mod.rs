@@ -265,6 +265,7 @@ impl<T: Record, F: Faults> KafkaSink<T, F> {
 
     /// How many bytes of output a task keeps in memory. Up to three more segments may be on their
     /// way to the checkpoint store. Output that does not fit is kept only in the checkpoint store.
+    /// The task keeps less if its share of `--memory` is smaller.
     ///
     /// While the output of a committed epoch is being sent, a task accepts records as long as all
     /// waiting output fits into this limit. Above the limit it accepts half as much as it has sent,

@@ -194,7 +194,7 @@ task_metrics! {
         "Bytes of the task's state",
         Gauge "gear_task_state_bytes";
     epoch: u64 = |of| of.epoch.0,
-        "The last epoch for which the task has stored a snapshot; 0 if there is none",
+        "The last epoch for which the task has stored a snapshot; 0 before its first one",
         Gauge "gear_task_snapshot_epoch";
     snapshot_seconds: f64 = |of| seconds(of.snapshot),
         "Seconds from the barrier of the last snapshot until all of it was stored",
