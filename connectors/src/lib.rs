@@ -21,19 +21,13 @@ pub mod formats;
 mod fs;
 pub mod generate;
 pub mod hdfs;
-#[cfg(feature = "http")]
-mod http;
-#[cfg(feature = "iceberg")]
-pub mod iceberg;
+#[doc(hidden)]
+pub mod internal;
 pub mod kafka;
 pub mod kit;
 pub mod model;
 pub mod os;
-#[cfg(feature = "postgres")]
-pub mod postgres;
 mod random;
-#[cfg(feature = "registry")]
-pub mod registry;
 mod runtime;
 mod scan;
 pub mod schemes;

@@ -79,25 +79,26 @@ pub(crate) fn within<T>(call: impl FnOnce() -> T) -> T {
 }
 
 /// A future that a task polls in its turns, and never waits for.
-pub(crate) struct Polled<T> {
+pub struct Polled<T> {
     /// `None` only while it is dropped.
     future: Option<Pin<Box<dyn Future<Output = T> + Send>>>,
     signal: Arc<Signal>,
 }
 
 impl<T> Polled<T> {
-    pub(crate) fn new(future: impl Future<Output = T> + Send + 'static) -> Self {
+    /// The first [`Self::poll`] begins it.
+    pub fn new(future: impl Future<Output = T> + Send + 'static) -> Self {
         let signal = Arc::new(Signal { is_set: AtomicBool::new(true), thread: None });
         Self { future: Some(Box::pin(future)), signal }
     }
 
     /// True if a poll can bring it further.
-    pub(crate) fn is_woken(&self) -> bool {
+    pub fn is_woken(&self) -> bool {
         self.signal.is_set.load(Ordering::Acquire)
     }
 
     /// Its result, if it is there. Drop it then.
-    pub(crate) fn poll(&mut self) -> Option<T> {
+    pub fn poll(&mut self) -> Option<T> {
         let is_woken = self.signal.is_set.swap(false, Ordering::AcqRel);
         let future = self.future.as_mut().filter(|_| is_woken)?;
         let waker = Waker::from(Arc::clone(&self.signal));

@@ -3,7 +3,7 @@
 use serde::{Serialize, de::DeserializeOwned};
 
 /// Encodes a value after the tag of its kind and the version of its format.
-pub(crate) fn encode<T: Serialize>(tag: u8, version: u8, value: &T) -> Result<Vec<u8>, String> {
+pub fn encode<T: Serialize>(tag: u8, version: u8, value: &T) -> Result<Vec<u8>, String> {
     postcard::to_extend(value, vec![tag, version])
         .map_err(|error| format!("the connector's state cannot be encoded: {error}"))
 }
@@ -12,7 +12,7 @@ pub(crate) fn encode<T: Serialize>(tag: u8, version: u8, value: &T) -> Result<Ve
 ///
 /// # Errors
 /// The text for the user, if the bytes do not fit.
-pub(crate) fn decode<T: DeserializeOwned>(
+pub fn decode<T: DeserializeOwned>(
     tag: u8,
     version: u8,
     what: &str,
@@ -41,7 +41,7 @@ pub(crate) fn decode<T: DeserializeOwned>(
 }
 
 /// The text for the user about bytes that cannot be decoded.
-pub(crate) fn damaged(what: &str) -> String {
+pub fn damaged(what: &str) -> String {
     format!("{what} is damaged; restore the checkpoint store, or start over with --fresh")
 }
 

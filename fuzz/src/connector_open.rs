@@ -15,8 +15,8 @@ pub fn run(bytes: &[u8]) {
     source(&generate::source(), "generated 1/3", bytes);
     sink(&files::lines_sink::<u64>("out"), bytes);
     sink(&files::lines_sink::<u64>("out").folder_by(|number| *number), bytes);
-    sink(&files::parquet::<u64>("out"), bytes);
-    source(&files::parquet_source::<u64>(["a"]), "a#0", bytes);
+    sink(&gear_parquet::parquet::<u64>("out"), bytes);
+    source(&gear_parquet::parquet_source::<u64>(["a"]), "a#0", bytes);
     sink(&stdout::lines::<u64>(), bytes);
     sink(&collect::sink::<u64>().1, bytes);
 }

@@ -2,7 +2,6 @@
 
 use std::panic::{set_hook, take_hook};
 
-use gear_connectors::files;
 use gear_connectors::model::ModelDisk;
 use gear_core::api::Record;
 use gear_core::api::source::{Advance, Partition, Source as _, SourceConnector as _, SourceContext};
@@ -24,7 +23,7 @@ impl From<serde::de::IgnoredAny> for Any {
 
 /// Reads the bytes as a file.
 pub fn run(bytes: &[u8]) {
-    let (source, mut disk) = (files::parquet_source::<Any>(["a"]), ModelDisk::new(0));
+    let (source, mut disk) = (gear_parquet::parquet_source::<Any>(["a"]), ModelDisk::new(0));
     disk.put("a", bytes);
     let names = source.partitions(&mut disk).expect("the file is there");
     let partitions: Vec<_> = names.iter().map(|name| Partition::new(name)).collect();

@@ -2,5 +2,5 @@
 
 /// Decodes the bytes as each of them.
 pub fn run(bytes: &[u8]) {
-    gear_connectors::postgres::decode_anything(bytes);
+    gear_postgres::decode_anything(bytes);
 }

@@ -35,6 +35,7 @@
 //! Features add what not every job needs:
 //! * `kafka`, `kafka-tls` and `hdfs`: connectors.
 //! * `avro`, `csv`, `parquet` and `protobuf`: formats of records. JSON is always available.
+//! * `postgres` and `iceberg`: tables.
 //! * `registry`: Avro with a schema registry.
 //! * `s3`, `gcs`, `azure` and `hdfs`: files, and checkpoint stores.
 //!
@@ -43,6 +44,7 @@
 
 #[cfg(feature = "server")]
 mod cluster;
+pub mod connectors;
 mod dashboard;
 mod job;
 
@@ -52,8 +54,6 @@ pub use cluster::cli;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub use cluster::{api, binaries, client, gossip, metrics, security, server};
-#[doc(inline)]
-pub use gear_connectors as connectors;
 #[doc(inline)]
 pub use gear_core as core;
 #[doc(inline)]
@@ -95,18 +95,7 @@ pub mod prelude {
     pub use gear_connectors::formats::{debezium, json};
     /// Needs the feature `hdfs`, except in simulations.
     pub use gear_connectors::hdfs;
-    /// Needs the feature `iceberg`.
-    #[cfg(feature = "iceberg")]
-    pub use gear_connectors::iceberg;
-    /// Needs the feature `kafka`, except in simulations.
-    pub use gear_connectors::kafka;
-    /// Needs the feature `postgres`.
-    #[cfg(feature = "postgres")]
-    pub use gear_connectors::postgres;
-    /// Needs the feature `registry`.
-    #[cfg(feature = "registry")]
-    pub use gear_connectors::registry;
-    pub use gear_connectors::{blackhole, collect, files, generate, kit, socket, stdin, stdout};
+    pub use gear_connectors::{blackhole, collect, generate, kit, socket, stdin, stdout};
     pub use gear_core::api::{
         Calendar, DeadLetter, Either, Firing, Key, ListState, MapState, Operator, OperatorContext,
         Owned, Process, ProcessContext, Record, Ref, StateScope, States, TableProcess, ValueState,
@@ -121,6 +110,18 @@ pub mod prelude {
     };
     pub use gear_core::time::{Duration, EventTime, WallTime, hours, millis, minutes, seconds};
 
+    pub use crate::connectors::files;
+    /// Needs the feature `iceberg`.
+    #[cfg(feature = "iceberg")]
+    pub use crate::connectors::iceberg;
+    /// Needs the feature `kafka`, except in simulations.
+    pub use crate::connectors::kafka;
+    /// Needs the feature `postgres`.
+    #[cfg(feature = "postgres")]
+    pub use crate::connectors::postgres;
+    /// Needs the feature `registry`.
+    #[cfg(feature = "registry")]
+    pub use crate::connectors::registry::{self, AvroValues};
     pub use crate::{NoOptions, Result, counter, gauge, histogram, now};
 
     /// The description of a job, which its function gets; `O` are the job's own options.

@@ -8,8 +8,6 @@ pub(crate) mod sink;
 pub(crate) mod source;
 pub(crate) mod text;
 
-#[cfg(feature = "parquet")]
-pub use crate::formats::parquet::{ParquetReader, ParquetSource, parquet, parquet_source};
 pub use crate::fs::local::set_owner;
 pub use sink::account::{Written, written};
 pub use sink::{FilesSink, FilesWriter, Folder, FoldersSink, FoldersWriter};

@@ -15,7 +15,7 @@ pub(super) fn bounded(bytes: &[u8]) -> Result<&[u8], Error> {
 
 /// The message of `error`, cut to its maximum length.
 #[cold]
-pub(crate) fn reason(error: impl fmt::Display) -> String {
+pub fn reason(error: impl fmt::Display) -> String {
     let mut reason = Reason(String::new());
     // Writing fails only when the text is full, and then its end is already marked.
     let _ = write!(reason, "{error}");

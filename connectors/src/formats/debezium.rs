@@ -69,6 +69,21 @@ impl<T> Change<T> {
             Self::Delete(old) => Change::Delete(convert(old)),
         }
     }
+
+    /// As [`Self::map`], with a conversion that can fail.
+    ///
+    /// # Errors
+    /// The first error of `convert`.
+    #[inline]
+    pub fn try_map<U, E>(self, mut convert: impl FnMut(T) -> Result<U, E>) -> Result<Change<U>, E> {
+        Ok(match self {
+            Self::Insert(new) => Change::Insert(convert(new)?),
+            Self::Update { old, new } => {
+                Change::Update { old: old.map(&mut convert).transpose()?, new: convert(new)? }
+            }
+            Self::Delete(old) => Change::Delete(convert(old)?),
+        })
+    }
 }
 
 /// Decodes the value of a message in JSON. `None` for a tombstone: a message without a value, which

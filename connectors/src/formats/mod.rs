@@ -36,21 +36,19 @@ pub mod access_log;
 #[cfg(feature = "avro")]
 pub mod avro;
 #[cfg(any(feature = "avro", feature = "csv", feature = "json", feature = "protobuf"))]
-mod bounds;
+pub(crate) mod bounds;
 pub mod confluent;
 #[cfg(feature = "csv")]
 pub mod csv;
 pub mod debezium;
 #[cfg(feature = "json")]
 pub mod json;
-#[cfg(feature = "parquet")]
-pub(crate) mod parquet;
 #[cfg(feature = "protobuf")]
 pub mod protobuf;
 #[doc(hidden)]
 pub mod refusal;
 #[cfg(any(feature = "csv", feature = "json"))]
-mod shape;
+pub(crate) mod shape;
 #[cfg(test)]
 #[cfg(any(feature = "csv", feature = "json"))]
 mod tests;

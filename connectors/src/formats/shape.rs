@@ -7,7 +7,7 @@ use serde::forward_to_deserialize_any;
 
 /// How a type takes the fields of a record.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Shape {
+pub enum Shape {
     /// By these names, which include aliases.
     Struct(&'static [&'static str]),
     /// By names that it does not tell: a map, or a struct with `#[serde(flatten)]`.
@@ -21,16 +21,18 @@ pub(super) enum Shape {
 }
 
 impl Shape {
+    /// The shape of a type.
     #[inline]
-    pub(super) fn of<V: DeserializeOwned>() -> Self {
+    pub fn of<V: DeserializeOwned>() -> Self {
         let mut shape = Self::Other;
         // This always ends with an error, because there is nothing to decode.
         let _ = V::deserialize(&mut shape);
         shape
     }
 
+    /// The names, if it is a struct.
     #[inline]
-    pub(super) const fn fields(self) -> &'static [&'static str] {
+    pub const fn fields(self) -> &'static [&'static str] {
         match self {
             Self::Struct(fields) => fields,
             _ => &[],
@@ -49,7 +51,7 @@ impl PartialEq for Shape {
 /// There is no value.
 #[derive(Debug, thiserror::Error)]
 #[error("there is no value")]
-pub(super) struct Stop;
+pub struct Stop;
 
 impl Error for Stop {
     fn custom<T: fmt::Display>(_: T) -> Self {

@@ -25,7 +25,7 @@ pub use performer::AnyPerformer;
 pub(crate) use performer::{subject, system_of};
 
 /// The length of a pipe or of standard input, which is unknown and can be read only once.
-pub(crate) const ONCE: u64 = u64::MAX;
+pub const ONCE: u64 = u64::MAX;
 
 /// Shows a notice to the user.
 pub type Tell = fn(Notice);
@@ -105,6 +105,6 @@ pub fn capabilities(path: &str) -> &'static Capabilities {
 }
 
 /// The error for a file, a folder or a server.
-pub(crate) fn io_error(path: &str, reason: impl Into<String>, kind: IoErrorKind) -> IoError {
+pub fn io_error(path: &str, reason: impl Into<String>, kind: IoErrorKind) -> IoError {
     IoError { path: path.to_owned(), reason: reason.into(), kind }
 }

@@ -25,8 +25,6 @@ pub type Place = OffsetSpec;
 #[deprecated(note = "use `FoundOffset`")]
 pub type Found = FoundOffset;
 
-#[cfg(feature = "registry")]
-pub use crate::registry::sink::avro;
 pub use error::KafkaError;
 pub use port::{
     Batch, CONSUMERS, Consumer, Consumers, Entry, Event, Fetch, FoundOffset, NO_TIMESTAMP,

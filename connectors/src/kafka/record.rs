@@ -117,7 +117,8 @@ impl<'a> Headers<'a> {
     }
 
     /// Headers that are known to be written by [`Self::put`].
-    pub(crate) const fn trusted(bytes: &'a [u8]) -> Self {
+    #[doc(hidden)]
+    pub const fn trusted(bytes: &'a [u8]) -> Self {
         Self(bytes)
     }
 

@@ -39,13 +39,15 @@ impl Failure {
         Self { reason: reason.to_string(), is_final: true }
     }
 
-    pub(crate) const fn is_final(&self) -> bool {
+    /// True if it was made by [`Self::stop`].
+    #[must_use]
+    pub const fn is_final(&self) -> bool {
         self.is_final
     }
 
     /// Says which server it is about.
-    #[cfg(feature = "postgres")]
-    pub(crate) fn of(self, server: impl fmt::Display) -> Self {
+    #[must_use]
+    pub fn of(self, server: impl fmt::Display) -> Self {
         Self { reason: format!("{server}: {}", self.reason), ..self }
     }
 
@@ -80,7 +82,7 @@ impl<E: Into<Box<dyn Error>>> From<E> for Refused {
 }
 
 /// Waits for a call to a server, but not longer than `limit`.
-pub(crate) fn call<T>(
+pub fn call<T>(
     limit: Duration,
     future: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
@@ -93,14 +95,14 @@ pub(crate) fn call<T>(
 
 /// The failures of a server since its last success.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Outage {
+pub struct Outage {
     failures: u32,
     warned: Option<Time>,
 }
 
 impl Outage {
     /// Notes a failure. Returns when to try again, and true if the user should get a warning.
-    pub(crate) fn fail(&mut self, now: Time) -> (Time, bool) {
+    pub fn fail(&mut self, now: Time) -> (Time, bool) {
         let at = now + BACK_OFF.pause(self.failures);
         self.failures = self.failures.saturating_add(1);
         let warns = self.failures >= WARNED_FAILURE
@@ -111,11 +113,13 @@ impl Outage {
         (at, warns)
     }
 
-    pub(crate) const fn end(&mut self) {
+    /// Notes a success.
+    pub const fn end(&mut self) {
         self.failures = 0;
     }
 
-    pub(crate) const fn lasts(&self) -> bool {
+    /// True if the last call has failed.
+    pub const fn lasts(&self) -> bool {
         self.failures > 0
     }
 }

@@ -8,7 +8,7 @@
 //! The functions run with a tokio runtime, so most client libraries work as they are.
 
 mod check;
-mod failure;
+pub(crate) mod failure;
 pub(crate) mod sink;
 mod source;
 #[cfg(test)]
@@ -22,10 +22,3 @@ pub use source::output::Output;
 pub use source::{KitReader, KitSource, Reader, source};
 
 pub(crate) use failure::{Outage, call};
-
-/// The password or token in a file, without the end of its line.
-#[cfg(any(feature = "http", feature = "postgres"))]
-pub(crate) fn secret_in(path: &std::path::Path) -> Result<String, String> {
-    let text = std::fs::read_to_string(path).map_err(|it| format!("{}: {it}", path.display()))?;
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
-}

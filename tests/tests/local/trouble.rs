@@ -26,6 +26,17 @@ fn files_that_are_written_whole_end_early_if_the_memory_is_small() {
     );
 }
 
+#[cfg(feature = "services")]
+#[test]
+fn parquet_in_folders_that_records_choose_is_read_back() {
+    let [writer, reader] = [(); 2].map(|()| Room::new(env!("CARGO_BIN_EXE_job_lake")));
+    let _ = writer.run(&["write", "parquet", "lake"]).ok();
+    let files = writer.path("lake/day=*/*.parquet");
+    let read = reader.run(&["read", "parquet", &files.to_string_lossy()]).ok();
+    let ids: Vec<String> = (0..1_000).map(|id| id.to_string()).collect();
+    assert!(gear_sim::compare("ids", &ids, &reader.lines("ids")).told.is_empty(), "{read:?}");
+}
+
 #[test]
 fn bad_records_are_put_aside_with_their_context_and_counted() {
     let room = Room::new(HOSTILE);

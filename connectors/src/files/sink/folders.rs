@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write as _};
 use std::sync::Arc;
 
+use gear_core::api::driver::Driver;
 use gear_core::api::files::NoFiles;
 use gear_core::api::sink::{
     Answered, ObjectRef, Sink, SinkConnector, SinkContext, SinkTask, Waiting,
@@ -81,6 +82,10 @@ impl<T: Record, F: Faults> SinkConnector for FoldersSink<T, F> {
 
     fn kind(&self) -> Option<&'static str> {
         self.files.kind()
+    }
+
+    fn driver(&self) -> Option<Arc<dyn Driver>> {
+        self.files.driver()
     }
 
     fn sink(&self, task: &SinkTask) -> FoldersWriter<T, F> {

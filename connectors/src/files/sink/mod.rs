@@ -12,6 +12,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+use gear_core::api::driver::Driver;
 use gear_core::api::files::NoFiles;
 use gear_core::api::sink::{
     Answered, IoQueue, ObjectRef, Sink, SinkConnector, SinkContext, SinkTask, Waiting, describe,
@@ -33,7 +34,7 @@ use crate::fs::{self, capabilities, leftovers};
 use crate::kit::sink::account::Account as BatchAccount;
 use account::{Account, Closed, Names, Open};
 use at_most_once::Direct;
-use batched::{Batched, Compression, Packing};
+use batched::{Batched, Compression, Pack, Packing};
 
 pub(crate) mod account;
 mod admission;
@@ -64,7 +65,8 @@ pub struct FilesSink<T: Record, F: Faults = NoFaults> {
     roll_bytes: u64,
     roll_after: Option<Duration>,
     format: Format<T>,
-    pub(crate) packing: Packing,
+    packing: Packing,
+    pack: Option<Pack>,
     faults: PhantomData<fn() -> F>,
 }
 
@@ -78,7 +80,22 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
             Names { folder: folder.to_owned(), prefix: "part".to_owned(), suffix: String::new() };
         let output = OutputFolder::new(&names.folder, &names.prefix, false);
         let (roll_bytes, packing) = (ROLL_BYTES_DEFAULT, Packing::default());
-        Self { names, output, roll_bytes, roll_after: None, format, packing, faults: PhantomData }
+        let (roll_after, pack, faults) = (None, None, PhantomData);
+        Self { names, output, roll_bytes, roll_after, format, packing, pack, faults }
+    }
+
+    /// A sink whose format stages rows of this schema, and whose files `pack` makes of them.
+    #[cfg(feature = "rows")]
+    #[doc(hidden)]
+    pub fn of_rows(
+        folder: String,
+        format: Format<T>,
+        typed: Result<crate::formats::avro::typed::Typed, String>,
+        pack: Pack,
+    ) -> Self {
+        let encoded = |typed| postcard::to_allocvec(&typed).expect("postcard encodes a schema");
+        let packing = Packing { compression: None, schema: Some(typed.map(encoded)) };
+        Self { packing, pack: Some(pack), ..Self::new(folder, format) }
     }
 
     /// Compresses each file with gzip, and adds `.gz` to its name. Parquet compresses its pages.
@@ -150,8 +167,9 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
     /// The same sink with other seeded bugs, for a simulator.
     #[must_use]
     pub fn with_faults<G: Faults>(self) -> FilesSink<T, G> {
-        let Self { names, output, roll_bytes, roll_after, format, packing, .. } = self;
-        FilesSink { names, output, roll_bytes, roll_after, format, packing, faults: PhantomData }
+        let Self { names, output, roll_bytes, roll_after, format, packing, pack, .. } = self;
+        let faults = PhantomData;
+        FilesSink { names, output, roll_bytes, roll_after, format, packing, pack, faults }
     }
 }
 
@@ -169,6 +187,10 @@ impl<T: Record, F: Faults> SinkConnector for FilesSink<T, F> {
 
     fn kind(&self) -> Option<&'static str> {
         Some(if self.is_batched() { "whole files" } else { "files" })
+    }
+
+    fn driver(&self) -> Option<Arc<dyn Driver>> {
+        self.pack.map(|pack| Arc::new(batched::WholeFiles(Some(pack))) as _)
     }
 
     fn sink(&self, task: &SinkTask) -> FilesWriter<T, F> {

@@ -18,7 +18,7 @@ pub(super) fn prefixes_in(folder: &str) -> Vec<String> {
 
 /// Leaves out the files that sinks of this process write, unless a pattern names them, as
 /// `out/part-*` does. True if there were some.
-pub(crate) fn leave_out(patterns: &[String], found: &mut Vec<FileInfo>) -> bool {
+pub fn leave_out(patterns: &[String], found: &mut Vec<FileInfo>) -> bool {
     // Most sources find no such names, and then no folder is looked at.
     let is_like = |place: &Place| {
         found.iter().any(|file| epoch_in(last_name(&file.path), last_name(&place.prefix)).is_some())

@@ -24,7 +24,7 @@ use crate::files::text::kind::Encoding;
 use crate::files::text::layout::{Layout, Rest};
 
 /// How many empty lines are skipped before other tasks have their turn.
-pub(crate) const SKIPPED_PER_TURN: usize = 10_000;
+pub const SKIPPED_PER_TURN: usize = 10_000;
 /// How far into a file a refused record gets the number of its line, and not only its byte. The
 /// file is read again for it, and there can be many such records.
 const NUMBERED_BYTES_MAX: u64 = 4 * 1_024 * 1_024;
@@ -75,7 +75,7 @@ pub(crate) enum NoRecord {
 
 /// Runs code of the job's type. A panic there refuses one record, as it does in an operator.
 #[inline]
-pub(crate) fn guarded<R>(call: impl FnOnce() -> R) -> Result<R, String> {
+pub fn guarded<R>(call: impl FnOnce() -> R) -> Result<R, String> {
     catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());

@@ -2,9 +2,8 @@
 #![expect(unsafe_code, reason = "the standard library would check the text a second time")]
 
 /// Short bytes as text. Most are ASCII, which needs no call.
-#[cfg(feature = "parquet")]
 #[inline]
-pub(crate) fn short_text(bytes: &[u8]) -> Option<&str> {
+pub fn short_text(bytes: &[u8]) -> Option<&str> {
     if !bytes.is_ascii() {
         return simdutf8::basic::from_utf8(bytes).ok();
     }

@@ -18,7 +18,7 @@ use crate::formats::refusal::refuse;
 /// # Panics
 /// If the schema cannot hold it. The message has the field, and the record is quarantined.
 #[inline]
-pub(crate) fn encode(plan: &Plan, value: &impl Serialize, out: &mut Vec<u8>) {
+pub fn encode(plan: &Plan, value: &impl Serialize, out: &mut Vec<u8>) {
     if let Err(Misfit(misfit)) = value.serialize(Slot::new(plan, plan.whole(), out)) {
         let (what, mut path) = *misfit;
         path.reverse();
@@ -28,7 +28,7 @@ pub(crate) fn encode(plan: &Plan, value: &impl Serialize, out: &mut Vec<u8>) {
 }
 
 #[inline]
-pub(crate) fn put_long(number: i64, out: &mut Vec<u8>) {
+pub fn put_long(number: i64, out: &mut Vec<u8>) {
     let mut zigzag = ((number << 1) ^ (number >> 63)).cast_unsigned();
     while zigzag >= 0x80 {
         out.push(zigzag as u8 | 0x80);
@@ -38,15 +38,14 @@ pub(crate) fn put_long(number: i64, out: &mut Vec<u8>) {
 }
 
 #[inline]
-pub(crate) fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+pub fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     put_long(bytes.len() as i64, out);
     out.extend_from_slice(bytes);
 }
 
 /// Takes what [`put_long`] has written from the front of a row.
-#[cfg(feature = "rows")]
 #[inline]
-pub(crate) fn take_long(row: &mut &[u8]) -> Option<i64> {
+pub fn take_long(row: &mut &[u8]) -> Option<i64> {
     let mut zigzag = 0_u64;
     for shift in (0..64).step_by(7) {
         let byte = *row.split_off_first()?;
@@ -59,9 +58,8 @@ pub(crate) fn take_long(row: &mut &[u8]) -> Option<i64> {
 }
 
 /// Takes what [`put_bytes`] has written from the front of a row.
-#[cfg(any(feature = "iceberg", feature = "postgres"))]
 #[inline]
-pub(crate) fn take_bytes<'a>(row: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub fn take_bytes<'a>(row: &mut &'a [u8]) -> Option<&'a [u8]> {
     let len = usize::try_from(take_long(row)?).ok()?;
     row.split_off(..len)
 }

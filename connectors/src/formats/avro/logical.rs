@@ -17,7 +17,7 @@ const SECONDS_PER_DAY: i64 = 86_400;
 
 /// A logical type.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Logical {
+pub enum Logical {
     /// A number.
     Time(Time),
     /// Bytes. Without a scale, each value has its own.
@@ -57,15 +57,15 @@ impl Logical {
 
 /// A fraction of a second.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Unit {
+pub struct Unit {
     digits: usize,
     per_second: i64,
 }
 
 impl Unit {
-    pub(crate) const MILLIS: Self = Self { digits: 3, per_second: 1_000 };
-    pub(crate) const MICROS: Self = Self { digits: 6, per_second: 1_000_000 };
-    pub(crate) const NANOS: Self = Self { digits: 9, per_second: 1_000_000_000 };
+    pub const MILLIS: Self = Self { digits: 3, per_second: 1_000 };
+    pub const MICROS: Self = Self { digits: 6, per_second: 1_000_000 };
+    pub const NANOS: Self = Self { digits: 9, per_second: 1_000_000_000 };
 
     /// `count` of these in microseconds, rounded down.
     fn micros(self, count: i64) -> Option<i64> {
@@ -88,7 +88,7 @@ impl Unit {
 
 /// What the number of a time counts.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Time {
+pub enum Time {
     /// Units since 1970 began in UTC.
     Utc(Unit),
     /// Units since 1970 began on clocks whose zone the schema does not name.
@@ -102,7 +102,7 @@ pub(crate) enum Time {
 impl Time {
     /// The moment that `count` stands for. That of a date is its beginning in UTC.
     #[inline]
-    pub(crate) fn event_time(self, count: i64) -> Result<EventTime, String> {
+    pub fn event_time(self, count: i64) -> Result<EventTime, String> {
         let micros = match self {
             Self::Utc(unit) => unit.micros(count),
             Self::Date => count.checked_mul(SECONDS_PER_DAY * MICROS_PER_SECOND),
@@ -121,7 +121,7 @@ impl Time {
     }
 
     /// What stands for a moment, rounded down to the unit.
-    #[cfg(any(feature = "rows", feature = "registry"))]
+    #[cfg(feature = "rows")]
     #[inline]
     pub(super) fn count(self, EventTime(micros): EventTime) -> Result<i64, String> {
         match self {

@@ -1,5 +1,5 @@
 //! Avro: decodes single values, such as those in Kafka messages, with schemas that the job
-//! provides. With the feature `registry`, a schema registry provides them.
+//! provides. With the package `gear-registry`, a schema registry provides them.
 //!
 //! The crate apache-avro parses the schemas but does not decode the values: it reads a truncated
 //! value as null, allocates memory for counts that the record only claims, and quotes whole values
@@ -7,11 +7,15 @@
 
 mod buffered;
 mod document;
-#[cfg(any(feature = "rows", feature = "registry"))]
+#[cfg(feature = "rows")]
+#[doc(hidden)]
 pub(crate) mod encode;
+#[doc(hidden)]
 pub(crate) mod logical;
+#[doc(hidden)]
 pub(crate) mod plan;
-#[cfg(any(feature = "rows", feature = "registry"))]
+#[cfg(feature = "rows")]
+#[doc(hidden)]
 pub(crate) mod typed;
 pub(crate) mod value;
 
@@ -105,15 +109,20 @@ impl Schema {
 
     /// Decodes what follows Confluent's header.
     #[inline]
-    pub(crate) fn decode_framed<'r, V: Deserialize<'r>>(
-        &self,
-        value: &'r [u8],
-    ) -> Result<V, Error> {
+    #[doc(hidden)]
+    pub fn decode_framed<'r, V: Deserialize<'r>>(&self, value: &'r [u8]) -> Result<V, Error> {
         value::decode(&self.0, bounded(value)?, self.is_bare())
     }
 
+    #[doc(hidden)]
+    #[must_use]
+    pub fn plan(&self) -> &Plan {
+        &self.0
+    }
+
     /// Confluent's serializer leaves out the length if the whole value is of the type `bytes`.
-    pub(crate) fn is_bare(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_bare(&self) -> bool {
         matches!(self.0.part(self.0.whole()), Part::Bytes)
     }
 }

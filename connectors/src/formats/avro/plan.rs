@@ -11,20 +11,19 @@ use super::reason;
 
 /// The types of a schema.
 #[derive(Debug, Default)]
-pub(crate) struct Plan {
+pub struct Plan {
     parts: Vec<(Part, Option<Logical>)>,
     whole: usize,
 }
 
 /// A type. It refers to the types in it by their index in the list.
 #[derive(Debug)]
-pub(crate) enum Part {
+pub enum Part {
     Null,
     Boolean,
     Int,
     Long,
     /// A `long` whose bits are those of a `u64`. No schema of Avro has it, but Parquet does.
-    #[cfg_attr(not(feature = "rows"), expect(dead_code, reason = "only staged rows have it"))]
     Unsigned,
     Float,
     Double,
@@ -44,25 +43,25 @@ pub(crate) enum Part {
 
 /// A field of a record.
 #[derive(Debug)]
-pub(crate) struct Named {
-    pub(crate) name: String,
-    pub(crate) part: usize,
+pub struct Named {
+    pub name: String,
+    pub part: usize,
 }
 
 /// A type of a union.
 #[derive(Debug)]
-pub(crate) struct Member {
+pub struct Member {
     /// Its own name, or the name of its kind.
-    pub(crate) name: String,
+    pub name: String,
     /// The same with its namespace, which tells types of one name apart.
-    pub(crate) full_name: String,
-    pub(crate) part: usize,
+    pub full_name: String,
+    pub part: usize,
 }
 
 impl Plan {
     /// Prepares the type of the last field of a record; the other fields only define names. The
     /// error is a name that is used but not defined.
-    pub(crate) fn of_last_field(record: &Schema) -> Result<Self, String> {
+    pub(super) fn of_last_field(record: &Schema) -> Result<Self, String> {
         let mut builder = Builder { parts: Vec::new(), named: HashMap::new() };
         let last = match builder.part(record, None)? {
             Part::Record(fields) => fields.last().map(|field| field.part),
@@ -73,16 +72,14 @@ impl Plan {
     }
 
     /// Adds a type, and returns its index. The last one is the type of the whole value.
-    #[cfg(feature = "rows")]
-    pub(crate) fn add(&mut self, part: Part, logical: Option<Logical>) -> usize {
+    pub fn add(&mut self, part: Part, logical: Option<Logical>) -> usize {
         self.whole = self.parts.len();
         self.parts.push((part, logical));
         self.whole
     }
 
     /// Adds the union of null and a type.
-    #[cfg(feature = "rows")]
-    pub(crate) fn add_optional(&mut self, inner: usize) -> usize {
+    pub fn add_optional(&mut self, inner: usize) -> usize {
         let members = [self.add(Part::Null, None), inner].map(|part| {
             let name = self.part(part).kind().to_owned();
             Member { full_name: name.clone(), name, part }
@@ -91,16 +88,16 @@ impl Plan {
     }
 
     #[inline]
-    pub(crate) fn part(&self, part: usize) -> &Part {
+    pub fn part(&self, part: usize) -> &Part {
         &self.parts[part].0
     }
 
     #[inline]
-    pub(crate) fn logical(&self, part: usize) -> Option<Logical> {
+    pub fn logical(&self, part: usize) -> Option<Logical> {
         self.parts[part].1
     }
 
-    pub(crate) const fn whole(&self) -> usize {
+    pub const fn whole(&self) -> usize {
         self.whole
     }
 }
@@ -194,7 +191,7 @@ impl Builder {
 
 impl Part {
     /// The name of its kind.
-    pub(crate) const fn kind(&self) -> &'static str {
+    pub const fn kind(&self) -> &'static str {
         match self {
             Self::Null => "null",
             Self::Boolean => "boolean",

@@ -12,14 +12,12 @@ use serde::de::{
 };
 
 use super::DEPTH_MAX;
-#[cfg(feature = "rows")]
 use super::logical::{Logical, Time, Unit};
-#[cfg(feature = "rows")]
 use super::plan::{Named, Part, Plan};
 
 /// The schema of a type. Batches of Parquet are saved with it, so its encoding must not change.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub(crate) enum Typed {
+pub enum Typed {
     Boolean,
     /// A `u8`. A list of them is [`Self::Bytes`].
     Byte,
@@ -46,7 +44,7 @@ impl Typed {
     ///
     /// # Errors
     /// Which field has none, and what to do.
-    pub(crate) fn of<T: Deserialize<'static>>() -> Result<Self, String> {
+    pub fn of<T: Deserialize<'static>>() -> Result<Self, String> {
         Tracer::default().trace::<T>().map_err(|stop| {
             let (name, path) = (std::any::type_name::<T>(), stop.path.join("."));
             let place =
@@ -56,8 +54,7 @@ impl Typed {
     }
 
     /// A field of a struct that has no default, and none of whose names passes `is_there`.
-    #[cfg(feature = "rows")]
-    pub(crate) fn lacking<T: Deserialize<'static>>(
+    pub fn lacking<T: Deserialize<'static>>(
         is_there: &dyn Fn(&str) -> bool,
     ) -> Option<&'static str> {
         match (Tracer { is_there: Some(is_there), ..Tracer::default() }).trace::<T>() {
@@ -67,21 +64,18 @@ impl Typed {
     }
 
     /// The type of the value, if there is one.
-    #[cfg(feature = "postgres")]
-    pub(crate) fn required(&self) -> &Self {
+    pub fn required(&self) -> &Self {
         if let Self::Optional(inner) = self { inner.required() } else { self }
     }
 
     /// The plan with which values of the type are encoded. `Unsigned` is not a part of Avro, so
     /// only Gear can read them.
-    #[cfg(feature = "rows")]
-    pub(crate) fn plan(&self) -> Plan {
+    pub fn plan(&self) -> Plan {
         let mut plan = Plan::default();
         self.add_to(&mut plan);
         plan
     }
 
-    #[cfg(feature = "rows")]
     fn add_to(&self, plan: &mut Plan) -> usize {
         let part = match self {
             Self::Boolean => Part::Boolean,
@@ -110,8 +104,7 @@ impl Typed {
     }
 
     /// The schema as Avro writes it. `names` counts the records of each name, which must differ.
-    #[cfg(feature = "registry")]
-    pub(crate) fn json(&self, names: &mut BTreeMap<String, u32>) -> serde_json::Value {
+    pub fn json(&self, names: &mut BTreeMap<String, u32>) -> serde_json::Value {
         use serde_json::json;
 
         match self {

@@ -23,7 +23,7 @@ const HIDDEN_TIME: &str = "is a time whose target serde hides; read it outside o
     tagged or untagged enums, or take it as a number";
 
 /// Decodes a value from all of the bytes. `is_bare` says that it is bytes without their length.
-pub(crate) fn decode<'r, V: Deserialize<'r>>(
+pub fn decode<'r, V: Deserialize<'r>>(
     plan: &Plan,
     bytes: &'r [u8],
     is_bare: bool,

@@ -32,12 +32,6 @@ pub(crate) const S3: Cloud = Cloud::new("s3://", "S3", "s3");
 pub(crate) const GCS: Cloud = Cloud::new("gs://", "Google Cloud Storage", "gcs");
 pub(crate) const AZURE: Cloud = Cloud::new("az://", "Azure Blob Storage", "azure");
 
-/// True for the URL of an object.
-#[cfg(feature = "iceberg")]
-pub(crate) fn is_object(url: &str) -> bool {
-    [S3, GCS, AZURE].iter().any(|cloud| url.starts_with(cloud.scheme))
-}
-
 impl Cloud {
     const fn new(scheme: &'static str, name: &'static str, feature: &'static str) -> Self {
         Self { scheme, absent: Absent { name, feature } }

@@ -8,19 +8,20 @@ use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 use object_store::{Error, ObjectStoreExt as _, PutMode};
 
 use super::bucket::{Bucket, failed};
-use super::is_undecided;
+use super::{AZURE, GCS, S3, is_undecided};
 use crate::fs::io_error;
 use crate::runtime;
 
 /// The limit for one upload. A file of 128 MiB needs half a megabyte a second then.
-pub(crate) const TIMEOUT: Option<Duration> = Some(Duration::from_secs(300));
+pub const TIMEOUT: Option<Duration> = Some(Duration::from_secs(300));
+
+/// True for the URL of an object.
+pub fn is_object(url: &str) -> bool {
+    [S3, GCS, AZURE].iter().any(|cloud| url.starts_with(cloud.scheme))
+}
 
 /// Creates an object. False if there is one with this name.
-pub(crate) async fn create(
-    url: &str,
-    bytes: Vec<u8>,
-    timeout: Option<Duration>,
-) -> Result<bool, IoError> {
+pub async fn create(url: &str, bytes: Vec<u8>, timeout: Option<Duration>) -> Result<bool, IoError> {
     let (bucket, path) = Bucket::object(url, timeout)?;
     match bucket.store.put_opts(&path, bytes.into(), PutMode::Create.into()).await {
         Ok(_) => Ok(true),
@@ -30,8 +31,7 @@ pub(crate) async fn create(
 }
 
 /// Reads a whole object.
-#[cfg(feature = "iceberg")]
-pub(crate) async fn read(url: &str) -> Result<Vec<u8>, IoError> {
+pub async fn read(url: &str) -> Result<Vec<u8>, IoError> {
     let (bucket, path) = Bucket::object(url, TIMEOUT)?;
     let read = async { bucket.store.get(&path).await?.bytes().await };
     read.await.map(Vec::from).map_err(|error| failed(url, &error))
@@ -45,7 +45,7 @@ pub(crate) fn create_all(objects: Vec<(String, Vec<u8>)>) -> Result<(), IoError>
 
 /// Makes sure that this process can create objects, and that the server refuses to replace them.
 /// `url` must be a new name.
-pub(crate) fn probe(url: &str) -> Result<(), IoError> {
+pub fn probe(url: &str) -> Result<(), IoError> {
     let is_replaced = runtime::wait(async {
         create(url, Vec::new(), None).await?;
         create(url, Vec::new(), None).await

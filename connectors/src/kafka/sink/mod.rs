@@ -295,8 +295,9 @@ impl<T: Record, F: Faults> KafkaSink<T, F> {
     }
 
     /// Takes records only after this service has answered: see [`Prerequisite`].
-    #[cfg(feature = "registry")]
-    pub(crate) fn after(self, service: Arc<dyn Service>) -> Self {
+    #[must_use]
+    #[doc(hidden)]
+    pub fn after(self, service: Arc<dyn Service>) -> Self {
         Self { prerequisite: Some(service), ..self }
     }
 

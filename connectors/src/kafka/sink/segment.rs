@@ -100,7 +100,8 @@ impl Outgoing {
         put(&mut self.key, &mut self.spare[0])
     }
 
-    pub(crate) fn value_buffer(&mut self) -> &mut Vec<u8> {
+    #[doc(hidden)]
+    pub fn value_buffer(&mut self) -> &mut Vec<u8> {
         put(&mut self.value, &mut self.spare[1])
     }
 

@@ -19,9 +19,37 @@ const HOUSES: &[House] = &[
     House { package: "gear-net", folder: "net", may_know: &["gear-core"] },
     House { package: "gear-connectors", folder: "connectors", may_know: &["gear-core"] },
     House {
+        package: "gear-iceberg",
+        folder: "connectors/iceberg",
+        may_know: &["gear-core", "gear-connectors", "gear-parquet"],
+    },
+    House {
+        package: "gear-parquet",
+        folder: "connectors/parquet",
+        may_know: &["gear-core", "gear-connectors"],
+    },
+    House {
+        package: "gear-postgres",
+        folder: "connectors/postgres",
+        may_know: &["gear-core", "gear-connectors"],
+    },
+    House {
+        package: "gear-registry",
+        folder: "connectors/registry",
+        may_know: &["gear-core", "gear-connectors"],
+    },
+    House {
         package: "gear-node",
         folder: "node",
-        may_know: &["gear-core", "gear-net", "gear-connectors"],
+        may_know: &[
+            "gear-core",
+            "gear-net",
+            "gear-connectors",
+            "gear-iceberg",
+            "gear-parquet",
+            "gear-postgres",
+            "gear-registry",
+        ],
     },
     House {
         package: "gear-sim",
@@ -36,7 +64,15 @@ const HOUSES: &[House] = &[
     House {
         package: "gear-fuzz",
         folder: "fuzz",
-        may_know: &["gear-core", "gear-net", "gear-connectors", "gear-node", "gear-sim"],
+        may_know: &[
+            "gear-core",
+            "gear-net",
+            "gear-connectors",
+            "gear-parquet",
+            "gear-postgres",
+            "gear-node",
+            "gear-sim",
+        ],
     },
     House {
         package: "gear-tests",

@@ -191,7 +191,7 @@ fn can_be(string: &str, message: &str) -> bool {
 fn every_message_of_the_troubleshooting_exists() {
     const PAGE: &str = "docs/operate/troubleshooting.md";
     let page = page(PAGE);
-    let strings = strings_below(&["connectors/src", "core/src", "net/src", "node/src"]);
+    let strings = strings_below(&["connectors", "core/src", "net/src", "node/src"]);
     let mut breaches = Vec::new();
     for row in rows(&page) {
         for message in row.cells.get("Message").into_iter().flat_map(|it| codes(it)) {

@@ -64,8 +64,7 @@ const DEBUG_FILES: &[&str] = &[
 ];
 
 /// What runs inside a job's program.
-const JOB_FOLDERS: &[&str] =
-    &["connectors/src", "core/src", "net/src", "node/src", "node/examples"];
+const JOB_FOLDERS: &[&str] = &["connectors", "core/src", "net/src", "node/src", "node/examples"];
 
 /// Wordings that readers had to decode, each with what to write. `CONTRIBUTING.md` has the rules.
 const RIDDLES: &[(&str, &str)] = &[

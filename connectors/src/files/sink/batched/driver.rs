@@ -8,7 +8,7 @@ use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 use gear_core::id::Attempt;
 
-use super::layout::Layout;
+use super::layout::{Layout, Pack};
 use crate::files::sink::account::Names;
 use crate::fs::{AnyPerformer, capabilities, index_of, io_error, readers};
 use crate::kit::Batch;
@@ -19,8 +19,9 @@ pub(crate) const SERVICE: &str = "whole files";
 /// The files that are made before they are uploaded side by side.
 const FILES_AT_ONCE: usize = 16;
 
-/// The driver.
-pub(crate) struct WholeFiles;
+/// The driver. Each process has one for text, and a sink of Parquet replaces it with one that also
+/// knows that format.
+pub(crate) struct WholeFiles(pub(crate) Option<Pack>);
 
 impl Driver for WholeFiles {
     fn name(&self) -> &str {
@@ -30,7 +31,7 @@ impl Driver for WholeFiles {
     fn connect(&self) -> Option<Box<dyn Connection>> {
         // The sink warns if calls fail.
         let performer = AnyPerformer::new(drop, Arc::default());
-        Some(Box::new(Writer { performer, files: readers(None, drop) }))
+        Some(Box::new(Writer { performer, files: readers(None, drop), pack: self.0 }))
     }
 }
 
@@ -54,6 +55,7 @@ pub(crate) fn as_text(command: &[u8], body: &[u8]) -> Result<Vec<(String, Vec<u8
 struct Writer {
     performer: AnyPerformer,
     files: Vec<Box<dyn Files + Send>>,
+    pack: Option<Pack>,
 }
 
 impl Connection for Writer {
@@ -79,10 +81,10 @@ impl Connection for Writer {
 
 impl Writer {
     fn deliver(&mut self, layout: &Layout, batch: &Batch<'_>) -> Result<(), IoError> {
-        let names = &layout.names;
+        let (names, packer) = (&layout.names, self.pack);
         let files = layout.files(batch).map_err(stop(&names.folder))?;
         let pack = |(path, records): &(String, Vec<&[u8]>)| {
-            Ok((path.clone(), layout.pack(records).map_err(stop(path))?))
+            Ok((path.clone(), layout.pack(records, packer).map_err(stop(path))?))
         };
         if !capabilities(&names.folder).renames {
             return files.chunks(FILES_AT_ONCE).try_for_each(|files| {

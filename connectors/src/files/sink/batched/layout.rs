@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::files::sink::account::Names;
 use crate::kit::Batch;
 use crate::versioned;
+pub(crate) use rows::Pack;
 
 const TAG: u8 = b'W';
 const VERSION: u8 = 1;
@@ -18,7 +19,8 @@ const WHAT: &str = "the staged output of a file sink";
 const LEN_BYTES: usize = size_of::<u32>();
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Compression {
+#[doc(hidden)]
+pub enum Compression {
     Gzip,
     Zstd,
 }
@@ -113,10 +115,10 @@ impl Layout {
     }
 
     /// The content of a file.
-    pub(super) fn pack(&self, records: &[&[u8]]) -> Result<Vec<u8>, String> {
+    pub(super) fn pack(&self, records: &[&[u8]], pack: Option<Pack>) -> Result<Vec<u8>, String> {
         let Packing { compression, schema } = &self.packing;
         if let Some(schema) = schema {
-            return parquet::pack(schema.as_ref()?, *compression, records);
+            return rows::pack(schema.as_ref()?, *compression, records, pack);
         }
         let text = self.text(records)?;
         Ok(match compression {
@@ -142,7 +144,7 @@ impl Layout {
     /// The content of a file without compression, and with rows of Parquet as lines of JSON.
     pub(super) fn text(&self, records: &[&[u8]]) -> Result<Vec<u8>, String> {
         if let Some(schema) = &self.packing.schema {
-            return parquet::as_json(schema.as_ref()?, records);
+            return rows::as_json(schema.as_ref()?, records);
         }
         let len = self.header.len() + records.iter().map(|record| record.len()).sum::<usize>();
         let mut text = Vec::with_capacity(len);
@@ -152,21 +154,58 @@ impl Layout {
     }
 }
 
-#[cfg(feature = "parquet")]
-use crate::formats::parquet;
+/// The process lacks the driver that a sink of Parquet brings.
+const NO_PACKER: &str = "output for Parquet waits, and no sink of this job can write it. If the job \
+    was changed, run its earlier version until the files are written. A connector that wraps the \
+    sink must pass on its `driver`";
 
-/// An earlier version of the job may have staged rows.
-#[cfg(not(feature = "parquet"))]
-mod parquet {
+/// Rows that are staged as values of Avro.
+#[cfg(feature = "rows")]
+mod rows {
+    use super::{Compression, NO_PACKER, versioned};
+    use crate::formats::avro::typed::Typed;
+    use crate::formats::avro::value;
+
+    /// Makes a file of rows.
+    pub(crate) type Pack = fn(&Typed, Option<Compression>, &[&[u8]]) -> Result<Vec<u8>, String>;
+
+    fn decode(schema: &[u8]) -> Result<Typed, String> {
+        postcard::from_bytes(schema).map_err(|_| versioned::damaged("a staged schema"))
+    }
+
+    pub(super) fn pack(
+        schema: &[u8],
+        compression: Option<Compression>,
+        rows: &[&[u8]],
+        pack: Option<Pack>,
+    ) -> Result<Vec<u8>, String> {
+        pack.ok_or(NO_PACKER)?(&decode(schema)?, compression, rows)
+    }
+
+    pub(super) fn as_json(schema: &[u8], rows: &[&[u8]]) -> Result<Vec<u8>, String> {
+        let (plan, mut text) = (decode(schema)?.plan(), Vec::new());
+        for row in rows {
+            let row = value::decode::<serde_json::Value>(&plan, row, false);
+            text.extend(row.map_err(|error| error.to_string())?.to_string().bytes().chain([b'\n']));
+        }
+        Ok(text)
+    }
+}
+
+#[cfg(not(feature = "rows"))]
+mod rows {
+    pub(crate) type Pack = std::convert::Infallible;
+
     pub(super) fn pack(
         schema: &[u8],
         _: Option<super::Compression>,
         rows: &[&[u8]],
+        _: Option<Pack>,
     ) -> Result<Vec<u8>, String> {
         as_json(schema, rows)
     }
 
     pub(super) fn as_json(_: &[u8], _: &[&[u8]]) -> Result<Vec<u8>, String> {
-        Err("output for Parquet waits; build the job with `--features gear-node/parquet`".into())
+        Err(super::NO_PACKER.into())
     }
 }

@@ -25,8 +25,9 @@ use crate::fs::capabilities;
 use crate::kit::sink::account::Account as BatchAccount;
 use crate::kit::sink::batches::{Batches, Batching};
 pub(crate) use driver::{SERVICE, WholeFiles, as_text};
+pub use layout::Compression;
 use layout::Layout;
-pub(crate) use layout::{Compression, Packing};
+pub(crate) use layout::{Pack, Packing};
 
 /// Default age at which a file is closed.
 const ROLL_AFTER_DEFAULT: Duration = Duration::from_secs(60);

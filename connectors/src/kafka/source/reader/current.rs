@@ -14,7 +14,8 @@ use crate::kafka::source::shape::Shape;
 impl<S: Shape, F: Faults> KafkaReader<S, F> {
     /// Moves to the next record, but waits before one for which `is_ready` is false.
     #[inline]
-    pub(crate) fn advance_if(
+    #[doc(hidden)]
+    pub fn advance_if(
         &mut self,
         cx: &mut SourceContext<'_>,
         mut is_ready: impl FnMut(Parts<'_>) -> bool,
@@ -34,7 +35,8 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
 
     /// The record to which the reader has moved.
     #[inline]
-    pub(crate) fn current_parts(&self) -> (Meta, Parts<'_>) {
+    #[doc(hidden)]
+    pub fn current_parts(&self) -> (Meta, Parts<'_>) {
         let entry = &self.batch.entries()[self.cursor - 1];
         let at = micros(entry.timestamp).map_or(EventTime::MIN, EventTime);
         (Meta { at, partition: entry.number }, self.batch.parts(entry))
@@ -52,7 +54,8 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
 
     /// Puts these bytes into the quarantine in place of that record.
     #[cold]
-    pub(crate) fn malformed(&self, bytes: Vec<u8>, reason: String) -> Advance {
+    #[doc(hidden)]
+    pub fn malformed(&self, bytes: Vec<u8>, reason: String) -> Advance {
         let entry = &self.batch.entries()[self.cursor - 1];
         let position = printed(&self.parts[entry.number as usize].name, entry.offset);
         Advance::Malformed { partition: entry.number, position, bytes, reason }

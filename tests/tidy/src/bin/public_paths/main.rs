@@ -22,11 +22,16 @@ use std::{env, fs, io};
 use gear_tidy::root;
 use paths::{Extent, Paths};
 
-/// The libraries that users can depend on, and their folders. `gear_core` exports the derives.
-const LIBRARIES: [(&str, &str); 5] = [
+/// The libraries that users can depend on, and their folders. `gear_core` exports the derives. A
+/// library stands behind those whose modules it exports with `*`.
+const LIBRARIES: [(&str, &str); 9] = [
     ("gear_connectors", "connectors"),
     ("gear_core", "core"),
     ("gear_net", "net"),
+    ("gear_iceberg", "connectors/iceberg"),
+    ("gear_parquet", "connectors/parquet"),
+    ("gear_postgres", "connectors/postgres"),
+    ("gear_registry", "connectors/registry"),
     ("gear_node", "node"),
     ("gear_sim", "sim/gear-sim"),
 ];
@@ -39,7 +44,11 @@ fn lists() -> PathBuf {
 fn paths_of(checkout: &Path) -> Paths {
     let mut paths = Paths::default();
     for (name, folder) in LIBRARIES {
-        source::read_library(&mut paths, name, &checkout.join(folder).join("src"));
+        let folder = checkout.join(folder).join("src");
+        // An earlier release has fewer libraries.
+        if folder.exists() {
+            source::read_library(&mut paths, name, &folder);
+        }
     }
     paths
 }

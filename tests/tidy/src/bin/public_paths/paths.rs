@@ -76,6 +76,20 @@ impl Paths {
         self.scopes[scope.0].names.push(name);
     }
 
+    /// Adds the public names of another library's module, unless `module` has them itself.
+    pub(crate) fn add_glob(&mut self, module: ScopeId, path: &[String]) {
+        let from = self.resolve(module, path);
+        let from = from.filter(|from| self.library_of(*from) != self.library_of(module));
+        let from = from.unwrap_or_else(|| panic!("`{}::*`: name each", path.join("::")));
+        let is_new = |it: &&Name| self.scopes[module.0].names.iter().all(|own| own.name != it.name);
+        let import = |it: &Name| {
+            let target = Target::Path([path, std::slice::from_ref(&it.name)].concat());
+            Name { target, ..it.clone() }
+        };
+        let names: Vec<_> = self.public_names(from).filter(is_new).map(import).collect();
+        self.scopes[module.0].names.extend(names);
+    }
+
     /// The scope to which a path leads that is written in `module`; none outside the libraries.
     pub(crate) fn resolve(&self, module: ScopeId, path: &[String]) -> Option<ScopeId> {
         self.resolve_within(module, path, STEPS_MAX)

@@ -20,9 +20,13 @@ const FOREIGN_MACROS: [&str; 3] = ["compile_error", "task_local", "thread_local"
 /// Adds the library whose `lib.rs` is in this folder.
 pub(crate) fn read_library(paths: &mut Paths, name: &str, folder: &Path) {
     let module = paths.add_library(name);
-    let mut reader = Reader { paths, macros: BTreeMap::new(), methods: Vec::new() };
+    let mut reader =
+        Reader { paths, macros: BTreeMap::new(), methods: Vec::new(), globs: Vec::new() };
     let place = Place { module, folder: folder.to_owned(), needs_feature: false, is_hidden: false };
     reader.items(&place, parse(&folder.join("lib.rs")));
+    for (module, path) in &reader.globs {
+        reader.paths.add_glob(*module, path);
+    }
     reader.attach_methods();
 }
 
@@ -79,6 +83,8 @@ struct Reader<'a> {
     paths: &'a mut Paths,
     macros: BTreeMap<String, TokenStream>,
     methods: Vec<Method>,
+    /// Each `pub use PATH::*`, with its module.
+    globs: Vec<(ScopeId, Vec<String>)>,
 }
 
 impl Reader<'_> {
@@ -207,7 +213,7 @@ impl Reader<'_> {
             UseTree::Name(it) if it.ident == "self" => (&it.ident, path[path.len() - 1].clone()),
             UseTree::Name(it) => (&it.ident, it.ident.to_string()),
             UseTree::Rename(it) => (&it.ident, it.rename.to_string()),
-            UseTree::Glob(_) if is_public(vis) => panic!("`{}::*`: name each", path.join("::")),
+            UseTree::Glob(_) if is_public(vis) => return self.globs.push((place.module, path)),
             UseTree::Glob(_) => return,
         };
         path.push(last.to_string());

@@ -1,0 +1,153 @@
+//! Adds a batch to a table, once.
+//!
+//! A property of the table has the number of each writer's last batch, its *mark*. One commit adds
+//! the snapshot and raises the mark, and requires that the table has no other new snapshot. After a
+//! conflict or an unknown outcome the mark is read again. A summary of the snapshot would not do:
+//! it vanishes when the snapshot expires.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::{Duration, SystemTime};
+
+use gear_connectors::internal::avro::Typed;
+use gear_connectors::kit::{Batch, Failure};
+use serde_json::{Value, json};
+
+use super::catalog::Session;
+use super::data::Files;
+use super::manifest::{self, Listed};
+use super::metadata::Metadata;
+use super::{container, storage};
+
+/// After this many conflicts the kit warns, and the delivery begins again.
+const CONFLICTS_MAX: u64 = 50;
+/// The longest pause after a conflict grows by this time with each one.
+const PAUSE_STEP_MILLIS: u64 = 50;
+
+pub(crate) fn random() -> u64 {
+    RandomState::new().hash_one(())
+}
+
+pub(crate) async fn append(
+    session: &Session<'_>,
+    typed: &Typed,
+    batch: &Batch<'_>,
+) -> Result<(), Failure> {
+    let mut table = session.load().await?;
+    if has(&table, batch)? {
+        return Ok(());
+    }
+    // Nothing is ever replaced or deleted, because a commit that seems lost may still succeed.
+    let (name, uuid) = (format!("gear-{}-{:016x}", batch.id(), random()), table.table_uuid.clone());
+    let files = Files::new(&table, typed).map_err(Failure::stop)?;
+    let stored = files.store(batch.bytes(), &format!("{}/{name}", table.folder("data"))).await?;
+    let content = manifest::manifest(&table, &files.partitions, &stored);
+    let url = format!("{}/{name}-m0.avro", table.folder("metadata"));
+    let new = Listed::new(
+        (url.clone(), content.len()),
+        table.default_spec_id,
+        &files.partitions,
+        &stored,
+    );
+    storage::create(url, content).await?;
+    let bytes = stored.iter().map(|file| file.bytes).sum();
+    for conflicts in 0..CONFLICTS_MAX {
+        // Making the files takes long, so the table is read again even before the first try.
+        table = session.load().await?;
+        if table.table_uuid != uuid {
+            return Err(Failure::again("the table was replaced while files were written for it"));
+        }
+        if has(&table, batch)? || session.commit(&change(&table, &new, bytes, batch).await?).await?
+        {
+            return Ok(());
+        }
+        let pause = random() % ((conflicts + 1) * PAUSE_STEP_MILLIS);
+        tokio::time::sleep(Duration::from_millis(pause)).await;
+    }
+    Err(Failure::again("other writers keep changing the table first; give the sink fewer tasks"))
+}
+
+fn mark(batch: &Batch<'_>) -> String {
+    format!("gear.{}", batch.writer())
+}
+
+/// True if the table has the batch.
+fn has(table: &Metadata, batch: &Batch<'_>) -> Result<bool, Failure> {
+    let (name, next) = (mark(batch), batch.number());
+    let last = table.properties.get(&name).and_then(|it| it.parse::<u64>().ok()).unwrap_or(0);
+    if last < next - 1 {
+        return Err(Failure::stop(format_args!(
+            "the table was dropped and created again, or its property `{name}` was changed: it has \
+             batch {last}, and the next one is {next}. Start from an older savepoint, or set the \
+             property to {} to go on without the rows between",
+            next - 1
+        )));
+    }
+    Ok(last >= next)
+}
+
+/// Stores the list of a new snapshot, and returns the request that commits it.
+async fn change(
+    table: &Metadata,
+    new: &Listed,
+    bytes: i64,
+    batch: &Batch<'_>,
+) -> Result<Value, Failure> {
+    let (id, sequence) = ((random() >> 1).cast_signed(), table.last_sequence_number + 1);
+    let (parent, mut manifests) = (table.main(), vec![new.added_by(id, sequence)]);
+    if let Some(url) = parent.map(|it| &it.manifest_list) {
+        let present = container::read::<Listed>(&storage::read(url).await?);
+        manifests.extend(present.map_err(|reason| Failure::stop(format_args!("{url}: {reason}")))?);
+    }
+    let parent_id = json!(parent.map(|it| it.snapshot_id));
+    let header = [
+        ("snapshot-id", id.to_string()),
+        ("parent-snapshot-id", parent_id.to_string()),
+        ("sequence-number", sequence.to_string()),
+        ("format-version", "2".into()),
+    ];
+    let url = format!("{}/snap-{id}-gear.avro", table.folder("metadata"));
+    storage::create(url.clone(), manifest::list(&header, &manifests)).await?;
+
+    let mut summary = BTreeMap::from([("operation".to_owned(), "append".to_owned())]);
+    let added = [
+        ("records", new.added_rows_count),
+        ("data-files", new.added_files_count),
+        ("files-size", bytes),
+    ];
+    summary.extend(added.map(|(what, count)| (format!("added-{what}"), count.to_string())));
+    let same = ["delete-files", "position-deletes", "equality-deletes"].map(|what| (what, 0));
+    for (what, more) in added.into_iter().chain(same) {
+        let name = format!("total-{what}");
+        let before = parent.map_or(Some(0), |it| it.summary.get(&name)?.parse::<i64>().ok());
+        summary.extend(before.map(|before| (name, before.saturating_add(more).to_string())));
+    }
+    // Catalogs refuse a snapshot that is much older than the table's last change.
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
+    let mut snapshot = json!({
+        "snapshot-id": id,
+        "sequence-number": sequence,
+        "timestamp-ms": now.max(table.last_updated_ms),
+        "manifest-list": url,
+        "summary": summary,
+        "schema-id": table.current_schema_id,
+    });
+    if parent.is_some() {
+        snapshot["parent-snapshot-id"] = parent_id.clone();
+    }
+    let mut branch = table.branch().as_object().cloned().unwrap_or_default();
+    let moved = [("action", "set-snapshot-ref"), ("ref-name", "main"), ("type", "branch")];
+    branch.extend(moved.map(|(name, text)| (name.to_owned(), text.into())));
+    branch.insert("snapshot-id".into(), id.into());
+    Ok(json!({
+        "requirements": [
+            {"type": "assert-table-uuid", "uuid": table.table_uuid},
+            {"type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": parent_id},
+        ],
+        "updates": [
+            {"action": "add-snapshot", "snapshot": snapshot},
+            branch,
+            {"action": "set-properties", "updates": {mark(batch): batch.number().to_string()}},
+        ],
+    }))
+}

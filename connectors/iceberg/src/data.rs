@@ -1,0 +1,143 @@
+//! Makes the data files of a batch: one for each partition.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::try_join_all;
+use gear_connectors::internal::avro::Typed;
+use gear_connectors::internal::versioned::damaged;
+use gear_connectors::kit::Failure;
+use gear_parquet::write::{self, FieldId};
+use parquet::file::metadata::ParquetMetaData;
+use parquet::file::statistics::Statistics;
+use serde::Deserialize as _;
+
+use super::metadata::Metadata;
+use super::partition::{Kind, Part, Partition, Scalar};
+use super::schema::{NOT_A_STRUCT, Type, fit};
+use super::storage;
+
+/// More partitions in one batch mean that a column such as an id makes them.
+const PARTITIONS_MAX: usize = 10_000;
+/// The files that are made before they are uploaded side by side.
+const FILES_AT_ONCE: usize = 16;
+
+/// How rows of a type become files of a table.
+pub(crate) struct Files {
+    typed: Typed,
+    ids: Vec<FieldId>,
+    pub(crate) partitions: Vec<Partition>,
+}
+
+/// A file that is stored.
+pub(crate) struct DataFile<'a> {
+    pub(crate) url: String,
+    pub(crate) partition: Vec<Part<'a>>,
+    pub(crate) rows: i64,
+    pub(crate) bytes: i64,
+    pub(crate) columns: Vec<Column>,
+}
+
+/// What readers use to skip a file.
+pub(crate) struct Column {
+    pub(crate) id: i32,
+    pub(crate) nulls: i64,
+    pub(crate) bounds: Option<[Vec<u8>; 2]>,
+}
+
+impl Files {
+    pub(crate) fn new(metadata: &Metadata, typed: &Typed) -> Result<Self, String> {
+        let schema = Type::deserialize(metadata.schema()).map_err(|error| error.to_string())?;
+        let (Type::Struct { fields: columns }, Typed::Record(_, fields)) = (&schema, typed) else {
+            return Err(NOT_A_STRUCT.into());
+        };
+        let mut ids = Vec::new();
+        let fitted = fit(typed, &schema, "", &mut ids);
+        let typed =
+            fitted.map_err(|reason| format!("{reason}; change the table or the job's type"))?;
+        Ok(Self { typed, ids, partitions: Partition::all(metadata.spec(), columns, fields)? })
+    }
+
+    /// Stores the rows of a batch in files whose URLs begin with `prefix`.
+    pub(crate) async fn store<'a>(
+        &self,
+        staged: &'a [u8],
+        prefix: &str,
+    ) -> Result<Vec<DataFile<'a>>, Failure> {
+        let groups = self.split(staged).ok_or_else(|| Failure::stop(damaged("a staged row")))?;
+        if groups.len() > PARTITIONS_MAX {
+            return Err(Failure::stop(format_args!(
+                "one batch has rows of more than {PARTITIONS_MAX} partitions; give the table fewer \
+                 partitions, and start the job again"
+            )));
+        }
+        let (mut files, mut uploads) = (Vec::new(), Vec::new());
+        for (partition, rows) in groups {
+            let url = format!("{prefix}-{}.parquet", files.len());
+            let made = write::file(&self.typed, &self.ids, None, &rows);
+            let (content, footer) = made.map_err(Failure::stop)?;
+            let (rows, bytes, columns) =
+                (rows.len() as i64, content.len() as i64, columns(&footer));
+            uploads.push(storage::create(url.clone(), content));
+            files.push(DataFile { url, partition, rows, bytes, columns });
+            if uploads.len() == FILES_AT_ONCE {
+                try_join_all(uploads.drain(..)).await?;
+            }
+        }
+        try_join_all(uploads).await?;
+        Ok(files)
+    }
+
+    /// The rows of each partition. It ends early if there are too many partitions.
+    fn split<'a>(&self, mut staged: &'a [u8]) -> Option<BTreeMap<Vec<Part<'a>>, Vec<&'a [u8]>>> {
+        let Typed::Record(_, fields) = &self.typed else { return None };
+        let (mut groups, mut key) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        while !staged.is_empty() && groups.len() <= PARTITIONS_MAX {
+            let len = u32::from_le_bytes(staged.split_off(..4)?.try_into().ok()?);
+            let row = staged.split_off(..len as usize)?;
+            key.clear();
+            for partition in &self.partitions {
+                key.push(partition.of(fields, row)?);
+            }
+            match groups.get_mut(&key) {
+                Some(rows) => rows.push(row),
+                None => _ = groups.insert(key.clone(), vec![row]),
+            }
+        }
+        Some(groups)
+    }
+}
+
+/// The statistics of the columns that are not nested, over all row groups. Floats get no bounds:
+/// a reader would also have to know of NaN.
+fn columns(footer: &ParquetMetaData) -> Vec<Column> {
+    let described = footer.file_metadata().schema_descr().columns().iter().enumerate();
+    let column = |(place, column): (usize, &parquet::schema::types::ColumnDescPtr)| {
+        let (mut nulls, mut kind, mut bounds) = (0, Kind::Text, Some(Vec::new()));
+        for group in footer.row_groups() {
+            let statistics = group.column(place).statistics()?;
+            nulls += statistics.null_count_opt()? as i64;
+            let own = match statistics {
+                Statistics::Int32(it) => {
+                    kind = Kind::Int;
+                    [it.min_opt(), it.max_opt()].map(|it| it.map(|it| Scalar::Number((*it).into())))
+                }
+                Statistics::Int64(it) => {
+                    kind = Kind::Long;
+                    [it.min_opt(), it.max_opt()].map(|it| it.copied().map(Scalar::Number))
+                }
+                Statistics::ByteArray(it) => {
+                    [it.min_bytes_opt(), it.max_bytes_opt()].map(|it| it.map(Scalar::Text))
+                }
+                _ => [None, None],
+            };
+            match (own, &mut bounds) {
+                ([Some(least), Some(most)], Some(bounds)) => bounds.extend([least, most]),
+                _ => bounds = None,
+            }
+        }
+        let bounds = bounds.and_then(|all| Some([*all.iter().min()?, *all.iter().max()?]));
+        let bounds = bounds.map(|it| it.map(|scalar| kind.bound(scalar)));
+        Some(Column { id: column.self_type().get_basic_info().id(), nulls, bounds })
+    };
+    described.filter(|(_, column)| column.path().parts().len() == 1).filter_map(column).collect()
+}

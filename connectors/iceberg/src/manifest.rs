@@ -1,0 +1,232 @@
+//! Manifests, which list data files, and the list of a snapshot's manifests, as in format 2 of
+//! Iceberg's specification. Readers find fields by their ids.
+
+use gear_connectors::internal::avro::{put_bytes, put_long};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::container;
+use super::data::{Column, DataFile};
+use super::metadata::Metadata;
+use super::partition::Partition;
+
+/// The status of a file that a snapshot adds.
+const ADDED: i64 = 1;
+
+fn record(name: &str, fields: impl IntoIterator<Item = Value>) -> Value {
+    json!({"type": "record", "name": name, "fields": fields.into_iter().collect::<Value>()})
+}
+
+fn field(id: i32, name: &str, kind: impl Into<Value>) -> Value {
+    json!({"field-id": id, "name": name, "type": kind.into()})
+}
+
+fn optional(id: i32, name: &str, kind: impl Into<Value>) -> Value {
+    json!({"field-id": id, "name": name, "type": ["null", kind.into()], "default": null})
+}
+
+/// A map from the ids of columns. Its values have the id that follows that of its keys.
+fn by_column(id: i32, name: &str, key: i32, kind: &str) -> Value {
+    let entry = [field(key, "key", "int"), field(key + 1, "value", kind)];
+    let items = record(&format!("k{key}_v{}", key + 1), entry);
+    optional(id, name, json!({"type": "array", "logicalType": "map", "items": items}))
+}
+
+fn put_optional<T>(value: Option<T>, out: &mut Vec<u8>, put: impl FnOnce(T, &mut Vec<u8>)) {
+    put_long(value.is_some().into(), out);
+    if let Some(value) = value {
+        put(value, out);
+    }
+}
+
+/// Writes an array that could be null.
+fn put_array<T>(items: Option<&[T]>, out: &mut Vec<u8>, put: impl Fn(&T, &mut Vec<u8>)) {
+    put_optional(items, out, |items, out| {
+        put_long(items.len() as i64, out);
+        items.iter().for_each(|item| put(item, out));
+        out.extend((!items.is_empty()).then_some(0));
+    });
+}
+
+/// The manifest of new files. They inherit their snapshot and its sequence number from the list, so
+/// the manifest stays right after a conflict.
+pub(crate) fn manifest(
+    table: &Metadata,
+    partitions: &[Partition],
+    files: &[DataFile<'_>],
+) -> Vec<u8> {
+    let part = |it: &Partition| optional(it.id, &format!("p{}", it.id), it.kind.avro());
+    let file = [
+        field(134, "content", "int"),
+        field(100, "file_path", "string"),
+        field(101, "file_format", "string"),
+        field(102, "partition", record("r102", partitions.iter().map(part))),
+        field(103, "record_count", "long"),
+        field(104, "file_size_in_bytes", "long"),
+        by_column(109, "value_counts", 119, "long"),
+        by_column(110, "null_value_counts", 121, "long"),
+        by_column(125, "lower_bounds", 126, "bytes"),
+        by_column(128, "upper_bounds", 129, "bytes"),
+    ];
+    let entry = [
+        field(0, "status", "int"),
+        optional(1, "snapshot_id", "long"),
+        optional(3, "sequence_number", "long"),
+        optional(4, "file_sequence_number", "long"),
+        field(2, "data_file", record("r2", file)),
+    ];
+    let header = [
+        ("schema", table.schema().to_string()),
+        ("schema-id", table.current_schema_id.to_string()),
+        ("partition-spec", table.spec().to_string()),
+        ("partition-spec-id", table.default_spec_id.to_string()),
+        ("format-version", "2".into()),
+        ("content", "data".into()),
+    ];
+    container::write(&record("manifest_entry", entry), &header, files, |file, out| {
+        // Three nulls follow the status, and the content is data.
+        [ADDED, 0, 0, 0, 0].into_iter().for_each(|it| put_long(it, out));
+        put_bytes(file.url.as_bytes(), out);
+        put_bytes(b"PARQUET", out);
+        partitions.iter().zip(&file.partition).for_each(|(it, part)| it.kind.put(*part, out));
+        put_long(file.rows, out);
+        put_long(file.bytes, out);
+        for is_nulls in [false, true] {
+            put_array(Some(&file.columns), out, |Column { id, nulls, .. }, out| {
+                put_long((*id).into(), out);
+                put_long(if is_nulls { *nulls } else { file.rows }, out);
+            });
+        }
+        let bounded: Vec<_> =
+            file.columns.iter().filter_map(|it| Some((it.id, it.bounds.as_ref()?))).collect();
+        for side in 0..2 {
+            put_array(Some(&bounded), out, |(id, bounds), out| {
+                put_long((*id).into(), out);
+                put_bytes(&bounds[side], out);
+            });
+        }
+    })
+}
+
+/// An entry of a list. The defaults and the other names are those of format 1, which a table can
+/// have had before.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub(crate) struct Listed {
+    manifest_path: String,
+    manifest_length: i64,
+    partition_spec_id: i32,
+    #[serde(default)]
+    content: i32,
+    #[serde(default)]
+    sequence_number: i64,
+    #[serde(default)]
+    min_sequence_number: i64,
+    added_snapshot_id: i64,
+    #[serde(alias = "added_data_files_count")]
+    pub(crate) added_files_count: i64,
+    #[serde(alias = "existing_data_files_count")]
+    existing_files_count: i64,
+    #[serde(alias = "deleted_data_files_count")]
+    deleted_files_count: i64,
+    pub(crate) added_rows_count: i64,
+    existing_rows_count: i64,
+    deleted_rows_count: i64,
+    partitions: Option<Vec<Summary>>,
+    key_metadata: Option<Vec<u8>>,
+}
+
+/// The values that a field of the partitions has in a manifest.
+#[derive(Clone, Debug, Deserialize)]
+struct Summary {
+    contains_null: bool,
+    contains_nan: Option<bool>,
+    lower_bound: Option<Vec<u8>>,
+    upper_bound: Option<Vec<u8>>,
+}
+
+impl Listed {
+    /// The entry for a new manifest, without its snapshot.
+    pub(crate) fn new(
+        (url, len): (String, usize),
+        spec: i32,
+        partitions: &[Partition],
+        files: &[DataFile<'_>],
+    ) -> Self {
+        let summary = |(place, partition): (usize, &Partition)| {
+            let parts = || files.iter().map(|file| file.partition[place]);
+            Summary {
+                contains_null: parts().any(|part| part.is_none()),
+                contains_nan: Some(false),
+                lower_bound: parts().flatten().min().map(|it| partition.kind.bound(it)),
+                upper_bound: parts().flatten().max().map(|it| partition.kind.bound(it)),
+            }
+        };
+        Self {
+            manifest_path: url,
+            manifest_length: len as i64,
+            partition_spec_id: spec,
+            added_files_count: files.len() as i64,
+            added_rows_count: files.iter().map(|file| file.rows).sum(),
+            partitions: Some(partitions.iter().enumerate().map(summary).collect()),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn added_by(&self, snapshot: i64, sequence_number: i64) -> Self {
+        let (added_snapshot_id, min_sequence_number) = (snapshot, sequence_number);
+        Self { added_snapshot_id, sequence_number, min_sequence_number, ..self.clone() }
+    }
+}
+
+/// The list of a snapshot.
+pub(crate) fn list(header: &[(&str, String)], manifests: &[Listed]) -> Vec<u8> {
+    let summary = [
+        field(509, "contains_null", "boolean"),
+        optional(518, "contains_nan", "boolean"),
+        optional(510, "lower_bound", "bytes"),
+        optional(511, "upper_bound", "bytes"),
+    ];
+    let summaries = json!({"type": "array", "element-id": 508, "items": record("r508", summary)});
+    let entry = [
+        field(500, "manifest_path", "string"),
+        field(501, "manifest_length", "long"),
+        field(502, "partition_spec_id", "int"),
+        field(517, "content", "int"),
+        field(515, "sequence_number", "long"),
+        field(516, "min_sequence_number", "long"),
+        field(503, "added_snapshot_id", "long"),
+        field(504, "added_files_count", "int"),
+        field(505, "existing_files_count", "int"),
+        field(506, "deleted_files_count", "int"),
+        field(512, "added_rows_count", "long"),
+        field(513, "existing_rows_count", "long"),
+        field(514, "deleted_rows_count", "long"),
+        optional(507, "partitions", summaries),
+        optional(519, "key_metadata", "bytes"),
+    ];
+    container::write(&record("manifest_file", entry), header, manifests, |it, out| {
+        put_bytes(it.manifest_path.as_bytes(), out);
+        let numbers = [
+            it.manifest_length,
+            it.partition_spec_id.into(),
+            it.content.into(),
+            it.sequence_number,
+            it.min_sequence_number,
+            it.added_snapshot_id,
+            it.added_files_count,
+            it.existing_files_count,
+            it.deleted_files_count,
+            it.added_rows_count,
+            it.existing_rows_count,
+            it.deleted_rows_count,
+        ];
+        numbers.into_iter().for_each(|number| put_long(number, out));
+        put_array(it.partitions.as_deref(), out, |summary, out| {
+            out.push(summary.contains_null.into());
+            put_optional(summary.contains_nan, out, |it, out| out.push(it.into()));
+            put_optional(summary.lower_bound.as_deref(), out, put_bytes);
+            put_optional(summary.upper_bound.as_deref(), out, put_bytes);
+        });
+        put_optional(it.key_metadata.as_deref(), out, put_bytes);
+    })
+}

@@ -1,0 +1,88 @@
+//! What the catalog says about a table.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct Metadata {
+    format_version: u32,
+    pub(crate) table_uuid: String,
+    location: String,
+    #[serde(default)]
+    pub(crate) last_sequence_number: i64,
+    pub(crate) last_updated_ms: i64,
+    pub(crate) current_schema_id: i32,
+    schemas: Vec<Value>,
+    pub(crate) default_spec_id: i32,
+    partition_specs: Vec<Value>,
+    #[serde(default)]
+    pub(crate) properties: BTreeMap<String, String>,
+    #[serde(default)]
+    snapshots: Vec<Snapshot>,
+    #[serde(default)]
+    refs: Value,
+    current_snapshot_id: Option<i64>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct Snapshot {
+    pub(crate) snapshot_id: i64,
+    pub(crate) manifest_list: String,
+    #[serde(default)]
+    pub(crate) summary: BTreeMap<String, String>,
+}
+
+impl Metadata {
+    /// Refuses a table to which the sink cannot append.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        if self.format_version != 2 {
+            return Err(format!(
+                "the table has format {}, and the sink writes format 2; for an older one, set the \
+                 table's property `format-version` to 2",
+                self.format_version
+            ));
+        }
+        // A new list without the present files would take them out of the table.
+        let lacks_snapshot =
+            self.current_snapshot_id.is_some_and(|id| id != -1) && self.main().is_none();
+        if lacks_snapshot || self.schema().is_null() || self.spec().is_null() {
+            return Err(
+                "the catalog has not sent the table's snapshot, schema or partitions".into()
+            );
+        }
+        Ok(())
+    }
+
+    pub(crate) fn schema(&self) -> &Value {
+        let found = self.schemas.iter().find(|it| it["schema-id"] == self.current_schema_id);
+        found.unwrap_or(&Value::Null)
+    }
+
+    /// The fields of the partitions that new files get.
+    pub(crate) fn spec(&self) -> &Value {
+        let found = self.partition_specs.iter().find(|it| it["spec-id"] == self.default_spec_id);
+        found.map_or(&Value::Null, |spec| &spec["fields"])
+    }
+
+    /// The present snapshot.
+    pub(crate) fn main(&self) -> Option<&Snapshot> {
+        self.snapshots.iter().find(|it| Some(it.snapshot_id) == self.current_snapshot_id)
+    }
+
+    /// The settings of the branch `main`, such as how long it keeps snapshots.
+    pub(crate) fn branch(&self) -> &Value {
+        &self.refs["main"]
+    }
+
+    /// Where new files of `data` or of `metadata` go.
+    pub(crate) fn folder(&self, kind: &str) -> String {
+        match self.properties.get(&format!("write.{kind}.path")) {
+            Some(path) => path.trim_end_matches('/').to_owned(),
+            None => format!("{}/{kind}", self.location.trim_end_matches('/')),
+        }
+    }
+}

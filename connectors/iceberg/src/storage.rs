@@ -1,0 +1,79 @@
+//! The files of a table: in an object store, or on a disk that all processes share.
+
+use std::fs;
+use std::io::Write as _;
+use std::path::Path;
+
+use gear_connectors::internal::objects;
+use gear_connectors::kit::Failure;
+use gear_core::effect::{IoError, IoErrorKind};
+
+enum Place<'a> {
+    Object(String),
+    File(&'a Path),
+}
+
+fn place(url: &str) -> Result<Place<'_>, Failure> {
+    // Hadoop's programs have other names for S3.
+    let s3 = ["s3a://", "s3n://"].iter().find_map(|scheme| url.strip_prefix(scheme));
+    match (s3, url.strip_prefix("file:").unwrap_or(url)) {
+        (Some(rest), _) => Ok(Place::Object(format!("s3://{rest}"))),
+        _ if objects::is_object(url) => Ok(Place::Object(url.to_owned())),
+        (_, path) if path.starts_with('/') => Ok(Place::File(Path::new(path))),
+        _ => Err(Failure::stop(format_args!("the sink cannot reach {url}: use s3:, gs: or file:"))),
+    }
+}
+
+/// Keys that were right at the start may have expired, and a person can renew them.
+fn failure(error: IoError) -> Failure {
+    if error.kind == IoErrorKind::Other { Failure::stop(error) } else { Failure::again(error) }
+}
+
+fn on(url: &str) -> impl Fn(std::io::Error) -> Failure {
+    move |error| Failure::again(format_args!("{url}: {error}"))
+}
+
+/// Stores a file under a new name. It counts only when a snapshot names it.
+pub(crate) async fn create(url: String, bytes: Vec<u8>) -> Result<(), Failure> {
+    match place(&url)? {
+        Place::Object(url) => {
+            objects::create(&url, bytes, objects::TIMEOUT).await.map(drop).map_err(failure)
+        }
+        Place::File(path) => {
+            let folder = path.parent().unwrap_or(path);
+            let written = fs::create_dir_all(folder).and_then(|()| {
+                let mut file = fs::File::create_new(path)?;
+                file.write_all(&bytes)?;
+                file.sync_all()?;
+                folder.ancestors().take(2).try_for_each(|it| fs::File::open(it)?.sync_all())
+            });
+            written.map_err(on(&url))
+        }
+    }
+}
+
+pub(crate) async fn read(url: &str) -> Result<Vec<u8>, Failure> {
+    match place(url)? {
+        Place::Object(url) => objects::read(&url).await.map_err(failure),
+        Place::File(path) => fs::read(path).map_err(on(url)),
+    }
+}
+
+/// Makes sure that this process can write to a folder of the table.
+pub(crate) async fn probe(folder: &str) -> Result<(), Failure> {
+    let url = format!("{folder}/.probe-{:x}", super::commit::random());
+    match place(&url)? {
+        Place::Object(url) => objects::probe(&url).map_err(|error| match error.kind {
+            IoErrorKind::Unavailable => Failure::again(error),
+            _ => Failure::stop(error),
+        }),
+        // The catalog has made this folder. Without it, this host has another disk.
+        Place::File(path) if !path.parent().is_some_and(Path::is_dir) => Err(Failure::stop(
+            format_args!("{folder} does not exist on this host; mount the table's disk"),
+        )),
+        Place::File(path) => {
+            create(url.clone(), Vec::new()).await.map_err(Failure::stop)?;
+            fs::remove_file(path).map_err(on(&url))
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Logins and refusals, with a catalog on the loopback address that has one table.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpListener;
+
+use gear_core::time::EventTime;
+use serde_json::{Value, json};
+
+use super::*;
+
+#[derive(Clone, Debug, Deserialize, Serialize, Record)]
+struct Click {
+    at: EventTime,
+    shop: Option<u32>,
+}
+
+fn table(folder: &std::path::Path) -> Value {
+    std::fs::create_dir_all(folder.join("metadata")).unwrap();
+    json!({
+        "format-version": 2, "table-uuid": "u", "location": folder, "last-updated-ms": 1,
+        "current-schema-id": 0, "default-spec-id": 0,
+        "schemas": [{"schema-id": 0, "type": "struct", "fields": [
+            {"id": 1, "name": "at", "required": true, "type": "timestamptz"},
+            {"id": 2, "name": "shop", "required": false, "type": "long"}]}],
+        "partition-specs": [{"spec-id": 0, "fields": [
+            {"source-id": 1, "field-id": 1000, "transform": "day"}]}],
+    })
+}
+
+fn serve(table: Value) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let (mut reader, mut body) = (BufReader::new(&stream), String::new());
+            let lines = (&mut reader).lines().map_while(Result::ok);
+            let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+            let len = head.iter().find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
+            reader.take(len.unwrap_or(0)).read_to_string(&mut body).unwrap();
+            let (status, answer) = match head[0].split(' ').nth(1).unwrap() {
+                "/token" if body.ends_with("client_secret=se%26same&scope=all") => {
+                    (200, json!({"access_token": "se&same"}))
+                }
+                _ if !head.iter().any(|it| it == "authorization: Bearer se&same") => {
+                    (401, json!({}))
+                }
+                "/v1/config?warehouse=lake" => (200, json!({"overrides": {"prefix": "a%7Cb/c"}})),
+                "/v1/a%7Cb/c/namespaces/x%1Fy/tables/z%2F?snapshots=refs" => {
+                    (200, json!({"metadata": table}))
+                }
+                _ => (404, json!({"error": {"message": "unknown"}})),
+            };
+            let _ = write!(stream, "HTTP/1.1 {status} Any\r\nConnection: close\r\n\r\n{answer}");
+        }
+    });
+    url
+}
+
+/// Why the job would stop at its start.
+fn refusal(catalog: Catalog, name: &str) -> Option<String> {
+    let writer = catalog.warehouse("lake").table(name).append::<Click>().into_writer().unwrap();
+    let failure = gear_connectors::internal::call(TIMEOUT, writer.check()).err()?;
+    assert!(failure.is_final(), "{failure}");
+    Some(failure.to_string())
+}
+
+#[test]
+fn a_token_comes_from_a_file_or_from_oauth_and_a_wrong_one_is_not_shown() {
+    let folder = tempfile::tempdir().unwrap();
+    let (url, path) = (serve(table(folder.path())), folder.path().join("secret"));
+    let token = format!("{url}/token");
+    for catalog in [rest(&url).token_file(&path), rest(&url).oauth(&token, "id", &path, "all")] {
+        std::fs::write(&path, "se&same\n").unwrap();
+        assert_eq!(refusal(catalog.clone(), "x.y.z/"), None);
+        assert!(refusal(catalog.clone(), "x.other").unwrap().contains("`.create()`"));
+        std::fs::write(&path, "wrong-word").unwrap();
+        let said = refusal(catalog, "x.y.z/").unwrap();
+        assert!(said.contains("401") && !said.contains("wrong-word"), "{said}");
+    }
+}
+
+#[test]
+fn a_table_that_does_not_fit_stops_the_job_at_its_start() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("secret");
+    std::fs::write(&path, "se&same").unwrap();
+    for (place, value, says) in [
+        ("/format-version", json!(3), "has format 3"),
+        ("/schemas/0/fields/1/type", json!("string"), "the column `shop` is \"string\""),
+        ("/schemas/0/fields/1/required", json!(true), "its field is an `Option`"),
+        ("/schemas/0/fields/1/name", json!("store"), "the name of the field `shop`"),
+        ("/partition-specs/0/fields/0/transform", json!("bucket[8]"), "by `bucket[8]` of `at`"),
+        ("/location", json!("/nowhere"), "does not exist on this host"),
+    ] {
+        let mut table = table(folder.path());
+        *table.pointer_mut(place).unwrap() = value;
+        let said = refusal(rest(serve(table)).token_file(&path), "x.y.z/").unwrap();
+        assert!(said.contains(says), "{said}");
+    }
+}

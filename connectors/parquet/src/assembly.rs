@@ -1,0 +1,362 @@
+//! How the columns of a file become rows for a type.
+
+use std::ops::Range;
+
+use gear_connectors::formats::avro::DEPTH_MAX;
+use gear_connectors::internal::Shape;
+use gear_connectors::internal::avro::Typed;
+use gear_connectors::internal::avro::{Logical, Time, Unit};
+use gear_connectors::internal::avro::{Named, Part, Plan};
+use gear_connectors::internal::avro::{put_bytes, put_long};
+use parquet::basic::{ConvertedType, LogicalType, Repetition, TimeUnit, Type as Physical};
+use parquet::schema::types::Type;
+use serde::de::DeserializeOwned;
+
+use super::columns::{Column, Number};
+use super::flat;
+
+/// The largest row, in bytes. With a dictionary, a few bytes can stand for any number.
+const ROW_BYTES_MAX: usize = 64 * 1_024 * 1_024;
+/// What Hive writes for a partition whose value is null.
+const NULL_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
+
+/// Says where the parts of a value come from. A level is that of a value which is there.
+enum Node {
+    Leaf { column: usize, number: Number },
+    Constant(Vec<u8>),
+    Optional { columns: Range<usize>, definition: i16, inner: Box<Self> },
+    Repeated { columns: Range<usize>, definition: i16, repetition: i16, inner: Box<Self> },
+    Fields(Vec<Self>),
+}
+
+/// Makes the rows of one file.
+pub(crate) struct Assembly {
+    /// The schema of the rows.
+    pub(crate) plan: Plan,
+    /// The indexes of the file's columns that they need.
+    pub(crate) leaves: Vec<usize>,
+    /// Those columns, if all are plain.
+    pub(crate) flat: Option<flat::Fields>,
+    root: Node,
+}
+
+impl Assembly {
+    /// For the type `T`, and the file at `path` with this schema. The error says why the type does
+    /// not fit.
+    pub(crate) fn new<T: DeserializeOwned>(
+        schema: &Type,
+        path: &str,
+        assumes_utc: bool,
+    ) -> Result<Self, String> {
+        let (shape, typed) = (Shape::of::<T>(), Typed::of::<T>().ok());
+        let mut builder =
+            Builder { plan: Plan::default(), leaves: Vec::new(), next: 0, assumes_utc };
+        let is_wanted = |name: &str| shape.fields().is_empty() || shape.fields().contains(&name);
+        let (mut fields, mut nodes) = (Vec::new(), Vec::new());
+        for column in schema.get_fields() {
+            if is_wanted(column.name()) {
+                let typed = field_of(typed.as_ref(), column.name());
+                let (part, node) = builder.field(column, typed, Levels::default())?;
+                fields.push(Named { name: column.name().to_owned(), part });
+                nodes.push(node);
+            } else {
+                builder.next += leaves_of(column);
+            }
+        }
+        // The innermost folder counts.
+        for (name, text) in path.rsplit('/').skip(1).filter_map(|folder| folder.split_once('=')) {
+            if shape.fields().contains(&name) && fields.iter().all(|field| field.name != name) {
+                let (part, value) = partition(text, field_of(typed.as_ref(), name));
+                fields.push(Named { name: name.to_owned(), part: builder.plan.add(part, None) });
+                nodes.push(Node::Constant(value));
+            }
+        }
+        if let Some(field) = Typed::lacking::<T>(&|name| fields.iter().any(|it| it.name == name)) {
+            let names: Vec<_> = schema.get_fields().iter().take(30).map(|it| it.name()).collect();
+            return Err(format!(
+                "it has no column `{field}`, but {}; correct the field's name, or make it an \
+                 `Option`",
+                names.join(", ").escape_debug()
+            ));
+        }
+        let plain = |(field, node): (&Named, &Node)| {
+            let (is_optional, node, part) = match (node, builder.plan.part(field.part)) {
+                (Node::Optional { inner, .. }, Part::Union(all)) => (true, &**inner, all[1].part),
+                _ => (false, node, field.part),
+            };
+            let Node::Leaf { number: Number::Plain, column } = node else { return None };
+            let meant = (builder.plan.part(part), builder.plan.logical(part));
+            flat::Field::new((&field.name, *column), is_optional, meant)
+        };
+        let is_struct = !shape.fields().is_empty();
+        let flat =
+            fields.iter().zip(&nodes).map(plain).collect::<Option<_>>().filter(|_| is_struct);
+        let flat = flat.map(|fields| flat::Fields::new(fields, shape.fields()));
+        // A type that is one value takes the only column, which the plan has got last.
+        if fields.len() != 1 || !matches!(shape, Shape::Other) {
+            builder.plan.add(Part::Record(fields), None);
+        }
+        Ok(Self { plan: builder.plan, leaves: builder.leaves, flat, root: Node::Fields(nodes) })
+    }
+
+    /// Appends the next row. `None` if the columns do not fit together, or if it is too large.
+    #[inline]
+    pub(crate) fn row(&self, columns: &mut [Column], row: &mut Vec<u8>) -> Option<()> {
+        self.root.put(columns, row)
+    }
+}
+
+impl Node {
+    fn put(&self, all: &mut [Column], row: &mut Vec<u8>) -> Option<()> {
+        match self {
+            Self::Leaf { column, number } => all[*column].put(*number, row)?,
+            Self::Constant(bytes) => row.extend_from_slice(bytes),
+            Self::Fields(fields) => fields.iter().try_for_each(|field| field.put(all, row))?,
+            Self::Optional { columns, definition, .. }
+            | Self::Repeated { columns, definition, .. }
+                if all[columns.start].definition()? < *definition =>
+            {
+                all[columns.clone()].iter_mut().for_each(Column::skip);
+                row.push(0);
+            }
+            Self::Optional { inner, .. } => {
+                put_long(1, row);
+                inner.put(all, row)?;
+            }
+            Self::Repeated { columns, repetition, inner, .. } => loop {
+                // Each item is a block of Avro, because the number of items is not known yet.
+                put_long(1, row);
+                inner.put(all, row).filter(|()| row.len() <= ROW_BYTES_MAX)?;
+                if all[columns.start].repetition().is_none_or(|next| next < *repetition) {
+                    row.push(0);
+                    break;
+                }
+            },
+        }
+        Some(())
+    }
+}
+
+fn leaves_of(field: &Type) -> usize {
+    if field.is_group() { field.get_fields().iter().map(|it| leaves_of(it)).sum() } else { 1 }
+}
+
+/// The schema of a value without the option, list or map around it.
+fn content(typed: &Typed) -> &Typed {
+    match typed {
+        Typed::Optional(inner) | Typed::List(inner) | Typed::Map(inner) => content(inner),
+        _ => typed,
+    }
+}
+
+fn field_of<'a>(typed: Option<&'a Typed>, name: &str) -> Option<&'a Typed> {
+    let Typed::Record(_, fields) = content(typed?) else { return None };
+    fields.iter().find(|(own, _)| own == name).map(|(_, typed)| content(typed))
+}
+
+/// The type and the encoding of the value in the name of a folder, for a field with this schema.
+fn partition(escaped: &str, typed: Option<&Typed>) -> (Part, Vec<u8>) {
+    let mut parts = escaped.split('%');
+    let mut bytes = Vec::from(parts.next().unwrap_or_default());
+    for part in parts {
+        match part.split_at_checked(2).map(|(hex, rest)| (u8::from_str_radix(hex, 16), rest)) {
+            Some((Ok(byte), rest)) => bytes.extend([byte].iter().chain(rest.as_bytes())),
+            _ => bytes.extend(b"%".iter().chain(part.as_bytes())),
+        }
+    }
+    let (text, mut value) = (String::from_utf8_lossy(&bytes), Vec::new());
+    let part = match (typed, text.parse::<i64>(), text.parse::<f64>()) {
+        _ if escaped == NULL_PARTITION => Part::Null,
+        (Some(Typed::Byte | Typed::Int | Typed::Long | Typed::Unsigned), Ok(integer), _) => {
+            put_long(integer, &mut value);
+            Part::Long
+        }
+        (Some(Typed::Float | Typed::Double), _, Ok(float)) => {
+            value.extend(float.to_le_bytes());
+            Part::Double
+        }
+        (Some(Typed::Boolean), ..) if matches!(&*text, "true" | "false") => {
+            value.push((text == "true").into());
+            Part::Boolean
+        }
+        _ => {
+            put_bytes(text.as_bytes(), &mut value);
+            Part::Text
+        }
+    };
+    (part, value)
+}
+
+/// The fields around a value: those that can be absent, the lists among them, and all.
+#[derive(Clone, Copy, Default)]
+struct Levels {
+    definition: i16,
+    repetition: i16,
+    depth: usize,
+}
+
+/// The index of a type in the plan, and its node.
+type Built = Result<(usize, Node), String>;
+
+struct Builder {
+    plan: Plan,
+    leaves: Vec<usize>,
+    /// The index of the file's next column.
+    next: usize,
+    assumes_utc: bool,
+}
+
+impl Builder {
+    /// A field with its repetition. `typed` is the schema of what the job's type has there.
+    fn field(&mut self, field: &Type, typed: Option<&Typed>, mut levels: Levels) -> Built {
+        let first = self.leaves.len();
+        match field.get_basic_info().repetition() {
+            Repetition::REQUIRED => self.value(field, typed, levels),
+            Repetition::REPEATED => self.repeated(levels, Part::Array, |builder, levels| {
+                builder.value(field, typed, levels)
+            }),
+            Repetition::OPTIONAL => {
+                levels.definition += 1;
+                let (part, inner) = self.value(field, typed, levels)?;
+                let (columns, inner) = (first..self.leaves.len(), Box::new(inner));
+                let node = Node::Optional { columns, definition: levels.definition, inner };
+                Ok((self.plan.add_optional(part), node))
+            }
+        }
+    }
+
+    fn repeated(
+        &mut self,
+        Levels { definition, repetition, depth }: Levels,
+        kind: fn(usize) -> Part,
+        item: impl FnOnce(&mut Self, Levels) -> Built,
+    ) -> Built {
+        let (first, definition, repetition) = (self.leaves.len(), definition + 1, repetition + 1);
+        let (part, inner) = item(self, Levels { definition, repetition, depth })?;
+        let (columns, inner) = (first..self.leaves.len(), Box::new(inner));
+        Ok((
+            self.plan.add(kind(part), None),
+            Node::Repeated { columns, definition, repetition, inner },
+        ))
+    }
+
+    /// A field without its repetition.
+    fn value(&mut self, field: &Type, typed: Option<&Typed>, mut levels: Levels) -> Built {
+        if field.is_primitive() {
+            return self.leaf(field, typed);
+        }
+        levels.depth += 1;
+        if levels.depth > DEPTH_MAX / 2 || field.get_fields().is_empty() {
+            return Err(format!("the column `{}` is empty or nested too deeply", shown(field)));
+        }
+        let info = field.get_basic_info();
+        let is = |logical, converted: &[_]| {
+            info.logical_type_ref() == Some(&logical) || converted.contains(&info.converted_type())
+        };
+        let is_list = is(LogicalType::List, &[ConvertedType::LIST]);
+        let is_map = is(LogicalType::Map, &[ConvertedType::MAP, ConvertedType::MAP_KEY_VALUE]);
+        if let [items] = field.get_fields()
+            && items.get_basic_info().repetition() == Repetition::REPEATED
+            && (is_list || is_map)
+        {
+            // Older programs leave out the group around an item.
+            let is_item = items.name() == "array" || items.name().ends_with("_tuple");
+            return match if items.is_group() { items.get_fields() } else { &[] } {
+                [item] if !is_item => self.repeated(levels, Part::Array, |builder, levels| {
+                    builder.field(item, typed, levels)
+                }),
+                [key, value] if is_map && is_text(key) => {
+                    self.repeated(levels, Part::Map, |builder, levels| {
+                        let (_, key) = builder.leaf(key, None)?;
+                        let (part, value) = builder.field(value, typed, levels)?;
+                        Ok((part, Node::Fields(vec![key, value])))
+                    })
+                }
+                _ => self.field(items, typed, levels),
+            };
+        }
+        let fields = field.get_fields().iter().map(|it| {
+            let (part, node) = self.field(it, field_of(typed, it.name()), levels)?;
+            Ok((Named { name: it.name().to_owned(), part }, node))
+        });
+        let (fields, nodes) = fields.collect::<Result<(Vec<_>, Vec<_>), String>>()?;
+        Ok((self.plan.add(Part::Record(fields), None), Node::Fields(nodes)))
+    }
+
+    fn leaf(&mut self, field: &Type, typed: Option<&Typed>) -> Built {
+        let (part, logical, number) = match meaning(field) {
+            (part, Some(Logical::Time(Time::Local(unit))), number) if self.assumes_utc => {
+                (part, Some(Logical::Time(Time::Utc(unit))), number)
+            }
+            (_, Some(Logical::Time(Time::Local(_))), _) if typed == Some(&Typed::Time) => {
+                return Err(format!(
+                    "the times of the column `{}` have no zone; if they are in UTC, call \
+                     `.assume_utc()` of the source; otherwise take them as a `String`, and read \
+                     that with `LocalTime::parse`",
+                    shown(field)
+                ));
+            }
+            meant => meant,
+        };
+        let column = self.leaves.len();
+        self.leaves.push(self.next);
+        self.next += 1;
+        Ok((self.plan.add(part, logical), Node::Leaf { column, number }))
+    }
+}
+
+fn shown(field: &Type) -> impl std::fmt::Display {
+    field.name().escape_debug()
+}
+
+fn is_text(key: &Type) -> bool {
+    key.is_primitive()
+        && key.get_basic_info().repetition() == Repetition::REQUIRED
+        && matches!(meaning(key).0, Part::Text)
+}
+
+/// What the values of a column are in a row. Older programs only name a converted type.
+fn meaning(field: &Type) -> (Part, Option<Logical>, Number) {
+    use ConvertedType as Converted;
+
+    let info = field.get_basic_info();
+    let unit = |unit: &TimeUnit| match unit {
+        TimeUnit::MILLIS => Unit::MILLIS,
+        TimeUnit::MICROS => Unit::MICROS,
+        TimeUnit::NANOS => Unit::NANOS,
+    };
+    let plain = match field.get_physical_type() {
+        Physical::BOOLEAN => Part::Boolean,
+        Physical::INT32 => Part::Int,
+        Physical::INT64 | Physical::INT96 => Part::Long,
+        Physical::FLOAT => Part::Float,
+        Physical::DOUBLE => Part::Double,
+        Physical::BYTE_ARRAY | Physical::FIXED_LEN_BYTE_ARRAY => Part::Bytes,
+    };
+    let time = match (info.logical_type_ref(), info.converted_type()) {
+        _ if field.get_physical_type() == Physical::INT96 => Time::Utc(Unit::MICROS),
+        (Some(LogicalType::Timestamp(it)), _) if it.is_adjusted_to_u_t_c => {
+            Time::Utc(unit(&it.unit))
+        }
+        (Some(LogicalType::Timestamp(it)), _) => Time::Local(unit(&it.unit)),
+        (Some(LogicalType::Time(it)), _) => Time::OfDay(unit(&it.unit)),
+        (_, Converted::TIMESTAMP_MILLIS) => Time::Utc(Unit::MILLIS),
+        (_, Converted::TIMESTAMP_MICROS) => Time::Utc(Unit::MICROS),
+        (_, Converted::TIME_MILLIS) => Time::OfDay(Unit::MILLIS),
+        (_, Converted::TIME_MICROS) => Time::OfDay(Unit::MICROS),
+        (_, Converted::DATE) => Time::Date,
+        (_, Converted::DECIMAL) => {
+            let scale = Some(field.get_scale().into());
+            return (Part::Bytes, Some(Logical::Decimal { scale }), Number::Digits);
+        }
+        (Some(LogicalType::Uuid), _) => return (plain, Some(Logical::Uuid), Number::Plain),
+        (_, Converted::INTERVAL) => return (plain, Some(Logical::Duration), Number::Plain),
+        (_, Converted::UINT_32) => return (Part::Long, None, Number::Unsigned),
+        (_, Converted::UINT_64) => return (Part::Unsigned, None, Number::Plain),
+        (_, Converted::UTF8 | Converted::ENUM | Converted::JSON) => {
+            return (Part::Text, None, Number::Plain);
+        }
+        _ => return (plain, None, Number::Plain),
+    };
+    (plain, Some(Logical::Time(time)), Number::Plain)
+}

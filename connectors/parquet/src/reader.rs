@@ -1,0 +1,272 @@
+//! Reads the ranges of files that one task has: one after the other, or as the engine orders them.
+
+use std::cell::Cell;
+use std::fmt;
+
+use gear_connectors::files::MALFORMED_BYTES_KEPT;
+use gear_connectors::internal::avro;
+use gear_connectors::internal::guarded;
+use gear_connectors::internal::versioned;
+use gear_core::api::Owned;
+use gear_core::api::record::Meta;
+use gear_core::api::source::{
+    Advance, Partition, Probed, ReadOrder, Samples, Source, SourceContext,
+};
+use gear_core::effect::IoErrorKind;
+use gear_core::time::{Duration, EventTime};
+use serde::de::DeserializeOwned;
+
+use super::file::{Pause, Position, Range};
+
+const TAG: u8 = b'Q';
+const VERSION: u8 = 1;
+/// Interval between looks for the answer of a server, or for the end of a pause.
+const POLL: Duration = Duration::from_millis(10);
+/// The rows that a scan gives in one turn.
+const SCANNED_ROWS: usize = 4_096;
+
+pub(crate) fn encode(position: &Position) -> Vec<u8> {
+    versioned::encode(TAG, VERSION, position).expect("postcard encodes numbers")
+}
+
+/// The file of a partition, the index of its range, and its position.
+pub(crate) fn decode(partition: &Partition) -> Result<(&str, u64, Position), String> {
+    let what = format!("the position of `{}`", partition.name);
+    let saved = partition.position.as_deref().unwrap_or_default();
+    let position = versioned::decode(TAG, VERSION, &what, saved)?;
+    let parts = partition.name.rsplit_once('#');
+    let parts = parts.and_then(|(path, index)| Some((path, index.parse().ok()?, position)));
+    parts.ok_or_else(|| versioned::damaged(&what))
+}
+
+/// Reads the partitions of a [`ParquetSource`](super::ParquetSource) that one task has.
+pub struct ParquetReader<T> {
+    assumes_utc: bool,
+    partitions: Vec<Partition>,
+    /// The partitions before this one are done.
+    unfinished: usize,
+    /// The partition that is being read.
+    number: usize,
+    range: Option<(Range, Position)>,
+    /// The partitions that come first, and whether the others are paused.
+    order: Vec<u32>,
+    pauses_others: bool,
+    /// True at the start, after the end of a partition, and after the engine has changed the order.
+    must_choose: bool,
+    /// The scan that is under way.
+    scanned: Option<(u32, Range, Position)>,
+    row: Vec<u8>,
+    /// The current record, until the engine takes it.
+    record: Cell<Option<T>>,
+    /// The bytes of the ranges that are done.
+    bytes: u64,
+    is_refused: bool,
+}
+
+impl<T> fmt::Debug for ParquetReader<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ParquetReader").field("number", &self.number).finish_non_exhaustive()
+    }
+}
+
+#[inline]
+fn record<T: DeserializeOwned>(range: &Range, row: &[u8]) -> Result<T, String> {
+    let decoded = guarded(|| avro::decode(&range.assembly().plan, row, false))?;
+    decoded.map_err(|error| match error {
+        // The byte in a row means nothing to the user.
+        gear_connectors::formats::Error::At { place, what } => match place.split_once('(') {
+            Some((_, field)) => format!("the column `{}`: {what}", field.trim_end_matches(')')),
+            None => what,
+        },
+        error => error.to_string(),
+    })
+}
+
+impl<T: Owned + DeserializeOwned> ParquetReader<T> {
+    pub(crate) const fn new(assumes_utc: bool) -> Self {
+        Self {
+            assumes_utc,
+            partitions: Vec::new(),
+            unfinished: 0,
+            number: 0,
+            range: None,
+            order: Vec::new(),
+            pauses_others: false,
+            must_choose: true,
+            scanned: None,
+            row: Vec::new(),
+            record: Cell::new(None),
+            bytes: 0,
+            is_refused: false,
+        }
+    }
+
+    /// A partition, from where the task has left it.
+    fn begin(&self, number: usize) -> Result<(Range, Position), String> {
+        let (path, index, position) = decode(&self.partitions[number])?;
+        Ok((Range::new(path.into(), index, self.assumes_utc), position))
+    }
+
+    /// Saves the position of the present partition, and frees its row group.
+    fn leave(&mut self) {
+        if let Some((range, position)) = self.range.take() {
+            self.partitions[self.number].position = Some(encode(&position));
+            self.bytes += range.bytes_read();
+        }
+    }
+
+    /// Chooses the partition to read, or returns that the task ends or waits. It leaves a range
+    /// half read only for a pause, because it then has to decode its row group again.
+    #[cold]
+    fn choose(&mut self, cx: &SourceContext<'_>) -> Result<Option<Advance>, String> {
+        let is_open = |number: &usize| self.partitions.get(*number).is_some_and(|it| !it.done);
+        let Some(unfinished) = (self.unfinished..self.partitions.len()).find(is_open) else {
+            return Ok(Some(Advance::End));
+        };
+        let may_go_on = !self.pauses_others || self.order.contains(&(self.number as u32));
+        if self.range.is_none() || !may_go_on {
+            let first = self.order.iter().map(|number| *number as usize).find(is_open);
+            let Some(next) = first.or((!self.pauses_others).then_some(unfinished)) else {
+                return Ok(Some(Advance::Wait(cx.now + POLL)));
+            };
+            self.leave();
+            (self.number, self.range) = (next, Some(self.begin(next)?));
+        }
+        (self.unfinished, self.must_choose) = (unfinished, false);
+        Ok(None)
+    }
+
+    #[cold]
+    fn without_row(&mut self, pause: Pause, cx: &SourceContext<'_>) -> Result<Advance, String> {
+        let (range, _) = self.range.as_ref().expect("a range has paused");
+        match pause {
+            Pause::Busy => Ok(Advance::Wait(cx.now)),
+            Pause::Io(error) if error.kind == IoErrorKind::Unavailable => {
+                Ok(Advance::Wait(cx.now + POLL))
+            }
+            Pause::Io(error) => Err(error.to_string()),
+            Pause::Refused(reason) => {
+                self.is_refused = true;
+                Err(format!("the file `{}` cannot be read: {reason}", range.path.escape_debug()))
+            }
+            Pause::End => {
+                self.leave();
+                (self.partitions[self.number].done, self.must_choose) = (true, true);
+                Ok(Advance::PartitionEnd(self.number as u32))
+            }
+        }
+    }
+
+    /// The quarantine gets the row as JSON.
+    #[cold]
+    fn malformed(&self, reason: &str) -> Advance {
+        let (range, Position { group, rows, .. }) = self.range.as_ref().expect("it has a row");
+        let json = record::<serde_json::Value>(range, &self.row);
+        let mut bytes = json.map_or_else(|_| self.row.clone(), |json| json.to_string().into());
+        bytes.truncate(MALFORMED_BYTES_KEPT);
+        let position = format!("row {rows} of row group {}", group + 1);
+        let reason = format!("{position} of `{}`: {reason}", range.path);
+        Advance::Malformed { partition: self.number as u32, position, bytes, reason }
+    }
+}
+
+impl<T: Owned + DeserializeOwned> Source for ParquetReader<T> {
+    type Out = T;
+
+    fn open(&mut self, partitions: &[Partition], _: &mut SourceContext<'_>) -> Result<(), String> {
+        self.partitions = partitions.to_vec();
+        Ok(())
+    }
+
+    fn scan(
+        &mut self,
+        partition: u32,
+        samples: &mut dyn Samples<T>,
+        cx: &mut SourceContext<'_>,
+    ) -> Probed {
+        let (mut range, mut position) = match self.scanned.take() {
+            Some((scanned, range, position)) if scanned == partition => (range, position),
+            _ => match self.begin(partition as usize) {
+                Ok(begun) => begun,
+                Err(_) => return Probed::Unknown,
+            },
+        };
+        let (mut row, mut at) = (Vec::new(), cx.now);
+        for _ in 0..SCANNED_ROWS {
+            let found = match range.row::<T>(&mut position, &mut row, cx.files) {
+                Ok(found) => found.or_else(|| record(&range, &row).ok()),
+                Err(Pause::Busy) => break,
+                Err(Pause::End) => return Probed::Done,
+                Err(Pause::Io(error)) if error.kind == IoErrorKind::Unavailable => {
+                    at = cx.now + POLL;
+                    break;
+                }
+                Err(Pause::Io(_) | Pause::Refused(_)) => return Probed::Unknown,
+            };
+            if let Some(record) = found {
+                samples.take(0, Meta { at: EventTime::MIN, partition }, record);
+            }
+        }
+        self.scanned = Some((partition, range, position));
+        Probed::Later(at)
+    }
+
+    fn set_order(&mut self, order: ReadOrder<'_>) -> bool {
+        order.partitions.clone_into(&mut self.order);
+        (self.pauses_others, self.must_choose) = (order.pauses_others, true);
+        true
+    }
+
+    #[inline]
+    fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
+        if self.must_choose
+            && let Some(advance) = self.choose(cx)?
+        {
+            return Ok(advance);
+        }
+        let (range, position) = self.range.as_mut().expect("a partition has been chosen");
+        let decoded = match range.row::<T>(position, &mut self.row, cx.files) {
+            Ok(Some(record)) => Ok(record),
+            Ok(None) => record(range, &self.row).inspect(|_| range.make_all_rows()),
+            Err(pause) => return self.without_row(pause, cx),
+        };
+        Ok(match decoded {
+            Ok(record) => {
+                self.record.set(Some(record));
+                Advance::Record
+            }
+            Err(reason) => self.malformed(&reason),
+        })
+    }
+
+    #[inline]
+    fn current(&self) -> (Meta, T) {
+        // The engine asks a second time only after a panic, so the record is not cloned for that.
+        let record = self.record.take().unwrap_or_else(|| {
+            let (range, _) = self.range.as_ref().expect("it has a row");
+            let again = range.peeked().or_else(|| record(range, &self.row).ok());
+            again.expect("the row was decoded before")
+        });
+        (Meta { at: EventTime::MIN, partition: self.number as u32 }, record)
+    }
+
+    fn positions(&self) -> Vec<Partition> {
+        let mut partitions = self.partitions.clone();
+        if let Some((_, position)) = &self.range {
+            partitions[self.number].position = Some(encode(position));
+        }
+        partitions
+    }
+
+    fn has_failed_for_good(&self) -> bool {
+        self.is_refused
+    }
+
+    fn is_unread(&self, partition: u32) -> bool {
+        self.partitions.get(partition as usize).is_some_and(|partition| !partition.done)
+    }
+
+    fn bytes_read(&self) -> u64 {
+        self.bytes + self.range.as_ref().map_or(0, |(range, _)| range.bytes_read())
+    }
+}

@@ -1,0 +1,118 @@
+//! The source for files of Parquet. A partition is a range of a file, so a job starts without
+//! reading any footer.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::marker::PhantomData;
+
+use gear_connectors::internal::leave_out;
+use gear_core::api::source::{Partition, SourceConnector, TimeOrder, begins_at};
+use gear_core::api::{FileInfo, Files, Owned};
+use gear_core::effect::{IoError, IoErrorKind};
+use gear_core::time::WallTime;
+use serde::de::DeserializeOwned;
+
+use super::file::{Position, RANGE_BYTES};
+use super::reader::{ParquetReader, decode, encode};
+
+/// Reads files of Parquet as records of the type `T`. Each pattern is a file, a folder or a glob.
+///
+/// Fields find their columns by name, and other columns are not read. A folder such as `day=7` in a
+/// file's path gives its value to a field `day` that the file lacks. Timestamps, dates, decimals
+/// and UUIDs are converted [as for Avro](gear_connectors::formats::avro::Schema). A row that the
+/// type does not accept is quarantined. A file that is damaged, or lacks a column without a
+/// default, ends the job.
+pub fn parquet_source<T: Owned + DeserializeOwned>(
+    patterns: impl IntoIterator<Item = impl Into<String>>,
+) -> ParquetSource<T> {
+    let patterns = patterns.into_iter().map(Into::into).collect();
+    ParquetSource { patterns, assumes_utc: false, records: PhantomData }
+}
+
+/// A source for files of Parquet; made by [`parquet_source`].
+pub struct ParquetSource<T> {
+    patterns: Vec<String>,
+    assumes_utc: bool,
+    records: PhantomData<fn() -> T>,
+}
+
+impl<T> ParquetSource<T> {
+    /// Takes timestamps without a zone, which pandas and DuckDB write by default, for times in UTC.
+    #[must_use]
+    pub const fn assume_utc(mut self) -> Self {
+        self.assumes_utc = true;
+        self
+    }
+
+    /// The files, each once. Some programs leave empty ones.
+    fn list(&self, files: &mut dyn Files) -> Result<Vec<FileInfo>, IoError> {
+        let lists = self.patterns.iter().map(|pattern| files.list(pattern));
+        let mut found = lists.collect::<Result<Vec<_>, _>>()?.concat();
+        leave_out(&self.patterns, &mut found);
+        found.sort_by(|one, other| one.path.cmp(&other.path));
+        found.dedup_by(|one, other| one.path == other.path);
+        if let Some(pipe) = found.iter().find(|file| file.len == gear_connectors::internal::ONCE) {
+            let reason = "Parquet cannot be read from a pipe, because its schema is at its end";
+            return Err(gear_connectors::internal::io_error(
+                &pipe.path,
+                reason,
+                IoErrorKind::Other,
+            ));
+        }
+        found.retain(|file| file.len > 0);
+        Ok(found)
+    }
+}
+
+impl<T> fmt::Debug for ParquetSource<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ParquetSource").field("patterns", &self.patterns).finish_non_exhaustive()
+    }
+}
+
+impl<T: Owned + DeserializeOwned> SourceConnector for ParquetSource<T> {
+    type Source = ParquetReader<T>;
+
+    fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {
+        let ranges = |FileInfo { path, len, .. }| {
+            let position = encode(&Position { len, ..Position::default() });
+            let indexes = 0..len.div_ceil(RANGE_BYTES);
+            indexes.map(move |index| begins_at(&format!("{path}#{index}"), &position))
+        };
+        Ok(self.list(files)?.into_iter().flat_map(ranges).collect())
+    }
+
+    fn source(&self) -> ParquetReader<T> {
+        ParquetReader::new(self.assumes_utc)
+    }
+
+    fn kind(&self) -> Option<&'static str> {
+        Some("parquet")
+    }
+
+    fn has_event_time(&self) -> bool {
+        false
+    }
+
+    fn is_typed(&self) -> bool {
+        true
+    }
+
+    fn time_order(&self) -> TimeOrder {
+        TimeOrder::Unsorted
+    }
+
+    fn changed(
+        &self,
+        read: &[Partition],
+        _: WallTime,
+        files: &mut dyn Files,
+    ) -> Result<Option<String>, IoError> {
+        let read = read.iter().filter_map(|partition| decode(partition).ok());
+        let lens: BTreeMap<_, _> = read.map(|(path, _, position)| (path, position.len)).collect();
+        Ok(self.list(files)?.iter().find_map(|file| match lens.get(&*file.path) {
+            None => Some(format!("{} is new", file.path)),
+            Some(len) => (*len != file.len).then(|| format!("{} has changed", file.path)),
+        }))
+    }
+}

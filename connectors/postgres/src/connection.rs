@@ -1,0 +1,294 @@
+//! A connection to the server. The crate `postgres-protocol` knows the logins and the quoting. The
+//! client that is built on it has no replication, so this one connection serves sinks too.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use gear_connectors::internal::secret_in;
+use gear_connectors::kit::Failure;
+use postgres_protocol::authentication::md5_hash;
+use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use postgres_protocol::message::frontend;
+use rustix::net::sockopt;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName};
+use tokio::io::{
+    AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf,
+};
+use tokio::net::TcpStream;
+
+use super::Database;
+use super::address::Address;
+use super::error::{Error, Result, stop, unexpected};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// After this silence, and between further probes, the kernel asks whether the server is there.
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// The bytes that one read can take, and that one message of `COPY` gets.
+const CHUNK_BYTES: usize = 256 * 1_024;
+/// The server's own limit for a message.
+const MESSAGE_BYTES_MAX: usize = 1 << 30;
+/// The text of values must not depend on the settings of a server or a role. Notices could fill the
+/// socket while rows are sent.
+const SETTINGS: &str = "SET DateStyle = ISO; SET TimeZone = UTC; SET IntervalStyle = postgres; \
+    SET extra_float_digits = 3; SET bytea_output = hex; SET client_min_messages = error; \
+    SET statement_timeout = 0";
+
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Stream for S {}
+
+/// The rows of a query. Null is an empty text.
+pub(crate) type Rows = Vec<Vec<String>>;
+
+pub(crate) struct Connection {
+    pub(crate) incoming: Incoming,
+    pub(crate) outgoing: WriteHalf<Box<dyn Stream>>,
+}
+
+pub(crate) struct Incoming {
+    stream: ReadHalf<Box<dyn Stream>>,
+    buffer: BytesMut,
+}
+
+impl Incoming {
+    /// The kind and the body of the next message, if all of it has arrived.
+    #[inline]
+    pub(crate) fn buffered(&mut self) -> Result<Option<(u8, Bytes)>> {
+        let Some([kind, len @ ..]) = self.buffer.first_chunk::<5>().copied() else {
+            return Ok(None);
+        };
+        let len = (u32::from_be_bytes(len) as usize).checked_sub(4);
+        let len = len.filter(|len| *len <= MESSAGE_BYTES_MAX).ok_or_else(unexpected)?;
+        if self.buffer.len() < 5 + len {
+            return Ok(None);
+        }
+        self.buffer.advance(5);
+        Ok(Some((kind, self.buffer.split_to(len).freeze())))
+    }
+
+    /// Waits for the next message. Nothing is lost if the wait is given up.
+    pub(crate) async fn next(&mut self) -> Result<(u8, Bytes)> {
+        loop {
+            if let Some(message) = self.buffered()? {
+                return Ok(message);
+            }
+            // Memory follows what has arrived, and not what a message claims.
+            if self.buffer.capacity() - self.buffer.len() < CHUNK_BYTES / 4 {
+                self.buffer.reserve(CHUNK_BYTES.max(self.buffer.len()));
+            }
+            if self.stream.read_buf(&mut self.buffer).await? == 0 {
+                return Err(Error::Other(Failure::again("the server has closed the connection")));
+            }
+        }
+    }
+}
+
+impl Connection {
+    /// Logs in. A connection for replication takes queries too.
+    pub(crate) async fn open(database: &Database, is_for_replication: bool) -> Result<Self> {
+        let address = database.address.as_ref().or_else(stop)?;
+        let opened = async {
+            let (stream, outgoing) = tokio::io::split(dial(address, database).await?);
+            let incoming = Incoming { stream, buffer: BytesMut::new() };
+            let mut connection = Self { incoming, outgoing };
+            let mut settings = vec![("user", &*address.user), ("database", &*address.database)];
+            settings.extend([("client_encoding", "UTF8"), ("application_name", "gear")]);
+            settings.extend(is_for_replication.then_some(("replication", "database")));
+            connection.send(|out| frontend::startup_message(settings, out)).await?;
+            connection.log_in(&address.user, database.password.as_deref()).await?;
+            connection.finish().await?;
+            connection.query(SETTINGS).await?;
+            Ok(connection)
+        };
+        let late = |_| Error::Other(Failure::again("the server has not answered within 10 s"));
+        tokio::time::timeout(CONNECT_TIMEOUT, opened).await.map_err(late)?
+    }
+
+    async fn log_in(&mut self, user: &str, path: Option<&Path>) -> Result<()> {
+        let password = || match path {
+            Some(path) => secret_in(path).or_else(stop),
+            None => stop("the server wants a password; give it with `.password_file(..)`"),
+        };
+        let mut scram = None;
+        loop {
+            let body = match self.incoming.next().await? {
+                (b'R', body) => body,
+                (b'E', body) => return Err(Error::of(&body)),
+                _ => return Err(unexpected()),
+            };
+            let (step, rest) = body.split_first_chunk().ok_or_else(unexpected)?;
+            match (u32::from_be_bytes(*step), &mut scram) {
+                (0, None) => return Ok(()),
+                (step @ (3 | 5), None) => {
+                    let mut word = password()?;
+                    if step == 5 {
+                        let salt = rest.try_into().map_err(|_| unexpected())?;
+                        word = md5_hash(user.as_bytes(), word.as_bytes(), salt);
+                    }
+                    self.send(|out| frontend::password_message(word.as_bytes(), out)).await?;
+                }
+                (10, None) => {
+                    let it =
+                        ScramSha256::new(password()?.as_bytes(), ChannelBinding::unsupported());
+                    let first = scram.insert(it).message();
+                    self.send(|out| frontend::sasl_initial_response(SCRAM_SHA_256, first, out))
+                        .await?;
+                }
+                (11, Some(it)) => {
+                    it.update(rest)?;
+                    self.send(|out| frontend::sasl_response(it.message(), out)).await?;
+                }
+                (12, Some(it)) => {
+                    it.finish(rest)?;
+                    scram = None;
+                }
+                _ => {
+                    return stop(
+                        "the server wants another login than a password; change pg_hba.conf",
+                    );
+                }
+            }
+        }
+    }
+
+    async fn send(
+        &mut self,
+        write: impl FnOnce(&mut BytesMut) -> std::io::Result<()>,
+    ) -> Result<()> {
+        let mut message = BytesMut::new();
+        write(&mut message).or_else(|_| stop("a name or a password contains a zero byte"))?;
+        self.outgoing.write_all(&message).await?;
+        Ok(self.outgoing.flush().await?)
+    }
+
+    /// Runs statements, and returns the rows of all of them.
+    pub(crate) async fn query(&mut self, sql: &str) -> Result<Rows> {
+        self.send(|out| frontend::query(sql, out)).await?;
+        self.finish().await
+    }
+
+    /// The first row of a query, if it has one.
+    pub(crate) async fn row<const N: usize>(&mut self, sql: &str) -> Result<Option<[String; N]>> {
+        self.query(sql).await?.into_iter().next().map(columns).transpose()
+    }
+
+    /// Runs statements, one of which is `COPY .. FROM STDIN` and takes these rows.
+    pub(crate) async fn copy_in(&mut self, sql: &str, rows: &[u8]) -> Result<()> {
+        // If a statement fails, the server drops the rows that follow.
+        self.send(|out| frontend::query(sql, out)).await?;
+        for chunk in rows.chunks(CHUNK_BYTES) {
+            self.outgoing.write_all(&copy_data(chunk)).await?;
+        }
+        self.send(|out| {
+            frontend::copy_done(out);
+            Ok(())
+        })
+        .await?;
+        self.finish().await.map(drop)
+    }
+
+    /// Begins `COPY .. TO STDOUT` or a replication. Its data follow as messages of the kind `d`.
+    pub(crate) async fn begin_copy(&mut self, sql: &str) -> Result<()> {
+        self.send(|out| frontend::query(sql, out)).await?;
+        loop {
+            match self.incoming.next().await? {
+                (b'H' | b'W', _) => return Ok(()),
+                (b'E', body) => return Err(Error::of(&body)),
+                (b'Z', _) => return Err(unexpected()),
+                _ => {}
+            }
+        }
+    }
+
+    /// Reads until the server is ready for the next query.
+    pub(crate) async fn finish(&mut self) -> Result<Rows> {
+        let (mut rows, mut error) = (Vec::new(), None);
+        loop {
+            match self.incoming.next().await {
+                Ok((b'D', body)) => rows.push(values(&body).ok_or_else(unexpected)?),
+                Ok((b'E', body)) => error = error.or_else(|| Some(Error::of(&body))),
+                Ok((b'Z', _)) => return error.map_or(Ok(rows), Err),
+                Ok(_) => {}
+                Err(closed) => return Err(error.unwrap_or(closed)),
+            }
+        }
+    }
+}
+
+/// A row that must have this many columns.
+pub(crate) fn columns<const N: usize>(row: Vec<String>) -> Result<[String; N]> {
+    row.try_into().map_err(|_| unexpected())
+}
+
+/// The message `CopyData`.
+pub(crate) fn copy_data(body: &[u8]) -> BytesMut {
+    let mut message = BytesMut::with_capacity(5 + body.len());
+    message.put_u8(b'd');
+    message.put_u32(4 + body.len() as u32);
+    message.put_slice(body);
+    message
+}
+
+/// Decodes the message `DataRow`.
+fn values(mut body: &[u8]) -> Option<Vec<String>> {
+    let count = body.try_get_u16().ok()?;
+    let value = |_| {
+        let len = usize::try_from(body.try_get_i32().ok()?).unwrap_or(0);
+        Some(String::from_utf8_lossy(body.split_off(..len)?).into_owned())
+    };
+    (0..count).map(value).collect()
+}
+
+async fn dial(address: &Address, database: &Database) -> Result<Box<dyn Stream>> {
+    let mut stream = TcpStream::connect((address.bare_host(), address.port)).await?;
+    stream.set_nodelay(true)?;
+    // Statements have no time limit, so only this notices a server that has vanished.
+    let _ = sockopt::set_socket_keepalive(&stream, true)
+        .and_then(|()| sockopt::set_tcp_keepidle(&stream, KEEP_ALIVE))
+        .and_then(|()| sockopt::set_tcp_keepintvl(&stream, KEEP_ALIVE));
+    let by_default = database.authority.is_some() || !address.is_this_machine();
+    if !address.is_encrypted.unwrap_or(by_default) {
+        return Ok(Box::new(stream));
+    }
+    let mut request = BytesMut::new();
+    frontend::ssl_request(&mut request);
+    stream.write_all(&request).await?;
+    match stream.read_u8().await? {
+        b'S' => {}
+        b'N' => {
+            return stop(
+                "the server has no TLS; switch it on, or add `?sslmode=disable` to the URL",
+            );
+        }
+        _ => return Err(unexpected()),
+    }
+    let name = ServerName::try_from(address.bare_host().to_owned()).or_else(stop)?;
+    let connector = tokio_rustls::TlsConnector::from(tls(database.authority.as_deref())?);
+    match connector.connect(name, stream).await {
+        Ok(stream) => Ok(Box::new(stream)),
+        Err(error) => match error.get_ref().and_then(|it| it.downcast_ref()) {
+            Some(rustls::Error::InvalidCertificate(why)) => stop(format_args!(
+                "the server's certificate is not trusted ({why}); give its authority with \
+                 `.ca_file(..)`, and use the name of the host that it has"
+            )),
+            _ => Err(error.into()),
+        },
+    }
+}
+
+fn tls(authority: Option<&Path>) -> Result<Arc<rustls::ClientConfig>> {
+    let certificates = match authority {
+        Some(path) => CertificateDer::pem_file_iter(path)
+            .and_then(Iterator::collect)
+            .or_else(|error| stop(format_args!("{}: {error}", path.display())))?,
+        None => rustls_native_certs::load_native_certs().certs,
+    };
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(certificates);
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder = rustls::ClientConfig::builder_with_provider(provider);
+    let builder = builder.with_safe_default_protocol_versions().or_else(stop)?;
+    Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
+}

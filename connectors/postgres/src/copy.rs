@@ -1,0 +1,85 @@
+//! The text format of `COPY`: a line for each row, tabs between values, and backslashes.
+
+use std::borrow::Cow;
+
+pub(crate) const NULL: &[u8] = b"\\N";
+
+/// The values of a row; `None` is null.
+pub(crate) type Values<'a> = Vec<Option<Cow<'a, str>>>;
+
+/// Escapes the value that begins at this place and ends with `out`. False if it has a zero byte,
+/// which no text in PostgreSQL can have.
+#[inline]
+pub(crate) fn escape(out: &mut Vec<u8>, begin: usize) -> bool {
+    // Without an early end, the compiler checks many bytes at once.
+    if !out[begin..].iter().fold(false, |found, byte| found | (*byte < b' ') | (*byte == b'\\')) {
+        return true;
+    }
+    for byte in out.split_off(begin) {
+        match byte {
+            0 => return false,
+            b'\\' => out.extend(b"\\\\"),
+            b'\t' => out.extend(b"\\t"),
+            b'\n' => out.extend(b"\\n"),
+            b'\r' => out.extend(b"\\r"),
+            _ => out.push(byte),
+        }
+    }
+    true
+}
+
+/// Decodes a line without its end.
+#[inline]
+pub(crate) fn values(line: &str) -> Values<'_> {
+    let value = |text: &'_ str| {
+        let mut chars = text.chars();
+        let next = || match chars.next()? {
+            '\\' => chars.next().map(|escaped| match escaped {
+                'b' => '\x08',
+                'f' => '\x0c',
+                'n' => '\n',
+                'r' => '\r',
+                't' => '\t',
+                'v' => '\x0b',
+                other => other,
+            }),
+            other => Some(other),
+        };
+        std::iter::from_fn(next).collect()
+    };
+    if !line.contains('\\') {
+        return line.split('\t').map(|text| Some(text.into())).collect();
+    }
+    let decode = |text| match text {
+        "\\N" => None,
+        _ if text.contains('\\') => Some(Cow::Owned(value(text))),
+        _ => Some(Cow::Borrowed(text)),
+    };
+    line.split('\t').map(decode).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn what_is_escaped_is_read_back(
+            texts in prop::collection::vec("[\\\\N.a\t\n\r\x08é]{0,6}", 1..4),
+        ) {
+            let mut line = Vec::new();
+            for text in &texts {
+                let begin = line.len();
+                line.extend(text.bytes());
+                prop_assert!(escape(&mut line, begin));
+                line.push(b'\t');
+            }
+            line.extend(NULL);
+            prop_assert!(!line.contains(&b'\n'));
+            let expected: Vec<_> = texts.iter().map(|it| Some(it.into())).chain([None]).collect();
+            prop_assert_eq!(values(str::from_utf8(&line).unwrap()), expected);
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! What a server refuses, and whether another try can help.
+
+use std::fmt;
+
+use gear_connectors::kit::Failure;
+use gear_core::escape::one_line;
+
+/// How much of each part of a server's message is kept. It can quote a whole row.
+const CHARACTERS_MAX: usize = 400;
+
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
+#[derive(Debug)]
+pub(crate) enum Error {
+    /// The server's own message, with its SQLSTATE.
+    Server {
+        code: String,
+        text: String,
+    },
+    Other(Failure),
+}
+
+pub(crate) fn stop<T>(reason: impl fmt::Display) -> Result<T> {
+    Err(Error::Other(Failure::stop(reason)))
+}
+
+/// The error for a message that the protocol does not allow.
+pub(crate) fn unexpected() -> Error {
+    Error::Other(Failure::again("the server's answer is not one of PostgreSQL's protocol"))
+}
+
+impl Error {
+    /// Decodes the server's message `ErrorResponse`.
+    pub(crate) fn of(body: &[u8]) -> Self {
+        let field = |kind: u8| {
+            let found = body.split(|byte| *byte == 0).find_map(|it| it.strip_prefix(&[kind]))?;
+            let text: String =
+                String::from_utf8_lossy(found).chars().take(CHARACTERS_MAX).collect();
+            Some(one_line(text))
+        };
+        // The message, its detail, where it happened, and the hint.
+        let parts: Vec<_> = b"MDWH".iter().filter_map(|kind| field(*kind)).collect();
+        Self::Server { code: field(b'C').unwrap_or_default(), text: parts.join("; ") }
+    }
+
+    /// True if the server has refused with one of these codes, or classes of codes.
+    pub(crate) fn is(&self, codes: &[&str]) -> bool {
+        matches!(self, Self::Server { code, .. } if codes.iter().any(|it| code.starts_with(it)))
+    }
+
+    /// True if the fault is in a row: a wrong value, a broken constraint, a value too large for an
+    /// index, or the exception of a trigger.
+    pub(crate) fn is_of_row(&self) -> bool {
+        self.is(&["22", "23", "54000", "P0001"])
+    }
+
+    /// True if a statement has waited too long for a lock.
+    pub(crate) fn is_of_lock(&self) -> bool {
+        self.is(&["55P03"])
+    }
+
+    /// Adds what to do.
+    pub(crate) fn advise(self, remedy: impl fmt::Display) -> Self {
+        match self {
+            Self::Server { code, text } => Self::Server { code, text: format!("{text}; {remedy}") },
+            other @ Self::Other(_) => other,
+        }
+    }
+
+    pub(crate) fn advise_on_lock(self, remedy: &str) -> Self {
+        if self.is_of_lock() { self.advise(remedy) } else { self }
+    }
+
+    /// A refused login ends the job, unless it has worked before: a password can be renewed.
+    pub(crate) fn failure(self, has_worked: bool) -> Failure {
+        // A lost connection, a rolled back transaction, a lack of resources, a server that stops or
+        // starts, a standby, a slot in use, a lock, and a transaction that was idle for too long.
+        let passes = self.is(&["08", "40", "53", "57", "25006", "55006", "55P03", "25P03"])
+            || has_worked && self.is(&["28"]);
+        match self {
+            Self::Other(failure) => failure,
+            Self::Server { text, .. } if passes => Failure::again(text),
+            Self::Server { text, .. } => Failure::stop(text),
+        }
+    }
+}
+
+impl From<std::io::Error> for Error {
+    fn from(error: std::io::Error) -> Self {
+        Self::Other(error.into())
+    }
+}

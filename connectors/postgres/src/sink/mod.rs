@@ -1,0 +1,266 @@
+//! The sinks. Rows are staged as the text of `COPY`, and one transaction delivers a batch.
+
+mod delivery;
+mod line;
+
+use std::cell::RefCell;
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use gear_connectors::internal::avro::Plan;
+use gear_connectors::internal::avro::Typed;
+use gear_connectors::internal::avro::encode;
+use gear_connectors::internal::versioned;
+use gear_connectors::kit::{self, Batch, Failure, KitSink, Refused, Writer};
+use gear_core::api::Record;
+use gear_core::api::sink::{Sink, SinkConnector};
+use serde::{Deserialize, Serialize};
+
+use super::connection::Connection;
+use super::error::{Result, stop};
+use super::table::Table;
+use super::{Change, Database};
+use delivery::Delivery;
+
+const TAG: u8 = b'P';
+const VERSION: u8 = 1;
+const BATCH_BYTES: u64 = 16 * 1_024 * 1_024;
+/// A table with many indexes or slow triggers can take minutes for a full batch.
+const TIMEOUT: Duration = Duration::from_secs(600);
+
+/// What the rows of a batch do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Mode {
+    Append,
+    Upsert,
+    /// As `Upsert`, and each line begins with a value that is true if it deletes its key.
+    Apply,
+}
+
+/// Describes the lines of a batch. It is saved with them.
+#[derive(Debug, Serialize, Deserialize)]
+struct Layout {
+    mode: Mode,
+    columns: Vec<String>,
+}
+
+impl Database {
+    /// A sink that adds a row to this table for each record. Fields find their columns by name.
+    ///
+    /// Serde tells the fields of a type only to a reader, so the type also needs `Deserialize`.
+    #[must_use]
+    pub fn append<T: Record>(&self, table: &str) -> KitSink<TableWriter<T>>
+    where
+        for<'a> T::View<'a>: Serialize + Deserialize<'a>,
+    {
+        self.sink::<T, T>(table, Mode::Append, |rows, row, out| rows.write(row, out))
+    }
+
+    /// A sink that keeps the last record of each primary key in this table. All records of a key
+    /// must come to one task, as they do after an operator with this key.
+    #[must_use]
+    pub fn upsert<T: Record>(&self, table: &str) -> impl SinkConnector<Sink: Sink<In = T>> + use<T>
+    where
+        for<'a> T::View<'a>: Serialize + Deserialize<'a>,
+    {
+        // The type hides `batch_after`: after scaling, an open batch could come behind newer rows.
+        self.sink::<T, T>(table, Mode::Upsert, |rows, row, out| rows.write(row, out))
+    }
+
+    /// As [`Self::upsert`], for changes: it also deletes rows.
+    #[must_use]
+    pub fn apply<T: Record>(
+        &self,
+        table: &str,
+    ) -> impl SinkConnector<Sink: Sink<In = Change<T>>> + use<T>
+    where
+        for<'a> T::View<'a>: Serialize + Deserialize<'a>,
+    {
+        self.sink::<T, Change<T>>(table, Mode::Apply, |rows, change, out| {
+            // An update may have changed the key. If not, only its new row counts.
+            for (deletes, row) in [(b"t\t", change.before()), (b"f\t", change.after())] {
+                let Some(row) = row else { continue };
+                out.extend(deletes);
+                rows.write(row, out)?;
+            }
+            Ok(())
+        })
+    }
+
+    fn sink<T: Record, In: Record>(
+        &self,
+        table: &str,
+        mode: Mode,
+        write: Write<In>,
+    ) -> KitSink<TableWriter<In>>
+    where
+        for<'a> T::View<'a>: Deserialize<'a>,
+    {
+        let rows = Typed::of::<T::View<'static>>().and_then(|typed| {
+            let plan = typed.plan();
+            match typed {
+                Typed::Record(_, fields) if !fields.is_empty() => Ok(Rows { plan, fields }),
+                _ => Err("its records must be structs, whose fields name the columns".to_owned()),
+            }
+        });
+        let writer = TableWriter {
+            database: self.clone(),
+            table: table.to_owned(),
+            mode,
+            rows,
+            write,
+            idle: Mutex::default(),
+            has_worked: AtomicBool::new(false),
+            records: PhantomData,
+        };
+        kit::sink(writer).batch_bytes(BATCH_BYTES).timeout(TIMEOUT)
+    }
+}
+
+type Write<In> = fn(&Rows, &<In as Record>::View<'_>, &mut Vec<u8>) -> Result<(), String>;
+
+/// The type of the rows.
+struct Rows {
+    plan: Plan,
+    fields: Vec<(String, Typed)>,
+}
+
+impl Rows {
+    #[inline]
+    fn write(&self, row: &impl Serialize, out: &mut Vec<u8>) -> Result<(), String> {
+        thread_local!(static AVRO: RefCell<Vec<u8>> = RefCell::default());
+        AVRO.with_borrow_mut(|avro| {
+            avro.clear();
+            encode(&self.plan, row, avro);
+            line::write(&self.fields, avro, out)
+        })
+    }
+
+    /// Finds what would make the server refuse each row.
+    fn check(&self, table: &Table) -> Result<()> {
+        for (name, typed) in &self.fields {
+            let Some(column) = table.column(name).filter(|it| !it.is_generated) else {
+                return stop(format_args!(
+                    "the table lacks a column for the field `{name}`, or generates it; add the \
+                     column, or give the field `#[serde(rename = \"..\")]`"
+                ));
+            };
+            // The categories of `pg_type`. A column of text takes all.
+            let (categories, fitting) = match typed.required() {
+                Typed::Text => continue,
+                Typed::Boolean => ("BS", "boolean"),
+                Typed::Time => ("DS", "timestamptz"),
+                Typed::Bytes => ("US", "bytea"),
+                list @ Typed::List(_) if line::is_array(list) => ("AS", "an array"),
+                Typed::List(_) | Typed::Map(_) | Typed::Record(..) => ("US", "jsonb"),
+                _ => ("NUS", "a number"),
+            };
+            if !categories.contains(&column.category) {
+                return stop(format_args!(
+                    "the column `{name}` has the type {}, and its field needs {fitting}; change \
+                     one of them. A `String` can be written to any column",
+                    column.type_sql
+                ));
+            }
+        }
+        let has_field = |name: &str| self.fields.iter().any(|(own, _)| own == name);
+        match table.columns.iter().find(|it| it.is_required && !has_field(&it.name)) {
+            Some(column) => stop(format_args!(
+                "the column `{}` cannot be null, and no field has its name; add the field, or give \
+                 the column a default",
+                column.name
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Writes to a table; made by [`Database::append`].
+pub struct TableWriter<In: Record> {
+    database: Database,
+    table: String,
+    mode: Mode,
+    /// A type without a schema stops the job at its start.
+    rows: Result<Rows, String>,
+    write: Write<In>,
+    /// At most one for each task of the process.
+    idle: Mutex<Vec<Connection>>,
+    has_worked: AtomicBool,
+    records: PhantomData<fn(In)>,
+}
+
+impl<In: Record> TableWriter<In> {
+    fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Delivers a batch, or checks that one could be delivered. A failure closes the connection,
+    /// which ends its transaction.
+    async fn call(&self, layout: &[u8], batch: Option<&Batch<'_>>) -> Result<(), Failure> {
+        let called = async {
+            let rows = self.rows.as_ref().or_else(stop)?;
+            let layout =
+                versioned::decode(TAG, VERSION, "a batch's layout", layout).or_else(stop)?;
+            let idle = self.idle().pop();
+            let mut connection = match idle {
+                Some(connection) => connection,
+                None => Connection::open(&self.database, false).await?,
+            };
+            self.has_worked.store(true, Ordering::Relaxed);
+            let table = Table::find(&mut connection, &self.table).await?;
+            if batch.is_none() {
+                rows.check(&table)?;
+            }
+            let delivery = Delivery::new(&table, &layout, self.database.rejects.as_deref())?;
+            match batch {
+                Some(batch) => delivery.run(&mut connection, batch).await?,
+                None => delivery.check(&mut connection).await?,
+            }
+            self.idle().push(connection);
+            Ok(())
+        };
+        let called: Result<()> = called.await;
+        called.map_err(|error| {
+            // If the server has started again, the other connections are gone too.
+            self.idle().clear();
+            error.failure(self.has_worked.load(Ordering::Relaxed))
+        })
+    }
+}
+
+impl<In: Record> Writer for TableWriter<In> {
+    type In = In;
+
+    fn place(&self) -> String {
+        format!("{}/{}", self.database, self.table)
+    }
+
+    #[inline]
+    fn encode(&self, record: &In::View<'_>, out: &mut Vec<u8>) -> Result<(), Refused> {
+        let rows = self.rows.as_ref().map_err(String::clone)?;
+        Ok((self.write)(rows, record, out)?)
+    }
+
+    fn layout(&self) -> Vec<u8> {
+        let fields = self.rows.iter().flat_map(|rows| &rows.fields);
+        let layout = Layout { mode: self.mode, columns: fields.map(|it| it.0.clone()).collect() };
+        versioned::encode(TAG, VERSION, &layout).expect("postcard encodes texts")
+    }
+
+    async fn check(&self) -> Result<(), Failure> {
+        self.call(&self.layout(), None).await
+    }
+
+    async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
+        self.call(batch.layout(), Some(batch)).await
+    }
+}
+
+impl<In: Record> fmt::Debug for TableWriter<In> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TableWriter").field("place", &self.place()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,190 @@
+//! The source: a snapshot of the tables, and then their changes by logical replication.
+//!
+//! The slot that keeps the changes exists before the snapshot begins. The snapshot reads each table
+//! in the order of its key, and after a crash it continues behind the last key, as of a later place
+//! in the log. So each range of keys has its *cut*, and a change is dropped if it has committed
+//! before the cut of its key: the snapshot has it.
+
+mod pgoutput;
+mod position;
+mod row;
+mod server;
+mod snapshot;
+mod stream;
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use gear_connectors::internal::avro::Typed;
+use gear_connectors::kit::{self, Failure, KitSource, Output, Reader};
+use gear_core::api::Owned;
+use gear_core::time::EventTime;
+use serde::de::DeserializeOwned;
+
+use super::copy::Values;
+use super::{Change, Database};
+pub use position::Position;
+use row::Row;
+use server::Server;
+
+type Decode<Out> = dyn Fn(Change<Row<'_>>, EventTime) -> Result<Out, String> + Send + Sync;
+
+/// Finds a field that needs a column, and has none of those that pass.
+type Lacking = fn(&dyn Fn(&str) -> bool) -> Option<&'static str>;
+
+/// A table that the job reads.
+struct Wanted<Out> {
+    name: String,
+    decode: Box<Decode<Out>>,
+    lacking: Lacking,
+}
+
+impl<Out: Owned> Wanted<Out> {
+    /// Gives the job a change at this time, or quarantines the bytes that it came in.
+    #[inline]
+    async fn push(
+        &self,
+        change: Change<Row<'_>>,
+        (at, bytes): (i64, &[u8]),
+        position: &mut Position,
+        out: &mut Output<Changes<Out>>,
+    ) {
+        let reason = match (self.decode)(change, EventTime(position.next_time(at))) {
+            Ok(record) => return out.push(position.clone(), record).await,
+            Err(reason) => format!("a row of `{}`: {reason}", self.name),
+        };
+        out.malformed(position.clone(), bytes, &reason).await;
+    }
+}
+
+fn row<'a>(names: &'a [String], values: &'a Values<'a>) -> Row<'a> {
+    Row { names, values }
+}
+
+/// For the fuzzer: decodes bytes as a message and as a line, and their values as several types.
+pub fn decode_anything(bytes: &[u8]) {
+    type Column<T> = std::collections::BTreeMap<String, T>;
+    let mut values = str::from_utf8(bytes).map(super::copy::values).unwrap_or_default();
+    if let Some(pgoutput::Message::Row { old, new, .. }) = pgoutput::decode(bytes) {
+        values.extend(old.into_iter().chain(new).flatten());
+    }
+    for values in values.chunks(1) {
+        let row = Row { names: &[String::new()], values };
+        let _ = (row.decode::<Column<Vec<Vec<Option<String>>>>>(), row.decode::<Column<Vec<u8>>>());
+        let _ = (row.decode::<Column<EventTime>>(), row.decode::<Column<i64>>());
+    }
+}
+
+impl Database {
+    /// Reads tables of this publication: first their rows, and then their changes. Name them with
+    /// [`Changes::table`].
+    #[must_use]
+    pub fn changes<Out: Owned>(&self, publication: &str) -> Changes<Out> {
+        Changes {
+            database: self.clone(),
+            publication: publication.to_owned(),
+            slot: String::new(),
+            tables: Vec::new(),
+            ignores_truncate: false,
+            ignores_type_changes: false,
+            released: Arc::default(),
+            has_worked: AtomicBool::new(false),
+        }
+    }
+}
+
+/// The tables that a source reads; made by [`Database::changes`].
+pub struct Changes<Out> {
+    database: Database,
+    publication: String,
+    slot: String,
+    tables: Vec<Wanted<Out>>,
+    ignores_truncate: bool,
+    ignores_type_changes: bool,
+    /// The place of the log up to which the server may forget; 0 if it is unknown.
+    released: Arc<AtomicU64>,
+    has_worked: AtomicBool,
+}
+
+impl<Out: Owned> Changes<Out> {
+    /// Reads a table as `T`, whose fields find their columns by name. `record` makes the source's
+    /// record from a change and its time.
+    ///
+    /// A row of the snapshot is an insert, and an update of the primary key is a delete and an
+    /// insert. The time is that of the commit, raised by microseconds so that it grows with each
+    /// record of the source.
+    #[must_use]
+    pub fn table<T: DeserializeOwned>(
+        mut self,
+        name: &str,
+        record: impl Fn(Change<T>, EventTime) -> Out + Send + Sync + 'static,
+    ) -> Self {
+        let decode =
+            move |change: Change<Row<'_>>, at| Ok(record(change.try_map(Row::decode)?, at));
+        let (name, decode) = (name.to_owned(), Box::new(decode));
+        self.tables.push(Wanted { name, decode, lacking: Typed::lacking::<T> });
+        self
+    }
+
+    /// Goes on after `TRUNCATE`, although no change says which rows are gone. Otherwise it stops
+    /// the job.
+    #[must_use]
+    pub const fn ignore_truncate(mut self) -> Self {
+        self.ignores_truncate = true;
+        self
+    }
+
+    /// Goes on when a column has got another type, although no change says how its values were
+    /// converted. Otherwise that stops the job.
+    #[must_use]
+    pub const fn ignore_type_changes(mut self) -> Self {
+        self.ignores_type_changes = true;
+        self
+    }
+
+    /// The source, which reads through the replication slot of this name. It creates the slot when
+    /// the job first starts. No other job may use it.
+    #[must_use]
+    pub fn slot(mut self, name: &str) -> KitSource<Self> {
+        name.clone_into(&mut self.slot);
+        kit::source(self)
+    }
+}
+
+impl<Out: Owned> Reader for Changes<Out> {
+    type Out = Out;
+    type Position = Position;
+
+    async fn partitions(&self) -> Result<Vec<String>, Failure> {
+        Ok(vec![self.slot.clone()])
+    }
+
+    async fn read(
+        &self,
+        _: &str,
+        after: Option<Position>,
+        out: &mut Output<Self>,
+    ) -> Result<(), Failure> {
+        let read = async {
+            let mut server = Server::open(self).await?;
+            self.has_worked.store(true, Ordering::Relaxed);
+            let mut position = server.resume(after).await?;
+            snapshot::read(&mut server, &mut position, out).await?;
+            stream::read(&mut server, position, out).await
+        };
+        let Err(error) = read.await;
+        Err(error.failure(self.has_worked.load(Ordering::Relaxed)).of(&self.database))
+    }
+
+    async fn release(&self, _: &str, position: Position) -> Result<(), Failure> {
+        self.released.fetch_max(position.lsn.0, Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+impl<Out> fmt::Debug for Changes<Out> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Changes").field("publication", &self.publication).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,144 @@
+//! The messages of logical replication with the plugin `pgoutput`, in version 1 of its protocol.
+
+use bytes::Buf as _;
+
+use super::position::Lsn;
+use crate::copy::Values;
+
+/// Microseconds from 1970 to 2000, where PostgreSQL's clock begins.
+const EPOCH: i64 = 946_684_800_000_000;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Message<'a> {
+    /// All transactions that have committed before this place were sent.
+    KeepAlive(Lsn),
+    /// A transaction begins that has committed at this place and time.
+    Begin {
+        commit: Lsn,
+        at: i64,
+    },
+    /// The transaction is complete, and the next one commits at this place or later.
+    Commit(Lsn),
+    /// The columns of the rows that follow for a table, with the ids of their types.
+    Relation {
+        oid: u32,
+        columns: Vec<(String, u32)>,
+    },
+    /// An insert, an update or a delete.
+    Row {
+        oid: u32,
+        old: Option<Values<'a>>,
+        new: Option<Values<'a>>,
+    },
+    /// A change whose old row is not whole, because the table lacks `REPLICA IDENTITY FULL`.
+    Partial {
+        oid: u32,
+    },
+    Truncate(Vec<u32>),
+    Other,
+}
+
+/// Decodes the body of a `CopyData`. `None` if it is malformed.
+pub(super) fn decode(mut body: &[u8]) -> Option<Message<'_>> {
+    let input = &mut body;
+    match input.try_get_u8().ok()? {
+        b'k' => return Some(Message::KeepAlive(lsn(input)?)),
+        // Where the record is, where the log ends, and the server's time.
+        b'w' => input.split_off(..24)?,
+        _ => return None,
+    };
+    Some(match input.try_get_u8().ok()? {
+        b'B' => {
+            let commit = lsn(input)?;
+            Message::Begin { commit, at: input.try_get_i64().ok()?.saturating_add(EPOCH) }
+        }
+        b'C' => Message::Commit(input.split_off(..9).and_then(|_| lsn(input))?),
+        b'R' => relation(input)?,
+        kind @ (b'I' | b'U' | b'D') => {
+            let oid = input.try_get_u32().ok()?;
+            let old = match (kind, input.first()?) {
+                (b'I', _) => None,
+                (_, b'O') => Some(values(input, None)?),
+                _ => return Some(Message::Partial { oid }),
+            };
+            let new = if kind == b'D' { None } else { Some(values(input, old.as_ref())?) };
+            Message::Row { oid, old, new }
+        }
+        b'T' => {
+            let (count, _options) = (input.try_get_u32().ok()?, input.try_get_u8().ok()?);
+            Message::Truncate((0..count).map(|_| input.try_get_u32().ok()).collect::<Option<_>>()?)
+        }
+        _ => Message::Other,
+    })
+}
+
+fn lsn(input: &mut &[u8]) -> Option<Lsn> {
+    input.try_get_u64().ok().map(Lsn)
+}
+
+fn name<'a>(input: &mut &'a [u8]) -> Option<&'a str> {
+    let name = input.split_off(..=memchr::memchr(0, input)?)?;
+    str::from_utf8(name.split_last()?.1).ok()
+}
+
+fn relation<'a>(input: &mut &[u8]) -> Option<Message<'a>> {
+    let oid = input.try_get_u32().ok()?;
+    let (_schema, _table, _identity) = (name(input)?, name(input)?, input.try_get_u8().ok()?);
+    let count = input.try_get_u16().ok()?;
+    let column = |_| {
+        let (_flags, name) = (input.try_get_u8().ok()?, name(input)?);
+        let (type_oid, _modifier) = (input.try_get_u32().ok()?, input.try_get_i32().ok()?);
+        Some((name.to_owned(), type_oid))
+    };
+    Some(Message::Relation { oid, columns: (0..count).map(column).collect::<Option<_>>()? })
+}
+
+/// A large value (TOAST) that an update has not changed is only in the old row.
+#[inline]
+fn values<'a>(input: &mut &'a [u8], old: Option<&Values<'a>>) -> Option<Values<'a>> {
+    let (_kind, count) = (input.try_get_u8().ok()?, usize::from(input.try_get_u16().ok()?));
+    let mut values = Vec::with_capacity(count.min(input.len()));
+    for place in 0..count {
+        values.push(match input.try_get_u8().ok()? {
+            b'n' => None,
+            b'u' => old?.get(place)?.clone(),
+            b't' => {
+                let len = input.try_get_u32().ok()? as usize;
+                Some(str::from_utf8(input.split_off(..len)?).ok()?.into())
+            }
+            _ => return None,
+        });
+    }
+    Some(values)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const UPDATE: &[u8] = b"U\0\0\0\x07O\0\x02t\0\0\0\x01at\0\0\0\x03bigN\0\x02nu";
+
+    fn framed(message: &[u8]) -> Vec<u8> {
+        [&[b'w'][..], &[0; 24], message].concat()
+    }
+
+    #[test]
+    fn an_unchanged_large_value_comes_from_the_old_row_and_a_cut_message_is_refused() {
+        let (message, text) = (framed(UPDATE), |text: &'static str| Some(text.into()));
+        let (old, new) = (Some(vec![text("a"), text("big")]), Some(vec![None, text("big")]));
+        assert_eq!(decode(&message), Some(Message::Row { oid: 7, old, new }));
+        assert!((0..message.len()).all(|len| decode(&message[..len]).is_none()));
+        assert_eq!(decode(&framed(b"U\0\0\0\x07N\0\0")), Some(Message::Partial { oid: 7 }));
+    }
+
+    proptest! {
+        #[test]
+        fn no_message_makes_it_panic(kind in "[BCRIUDT]", at in 1..UPDATE.len(), byte: u8) {
+            let mut message = UPDATE.to_vec();
+            (message[0], message[at]) = (kind.as_bytes()[0], byte);
+            let _ = decode(&framed(&message));
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Reads the rows that the tables have.
+
+use std::sync::Arc;
+
+use gear_connectors::kit::Output;
+use gear_core::api::Owned;
+
+use super::position::{Lsn, Position, Snapshot};
+use super::server::{Published, Server, WAITS_FOR_WRITERS, literal};
+use super::{Changes, row};
+use crate::connection::Connection;
+use crate::error::{Error, Result, stop, unexpected};
+use crate::table::{list, number};
+use crate::{Change, copy};
+
+/// After this many rows, it is checked whether the server should be looked at.
+const ROWS_BETWEEN_LOOKS: u32 = 1_024;
+
+/// Reads what is left of the table that was begun, and then the tables that were not.
+pub(super) async fn read<Out: Owned>(
+    server: &mut Server<'_, Out>,
+    position: &mut Position,
+    out: &mut Output<Changes<Out>>,
+) -> Result<()> {
+    let (wanted, known) = (&server.changes.tables, &position.origin.tables);
+    let begun = known.last().filter(|_| position.key.is_some());
+    let begun = begun.and_then(|table| wanted.iter().position(|it| it.name == table.name));
+    let is_new = |place: &usize| known.iter().all(|table| table.name != wanted[*place].name);
+    let places: Vec<_> = begun.into_iter().chain((0..wanted.len()).filter(is_new)).collect();
+    if places.is_empty() {
+        return Ok(());
+    }
+    let mut connection = server.replication().await?;
+    let (cut, at) = begin(&mut connection).await?;
+    for place in places {
+        let (Published { table, filter }, wanted) = (&server.tables[place], &wanted[place]);
+        let names: Vec<_> = table.columns.iter().map(|column| column.name.clone()).collect();
+        let (key_len, keys) = (table.key_len, list("", &names[..table.key_len]));
+        let (tables, mut rest) = (&mut Arc::make_mut(&mut position.origin).tables, String::new());
+        match (position.key.take(), tables.last_mut()) {
+            (Some(key), Some(begun)) => {
+                rest = format!("AND ({keys}) > {}", literal(table.key(), &key));
+                begun.bounds.push(key);
+                begun.cuts.push(cut);
+            }
+            _ => tables.push(Snapshot {
+                name: wanted.name.clone(),
+                oid: table.oid,
+                types: table.columns.iter().map(|it| (it.name.clone(), it.type_oid)).collect(),
+                cuts: vec![cut],
+                bounds: Vec::new(),
+            }),
+        }
+        let only = if table.is_partitioned { "" } else { "ONLY" };
+        let sql = format!(
+            "COPY (SELECT {} FROM {only} {} WHERE ({filter}) {rest} ORDER BY {keys}) TO STDOUT",
+            list("", &names),
+            table.sql
+        );
+        connection.begin_copy(&sql).await?;
+        for count in (0..ROWS_BETWEEN_LOOKS).cycle() {
+            let bytes = match connection.incoming.next().await? {
+                (b'd', bytes) => bytes,
+                (b'c', _) => break,
+                (b'E', body) => return Err(Error::of(&body)),
+                _ => continue,
+            };
+            let Ok(line) = simdutf8::basic::from_utf8(&bytes) else {
+                return stop("a row is not UTF-8, although the server was asked for that");
+            };
+            let line = line.strip_suffix('\n').ok_or_else(unexpected)?;
+            let end = line.match_indices('\t').nth(key_len - 1).map_or(line.len(), |(at, _)| at);
+            position.key = Some(line[..end].into());
+            let values = copy::values(line);
+            wanted.push(Change::Insert(row(&names, &values)), (at, &bytes), position, out).await;
+            if count == 0 {
+                server.look(position.lsn, out).await?;
+            }
+        }
+        connection.finish().await?;
+        position.key = None;
+        out.advance(position.clone()).await;
+    }
+    Ok(())
+}
+
+/// Begins a transaction that sees exactly what has committed before a place in the log. Only a new
+/// slot gives that. Returns the place and the server's time.
+async fn begin(connection: &mut Connection) -> Result<(Lsn, i64)> {
+    let sql = "SELECT pg_backend_pid(), (extract(epoch FROM now()) * 1000000)::bigint";
+    let [process, at] = connection.row(sql).await?.ok_or_else(unexpected)?;
+    connection.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ").await?;
+    let sql = format!(
+        "CREATE_REPLICATION_SLOT gear_snapshot_{} TEMPORARY LOGICAL pgoutput (SNAPSHOT 'use')",
+        number::<u32>(&process)?
+    );
+    let created = connection.row(&sql).await.map_err(|it| it.advise_on_lock(WAITS_FOR_WRITERS))?;
+    let [_, cut, _, _] = created.ok_or_else(unexpected)?;
+    Ok((number(&cut)?, number(&at)?))
+}

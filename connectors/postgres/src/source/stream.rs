@@ -1,0 +1,308 @@
+//! Reads the changes that the slot has kept, and those that follow.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use gear_connectors::kit::{Failure, Output};
+use gear_core::api::Owned;
+use postgres_protocol::escape::escape_identifier;
+use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+use tokio::task::JoinSet;
+
+use super::pgoutput::{self, Message};
+use super::position::{Lsn, Origin, Position, Snapshot};
+use super::server::{BEGIN_AGAIN, Server};
+use super::{Changes, row};
+use crate::Change;
+use crate::connection::{Connection, Incoming, copy_data};
+use crate::copy::Values;
+use crate::error::{Error, Result, stop, unexpected};
+
+/// How often the server hears what it may forget. It answers each time.
+const STATUS_EVERY: Duration = Duration::from_secs(1);
+/// A server that does not answer for this long is dialled again.
+const SILENCE_MAX: Duration = Duration::from_secs(120);
+const IN_USE: &str = "the server frees the slot of a silent process after 20 s. If this lasts, \
+    another job uses the slot";
+
+/// The columns that the rows of a table have at present.
+struct Relation {
+    /// The place of the table in the job, and in the position.
+    table: usize,
+    snapshot: usize,
+    names: Vec<String>,
+    /// The places of the primary key's columns; empty if one had another name then.
+    key: Vec<usize>,
+    /// A column whose type is not that of the snapshot.
+    retyped: Option<String>,
+}
+
+impl Relation {
+    fn key_of<'a>(&self, values: &'a Values<'_>) -> impl Iterator<Item = &'a str> {
+        self.key.iter().map(|place| values.get(*place).and_then(Option::as_deref).unwrap_or(""))
+    }
+}
+
+/// What the job has to hear of.
+enum Event<'a> {
+    /// All before this place is read.
+    Reached(Lsn),
+    Changed(Changed<'a>),
+    /// The job stops here, when it has all before.
+    Stop(String),
+}
+
+struct Changed<'a> {
+    relation: Arc<Relation>,
+    /// See [`Position::open`].
+    open: (Lsn, u64),
+    at: i64,
+    change: Change<Values<'a>>,
+    message: &'a [u8],
+}
+
+/// Makes events of messages.
+struct Decoder {
+    origin: Arc<Origin>,
+    /// `None` for a table that the job does not read.
+    relations: BTreeMap<u32, Option<Arc<Relation>>>,
+    /// What earlier reads have passed of a transaction.
+    passed: (Lsn, u64),
+    /// The present transaction with its changes so far, and its time.
+    open: Option<((Lsn, u64), i64)>,
+}
+
+pub(super) async fn read<Out: Owned>(
+    server: &mut Server<'_, Out>,
+    mut position: Position,
+    out: &mut Output<Changes<Out>>,
+) -> Result<Infallible> {
+    let (changes, mut connection) = (server.changes, server.replication().await?);
+    let sql = format!(
+        "START_REPLICATION SLOT {} LOGICAL {} (proto_version '1', publication_names '{}')",
+        escape_identifier(&changes.slot),
+        position.lsn,
+        // These commands know no other escape than this one.
+        escape_identifier(&changes.publication).replace('\'', "''")
+    );
+    let begun = connection.begin_copy(&sql).await;
+    // Only now can no other process move the slot.
+    server.check_slot(position.lsn).await?;
+    begun.map_err(|error| if error.is(&["55006"]) { error.advise(IN_USE) } else { error })?;
+    let Connection { mut incoming, outgoing } = connection;
+    // The server must also hear from this process while the job takes no records.
+    let mut status = JoinSet::new();
+    status.spawn(confirm(outgoing, Arc::clone(&changes.released)));
+    let origin = Arc::clone(&position.origin);
+    let mut decoder =
+        Decoder { origin, relations: BTreeMap::new(), passed: position.open, open: None };
+    let mut silent_since = Instant::now();
+    loop {
+        let messages = receive(&mut incoming).await?;
+        if messages.is_empty() && silent_since.elapsed() > SILENCE_MAX {
+            return Err(Error::Other(Failure::again("the server has been silent for 2 minutes")));
+        }
+        let mut events = Vec::with_capacity(messages.len());
+        for message in &messages {
+            decoder.decode(server, message, &mut events)?;
+        }
+        drop_what_snapshots_have(server, &decoder.origin, &mut events).await?;
+        for event in events {
+            match event {
+                Event::Reached(lsn) if lsn <= position.lsn => {}
+                Event::Reached(lsn) => {
+                    position.lsn = lsn;
+                    out.advance(position.clone()).await;
+                }
+                Event::Changed(Changed { relation, open, at, change, message }) => {
+                    position.open = open;
+                    let change = change.as_ref().map(|values| row(&relation.names, values));
+                    let wanted = &changes.tables[relation.table];
+                    wanted.push(change, (at, message), &mut position, out).await;
+                }
+                Event::Stop(reason) => return stop(reason),
+            }
+        }
+        if !messages.is_empty() {
+            silent_since = Instant::now();
+        }
+        server.look(position.lsn, out).await?;
+    }
+}
+
+/// The messages that have arrived. Waits a short time for the first one.
+async fn receive(incoming: &mut Incoming) -> Result<Vec<Bytes>> {
+    let mut messages = Vec::new();
+    let mut next = tokio::time::timeout(STATUS_EVERY, incoming.next()).await.ok().transpose()?;
+    while let Some((kind, body)) = next {
+        match kind {
+            b'd' => messages.push(body),
+            b'E' => return Err(Error::of(&body)),
+            b'c' | b'C' => return Err(Error::Other(Failure::again("the server is shutting down"))),
+            _ => {}
+        }
+        next = incoming.buffered()?;
+    }
+    Ok(messages)
+}
+
+/// Tells the server again and again up to where it may forget.
+async fn confirm(mut outgoing: impl AsyncWrite + Unpin, released: Arc<AtomicU64>) {
+    loop {
+        let lsn = released.load(Ordering::Relaxed).to_be_bytes();
+        // Written, flushed and applied; no time; and the wish for an answer.
+        let status = copy_data(&[&b"r"[..], &lsn, &lsn, &lsn, &[0; 8], &[1]].concat());
+        if outgoing.write_all(&status).await.is_err() || outgoing.flush().await.is_err() {
+            return;
+        }
+        tokio::time::sleep(STATUS_EVERY).await;
+    }
+}
+
+impl Decoder {
+    fn decode<'a, Out: Owned>(
+        &mut self,
+        server: &Server<'_, Out>,
+        message: &'a [u8],
+        events: &mut Vec<Event<'a>>,
+    ) -> Result<()> {
+        let mut refuse = |decoder: &Self, oid: u32, what: &str| {
+            let table = decoder.origin.tables.iter().find(|table| table.oid == oid);
+            if let Some(table) = table.filter(|table| !decoder.is_before(table)) {
+                events.push(Event::Stop(format!("the table `{}` {what}", table.name)));
+            }
+        };
+        match pgoutput::decode(message).ok_or_else(unexpected)? {
+            // The log also grows for other tables and databases, which the slot must not keep.
+            Message::KeepAlive(lsn) if self.open.is_none() => events.push(Event::Reached(lsn)),
+            Message::KeepAlive(_) | Message::Other => {}
+            Message::Begin { commit, at } => self.open = Some(((commit, 0), at)),
+            Message::Commit(end) => {
+                self.open = None;
+                events.push(Event::Reached(end));
+            }
+            Message::Relation { oid, columns } => {
+                let relation = self.relation(server, oid, columns);
+                self.relations.insert(oid, relation.map(Arc::new));
+            }
+            Message::Truncate(_) if server.changes.ignores_truncate => {}
+            Message::Truncate(oids) => {
+                let what = format!(
+                    "was truncated, and no change says which rows it had; to go on with them, give \
+                     the source `.ignore_truncate()`; {BEGIN_AGAIN}"
+                );
+                oids.into_iter().for_each(|oid| refuse(self, oid, &what));
+            }
+            Message::Partial { oid } => {
+                let what = format!("has lost `REPLICA IDENTITY FULL`; set it, and {BEGIN_AGAIN}");
+                refuse(self, oid, &what);
+            }
+            Message::Row { oid, old, new } => {
+                let relation = self.relations.get(&oid).ok_or_else(unexpected)?.clone();
+                if let Some(column) = relation.as_ref().and_then(|it| it.retyped.as_ref()) {
+                    let what = format!(
+                        "has another type for `{column}`, and no change says how the values were \
+                         converted; to go on, give the source `.ignore_type_changes()`; \
+                         {BEGIN_AGAIN}"
+                    );
+                    refuse(self, oid, &what);
+                }
+                self.row(relation, (old, new), message, events)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// True if the snapshot of all of this table has the present transaction.
+    fn is_before(&self, table: &Snapshot) -> bool {
+        self.open.is_some_and(|((commit, _), _)| table.cuts.iter().all(|cut| commit < *cut))
+    }
+
+    fn relation<Out>(
+        &self,
+        server: &Server<'_, Out>,
+        oid: u32,
+        columns: Vec<(String, u32)>,
+    ) -> Option<Relation> {
+        let table = server.tables.iter().position(|it| it.table.oid == oid)?;
+        let snapshot = self.origin.tables.iter().position(|it| it.oid == oid)?;
+        let place = |name: &String| columns.iter().position(|(own, _)| own == name);
+        let key = server.tables[table].table.key().iter().map(|column| place(&column.name));
+        let key = key.collect::<Option<_>>().unwrap_or_default();
+        let mut types = self.origin.tables[snapshot].types.iter();
+        let retyped = types.find(|(name, was)| place(name).is_some_and(|it| columns[it].1 != *was));
+        let retyped =
+            retyped.filter(|_| !server.changes.ignores_type_changes).map(|it| it.0.clone());
+        let names = columns.into_iter().map(|(name, _)| name).collect();
+        Some(Relation { table, snapshot, names, key, retyped })
+    }
+
+    /// Each message counts as two changes, whatever its table, because an update can become two.
+    #[inline]
+    fn row<'a>(
+        &mut self,
+        relation: Option<Arc<Relation>>,
+        rows: (Option<Values<'a>>, Option<Values<'a>>),
+        message: &'a [u8],
+        events: &mut Vec<Event<'a>>,
+    ) -> Result<()> {
+        let ((commit, count), at) = self.open.as_mut().ok_or_else(unexpected)?;
+        *count += 2;
+        let (commit, count, at) = (*commit, *count, *at);
+        let Some(relation) = relation else { return Ok(()) };
+        let halves = match rows {
+            (Some(old), Some(new)) if relation.key_of(&old).eq(relation.key_of(&new)) => {
+                [None, Some(Change::Update { old: Some(old), new })]
+            }
+            (old, new) => [old.map(Change::Delete), new.map(Change::Insert)],
+        };
+        let is_before = self.is_before(&self.origin.tables[relation.snapshot]);
+        for (open, change) in [(commit, count - 1), (commit, count)].into_iter().zip(halves) {
+            if let Some(change) = change.filter(|_| open > self.passed && !is_before) {
+                let relation = Arc::clone(&relation);
+                events.push(Event::Changed(Changed { relation, open, at, change, message }));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Drops the changes that have committed before the cut of their key.
+async fn drop_what_snapshots_have<Out: Owned>(
+    server: &mut Server<'_, Out>,
+    origin: &Origin,
+    events: &mut Vec<Event<'_>>,
+) -> Result<()> {
+    for (snapshot, Snapshot { name, cuts, bounds, .. }) in origin.tables.iter().enumerate() {
+        let is_doubtful = |it: &Changed<'_>| {
+            it.relation.snapshot == snapshot && cuts.iter().any(|cut| it.open.0 < *cut)
+        };
+        let (mut table, mut keys) = (None, Vec::new());
+        for event in events.iter().filter(|_| !bounds.is_empty()) {
+            let Event::Changed(changed @ Changed { relation, change, .. }) = event else {
+                continue;
+            };
+            if is_doubtful(changed) {
+                if relation.key.is_empty() {
+                    return stop(format_args!("`{name}` has got another key; {BEGIN_AGAIN}"));
+                }
+                table = Some(relation.table);
+                keys.push(relation.key_of(change.row()).collect());
+            }
+        }
+        let Some(table) = table else { continue };
+        let ranges = server.ranges(table, bounds, &keys).await?;
+        let ranges = ranges.iter().map(|range| cuts.get(*range)).collect::<Option<Vec<_>>>();
+        let mut cuts =
+            ranges.filter(|it| it.len() == keys.len()).ok_or_else(unexpected)?.into_iter();
+        events.retain(|event| match event {
+            Event::Changed(it) if is_doubtful(it) => Some(&it.open.0) >= cuts.next(),
+            _ => true,
+        });
+    }
+    Ok(())
+}

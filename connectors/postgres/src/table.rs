@@ -1,0 +1,98 @@
+//! What the server's catalog says about a table.
+
+use postgres_protocol::escape::{escape_identifier, escape_literal};
+
+use super::connection::{Connection, columns};
+use super::error::{Result, stop, unexpected};
+
+#[derive(Debug)]
+pub(crate) struct Table {
+    pub(crate) oid: u32,
+    /// Its schema, and its name with the schema, as they stand in SQL.
+    pub(crate) schema: String,
+    pub(crate) sql: String,
+    pub(crate) is_partitioned: bool,
+    /// Those of the primary key come first, in its order.
+    pub(crate) columns: Vec<Column>,
+    pub(crate) key_len: usize,
+}
+
+#[derive(Debug)]
+pub(crate) struct Column {
+    pub(crate) name: String,
+    pub(crate) type_oid: u32,
+    pub(crate) type_sql: String,
+    /// Empty if its type has no collation.
+    pub(crate) collation_sql: String,
+    /// The letter of `pg_type.typcategory`.
+    pub(crate) category: String,
+    /// True if it has no default and cannot be null.
+    pub(crate) is_required: bool,
+    pub(crate) is_generated: bool,
+}
+
+impl Table {
+    /// Finds a table by its exact name, or by `schema.name`. The server compares the names, so none
+    /// needs quotes.
+    pub(crate) async fn find(connection: &mut Connection, name: &str) -> Result<Self> {
+        let literal = escape_literal(name);
+        let sql = format!(
+            "SELECT c.oid, nspname, relname, relkind FROM pg_class c \
+             JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind IN ('r', 'p') \
+             AND (relname = {literal} AND pg_table_is_visible(c.oid) \
+                  OR nspname || '.' || relname = {literal}) ORDER BY relname = {literal} DESC"
+        );
+        let Some([oid, schema, own, kind]) = connection.row(&sql).await? else {
+            return stop(format_args!(
+                "the table `{name}` does not exist; create it, or write its name with its schema \
+                 and its capitals, and without quotes"
+            ));
+        };
+        let (oid, schema) = (number(&oid)?, escape_identifier(&schema));
+        let sql = format!("{schema}.{}", escape_identifier(&own));
+        let is_partitioned = kind == "p";
+        let mut table = Self { oid, schema, sql, is_partitioned, columns: Vec::new(), key_len: 0 };
+        let sql = format!(
+            "SELECT attname, atttypid, format_type(atttypid, atttypmod), \
+               nullif(attcollation, 0)::regcollation, typcategory, \
+               attnotnull AND NOT atthasdef AND attidentity = '', attgenerated <> '', \
+               array_position((indkey::int2[])[0:indnkeyatts - 1], attnum) AS place \
+             FROM pg_attribute JOIN pg_type t ON t.oid = atttypid \
+             LEFT JOIN pg_index ON indrelid = attrelid AND indisprimary \
+             WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped ORDER BY place, attnum"
+        );
+        for row in connection.query(&sql).await? {
+            let [name, type_oid, type_sql, collation_sql, category, required, generated, place] =
+                columns(row)?;
+            table.key_len += usize::from(!place.is_empty());
+            table.columns.push(Column {
+                name,
+                type_oid: number(&type_oid)?,
+                type_sql,
+                collation_sql,
+                category,
+                is_required: required == "t",
+                is_generated: generated == "t",
+            });
+        }
+        Ok(table)
+    }
+
+    pub(crate) fn key(&self) -> &[Column] {
+        &self.columns[..self.key_len]
+    }
+
+    pub(crate) fn column(&self, name: &str) -> Option<&Column> {
+        self.columns.iter().find(|column| column.name == name)
+    }
+}
+
+pub(crate) fn number<T: std::str::FromStr>(text: &str) -> Result<T> {
+    text.parse().map_err(|_| unexpected())
+}
+
+/// Names as a list in SQL, each behind the prefix.
+pub(crate) fn list<'a>(prefix: &str, names: impl IntoIterator<Item = &'a String>) -> String {
+    let quoted = names.into_iter().map(|name| format!("{prefix}{}", escape_identifier(name)));
+    quoted.collect::<Vec<_>>().join(", ")
+}

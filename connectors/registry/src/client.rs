@@ -1,0 +1,207 @@
+//! The requests of Confluent's protocol that Gear needs.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::Duration;
+
+use gear_connectors::formats::avro::Schema;
+use gear_connectors::internal::http;
+use gear_connectors::internal::reason;
+use gear_connectors::internal::secret_in;
+use gear_connectors::kit::Failure;
+use reqwest::{Client, StatusCode};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::Registry;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The largest answer, in bytes. Confluent's cloud accepts schemas of 1 MB.
+const ANSWER_BYTES_MAX: usize = 16 * 1_024 * 1_024;
+/// The most schemas that one schema can refer to, directly or through others.
+const REFERENCES_MAX: usize = 1_000;
+/// The codes with which a registry says that it has no such subject, version or schema.
+const NOT_FOUND: [u32; 3] = [40_401, 40_402, 40_403];
+
+/// Names the schema of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum SchemaId {
+    Number(u32),
+    Guid(u128),
+}
+
+impl fmt::Display for SchemaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Number(number) => number.fmt(f),
+            Self::Guid(guid) => {
+                let hex = format!("{guid:032x}");
+                let parts = [0..8, 8..12, 12..16, 16..20, 20..32].map(|range| &hex[range]);
+                f.write_str(&parts.join("-"))
+            }
+        }
+    }
+}
+
+/// A schema, or why no record can be read with it.
+pub(crate) type Found = Result<Schema, String>;
+
+/// Why the registry has not answered a request.
+pub(crate) enum Trouble {
+    /// It is away or busy.
+    Away(Failure),
+    /// The job's settings are wrong, or have become so.
+    Refused(String),
+}
+
+impl Trouble {
+    /// A refusal ends the job, unless the same settings have worked before.
+    pub(crate) fn failure(self, has_worked: bool) -> Failure {
+        match self {
+            Self::Away(failure) => failure,
+            Self::Refused(reason) if has_worked => Failure::again(reason),
+            Self::Refused(reason) => Failure::stop(reason),
+        }
+    }
+}
+
+impl From<reqwest::Error> for Trouble {
+    fn from(error: reqwest::Error) -> Self {
+        Self::Away(error.without_url().into())
+    }
+}
+
+/// The fields of all answers.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Answer {
+    id: Option<u32>,
+    schema: Option<String>,
+    #[serde(rename = "schemaType")]
+    kind: Option<String>,
+    references: Option<Vec<Reference>>,
+    error_code: Option<u32>,
+    message: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+struct Reference {
+    subject: String,
+    version: i64,
+}
+
+impl Registry {
+    pub(crate) fn shown(&self) -> String {
+        format!("the schema registry at {}", http::shown(&self.url))
+    }
+
+    /// The schema with an id.
+    pub(crate) async fn schema(&self, id: SchemaId) -> Result<Found, Trouble> {
+        let kind = match id {
+            SchemaId::Number(_) => "ids",
+            SchemaId::Guid(_) => "guids",
+        };
+        let client = self.client()?;
+        match self.ask(&client, &["schemas", kind, &id.to_string()], None).await? {
+            Some(answer) => self.parse(&client, answer).await,
+            None => Ok(Err(format!("{} does not have it", self.shown()))),
+        }
+    }
+
+    /// The id and the schema of the latest version of a subject, if there is one.
+    pub(crate) async fn latest(&self, subject: &str) -> Result<Option<(u32, Found)>, Trouble> {
+        let client = self.client()?;
+        let answer = self.ask(&client, &["subjects", subject, "versions", "latest"], None).await?;
+        let Some(answer) = answer else { return Ok(None) };
+        Ok(Some((answer.id.ok_or_else(not_a_registry)?, self.parse(&client, answer).await?)))
+    }
+
+    /// Registers a schema, unless the subject has it already, and returns its id.
+    pub(crate) async fn add(&self, subject: &str, schema: &str) -> Result<u32, Trouble> {
+        let (path, body) = (["subjects", subject, "versions"], json!({"schema": schema}));
+        let answer = self.ask(&self.client()?, &path, Some(body)).await?;
+        answer.and_then(|answer| answer.id).ok_or_else(not_a_registry)
+    }
+
+    /// Parses a schema with those that it refers to.
+    async fn parse(&self, client: &Client, answer: Answer) -> Result<Found, Trouble> {
+        if let Some(kind) = answer.kind.filter(|kind| kind != "AVRO") {
+            return Ok(Err(format!("it is one of {}, not of Avro", reason(kind))));
+        }
+        let (mut wanted, mut seen) = (answer.references.unwrap_or_default(), BTreeSet::new());
+        let mut referenced = Vec::new();
+        while let Some(reference) = wanted.pop() {
+            if !seen.insert(reference.clone()) {
+                continue;
+            }
+            let path = ["subjects", &reference.subject, "versions", &reference.version.to_string()];
+            let found = self.ask(client, &path, None).await?;
+            let Some(found) = found.filter(|_| seen.len() <= REFERENCES_MAX) else {
+                return Ok(Err(format!(
+                    "its reference `{}` is missing",
+                    reason(reference.subject)
+                )));
+            };
+            wanted.extend(found.references.unwrap_or_default());
+            referenced.push(found.schema.ok_or_else(not_a_registry)?);
+        }
+        let referenced: Vec<&str> = referenced.iter().map(String::as_str).collect();
+        let schema = Schema::parse_with(&answer.schema.ok_or_else(not_a_registry)?, &referenced);
+        Ok(schema.map_err(|error| error.to_string()))
+    }
+
+    /// Requests are rare, so no connection is kept.
+    fn client(&self) -> Result<Client, Trouble> {
+        http::client(&self.url, self.authority.as_deref(), TIMEOUT).map_err(Trouble::Refused)
+    }
+
+    /// Gets a path, or posts a body there. `None` only if the registry itself says that it has no
+    /// such thing: the page of a proxy must not put records aside.
+    async fn ask(
+        &self,
+        client: &Client,
+        path: &[&str],
+        body: Option<Value>,
+    ) -> Result<Option<Answer>, Trouble> {
+        let refuse = |reason: &str| Trouble::Refused(reason.to_owned());
+        let url = http::below(&self.url, path).map_err(refuse)?;
+        let mut request = match body {
+            None => client.get(url),
+            Some(body) => {
+                let kind = "application/vnd.schemaregistry.v1+json";
+                client.post(url).header("Content-Type", kind).body(body.to_string())
+            }
+        };
+        if let Some((user, path)) = &self.login {
+            request = request.basic_auth(user, Some(secret_in(path).map_err(Trouble::Refused)?));
+        }
+        let response = request.send().await?;
+        let status = response.status();
+        let text = http::body(response, ANSWER_BYTES_MAX).await?.ok_or_else(not_a_registry)?;
+        let answer = serde_json::from_slice::<Answer>(&text).ok();
+        if status.is_success() {
+            return answer.map(Some).ok_or_else(not_a_registry);
+        }
+        let Answer { error_code, message, .. } = answer.unwrap_or_default();
+        let said =
+            message.map(|it| format!(" ({})", reason(it.escape_debug()))).unwrap_or_default();
+        Err(match status {
+            _ if error_code.is_some_and(|code| NOT_FOUND.contains(&code)) => return Ok(None),
+            StatusCode::NOT_FOUND => not_a_registry(),
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => refuse(&format!(
+                "it answers {status}{said}; look at `.password_file(..)` and the user's rights"
+            )),
+            StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => {
+                Trouble::Away(Failure::again(format_args!("it answers {status}")))
+            }
+            _ if status.is_client_error() => refuse(&format!("it answers {status}{said}")),
+            _ => Trouble::Away(Failure::again(format_args!("it answers {status}{said}"))),
+        })
+    }
+}
+
+fn not_a_registry() -> Trouble {
+    let reason = "its answer is not one of Confluent's protocol; look at the URL, which for \
+                  Apicurio ends with /apis/ccompat/v7";
+    Trouble::Refused(reason.to_owned())
+}

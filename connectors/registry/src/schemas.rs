@@ -1,0 +1,194 @@
+//! The schemas that a task knows, and the one that it waits for.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::time::Instant;
+
+use gear_connectors::formats::avro::Schema;
+use gear_connectors::formats::{Error, confluent};
+use gear_connectors::internal::Outage;
+use gear_connectors::internal::Polled;
+use gear_connectors::kafka::Headers;
+use gear_connectors::kit::Failure;
+use gear_core::time::{Duration, Time};
+use serde::de::DeserializeOwned;
+
+use super::Registry;
+use super::client::{Found, SchemaId, Trouble};
+
+/// Confluent's clients can put the id of the schema into this header, and not before the value.
+const HEADER: &str = "__value_schema_id";
+/// The first byte of an id that is a GUID.
+const GUID: u8 = 1;
+/// How long a task believes that a schema is missing. A replica of the registry may have been
+/// behind.
+const MISSING_FOR: Duration = Duration::from_secs(60);
+/// A task that knows this many schemas forgets them. Most topics have had a few.
+const KNOWN_MAX: usize = 10_000;
+/// How long a replay waits for a schema. The task does nothing else meanwhile.
+const REPLAY_PATIENCE: Duration = Duration::from_secs(1);
+
+/// A value of Avro with the id of its schema.
+#[derive(Clone, Copy)]
+pub(crate) struct Framed<'a> {
+    id: SchemaId,
+    /// The id as the message has it.
+    frame: &'a [u8],
+    value: &'a [u8],
+}
+
+impl<'a> Framed<'a> {
+    /// The value of a message with these headers. `None` if it names no schema.
+    #[inline]
+    pub(crate) fn of(value: &'a [u8], headers: Headers<'a>) -> Option<Self> {
+        match headers.get(HEADER) {
+            Some(header) => Self::open(header).map(|framed| Self { value, ..framed }),
+            None => Self::open(value),
+        }
+    }
+
+    #[inline]
+    fn open(bytes: &'a [u8]) -> Option<Self> {
+        let (id, value) = match confluent::open(bytes) {
+            Ok((number, value)) => (SchemaId::Number(number), value),
+            Err(_) => {
+                let (guid, value) = bytes.strip_prefix(&[GUID])?.split_first_chunk()?;
+                (SchemaId::Guid(u128::from_be_bytes(*guid)), value)
+            }
+        };
+        Some(Self { id, frame: &bytes[..bytes.len() - value.len()], value })
+    }
+
+    /// What the quarantine keeps, which has no headers.
+    pub(crate) fn kept(self) -> Vec<u8> {
+        [self.frame, self.value].concat()
+    }
+
+    #[inline]
+    fn decode<T: DeserializeOwned>(self, found: &Found) -> Result<T, String> {
+        match found {
+            Ok(schema) => schema.decode_framed(self.value).map_err(|error| error.to_string()),
+            Err(reason) => Err(format!("it was written with schema {}, but {reason}", self.id)),
+        }
+    }
+}
+
+pub(crate) struct Schemas {
+    registry: Registry,
+    /// Each with the time until which it counts.
+    known: HashMap<SchemaId, (Found, Time)>,
+    /// That of the last record.
+    present: Option<(SchemaId, Found, Time)>,
+    asking: Option<(SchemaId, Polled<Result<Found, Trouble>>)>,
+    ask_at: Time,
+    has_answered: bool,
+    outage: Outage,
+    /// What the registry has said for the last replayed record, and when.
+    replayed: RefCell<Option<(SchemaId, Found, Instant)>>,
+    pub(crate) notice: Option<String>,
+    /// Why the job has to stop.
+    pub(crate) refusal: Option<String>,
+}
+
+impl Schemas {
+    pub(crate) fn new(registry: Registry) -> Self {
+        Self {
+            registry,
+            known: HashMap::new(),
+            present: None,
+            asking: None,
+            ask_at: Time::ZERO,
+            has_answered: false,
+            outage: Outage::default(),
+            replayed: RefCell::new(None),
+            notice: None,
+            refusal: None,
+        }
+    }
+
+    /// True if it is known what becomes of this value. Otherwise the registry is being asked.
+    #[inline]
+    pub(crate) fn prepare(&mut self, framed: Framed<'_>, now: Time) -> bool {
+        let is_present = |(id, _, until): &(_, _, Time)| *id == framed.id && now < *until;
+        self.present.as_ref().is_some_and(is_present) || self.change(framed.id, now)
+    }
+
+    #[cold]
+    fn change(&mut self, id: SchemaId, now: Time) -> bool {
+        if self.known.get(&id).is_none_or(|(_, until)| *until <= now) {
+            let Some(found) = self.given(id).or_else(|| self.ask(id, now)) else { return false };
+            if self.known.len() >= KNOWN_MAX {
+                self.known.clear();
+            }
+            let until = if found.is_ok() { Time::MAX } else { now + MISSING_FOR };
+            self.known.insert(id, (found, until));
+        }
+        self.present = self.known.get(&id).map(|(found, until)| (id, found.clone(), *until));
+        true
+    }
+
+    fn given(&self, id: SchemaId) -> Option<Found> {
+        let SchemaId::Number(number) = id else { return None };
+        Some(Schema::parse(self.registry.given.get(&number)?).map_err(|error| error.to_string()))
+    }
+
+    /// The answer of the registry, if it has come.
+    fn ask(&mut self, id: SchemaId, now: Time) -> Option<Found> {
+        if now < self.ask_at {
+            return None;
+        }
+        self.asking.take_if(|(asked, _)| *asked != id);
+        let (_, asking) = self.asking.get_or_insert_with(|| {
+            let registry = self.registry.clone();
+            (id, Polled::new(async move { registry.schema(id).await }))
+        });
+        let answer = asking.poll()?;
+        self.asking = None;
+        let failure = match answer {
+            Ok(found) => {
+                self.has_answered = true;
+                self.outage.end();
+                return Some(found);
+            }
+            Err(trouble) => trouble.failure(self.has_answered),
+        };
+        let text = format!("{} has not given schema {id}: {failure}", self.registry.shown());
+        let warns;
+        (self.ask_at, warns) = self.outage.fail(now);
+        if failure.is_final() {
+            self.refusal = Some(text);
+        } else if warns {
+            self.notice = Some(format!("{text}; the source keeps trying, and its records wait"));
+        }
+        None
+    }
+
+    /// True while records wait for the registry.
+    pub(crate) const fn waits(&self) -> bool {
+        self.asking.is_some() || self.outage.lasts()
+    }
+
+    /// Decodes the value for which [`Self::prepare`] has last returned true.
+    #[inline]
+    pub(crate) fn decode<T: DeserializeOwned>(&self, framed: Framed<'_>) -> Result<T, String> {
+        framed.decode(&self.present.as_ref().expect("its schema was prepared").1)
+    }
+
+    /// Decodes what [`Framed::kept`] has returned. Its schema may have been missing then.
+    pub(crate) fn decode_kept<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, String> {
+        let framed = Framed::open(bytes).ok_or_else(|| Error::NotFramed.to_string())?;
+        let (id, mut replayed) = (framed.id, self.replayed.borrow_mut());
+        if let Some((found @ Ok(_), _)) = self.known.get(&id) {
+            return framed.decode(found);
+        }
+        replayed.take_if(|(last, _, at)| *last != id || at.elapsed() > 5 * REPLAY_PATIENCE);
+        let (_, found, _) = replayed.get_or_insert_with(|| {
+            let ask = async { self.registry.schema(id).await.map_err(|it| it.failure(true)) };
+            let away = |failure: Failure| Err(format!("{}: {failure}", self.registry.shown()));
+            let asked =
+                || gear_connectors::internal::call(REPLAY_PATIENCE, ask).unwrap_or_else(away);
+            (id, self.given(id).unwrap_or_else(asked), Instant::now())
+        });
+        framed.decode(found)
+    }
+}

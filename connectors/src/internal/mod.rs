@@ -1,0 +1,45 @@
+//! What Gear's own connectors in other packages share with those here. It is not for jobs, and it
+//! changes together with these packages.
+
+#[cfg(feature = "http")]
+pub mod http;
+
+pub use crate::files::sink::batched::Compression;
+pub use crate::files::sink::own_folders::leave_out;
+pub use crate::files::source::typed::{SKIPPED_PER_TURN, guarded};
+pub use crate::files::text::utf8::short_text;
+#[cfg(any(feature = "avro", feature = "csv", feature = "json", feature = "protobuf"))]
+pub use crate::formats::bounds::reason;
+#[cfg(any(feature = "csv", feature = "json"))]
+pub use crate::formats::shape::Shape;
+pub use crate::fs::{ONCE, io_error};
+pub use crate::kit::failure::{Outage, call};
+pub use crate::random::{SplitMix, mix};
+pub use crate::runtime::Polled;
+
+/// Rows as values of Avro, which is how sinks stage them.
+#[cfg(feature = "avro")]
+pub mod avro {
+    #[cfg(feature = "rows")]
+    pub use crate::formats::avro::encode::{encode, put_bytes, put_long, take_bytes, take_long};
+    pub use crate::formats::avro::logical::{Logical, Time, Unit};
+    pub use crate::formats::avro::plan::{Member, Named, Part, Plan};
+    #[cfg(feature = "rows")]
+    pub use crate::formats::avro::typed::Typed;
+    pub use crate::formats::avro::value::decode;
+}
+
+#[cfg(feature = "cloud")]
+pub mod objects {
+    pub use crate::fs::objects::upload::{TIMEOUT, create, is_object, probe, read};
+}
+
+pub mod versioned {
+    pub use crate::versioned::{damaged, decode, encode};
+}
+
+/// The password or token in a file, without the end of its line.
+pub fn secret_in(path: &std::path::Path) -> Result<String, String> {
+    let text = std::fs::read_to_string(path).map_err(|it| format!("{}: {it}", path.display()))?;
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+}
