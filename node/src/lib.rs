@@ -36,6 +36,7 @@
 //! * `kafka`, `kafka-tls` and `hdfs`: connectors.
 //! * `avro`, `csv`, `parquet` and `protobuf`: formats of records. JSON is always available.
 //! * `postgres` and `iceberg`: tables.
+//! * `zstd`: files that are written in this compression.
 //! * `registry`: Avro with a schema registry.
 //! * `s3`, `gcs`, `azure` and `hdfs`: files, and checkpoint stores.
 //!

@@ -106,6 +106,9 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
     }
 
     /// Compresses each file with zstd, and adds `.zst` to its name. Parquet compresses its pages.
+    ///
+    /// Needs the feature `zstd`, which `parquet` and those of the clouds include.
+    #[cfg(feature = "zstd")]
     #[must_use]
     pub const fn zstd(mut self) -> Self {
         self.packing.compression = Some(Compression::Zstd);

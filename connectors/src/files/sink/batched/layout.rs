@@ -132,12 +132,11 @@ impl Layout {
             Some(Compression::Zstd) => {
                 zstd::bulk::compress(&text, 0).map_err(|it| it.to_string())?
             }
-            // This library is in each job already, to read files.
+            // An earlier version of the job has staged it.
             #[cfg(not(feature = "zstd"))]
-            Some(Compression::Zstd) => ruzstd::encoding::compress_to_vec(
-                &*text,
-                ruzstd::encoding::CompressionLevel::Fastest,
-            ),
+            Some(Compression::Zstd) => {
+                return Err("output for zstd waits; build the job with `gear-node/zstd`".into());
+            }
         })
     }
 
