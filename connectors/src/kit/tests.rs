@@ -9,6 +9,9 @@ use gear_core::api::record::Meta;
 use gear_core::api::sink::{
     Answered, IoQueue, ObjectRequest, Pending, Sink as _, SinkConnector as _, SinkContext, SinkTask,
 };
+use gear_core::api::source::{
+    Advance, Partition, Source as _, SourceConnector as _, SourceContext,
+};
 use gear_core::effect::{Blob, IoRequest};
 use gear_core::id::{Attempt, Epoch};
 use gear_core::time::{EventTime, Time, WallTime, seconds};
@@ -311,4 +314,34 @@ fn a_savepoint_hands_on_only_what_is_not_delivered_and_only_for_the_same_place()
     assert_eq!(connector.inherit(&bytes, false), Ok(None));
     let opened = Task::new(&connector).call(|it, cx| it.open(&[Pending { bytes, ..saved }], cx));
     assert!(opened.unwrap_err().contains("committed output for `elsewhere`"));
+}
+
+/// Hands its reporter out, and pushes without an end.
+#[derive(Clone, Default)]
+struct Endless(Arc<Mutex<Option<Reporter>>>);
+
+impl Reader for Endless {
+    type Out = u64;
+    type Position = ();
+
+    async fn read(&self, _: &str, _: Option<()>, out: &mut Output<Self>) -> Result<(), Failure> {
+        *self.0.lock().unwrap() = Some(out.reporter().clone());
+        loop {
+            out.push((), 7).await;
+        }
+    }
+}
+
+#[test]
+fn metrics_and_warnings_of_a_reader_arrive_while_the_job_takes_no_records() {
+    let (reader, mut disk) = (Endless::default(), crate::model::ModelDisk::new(0));
+    let mut task = source(reader.clone()).source();
+    let cx = &mut SourceContext { now: Time::ZERO, wall: WallTime(0), files: &mut disk };
+    task.open(&[Partition { name: "all".into(), position: None, done: false }], cx).unwrap();
+    assert_eq!(task.advance(cx), Ok(Advance::Record));
+    let reporter = reader.0.lock().unwrap().take().unwrap();
+    reporter.gauge("lag_records", 9);
+    reporter.warn("it is late");
+    assert_eq!(task.figures()[0].value, 9);
+    assert_eq!([task.notice(), task.notice()], [Some("it is late".into()), None]);
 }

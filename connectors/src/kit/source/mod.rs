@@ -1,6 +1,7 @@
 //! A source that is made of a [`Reader`].
 
 pub(super) mod output;
+pub(super) mod reporter;
 mod task;
 
 use std::fmt;

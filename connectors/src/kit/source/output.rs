@@ -1,6 +1,6 @@
 //! The queue between a [`Reader`] and its task.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Range;
 use std::pin::Pin;
@@ -11,6 +11,7 @@ use gear_core::api::Record;
 use gear_core::limits::QUARANTINED_BYTES_MAX;
 
 use super::Reader;
+use super::reporter::Reporter;
 
 /// A reader pauses when it has pushed this many bytes, or [`ITEMS_MAX`] items, in one turn.
 const BYTES_MAX: usize = 256 * 1_024;
@@ -29,12 +30,11 @@ pub(super) enum Item {
 pub(super) struct Queue<P> {
     pub(super) items: VecDeque<(P, Item)>,
     pub(super) records: Vec<u8>,
-    pub(super) gauges: BTreeMap<&'static str, u64>,
 }
 
 impl<P> Default for Queue<P> {
     fn default() -> Self {
-        Self { items: VecDeque::new(), records: Vec::new(), gauges: BTreeMap::new() }
+        Self { items: VecDeque::new(), records: Vec::new() }
     }
 }
 
@@ -59,6 +59,7 @@ impl<P> Shared<P> {
 /// *behind* it. The futures wait while the job is behind.
 pub struct Output<R: Reader> {
     pub(super) queue: Shared<R::Position>,
+    pub(super) reporter: Reporter,
 }
 
 impl<R: Reader> Output<R> {
@@ -94,9 +95,10 @@ impl<R: Reader> Output<R> {
         self.add(position, |_| Item::Nothing)
     }
 
-    /// Sets a metric of the partition. Its name is in snake case and ends with its unit.
-    pub fn gauge(&mut self, name: &'static str, value: u64) {
-        self.queue.lock().gauges.insert(name, value);
+    /// Takes metrics and warnings. A clone of it can go to a task that the reader has spawned.
+    #[must_use]
+    pub const fn reporter(&self) -> &Reporter {
+        &self.reporter
     }
 
     fn add(&self, position: R::Position, item: impl FnOnce(&mut Vec<u8>) -> Item) -> Pause {

@@ -1,7 +1,7 @@
 //! The partitions of one task of a kit's source. A partition's position is that of the last record
 //! which the task has taken, not of the last one which its reader has pushed.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use gear_core::time::{Duration, EventTime, Time};
 
 use super::Reader;
 use super::output::{Item, Output, Queue, Shared};
+use super::reporter::Reporter;
 use crate::kit::{Failure, Outage};
 use crate::runtime::Polled;
 use crate::versioned;
@@ -39,7 +40,7 @@ struct Part<P> {
     queue: Shared<P>,
     releasing: Option<Call>,
     outage: Outage,
-    gauges: BTreeMap<&'static str, u64>,
+    reporter: Reporter,
 }
 
 enum State {
@@ -123,7 +124,8 @@ impl<R: Reader> KitReader<R> {
         }
         if matches!(part.state, State::Waiting(at) if at <= now) {
             let (reader, name) = (Arc::clone(&self.reader), part.name.clone());
-            let (after, mut out) = (part.position.clone(), Output { queue: part.queue.share() });
+            let after = part.position.clone();
+            let mut out = Output { queue: part.queue.share(), reporter: part.reporter.clone() };
             let read = async move { reader.read(&name, after, &mut out).await };
             part.state = State::Reading(Polled::new(read));
         }
@@ -136,7 +138,6 @@ impl<R: Reader> KitReader<R> {
             }
             self.queue.records.clear();
             std::mem::swap(&mut self.queue, &mut *part.queue.lock());
-            part.gauges.append(&mut self.queue.gauges);
             self.bytes += self.queue.records.len() as u64;
             if !self.queue.items.is_empty() {
                 part.outage.end();
@@ -186,7 +187,7 @@ impl<R: Reader> Source for KitReader<R> {
                 queue: Shared::new(),
                 releasing: None,
                 outage: Outage::default(),
-                gauges: BTreeMap::new(),
+                reporter: Reporter::default(),
             });
         }
         Ok(())
@@ -273,17 +274,19 @@ impl<R: Reader> Source for KitReader<R> {
     }
 
     fn figures(&self) -> Vec<ConnectorFigure> {
-        let all = self.parts.iter().flat_map(|part| part.gauges.iter().map(|it| (&part.name, it)));
-        let figure = |(of, (name, value)): (&String, (&&str, &u64))| ConnectorFigure {
-            name: (*name).to_owned(),
-            of: of.clone(),
-            value: *value,
-        };
-        all.map(figure).collect()
+        let mut figures = Vec::new();
+        for part in &self.parts {
+            for (name, value) in &part.reporter.reports().gauges {
+                let (name, of) = ((*name).to_owned(), part.name.clone());
+                figures.push(ConnectorFigure { name, of, value: *value });
+            }
+        }
+        figures
     }
 
     fn notice(&mut self) -> Option<String> {
-        self.notices.pop_front()
+        let reported = |part: &Part<_>| part.reporter.reports().warnings.pop_front();
+        self.notices.pop_front().or_else(|| self.parts.iter().find_map(reported))
     }
 }
 

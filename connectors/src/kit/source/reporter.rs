@@ -1,0 +1,38 @@
+//! The metrics and warnings of a reader.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Further warnings are dropped while this many have not been shown.
+const WARNINGS_MAX: usize = 64;
+
+/// Takes the metrics and warnings of one partition. They do not wait behind records, so they also
+/// arrive under back-pressure.
+#[derive(Clone, Debug, Default)]
+pub struct Reporter(Arc<Mutex<Reports>>);
+
+#[derive(Debug, Default)]
+pub(super) struct Reports {
+    pub(super) gauges: BTreeMap<&'static str, u64>,
+    pub(super) warnings: VecDeque<String>,
+}
+
+impl Reporter {
+    /// Sets a metric. Its name is in snake case and ends with its unit.
+    pub fn gauge(&self, name: &'static str, value: u64) {
+        self.reports().gauges.insert(name, value);
+    }
+
+    /// Shows a warning in the job's log and among its notices.
+    pub fn warn(&self, text: impl fmt::Display) {
+        let (text, mut reports) = (text.to_string(), self.reports());
+        if reports.warnings.len() < WARNINGS_MAX {
+            reports.warnings.push_back(text);
+        }
+    }
+
+    pub(super) fn reports(&self) -> MutexGuard<'_, Reports> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
