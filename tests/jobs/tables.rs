@@ -68,9 +68,12 @@ struct Options {
     password: String,
     #[arg(long)]
     ca: Option<String>,
-    /// Goes on after rows that are refused, `TRUNCATE`, and changed types
+    /// Goes on after rows that are refused, `TRUNCATE`, and changed schemas
     #[arg(long)]
     lenient: bool,
+    /// A second table with the same columns
+    #[arg(long)]
+    also: Option<String>,
     /// Microseconds for each record
     #[arg(long, default_value_t = 0)]
     cost: u64,
@@ -81,7 +84,7 @@ fn main() -> ExitCode {
 }
 
 fn job(app: &mut App<Options>) -> Result<()> {
-    let Options { database, table, password, ca, lenient, cost } = app.options().clone();
+    let Options { database, table, password, ca, lenient, also, cost } = app.options().clone();
     let slot = database.rsplit('/').next().unwrap_or_default().to_owned();
     let mut database = postgres::connect(database).password_file(password);
     if let Some(ca) = ca {
@@ -94,9 +97,12 @@ fn job(app: &mut App<Options>) -> Result<()> {
         return Ok(());
     }
     let mut changes = database.changes(publication).table(&table, |it: Change<Row>, at| (at, it));
+    if let Some(also) = also {
+        changes = changes.table(&also, |it: Change<Row>, at| (at, it));
+    }
     if lenient {
         database = database.rejects("refused");
-        changes = changes.ignore_truncate().ignore_type_changes();
+        changes = changes.ignore_truncate().ignore_schema_changes();
     }
     let slowly = move |_: &_| std::thread::sleep(Duration::from_micros(cost));
     let changes = app.source("changes", changes.slot(&slot)).inspect("slowly", slowly).fork();

@@ -277,6 +277,20 @@ impl Running {
         }
     }
 
+    /// Waits until it has written this text to standard error.
+    ///
+    /// # Panics
+    /// If it ends without that, and after a timeout.
+    #[track_caller]
+    pub fn wait_for_err(&mut self, says: &str) {
+        let err = self.err.clone();
+        assert!(
+            self.wait_until(|| text(&err).contains(says)),
+            "`{says}` is not in: {}",
+            self.err()
+        );
+    }
+
     /// Waits until the process has ended.
     ///
     /// # Panics

@@ -5,7 +5,7 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use super::connection::{Connection, columns};
 use super::error::{Result, stop, unexpected};
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Table {
     pub(crate) oid: u32,
     /// Its schema, and its name with the schema, as they stand in SQL.
@@ -17,10 +17,11 @@ pub(crate) struct Table {
     pub(crate) key_len: usize,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Column {
     pub(crate) name: String,
     pub(crate) type_oid: u32,
+    pub(crate) modifier: i32,
     pub(crate) type_sql: String,
     /// Empty if its type has no collation.
     pub(crate) collation_sql: String,
@@ -53,7 +54,7 @@ impl Table {
         let is_partitioned = kind == "p";
         let mut table = Self { oid, schema, sql, is_partitioned, columns: Vec::new(), key_len: 0 };
         let sql = format!(
-            "SELECT attname, atttypid, format_type(atttypid, atttypmod), \
+            "SELECT attname, atttypid, atttypmod, format_type(atttypid, atttypmod), \
                nullif(attcollation, 0)::regcollation, typcategory, \
                attnotnull AND NOT atthasdef AND attidentity = '', attgenerated <> '', \
                array_position((indkey::int2[])[0:indnkeyatts - 1], attnum) AS place \
@@ -62,12 +63,13 @@ impl Table {
              WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped ORDER BY place, attnum"
         );
         for row in connection.query(&sql).await? {
-            let [name, type_oid, type_sql, collation_sql, category, required, generated, place] =
-                columns(row)?;
+            let [name, type_oid, modifier, type_sql, rest @ ..] = columns::<9>(row)?;
+            let [collation_sql, category, required, generated, place] = rest;
             table.key_len += usize::from(!place.is_empty());
             table.columns.push(Column {
                 name,
                 type_oid: number(&type_oid)?,
+                modifier: number(&modifier)?,
                 type_sql,
                 collation_sql,
                 category,

@@ -5,25 +5,30 @@
 //! in the log. So each range of keys has its *cut*, and a change is dropped if it has committed
 //! before the cut of its key: the snapshot has it.
 
+mod columns;
 mod pgoutput;
 mod position;
+mod publication;
 mod row;
 mod server;
+mod slot;
 mod snapshot;
 mod stream;
+mod watch;
 
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use gear_connectors::internal::Shape;
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::kit::{self, Failure, KitSource, Output, Reader};
 use gear_core::api::Owned;
 use gear_core::time::EventTime;
 use serde::de::DeserializeOwned;
 
-use super::copy::Values;
 use super::{Change, Database};
+use columns::Sent;
 pub use position::Position;
 use row::Row;
 use server::Server;
@@ -38,6 +43,7 @@ struct Wanted<Out> {
     name: String,
     decode: Box<Decode<Out>>,
     lacking: Lacking,
+    shape: Shape,
 }
 
 impl<Out: Owned> Wanted<Out> {
@@ -58,10 +64,6 @@ impl<Out: Owned> Wanted<Out> {
     }
 }
 
-fn row<'a>(names: &'a [String], values: &'a Values<'a>) -> Row<'a> {
-    Row { names, values }
-}
-
 /// For the fuzzer: decodes bytes as a message and as a line, and their values as several types.
 pub fn decode_anything(bytes: &[u8]) {
     type Column<T> = std::collections::BTreeMap<String, T>;
@@ -70,7 +72,7 @@ pub fn decode_anything(bytes: &[u8]) {
         values.extend(old.into_iter().chain(new).flatten());
     }
     for values in values.chunks(1) {
-        let row = Row { names: &[String::new()], values };
+        let row = Row { columns: &[Sent::default()], values };
         let _ = (row.decode::<Column<Vec<Vec<Option<String>>>>>(), row.decode::<Column<Vec<u8>>>());
         let _ = (row.decode::<Column<EventTime>>(), row.decode::<Column<i64>>());
     }
@@ -87,7 +89,7 @@ impl Database {
             slot: String::new(),
             tables: Vec::new(),
             ignores_truncate: false,
-            ignores_type_changes: false,
+            ignores_schema_changes: false,
             released: Arc::default(),
             has_worked: AtomicBool::new(false),
         }
@@ -101,7 +103,7 @@ pub struct Changes<Out> {
     slot: String,
     tables: Vec<Wanted<Out>>,
     ignores_truncate: bool,
-    ignores_type_changes: bool,
+    ignores_schema_changes: bool,
     /// The place of the log up to which the server may forget; 0 if it is unknown.
     released: Arc<AtomicU64>,
     has_worked: AtomicBool,
@@ -123,7 +125,12 @@ impl<Out: Owned> Changes<Out> {
         let decode =
             move |change: Change<Row<'_>>, at| Ok(record(change.try_map(Row::decode)?, at));
         let (name, decode) = (name.to_owned(), Box::new(decode));
-        self.tables.push(Wanted { name, decode, lacking: Typed::lacking::<T> });
+        self.tables.push(Wanted {
+            name,
+            decode,
+            lacking: Typed::lacking::<T>,
+            shape: Shape::of::<T>(),
+        });
         self
     }
 
@@ -135,11 +142,12 @@ impl<Out: Owned> Changes<Out> {
         self
     }
 
-    /// Goes on when a column has got another type, although no change says how its values were
-    /// converted. Otherwise that stops the job.
+    /// Goes on when a column that the job reads is gone or has another type, and when a table is
+    /// published in another way. No change says what became of its rows, so otherwise that stops
+    /// the job. The source remembers what it has passed, and a later start needs no such call.
     #[must_use]
-    pub const fn ignore_type_changes(mut self) -> Self {
-        self.ignores_type_changes = true;
+    pub const fn ignore_schema_changes(mut self) -> Self {
+        self.ignores_schema_changes = true;
         self
     }
 
@@ -170,8 +178,11 @@ impl<Out: Owned> Reader for Changes<Out> {
             let mut server = Server::open(self).await?;
             self.has_worked.store(true, Ordering::Relaxed);
             let mut position = server.resume(after).await?;
+            let watch = server.watch(position.lsn, out.reporter().clone()).await?;
             snapshot::read(&mut server, &mut position, out).await?;
-            stream::read(&mut server, position, out).await
+            let read = stream::read(&mut server, position, watch, out).await;
+            // If the watch has failed, that is why the replication has ended.
+            server.check_watch().and(read)
         };
         let Err(error) = read.await;
         Err(error.failure(self.has_worked.load(Ordering::Relaxed)).of(&self.database))

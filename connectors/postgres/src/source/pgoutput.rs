@@ -2,6 +2,7 @@
 
 use bytes::Buf as _;
 
+use super::columns::Sent;
 use super::position::Lsn;
 use crate::copy::Values;
 
@@ -19,10 +20,10 @@ pub(super) enum Message<'a> {
     },
     /// The transaction is complete, and the next one commits at this place or later.
     Commit(Lsn),
-    /// The columns of the rows that follow for a table, with the ids of their types.
+    /// The columns of the rows that follow for a table.
     Relation {
         oid: u32,
-        columns: Vec<(String, u32)>,
+        columns: Vec<Sent>,
     },
     /// An insert, an update or a delete.
     Row {
@@ -87,8 +88,8 @@ fn relation<'a>(input: &mut &[u8]) -> Option<Message<'a>> {
     let count = input.try_get_u16().ok()?;
     let column = |_| {
         let (_flags, name) = (input.try_get_u8().ok()?, name(input)?);
-        let (type_oid, _modifier) = (input.try_get_u32().ok()?, input.try_get_i32().ok()?);
-        Some((name.to_owned(), type_oid))
+        let (type_oid, modifier) = (input.try_get_u32().ok()?, input.try_get_i32().ok()?);
+        Some(Sent { name: name.to_owned(), type_oid, modifier })
     };
     Some(Message::Relation { oid, columns: (0..count).map(column).collect::<Option<_>>()? })
 }

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::columns::Sent;
+
 /// A place in the server's log (WAL).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Lsn(pub(super) u64);
@@ -58,8 +60,10 @@ pub(super) struct Origin {
 pub(super) struct Snapshot {
     pub(super) name: String,
     pub(super) oid: u32,
-    /// The columns, with the ids of their types.
-    pub(super) types: Vec<(String, u32)>,
+    /// Why it is in the publication; see [`membership`](super::publication::membership).
+    pub(super) membership: String,
+    /// Those of its last row that was read.
+    pub(super) columns: Vec<Sent>,
     /// The ranges of keys were read at these places of the log. Each restart adds a range.
     pub(super) cuts: Vec<Lsn>,
     /// The last key of each range but the last one.
@@ -97,14 +101,19 @@ mod tests {
 
     #[test]
     fn a_stored_position_keeps_its_encoding() {
-        let (types, bounds) = (vec![("a".into(), 20)], vec!["5".into()]);
-        let table =
-            Snapshot { name: "t".into(), oid: 9, types, cuts: vec![Lsn(6), Lsn(7)], bounds };
+        let table = Snapshot {
+            name: "t".into(),
+            oid: 9,
+            membership: "m".into(),
+            columns: vec![Sent { name: "a".into(), type_oid: 20, modifier: -1 }],
+            cuts: vec![Lsn(6), Lsn(7)],
+            bounds: vec!["5".into()],
+        };
         let origin = Arc::new(Origin { system: "s".into(), timeline: 1, tables: vec![table] });
         let position =
             Position { lsn: Lsn(1), open: (Lsn(2), 3), at: 4, key: Some("8".into()), origin };
-        let stored =
-            b"\x01\x02\x03\x08\x01\x018\x01s\x01\x01\x01t\x09\x01\x01a\x14\x02\x06\x07\x01\x015";
+        let stored = b"\x01\x02\x03\x08\x01\x018\x01s\x01\x01\x01t\x09\x01m\x01\x01a\x14\x01\
+            \x02\x06\x07\x01\x015";
         assert_eq!(postcard::to_allocvec(&position).unwrap(), stored);
         assert_eq!(position.newest(), "0/7".parse().unwrap());
     }

@@ -8,13 +8,17 @@ use gear_core::time::EventTime;
 use serde::de::value::{Error, SeqDeserializer, StrDeserializer};
 use serde::de::{self, DeserializeOwned, Deserializer, Error as _, IntoDeserializer, Visitor};
 
+use super::columns::Sent;
+
+/// The ids of the types `json` and `jsonb`.
+const JSON: [u32; 2] = [114, 3_802];
 /// PostgreSQL's limit for the dimensions of an array.
 const DIMENSIONS_MAX: usize = 6;
 
-/// The values of a row, and the names of their columns.
+/// The values of a row, and their columns.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Row<'a> {
-    pub(super) names: &'a [String],
+    pub(super) columns: &'a [Sent],
     pub(super) values: &'a [Option<Cow<'a, str>>],
 }
 
@@ -33,14 +37,16 @@ impl<'de> de::MapAccess<'de> for Row<'_> {
         &mut self,
         seed: K,
     ) -> Result<Option<K::Value>, Error> {
-        self.names.first().map(|name| seed.deserialize(StrDeserializer::new(name))).transpose()
+        self.columns.first().map(|it| seed.deserialize(StrDeserializer::new(&it.name))).transpose()
     }
 
     #[inline]
     fn next_value_seed<V: de::DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
-        let next = self.names.split_off_first().zip(self.values.split_off_first());
-        let (name, text) = next.ok_or_else(|| Error::custom("the row has too few values"))?;
-        let decoded = seed.deserialize(Value { text: text.as_deref(), dimension: 0 });
+        let next = self.columns.split_off_first().zip(self.values.split_off_first());
+        let (Sent { name, type_oid, .. }, text) =
+            next.ok_or_else(|| Error::custom("the row has too few values"))?;
+        let decoded =
+            seed.deserialize(Value { text: text.as_deref(), type_oid: *type_oid, dimension: 0 });
         decoded
             .map_err(|error| Error::custom(format_args!("the column `{name}`: {}", reason(error))))
     }
@@ -49,6 +55,8 @@ impl<'de> de::MapAccess<'de> for Row<'_> {
 #[derive(Clone, Copy)]
 struct Value<'a> {
     text: Option<&'a str>,
+    /// The type of its column.
+    type_oid: u32,
     /// How many arrays are around it.
     dimension: usize,
 }
@@ -182,6 +190,7 @@ impl<'de> Deserializer<'de> for Value<'_> {
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self.text {
             _ if EventTime::is_read_by::<V>() => visitor.visit_i64(self.time()?.0),
+            Some(_) if JSON.contains(&self.type_oid) => self.json(|it| it.deserialize_any(visitor)),
             Some(text) => visitor.visit_str(text),
             None => visitor.visit_none(),
         }
@@ -224,7 +233,7 @@ impl<'de> Deserializer<'de> for Value<'_> {
             return self.json(|it| it.deserialize_seq(visitor));
         };
         let dimension = self.dimension + 1;
-        let values = elements.iter().map(|text| Value { text: text.as_deref(), dimension });
+        let values = elements.iter().map(|text| Value { text: text.as_deref(), dimension, ..self });
         SeqDeserializer::new(values).deserialize_any(visitor)
     }
 
@@ -271,7 +280,12 @@ mod tests {
     use super::*;
 
     fn read<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-        let row = Row { names: &["a".to_owned()], values: &[Some(text.into())] };
+        read_as(0, text)
+    }
+
+    fn read_as<T: DeserializeOwned>(type_oid: u32, text: &str) -> Result<T, String> {
+        let columns = &[Sent { name: "a".into(), type_oid, modifier: -1 }];
+        let row = Row { columns, values: &[Some(text.into())] };
         row.decode::<BTreeMap<String, T>>().map(|mut it| it.remove("a").unwrap())
     }
 
@@ -283,6 +297,8 @@ mod tests {
         let nested = vec![vec!["a,\"}".to_owned(), "NULL".into()], vec![String::new(), "b".into()]];
         assert_eq!(read(r#"{{"a,\"}","NULL"},{"",b}}"#), Ok(nested));
         assert_eq!(read("[1, 2]"), Ok(vec![1, 2]));
+        assert_eq!(read_as(JSON[1], r#"{"b": 1}"#), Ok(serde_json::json!({"b": 1})));
+        assert_eq!(read(r#"{"b": 1}"#), Ok(serde_json::json!(r#"{"b": 1}"#)));
         for text in ["1970-01-02", "1970-01-02 00:00:00", "1970-01-02 00:00:00+00"] {
             assert_eq!(read(text), Ok(EventTime::from_seconds(86_400)));
         }

@@ -2,18 +2,20 @@
 
 use std::sync::Arc;
 
-use gear_connectors::kit::Output;
+use gear_connectors::kit::{Failure, Output};
 use gear_core::api::Owned;
 
+use super::Changes;
 use super::position::{Lsn, Position, Snapshot};
-use super::server::{Published, Server, WAITS_FOR_WRITERS, literal};
-use super::{Changes, row};
+use super::publication::Published;
+use super::row::Row;
+use super::server::{Server, WAITS_FOR_WRITERS, literal};
 use crate::connection::Connection;
 use crate::error::{Error, Result, stop, unexpected};
-use crate::table::{list, number};
+use crate::table::{Table, list, number};
 use crate::{Change, copy};
 
-/// After this many rows, it is checked whether the server should be looked at.
+/// After this many rows, the snapshot looks whether the watch has failed.
 const ROWS_BETWEEN_LOOKS: u32 = 1_024;
 
 /// Reads what is left of the table that was begun, and then the tables that were not.
@@ -33,7 +35,9 @@ pub(super) async fn read<Out: Owned>(
     let mut connection = server.replication().await?;
     let (cut, at) = begin(&mut connection).await?;
     for place in places {
-        let (Published { table, filter }, wanted) = (&server.tables[place], &wanted[place]);
+        let published @ Published { table, filter, membership } = &server.tables[place];
+        let (wanted, columns) = (&wanted[place], published.columns());
+        lock(&mut connection, table).await?;
         let names: Vec<_> = table.columns.iter().map(|column| column.name.clone()).collect();
         let (key_len, keys) = (table.key_len, list("", &names[..table.key_len]));
         let (tables, mut rest) = (&mut Arc::make_mut(&mut position.origin).tables, String::new());
@@ -46,7 +50,8 @@ pub(super) async fn read<Out: Owned>(
             _ => tables.push(Snapshot {
                 name: wanted.name.clone(),
                 oid: table.oid,
-                types: table.columns.iter().map(|it| (it.name.clone(), it.type_oid)).collect(),
+                membership: membership.clone(),
+                columns: columns.clone(),
                 cuts: vec![cut],
                 bounds: Vec::new(),
             }),
@@ -71,10 +76,10 @@ pub(super) async fn read<Out: Owned>(
             let line = line.strip_suffix('\n').ok_or_else(unexpected)?;
             let end = line.match_indices('\t').nth(key_len - 1).map_or(line.len(), |(at, _)| at);
             position.key = Some(line[..end].into());
-            let values = copy::values(line);
-            wanted.push(Change::Insert(row(&names, &values)), (at, &bytes), position, out).await;
+            let row = Row { columns: &columns, values: &copy::values(line) };
+            wanted.push(Change::Insert(row), (at, &bytes), position, out).await;
             if count == 0 {
-                server.look(position.lsn, out).await?;
+                server.check_watch()?;
             }
         }
         connection.finish().await?;
@@ -82,6 +87,23 @@ pub(super) async fn read<Out: Owned>(
         out.advance(position.clone()).await;
     }
     Ok(())
+}
+
+/// Keeps others from rewriting a table, as some forms of `ALTER TABLE` do. One that was rewritten
+/// since the transaction began would seem to be empty, so it needs a new transaction.
+async fn lock(connection: &mut Connection, table: &Table) -> Result<()> {
+    let Table { oid, sql: name, .. } = table;
+    // The catalog is that of the snapshot, and the function knows the present file.
+    let sql = format!(
+        "SELECT FROM {name} LIMIT 0; SELECT 1 FROM pg_class \
+         WHERE (oid = {oid} OR oid IN (SELECT relid FROM pg_partition_tree({oid}))) \
+         AND relfilenode <> pg_relation_filenode(oid)"
+    );
+    if connection.query(&sql).await?.is_empty() {
+        return Ok(());
+    }
+    let reason = format_args!("the table {name} was rewritten before its snapshot");
+    Err(Error::Other(Failure::again(reason)))
 }
 
 /// Begins a transaction that sees exactly what has committed before a place in the log. Only a new

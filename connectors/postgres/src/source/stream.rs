@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -11,12 +11,14 @@ use gear_connectors::kit::{Failure, Output};
 use gear_core::api::Owned;
 use postgres_protocol::escape::escape_identifier;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 
+use super::Changes;
+use super::columns::{Sent, breaking_change, is_read};
 use super::pgoutput::{self, Message};
 use super::position::{Lsn, Origin, Position, Snapshot};
+use super::row::Row;
 use super::server::{BEGIN_AGAIN, Server};
-use super::{Changes, row};
 use crate::Change;
 use crate::connection::{Connection, Incoming, copy_data};
 use crate::copy::Values;
@@ -34,11 +36,11 @@ struct Relation {
     /// The place of the table in the job, and in the position.
     table: usize,
     snapshot: usize,
-    names: Vec<String>,
+    columns: Vec<Sent>,
     /// The places of the primary key's columns; empty if one had another name then.
     key: Vec<usize>,
-    /// A column whose type is not that of the snapshot.
-    retyped: Option<String>,
+    /// True once its columns were compared with those in the position.
+    is_compared: AtomicBool,
 }
 
 impl Relation {
@@ -52,6 +54,9 @@ enum Event<'a> {
     /// All before this place is read.
     Reached(Lsn),
     Changed(Changed<'a>),
+    /// A table has other columns from the next change on.
+    Altered(Arc<Origin>),
+    Warning(String),
     /// The job stops here, when it has all before.
     Stop(String),
 }
@@ -79,6 +84,7 @@ struct Decoder {
 pub(super) async fn read<Out: Owned>(
     server: &mut Server<'_, Out>,
     mut position: Position,
+    watch: AbortHandle,
     out: &mut Output<Changes<Out>>,
 ) -> Result<Infallible> {
     let (changes, mut connection) = (server.changes, server.replication().await?);
@@ -96,7 +102,7 @@ pub(super) async fn read<Out: Owned>(
     let Connection { mut incoming, outgoing } = connection;
     // The server must also hear from this process while the job takes no records.
     let mut status = JoinSet::new();
-    status.spawn(confirm(outgoing, Arc::clone(&changes.released)));
+    status.spawn(confirm(outgoing, Arc::clone(&changes.released), watch));
     let origin = Arc::clone(&position.origin);
     let mut decoder =
         Decoder { origin, relations: BTreeMap::new(), passed: position.open, open: None };
@@ -120,17 +126,20 @@ pub(super) async fn read<Out: Owned>(
                 }
                 Event::Changed(Changed { relation, open, at, change, message }) => {
                     position.open = open;
-                    let change = change.as_ref().map(|values| row(&relation.names, values));
+                    let change =
+                        change.as_ref().map(|values| Row { columns: &relation.columns, values });
                     let wanted = &changes.tables[relation.table];
                     wanted.push(change, (at, message), &mut position, out).await;
                 }
+                Event::Altered(origin) => position.origin = origin,
+                Event::Warning(text) => out.reporter().warn(text),
                 Event::Stop(reason) => return stop(reason),
             }
         }
         if !messages.is_empty() {
             silent_since = Instant::now();
         }
-        server.look(position.lsn, out).await?;
+        server.check_watch()?;
     }
 }
 
@@ -151,8 +160,12 @@ async fn receive(incoming: &mut Incoming) -> Result<Vec<Bytes>> {
 }
 
 /// Tells the server again and again up to where it may forget.
-async fn confirm(mut outgoing: impl AsyncWrite + Unpin, released: Arc<AtomicU64>) {
-    loop {
+async fn confirm(
+    mut outgoing: impl AsyncWrite + Unpin,
+    released: Arc<AtomicU64>,
+    watch: AbortHandle,
+) {
+    while !watch.is_finished() {
         let lsn = released.load(Ordering::Relaxed).to_be_bytes();
         // Written, flushed and applied; no time; and the wish for an answer.
         let status = copy_data(&[&b"r"[..], &lsn, &lsn, &lsn, &[0; 8], &[1]].concat());
@@ -161,6 +174,9 @@ async fn confirm(mut outgoing: impl AsyncWrite + Unpin, released: Arc<AtomicU64>
         }
         tokio::time::sleep(STATUS_EVERY).await;
     }
+    // A server that shuts down has ended the watch. It would wait until the job has taken and
+    // released all changes, which it cannot if its sink needs the same server.
+    let _ = outgoing.shutdown().await;
 }
 
 impl Decoder {
@@ -203,15 +219,7 @@ impl Decoder {
             }
             Message::Row { oid, old, new } => {
                 let relation = self.relations.get(&oid).ok_or_else(unexpected)?.clone();
-                if let Some(column) = relation.as_ref().and_then(|it| it.retyped.as_ref()) {
-                    let what = format!(
-                        "has another type for `{column}`, and no change says how the values were \
-                         converted; to go on, give the source `.ignore_type_changes()`; \
-                         {BEGIN_AGAIN}"
-                    );
-                    refuse(self, oid, &what);
-                }
-                self.row(relation, (old, new), message, events)?;
+                self.row(server.changes, relation, (old, new), message, events)?;
             }
         }
         Ok(())
@@ -226,25 +234,52 @@ impl Decoder {
         &self,
         server: &Server<'_, Out>,
         oid: u32,
-        columns: Vec<(String, u32)>,
+        columns: Vec<Sent>,
     ) -> Option<Relation> {
         let table = server.tables.iter().position(|it| it.table.oid == oid)?;
         let snapshot = self.origin.tables.iter().position(|it| it.oid == oid)?;
-        let place = |name: &String| columns.iter().position(|(own, _)| own == name);
+        let place = |name: &String| columns.iter().position(|it| it.name == *name);
         let key = server.tables[table].table.key().iter().map(|column| place(&column.name));
         let key = key.collect::<Option<_>>().unwrap_or_default();
-        let mut types = self.origin.tables[snapshot].types.iter();
-        let retyped = types.find(|(name, was)| place(name).is_some_and(|it| columns[it].1 != *was));
-        let retyped =
-            retyped.filter(|_| !server.changes.ignores_type_changes).map(|it| it.0.clone());
-        let names = columns.into_iter().map(|(name, _)| name).collect();
-        Some(Relation { table, snapshot, names, key, retyped })
+        Some(Relation { table, snapshot, columns, key, is_compared: AtomicBool::new(false) })
+    }
+
+    /// Compares the columns of a table's next change with those of its last one.
+    #[cold]
+    fn compare<Out>(
+        &mut self,
+        changes: &Changes<Out>,
+        relation: &Relation,
+        events: &mut Vec<Event<'_>>,
+    ) {
+        relation.is_compared.store(true, Ordering::Relaxed);
+        let Snapshot { name, columns: old, .. } = &self.origin.tables[relation.snapshot];
+        let (new, shape) = (&relation.columns, changes.tables[relation.table].shape);
+        let is_key = |name: &str| relation.key.iter().any(|place| new[*place].name == name);
+        let broken = breaking_change(old, new, |it| is_read(shape, it) || is_key(it));
+        if let Some(what) = broken.filter(|_| !changes.ignores_schema_changes) {
+            return events.push(Event::Stop(format!(
+                "the table `{name}` {what}; to go on, give the source `.ignore_schema_changes()`; \
+                 {BEGIN_AGAIN}"
+            )));
+        }
+        let is_new = |it: &&Sent| old.iter().all(|was| was.name != it.name);
+        for column in new.iter().filter(is_new).filter(|it| is_read(shape, &it.name)) {
+            events.push(Event::Warning(format!(
+                "the table `{name}` has the new column `{}`; the job gets its value in an older \
+                 row only with the next change of that row",
+                column.name
+            )));
+        }
+        Arc::make_mut(&mut self.origin).tables[relation.snapshot].columns.clone_from(new);
+        events.push(Event::Altered(Arc::clone(&self.origin)));
     }
 
     /// Each message counts as two changes, whatever its table, because an update can become two.
     #[inline]
-    fn row<'a>(
+    fn row<'a, Out>(
         &mut self,
+        changes: &Changes<Out>,
         relation: Option<Arc<Relation>>,
         rows: (Option<Values<'a>>, Option<Values<'a>>),
         message: &'a [u8],
@@ -263,6 +298,9 @@ impl Decoder {
         let is_before = self.is_before(&self.origin.tables[relation.snapshot]);
         for (open, change) in [(commit, count - 1), (commit, count)].into_iter().zip(halves) {
             if let Some(change) = change.filter(|_| open > self.passed && !is_before) {
+                if !relation.is_compared.load(Ordering::Relaxed) {
+                    self.compare(changes, &relation, events);
+                }
                 let relation = Arc::clone(&relation);
                 events.push(Event::Changed(Changed { relation, open, at, change, message }));
             }

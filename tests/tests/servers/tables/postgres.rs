@@ -208,13 +208,20 @@ fn what_is_missing_stops_the_job_at_its_start_with_the_remedy_and_without_secret
 }
 
 #[test]
-fn a_refused_row_a_truncate_and_a_new_type_stop_the_job_unless_it_has_chosen_to_go_on() {
+fn a_refused_row_a_truncate_and_a_new_schema_stop_the_job_unless_it_has_chosen_to_go_on() {
     let shop = shop("lenient", 100);
     shop.catch_up(&[]);
     for (statements, says) in [
         (format!("ALTER TABLE {HISTORY} ADD CHECK (after <> 13)"), ".rejects("),
-        (format!("ALTER TABLE {TABLE} ALTER n TYPE numeric"), "`.ignore_type_changes()`"),
+        (format!("ALTER TABLE {TABLE} ALTER n TYPE numeric"), "`.ignore_schema_changes()`"),
         (format!("TRUNCATE {TABLE}, {COPY}"), "`.ignore_truncate()`"),
+        (
+            format!(
+                "ALTER PUBLICATION {PUBLICATION} DROP TABLE {TABLE};
+                 ALTER PUBLICATION {PUBLICATION} ADD TABLE {TABLE}"
+            ),
+            "added again",
+        ),
     ] {
         let rows = "SELECT i, txid_current(), i FROM generate_series(1, 20) i";
         shop.sql(&format!("{statements}; INSERT INTO {TABLE} {rows}"));
@@ -225,8 +232,16 @@ fn a_refused_row_a_truncate_and_a_new_type_stop_the_job_unless_it_has_chosen_to_
         job.interrupt();
         let _ = job.wait();
     }
-    assert_eq!(shop.history(), 100 + 3 * 19);
-    assert_eq!(shop.sql("SELECT count(*) FROM refused WHERE line LIKE E'%\\t13'"), "3");
+    assert_eq!(shop.history(), 100 + 4 * 19);
+    assert_eq!(shop.sql("SELECT count(*) FROM refused WHERE line LIKE E'%\\t13'"), "4");
+
+    // The source remembers what it has passed, and minds only the columns that the job reads.
+    let update = format!("UPDATE {TABLE} SET n = n + 100");
+    shop.sql(&format!("ALTER TABLE {TABLE} ALTER unread TYPE varchar(3); {update}"));
+    shop.catch_up(&[]);
+    let rename = |from, to| format!("ALTER TABLE {TABLE} RENAME {from} TO {to}");
+    shop.sql(&[rename("n", "m"), format!("UPDATE {TABLE} SET m = 1"), rename("m", "n")].join(";"));
+    let _ = shop.start(&[]).wait().refused(&["has lost the column `n`"]);
 }
 
 #[test]
@@ -263,5 +278,72 @@ fn a_position_or_a_table_that_is_gone_stops_the_job() {
         shop.await_copy(&mut job);
         shop.sql(&statements);
         let _ = job.wait().refused(&[says]);
+    }
+}
+
+#[test]
+fn a_table_that_is_rewritten_while_it_waits_for_its_snapshot_keeps_its_rows() {
+    let shop = shop("rewritten", 6_000);
+    shop.sql(&format!(
+        "CREATE TABLE second (LIKE {TABLE} INCLUDING ALL); ALTER TABLE second REPLICA IDENTITY FULL;
+         INSERT INTO second SELECT 0, 7, name(i) FROM generate_series(1, 10) i;
+         ALTER PUBLICATION {PUBLICATION} ADD TABLE second"
+    ));
+    let mut job = shop.start(&["--also=second", "--cost=1000"]);
+    assert!(job.wait_until(|| shop.history() > 0), "{}", job.err());
+    shop.sql("ALTER TABLE second ADD c float DEFAULT random()");
+    assert!(job.wait_until(|| shop.history() == 6_010), "{}", job.err());
+}
+
+#[test]
+fn a_job_that_takes_no_records_does_not_keep_the_server_from_shutting_down() {
+    let shop = shop("stalled", 1);
+    shop.catch_up(&[]);
+    let is_read =
+        || shop.sql("SELECT active FROM pg_replication_slots WHERE slot_name = 'stalled'");
+    while is_read() == "t" {}
+    shop.sql(&format!("INSERT INTO {TABLE} SELECT 0, 7, name(i) FROM generate_series(1, 5000) i"));
+    let mut job = shop.start(&["--cost=1000000"]);
+    let has_sent = "SELECT sent_lsn >= pg_current_wal_flush_lsn() FROM pg_stat_replication";
+    assert!(job.wait_until(|| shop.sql(has_sent) == "t"), "{}", job.err());
+    // A shutdown first ends these sessions, and then waits for those that replicate.
+    shop.sql(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+         WHERE application_name = 'gear' AND backend_type = 'client backend'",
+    );
+    assert!(job.wait_until(|| is_read() == "f"), "{}", job.err());
+}
+
+#[test]
+fn a_partitioned_table_is_followed_with_warnings_about_what_no_change_tells() {
+    let shop = shop("divided", 0);
+    shop.sql(&format!(
+        "DROP TABLE {TABLE};
+         CREATE TABLE {TABLE} (LIKE {COPY} INCLUDING ALL) PARTITION BY LIST (part);
+         CREATE TABLE one PARTITION OF {TABLE} FOR VALUES IN (1);
+         CREATE TABLE two PARTITION OF {TABLE} FOR VALUES IN (2);
+         CREATE TABLE three (LIKE {COPY} INCLUDING ALL); INSERT INTO three VALUES (0, 3, 'c');
+         INSERT INTO {TABLE} VALUES (0, 1, 'a'), (0, 2, 'b')"
+    ));
+    let said = shop.start(&[]).wait().refused(&["the database is not ready"]).err;
+    let (_, statements) = said.split_once("run: ").unwrap();
+    shop.sql(&statements[..=statements.lines().next().unwrap().rfind(';').unwrap()]);
+    let mut job = shop.start(&[]);
+    shop.await_copy(&mut job);
+    shop.sql(&format!("UPDATE {TABLE} SET n = n + 1; UPDATE {TABLE} SET part = 3 - part"));
+    shop.await_copy(&mut job);
+    let has_looked = "SELECT count(*) FROM pg_stat_activity
+        WHERE application_name = 'gear' AND state = 'idle' AND query LIKE 'WITH RECURSIVE below%'";
+    assert!(job.wait_until(|| shop.sql(has_looked) == "1"), "{}", job.err());
+    shop.sql(&format!(
+        "TRUNCATE one; DROP TABLE two; ALTER TABLE {TABLE} ATTACH PARTITION three FOR VALUES IN (3)"
+    ));
+    for says in [
+        "one was rewritten or truncated",
+        "two was detached or dropped",
+        "three was attached",
+        "`ALTER TABLE three REPLICA IDENTITY FULL`",
+    ] {
+        job.wait_for_err(says);
     }
 }

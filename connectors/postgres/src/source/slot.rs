@@ -1,0 +1,55 @@
+//! The replication slot, which keeps the changes that a job has not released.
+
+use postgres_protocol::escape::escape_literal;
+
+use super::position::Lsn;
+use super::server::BEGIN_AGAIN;
+use crate::connection::Connection;
+use crate::error::{Result, stop};
+use crate::table::number;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Slot {
+    /// It has forgotten all before this place.
+    pub(super) confirmed: Lsn,
+    kept_bytes: u64,
+}
+
+pub(super) async fn find(connection: &mut Connection, name: &str) -> Result<Option<Slot>> {
+    let sql = format!(
+        "SELECT confirmed_flush_lsn, coalesce(greatest(0, CASE WHEN pg_is_in_recovery() \
+           THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END - restart_lsn), 0), \
+           wal_status, plugin = 'pgoutput' AND database = current_database() \
+         FROM pg_replication_slots WHERE slot_name = {}",
+        escape_literal(name)
+    );
+    let Some([confirmed, kept, status, fits]) = connection.row(&sql).await? else {
+        return Ok(None);
+    };
+    if fits != "t" {
+        return stop("the slot belongs to another database or program; choose another name");
+    }
+    if status == "lost" {
+        return stop(format_args!(
+            "the server has dropped changes that the slot kept (`max_slot_wal_keep_size`); \
+             {BEGIN_AGAIN}"
+        ));
+    }
+    Ok(Some(Slot { confirmed: number(&confirmed)?, kept_bytes: number(&kept)? }))
+}
+
+/// Asked for changes that it has forgotten, the server would skip them without an error. Returns
+/// how many bytes of the log the slot keeps.
+pub(super) fn check(slot: Option<Slot>, lsn: Lsn) -> Result<u64> {
+    match slot {
+        Some(Slot { confirmed, kept_bytes }) if confirmed <= lsn => Ok(kept_bytes),
+        Some(Slot { confirmed, .. }) => stop(format_args!(
+            "the job needs the changes since {lsn}, but the slot has forgotten all before \
+             {confirmed}: this state is older than the slot, or another job uses the slot. Start \
+             from the newest state; or {BEGIN_AGAIN}"
+        )),
+        None => stop(format_args!(
+            "the slot is gone, and with it the changes since {lsn}; {BEGIN_AGAIN}"
+        )),
+    }
+}
