@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use gear_connectors::kit::Batch;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
-use super::{Layout, Mode};
+use super::{Layout, Mode, REPLACES};
 use crate::connection::Connection;
 use crate::error::{Error, Result, stop};
 use crate::table::{Table, list, number};
@@ -27,6 +27,7 @@ const NUMBER: &str = "\"gear number\"";
 /// The statements for one table and one layout of lines.
 pub(super) struct Delivery<'a> {
     table: &'a Table,
+    mode: Mode,
     columns: String,
     marks: String,
     rejects: Option<String>,
@@ -45,7 +46,7 @@ impl<'a> Delivery<'a> {
             Mode::Upsert | Mode::Apply => upsert(table, layout)?,
         };
         let (marks, rejects) = (beside("gear_marks"), rejects.map(beside));
-        Ok(Self { table, columns, marks, rejects, prepare, write })
+        Ok(Self { table, mode: layout.mode, columns, marks, rejects, prepare, write })
     }
 
     /// Creates the tables that are missing, and tries the statements without a row.
@@ -134,7 +135,7 @@ impl<'a> Delivery<'a> {
         }
     }
 
-    /// Halves the lines until each one that the server refuses is alone, and commits.
+    /// Halves the lines until each record that the server refuses is alone, and commits.
     async fn write_around_rejects(
         &self,
         connection: &mut Connection,
@@ -153,20 +154,27 @@ impl<'a> Delivery<'a> {
                 }
             };
             connection.query("ROLLBACK TO part; RELEASE part").await?;
-            let inner = &part[..part.len() - 1];
-            let (before, behind) = inner.split_at(inner.len() / 2);
-            let middle = memchr::memchr(b'\n', behind).map(|at| before.len() + at);
-            if let Some(end) = middle.or_else(|| memchr::memrchr(b'\n', before)) {
-                parts.extend([&part[end + 1..], &part[..=end]]);
+            if let Some(middle) = self.middle(part) {
+                parts.extend([&part[middle..], &part[..middle]]);
             } else if let Error::Server { text, .. } = error {
-                let values =
-                    [&self.table.sql, &self.columns, &*String::from_utf8_lossy(inner), &text];
+                let line = String::from_utf8_lossy(&part[..part.len() - 1]);
+                let values = [&self.table.sql, &self.columns, &*line, &text];
                 let values = values.map(escape_literal).join(", ");
                 let sql = format!("INSERT INTO {rejects} (target, columns, line, reason)");
                 connection.query(&format!("{sql} VALUES ({values})")).await?;
             }
         }
         connection.query("COMMIT").await.map(drop)
+    }
+
+    /// Where the record begins that is nearest to the middle; `None` if there is only one.
+    fn middle(&self, lines: &[u8]) -> Option<usize> {
+        let ends = lines.split_inclusive(|byte| *byte == b'\n').scan(0, |end, line| {
+            *end += line.len();
+            Some((self.mode != Mode::Apply || !line.starts_with(REPLACES)).then_some(*end))
+        });
+        let inner = ends.flatten().filter(|end| *end < lines.len());
+        inner.min_by_key(|end| end.abs_diff(lines.len() / 2))
     }
 }
 

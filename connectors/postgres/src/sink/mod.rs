@@ -31,6 +31,10 @@ const BATCH_BYTES: u64 = 16 * 1_024 * 1_024;
 /// A table with many indexes or slow triggers can take minutes for a full batch.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
+/// Begins the line that deletes the old row of an update; the server reads it as true. Without the
+/// next line it would really delete the row, and those that refer to it.
+const REPLACES: &[u8; 2] = b"y\t";
+
 /// What the rows of a batch do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Mode {
@@ -81,7 +85,8 @@ impl Database {
     {
         self.sink::<T, Change<T>>(table, Mode::Apply, |rows, change, out| {
             // An update may have changed the key. If not, only its new row counts.
-            for (deletes, row) in [(b"t\t", change.before()), (b"f\t", change.after())] {
+            let before = if change.after().is_some() { REPLACES } else { b"t\t" };
+            for (deletes, row) in [(before, change.before()), (b"f\t", change.after())] {
                 let Some(row) = row else { continue };
                 out.extend(deletes);
                 rows.write(row, out)?;

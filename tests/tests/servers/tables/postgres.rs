@@ -347,3 +347,19 @@ fn a_partitioned_table_is_followed_with_warnings_about_what_no_change_tells() {
         job.wait_for_err(says);
     }
 }
+
+#[test]
+fn an_update_deletes_nothing_although_the_server_refuses_it_or_one_beside_it() {
+    let shop = shop("cascade", 40);
+    shop.catch_up(&["--lenient"]);
+    shop.sql(&format!(
+        "CREATE TABLE child AS SELECT {NAME}, part FROM {COPY};
+         ALTER TABLE child ADD FOREIGN KEY ({NAME}, part) REFERENCES {COPY} ON DELETE CASCADE;
+         ALTER TABLE {COPY} ADD CHECK (n <> 13);
+         UPDATE {TABLE} SET n = CASE WHEN {NAME} = name(7) THEN 13 ELSE 1 END"
+    ));
+    let mut job = shop.start(&["--lenient"]);
+    let copied = || shop.sql(&format!("SELECT sum(n), (SELECT count(*) FROM refused) FROM {COPY}"));
+    assert!(job.wait_until(|| copied() == "39|1"), "{}", job.err());
+    assert_eq!(shop.sql("SELECT count(*) FROM child"), "40");
+}
