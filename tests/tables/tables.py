@@ -2,7 +2,7 @@
 
 read TABLE [FILTER]    prints a line of JSON for each row
 files TABLE FILTER     prints how many files a reader would open
-create TABLE FOLDER    creates a table of clicks in two partitions, with one row
+create TABLE FOLDER    creates a table of clicks in two partitions, with one row; or one of sales
 append TABLE           adds such a row
 """
 
@@ -27,11 +27,23 @@ CLICKS = pa.schema(
         ("sizes", pa.list_(pa.int64())),
     ]
 )
+SALES = pa.schema(
+    [
+        ("n", pa.int64()),
+        ("day", pa.date32()),
+        ("id", pa.uuid()),
+        ("small", pa.decimal128(4, 2)),
+        ("middle", pa.decimal128(18, 3)),
+        ("large", pa.list_(pa.decimal128(38, 10))),
+    ]
+)
 
 
-def text(time: datetime) -> str:
-    """A time without a zone is one in UTC."""
-    return time.replace(tzinfo=time.tzinfo or timezone.utc).isoformat()
+def text(value: object) -> str:
+    """What JSON has no type for. A time without a zone is one in UTC."""
+    if isinstance(value, datetime):
+        return value.replace(tzinfo=value.tzinfo or timezone.utc).isoformat()
+    return str(value)
 
 
 def append(table: Table) -> None:
@@ -51,7 +63,11 @@ def main(action: str, name: str, argument: str = "true") -> None:
     catalog = RestCatalog("test", uri=os.environ["CATALOG_URL"], **settings)
     if action == "create":
         catalog.create_namespace(name.rpartition(".")[0])
-        table = catalog.create_table(name, CLICKS, location=f"file://{argument}")
+        is_sales = name.endswith("sales")
+        table = catalog.create_table(name, SALES if is_sales else CLICKS, location=f"file://{argument}")
+        if is_sales:
+            table.update_spec().add_identity("day").commit()
+            return
         table.update_spec().add_field("at", HourTransform()).add_identity("shop").commit()
     table = catalog.load_table(name)
     if action == "read":

@@ -7,6 +7,7 @@ use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::versioned::damaged;
 use gear_connectors::kit::Failure;
 use gear_parquet::write::{self, FieldId};
+use parquet::basic::ConvertedType;
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::statistics::Statistics;
 use serde::Deserialize as _;
@@ -108,7 +109,7 @@ impl Files {
 }
 
 /// The statistics of the columns that are not nested, over all row groups. Floats get no bounds:
-/// a reader would also have to know of NaN.
+/// a reader would also have to know of NaN. Nor do decimals, whose bounds have another encoding.
 fn columns(footer: &ParquetMetaData) -> Vec<Column> {
     let described = footer.file_metadata().schema_descr().columns().iter().enumerate();
     let column = |(place, column): (usize, &parquet::schema::types::ColumnDescPtr)| {
@@ -117,6 +118,7 @@ fn columns(footer: &ParquetMetaData) -> Vec<Column> {
             let statistics = group.column(place).statistics()?;
             nulls += statistics.null_count_opt()? as i64;
             let own = match statistics {
+                _ if column.converted_type() == ConvertedType::DECIMAL => [None, None],
                 Statistics::Int32(it) => {
                     kind = Kind::Int;
                     [it.min_opt(), it.max_opt()].map(|it| it.map(|it| Scalar::Number((*it).into())))

@@ -114,6 +114,7 @@ impl Catalog {
             catalog: self.clone(),
             name: name.to_owned(),
             creates: false,
+            columns: Vec::new(),
             partitions: Vec::new(),
         }
     }
@@ -125,6 +126,8 @@ pub struct Table {
     catalog: Catalog,
     name: String,
     creates: bool,
+    /// Fields and the types that they are converted to.
+    columns: Vec<(String, String)>,
     /// Fields and their transforms, for a table that is created.
     partitions: Vec<(String, &'static str)>,
 }
@@ -135,6 +138,17 @@ impl Table {
     #[must_use]
     pub const fn create(mut self) -> Self {
         self.creates = true;
+        self
+    }
+
+    /// Converts a field to a type of Iceberg that Rust lacks: `date`, `uuid`, or a decimal such as
+    /// `decimal(12, 2)`. A record whose value does not fit is quarantined.
+    ///
+    /// A `String` can become any of them, an `EventTime` a date in UTC, and a number a decimal. A
+    /// field inside others has a path such as `lines.element.price`.
+    #[must_use]
+    pub fn column(mut self, field: &str, kind: &str) -> Self {
+        self.columns.push((field.to_owned(), kind.to_owned()));
         self
     }
 
@@ -170,7 +184,10 @@ impl Table {
     where
         for<'a> T::View<'a>: Serialize + Deserialize<'a>,
     {
-        let typed = Typed::of::<T::View<'static>>().map(schema::signed);
+        let typed = Typed::of::<T::View<'static>>().map(schema::signed).and_then(|mut typed| {
+            self.columns.iter().try_for_each(|(it, kind)| schema::declare(&mut typed, it, kind))?;
+            Ok(typed)
+        });
         let plan = typed.as_ref().map(Typed::plan).unwrap_or_default();
         let writer = TableWriter { table: self, typed, plan, records: PhantomData };
         kit::sink(writer).batch_after(BATCH_AGE).batch_bytes(BATCH_BYTES).timeout(TIMEOUT)

@@ -17,6 +17,8 @@ pub(crate) enum Kind {
     Long,
     Time,
     Text,
+    /// A date as it is, and the date of a time.
+    Date,
     Day,
     Hour,
 }
@@ -30,12 +32,13 @@ pub(crate) fn kind(transform: &str, field: &Field) -> Result<Kind, String> {
         ("identity", "long") => Kind::Long,
         ("identity", "string") => Kind::Text,
         ("identity", "timestamp" | "timestamptz") => Kind::Time,
+        ("identity" | "day", "date") => Kind::Date,
         ("day", "timestamp" | "timestamptz") => Kind::Day,
         ("hour", "timestamp" | "timestamptz") => Kind::Hour,
         _ => {
             return Err(format!(
                 "the sink cannot partition by `{transform}` of `{}`: it knows the day and the hour \
-                 of a time, and the value of a boolean, an integer, a text or a time",
+                 of a time, and the value of a boolean, an integer, a text, a date or a time",
                 field.name
             ));
         }
@@ -59,7 +62,7 @@ impl Kind {
             Self::Long => json!("long"),
             Self::Time => json!({"type": "long", "logicalType": "timestamp-micros"}),
             Self::Text => json!("string"),
-            Self::Day => json!({"type": "int", "logicalType": "date"}),
+            Self::Date | Self::Day => json!({"type": "int", "logicalType": "date"}),
         }
     }
 
@@ -78,7 +81,7 @@ impl Kind {
     pub(crate) fn bound(self, scalar: Scalar<'_>) -> Vec<u8> {
         let width = match self {
             Self::Boolean => 1,
-            Self::Int | Self::Day | Self::Hour => 4,
+            Self::Int | Self::Date | Self::Day | Self::Hour => 4,
             Self::Long | Self::Time | Self::Text => 8,
         };
         match scalar {
@@ -148,9 +151,10 @@ fn take<'a>(typed: &Typed, row: &mut &'a [u8]) -> Option<Part<'a>> {
         }
         Typed::Boolean => return Some(Some(Scalar::Number((*row.split_off_first()?).into()))),
         Typed::Text | Typed::Bytes => return Some(Some(Scalar::Text(take_bytes(row)?))),
-        Typed::Byte | Typed::Int | Typed::Long | Typed::Unsigned | Typed::Time => {
+        Typed::Byte | Typed::Int | Typed::Long | Typed::Unsigned | Typed::Time | Typed::Date => {
             return Some(Some(Scalar::Number(take_long(row)?)));
         }
+        Typed::Uuid | Typed::Decimal { .. } => _ = row.split_off(..typed.fixed_len()?)?,
         Typed::Float => _ = row.split_off(..4)?,
         Typed::Double => _ = row.split_off(..8)?,
         Typed::Record(_, fields) => fields.iter().try_for_each(|it| take(&it.1, row).map(drop))?,

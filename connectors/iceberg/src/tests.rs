@@ -87,6 +87,7 @@ fn a_table_that_does_not_fit_stops_the_job_at_its_start() {
     for (place, value, says) in [
         ("/format-version", json!(3), "has format 3"),
         ("/schemas/0/fields/1/type", json!("string"), "the column `shop` is \"string\""),
+        ("/schemas/0/fields/1/type", json!("decimal(9,2)"), r#"`.column("shop", "decimal(9,2)")`"#),
         ("/schemas/0/fields/1/required", json!(true), "its field is an `Option`"),
         ("/schemas/0/fields/1/name", json!("store"), "the name of the field `shop`"),
         ("/partition-specs/0/fields/0/transform", json!("bucket[8]"), "by `bucket[8]` of `at`"),
@@ -97,4 +98,30 @@ fn a_table_that_does_not_fit_stops_the_job_at_its_start() {
         let said = refusal(rest(serve(table)).token_file(&path), "x.y.z/").unwrap();
         assert!(said.contains(says), "{said}");
     }
+}
+
+#[test]
+fn a_value_that_does_not_fit_its_declared_column_is_refused_with_its_field() {
+    #[derive(Clone, Debug, Deserialize, Serialize, Record)]
+    struct Sale {
+        texts: Vec<String>,
+    }
+    let encoded = |kind: &str, text: &str| {
+        let table = rest("http://localhost").table("a.b").column("texts.element", kind);
+        let writer = table.append::<Sale>().into_writer().unwrap();
+        let sale = Sale { texts: vec![text.into()] };
+        writer.typed.clone()?;
+        gear_connectors::internal::guarded(|| writer.encode(&sale, &mut Vec::new()).unwrap())
+    };
+    for (kind, good, bad, says) in [
+        ("decimal(4, 2)", "-99.990", "100", "has more than 4 digits"),
+        ("decimal(4, 2)", "1", "NaN", "is not a number"),
+        ("date", "2026-11-20", "2026-02-30", "is not a date"),
+        ("uuid", "00000000-0000-0000-0000-000000000007", "7", "is not a UUID"),
+    ] {
+        assert_eq!(encoded(kind, good), Ok(()));
+        let said = encoded(kind, bad).unwrap_err();
+        assert!(said.contains("`texts") && said.contains(says), "{said}");
+    }
+    assert!(encoded("decimal(39, 2)", "1").unwrap_err().contains("the types are"));
 }

@@ -347,7 +347,11 @@ fn meaning(field: &Type) -> (Part, Option<Logical>, Number) {
         (_, Converted::DATE) => Time::Date,
         (_, Converted::DECIMAL) => {
             let scale = Some(field.get_scale().into());
-            return (Part::Bytes, Some(Logical::Decimal { scale }), Number::Digits);
+            return (
+                Part::Bytes,
+                Some(Logical::Decimal { scale, precision: None }),
+                Number::Digits,
+            );
         }
         (Some(LogicalType::Uuid), _) => return (plain, Some(Logical::Uuid), Number::Plain),
         (_, Converted::INTERVAL) => return (plain, Some(Logical::Duration), Number::Plain),

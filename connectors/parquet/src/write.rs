@@ -110,9 +110,27 @@ struct Levels {
 
 /// Says where the parts of a value go.
 enum Node {
-    Leaf { column: usize, physical: Physical, levels: Levels },
-    Optional { columns: Range<usize>, inner: Box<Self> },
-    Repeated { columns: Range<usize>, repetition: i16, inner: Box<Self> },
+    Leaf {
+        column: usize,
+        physical: Physical,
+        levels: Levels,
+    },
+    /// A value that has this many bytes in a row.
+    Fixed {
+        column: usize,
+        physical: Physical,
+        levels: Levels,
+        len: usize,
+    },
+    Optional {
+        columns: Range<usize>,
+        inner: Box<Self>,
+    },
+    Repeated {
+        columns: Range<usize>,
+        repetition: i16,
+        inner: Box<Self>,
+    },
     Fields(Vec<Self>),
 }
 
@@ -177,12 +195,33 @@ fn field(
         Typed::Text => (Physical::BYTE_ARRAY, Some(LogicalType::String)),
         Typed::Bytes => (Physical::BYTE_ARRAY, None),
         Typed::Time => (Physical::INT64, Some(LogicalType::timestamp(is_utc, TimeUnit::MICROS))),
+        Typed::Date => (Physical::INT32, Some(LogicalType::Date)),
+        Typed::Uuid => (Physical::FIXED_LEN_BYTE_ARRAY, Some(LogicalType::Uuid)),
+        &Typed::Decimal { precision, scale } => {
+            let physical = match precision {
+                ..=9 => Physical::INT32,
+                10..=18 => Physical::INT64,
+                _ => Physical::FIXED_LEN_BYTE_ARRAY,
+            };
+            (physical, Some(LogicalType::decimal(scale.into(), precision.into())))
+        }
     };
     walk.leaves += 1;
-    let builder =
+    let mut builder =
         Type::primitive_type_builder(name, physical).with_id(id).with_repetition(repetition);
-    let it = builder.with_logical_type(logical).build()?;
-    Ok((Arc::new(it), Node::Leaf { column: first, physical, levels }))
+    if let &Typed::Decimal { precision, scale } = typed {
+        builder = builder.with_precision(precision.into()).with_scale(scale.into());
+    }
+    let node = match typed.fixed_len() {
+        None => Node::Leaf { column: first, physical, levels },
+        Some(len) => {
+            if physical == Physical::FIXED_LEN_BYTE_ARRAY {
+                builder = builder.with_length(len as i32);
+            }
+            Node::Fixed { column: first, physical, levels, len }
+        }
+    };
+    Ok((Arc::new(builder.with_logical_type(logical).build()?), node))
 }
 
 impl Node {
@@ -219,6 +258,13 @@ impl Node {
                     absent(std::slice::from_mut(column));
                 }
                 column.take(*physical, row)?;
+            }
+            Self::Fixed { column, physical, levels, len } => {
+                let column = &mut all[*column];
+                if levels.definition > 0 {
+                    absent(std::slice::from_mut(column));
+                }
+                column.take_fixed(*physical, row.split_off(..*len)?);
             }
             Self::Fields(fields) => {
                 for field in fields {
@@ -279,11 +325,22 @@ impl Column {
         Some(())
     }
 
+    /// A number is in two's complement, with its most significant byte first.
+    fn take_fixed(&mut self, physical: Physical, bytes: &[u8]) {
+        if physical == Physical::FIXED_LEN_BYTE_ARRAY {
+            self.texts.extend_from_slice(bytes);
+            return self.numbers.push(bytes.len() as i64);
+        }
+        let sign = -i64::from(bytes.first().is_some_and(|first| *first >= 0x80));
+        self.numbers.push(bytes.iter().fold(sign, |high, byte| high << 8 | i64::from(*byte)));
+    }
+
     /// True if this random sample has more distinct values than one of a full dictionary would. The
     /// library would fill the dictionary in each row group, and then give it up.
     fn overflows_dictionary(&self, physical: Physical) -> bool {
         let (count, mut texts) = (self.numbers.len(), &self.texts[..]);
-        let len = |number: i64| if physical == Physical::BYTE_ARRAY { number as usize } else { 0 };
+        let is_text = matches!(physical, Physical::BYTE_ARRAY | Physical::FIXED_LEN_BYTE_ARRAY);
+        let len = |number: i64| if is_text { number as usize } else { 0 };
         let values = self.numbers.iter().map(|number| (number, texts.split_off(..len(*number))));
         let distinct = values.collect::<HashSet<_>>().len() as f64;
         let bytes = size_of::<i64>() + self.texts.len() / count.max(1);
@@ -315,7 +372,10 @@ impl Column {
             ColumnWriter::ByteArrayColumnWriter(it) => {
                 write!(it, |len| ByteArray::from(texts.split_to(len as usize)))
             }
-            _ => unreachable!("no schema of a type has other columns"),
+            ColumnWriter::FixedLenByteArrayColumnWriter(it) => {
+                write!(it, |len| ByteArray::from(texts.split_to(len as usize)).into())
+            }
+            ColumnWriter::Int96ColumnWriter(_) => unreachable!("no schema of a type has it"),
         }
     }
 }

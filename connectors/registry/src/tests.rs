@@ -211,7 +211,7 @@ fn a_type_is_written_with_its_own_schema_and_with_that_of_another_team() {
     for (sale, says) in [
         (Sale { id: 1 << 40, ..sale() }, "`id` is 1099511627776"),
         (Sale { price: "1.505".into(), ..sale() }, "`price` is not a number with up to 2"),
-        (Sale { price: "99999999".into(), ..sale() }, "`price` is 5 bytes"),
+        (Sale { price: "1000000".into(), ..sale() }, "`price` has more than 8 digits"),
         (Sale { state: State::Open, ..sale() }, "`state` is not a symbol"),
     ] {
         let refused = written(other, &sale).unwrap_err();

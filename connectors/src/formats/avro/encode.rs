@@ -8,7 +8,7 @@ use gear_core::time::EventTime;
 use num_bigint::BigInt;
 use serde::ser::{self, Impossible, Serialize, Serializer};
 
-use super::logical::Logical;
+use super::logical::{Logical, Time};
 use super::plan::{Member, Named, Part, Plan};
 use super::reason;
 use crate::formats::refusal::refuse;
@@ -157,6 +157,10 @@ impl<'a> Slot<'a> {
                 None => return misfit("is not a symbol of its enum"),
             },
             (_, Some(Logical::Decimal { .. })) => return it.decimal(text),
+            (_, Some(Logical::Time(Time::Date))) if !text.contains(':') => {
+                let day = format!("{text}T00:00:00Z").parse();
+                return it.time(day.or_else(|_| misfit("is not a date such as 2026-11-20"))?);
+            }
             (_, Some(Logical::Time(_))) => return it.time(text.parse().or_else(misfit)?),
             (_, Some(Logical::Uuid)) => match u128::from_str_radix(&text.replace('-', ""), 16) {
                 Ok(uuid) if text.len() == 36 => return it.serialize_bytes(&uuid.to_be_bytes()),
@@ -170,7 +174,8 @@ impl<'a> Slot<'a> {
 
     /// Writes a number with all of its digits.
     fn decimal(self, number: impl Display) -> Done {
-        let Some(Logical::Decimal { scale: Some(scale @ 0..=1_000) }) = self.logical else {
+        let Some(Logical::Decimal { scale: Some(scale @ 0..=1_000), precision }) = self.logical
+        else {
             return self.refuse(number);
         };
         let (text, scale) = (number.to_string(), scale as usize);
@@ -181,6 +186,9 @@ impl<'a> Slot<'a> {
         let Some(digits) = digits.filter(|_| is_number && fraction.len() <= scale) else {
             return misfit(format_args!("is not a number with up to {scale} decimal places"));
         };
+        if let Some(most) = precision.filter(|most| digits.magnitude().to_string().len() > *most) {
+            return misfit(format_args!("has more than {most} digits with its {scale} places"));
+        }
         let mut bytes = digits.to_signed_bytes_be();
         if let Part::Fixed(len) = *self.part {
             let sign = if bytes[0] >= 0x80 { 0xff } else { 0 };

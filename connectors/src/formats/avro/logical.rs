@@ -20,8 +20,9 @@ const SECONDS_PER_DAY: i64 = 86_400;
 pub enum Logical {
     /// A number.
     Time(Time),
-    /// Bytes. Without a scale, each value has its own.
-    Decimal { scale: Option<i64> },
+    /// Bytes. Without a scale, each value has its own. The precision is the most digits that may be
+    /// written.
+    Decimal { scale: Option<i64>, precision: Option<usize> },
     /// 16 bytes.
     Uuid,
     /// 12 bytes.
@@ -45,9 +46,10 @@ impl Logical {
             Schema::LocalTimestampMicros => Self::Time(Time::Local(Unit::MICROS)),
             Schema::LocalTimestampNanos => Self::Time(Time::Local(Unit::NANOS)),
             Schema::Decimal(decimal) => {
-                Self::Decimal { scale: Some(i64::try_from(decimal.scale).unwrap_or(i64::MAX)) }
+                let scale = Some(i64::try_from(decimal.scale).unwrap_or(i64::MAX));
+                Self::Decimal { scale, precision: Some(decimal.precision) }
             }
-            Schema::BigDecimal => Self::Decimal { scale: None },
+            Schema::BigDecimal => Self::Decimal { scale: None, precision: None },
             Schema::Uuid(UuidSchema::Bytes | UuidSchema::Fixed(_)) => Self::Uuid,
             Schema::Duration(_) => Self::Duration,
             _ => return None,

@@ -37,6 +37,13 @@ pub enum Typed {
     Map(Box<Self>),
     /// A struct with its name, or a tuple, whose fields are called `f0`, `f1` and so on.
     Record(String, Vec<(String, Self)>),
+    /// No type of Rust has this schema or the next two. A sink converts values to them.
+    Date,
+    Uuid,
+    Decimal {
+        precision: u8,
+        scale: u8,
+    },
 }
 
 impl Typed {
@@ -68,6 +75,18 @@ impl Typed {
         if let Self::Optional(inner) = self { inner.required() } else { self }
     }
 
+    /// The length of its values in bytes, if they are `fixed` in Avro.
+    pub fn fixed_len(&self) -> Option<usize> {
+        match self {
+            Self::Uuid => Some(16),
+            // The digits and a sign.
+            Self::Decimal { precision, .. } => {
+                Some(((f64::from(*precision) * std::f64::consts::LOG2_10 + 1.0) / 8.0).ceil() as _)
+            }
+            _ => None,
+        }
+    }
+
     /// The plan with which values of the type are encoded. `Unsigned` is not a part of Avro, so
     /// only Gear can read them.
     pub fn plan(&self) -> Plan {
@@ -79,7 +98,8 @@ impl Typed {
     fn add_to(&self, plan: &mut Plan) -> usize {
         let part = match self {
             Self::Boolean => Part::Boolean,
-            Self::Byte | Self::Int => Part::Int,
+            Self::Byte | Self::Int | Self::Date => Part::Int,
+            Self::Uuid | Self::Decimal { .. } => Part::Fixed(self.fixed_len().unwrap_or(0)),
             Self::Long | Self::Time => Part::Long,
             Self::Unsigned => Part::Unsigned,
             Self::Float => Part::Float,
@@ -100,7 +120,17 @@ impl Typed {
                 Part::Record(fields.iter().map(named).collect())
             }
         };
-        plan.add(part, (*self == Self::Time).then_some(Logical::Time(Time::Utc(Unit::MICROS))))
+        let logical = match *self {
+            Self::Time => Some(Logical::Time(Time::Utc(Unit::MICROS))),
+            Self::Date => Some(Logical::Time(Time::Date)),
+            Self::Uuid => Some(Logical::Uuid),
+            Self::Decimal { precision, scale } => Some(Logical::Decimal {
+                scale: Some(scale.into()),
+                precision: Some(precision.into()),
+            }),
+            _ => None,
+        };
+        plan.add(part, logical)
     }
 
     /// The schema as Avro writes it. `names` counts the records of each name, which must differ.
@@ -116,6 +146,11 @@ impl Typed {
             Self::Text => json!("string"),
             Self::Bytes => json!("bytes"),
             Self::Time => json!({"type": "long", "logicalType": "timestamp-micros"}),
+            Self::Date => json!({"type": "int", "logicalType": "date"}),
+            Self::Uuid => json!({"type": "string", "logicalType": "uuid"}),
+            Self::Decimal { precision, scale } => json!({
+                "type": "bytes", "logicalType": "decimal", "precision": precision, "scale": scale
+            }),
             Self::Optional(inner) => json!(["null", inner.json(names)]),
             Self::List(items) => json!({"type": "array", "items": items.json(names)}),
             Self::Map(values) => json!({"type": "map", "values": values.json(names)}),

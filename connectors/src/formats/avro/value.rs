@@ -249,7 +249,7 @@ impl<'r, 'p> Value<'_, 'r, 'p> {
     fn text(mut self, logical: Logical) -> Result<String, DecodeError> {
         Ok(match logical {
             Logical::Time(time) => time.text(self.input.long()?)?,
-            Logical::Decimal { scale } => self.decimal(scale)?.text(),
+            Logical::Decimal { scale, .. } => self.decimal(scale)?.text(),
             Logical::Uuid => logical::uuid(self.bytes()?)?,
             Logical::Duration => logical::duration(self.bytes()?)?,
         })
@@ -289,7 +289,9 @@ impl<'r, 'p> Value<'_, 'r, 'p> {
     #[inline]
     fn integer<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         let mut value = self.chosen()?;
-        let Some(Logical::Decimal { scale }) = value.logical() else { return value.plain(visitor) };
+        let Some(Logical::Decimal { scale, .. }) = value.logical() else {
+            return value.plain(visitor);
+        };
         let integer = value.decimal(scale)?.integer()?;
         // The visitors of narrower integers do not take an `i128`.
         match (i64::try_from(integer), u64::try_from(integer)) {
@@ -392,7 +394,9 @@ impl<'r> Deserializer<'r> for Value<'_, 'r, '_> {
     fn deserialize_f32<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         let mut value = self.chosen()?;
         match value.logical() {
-            Some(Logical::Decimal { scale }) => visitor.visit_f32(value.decimal(scale)?.float()?),
+            Some(Logical::Decimal { scale, .. }) => {
+                visitor.visit_f32(value.decimal(scale)?.float()?)
+            }
             _ => value.plain(visitor),
         }
     }
@@ -400,7 +404,9 @@ impl<'r> Deserializer<'r> for Value<'_, 'r, '_> {
     fn deserialize_f64<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         let mut value = self.chosen()?;
         match value.logical() {
-            Some(Logical::Decimal { scale }) => visitor.visit_f64(value.decimal(scale)?.float()?),
+            Some(Logical::Decimal { scale, .. }) => {
+                visitor.visit_f64(value.decimal(scale)?.float()?)
+            }
             _ => value.plain(visitor),
         }
     }

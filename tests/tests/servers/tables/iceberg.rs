@@ -75,6 +75,47 @@ fn the_sink_passes_the_check_of_the_kit_beside_another_writer() {
     assert_eq!(read("n >= 0").len(), all.len());
 }
 
+#[derive(Clone, Debug, PartialEq, Deserialize, Serialize, Record)]
+struct Sale {
+    n: u64,
+    day: String,
+    id: Option<String>,
+    small: String,
+    middle: Option<String>,
+    large: Vec<String>,
+}
+
+fn sale(n: u64) -> Sale {
+    Sale {
+        n,
+        day: ["1969-12-31", "2026-11-20"][n as usize % 2].into(),
+        id: Some(format!("ff000000-0000-4000-8000-{n:012x}")).filter(|_| n % 3 == 1),
+        small: format!("-{}.05", n % 100),
+        middle: Some(format!("{}.999", 10_u64.pow(15) - 1 - n % 1_000)).filter(|_| n % 5 < 3),
+        large: vec![format!("-{}.{:010}", "9".repeat(28), n % 1_000); n as usize % 3],
+    }
+}
+
+#[test]
+fn dates_decimals_and_uuids_keep_their_values() {
+    let shop = Shop::new(Kind::Tables, ORDERS, "sales");
+    let (services, catalog) = (&*shop.services, iceberg::rest(shop.services.catalog_url()));
+    python::<()>(services, &["create", "c.sales", &shop.room.path("sales").to_string_lossy()]);
+    let read = |filter| python::<Sale>(services, &["read", "c.sales", filter]);
+    let table = catalog.table("c.sales").column("day", "date").column("id", "uuid");
+    let table = table.column("small", "decimal(4, 2)").column("middle", "decimal(18, 3)");
+    let table = table.column("large.element", "decimal(38, 10)");
+    let all = async || {
+        let sales = read("n >= 0");
+        assert!(sales.iter().all(|it| *it == sale(it.n)), "{sales:?}");
+        sales.iter().map(|it| it.n).collect()
+    };
+    kit::check_sink(|| table.clone().append::<Sale>().into_writer().unwrap(), sale, all);
+    let passes = |it: &Sale| it.n.is_multiple_of(2) && it.n % 100 > 6;
+    let count = read("n >= 0").into_iter().filter(passes).count();
+    assert!(count > 0 && read("day < '1970-01-01' AND small < -7.00").len() == count);
+}
+
 #[derive(Debug, Deserialize)]
 struct History {
     at: EventTime,
