@@ -2,6 +2,7 @@
 
 read TABLE [FILTER]    prints a line of JSON for each row
 files TABLE FILTER     prints how many files a reader would open
+manifests TABLE        prints how many manifests it has, and how many commits have added their files
 create TABLE FOLDER    creates a table of clicks in two partitions, with one row; or one of sales
 append TABLE           adds such a row
 """
@@ -37,6 +38,7 @@ SALES = pa.schema(
         ("large", pa.list_(pa.decimal128(38, 10))),
     ]
 )
+MERGE = {"commit.manifest.min-count-to-merge": "3"}
 
 
 def text(value: object) -> str:
@@ -64,7 +66,7 @@ def main(action: str, name: str, argument: str = "true") -> None:
     if action == "create":
         catalog.create_namespace(name.rpartition(".")[0])
         is_sales = name.endswith("sales")
-        table = catalog.create_table(name, SALES if is_sales else CLICKS, location=f"file://{argument}")
+        table = catalog.create_table(name, SALES if is_sales else CLICKS, f"file://{argument}", properties=MERGE)
         if is_sales:
             table.update_spec().add_identity("day").commit()
             return
@@ -75,6 +77,11 @@ def main(action: str, name: str, argument: str = "true") -> None:
             print(json.dumps(row, default=text))
     elif action == "files":
         print(len(list(table.scan(argument).plan_files())))
+    elif action == "manifests":
+        manifests = table.current_snapshot().manifests(table.io)
+        entries = [entry for manifest in manifests for entry in manifest.fetch_manifest_entry(table.io)]
+        assert all(table.snapshot_by_id(it.snapshot_id).sequence_number == it.sequence_number for it in entries)
+        print(len(manifests), len({it.sequence_number for it in entries}))
     else:
         append(table)
 

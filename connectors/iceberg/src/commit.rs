@@ -15,7 +15,8 @@ use serde_json::{Value, json};
 
 use super::catalog::Session;
 use super::data::Files;
-use super::manifest::{self, Listed};
+use super::manifest::{self, Format, Listed};
+use super::merge::Merged;
 use super::metadata::Metadata;
 use super::{container, storage};
 
@@ -41,15 +42,11 @@ pub(crate) async fn append(
     let (name, uuid) = (format!("gear-{}-{:016x}", batch.id(), random()), table.table_uuid.clone());
     let files = Files::new(&table, typed).map_err(Failure::stop)?;
     let stored = files.store(batch.bytes(), &format!("{}/{name}", table.folder("data"))).await?;
-    let content = manifest::manifest(&table, &files.partitions, &stored);
-    let url = format!("{}/{name}-m0.avro", table.folder("metadata"));
-    let new = Listed::new(
-        (url.clone(), content.len()),
-        table.default_spec_id,
-        &files.partitions,
-        &stored,
-    );
-    storage::create(url, content).await?;
+    let (format, prefix) =
+        (Format::new(&table, &files.partitions), format!("{}/{name}", table.folder("metadata")));
+    let (content, new) = format.of_files(format!("{prefix}{}", format.ending()), &stored);
+    storage::create(new.manifest_path.clone(), content).await?;
+    let mut merged: Option<Merged> = None;
     let bytes = stored.iter().map(|file| file.bytes).sum();
     for conflicts in 0..CONFLICTS_MAX {
         // Making the files takes long, so the table is read again even before the first try.
@@ -57,8 +54,17 @@ pub(crate) async fn append(
         if table.table_uuid != uuid {
             return Err(Failure::again("the table was replaced while files were written for it"));
         }
-        if has(&table, batch)? || session.commit(&change(&table, &new, bytes, batch).await?).await?
-        {
+        if has(&table, batch)? {
+            return Ok(());
+        }
+        let present = manifests(&table).await?;
+        // A merge takes long enough to cause a conflict, so it is kept for the next try.
+        if !merged.as_ref().is_some_and(|it| it.fits(&present)) {
+            merged =
+                Merged::of(&table, &format, &present, &format!("{prefix}-{conflicts}")).await?;
+        }
+        let change = change(&table, &new, bytes, present, merged.as_ref(), batch).await?;
+        if session.commit(&change).await? {
             return Ok(());
         }
         let pause = random() % ((conflicts + 1) * PAUSE_STEP_MILLIS);
@@ -74,7 +80,7 @@ fn mark(batch: &Batch<'_>) -> String {
 /// True if the table has the batch.
 fn has(table: &Metadata, batch: &Batch<'_>) -> Result<bool, Failure> {
     let (name, next) = (mark(batch), batch.number());
-    let last = table.properties.get(&name).and_then(|it| it.parse::<u64>().ok()).unwrap_or(0);
+    let last = table.property::<u64>(&name).unwrap_or(0);
     if last < next - 1 {
         return Err(Failure::stop(format_args!(
             "the table was dropped and created again, or its property `{name}` was changed: it has \
@@ -86,19 +92,26 @@ fn has(table: &Metadata, batch: &Batch<'_>) -> Result<bool, Failure> {
     Ok(last >= next)
 }
 
+/// Those of the present snapshot.
+async fn manifests(table: &Metadata) -> Result<Vec<Listed>, Failure> {
+    let Some(url) = table.main().map(|it| &it.manifest_list) else { return Ok(Vec::new()) };
+    let list = container::read(&storage::read(url).await?);
+    list.map_err(|reason| Failure::stop(format_args!("{url}: {reason}")))
+}
+
 /// Stores the list of a new snapshot, and returns the request that commits it.
 async fn change(
     table: &Metadata,
     new: &Listed,
     bytes: i64,
+    present: Vec<Listed>,
+    merged: Option<&Merged>,
     batch: &Batch<'_>,
 ) -> Result<Value, Failure> {
     let (id, sequence) = ((random() >> 1).cast_signed(), table.last_sequence_number + 1);
     let (parent, mut manifests) = (table.main(), vec![new.added_by(id, sequence)]);
-    if let Some(url) = parent.map(|it| &it.manifest_list) {
-        let present = container::read::<Listed>(&storage::read(url).await?);
-        manifests.extend(present.map_err(|reason| Failure::stop(format_args!("{url}: {reason}")))?);
-    }
+    manifests.extend(merged.map(|it| it.listed.added_by(id, sequence)));
+    manifests.extend(present.into_iter().filter(|old| merged.is_none_or(|it| !it.replaces(old))));
     let parent_id = json!(parent.map(|it| it.snapshot_id));
     let header = [
         ("snapshot-id", id.to_string()),

@@ -12,11 +12,11 @@ use serde_json::Value;
 const MAGIC: &[u8] = b"Obj\x01";
 /// Ends each block. No reader of Iceberg searches for it, so it need not be random.
 const SYNC: &[u8; 16] = b"gear-iceberg-end";
-const BLOCK_VALUES: usize = 256;
 /// The most bytes of a block after decompression. Writers make blocks of about 64 KB.
 const BLOCK_BYTES_MAX: u64 = 256 * 1_024 * 1_024;
 
-/// A file of values that `put` encodes. `header` has further names and texts.
+/// A file with a block for each value, which `put` encodes. So [`blocks`] finds the values without
+/// their schema. `header` has further names and texts.
 pub(crate) fn write<T>(
     schema: &Value,
     header: &[(&str, String)],
@@ -32,29 +32,48 @@ pub(crate) fn write<T>(
     }
     file.push(0);
     file.extend(SYNC);
-    for values in values.chunks(BLOCK_VALUES) {
-        let mut block = Vec::new();
-        values.iter().for_each(|value| put(value, &mut block));
-        put_long(values.len() as i64, &mut file);
+    let mut block = Vec::new();
+    for value in values {
+        block.clear();
+        put(value, &mut block);
+        put_long(1, &mut file);
         put_bytes(&block, &mut file);
         file.extend(SYNC);
     }
     file
 }
 
+/// The parts of a file.
+pub(crate) struct Container<'a> {
+    schema: &'a str,
+    codec: &'a [u8],
+    /// The number of values in each block, and its bytes.
+    pub(crate) blocks: Vec<(i64, &'a [u8])>,
+}
+
+fn malformed() -> String {
+    "it is not a whole file of Avro".to_owned()
+}
+
+pub(crate) fn blocks(file: &[u8]) -> Option<Container<'_>> {
+    let mut rest = file.strip_prefix(MAGIC)?;
+    let (schema, codec) = header(&mut rest)?;
+    let (sync, mut blocks) = (rest.split_off(..SYNC.len())?, Vec::new());
+    while !rest.is_empty() {
+        blocks.push((take_long(&mut rest)?, take_bytes(&mut rest)?));
+        rest = rest.strip_prefix(sync)?;
+    }
+    Some(Container { schema, codec, blocks })
+}
+
 /// All values of a file.
 pub(crate) fn read<T: DeserializeOwned>(file: &[u8]) -> Result<Vec<T>, String> {
-    let malformed = || "it is not a whole file of Avro".to_owned();
-    let mut rest = file.strip_prefix(MAGIC).ok_or_else(malformed)?;
-    let (schema, codec) = header(&mut rest).ok_or_else(malformed)?;
+    let Container { schema, codec, blocks } = blocks(file).ok_or_else(malformed)?;
     // A block is like an array, without its end.
     let array = format!(r#"{{"type": "array", "items": {schema}}}"#);
     let schema = Schema::parse(&array).map_err(|error| error.to_string())?;
-    let (sync, mut values) = (rest.split_off(..SYNC.len()).ok_or_else(malformed)?, Vec::new());
-    while !rest.is_empty() {
-        let (count, block) =
-            take_long(&mut rest).zip(take_bytes(&mut rest)).ok_or_else(malformed)?;
-        rest = rest.strip_prefix(sync).ok_or_else(malformed)?;
+    let mut values = Vec::new();
+    for (count, block) in blocks {
         let reader: Box<dyn std::io::Read> = match codec {
             b"null" => Box::new(block),
             b"deflate" => Box::new(flate2::read::DeflateDecoder::new(block)),
@@ -101,7 +120,7 @@ mod tests {
 
     #[test]
     fn what_is_written_is_read_and_a_file_that_is_cut_inside_a_block_is_refused() {
-        let numbers: Vec<i64> = (-300..300).collect();
+        let numbers: Vec<i64> = (-70..70).collect();
         let file =
             write(&"long".into(), &[("a", "b".into())], &numbers, |it, out| put_long(*it, out));
         assert_eq!(read(&file), Ok(numbers));

@@ -25,6 +25,7 @@ mod commit;
 mod container;
 mod data;
 mod manifest;
+mod merge;
 mod metadata;
 mod partition;
 mod schema;

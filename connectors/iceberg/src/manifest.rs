@@ -10,7 +10,8 @@ use super::data::{Column, DataFile};
 use super::metadata::Metadata;
 use super::partition::Partition;
 
-/// The status of a file that a snapshot adds.
+/// The status of a file that an earlier snapshot has added, and of one that this one adds.
+const EXISTING: i64 = 0;
 const ADDED: i64 = 1;
 
 fn record(name: &str, fields: impl IntoIterator<Item = Value>) -> Value {
@@ -48,13 +49,16 @@ fn put_array<T>(items: Option<&[T]>, out: &mut Vec<u8>, put: impl Fn(&T, &mut Ve
     });
 }
 
-/// The manifest of new files. They inherit their snapshot and its sequence number from the list, so
-/// the manifest stays right after a conflict.
-pub(crate) fn manifest(
-    table: &Metadata,
-    partitions: &[Partition],
-    files: &[DataFile<'_>],
-) -> Vec<u8> {
+/// How manifests are written for a table's present partitions.
+pub(crate) struct Format<'a> {
+    partitions: &'a [Partition],
+    spec: i32,
+    schema: Value,
+    header: [(&'static str, String); 6],
+}
+
+/// The schema of a manifest's entries.
+fn entry_schema(partitions: &[Partition]) -> Value {
     let part = |it: &Partition| optional(it.id, &format!("p{}", it.id), it.kind.avro());
     let file = [
         field(134, "content", "int"),
@@ -75,20 +79,127 @@ pub(crate) fn manifest(
         optional(4, "file_sequence_number", "long"),
         field(2, "data_file", record("r2", file)),
     ];
-    let header = [
-        ("schema", table.schema().to_string()),
-        ("schema-id", table.current_schema_id.to_string()),
-        ("partition-spec", table.spec().to_string()),
-        ("partition-spec-id", table.default_spec_id.to_string()),
-        ("format-version", "2".into()),
-        ("content", "data".into()),
-    ];
-    container::write(&record("manifest_entry", entry), &header, files, |file, out| {
-        // Three nulls follow the status, and the content is data.
-        [ADDED, 0, 0, 0, 0].into_iter().for_each(|it| put_long(it, out));
+    record("manifest_entry", entry)
+}
+
+impl<'a> Format<'a> {
+    pub(crate) fn new(table: &Metadata, partitions: &'a [Partition]) -> Self {
+        let header = [
+            ("schema", table.schema().to_string()),
+            ("schema-id", table.current_schema_id.to_string()),
+            ("partition-spec", table.spec().to_string()),
+            ("partition-spec-id", table.default_spec_id.to_string()),
+            ("format-version", "2".into()),
+            ("content", "data".into()),
+        ];
+        Self { partitions, spec: table.default_spec_id, schema: entry_schema(partitions), header }
+    }
+
+    /// Ends the names of the manifests whose entries are encoded in this way, and of no others.
+    pub(crate) fn ending(&self) -> String {
+        let schema = crc32c::crc32c(self.schema.to_string().as_bytes());
+        format!("-gear-{}-{schema:08x}.avro", self.spec)
+    }
+
+    /// The manifest of new files, and its entry without a snapshot. The files inherit snapshot and
+    /// sequence number from the list, so the manifest stays right after a conflict.
+    pub(crate) fn of_files(&self, url: String, files: &[DataFile<'_>]) -> (Vec<u8>, Listed) {
+        let content = container::write(&self.schema, &self.header, files, |file, out| {
+            self.put_file(file, out);
+        });
+        let summary = |(place, partition): (usize, &Partition)| {
+            let parts = || files.iter().map(|file| file.partition[place]);
+            Summary {
+                contains_null: parts().any(|part| part.is_none()),
+                contains_nan: Some(false),
+                lower_bound: parts().flatten().min().map(|it| partition.kind.bound(it)),
+                upper_bound: parts().flatten().max().map(|it| partition.kind.bound(it)),
+            }
+        };
+        let listed = Listed {
+            added_files_count: files.len() as i64,
+            added_rows_count: files.iter().map(|file| file.rows).sum(),
+            // The snapshot's own number is lower.
+            min_sequence_number: i64::MAX,
+            ..self.listed(url, &content, summary)
+        };
+        (content, listed)
+    }
+
+    /// One manifest for the files of several that have [`Self::ending`], with their contents.
+    /// `None` if one is damaged.
+    pub(crate) fn of_manifests(
+        &self,
+        url: String,
+        manifests: &[Listed],
+        contents: &[Vec<u8>],
+    ) -> Option<(Vec<u8>, Listed)> {
+        let mut entries = Vec::new();
+        for (listed, content) in manifests.iter().zip(contents) {
+            let blocks = container::blocks(content)?.blocks;
+            if blocks.len() as i64 != listed.added_files_count + listed.existing_files_count {
+                return None;
+            }
+            entries.extend(blocks.into_iter().map(|(_, entry)| (listed, entry)));
+        }
+        let mut added = Vec::new();
+        put_inheriting(&mut added);
+        let content =
+            container::write(&self.schema, &self.header, &entries, |(from, entry), out| {
+                let Some(file) = entry.strip_prefix(&*added) else { return out.extend(*entry) };
+                put_long(EXISTING, out);
+                for inherited in
+                    [from.added_snapshot_id, from.sequence_number, from.sequence_number]
+                {
+                    put_optional(Some(inherited), out, put_long);
+                }
+                out.extend(file);
+            });
+        let summaries = |place| manifests.iter().map(move |it| it.partitions.as_ref()?.get(place));
+        let all: Vec<Vec<&Summary>> =
+            (0..self.partitions.len()).map(|it| summaries(it).collect()).collect::<Option<_>>()?;
+        let summary = |(place, Partition { kind, .. }): (usize, &Partition)| {
+            let all = || all[place].iter();
+            let bounds = || all().flat_map(|it| [&it.lower_bound, &it.upper_bound]).flatten();
+            Summary {
+                contains_null: all().any(|it| it.contains_null),
+                contains_nan: Some(false),
+                lower_bound: bounds().min_by_key(|it| kind.of_bound(it)).cloned(),
+                upper_bound: bounds().max_by_key(|it| kind.of_bound(it)).cloned(),
+            }
+        };
+        let rows = |it: &Listed| it.added_rows_count + it.existing_rows_count;
+        let listed = Listed {
+            existing_files_count: entries.len() as i64,
+            existing_rows_count: manifests.iter().map(rows).sum(),
+            min_sequence_number: manifests.iter().map(|it| it.min_sequence_number).min()?,
+            ..self.listed(url, &content, summary)
+        };
+        Some((content, listed))
+    }
+
+    fn listed(
+        &self,
+        url: String,
+        content: &[u8],
+        summary: impl Fn((usize, &Partition)) -> Summary,
+    ) -> Listed {
+        Listed {
+            manifest_path: url,
+            manifest_length: content.len() as i64,
+            partition_spec_id: self.spec,
+            partitions: Some(self.partitions.iter().enumerate().map(summary).collect()),
+            ..Listed::default()
+        }
+    }
+
+    fn put_file(&self, file: &DataFile<'_>, out: &mut Vec<u8>) {
+        put_inheriting(out);
+        // The content is data.
+        put_long(0, out);
         put_bytes(file.url.as_bytes(), out);
         put_bytes(b"PARQUET", out);
-        partitions.iter().zip(&file.partition).for_each(|(it, part)| it.kind.put(*part, out));
+        self.partitions.iter().zip(&file.partition).for_each(|(it, part)| it.kind.put(*part, out));
         put_long(file.rows, out);
         put_long(file.bytes, out);
         for is_nulls in [false, true] {
@@ -105,15 +216,20 @@ pub(crate) fn manifest(
                 put_bytes(&bounds[side], out);
             });
         }
-    })
+    }
+}
+
+/// Begins the entry of a new file: its snapshot and its two sequence numbers are null.
+fn put_inheriting(out: &mut Vec<u8>) {
+    [ADDED, 0, 0, 0].into_iter().for_each(|it| put_long(it, out));
 }
 
 /// An entry of a list. The defaults and the other names are those of format 1, which a table can
 /// have had before.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct Listed {
-    manifest_path: String,
-    manifest_length: i64,
+    pub(crate) manifest_path: String,
+    pub(crate) manifest_length: i64,
     partition_spec_id: i32,
     #[serde(default)]
     content: i32,
@@ -145,35 +261,9 @@ struct Summary {
 }
 
 impl Listed {
-    /// The entry for a new manifest, without its snapshot.
-    pub(crate) fn new(
-        (url, len): (String, usize),
-        spec: i32,
-        partitions: &[Partition],
-        files: &[DataFile<'_>],
-    ) -> Self {
-        let summary = |(place, partition): (usize, &Partition)| {
-            let parts = || files.iter().map(|file| file.partition[place]);
-            Summary {
-                contains_null: parts().any(|part| part.is_none()),
-                contains_nan: Some(false),
-                lower_bound: parts().flatten().min().map(|it| partition.kind.bound(it)),
-                upper_bound: parts().flatten().max().map(|it| partition.kind.bound(it)),
-            }
-        };
-        Self {
-            manifest_path: url,
-            manifest_length: len as i64,
-            partition_spec_id: spec,
-            added_files_count: files.len() as i64,
-            added_rows_count: files.iter().map(|file| file.rows).sum(),
-            partitions: Some(partitions.iter().enumerate().map(summary).collect()),
-            ..Self::default()
-        }
-    }
-
-    pub(crate) fn added_by(&self, snapshot: i64, sequence_number: i64) -> Self {
-        let (added_snapshot_id, min_sequence_number) = (snapshot, sequence_number);
+    /// The entry of a new manifest in the list of this snapshot.
+    pub(crate) fn added_by(&self, added_snapshot_id: i64, sequence_number: i64) -> Self {
+        let min_sequence_number = self.min_sequence_number.min(sequence_number);
         Self { added_snapshot_id, sequence_number, min_sequence_number, ..self.clone() }
     }
 }

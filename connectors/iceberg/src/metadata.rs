@@ -19,7 +19,7 @@ pub(crate) struct Metadata {
     pub(crate) default_spec_id: i32,
     partition_specs: Vec<Value>,
     #[serde(default)]
-    pub(crate) properties: BTreeMap<String, String>,
+    properties: BTreeMap<String, String>,
     #[serde(default)]
     snapshots: Vec<Snapshot>,
     #[serde(default)]
@@ -76,6 +76,11 @@ impl Metadata {
     /// The settings of the branch `main`, such as how long it keeps snapshots.
     pub(crate) fn branch(&self) -> &Value {
         &self.refs["main"]
+    }
+
+    /// A property of the table, unless it is missing or malformed.
+    pub(crate) fn property<T: std::str::FromStr>(&self, name: &str) -> Option<T> {
+        self.properties.get(name)?.to_lowercase().parse().ok()
     }
 
     /// Where new files of `data` or of `metadata` go.

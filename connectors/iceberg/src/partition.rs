@@ -89,6 +89,15 @@ impl Kind {
             Scalar::Text(text) => text.to_vec(),
         }
     }
+
+    /// The value of what [`Self::bound`] has made.
+    pub(crate) fn of_bound(self, bound: &[u8]) -> Scalar<'_> {
+        if self == Self::Text {
+            return Scalar::Text(bound);
+        }
+        let sign = -i64::from(bound.last().is_some_and(|last| *last >= 0x80));
+        Scalar::Number(bound.iter().rfold(sign, |high, byte| high << 8 | i64::from(*byte)))
+    }
 }
 
 /// A field of a table's partitions.

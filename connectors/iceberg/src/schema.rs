@@ -90,7 +90,7 @@ pub(crate) fn declare(typed: &mut Typed, path: &str, kind: &str) -> Result<(), S
     Ok(())
 }
 
-/// A path has the names of fields, `element` for the items of a list, and `value` for those of a map.
+/// A path has names of fields, `element` for the items of a list, and `value` for those of a map.
 fn field_at<'a>(typed: &'a mut Typed, path: &str) -> Option<&'a mut Typed> {
     let behind = |name: &str| match path.strip_prefix(name)? {
         "" => Some(""),

@@ -113,11 +113,11 @@ fn warnings(before: &Partitions, now: &Partitions) -> Vec<String> {
         }
         match was {
             None if partition.may_have_brought_rows => warnings.push(format!(
-                "the partition {name} was attached, and the job gets no inserts for rows that it had"
+                "the partition {name} was attached, and the job gets no inserts for its old rows"
             )),
             Some(was) if was.file != partition.file => warnings.push(format!(
-                "the partition {name} was rewritten or truncated; if it was truncated, the job gets \
-                 no deletes for its rows"
+                "the partition {name} was rewritten or truncated; if it was truncated, the job \
+                 gets no deletes for its rows"
             )),
             _ => {}
         }

@@ -71,6 +71,9 @@ fn the_sink_passes_the_check_of_the_kit_beside_another_writer() {
     assert_eq!(python::<serde_json::Value>(services, &["read", "a.b.clicks", "n < 0"]).len(), 1);
     let files = python::<usize>(services, &["files", "a.b.clicks", "n = 3"]);
     assert!(matches!(files[..], [1..=4]), "{files:?}");
+    // The table wants three manifests merged, and the other writer has one.
+    let counts = python::<usize>(services, &["manifests", "a.b.clicks"]);
+    assert!(counts[0] <= 4 && counts[1] >= 10, "{counts:?}");
     python::<()>(services, &["append", "a.b.clicks"]);
     assert_eq!(read("n >= 0").len(), all.len());
 }

@@ -154,9 +154,9 @@ impl Layout {
 }
 
 /// The process lacks the driver that a sink of Parquet brings.
-const NO_PACKER: &str = "output for Parquet waits, and no sink of this job can write it. If the job \
-    was changed, run its earlier version until the files are written. A connector that wraps the \
-    sink must pass on its `driver`";
+const NO_PACKER: &str = "output for Parquet waits, and no sink of this job can write it. If the \
+    job was changed, run its earlier version until the files are written. A connector that wraps \
+    the sink must pass on its `driver`";
 
 /// Rows that are staged as values of Avro.
 #[cfg(feature = "rows")]
