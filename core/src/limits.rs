@@ -186,7 +186,8 @@ pub const JUMP_STANDSTILL: Duration = Duration::from_secs(10);
 pub const IDLE_AGAIN_AFTER: Duration = Duration::from_secs(2);
 /// By this much, the clocks of machines and devices may differ.
 pub const CLOCK_ERROR_MAX: Duration = Duration::from_secs(60);
-/// A sink can have this many bytes of writes outstanding. Then its task waits.
+/// A sink can have this many bytes of writes outstanding, and fewer with little memory. Then its
+/// task waits.
 pub const SINK_BYTES_OUTSTANDING_MAX: usize = 8 * 1_024 * 1_024;
 /// Requests to a service that a task has under way, unless set.
 pub const QUESTIONS_AT_ONCE_DEFAULT: usize = 100;

@@ -289,9 +289,9 @@ fn a_batch_ends_early_if_it_would_not_fit_into_the_memory() {
     task.call(|writer, cx| (0..count).try_for_each(|it| writer.write(meta, it, cx))).unwrap();
     (1..=10).for_each(|epoch| drop(task.epoch(epoch, [])));
     assert_eq!(server.numbers().len() as u64, count);
-    assert_eq!(server.books().files.len(), 3);
+    assert_eq!(server.books().files.len(), 2);
     let warnings = task.io.take_warnings();
-    assert!(warnings.len() == 1 && warnings[0].contains("end at about 4 MiB"), "{warnings:?}");
+    assert!(warnings.len() == 1 && warnings[0].contains("end at about 6 MiB"), "{warnings:?}");
 }
 
 #[test]

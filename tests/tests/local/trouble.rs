@@ -14,7 +14,7 @@ const HOSTILE: &str = env!("CARGO_BIN_EXE_job_hostile");
 #[test]
 fn files_that_are_written_whole_end_early_if_the_memory_is_small() {
     let room = Room::new(env!("CARGO_BIN_EXE_job_lake"));
-    let words = "pad zstd lake --count 8000 --rate 4000 --memory 64M --parallelism 1";
+    let words = "pad zstd lake --count 8000 --memory 12M --parallelism 1";
     let ended = room.run(&words.split(' ').collect::<Vec<_>>()).ok();
     assert!(ended.err.contains("so that they fit into the memory"), "{ended:?}");
     let room_of_reader = Room::new(env!("CARGO_BIN_EXE_job_lake"));

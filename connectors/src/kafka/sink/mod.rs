@@ -277,7 +277,7 @@ impl<T: Record, F: Faults> KafkaSink<T, F> {
     }
 
     /// Size of a segment in bytes: the output that is one object in the checkpoint store, and that
-    /// is sent as a unit.
+    /// is sent as a unit. With little `--memory` it is smaller.
     #[must_use]
     pub const fn segment_bytes(mut self, bytes: usize) -> Self {
         self.choices.segment = bytes;

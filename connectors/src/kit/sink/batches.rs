@@ -31,6 +31,9 @@ use crate::versioned;
 /// Measured with 5 million records: with segments of 1 MiB Kafka's sink wrote 72 % of what a
 /// bare producer wrote in the same time, and with 4 MiB 86 %.
 pub(crate) const SEGMENT_BYTES: usize = 4 * 1_024 * 1_024 - 64 * 1_024;
+/// With little memory, a segment has at most this fraction of it, but at least this many bytes.
+const SEGMENT_PARTS: usize = 8;
+const SEGMENT_BYTES_MIN: usize = 128 * 1_024;
 /// Bytes of segments that a task keeps in memory. It fetches the others when it delivers them.
 const MEMORY_BYTES: usize = if cfg!(test) { 100 } else { 32 * 1_024 * 1_024 };
 /// A batch has at most this fraction of the sink's memory, and so have the segments. A delivery
@@ -52,6 +55,14 @@ pub(crate) struct Batching {
     pub(crate) place: String,
     pub(crate) bytes: u64,
     pub(crate) age: Duration,
+}
+
+/// The size of a segment: the one that is wanted, unless the sink has too little memory for it.
+#[inline]
+pub(crate) fn segment_bytes(wanted: usize, io: &IoQueue) -> usize {
+    let part = io.memory().map_or(usize::MAX, |bytes| bytes / SEGMENT_PARTS);
+    let buffer = 1 << part.max(SEGMENT_BYTES_MIN).ilog2();
+    wanted.min(buffer - buffer / 64)
 }
 
 fn part_of_memory(io: &IoQueue) -> usize {
@@ -186,7 +197,7 @@ impl<F: Faults> Batches<F> {
         self.buffered = self.buffer.len();
         if self.open_bytes + self.buffered as u64 >= self.batching.bytes {
             self.close(cx);
-        } else if self.buffered >= SEGMENT_BYTES {
+        } else if self.buffered >= segment_bytes(SEGMENT_BYTES, cx.io) {
             self.flush(cx.io);
             self.keep_within_memory(cx);
         }
@@ -195,7 +206,7 @@ impl<F: Faults> Batches<F> {
     /// Ends the open batch if it could not be delivered with another segment.
     fn keep_within_memory(&mut self, cx: &mut SinkContext<'_>) {
         let bytes = self.open_bytes;
-        if bytes + SEGMENT_BYTES as u64 <= part_of_memory(cx.io) as u64 {
+        if bytes + segment_bytes(SEGMENT_BYTES, cx.io) as u64 <= part_of_memory(cx.io) as u64 {
             return;
         }
         self.close(cx);
@@ -241,7 +252,7 @@ impl<F: Faults> Batches<F> {
         cx: &mut SinkContext<'_>,
     ) -> Result<Vec<u8>, String> {
         self.flush(cx.io);
-        if self.open_bytes >= SEGMENT_BYTES as u64 {
+        if self.open_bytes >= segment_bytes(SEGMENT_BYTES, cx.io) as u64 {
             self.keep_within_memory(cx);
         }
         // A clock that was set back must not keep the batch open.

@@ -14,6 +14,10 @@ use crate::id::{Epoch, Token};
 use crate::limits::SINK_BYTES_OUTSTANDING_MAX;
 use crate::request::IoError;
 
+/// A sink's writes that are under way have at most this fraction of its memory, or this many bytes.
+const OUTSTANDING_PARTS: usize = 4;
+const OUTSTANDING_BYTES_MIN: usize = 256 * 1_024;
+
 /// A sink behind its input.
 pub(crate) struct SinkLogic<S> {
     name: Arc<str>,
@@ -43,7 +47,9 @@ impl<S: Sink> SinkLogic<S> {
     }
 
     fn takes(&self, cx: &Cx<'_>) -> bool {
-        self.sink.has_room() && cx.io.bytes_outstanding() <= SINK_BYTES_OUTSTANDING_MAX
+        let part = cx.io.memory().map_or(usize::MAX, |bytes| bytes / OUTSTANDING_PARTS);
+        let most = part.clamp(OUTSTANDING_BYTES_MIN, SINK_BYTES_OUTSTANDING_MAX);
+        self.sink.has_room() && cx.io.bytes_outstanding() <= most
     }
 
     fn slice(&mut self, work: &mut Work, cx: &mut Cx<'_>) -> Result<(), String> {

@@ -43,6 +43,7 @@ use super::client::{BACKOFF_MAX, Client, call, unexpected_reply};
 use super::command::{Command, Reply, Session, decode};
 use super::output::{Id, Output, Segment, sizes, spill};
 use crate::faults::{Fault, Faults};
+use crate::kit::sink::batches::segment_bytes;
 
 /// The mark is written again after this time even if there is no output, because brokers delete the
 /// offsets of idle groups: by default after seven days, before Kafka 2.0 after one.
@@ -175,7 +176,7 @@ impl<T: Record, F: Faults> Transactional<T, F> {
     #[inline]
     pub(super) fn write(&mut self, meta: Meta, view: T::View<'_>, cx: &mut SinkContext<'_>) {
         self.client.write(meta, view, cx);
-        if self.client.buffer.len() >= self.choices.segment {
+        if self.client.buffer.len() >= segment_bytes(self.choices.segment, cx.io) {
             self.cut(cx);
         }
     }
