@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use gear_connectors::kit::Reporter;
+use gear_connectors::kit::{Failure, Reporter};
 use gear_core::api::Owned;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 use tokio::task::{AbortHandle, JoinSet};
@@ -15,7 +15,7 @@ use super::watch::Watch;
 use super::{Changes, slot};
 use crate::connection::Connection;
 use crate::copy;
-use crate::error::{Result, stop, unexpected};
+use crate::error::{Error, Result, stop, unexpected};
 use crate::table::{Column, number};
 
 const VERSION_MIN: u32 = 150_000;
@@ -27,8 +27,8 @@ const SLOT_BYTES_MAX: usize = 63;
 const REPLICATION_SETTINGS: &str = "SET idle_in_transaction_session_timeout = 0; \
     SET row_security = off; SET lock_timeout = '60s'; SET wal_sender_timeout = '20s'";
 /// The remedy if changes are missing.
-pub(super) const BEGIN_AGAIN: &str = "to begin with a new snapshot, drop the slot, and start the \
-    job with new state (`--fresh`, or a new app)";
+pub(super) const BEGIN_AGAIN: &str = "to begin with a new snapshot, drop the slot with \
+    `pg_drop_replication_slot`, and start the job with new state (`--fresh`, or a new app)";
 pub(super) const WAITS_FOR_WRITERS: &str = "creating a slot waits for the transactions that are \
     open; `pg_stat_activity` shows them";
 
@@ -98,7 +98,7 @@ impl<'a, Out: Owned> Server<'a, Out> {
     pub(super) async fn resume(&mut self, after: Option<Position>) -> Result<Position> {
         let mut replication = self.replication().await?;
         let identity = replication.row("IDENTIFY_SYSTEM").await?;
-        let [system, timeline, _, _] = identity.ok_or_else(unexpected)?;
+        let [system, timeline, end, _] = identity.ok_or_else(unexpected)?;
         let timeline = number(&timeline)?;
         let Some(mut position) = after else {
             if slot::find(&mut self.connection, &self.changes.slot).await?.is_none() {
@@ -125,7 +125,12 @@ impl<'a, Out: Owned> Server<'a, Out> {
             let fork = history.lines().find_map(|it| it.strip_prefix(&own)?.split('\t').next());
             is_same = fork.and_then(|it| it.parse().ok()) >= Some(position.newest());
         }
-        if !is_same {
+        // Asked for a place beyond the end of its log, a server would skip all that comes before.
+        let is_behind = number::<Lsn>(&end)? < position.newest();
+        if is_same {
+            self.wait_for_standby(is_behind).await?;
+        }
+        if !is_same || is_behind {
             return stop(format_args!(
                 "this is another server, or a standby or backup that lacks changes which the job \
                  has read; {BEGIN_AGAIN}"
@@ -135,6 +140,21 @@ impl<'a, Out: Owned> Server<'a, Out> {
         self.follow_tables(&mut position)?;
         Arc::make_mut(&mut position.origin).timeline = timeline;
         Ok(position)
+    }
+
+    /// In a failover, the job can reach the standby before that is promoted. Until then it may lack
+    /// changes, and does not let anyone read its copy of the slot.
+    async fn wait_for_standby(&mut self, is_behind: bool) -> Result<()> {
+        let is_copy = if self.version >= VERSION_WITH_FAILOVER { "synced" } else { "false" };
+        let sql = format!(
+            "SELECT 1 WHERE pg_is_in_recovery() AND ({is_behind} OR NOT EXISTS ( \
+               SELECT FROM pg_replication_slots WHERE slot_name = {} AND NOT {is_copy}))",
+            escape_literal(&self.changes.slot)
+        );
+        if self.connection.query(&sql).await?.is_empty() {
+            return Ok(());
+        }
+        Err(Error::Other(Failure::again("it is a standby, and has to be promoted or to catch up")))
     }
 
     /// Forgets the tables that the job does not read any more, and makes sure that the others have
