@@ -28,9 +28,9 @@ pub(crate) fn escape(out: &mut Vec<u8>, begin: usize) -> bool {
     true
 }
 
-/// Decodes a line without its end.
+/// Decodes a line without its end, which is expected to have this many columns.
 #[inline]
-pub(crate) fn values(line: &str) -> Values<'_> {
+pub(crate) fn values(line: &str, columns: usize) -> Values<'_> {
     let value = |text: &'_ str| {
         let mut chars = text.chars();
         let next = || match chars.next()? {
@@ -47,15 +47,20 @@ pub(crate) fn values(line: &str) -> Values<'_> {
         };
         std::iter::from_fn(next).collect()
     };
-    if !line.contains('\\') {
-        return line.split('\t').map(|text| Some(text.into())).collect();
+    let (mut values, mut begin, mut is_escaped) = (Vec::with_capacity(columns), 0, false);
+    for end in memchr::memchr2_iter(b'\t', b'\\', line.as_bytes()).chain([line.len()]) {
+        if line.as_bytes().get(end) == Some(&b'\\') {
+            is_escaped = true;
+            continue;
+        }
+        values.push(match &line[begin..end] {
+            text if !is_escaped => Some(Cow::Borrowed(text)),
+            "\\N" => None,
+            text => Some(Cow::Owned(value(text))),
+        });
+        (begin, is_escaped) = (end + 1, false);
     }
-    let decode = |text| match text {
-        "\\N" => None,
-        _ if text.contains('\\') => Some(Cow::Owned(value(text))),
-        _ => Some(Cow::Borrowed(text)),
-    };
-    line.split('\t').map(decode).collect()
+    values
 }
 
 #[cfg(test)]
@@ -79,7 +84,7 @@ mod tests {
             line.extend(NULL);
             prop_assert!(!line.contains(&b'\n'));
             let expected: Vec<_> = texts.iter().map(|it| Some(it.into())).chain([None]).collect();
-            prop_assert_eq!(values(str::from_utf8(&line).unwrap()), expected);
+            prop_assert_eq!(values(str::from_utf8(&line).unwrap(), 1), expected);
         }
     }
 }

@@ -67,7 +67,7 @@ impl<Out: Owned> Wanted<Out> {
 /// For the fuzzer: decodes bytes as a message and as a line, and their values as several types.
 pub fn decode_anything(bytes: &[u8]) {
     type Column<T> = std::collections::BTreeMap<String, T>;
-    let mut values = str::from_utf8(bytes).map(super::copy::values).unwrap_or_default();
+    let mut values = str::from_utf8(bytes).map(|it| super::copy::values(it, 1)).unwrap_or_default();
     if let Some(pgoutput::Message::Row { old, new, .. }) = pgoutput::decode(bytes) {
         values.extend(old.into_iter().chain(new).flatten());
     }

@@ -243,7 +243,10 @@ impl<'a, Out: Owned> Server<'a, Out> {
 
 /// A key as a row in SQL.
 pub(super) fn literal(columns: &[Column], key: &str) -> String {
-    typed(columns, copy::values(key).iter().flatten().map(|value| escape_literal(value)))
+    typed(
+        columns,
+        copy::values(key, columns.len()).iter().flatten().map(|value| escape_literal(value)),
+    )
 }
 
 /// Expressions as a row with the types and collations of these columns.

@@ -74,9 +74,10 @@ pub(super) async fn read<Out: Owned>(
                 return stop("a row is not UTF-8, although the server was asked for that");
             };
             let line = line.strip_suffix('\n').ok_or_else(unexpected)?;
-            let end = line.match_indices('\t').nth(key_len - 1).map_or(line.len(), |(at, _)| at);
+            let end =
+                memchr::memchr_iter(b'\t', line.as_bytes()).nth(key_len - 1).unwrap_or(line.len());
             position.key = Some(line[..end].into());
-            let row = Row { columns: &columns, values: &copy::values(line) };
+            let row = Row { columns: &columns, values: &copy::values(line, columns.len()) };
             wanted.push(Change::Insert(row), (at, &bytes), position, out).await;
             if count == 0 {
                 server.check_watch()?;
