@@ -92,7 +92,7 @@ fn has(table: &Metadata, batch: &Batch<'_>) -> Result<bool, Failure> {
     Ok(last >= next)
 }
 
-/// Those of the present snapshot.
+/// The manifests of the present snapshot.
 async fn manifests(table: &Metadata) -> Result<Vec<Listed>, Failure> {
     let Some(url) = table.main().map(|it| &it.manifest_list) else { return Ok(Vec::new()) };
     let list = container::read(&storage::read(url).await?);

@@ -119,7 +119,7 @@ impl<'a> Format<'a> {
         let listed = Listed {
             added_files_count: files.len() as i64,
             added_rows_count: files.iter().map(|file| file.rows).sum(),
-            // The snapshot's own number is lower.
+            // `Listed::added_by` lowers it to the number of the snapshot.
             min_sequence_number: i64::MAX,
             ..self.listed(url, &content, summary)
         };

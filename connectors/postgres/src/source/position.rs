@@ -62,7 +62,7 @@ pub(super) struct Snapshot {
     pub(super) oid: u32,
     /// Why it is in the publication; see [`membership`](super::publication::membership).
     pub(super) membership: String,
-    /// Those of its last row that was read.
+    /// The columns that it had at the last row that was read.
     pub(super) columns: Vec<Sent>,
     /// The ranges of keys were read at these places of the log. Each restart adds a range.
     pub(super) cuts: Vec<Lsn>,

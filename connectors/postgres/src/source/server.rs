@@ -143,7 +143,7 @@ impl<'a, Out: Owned> Server<'a, Out> {
     }
 
     /// In a failover, the job can reach the standby before that is promoted. Until then it may lack
-    /// changes, and does not let anyone read its copy of the slot.
+    /// changes, and its copy of the slot cannot be read.
     async fn wait_for_standby(&mut self, is_behind: bool) -> Result<()> {
         let is_copy = if self.version >= VERSION_WITH_FAILOVER { "synced" } else { "false" };
         let sql = format!(

@@ -174,8 +174,8 @@ async fn confirm(
         }
         tokio::time::sleep(STATUS_EVERY).await;
     }
-    // A server that shuts down has ended the watch. It would wait until the job has taken and
-    // released all changes, which it cannot if its sink needs the same server.
+    // A server that shuts down first ends the watch's session. Then it waits until the job has
+    // released all changes, which never happens if a sink is waiting for the same server.
     let _ = outgoing.shutdown().await;
 }
 

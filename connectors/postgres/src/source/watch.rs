@@ -76,7 +76,7 @@ impl Watch {
     }
 }
 
-/// It takes no locks, which `pg_partition_tree` would, except on a table that was attached.
+/// `pg_partition_tree` would wait for the lock of each partition. This locks only attached ones.
 async fn partitions(connection: &mut Connection, oid: u32) -> Result<Partitions> {
     let sql = format!(
         "WITH RECURSIVE below (id, attached) AS ( \

@@ -31,7 +31,7 @@ use crate::versioned;
 /// Measured with 5 million records: with segments of 1 MiB Kafka's sink wrote 72 % of what a
 /// bare producer wrote in the same time, and with 4 MiB 86 %.
 pub(crate) const SEGMENT_BYTES: usize = 4 * 1_024 * 1_024 - 64 * 1_024;
-/// With little memory, a segment has at most this fraction of it, but at least this many bytes.
+/// A segment may take this fraction of the sink's memory, and at least this many bytes.
 const SEGMENT_PARTS: usize = 8;
 const SEGMENT_BYTES_MIN: usize = 128 * 1_024;
 /// Bytes of segments that a task keeps in memory. It fetches the others when it delivers them.

@@ -14,7 +14,7 @@ use crate::id::{Epoch, Token};
 use crate::limits::SINK_BYTES_OUTSTANDING_MAX;
 use crate::request::IoError;
 
-/// A sink's writes that are under way have at most this fraction of its memory, or this many bytes.
+/// A sink's outstanding writes may take this fraction of its memory, and at least this many bytes.
 const OUTSTANDING_PARTS: usize = 4;
 const OUTSTANDING_BYTES_MIN: usize = 256 * 1_024;
 
