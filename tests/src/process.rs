@@ -154,17 +154,21 @@ impl Room {
     /// If a file cannot be read.
     #[must_use]
     pub fn files(&self, folder: &str) -> BTreeMap<String, Vec<u8>> {
+        self.files_if(folder, |_| true)
+    }
+
+    fn files_if(&self, folder: &str, is_wanted: fn(&str) -> bool) -> BTreeMap<String, Vec<u8>> {
         let root = self.path(folder);
         let mut found = Vec::new();
         if root.exists() {
             super::walk_all(&root, &mut found);
         }
         let read = |path: PathBuf| {
-            let content = fs::read(&path).expect("the file is readable");
-            let name = path.strip_prefix(&root).expect("it is below");
-            (name.to_string_lossy().into_owned(), content)
+            let name = path.strip_prefix(&root).expect("it is below").to_string_lossy();
+            let content = || fs::read(&path).expect("the file is readable");
+            is_wanted(&name).then(|| (name.into_owned(), content()))
         };
-        found.into_iter().map(read).collect()
+        found.into_iter().filter_map(read).collect()
     }
 
     /// The number of the last record in an app's commit log, or 0 if there is none.
@@ -197,9 +201,9 @@ impl Room {
     /// If they are not text.
     #[must_use]
     pub fn lines(&self, folder: &str) -> Vec<String> {
-        let files = self.files(folder).into_iter();
-        let visible = files.filter(|(path, _)| !path.starts_with(".staged/"));
-        let texts = visible.map(|(_, content)| String::from_utf8(content).expect("it is text"));
+        // A job that runs renames its staged files at any moment, so they must not be opened.
+        let visible = self.files_if(folder, |path| !path.starts_with(".staged/")).into_values();
+        let texts = visible.map(|content| String::from_utf8(content).expect("it is text"));
         texts
             .flat_map(|text| text.split_terminator('\n').map(str::to_owned).collect::<Vec<_>>())
             .collect()
