@@ -314,10 +314,10 @@ pub enum Message {
         order: PaceOrder,
     },
     /// Executor to app master, again and again: what it cannot reach. An app master knows this
-    /// since version 12 of the protocol.
+    /// since version 13 of the protocol.
     Complaints(Vec<Complaint>),
     /// Executor to executor, against the stream: what the readers of these channels have processed.
-    /// A link makes it from their `Credit`. An executor knows this since version 12 of the
+    /// A link makes it from their `Credit`. An executor knows this since version 13 of the
     /// protocol.
     Receipts(Vec<Receipt>),
     /// Executor to executor: an item of a channel. Between processes it is sent as a frame.

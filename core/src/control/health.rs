@@ -14,7 +14,7 @@ use crate::id::{AppId, AppTerm, NodeId};
 use crate::time::Duration;
 
 /// The first version of the protocol that has the messages of this module.
-pub(crate) const HEALTH_SINCE: u16 = 12;
+pub(crate) const HEALTH_SINCE: u16 = 13;
 /// A process complains when it has waited this long for the checkpoint store, a peer or a folder.
 pub(crate) const COMPLAINT_AFTER: Duration = Duration::from_secs(3);
 /// Most complaints in a message. A few are enough to find the host, and a short message also passes
@@ -115,11 +115,6 @@ pub(crate) enum Target {
 }
 
 impl Complaint {
-    /// True if a peer with this version of the protocol can read it.
-    pub(crate) const fn is_known_in(&self, version: u16) -> bool {
-        version >= if matches!(self.target, Target::Folder(_)) { 13 } else { HEALTH_SINCE }
-    }
-
     /// False while the target may only be slow.
     pub(crate) fn is_serious(&self) -> bool {
         !self.error.is_empty() || self.waited >= SLOW_AFTER

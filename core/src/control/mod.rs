@@ -219,7 +219,7 @@ pub enum ControlMessage {
         /// What the app master has found in the commit log. All later epochs are its own.
         found: FoundEpoch,
     },
-    /// Complaints and checks. A peer knows them since version 12 of the protocol.
+    /// Complaints and checks. A peer knows them since version 13 of the protocol.
     Health(HealthMessage),
 }
 
@@ -237,13 +237,6 @@ impl ControlMessage {
     /// The report that a process of an earlier version gets in place of this one; none if it gets
     /// the message as it is.
     pub(crate) fn for_earlier(&self, version: u16) -> Option<Self> {
-        if let Self::Health(HealthMessage::Complaints { app, term, complaints }) = self
-            && !complaints.iter().all(|it| it.is_known_in(version))
-        {
-            let complaints = complaints.iter().filter(|it| it.is_known_in(version)).cloned();
-            let (app, term, complaints) = (*app, *term, complaints.collect());
-            return Some(Self::Health(HealthMessage::Complaints { app, term, complaints }));
-        }
         let Self::OriginReport { report, records, trouble, .. } = self else { return None };
         if version >= Self::ORIGIN_SINCE {
             return None;

@@ -249,7 +249,6 @@ mod tests {
         let complaint = waits.complaint(at(12_000), from).expect("it has waited");
         let text = "executor 1 has waited 11 s for the file system of `/mnt/out` (no answer)";
         assert_eq!(complaint.describe(""), text);
-        assert_eq!((complaint.is_known_in(12), complaint.is_known_in(13)), (false, true));
         waits.answered(task, Token(2));
         assert_eq!(waits.complaint(at(12_000), from), None);
     }

@@ -15,7 +15,7 @@ use super::process::{Answer, Command, Process, ProcessEffect, ProcessInput};
 use super::sockets::{Heard, Local, Sockets};
 use super::{Fault, Faults};
 use crate::api::ConnectorFigure;
-use crate::control::health::COMPLAINTS_MAX;
+use crate::control::health::{COMPLAINTS_MAX, HEALTH_SINCE};
 use crate::control::{Address, LaunchOrder, Peer, Role};
 use crate::effect::Effect;
 use crate::executor::{Activity, Executor, PreparedState, Program};
@@ -365,9 +365,8 @@ impl<F: Faults> ExecutorProcess<F> {
         let all = self.store.complaint(now, from).into_iter();
         let all =
             all.chain(self.links.complaints(now, from)).chain(self.folders.complaint(now, from));
-        let known = all.filter(|it| version.is_some_and(|version| it.is_known_in(version)));
-        let complaints: Vec<_> = known.take(COMPLAINTS_MAX).collect();
-        if !complaints.is_empty() {
+        let complaints: Vec<_> = all.take(COMPLAINTS_MAX).collect();
+        if !complaints.is_empty() && version >= Some(HEALTH_SINCE) {
             self.tell_app_master(now, Message::Complaints(complaints));
         }
     }

@@ -30,10 +30,10 @@ use crate::id::AppTerm;
 /// Version 6 adds [`ProgressReport`](crate::control::ControlMessage::ProgressReport). With
 /// version 10, an executor can let a task go on whose senders are replaced. Version 11 adds
 /// [`OriginReport`](crate::control::ControlMessage::OriginReport). With version 12, sources
-/// [wait for each other](crate::pace), readers send [receipts](crate::message::Message::Receipts),
-/// and processes [complain](crate::control::Complaint) about what they cannot reach.
-/// Version 13 adds [`Request::Health`](crate::control::Request::Health) and complaints
-/// about folders.
+/// [wait for each other](crate::pace). With version 13, readers send
+/// [receipts](crate::message::Message::Receipts), processes [complain](crate::control::Complaint)
+/// about what they cannot reach, masters answer
+/// [`Request::Health`](crate::control::Request::Health), and tasks read state in layers.
 ///
 /// [`Request::CallOff`]: crate::control::Request::CallOff
 /// [`Request::Forget`]: crate::control::Request::Forget

@@ -1,7 +1,7 @@
 //! Credit and receipts on a link.
 //!
 //! A sender keeps its [window by delay](crate::flow::outputs), so it has to hear soon what its
-//! reader has processed. Since version 12 of the protocol, a *receipt* says so, and brings the
+//! reader has processed. Since version 13 of the protocol, a *receipt* says so, and brings the
 //! credit with it. One message has the receipts of all channels.
 //!
 //! With a peer of an earlier version there is only credit, which comes in quarters of a large
@@ -17,7 +17,7 @@ use crate::message::Message;
 use crate::time::Time;
 
 /// The first version of the protocol that has [`Message::Receipts`].
-pub(crate) const RECEIPTS_SINCE: u16 = 12;
+pub(crate) const RECEIPTS_SINCE: u16 = 13;
 
 impl<F: Faults> Link<F> {
     /// The peer expects receipts. This has to be known before its first batch is processed.

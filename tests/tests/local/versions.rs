@@ -10,6 +10,22 @@ use gear_tests::{repository_files, root};
 /// The version, and the digest of the definitions that belong to it.
 const DIGESTED: (u16, u64) = (13, 0xb14d_8ea8_a370_46af);
 
+/// The version of the last release, and its constants that say since when a peer knows something.
+const RELEASED: (u16, [&str; 9]) = (
+    12,
+    [
+        "GROUPS",
+        "LEAVE",
+        "ORIGIN",
+        "PACE",
+        "PROGRESS",
+        "SCALE",
+        "SNAPSHOT_VERSION",
+        "SUCCESSOR",
+        "TROUBLE",
+    ],
+);
+
 /// Types outside of `core` that a node and the processes of jobs exchange.
 const OF_CHILDREN: [&str; 2] =
     ["node/src/job/process/protocol.rs", "node/src/job/drivers/transport.rs"];
@@ -88,4 +104,19 @@ fn the_version_of_what_is_said_is_raised_with_its_definitions() {
          reads what this one says, raise VERSIONS in core/src/link/handshake.rs (see the rule \
          there); then DIGESTED here is {found:#x?} instead of {DIGESTED:#x?}"
     );
+}
+
+#[test]
+fn nothing_new_is_expected_of_a_released_version() {
+    let mut expected = Vec::new();
+    for path in repository_files().into_iter().filter(|path| path.starts_with("core/src")) {
+        let text = fs::read_to_string(root().join(path)).expect("it is text");
+        for (before, version) in text.lines().filter_map(|it| it.split_once("_SINCE: u16 = ")) {
+            if version.trim_end_matches(';').parse::<u16>().expect("a number") <= RELEASED.0 {
+                expected.extend(before.rsplit(' ').next().map(str::to_owned));
+            }
+        }
+    }
+    expected.sort();
+    assert_eq!(expected, RELEASED.1, "what the release lacks needs a later version");
 }

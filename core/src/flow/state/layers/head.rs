@@ -16,7 +16,7 @@ use crate::flow::state::SnapshotError;
 /// The format of parts and heads.
 pub const LAYERS_VERSION: u16 = 3;
 /// The first version of the protocol between processes whose builds read that format.
-pub const LAYERS_VERSION_SINCE: u16 = 12;
+pub const LAYERS_VERSION_SINCE: u16 = 13;
 /// What parts and heads begin with.
 pub(super) const HEADER: [u8; 6] = [b'G', b'S', b'N', b'P', LAYERS_VERSION as u8, 0];
 
