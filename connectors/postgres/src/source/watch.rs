@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use gear_connectors::kit::Reporter;
+use gear_connectors::kit::{Failure, Reporter};
 
 use super::position::Lsn;
 use super::publication::{Published, changed_publication, membership};
 use super::server::BEGIN_AGAIN;
 use super::slot;
 use crate::connection::{Connection, columns};
-use crate::error::{Result, stop};
+use crate::error::{Error, Result, stop};
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
@@ -61,7 +61,12 @@ impl Watch {
                             table.sql
                         ));
                     }
-                    Some(now) if now == published.membership || self.ignores_schema_changes => {}
+                    Some(now) if now == published.membership => {}
+                    // The next read notes it in the position, so that later starts know it.
+                    Some(_) if self.ignores_schema_changes => {
+                        let reason = format_args!("the publication of {} has changed", table.sql);
+                        return Err(Error::Other(Failure::again(reason)));
+                    }
                     Some(_) => return changed_publication(&table.sql),
                 }
                 if table.is_partitioned {

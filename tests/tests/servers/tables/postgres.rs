@@ -245,6 +245,27 @@ fn a_refused_row_a_truncate_and_a_new_schema_stop_the_job_unless_it_has_chosen_t
 }
 
 #[test]
+fn a_new_publication_that_a_running_job_has_passed_does_not_stop_the_next_start() {
+    let shop = shop("republished", 10);
+    let update = format!("UPDATE {TABLE} SET n = n + 1");
+    let mut job = shop.start(&["--lenient"]);
+    shop.await_copy(&mut job);
+    let sender = || shop.sql("SELECT active_pid FROM pg_replication_slots WHERE active");
+    assert!(job.wait_until(|| !sender().is_empty()), "{}", job.err());
+    let before = sender();
+    shop.sql(&format!(
+        "BEGIN; ALTER PUBLICATION {PUBLICATION} DROP TABLE {TABLE};
+         ALTER PUBLICATION {PUBLICATION} ADD TABLE {TABLE}; COMMIT"
+    ));
+    assert!(job.wait_until(|| sender() != before), "{}", job.err());
+    shop.sql(&update);
+    shop.await_copy(&mut job);
+    let _ = job.kill();
+    shop.sql(&update);
+    shop.catch_up(&[]);
+}
+
+#[test]
 fn a_position_or_a_table_that_is_gone_stops_the_job() {
     let shop = shop("gone", 10);
     let update = format!("UPDATE {TABLE} SET n = n + 1;");
