@@ -407,12 +407,13 @@ fn execute(
     let mut threads = Threads::start(store, registry, options.threads() as usize)?;
     let program = Arc::new(program(job, options));
     let count = threads.channels.executors.len();
-    let memory = usize::try_from(options.memory()).unwrap_or(usize::MAX) / count;
+    let memory = usize::try_from(options.memory()).unwrap_or(usize::MAX);
+    crate::job::drivers::allocator::set_budget(memory);
     let mut shown = Vec::new();
     for number in 0..count {
         let show = Arc::new(executor::ExecutorStatus::default());
         shown.push(Arc::clone(&show));
-        let thread = spawn(number, &program, memory, &threads.channels, show)?;
+        let thread = spawn(number, &program, memory / count, &threads.channels, show)?;
         threads.executors.push(thread);
     }
     let progress = Progress::new(job, total, options);

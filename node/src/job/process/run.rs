@@ -248,6 +248,7 @@ fn run_role(
             let reads = AssertUnwindSafe(|| read_ahead(&order, &program, services, &objects));
             let state = catch_unwind(reads).unwrap_or_default();
             let memory = usize::try_from(order.spec.executor.memory).unwrap_or(usize::MAX);
+            crate::job::drivers::allocator::set_budget(memory);
             let pulse = PulseProcess::new(cluster, &order);
             let pulse = run_pulse(pulse, run.wiring.clone(), run.at.clone(), run.guard.for_pulse());
             let config = ExecutorConfig { cluster, order, incarnation, program, memory };

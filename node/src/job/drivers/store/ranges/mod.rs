@@ -19,6 +19,7 @@ use object_store::ObjectStore;
 use object_store::path::Path as ObjectPath;
 
 use super::{CheckpointStore, perform_for_job};
+use crate::job::drivers::allocator;
 use cache::Cache;
 use files::OpenFiles;
 
@@ -73,7 +74,11 @@ impl JobStore {
         if let Parts::Cached(cache) = &self.parts {
             cache.keep_tidy();
         }
-        match (Ranges::of(&request), &self.parts, &request) {
+        let read = Ranges::of(&request);
+        if read.is_some() || matches!(&request, StoreRequest::Put { name, .. } if is_part(name)) {
+            allocator::trim_soon();
+        }
+        match (read, &self.parts, &request) {
             (Some(read), Parts::InPlace(files), _) => read_in_place(files, read).await,
             (Some(read), Parts::Cached(cache), _) => cache.read(read).await,
             (None, Parts::Cached(cache), StoreRequest::Put { name, bytes }) if is_part(name) => {
