@@ -181,6 +181,8 @@ pub enum Fault {
     BroadcastUnordered,
     /// State that is read from outside has what tasks have stored since the last commit.
     ReadUncommitted,
+    /// The cut of a barrier leaves out what an interrupted cut has not reached.
+    ForgetInterruptedCut,
 }
 
 impl Fault {
@@ -197,7 +199,7 @@ impl Fault {
     ];
 
     /// The bugs of a state in layers.
-    pub const OF_LAYERS: [Self; 15] = [
+    pub const OF_LAYERS: [Self; 16] = [
         Self::ReplayWithoutLoad,
         Self::EvictTimersAlone,
         Self::EvictBeforeStored,
@@ -213,6 +215,7 @@ impl Fault {
         Self::ListPartLater,
         Self::FailedReadIsAbsent,
         Self::HeadAfterBarrier,
+        Self::ForgetInterruptedCut,
     ];
 }
 

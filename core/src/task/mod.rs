@@ -512,9 +512,10 @@ impl<F: Faults> Task<F> {
         }
         let next =
             (first..first + count).map(|step| (self.served + step) % count).find(|&input| {
-                // A barrier would have to complete the cut at once, and the thread would wait.
+                // It would have to complete the cut of the last one at once, and the thread would
+                // wait.
                 let waits =
-                    |item: &Item| matches!(item, Item::Barrier(_)) && self.large.is_cutting();
+                    |item: &Item| matches!(item, Item::Barrier(_)) && self.large.holds_barriers();
                 self.inputs[input].queue.front().is_some_and(|item| !waits(item))
                     && !self.alignment.is_blocked(input)
             })?;

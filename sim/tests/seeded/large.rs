@@ -25,4 +25,5 @@ bugs! {
     ignore_part_range: IgnorePartRange, 230;
     list_part_later: ListPartLater, 38;
     failed_read_is_absent: FailedReadIsAbsent, 0;
+    forget_interrupted_cut: ForgetInterruptedCut, 0;
 }

@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 
 use super::SnapshotReader;
-use super::group::{Change, Group, Slot, Wanted};
+use super::group::{Change, Group, Slot};
 use super::layers::{Encoded, Entry, Unsorted};
 use super::residents::{Residents, Swept};
 use super::scan::Scan;
@@ -50,7 +50,8 @@ pub trait Cache {
     fn end_layers(&mut self, epoch: Epoch);
 
     /// Begins a cut of all entries, or of the changed ones. What changes from here on belongs to
-    /// the next one.
+    /// the next one. It takes over the groups that the cut before has not reached, and then has to
+    /// run to its end.
     fn begin_cut(&mut self, is_full: bool);
 
     /// Gives the next key group of the cut to `out`. Returns how many entries it has looked at;
@@ -77,7 +78,9 @@ pub trait Cache {
 
 impl<K: Key, V: State> Table<K, V> {
     pub(super) fn begin_cut(&mut self, is_full: bool) {
-        self.scan = Some(Scan::new(self.epochs.cut(is_full), self.groups.len()));
+        let mut scan = Scan::new(self.epochs.cut(is_full), self.groups.len());
+        scan.unreached = self.scan.take().filter(|_| !is_full).map(|it| (it.group, it.wanted.base));
+        self.scan = Some(scan);
     }
 
     /// Gives `each` what the cut needs of its next group. Returns how many entries that group has;
@@ -87,7 +90,7 @@ impl<K: Key, V: State> Table<K, V> {
         each: &mut dyn FnMut(&K::Stored, &KeyArena, Change<&V>),
     ) -> Option<usize> {
         let mut scan = self.scan.take().filter(|scan| scan.group < self.groups.len())?;
-        let (wanted, kept): (Wanted, _) = (scan.wanted, &scan.kept[scan.group]);
+        let (wanted, kept) = (scan.wanted_of(scan.group), &scan.kept[scan.group]);
         let seen = self.measured(scan.group, |group| {
             if !wanted.touched(group.stamp) {
                 return 0;

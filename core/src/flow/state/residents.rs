@@ -17,6 +17,8 @@ use crate::api::key::key_group;
 const USES_MAX: u8 = 3;
 /// A mark beside the uses: the key has a change that no layer has.
 const IS_CHANGED: u8 = 0x80;
+/// To age this many keys takes as long as to look at one entry of a table.
+const AGED_PER_ENTRY: usize = 16;
 
 /// A hash, and its uses. As bytes, it needs no padding.
 type Present = ([u8; 8], u8);
@@ -29,7 +31,7 @@ fn place(hash: &[u8; 8]) -> u64 {
 /// What a sweep has found in a key group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Swept {
-    /// Keys or entries that were looked at.
+    /// Its work, in entries of a table.
     pub(crate) seen: usize,
     /// The sweep has evicted keys, so the tables have to drop their entries.
     pub(crate) evicts: bool,
@@ -51,6 +53,8 @@ pub struct Residents {
     bytes: usize,
     /// The next records: where each ends in its batch, and the hash of its key if it has one.
     pub(crate) ahead: VecDeque<(usize, Option<u64>)>,
+    /// The key of the last record.
+    last: Option<u64>,
     /// Keys that are not in memory may have had something due at the start.
     pub(crate) is_starting: bool,
     /// The job runs at most once, so the results of that are dropped.
@@ -69,6 +73,7 @@ impl Residents {
             len: 0,
             bytes: 0,
             ahead,
+            last: None,
             is_starting: false,
             is_at_most_once: false,
         }
@@ -144,7 +149,7 @@ impl Residents {
                 };
                 *uses = USES_MAX.min(*uses + 1);
             }
-            count += 1;
+            (count, self.last) = (count + 1, hash);
         }
         count
     }
@@ -210,10 +215,22 @@ impl Residents {
         }
     }
 
-    /// Decides which keys of a group go: those that were not used for some sweeps, and never that
-    /// of the next record. Its tables have `entries` entries, and `changed` has the hash of each
-    /// that no layer has yet. Unless it `is_urgent`, none go before many can: the tables of the
-    /// group have to be built again.
+    /// Sweeps a group without its tables, if too few of its keys are unused for any to go.
+    pub(crate) fn age(&mut self, at: usize, is_urgent: bool) -> Option<Swept> {
+        let present = self.groups.get_mut(at)?.as_mut()?;
+        let (all, unused) = (present.len(), present.iter().filter(|it| it.1 == 0).count());
+        if are_many(unused, all, is_urgent) {
+            return None;
+        }
+        present.iter_mut().for_each(|(_, uses)| *uses = uses.saturating_sub(1));
+        let seen = all.div_ceil(AGED_PER_ENTRY);
+        Some(Swept { seen, has_aged: unused < all, ..Swept::default() })
+    }
+
+    /// Decides which keys of a group go: those that were not used for some sweeps. That of the next
+    /// record stays, or between two batches that of the last one: a job with a single large key
+    /// would load it for each batch. The tables of the group have `entries` entries, and `changed`
+    /// has the hash of each that no layer has yet.
     pub(crate) fn sweep(
         &mut self,
         at: usize,
@@ -221,7 +238,7 @@ impl Residents {
         changed: &[u64],
         is_urgent: bool,
     ) -> Swept {
-        let next = self.next().filter(|hash| self.at(*hash) == at);
+        let next = self.next().or(self.last).filter(|hash| self.at(*hash) == at);
         self.change(at, |group| match group {
             Some(present) => sweep(present, changed, next, is_urgent),
             None if 2 * changed.len() > entries => {
@@ -235,6 +252,12 @@ impl Residents {
             }
         })
     }
+}
+
+/// The tables of a group have to be built again for an eviction, so it waits until many keys can
+/// go, unless it `is_urgent`.
+const fn are_many(keys: usize, all: usize, is_urgent: bool) -> bool {
+    keys > 0 && (is_urgent || 4 * keys >= all)
 }
 
 fn add(present: &mut HashTable<Present>, hash: u64, uses: u8) {
@@ -257,7 +280,7 @@ fn sweep(
     let count =
         |wanted: u8| present.iter().filter(|it| it.1 == wanted && Some(it.0) != next).count();
     let (unused, unstored) = (count(0), count(IS_CHANGED));
-    let is_many = |keys: usize| keys > 0 && (is_urgent || 4 * keys >= seen);
+    let is_many = |keys| are_many(keys, seen, is_urgent);
     let (evicts, mut has_aged) = (is_many(unused), false);
     present.retain(|(hash, uses)| {
         let stays = !evicts || *uses > 0 || Some(*hash) == next;

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::{fmt, mem};
 
-use super::group::{CHUNK, OldValue, Wanted};
+use super::group::{CHUNK, OldValue, Stamp, Wanted};
 use super::snapshot::SnapshotWriter;
 use super::table::Table;
 use crate::api::key::Key;
@@ -18,6 +18,8 @@ pub(super) const ENTRY_BYTES: usize = 128;
 /// A snapshot that is being written: everything before `group` and `chunk` is done.
 pub(super) struct Scan<V> {
     pub(super) wanted: Wanted,
+    /// An interrupted cut has not reached the groups from this one on, so they have its base.
+    pub(super) unreached: Option<(usize, Option<Stamp>)>,
     pub(super) group: usize,
     chunk: usize,
     begun: bool,
@@ -43,6 +45,7 @@ impl<V> Scan<V> {
     pub(super) fn new(wanted: Wanted, groups: usize) -> Self {
         Self {
             wanted,
+            unreached: None,
             group: 0,
             chunk: 0,
             begun: false,
@@ -54,7 +57,15 @@ impl<V> Scan<V> {
     /// What the scan still needs of an entry, unless it has passed it.
     pub(super) fn ahead(&self, at: usize, index: u32) -> Option<Wanted> {
         let ahead = (at, index as usize / CHUNK) >= (self.group, self.chunk);
-        ahead.then_some(self.wanted)
+        ahead.then(|| self.wanted_of(at))
+    }
+
+    /// What the scan has to write of a group.
+    pub(super) fn wanted_of(&self, at: usize) -> Wanted {
+        match self.unreached {
+            Some((first, base)) if at >= first => Wanted { base, ..self.wanted },
+            _ => self.wanted,
+        }
     }
 
     /// Keeps what an entry of a group held until the scan has written it. `first` says where the

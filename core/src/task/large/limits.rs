@@ -3,12 +3,11 @@
 use crate::fault::{Faults, Rare};
 use crate::flow::state::layers::{Lengths, Merging, Size};
 use crate::limits::{
-    KEYS_PER_LOAD, LAYER_BLOCK_BYTES, LAYERS_FROM_BYTES, LAYERS_MAX, PART_BYTES_MAX,
-    PART_BYTES_MIN, SNAPSHOT_ENTRIES_PER_SLICE,
+    KEYS_PER_LOAD, LAYER_BLOCK_BYTES, LAYERS_FROM_BYTES, LAYERS_MAX, PART_BYTES_MAX, PART_BYTES_MIN,
 };
 
-/// A part has this fraction of the task's memory. Up to six are in memory: those that a cut and two
-/// merges build, and those that the store has not confirmed.
+/// A part has this fraction of the task's memory. Up to seven are in memory: those that a cut and
+/// three merges build, and those that the store has not confirmed.
 const PARTS_IN_SHARE: usize = 32;
 /// Parts that the store has not confirmed, before cuts and merges wait.
 const UNSTORED_PARTS: usize = 3;
@@ -16,13 +15,15 @@ const UNSTORED_PARTS: usize = 3;
 const RANGE_BYTES_MAX: usize = 1 << 20;
 /// The most bytes of one load, unless a single key needs more.
 const LOAD_BYTES_MAX: usize = 16 << 20;
+/// Entries that a cut writes or a sweep moves in one step, which then takes a few milliseconds.
+const ENTRIES_PER_SLICE: usize = 4_096;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     /// `share` and `layers_from` count entries instead of bytes. The states of a simulator are
     /// smaller than its empty tables.
     pub(super) counts_entries: bool,
-    /// The memory of the task's state.
+    /// The memory of the task's state. Buffers for reads and writes take up to a quarter more.
     pub(super) share: usize,
     /// A state of this size changes to layers although it fits, so that it starts at once.
     pub(super) layers_from: usize,
@@ -73,7 +74,7 @@ impl Limits {
             range_bytes: (part / 2).min(RANGE_BYTES_MAX) as u64,
             load_bytes: part.min(LOAD_BYTES_MAX) as u64,
             load_keys: KEYS_PER_LOAD,
-            slice: SNAPSHOT_ENTRIES_PER_SLICE,
+            slice: ENTRIES_PER_SLICE,
         }
     }
 

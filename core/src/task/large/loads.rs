@@ -65,8 +65,7 @@ impl Layered {
             return self.after_load();
         }
         let read = self.layers.read_keys(hashes, cx.limits.load_bytes);
-        if let Covers::Keys(keys) = &read.covers {
-            self.largest_key = self.largest_key.max(read.bytes() as usize / keys.len().max(1));
+        if let Covers::Keys(_) = &read.covers {
             // The first records after a start need only the filters of their own parts.
             self.keys_at_once = (2 * self.keys_at_once).min(cx.limits.load_keys);
         }
@@ -122,6 +121,7 @@ impl Layered {
     fn insert(&mut self, answer: &Answer, cx: &mut Context<'_>) -> Result<(), TaskError> {
         let mut entries = answer.entries().map_err(|reason| unreadable(&reason))?;
         let skips_present = !cx.has(Fault::LoadOverPresent);
+        let before = cx.logic.state_bytes();
         let cache = cx.cache();
         let residents = cache.residents();
         entries.retain(|entry| !(skips_present && residents.has(entry.hash)));
@@ -143,7 +143,13 @@ impl Layered {
                 entries.iter().for_each(|entry| residents.add(entry.hash, false));
             }
         }
-        cache.load(&entries, None).map_err(|malformed| unreadable(&malformed.to_string()))
+        cache.load(&entries, None).map_err(|malformed| unreadable(&malformed.to_string()))?;
+        // The layers may have a value several times, so their bytes alone would say too much.
+        let keys = entries.chunk_by(|one, next| one.hash == next.hash);
+        let stored = keys.map(|of_key| of_key.iter().map(|entry| entry.bytes.len()).sum()).max();
+        let grown = cx.logic.state_bytes().saturating_sub(before);
+        self.largest_key = self.largest_key.max(grown.min(stored.unwrap_or(0)));
+        Ok(())
     }
 
     /// The input has ended, and the operator has emitted what it had in memory. It gets the other

@@ -6,11 +6,21 @@ use super::super::error::TaskError;
 use super::{Context, Layered, Next};
 use crate::fault::Fault;
 
+fn too_large(key: usize, budget: usize) -> TaskError {
+    TaskError::lasting(format!(
+        "the state of one of its keys has {} MiB, which is more than half of the memory budget of \
+         its executor, {} MiB; all state of a key has to be in memory at once: give the job more \
+         with --memory and start it again, or divide the key",
+        key >> 20,
+        budget >> 20
+    ))
+}
+
 impl Layered {
-    /// The memory in use, in the unit of the task's share.
+    /// The memory in use, in the unit of the task's share. Buffers have limits of their own: if
+    /// they counted, each cut would fill the memory, and stop the records.
     pub(super) fn used(&self, cx: &mut Context<'_>) -> usize {
-        let others =
-            if cx.limits.counts_entries { 0 } else { self.allocated() + cx.uploads.allocated() };
+        let others = if cx.limits.counts_entries { 0 } else { self.bytes_of_parts() };
         cx.size_in_memory() + others
     }
 
@@ -19,30 +29,29 @@ impl Layered {
     /// It never waits for a barrier: keys whose changes no layer has get a cut of their own.
     pub(super) fn shed(&mut self, cx: &mut Context<'_>) -> Result<Option<Next>, TaskError> {
         let (used, limits) = (self.used(cx), cx.limits);
+        let largest_key = core::mem::take(&mut self.largest_key);
         self.is_exhausted = false;
         if used <= limits.share {
             return Ok(None);
         }
-        if cx.budget > 0 && self.largest_key > cx.budget / 2 {
-            return Err(TaskError::lasting(format!(
-                "the state of one of its keys has {} MiB, which is more than half of the memory \
-                 budget of its executor, {} MiB; all state of a key has to be in memory at once: \
-                 give the job more with --memory and start it again, or divide the key",
-                self.largest_key >> 20,
-                cx.budget >> 20
-            )));
+        if cx.budget > 0 && largest_key > cx.budget / 2 {
+            return Err(too_large(largest_key, cx.budget));
+        }
+        if let Some(cut) = &self.cut {
+            return Ok((used > cut.allows(cx)).then_some(Next::Waits));
         }
         let is_urgent = used > limits.urgent();
-        if self.cut.is_some() || self.load.is_open() {
-            return Ok(is_urgent.then_some(if self.cut.is_some() {
-                Next::Waits
-            } else {
-                self.after_load()
-            }));
+        if self.load.is_open() {
+            return Ok(is_urgent.then_some(self.after_load()));
         }
         if self.sweep(is_urgent, cx) {
             self.has_worked = true;
             return Ok(is_urgent.then_some(Next::Again));
+        }
+        // Just one key is left.
+        let left = cx.logic.state_bytes();
+        if cx.budget > 0 && left > cx.budget - cx.budget / 8 && cx.cache().entries() > 0 {
+            return Err(too_large(left, cx.budget));
         }
         // Only what the store has not confirmed can still go.
         self.is_exhausted = cx.uploads.is_idle();

@@ -56,6 +56,8 @@ struct Layered {
     /// No layer has the entries in memory, whether they have changed or not.
     needs_full: bool,
     cut: Option<Cut>,
+    /// The entries that the last cut has written.
+    last_cut: usize,
     last_head: Option<LastHead>,
     merges: Vec<(Merge, Reading)>,
     import: Option<Import>,
@@ -78,7 +80,7 @@ struct Layered {
     has_evicted: bool,
     /// The memory is short, and nothing more can be evicted.
     is_exhausted: bool,
-    /// The most bytes that a cut or a load has had for one key.
+    /// The most bytes that a cut or a load has had for one key since the memory was last checked.
     largest_key: usize,
     /// Keys that were loaded for records and wakes.
     loads: u64,
@@ -150,6 +152,7 @@ impl Layered {
             layers,
             needs_full: false,
             cut: None,
+            last_cut: 0,
             last_head: None,
             merges: Vec::new(),
             import,
@@ -177,10 +180,14 @@ impl Layered {
         self.merges.iter_mut().map(|(_, reading)| reading).chain([&mut self.load])
     }
 
-    fn allocated(&self) -> usize {
+    /// Bytes of filters, indexes and wakes.
+    fn bytes_of_parts(&self) -> usize {
         let source = self.import.as_ref().and_then(|import| import.source.as_ref());
-        self.layers.allocated()
-            + source.map_or(0, |source| source.layers.allocated())
+        self.layers.allocated() + source.map_or(0, |source| source.layers.allocated())
+    }
+
+    fn allocated(&self) -> usize {
+        self.bytes_of_parts()
             + self.cut.as_ref().map_or(0, Cut::allocated)
             + self.merges.iter().map(|(merge, _)| merge.allocated()).sum::<usize>()
             + self.readings().map(Reading::allocated).sum::<usize>()
@@ -208,8 +215,9 @@ impl Large {
         self.layered.as_deref().map_or(0, Layered::allocated) + self.uploads.allocated()
     }
 
-    pub(super) fn is_cutting(&self) -> bool {
-        self.layered.as_ref().is_some_and(|layered| layered.cut.is_some())
+    /// True while the cut of a barrier is under way.
+    pub(super) fn holds_barriers(&self) -> bool {
+        self.layered.as_ref().and_then(|layered| layered.cut.as_ref()).is_some_and(Cut::has_barrier)
     }
 
     /// True if the store owes it no answer.

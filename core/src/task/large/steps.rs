@@ -128,15 +128,13 @@ impl<F: Faults> Task<F> {
         (next != Next::Record).then_some(waits)
     }
 
-    /// Completes the snapshot and the cut that are being written, without a pause.
+    /// Completes the snapshot that is being written, without a pause, and ends any other cut.
     pub(in crate::task) fn finish_writing(&mut self) {
         while self.snapshots.is_writing() {
             self.snapshots.write_slice(self.logic.as_mut());
         }
         let (Some(layered), mut cx) = self.parts() else { return };
-        while layered.cut.is_some() {
-            layered.cut_some(&mut cx);
-        }
+        layered.end_cut(&mut cx);
     }
 
     /// Captures the task at a barrier.
@@ -151,8 +149,7 @@ impl<F: Faults> Task<F> {
         self.snapshots.begin(start, false, replayed, logic, cx)?;
         let (Some(layered), mut cx) = self.parts() else { return Ok(()) };
         let snapshot = cx.snapshots.take_without_entries(cx.logic);
-        // To write the memory is less work than to merge layers that are larger than it.
-        if !start.stop && cx.cache().residents().is_whole() && layered.layers.has_changed_by(100) {
+        if !start.stop && layered.prefers_full_cut(&mut cx) && layered.layers.has_changed_by(100) {
             layered.replace_layers();
         }
         let barrier = Barrier { epoch: start.epoch, snapshot, done: layered.layers.done() };

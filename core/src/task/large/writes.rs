@@ -10,11 +10,16 @@ use super::reading::{Reading, unreadable};
 use super::{Context, Layered};
 use crate::api::sink::ObjectRef;
 use crate::fault::Fault;
-use crate::flow::state::layers::{ByClock, Covers, Entry, LayerId, PartWriter, Unsorted};
+use crate::flow::state::layers::{ByClock, Covers, Entry, LayerId, Layers, PartWriter, Unsorted};
 use crate::id::Epoch;
 
-/// One long merge, and one of the layers that come meanwhile.
-const MERGES_MAX: usize = 2;
+/// Each merge takes the layers that have come since the one before began. The second can last for
+/// many epochs, too.
+const MERGES_MAX: usize = 3;
+/// A cut passes this many unchanged entries in the time in which it writes one.
+const SEEN_PER_ENTRY: usize = 4;
+/// A full cut may take this many times as long as the cut before it.
+const FULL_CUT_TIMES: usize = 4;
 
 /// A cut that is under way. Merges rest meanwhile, so that the head of a barrier has the layers of
 /// that moment and the cut, although it is written later.
@@ -24,6 +29,11 @@ pub(super) struct Cut {
     is_oldest: bool,
     writer: PartWriter,
     group: Unsorted,
+    /// The key groups and the entries that it has written.
+    groups: usize,
+    entries: usize,
+    /// The memory that was in use when it began.
+    used_before: usize,
 }
 
 /// What a head has from its barrier.
@@ -45,9 +55,37 @@ impl Cut {
     pub(super) fn allocated(&self) -> usize {
         self.writer.allocated() + self.group.allocated()
     }
+
+    pub(super) const fn has_barrier(&self) -> bool {
+        self.barrier.is_some()
+    }
+
+    /// The memory that the task may use by now. No key is evicted during a cut, so records get the
+    /// room that is left bit by bit. A slow store then slows them down instead of stopping them.
+    pub(super) fn allows(&self, cx: &mut Context<'_>) -> usize {
+        let (all, most) = (cx.cache().residents().own().len(), cx.limits.urgent());
+        let room = most - self.used_before.clamp(cx.limits.share, most);
+        most - room * (all - self.groups) / (all + all / 8 + 1)
+    }
+
+    fn complete_part(&mut self, layers: &mut Layers, cx: &mut Context<'_>) {
+        if let Some(part) = self.writer.finish(self.is_oldest, cx.limits.lengths) {
+            let epoch = self.barrier.as_ref().map_or_else(|| cx.next_epoch(), |it| it.epoch);
+            let added = layers.add((self.layer, None), cx.uploads.name(epoch, cx.snapshots), part);
+            cx.uploads.put_part(added, cx.snapshots.token());
+        }
+    }
 }
 
 impl Layered {
+    /// True if to write the memory is better than to merge all layers. It is less work, but its
+    /// epoch waits for it, and so do the records behind the next barrier.
+    pub(super) fn prefers_full_cut(&self, cx: &mut Context<'_>) -> bool {
+        cx.cache().residents().is_whole()
+            && (cx.cache().entries() <= FULL_CUT_TIMES * self.last_cut
+                || cx.size_in_memory() <= cx.limits.layers_from)
+    }
+
     /// The next cut has every entry, and replaces all layers. All keys have to be in memory.
     pub(super) fn replace_layers(&mut self) {
         self.merges.clear();
@@ -59,7 +97,19 @@ impl Layered {
         cx.cache().begin_cut(core::mem::take(&mut self.needs_full));
         let (is_oldest, layer) = (self.layers.count() == 0, self.layers.new_layer());
         let (writer, group) = (PartWriter::default(), Unsorted::default());
-        self.cut = Some(Cut { barrier, layer, is_oldest, writer, group });
+        let (groups, entries, used_before) = (0, 0, self.used(cx));
+        self.cut =
+            Some(Cut { barrier, layer, is_oldest, writer, group, groups, entries, used_before });
+    }
+
+    /// Makes way for the cut of a barrier. That takes over what a cut for lack of memory has left.
+    pub(super) fn end_cut(&mut self, cx: &mut Context<'_>) {
+        if let Some(mut cut) = self.cut.take_if(|cut| !cut.has_barrier()) {
+            cut.complete_part(&mut self.layers, cx);
+        }
+        while self.cut.is_some() {
+            self.cut_some(cx);
+        }
     }
 
     /// Writes a slice of the cut or of the merges. False if both are idle or wait.
@@ -87,41 +137,35 @@ impl Layered {
         Ok(true)
     }
 
-    pub(super) fn cut_some(&mut self, cx: &mut Context<'_>) {
+    fn cut_some(&mut self, cx: &mut Context<'_>) {
         let Some(mut cut) = self.cut.take() else { return };
-        let Cut { barrier, layer, is_oldest, writer, group } = &mut cut;
-        let epoch = barrier.as_ref().map_or_else(|| cx.next_epoch(), |barrier| barrier.epoch);
-        let lengths = cx.limits.lengths;
-        let mut complete = |writer: &mut PartWriter, cx: &mut Context<'_>| {
-            if let Some(part) = writer.finish(*is_oldest, lengths) {
-                let added =
-                    self.layers.add((*layer, None), cx.uploads.name(epoch, cx.snapshots), part);
-                cx.uploads.put_part(added, cx.snapshots.token());
-            }
-        };
+        let (mut group, lengths) = (core::mem::take(&mut cut.group), cx.limits.lengths);
         let mut left = cx.limits.slice;
-        while let Some(seen) = cx.cache().cut_group(group) {
-            left = left.saturating_sub(seen.max(group.bytes() / 128));
+        while let Some(seen) = cx.cache().cut_group(&mut group) {
+            left = left.saturating_sub(seen.div_ceil(SEEN_PER_ENTRY).max(group.bytes() / 128));
             // The hash of the last entry, and the bytes of all that have it.
             let mut key = (0, 0);
             for (entry, encoded) in group.sorted() {
                 if entry.hash != key.0 {
                     key = (entry.hash, 0);
-                    if writer.is_full(lengths) {
-                        complete(writer, cx);
+                    if cut.writer.is_full(lengths) {
+                        cut.complete_part(&mut self.layers, cx);
                     }
                 }
                 key.1 += encoded.bytes.len();
                 self.largest_key = self.largest_key.max(key.1);
-                writer.copy(&entry, encoded, lengths);
+                cut.writer.copy(&entry, encoded, lengths);
+                cut.entries += 1;
             }
             group.clear();
+            cut.groups += 1;
             if left == 0 {
-                self.cut = Some(cut);
+                self.cut = Some(Cut { group, ..cut });
                 return;
             }
         }
-        complete(writer, cx);
+        cut.complete_part(&mut self.layers, cx);
+        self.last_cut = cut.entries;
         if let Some(barrier) = cut.barrier {
             self.write_head(barrier, cx);
         }
@@ -153,17 +197,24 @@ impl Layered {
     }
 
     fn merge_some(&mut self, is_whole: bool, cx: &mut Context<'_>) -> Result<bool, TaskError> {
-        let limits = cx.limits;
-        if self.merges.len() < MERGES_MAX
-            && (!is_whole || self.layers.count() >= limits.merges_whole_from)
+        let (limits, may_all) = (cx.limits, !self.prefers_full_cut(cx));
+        let is_due = !is_whole
+            || self.layers.count() >= limits.merges_whole_from
+            || may_all && self.layers.has_changed_by(100);
+        let running = self.merges.iter().map(|(merge, _)| merge);
+        if is_due
+            && self.merges.len() < MERGES_MAX
+            && let Some(merge) = self.layers.next_merge(running, limits.merging, may_all)
         {
-            let running = self.merges.iter().map(|(merge, _)| merge);
-            let merge = self.layers.next_merge(running, limits.merging, !is_whole);
-            self.merges.extend(merge.map(|merge| (merge, Reading::new())));
+            // A merge of all layers takes over from the others.
+            self.merges.retain(|_| !merge.has_oldest);
+            self.merges.push((merge, Reading::new()));
         }
         let mut has_worked = false;
-        for (merge, reading) in &mut self.merges {
-            if let Some(answer) = reading.take(&mut self.layers)?
+        // One works in each step. The newest comes first, because it ends soonest.
+        for (merge, reading) in self.merges.iter_mut().rev() {
+            if !has_worked
+                && let Some(answer) = reading.take(&mut self.layers)?
                 && let Covers::Range(_, last) = *answer.covers()
             {
                 has_worked = true;

@@ -143,8 +143,10 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
 
     fn end_layers(&mut self, epoch: Epoch) {
         self.is_layered = false;
+        self.storage.table().abort_snapshot();
         self.storage.end_layers(epoch);
         if let Some(timers) = &mut self.timers {
+            timers.abort_snapshot();
             timers.epochs.set_open(epoch);
         }
         if S::HAS_SHEETS {
@@ -156,6 +158,9 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
 
     fn begin_cut(&mut self, is_full: bool) {
         self.unseen_at = self.pace.upcoming();
+        if self.bug == Some(Fault::ForgetInterruptedCut) {
+            self.storage.table().abort_snapshot();
+        }
         self.storage.table().begin_cut(is_full);
         if let Some(timers) = &mut self.timers {
             timers.begin_cut(is_full);
@@ -231,6 +236,9 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
 
     fn sweep(&mut self, group: usize, is_urgent: bool) -> Swept {
         let Self { residents, format, wakes, pace, bug, .. } = self;
+        if let Some(swept) = residents.age(group, is_urgent) {
+            return swept;
+        }
         let (table, mut changed) = (self.storage.table(), Vec::new());
         let timers = self.timers.as_ref().map_or(0, |timers| timers.changed(group, &mut changed));
         let entries = timers + table.changed(group, &mut changed);

@@ -3,6 +3,8 @@
 
 use alloc::vec::Vec;
 
+use crate::batch::prefetch;
+
 const BUCKET: usize = 32;
 /// Odd numbers, each of which chooses the bit of a hash in one word of its bucket. They are those
 /// of Parquet's filters.
@@ -56,6 +58,14 @@ impl Filter {
     #[inline(always)]
     fn bucket(&self, hash: u64) -> usize {
         (((spread(hash) >> 32) * (self.0.len() / BUCKET) as u64) >> 32) as usize * BUCKET
+    }
+
+    /// Requests from memory what [`Self::may_have`] reads. A bucket can lie in two cache lines.
+    #[inline]
+    pub(super) fn request(&self, hash: u64) {
+        let bucket = self.0.as_ptr().wrapping_add(self.bucket(hash));
+        prefetch::for_reading(bucket);
+        prefetch::for_reading(bucket.wrapping_add(BUCKET - 1));
     }
 
     /// False if the part has no entry of this hash.

@@ -50,6 +50,7 @@ impl Layers {
     }
 
     /// The merge that is due beside those that run. It may read the oldest layer if `may_all`.
+    /// Then it reads all layers, and the others have to end.
     pub(crate) fn next_merge<'a>(
         &mut self,
         running: impl Iterator<Item = &'a Merge> + Clone,
@@ -58,13 +59,9 @@ impl Layers {
     ) -> Option<Merge> {
         let is_used = |id| running.clone().any(|it| it.output == id || it.inputs.contains(&id));
         let free = self.layers.iter().rposition(|it| is_used(it.id)).map_or(0, |place| place + 1);
-        let first =
-            if may_all && self.has_changed_by(50) && !running.clone().any(|it| it.has_oldest) {
-                // Short merges must not take turns for ever while it waits for them.
-                running.clone().next().is_none().then_some(0)?
-            } else {
-                self.first_of_merge(free.max(1), rules)?
-            };
+        let takes_all =
+            may_all && self.has_changed_by(50) && !running.clone().any(|it| it.has_oldest);
+        let first = if takes_all { 0 } else { self.first_of_merge(free.max(1), rules)? };
         Some(Merge {
             inputs: self.layers[first..].iter().map(|layer| layer.id).collect(),
             output: self.new_layer(),

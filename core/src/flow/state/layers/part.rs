@@ -221,6 +221,8 @@ impl PartWriter {
             &mut bytes,
         );
         bytes.shrink_to_fit();
+        index.entries.firsts.shrink_to_fit();
+        index.entries.offsets.shrink_to_fit();
         let (len, crc) = (bytes.len() as u64, crc32c::crc32c(&bytes));
         let info = PartInfo {
             object: ObjectRef { name: Default::default(), len, crc },

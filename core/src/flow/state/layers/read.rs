@@ -189,12 +189,22 @@ impl Layers {
         // The layer, the hash, its place in `hashes`, the part and the bytes of the block.
         let mut blocks = Vec::new();
         let (mut unprepared, mut needs) = (Vec::new(), alloc::vec![0; hashes.len()]);
+        let mut sorted: Vec<(u64, usize)> = hashes.iter().copied().zip(0..).collect();
+        sorted.sort_unstable();
+        sorted.dedup_by_key(|(hash, _)| *hash);
+        let mut asked = Vec::with_capacity(sorted.len());
         for (age, layer) in self.layers.iter().enumerate() {
-            for (number, &hash) in hashes.iter().enumerate() {
-                let Some(span) = layer.span_from(hash).filter(|it| it.first <= hash) else {
-                    continue;
-                };
-                let part = self.part(span.part);
+            // The cache misses of all filters are served at the same time.
+            let mut spans = layer.spans.iter().peekable();
+            for &(hash, number) in &sorted {
+                while spans.next_if(|span| span.last < hash).is_some() {}
+                if let Some(&span) = spans.peek().filter(|span| span.first <= hash) {
+                    let part = self.part(span.part);
+                    part.filter.iter().for_each(|filter| filter.request(hash));
+                    asked.push((hash, number, span, part));
+                }
+            }
+            for (hash, number, span, part) in asked.drain(..) {
                 if part.filter.as_ref().is_some_and(|filter| !filter.may_have(hash)) {
                     continue;
                 }
@@ -217,7 +227,6 @@ impl Layers {
             (count, sum) = (count + 1, sum + needs[count]);
         }
         blocks.retain(|(_, _, number, ..)| *number < count);
-        blocks.sort_unstable_by_key(|(age, hash, ..)| (*age, *hash));
         let (mut pieces, mut before): (Vec<Piece>, _) = (Vec::new(), None);
         for (age, hash, _, span, block) in blocks {
             let is_same_span = before.replace((age, span.first)) == Some((age, span.first));
@@ -231,9 +240,7 @@ impl Layers {
                 }
             }
         }
-        let mut keys = hashes[..count].to_vec();
-        keys.sort_unstable();
-        keys.dedup();
+        let keys = sorted.iter().filter(|(_, number)| *number < count).map(|it| it.0).collect();
         Read::of(pieces, Covers::Keys(keys))
     }
 
