@@ -183,6 +183,8 @@ pub enum Fault {
     ReadUncommitted,
     /// The cut of a barrier leaves out what an interrupted cut has not reached.
     ForgetInterruptedCut,
+    /// Entries in memory wake before earlier ones of their key have been loaded.
+    WakeBeyondHorizon,
 }
 
 impl Fault {
@@ -199,7 +201,7 @@ impl Fault {
     ];
 
     /// The bugs of a state in layers.
-    pub const OF_LAYERS: [Self; 16] = [
+    pub const OF_LAYERS: [Self; 17] = [
         Self::ReplayWithoutLoad,
         Self::EvictTimersAlone,
         Self::EvictBeforeStored,
@@ -216,6 +218,7 @@ impl Fault {
         Self::FailedReadIsAbsent,
         Self::HeadAfterBarrier,
         Self::ForgetInterruptedCut,
+        Self::WakeBeyondHorizon,
     ];
 }
 

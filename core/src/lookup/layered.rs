@@ -4,9 +4,9 @@ use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::mem::take;
 
-use crate::flow::state::SnapshotReader;
 use crate::flow::state::entries::{Entry, Stored};
 use crate::flow::state::layers::{Found, Outside};
+use crate::flow::state::{SnapshotReader, hashes_of_key};
 use crate::request::Ranges;
 
 /// About how much is read around a key that has no entry.
@@ -60,7 +60,7 @@ impl Layered {
     ) -> Option<Ranges> {
         let (first, last) = hashes_of(group, key_groups);
         if self.pass.is_none() {
-            self.begin(hash.map_or((first, last), |hash| (hash, hash)));
+            self.begin(hash.map_or((first, last), |hash| hashes_of_key(hash, key_groups)));
         }
         loop {
             if let Some(ranges) = self.pass.as_mut().and_then(Outside::request) {

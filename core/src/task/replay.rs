@@ -204,10 +204,10 @@ impl<F: Faults> Task<F> {
             if !F::has(Fault::ReplayWithoutLoad) {
                 return Ok(());
             }
-            let residents = self.logic.cache().map(|cache| cache.residents());
-            residents
-                .into_iter()
-                .for_each(|it| it.next().into_iter().for_each(|hash| it.add(hash, true)));
+            if let Some(residents) = self.logic.cache().map(|cache| cache.residents()) {
+                let wanted: Vec<u64> = residents.wanted().collect();
+                wanted.into_iter().for_each(|hash| residents.add(hash, true));
+            }
         }
         let Some(mut at_hand) = self.replays.at_hand.take() else { return Ok(()) };
         if let Some(entry) = at_hand.entries.pop_front() {

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use gear_core::api::{Record, Window};
+use gear_core::api::{Owned, Record, Window};
 use gear_core::dsl::{Stream, Tumbling};
 use gear_core::flow::state::layers::{is_layered, is_part};
 use gear_core::host::{Fault, Faults, Rare};
@@ -11,6 +11,7 @@ use gear_core::time::Duration;
 use crate::rig::{Plane, Rig, drain, restore};
 
 const KEYS: u64 = 40;
+const HISTORY: i64 = 2_000;
 
 thread_local! {
     /// Which of the rare limits a new task has; none for the usual ones.
@@ -159,6 +160,39 @@ fn a_state_that_is_small_again_has_ordinary_snapshots() {
     rig.end();
     let results = rig.records::<(u64, Window, u64)>(0);
     assert!(matches!(results[..], [(19, (7, _, 1))]), "{results:?}");
+}
+
+/// One key gets many records in no order. Half of them are due at a watermark, and the others at
+/// the end. Returns the times of the results.
+fn history_of_one_key<T: Owned>(plane: &Plane) -> Vec<i64> {
+    LIMITS.set(Some(2));
+    let mut rig = plane.task("s", 1);
+    let times: Vec<_> = (0..HISTORY).map(|it| (it * 7_919 % HISTORY * 1_000, 7)).collect();
+    let mut held = Vec::new();
+    for some in times.chunks(10) {
+        rig.batch::<u64>(0, some);
+        rig.settle();
+        held.push(rig.task.figures().state_bytes);
+    }
+    let (early, late) = held.split_at(held.len() / 5);
+    assert!(late.iter().max().copied() < early.iter().max().map(|it| it + 20_000), "{held:?}");
+    rig.watermark(0, HISTORY / 2 * 1_000);
+    rig.settle();
+    let mut results = rig.records::<T>(0);
+    assert_eq!(results.len() as i64, HISTORY / 2);
+    rig.end();
+    results.extend(rig.records(0));
+    results.into_iter().map(|(at, _)| at / 1_000).collect()
+}
+
+#[test]
+fn the_history_of_one_key_leaves_the_memory_and_comes_back_in_order() {
+    let sorted = Plane::of(true, |numbers: Stream<u64>| {
+        numbers.key_by(|key| *key).in_order("s").sink("out", drain());
+    });
+    let all: Vec<i64> = (0..HISTORY).collect();
+    assert_eq!(history_of_one_key::<u64>(&sorted), all);
+    assert_eq!(history_of_one_key::<(u64, Window, u64)>(&windows()), all);
 }
 
 mod first {

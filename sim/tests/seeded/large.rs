@@ -26,4 +26,5 @@ bugs! {
     list_part_later: ListPartLater, 38;
     failed_read_is_absent: FailedReadIsAbsent, 0;
     forget_interrupted_cut: ForgetInterruptedCut, 0;
+    wake_beyond_horizon: WakeBeyondHorizon, 0;
 }

@@ -17,7 +17,7 @@ use crate::flow::logic::stateful::{Emitted, StatefulOperator};
 use crate::flow::operators::join::interval::decode;
 use crate::flow::state::clocks::LAST;
 use crate::flow::state::growth::Blob;
-use crate::flow::state::{Row, RowValue, Rows, Shape};
+use crate::flow::state::{Periods, Row, RowValue, Rows, Shape};
 use crate::limits::RECORDS_PER_SLICE;
 use crate::time::{EventTime, MICRO};
 
@@ -100,6 +100,10 @@ impl State for Together {
 type Place<K> = Scoped<EventTime, K>;
 
 impl<K: Key> RowValue<Place<K>> for Together {
+    fn time((at, _): &<Place<K> as Record>::View<'_>) -> EventTime {
+        *at
+    }
+
     fn convert(
         self,
         _: &<Place<K> as Record>::View<'_>,
@@ -127,7 +131,8 @@ pub(crate) struct OrderStep<T, K: Key, KF> {
 
 impl<T: Record, K: Key, KF> OrderStep<T, K, KF> {
     pub(crate) fn new(key: KF, groups: (Range<u32>, u32)) -> Self {
-        let rows = Rows::new(groups, Shape::holding::<T>("records in order".into()));
+        let shape = Shape::holding::<T>("records in order".into());
+        let rows = Rows::new(groups, shape.in_periods(Periods::SHORT));
         let (encoded, types) = (Vec::new(), PhantomData);
         Self { key, rows, encoded, from: 0, passes_before_clock: false, types }
     }

@@ -117,27 +117,27 @@ impl<K: Key, V: State> Table<K, V> {
         EntryId { group: self.first + at as u32, index }
     }
 
-    /// Appends the hash of each entry of a group that has changed since the last cut. Gives how
-    /// many entries the group has room for.
-    pub(super) fn changed(&self, at: usize, hashes: &mut Vec<u64>) -> usize {
+    /// Gives `each` the hash and the key of every entry of a group that has changed since the last
+    /// cut. Returns how many entries the group has room for.
+    pub(super) fn changed(&self, at: usize, each: &mut dyn FnMut(u64, &K::View<'_>)) -> usize {
         let (group, open) = (&self.groups[at], self.epochs.open);
         for index in (0..group.used()).filter(|_| group.stamp == open) {
             if let Slot::Live { stamp, .. } | Slot::Dead { stamp } = group.slot(index)
                 && *stamp == open
             {
-                hashes.push(group.stable_hash(index));
+                each(group.stable_hash(index), &group.key(index));
             }
         }
         group.used() as usize
     }
 
-    /// Builds a group again with the entries whose hashes stay. This returns the memory of the
+    /// Builds a group again with the entries that stay. This returns the memory of the
     /// others, but changes places. `moved` gets each value with its place before and afterwards; no
     /// place gets higher.
     pub(super) fn retain(
         &mut self,
         at: usize,
-        stays: &dyn Fn(u64) -> bool,
+        stays: &dyn Fn(u64, &K::View<'_>) -> bool,
         moved: &mut dyn FnMut(&K::View<'_>, &V, EntryId, Option<EntryId>),
     ) {
         let (number, open, mut gone) = (self.first + at as u32, self.epochs.open, 0);
@@ -147,7 +147,7 @@ impl<K: Key, V: State> Table<K, V> {
             let hash = |index| match old.slot(index) {
                 Slot::Free { .. } => None,
                 Slot::Dead { stamp } if *stamp != open => None,
-                _ => Some(old.stable_hash(index)).filter(|hash| stays(*hash)),
+                _ => Some(old.stable_hash(index)).filter(|hash| stays(*hash, &old.key(index))),
             };
             let hashes: Vec<Option<u64>> = (0..old.used()).map(hash).collect();
             group.reserve_all(hashes.iter().flatten().count());

@@ -23,6 +23,7 @@ pub mod layers;
 mod merge;
 mod newest;
 mod panes;
+mod periods;
 mod residents;
 mod restore;
 pub(super) mod saved;
@@ -40,7 +41,8 @@ pub(crate) use keyed::{
 pub(crate) use merge::LastObjects;
 #[cfg(test)]
 pub(crate) use merge::merge;
-pub(crate) use residents::Residents;
+pub(crate) use periods::{Periods, hashes_of_key};
+pub(crate) use residents::{Needed, Residents};
 pub use snapshot::{
     HEADER as SNAPSHOT_HEADER, SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE, Section, Snapshot,
     SnapshotError, SnapshotReader, SnapshotWriter, has_newest_format,

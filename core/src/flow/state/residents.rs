@@ -2,16 +2,18 @@
 //!
 //! A key group is *whole* if all its keys are in memory. Any other group has a set of the hashes
 //! that are *present*. A hash can be present and have no entries: then it has none in the layers
-//! either, or they have been removed.
+//! either, or they have been removed. With [`Periods`], a hash stands for one period of a key.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use core::ops::Range;
+use core::ops::{Range, RangeInclusive};
 
 use hashbrown::HashTable;
 
 use super::layers::spread;
+use super::periods::Periods;
 use crate::api::key::key_group;
+use crate::time::EventTime;
 
 /// A key that is used again and again outlasts this many sweeps.
 const USES_MAX: u8 = 3;
@@ -25,7 +27,23 @@ type Present = ([u8; 8], u8);
 
 #[inline(always)]
 fn place(hash: &[u8; 8]) -> u64 {
-    spread(u64::from_le_bytes(*hash)).rotate_left(32) ^ u64::from_le_bytes(*hash) << 32
+    spread(u64::from_le_bytes(*hash))
+}
+
+/// The hashes that have to be present for a record. They are in one key group.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Needed {
+    first: u64,
+    last: u64,
+}
+
+impl Needed {
+    pub(crate) const NOTHING: Self = Self { first: 1, last: 0 };
+
+    #[inline(always)]
+    const fn hashes(self) -> RangeInclusive<u64> {
+        self.first..=self.last
+    }
 }
 
 /// What a sweep has found in a key group.
@@ -45,16 +63,19 @@ pub struct Swept {
 pub struct Residents {
     own: Range<u32>,
     total: u32,
+    periods: Option<Periods>,
+    /// No entry that is not in memory wakes before this event time.
+    pub(crate) horizon: EventTime,
     /// By key group, counted from the task's first one: none if it is whole. Empty if all are.
     groups: Vec<Option<HashTable<Present>>>,
     /// Groups that are not whole.
     partial: usize,
     len: usize,
     bytes: usize,
-    /// The next records: where each ends in its batch, and the hash of its key if it has one.
-    pub(crate) ahead: VecDeque<(usize, Option<u64>)>,
-    /// The key of the last record.
-    last: Option<u64>,
+    /// The next records: where each ends in its batch, and what it needs.
+    pub(crate) ahead: VecDeque<(usize, Needed)>,
+    /// What the last record has needed.
+    last: Needed,
     /// Keys that are not in memory may have had something due at the start.
     pub(crate) is_starting: bool,
     /// The job runs at most once, so the results of that are dropped.
@@ -63,17 +84,19 @@ pub struct Residents {
 
 impl Residents {
     /// All keys of these groups are in memory.
-    pub(crate) fn new((own, total): (Range<u32>, u32)) -> Self {
+    pub(crate) fn new((own, total): (Range<u32>, u32), periods: Option<Periods>) -> Self {
         let (groups, ahead) = (Vec::new(), VecDeque::new());
         Self {
             own,
             total,
+            periods,
+            horizon: EventTime::MIN,
             groups,
             partial: 0,
             len: 0,
             bytes: 0,
             ahead,
-            last: None,
+            last: Needed::NOTHING,
             is_starting: false,
             is_at_most_once: false,
         }
@@ -82,6 +105,31 @@ impl Residents {
     #[inline(always)]
     pub(crate) const fn is_whole(&self) -> bool {
         self.partial == 0
+    }
+
+    #[inline(always)]
+    pub(crate) const fn has_periods(&self) -> bool {
+        self.periods.is_some()
+    }
+
+    /// True if a key may be in memory only in part. Its results have to keep the order of time, so
+    /// entries do not wake beyond the horizon then.
+    #[inline(always)]
+    pub(crate) const fn divides_keys(&self) -> bool {
+        self.has_periods() && !self.is_whole()
+    }
+
+    /// The hash in layers of an entry with this hash of its key, and this time.
+    #[inline]
+    pub(crate) fn hash(&self, of_key: u64, at: impl FnOnce() -> EventTime) -> u64 {
+        self.periods.map_or(of_key, |periods| periods.hash(of_key, at(), self.total))
+    }
+
+    /// The hashes of the entries that a key has for these times.
+    #[inline]
+    pub(crate) fn needed(&self, of_key: u64, times: &RangeInclusive<EventTime>) -> Needed {
+        let [first, last] = [times.start(), times.end()].map(|at| self.hash(of_key, || *at));
+        Needed { first, last }
     }
 
     /// The key groups of the task.
@@ -140,28 +188,29 @@ impl Residents {
     /// How many of the next records have their keys in memory, up to `most`. These count as used.
     pub(crate) fn use_next(&mut self, most: usize) -> usize {
         let mut count = 0;
-        while let Some(&(_, hash)) = self.ahead.get(count).filter(|_| count < most) {
-            let at = hash.map_or(usize::MAX, |hash| self.at(hash));
-            if let (Some(hash), Some(Some(present))) = (hash, self.groups.get_mut(at)) {
-                let hash = hash.to_le_bytes();
-                let Some((_, uses)) = present.find_mut(place(&hash), |it| it.0 == hash) else {
-                    break;
-                };
-                *uses = USES_MAX.min(*uses + 1);
+        while let Some(&(_, needed)) = self.ahead.get(count).filter(|_| count < most) {
+            let at = self.at(needed.first);
+            if let Some(Some(present)) = self.groups.get_mut(at) {
+                for hash in needed.hashes().map(u64::to_le_bytes) {
+                    let Some((_, uses)) = present.find_mut(place(&hash), |it| it.0 == hash) else {
+                        return count;
+                    };
+                    *uses = USES_MAX.min(*uses + 1);
+                }
             }
-            (count, self.last) = (count + 1, hash);
+            (count, self.last) = (count + 1, needed);
         }
         count
     }
 
-    /// The hash of the next record's key.
-    pub(crate) fn next(&self) -> Option<u64> {
-        self.ahead.front()?.1
+    /// True if the next record needs a hash that is not present.
+    pub(crate) fn lacks_next(&self) -> bool {
+        self.ahead.front().is_some_and(|(_, needed)| needed.hashes().any(|hash| !self.has(hash)))
     }
 
     /// The hashes that the next records need, and that are not present.
     pub(crate) fn wanted(&self) -> impl Iterator<Item = u64> {
-        self.ahead.iter().filter_map(|(_, hash)| *hash).filter(|hash| !self.has(*hash))
+        self.ahead.iter().flat_map(|(_, needed)| needed.hashes()).filter(|hash| !self.has(*hash))
     }
 
     /// Changes a group, and counts what it has.
@@ -199,6 +248,7 @@ impl Residents {
 
     /// No key of the task's groups among these is in memory.
     pub(crate) fn set_absent(&mut self, groups: Range<u32>) {
+        self.horizon = EventTime::MIN;
         for group in groups.start.max(self.own.start)..groups.end.min(self.own.end) {
             self.change((group - self.own.start) as usize, |it| *it = Some(HashTable::new()));
         }
@@ -238,7 +288,8 @@ impl Residents {
         changed: &[u64],
         is_urgent: bool,
     ) -> Swept {
-        let next = self.next().or(self.last).filter(|hash| self.at(*hash) == at);
+        let next = self.ahead.front().map_or(self.last, |(_, needed)| *needed);
+        let next = if self.at(next.first) == at { next } else { Needed::NOTHING };
         self.change(at, |group| match group {
             Some(present) => sweep(present, changed, next, is_urgent),
             None if 2 * changed.len() > entries => {
@@ -247,7 +298,7 @@ impl Residents {
             None if entries == 0 => Swept::default(),
             None => {
                 let present = group.insert(HashTable::with_capacity(changed.len()));
-                changed.iter().chain(&next).for_each(|hash| add(present, *hash, 1));
+                changed.iter().copied().chain(next.hashes()).for_each(|it| add(present, it, 1));
                 Swept { seen: entries, evicts: true, ..Swept::default() }
             }
         })
@@ -268,7 +319,7 @@ fn add(present: &mut HashTable<Present>, hash: u64, uses: u8) {
 fn sweep(
     present: &mut HashTable<Present>,
     changed: &[u64],
-    next: Option<u64>,
+    next: Needed,
     is_urgent: bool,
 ) -> Swept {
     for hash in changed.iter().map(|hash| hash.to_le_bytes()) {
@@ -276,14 +327,14 @@ fn sweep(
             *uses |= IS_CHANGED;
         }
     }
-    let (seen, next) = (present.len(), next.map(u64::to_le_bytes));
-    let count =
-        |wanted: u8| present.iter().filter(|it| it.1 == wanted && Some(it.0) != next).count();
+    let seen = present.len();
+    let is_next = |hash: [u8; 8]| next.hashes().contains(&u64::from_le_bytes(hash));
+    let count = |wanted: u8| present.iter().filter(|it| it.1 == wanted && !is_next(it.0)).count();
     let (unused, unstored) = (count(0), count(IS_CHANGED));
     let is_many = |keys| are_many(keys, seen, is_urgent);
     let (evicts, mut has_aged) = (is_many(unused), false);
     present.retain(|(hash, uses)| {
-        let stays = !evicts || *uses > 0 || Some(*hash) == next;
+        let stays = !evicts || *uses > 0 || is_next(*hash);
         *uses &= !IS_CHANGED;
         has_aged |= *uses > 0;
         *uses = uses.saturating_sub(1);

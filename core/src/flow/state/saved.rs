@@ -9,7 +9,7 @@ use crate::api::record::Malformed;
 use crate::api::state::State;
 use crate::flow::logic::{Captured, SnapshotOrder};
 use crate::flow::state::clocks::GroupClocks;
-use crate::flow::state::{Cache, Residents, SnapshotReader, SnapshotWriter, Table};
+use crate::flow::state::{Cache, Periods, Residents, SnapshotReader, SnapshotWriter, Table};
 use crate::id::Epoch;
 use crate::time::{EventTime, WallTime};
 
@@ -116,6 +116,17 @@ pub(crate) trait Format<K: Key, V>: Send {
     /// False if no key ever has something to do without a record.
     fn has_wakes(&self) -> bool {
         true
+    }
+
+    /// Some if layers keep the entries of a key apart by [`Self::time`]. What is due for an entry
+    /// must then need no other one.
+    fn periods(&self) -> Option<Periods> {
+        None
+    }
+
+    /// The event time to which an entry belongs.
+    fn time(&self, _key: &K::View<'_>) -> EventTime {
+        EventTime::MIN
     }
 
     /// When an entry has something to do by event time, while the state is in layers. It must be

@@ -44,10 +44,7 @@ impl Layered {
             return Ok(Some(Next::Waits));
         }
         if core::mem::take(&mut import.is_cut) {
-            let cache = cx.cache();
-            cache.clear();
-            let own = cache.residents().own();
-            cache.residents().set_absent(own);
+            cx.evict_all();
             import.has_others = true;
             self.import.take_if(|import| import.has_all);
             return Ok(Some(Next::Again));

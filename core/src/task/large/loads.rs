@@ -10,7 +10,8 @@ use super::super::error::TaskError;
 use super::reading::unreadable;
 use super::{Context, Layered, Moment, Next};
 use crate::fault::Fault;
-use crate::flow::state::layers::{Answer, Covers, Due, EVENT, Read, WALL};
+use crate::flow::state::layers::{Answer, Covers, Read};
+use crate::time::EventTime;
 
 impl Layered {
     /// The operator has nothing due. Decides what has to happen before its next record, watermark
@@ -19,10 +20,17 @@ impl Layered {
         if at.is_end {
             return self.last_pass(cx);
         }
+        self.pass_wakes(cx);
+        let next = self.load_or_evict(at, cx)?;
+        Ok(if self.move_horizon(cx) { Next::Again } else { next })
+    }
+
+    fn load_or_evict(&mut self, at: Moment, cx: &mut Context<'_>) -> Result<Next, TaskError> {
         if let Some(answer) = self.load.take(&mut self.layers)? {
             self.insert(&answer, cx)?;
             // What is due for the keys comes before their records.
-            let runs_record = cx.has(Fault::RecordBeforeExpiry) && self.woken.is_empty();
+            let runs_record = cx.has(Fault::RecordBeforeExpiry)
+                && self.woken.iter().all(|(_, hash)| cx.cache().residents().has(*hash));
             return Ok(if runs_record { Next::Record } else { Next::Again });
         }
         if !at.rests
@@ -37,7 +45,7 @@ impl Layered {
         if core::mem::take(&mut residents.is_starting) {
             return Ok(Next::Again);
         }
-        if residents.next().is_some_and(|hash| !residents.has(hash)) {
+        if residents.lacks_next() {
             let wanted: Vec<u64> = residents.wanted().take(self.keys_at_once).collect();
             return Ok(self.load_keys(&wanted, cx));
         }
@@ -51,7 +59,7 @@ impl Layered {
         Ok(Next::Record)
     }
 
-    fn start(&mut self, read: Read, cx: &mut Context<'_>) -> Next {
+    pub(super) fn start(&mut self, read: Read, cx: &mut Context<'_>) -> Next {
         self.load.start(read, || cx.snapshots.token());
         self.after_load()
     }
@@ -60,7 +68,7 @@ impl Layered {
         if self.load.waits_for_store() { Next::Waits } else { Next::Again }
     }
 
-    fn load_keys(&mut self, hashes: &[u64], cx: &mut Context<'_>) -> Next {
+    pub(super) fn load_keys(&mut self, hashes: &[u64], cx: &mut Context<'_>) -> Next {
         if self.load.is_open() {
             return self.after_load();
         }
@@ -79,44 +87,6 @@ impl Layered {
         Some(self.start(self.layers.read_range(None, hashes, cx.limits.range_bytes), cx))
     }
 
-    /// Loads the keys whose wakes are due. None when all of these wakes have run.
-    fn load_woken(&mut self, at: Moment, cx: &mut Context<'_>) -> Option<Next> {
-        let (now, furthest) = cx.cache().event_times();
-        // A job that runs at most once drops what an earlier task may have emitted.
-        let residents = cx.cache().residents();
-        let drops = residents.is_at_most_once && residents.is_starting;
-        let wall = if at.rests { self.asked[WALL] } else { at.wall.0 };
-        let until = [if drops { furthest } else { now }.0, wall];
-        if until[EVENT] < self.asked[EVENT] || until[WALL] < self.asked[WALL] {
-            // Keys that were woken by a later time may be evicted before that time comes again.
-            let done = self.layers.done();
-            self.layers.seek([EVENT, WALL].map(|clock| done[clock].min(until[clock])));
-        }
-        self.asked = until;
-        if cx.cache().residents().is_whole() || cx.has(Fault::PassColdWakes) {
-            self.woken.clear();
-            self.layers.skip(until);
-            return None;
-        }
-        let residents = cx.cache().residents();
-        self.woken.retain(|hash| !residents.has(*hash));
-        if self.woken.is_empty() {
-            if self.load.is_open() && self.layers.may_be_due(until) {
-                return Some(self.after_load());
-            }
-            match self.layers.due(until, self.keys_at_once.max(cx.limits.load_keys / 4)) {
-                Due::Nothing => return None,
-                Due::Unread(read) => return Some(self.start(read, cx)),
-                Due::Keys(hashes) => self.woken = hashes,
-            }
-            return Some(Next::Again);
-        }
-        let woken = core::mem::take(&mut self.woken);
-        let next = self.load_keys(&woken, cx);
-        self.woken = woken;
-        Some(next)
-    }
-
     /// Gives the operator what a load has brought for keys that are not present.
     fn insert(&mut self, answer: &Answer, cx: &mut Context<'_>) -> Result<(), TaskError> {
         let mut entries = answer.entries().map_err(|reason| unreadable(&reason))?;
@@ -130,7 +100,6 @@ impl Layered {
             Covers::Keys(keys) => {
                 let is_wanted = self.woken.is_empty();
                 keys.iter().for_each(|hash| residents.add(*hash, is_wanted));
-                self.woken.retain(|hash| keys.binary_search(hash).is_err());
                 self.loads += keys.len() as u64;
             }
             Covers::Range(_, last) if self.is_at_end => {
@@ -162,6 +131,19 @@ impl Layered {
             self.load = super::Reading::new();
             self.merges.clear();
             self.pass = cx.cache().needs_last_pass().then_some(0);
+            // What is in memory of a divided key has to take its turn among the rest.
+            self.drops_memory = cx.cache().residents().divides_keys();
+            if self.drops_memory {
+                self.begin_cut(None, cx);
+                return Ok(Next::Again);
+            }
+        }
+        if !cx.uploads.is_idle() {
+            return Ok(Next::Waits);
+        }
+        if core::mem::take(&mut self.drops_memory) {
+            cx.evict_all();
+            cx.cache().residents().horizon = EventTime::MAX;
         }
         if let Some(answer) = self.load.take(&mut self.layers)? {
             return self.insert(&answer, cx).map(|()| Next::Again);

@@ -11,6 +11,7 @@ mod reading;
 mod restore;
 mod steps;
 mod uploads;
+mod wakes;
 mod writes;
 
 use alloc::boxed::Box;
@@ -64,8 +65,8 @@ struct Layered {
     load: Reading,
     /// The most keys of the next load.
     keys_at_once: usize,
-    /// Hashes whose wakes were taken from the layers, and that are not loaded yet.
-    woken: Vec<u64>,
+    /// Wakes that were taken from the layers and have not run, as sorted event times and hashes.
+    woken: Vec<(i64, u64)>,
     /// The times up to which wakes were asked for last.
     asked: ByClock<i64>,
     /// When keys that are not in memory may have a timer of the wall clock.
@@ -73,6 +74,8 @@ struct Layered {
     /// The hash from which a pass goes on; none if it has ended.
     pass: Option<u64>,
     is_at_end: bool,
+    /// The last pass begins with an empty memory, as soon as a cut has written it.
+    drops_memory: bool,
     /// The key group that was swept last.
     swept: usize,
     /// Layers of this size or more have proved too large for the memory.
@@ -126,6 +129,13 @@ impl Context<'_> {
         self.logic.cache().expect("invariant: only an operator with a cache has layers")
     }
 
+    /// The layers must have all changes.
+    fn evict_all(&mut self) {
+        self.cache().clear();
+        let residents = self.cache().residents();
+        residents.set_absent(residents.own());
+    }
+
     fn has(&self, bug: Fault) -> bool {
         self.bug == Some(bug)
     }
@@ -162,6 +172,7 @@ impl Layered {
             next_timer: None,
             pass: Some(0),
             is_at_end: false,
+            drops_memory: false,
             swept: 0,
             fits_below: usize::MAX,
             has_evicted: false,

@@ -10,9 +10,10 @@ use super::{Running, Stateful, StatefulOperator, one_by_one};
 use crate::api::record::{Meta, Record};
 use crate::flow::chain::push::{Guard, Push, Quarantined, guarded, view_of};
 use crate::flow::logic::{Cx, Work};
-use crate::flow::state::Residents;
 use crate::flow::state::saved::Snapshotted;
+use crate::flow::state::{Needed, Residents};
 use crate::limits::KEYS_PER_LOAD;
+use crate::time::EventTime;
 
 impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
     fn residents(&mut self) -> Option<&mut Residents> {
@@ -30,9 +31,12 @@ impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
         self.residents().is_some_and(|residents| residents.is_starting)
     }
 
-    fn note_ahead(&mut self, end: usize, hash: Option<u64>) {
+    /// Notes what a record needs that ends at this place of its batch. This runs code of the job.
+    fn note_ahead(&mut self, end: usize, at: EventTime, view: &<S::In as Record>::View<'_>) {
+        let (hash, times) = (self.step.key_hash(view), self.step.times(at, view));
         if let Some(residents) = self.step.store_mut().absent() {
-            residents.ahead.push_back((end, hash));
+            let needed = hash.map_or(Needed::NOTHING, |hash| residents.needed(hash, &times));
+            residents.ahead.push_back((end, needed));
         }
     }
 
@@ -59,8 +63,8 @@ impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
             let mut reader = work.batch.reader(work.cursor);
             for _ in 0..KEYS_PER_LOAD {
                 let next = reader.next::<S::In>().map_err(|malformed| malformed.to_string())?;
-                let Some((_, view)) = next else { break };
-                self.note_ahead(work.batch.len() - reader.remaining(), self.step.key_hash(&view));
+                let Some((at, view)) = next else { break };
+                self.note_ahead(work.batch.len() - reader.remaining(), at, &view);
             }
             self.running = Running::Other;
         }
@@ -86,12 +90,9 @@ impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
             return Ok(());
         }
         let (at, view, behind) = work.batch.record_at::<S::In>(work.cursor)?;
-        match guarded(guard, || self.step.key_hash(&view)) {
-            Ok(hash) => self.note_ahead(behind, hash),
-            Err(panic) => {
-                self.quarantine::<S::In>(Meta { at, partition: work.channel }, &view, panic);
-                work.cursor = behind;
-            }
+        if let Err(panic) = guarded(guard, || self.note_ahead(behind, at, &view)) {
+            self.quarantine::<S::In>(Meta { at, partition: work.channel }, &view, panic);
+            work.cursor = behind;
         }
         Ok(())
     }
@@ -100,9 +101,8 @@ impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
     pub(super) fn has_key_of(&mut self, entry: &Quarantined, guard: &mut dyn Guard) -> bool {
         self.residents().into_iter().for_each(|residents| residents.ahead.clear());
         let view = view_of::<S::In>(entry).filter(|_| self.step.store_mut().absent().is_some());
-        let hash = view.and_then(|view| guarded(guard, || self.step.key_hash(&view)).ok());
-        let Some(Some(hash)) = hash else { return true };
-        self.note_ahead(usize::MAX, Some(hash));
-        self.residents().is_none_or(|residents| residents.has(hash))
+        let Some(view) = view else { return true };
+        guarded(guard, || self.note_ahead(usize::MAX, entry.at, &view)).is_err()
+            || self.residents().is_none_or(|residents| !residents.lacks_next())
     }
 }

@@ -18,6 +18,7 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
+use core::ops::RangeInclusive;
 
 use crate::api::record::{Meta, Record};
 use crate::api::source::ConnectorFigure;
@@ -138,6 +139,15 @@ pub(crate) trait StatefulOperator: Send {
 
     /// The hash of a record's key; none if the record needs no keyed state.
     fn key_hash(&self, view: &<Self::In as Record>::View<'_>) -> Option<u64>;
+
+    /// The times of the entries that a record may touch, if the store has periods.
+    fn times(
+        &self,
+        at: EventTime,
+        _: &<Self::In as Record>::View<'_>,
+    ) -> RangeInclusive<EventTime> {
+        at..=at
+    }
 
     /// Hands over what the operator itself has quarantined.
     #[inline(always)]

@@ -9,7 +9,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
-use core::ops::Range;
+use core::ops::{Range, RangeInclusive};
 
 use crate::api::conversion::Conversion;
 use crate::api::either::Either;
@@ -22,12 +22,14 @@ use crate::flow::logic::stateful::{Emitted, StatefulOperator};
 use crate::flow::operators::join::buffer::{Position, Waiter, Waiting};
 use crate::flow::operators::window::Spans;
 use crate::flow::operators::window::spans::saved_span;
-use crate::flow::state::{Row, RowValue, Rows, Shape};
+use crate::flow::state::{Periods, Row, RowValue, Rows, Shape};
 use crate::limits::RECORDS_PER_SLICE;
 use crate::time::{Duration, EventTime, MICRO};
 
 /// Slices of the span in which the partners of a record lie.
 const SLICES: u64 = 8;
+/// In layers, this many such spans are loaded together, so most records need one period.
+const SPANS_PER_PERIOD: u32 = 4;
 
 /// The last time in a window with this end. The end of time is in the last window.
 const fn last_before(end: EventTime) -> EventTime {
@@ -88,6 +90,17 @@ impl Partners {
         let Self::Within { before, after } = self else { return None };
         let span = before.saturating_add(*after).as_micros() / u128::from(SLICES);
         Some(i64::try_from(span).unwrap_or(i64::MAX).max(1))
+    }
+
+    fn periods(&self) -> Periods {
+        match self {
+            Self::Within { before, after } => {
+                let span = before.saturating_add(*after).saturating_mul(SPANS_PER_PERIOD);
+                Periods::of(span)
+            }
+            Self::Window(spans) => spans.periods(),
+            Self::AsOf { .. } => Periods::SHORT,
+        }
     }
 
     /// The slice of a time, by its first time.
@@ -252,6 +265,10 @@ pub(crate) fn convert(
 type Place<K> = Scoped<(bool, EventTime), K>;
 
 impl<K: Key> RowValue<Place<K>> for Waiting {
+    fn time(((_, slice), _): &<Place<K> as Record>::View<'_>) -> EventTime {
+        *slice
+    }
+
     fn convert(
         self,
         key: &<Place<K> as Record>::View<'_>,
@@ -284,7 +301,8 @@ where
     M: Matching<T, U>,
 {
     pub(crate) fn new(key: KF, partners: Partners, groups: (Range<u32>, u32)) -> Self {
-        let rows = Rows::new(groups, Shape::holding::<Either<T, U>>(partners.describe()));
+        let shape = Shape::holding::<Either<T, U>>(partners.describe());
+        let rows = Rows::new(groups, shape.in_periods(partners.periods()));
         let (encoded, met) = (Vec::new(), Vec::new());
         Self { key, partners, rows, encoded, met, looking: None, types: PhantomData }
     }
@@ -439,6 +457,16 @@ where
 
     fn key_hash(&self, view: &<Self::In as Record>::View<'_>) -> Option<u64> {
         Some(K::hash(&self.key.key(view), 0))
+    }
+
+    fn times(
+        &self,
+        at: EventTime,
+        view: &<Self::In as Record>::View<'_>,
+    ) -> RangeInclusive<EventTime> {
+        let span = self.partners.of(matches!(view, Either::Right(_)), at);
+        let (first, last) = span.unwrap_or((at, at));
+        self.partners.slice(first)..=self.partners.slice(last)
     }
 
     fn spoil(&mut self, fault: Fault) {

@@ -13,7 +13,7 @@ pub mod triggers;
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use core::marker::PhantomData;
-use core::ops::Range;
+use core::ops::{Range, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
@@ -354,6 +354,12 @@ where
 
     fn key_hash(&self, view: &T::View<'_>) -> Option<u64> {
         Some(K::hash(&self.key.key(view), 0))
+    }
+
+    fn times(&self, at: EventTime, _: &T::View<'_>) -> RangeInclusive<EventTime> {
+        let mut starts = self.spans.holding_near(at, &mut { self.near }).map(|it| it.start);
+        let latest = starts.next().unwrap_or(at);
+        starts.last().unwrap_or(latest)..=latest
     }
 
     fn spoil(&mut self, fault: Fault) {

@@ -8,9 +8,9 @@ use super::pane::Pane;
 use super::spans::{Spans, describe};
 use crate::api::key::{Key, Scoped};
 use crate::api::record::{Record, Ref};
-use crate::flow::state::SnapshotReader;
 use crate::flow::state::clocks::GroupClocks;
 use crate::flow::state::saved::{Format, Loaded};
+use crate::flow::state::{Periods, SnapshotReader};
 use crate::time::EventTime;
 
 /// Refuses state whose windows have another shape: their values cannot be divided.
@@ -48,6 +48,14 @@ impl<K: Key, V> Format<Scoped<EventTime, K>, Pane<V>> for Spans {
         if !beginning.is_empty() {
             String::encode(&beginning, out);
         }
+    }
+
+    fn periods(&self) -> Option<Periods> {
+        Some(Self::periods(self))
+    }
+
+    fn time(&self, (start, _): &(EventTime, K::View<'_>)) -> EventTime {
+        *start
     }
 
     /// A pane is emitted at the end of its window, and removed when the lateness is over.

@@ -7,6 +7,7 @@ use core::fmt;
 
 use crate::api::window::{Calendar, Window};
 use crate::flow::operators::window::Windows;
+use crate::flow::state::Periods;
 use crate::time::{Duration, EventTime, MICRO, micros};
 
 /// The windows of an operator.
@@ -117,6 +118,14 @@ impl Spans {
         match self {
             Self::Even { windows, .. } => windows.size <= windows.slide,
             Self::Calendar { .. } => true,
+        }
+    }
+
+    /// The windows that hold a time begin in at most two of these.
+    pub(crate) fn periods(&self) -> Periods {
+        match self {
+            Self::Even { windows, .. } => Periods::of(windows.size),
+            Self::Calendar { .. } => Periods::SHORT,
         }
     }
 

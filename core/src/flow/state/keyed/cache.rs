@@ -3,9 +3,9 @@
 
 use alloc::vec::Vec;
 
-use super::Keyed;
 use super::time_index::TimeIndex;
 use super::timers::{TimerKey, timer_of};
+use super::{KeyView, Keyed};
 use crate::api::conversion::Conversion;
 use crate::api::key::Key;
 use crate::api::process::Timer;
@@ -29,6 +29,7 @@ const OF_LAYER: Malformed = Malformed::new("entry");
 #[inline]
 fn put<K: Key, V: State>(
     key: &K::View<'_>,
+    hash: u64,
     change: Change<&V>,
     is_timer: bool,
     wakes: impl FnOnce(&V) -> ByClock<Option<i64>>,
@@ -42,7 +43,7 @@ fn put<K: Key, V: State>(
     K::encode(key, &mut out.scratch);
     let key_len = out.scratch.len();
     value.inspect(|value| value.save(&mut out.scratch));
-    let (hash, wakes) = (K::hash(key, 0), value.map(wakes).unwrap_or_default());
+    let wakes = value.map(wakes).unwrap_or_default();
     out.add(Entry { hash, is_timer, flag, wakes, key: &[], value: &[] }, key_len);
 }
 
@@ -168,21 +169,23 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
     }
 
     fn cut_group(&mut self, out: &mut Unsorted) -> Option<usize> {
-        let Self { format, unseen_at, .. } = self;
+        let Self { format, unseen_at, residents, .. } = self;
         let entries = self.storage.table().cut_group(&mut |key, arena, change| {
             let key = S::Key::load(key, arena);
             let wakes = |value: &S::Value| {
                 let unseen = unseen_at.filter(|_| format.is_unseen(value));
                 [format.wake(&key, value).map(|at| at.0), unseen.map(|at| at.0)]
             };
-            put::<S::Key, _>(&key, change, false, wakes, out);
+            let hash = residents.hash(S::Key::hash(&key, 0), || format.time(&key));
+            put::<S::Key, _>(&key, hash, change, false, wakes, out);
         });
         let timers = self.timers.as_mut().and_then(|timers| {
             timers.cut_group(&mut |key, arena, change| {
                 let key = TimerKey::<T>::load(key, arena);
                 let (at, is_wall) = key.0;
                 let wakes = |_: &bool| [(!is_wall).then_some(at), is_wall.then_some(at)];
-                put::<TimerKey<T>, _>(&key, change, true, wakes, out);
+                let hash = TimerKey::<T>::hash(&key, 0);
+                put::<TimerKey<T>, _>(&key, hash, change, true, wakes, out);
             })
         });
         Some(entries? + timers.unwrap_or(0))
@@ -219,7 +222,8 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
             })?;
             let wakes = (last.wakes[EVENT].map(EventTime), last.wakes[WALL].map(WallTime));
             wakes.0.inspect(|at| self.format.set_wake(&mut value, *at));
-            let id = self.insert_stored(last.hash, &key, value, wakes);
+            let hash = if self.residents.has_periods() { S::Key::hash(&key, 0) } else { last.hash };
+            let id = self.insert_stored(hash, &key, value, wakes);
             if self.bug == Some(Fault::LoadLowersStamp) {
                 let table = self.storage.table();
                 let at = table.at(last.hash);
@@ -240,14 +244,19 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
             return swept;
         }
         let (table, mut changed) = (self.storage.table(), Vec::new());
-        let timers = self.timers.as_ref().map_or(0, |timers| timers.changed(group, &mut changed));
-        let entries = timers + table.changed(group, &mut changed);
+        let mut entries = table.changed(group, &mut |hash, key| {
+            changed.push(residents.hash(hash, || format.time(key)));
+        });
+        if let Some(timers) = &self.timers {
+            entries += timers.changed(group, &mut |hash, _| changed.push(hash));
+        }
         changed.retain(|_| *bug != Some(Fault::EvictBeforeStored));
         let swept = residents.sweep(group, entries, &changed, is_urgent);
         if !swept.evicts {
             return swept;
         }
-        let stays = |hash| residents.has(hash);
+        let stays =
+            |hash, key: &KeyView<'_, S>| residents.has(residents.hash(hash, || format.time(key)));
         table.retain(group, &stays, &mut |key, value, from, to| {
             if *bug != Some(Fault::KeepStalePlace) {
                 format.wake(key, value).inspect(|at| moved(wakes, Timer::Event(*at), from, to));
@@ -255,8 +264,8 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
             }
         });
         if let Some(timers) = &mut self.timers {
-            let stays = |hash| stays(hash) && *bug != Some(Fault::EvictTimersAlone);
-            timers.retain(group, &stays, &mut |key, _, from, to| {
+            let stays = |hash| residents.has(hash) && *bug != Some(Fault::EvictTimersAlone);
+            timers.retain(group, &|hash, _| stays(hash), &mut |key, _, from, to| {
                 moved(wakes, timer_of(key.0), from, to)
             });
         }

@@ -124,6 +124,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
             pass: None,
             has_passed: false,
             late: 0,
+            residents: Residents::new(groups, format.periods()),
             format: Box::new(format),
             meta: Vec::new(),
             is_writing_entries: false,
@@ -131,7 +132,6 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
             has_gap: false,
             converts: false,
             is_layered: false,
-            residents: Residents::new(groups),
             unseen_at: None,
             loaded: None,
             encoded: Vec::new(),
@@ -236,8 +236,12 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     /// The next entry whose event time has come, and that time.
     #[inline]
     pub(crate) fn next_woken(&mut self) -> Option<(EventTime, Handle)> {
+        let mut until = self.clocks.now();
+        if self.residents.divides_keys() && self.bug != Some(Fault::WakeBeyondHorizon) {
+            until = until.min(self.residents.horizon);
+        }
         loop {
-            let (at, id) = self.wakes.pop_event(self.clocks.now())?;
+            let (at, id) = self.wakes.pop_event(until)?;
             if let Some(entry) = self.still_live(id) {
                 self.undo.forget_copies();
                 return Some((at, entry));

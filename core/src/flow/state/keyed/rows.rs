@@ -15,7 +15,7 @@ use crate::flow::state::clocks::GroupClocks;
 use crate::flow::state::group::Slot;
 use crate::flow::state::saved::{Format, Loaded};
 use crate::flow::state::storage::Storage;
-use crate::flow::state::{Cursor, SnapshotError, SnapshotReader};
+use crate::flow::state::{Cursor, Periods, SnapshotError, SnapshotReader};
 use crate::time::EventTime;
 
 const SECTION: &str = "rows";
@@ -34,6 +34,11 @@ pub(crate) trait RowValue<K: Key>: State {
     /// [`Malformed`] if they are not of the stored type.
     fn convert(self, _key: &K::View<'_>, _records: &Conversion) -> Result<Self, Malformed> {
         Ok(self)
+    }
+
+    /// As [`Format::time`].
+    fn time(_key: &K::View<'_>) -> EventTime {
+        EventTime::MIN
     }
 
     /// As [`Format::is_unseen`].
@@ -179,17 +184,23 @@ pub(crate) struct Shape {
     words: String,
     /// The type of the records that the rows hold as bytes.
     records: Option<KnownType>,
+    periods: Option<Periods>,
 }
 
 impl Shape {
     /// Snapshots have these words, so they must never change.
     pub(crate) const fn new(words: String) -> Self {
-        Self { words, records: None }
+        Self { words, records: None, periods: None }
     }
 
     /// The shape of rows that hold records of the type `R` as bytes.
     pub(crate) fn holding<R: Record>(words: String) -> Self {
-        Self { words, records: Some(KnownType::new::<R>(R::stored_type)) }
+        Self { words, records: Some(KnownType::new::<R>(R::stored_type)), periods: None }
+    }
+
+    /// Sets [`Format::periods`].
+    pub(crate) fn in_periods(self, periods: Periods) -> Self {
+        Self { periods: Some(periods), ..self }
     }
 
     /// The shape, and the type of the records.
@@ -269,6 +280,14 @@ impl<K: Key, V: RowValue<K>> Format<K, Row<V>> for Shape {
         let records = conversion(known, saved).map_err(|error| error.to_string())?;
         let lacks_fields = known.fields != known.name && !saved.contains(WITH_FIELDS);
         Ok(Loaded { conversions: Vec::from([records]), lacks_fields, has_gap })
+    }
+
+    fn periods(&self) -> Option<Periods> {
+        self.periods
+    }
+
+    fn time(&self, key: &K::View<'_>) -> EventTime {
+        V::time(key)
     }
 
     fn wake(&self, _: &K::View<'_>, row: &Row<V>) -> Option<EventTime> {

@@ -22,15 +22,17 @@ const SALTS: [u32; 8] = [
 /// The bytes of a filter, as they are stored.
 pub(super) struct Filter(Vec<u8>);
 
-/// The hashes of a part share their highest bits, so all bits are mixed into these.
+/// The hashes of a part share their highest bits, and those of a key's periods follow each other.
+/// So all bits are mixed.
 #[inline(always)]
 pub(crate) const fn spread(hash: u64) -> u64 {
-    hash.wrapping_mul(0x9e37_79b9_7f4a_7c15)
+    let half = hash.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    (half ^ (half >> 32)).wrapping_mul(0xbf58_476d_1ce4_e5b9)
 }
 
 #[inline(always)]
 fn bit(hash: u64, salt: u32) -> u32 {
-    1 << ((hash as u32).wrapping_mul(salt) >> 27)
+    1 << ((spread(hash) as u32).wrapping_mul(salt) >> 27)
 }
 
 impl Filter {
@@ -93,6 +95,16 @@ mod tests {
             assert!(own.iter().all(|hash| filter.may_have(*hash)));
             let wrong = hashes(20_000..40_000).filter(|hash| filter.may_have(*hash)).count();
             assert!(wrong < most, "{wrong} of 20,000 with {bits} bits");
+        }
+    }
+
+    #[test]
+    fn a_filter_tells_the_periods_of_one_key_apart() {
+        for step in [2, 1_024, 7_812] {
+            let own: Vec<_> = (0..20_000).map(|it| u64::hash(&7, 0) + it * step).collect();
+            let filter = Filter::new(&own, 10);
+            let wrong = own.iter().filter(|hash| filter.may_have(**hash + step / 2)).count();
+            assert!(wrong < 400, "{wrong} of 20,000 that are {step} apart");
         }
     }
 }

@@ -155,7 +155,7 @@ impl Rig {
             match self.layers.due([until, -1], 3) {
                 Due::Nothing => return woken,
                 Due::Unread(read) => drop(self.answer(read)),
-                Due::Keys(hashes) => woken.extend(hashes),
+                Due::Keys(wakes) => woken.extend(wakes.iter().map(|(_, hash)| hash)),
             }
         }
     }

@@ -29,8 +29,9 @@ pub(crate) enum Due {
     Nothing,
     /// Some wakes may be due, and have to be read.
     Unread(Read),
-    /// The keys of these hashes have to be loaded.
-    Keys(Vec<u64>),
+    /// The keys of these hashes have to be loaded, each for an event time. They are sorted by that,
+    /// and those of the wall clock have the lowest one.
+    Keys(Vec<(i64, u64)>),
 }
 
 impl Part {
@@ -74,6 +75,11 @@ impl Layers {
         Some(self.next_wakes[WALL]).filter(|at| *at < i64::MAX)
     }
 
+    /// No wake of event time that is left is earlier.
+    pub(crate) const fn next_event_wake(&self) -> i64 {
+        self.next_wakes[EVENT]
+    }
+
     pub(super) fn find_next_wakes(&mut self) {
         self.next_wakes = [EVENT, WALL].map(|clock| {
             let parts = self.parts.iter().flatten();
@@ -89,7 +95,7 @@ impl Layers {
         self.recount();
     }
 
-    /// The wakes up to these times have run in memory, because all keys were there.
+    /// The wakes up to these times have run, whether they were taken or not.
     pub(crate) const fn skip(&mut self, done: ByClock<i64>) {
         self.done = done;
     }
@@ -98,8 +104,8 @@ impl Layers {
         self.next_wakes[EVENT] <= until[EVENT] || self.next_wakes[WALL] <= until[WALL]
     }
 
-    /// What the wakes up to these times need next: at most `keys` keys. All keys of earlier calls
-    /// must have been loaded, and what was due for them must have run.
+    /// What the wakes up to these times need next: at most `keys` keys. Those of them that earlier
+    /// calls have given must have run.
     pub(crate) fn due(&mut self, until: ByClock<i64>, keys: usize) -> Due {
         for clock in [EVENT, WALL] {
             if self.next_wakes[clock] <= until[clock] && self.next_wakes[clock] < i64::MAX {
@@ -156,6 +162,9 @@ impl Layers {
         for cursor in cursors {
             cursor.wakes.drain(..cursor.wakes.partition_point(|wake| wake <= last));
         }
-        Due::Keys(wakes.into_iter().map(|(_, hash)| hash).collect())
+        if clock == WALL {
+            wakes.iter_mut().for_each(|(at, _)| *at = i64::MIN);
+        }
+        Due::Keys(wakes)
     }
 }

@@ -1,4 +1,4 @@
-//! Jobs whose state is larger than their memory. `flink/large/Jobs.java` has the same ones.
+//! Jobs whose state is larger than their memory. `flink/large/Jobs.java` has most of them.
 //!
 //! Record `i` has the event time `i` ms. The first `--keys` records each add a key with 100 bytes.
 //! The program prints `records N` and `results N` while it runs, and never ends. `pause N` says
@@ -16,6 +16,8 @@ use gear_node::prelude::*;
 const STEP: u64 = 1_024;
 /// Shorter pauses are not printed, in milliseconds.
 const PAUSE_MIN: u128 = 5;
+/// The keys that share all records of `history`.
+const SENSORS: u64 = 1_000;
 
 type Half = (u64, u64, u64, u64, u64, u64);
 /// 100 bytes that cannot be compressed.
@@ -32,6 +34,7 @@ enum Work {
     Sessions,
     Join,
     Window,
+    History,
 }
 
 #[derive(clap::Args, Clone, Copy, Debug)]
@@ -63,7 +66,7 @@ impl Options {
             Work::Distinct if dice < 10 => recent,
             Work::Sessions if dice < 50 => recent,
             Work::Join if number % 2 == 1 => recent & !1,
-            Work::Distinct | Work::Sessions | Work::Join => number,
+            Work::Distinct | Work::Sessions | Work::Join | Work::History => number,
         }
     }
 }
@@ -156,6 +159,14 @@ fn job(app: &mut App<Options>) -> Result<()> {
         Work::Window => {
             let windows = timed(app).key_by(key).window(Tumbling::of(span));
             drain(windows.fold("state", empty, add));
+        }
+        Work::History => {
+            let time =
+                move |it: &Event| EventTime::from_millis((it.1 + mix(it.1) % (2 * keys)) as i64);
+            let unsorted = events(app).timed("time", Watermarks::bounded(2 * span), time);
+            drain(
+                unsorted.key_by(|event| event.0 % SENSORS).in_order("state").map("key", |it| it.0),
+            );
         }
     }
     Ok(())

@@ -1,0 +1,68 @@
+//! Loads the keys that have something to do at a time, in the order of that time.
+
+use alloc::vec::Vec;
+
+use super::{Context, Layered, Moment, Next};
+use crate::fault::Fault;
+use crate::flow::state::layers::{Due, EVENT, WALL};
+use crate::time::EventTime;
+
+impl Layered {
+    /// Forgets the wakes that have run: the operator has done what was due up to the horizon.
+    pub(super) fn pass_wakes(&mut self, cx: &mut Context<'_>) {
+        let residents = cx.cache().residents();
+        let horizon = residents.horizon.0;
+        self.woken.retain(|(at, hash)| *at > horizon || !residents.has(*hash));
+        // Otherwise each new part would repeat all wakes since the watermark before.
+        let mut done = self.layers.done();
+        done[EVENT] = done[EVENT].max(horizon.saturating_sub(1).min(self.asked[EVENT]));
+        self.layers.skip(done);
+    }
+
+    /// Follows each load and eviction. True if the operator can now do more of what is due.
+    pub(super) fn move_horizon(&self, cx: &mut Context<'_>) -> bool {
+        let (now, _) = cx.cache().event_times();
+        let residents = cx.cache().residents();
+        let absent = self.woken.iter().find(|(_, hash)| !residents.has(*hash));
+        let next = absent.map_or(i64::MAX, |(at, _)| *at).min(self.layers.next_event_wake());
+        let horizon = EventTime(next.max(self.layers.done()[EVENT]));
+        let before = core::mem::replace(&mut residents.horizon, horizon);
+        residents.divides_keys() && before < now.min(horizon)
+    }
+
+    /// Loads the keys whose wakes are due. None when all of these wakes have run.
+    pub(super) fn load_woken(&mut self, at: Moment, cx: &mut Context<'_>) -> Option<Next> {
+        let (now, furthest) = cx.cache().event_times();
+        // A job that runs at most once drops what an earlier task may have emitted.
+        let residents = cx.cache().residents();
+        let drops = residents.is_at_most_once && residents.is_starting;
+        let wall = if at.rests { self.asked[WALL] } else { at.wall.0 };
+        let until = [if drops { furthest } else { now }.0, wall];
+        if until[EVENT] < self.asked[EVENT] || until[WALL] < self.asked[WALL] {
+            // Keys that were woken by a later time may be evicted before that time comes again.
+            let done = self.layers.done();
+            self.layers.seek([EVENT, WALL].map(|clock| done[clock].min(until[clock])));
+        }
+        self.asked = until;
+        if cx.cache().residents().is_whole() || cx.has(Fault::PassColdWakes) {
+            self.woken.clear();
+            self.layers.skip(until);
+            return None;
+        }
+        // A new part can have earlier wakes than those that were taken before.
+        let until = self.woken.first().map_or(until, |(at, _)| [at.saturating_sub(1), i64::MIN]);
+        if self.load.is_open() && self.layers.may_be_due(until) {
+            return Some(self.after_load());
+        }
+        match self.layers.due(until, self.keys_at_once.max(cx.limits.load_keys / 4)) {
+            Due::Nothing if self.woken.is_empty() => return None,
+            Due::Nothing => {}
+            Due::Unread(read) => return Some(self.start(read, cx)),
+            Due::Keys(earlier) => drop(self.woken.splice(..0, earlier)),
+        }
+        let residents = cx.cache().residents();
+        let hashes = self.woken.iter().map(|(_, hash)| *hash);
+        let absent: Vec<u64> = hashes.filter(|hash| !residents.has(*hash)).collect();
+        Some(if absent.is_empty() { Next::Again } else { self.load_keys(&absent, cx) })
+    }
+}
