@@ -22,7 +22,19 @@ impl Layered {
         }
         self.pass_wakes(cx);
         let next = self.load_or_evict(at, cx)?;
-        Ok(if self.move_horizon(cx) { Next::Again } else { next })
+        let next = if self.move_horizon(cx) { Next::Again } else { next };
+        self.last_next = Some(next);
+        Ok(next)
+    }
+
+    /// True if this step can bring the next record nearer. A batch takes several such steps, so
+    /// cuts and merges keep to the others, and to the time in which the store reads.
+    pub(super) fn take_precedence(&mut self, cx: &mut Context<'_>) -> bool {
+        self.last_next.take().is_some_and(|next| match next {
+            Next::Again => true,
+            Next::Waits => self.load.is_open() && !self.load.waits_for_store(),
+            Next::Record => cx.cache().residents().lacks_next(),
+        })
     }
 
     fn load_or_evict(&mut self, at: Moment, cx: &mut Context<'_>) -> Result<Next, TaskError> {

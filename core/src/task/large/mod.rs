@@ -87,6 +87,8 @@ struct Layered {
     largest_key: usize,
     /// Keys that were loaded for records and wakes.
     loads: u64,
+    /// What the records have needed in the last step, if it has come that far.
+    last_next: Option<Next>,
     /// The present step has done something beside its records, and there may be more.
     has_worked: bool,
 }
@@ -179,6 +181,7 @@ impl Layered {
             is_exhausted: false,
             largest_key: 0,
             loads: 0,
+            last_next: None,
             has_worked: false,
         }
     }

@@ -73,14 +73,15 @@ impl<F: Faults> Task<F> {
         self.large.is_allowed = true;
     }
 
-    /// Writes a slice of a cut or of the merges; true if there was one.
+    /// Writes a slice of a cut or of the merges; true if there was one, or may be one next.
     pub(in crate::task) fn write_layers(&mut self) -> Result<bool, TaskError> {
         let may_merge = self.phase == Phase::Running && !self.stopped;
         let (Some(layered), mut cx) = self.parts() else { return Ok(false) };
         if !cx.limits.counts_entries {
             layered.layers.filters_max = cx.limits.share / FILTERS_IN_SHARE;
         }
-        layered.has_worked = layered.write(may_merge, &mut cx)?;
+        layered.has_worked =
+            layered.take_precedence(&mut cx) || layered.write(may_merge, &mut cx)?;
         Ok(layered.has_worked)
     }
 

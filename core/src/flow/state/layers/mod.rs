@@ -97,6 +97,8 @@ struct Part {
     /// The whole object, until the store has confirmed it.
     content: Option<Blob>,
     cursors: ByClock<Option<Cursor>>,
+    /// The wakes up to these were taken from the parts that it was merged from.
+    taken: ByClock<Option<(i64, u64)>>,
 }
 
 impl Part {
@@ -130,6 +132,8 @@ pub(crate) struct Layers {
     bytes: usize,
     /// The wakes up to these times have run.
     done: ByClock<i64>,
+    /// The wakes up to these have been taken from all parts. Millions can have the same time.
+    taken: ByClock<Option<(i64, u64)>>,
     /// No listed wake that is left is earlier.
     next_wakes: ByClock<i64>,
 }
@@ -186,12 +190,14 @@ impl Layers {
             is_unfiltered: false,
             content: None,
             cursors: [None, None],
+            taken: [None; 2],
         });
         slot
     }
 
-    /// Adds a part behind the others of its layer. A new layer gets the place `at`, or the last
-    /// one. Gives what has to be stored. Until [`Self::stored`], the part is read from memory.
+    /// Adds a part behind the others of its layer. A new layer of a merge gets the place `at`, and
+    /// that of a cut the last one. Gives what has to be stored. Until [`Self::stored`], the part is
+    /// read from memory.
     pub(crate) fn add(
         &mut self,
         (id, at): (LayerId, Option<usize>),
@@ -202,7 +208,11 @@ impl Layers {
         info.object.name = name;
         let (object, (first, last)) = (info.object.clone(), info.hashes);
         let (slot, content) = (self.insert(info), Blob::from(bytes));
+        if at.is_none() {
+            self.taken = [None; 2];
+        }
         if let Some(part) = &mut self.parts[slot] {
+            part.taken = self.taken;
             (part.index, part.filter) = (Some(index), Some(filter));
             part.content = Some(content.clone());
         }

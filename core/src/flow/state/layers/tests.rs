@@ -204,6 +204,22 @@ fn a_merge_of_all_layers_leaves_only_what_has_a_value() {
 }
 
 #[test]
+fn a_merge_does_not_repeat_the_wakes_of_one_time_that_were_taken() {
+    let mut rig = Rig::new();
+    (0..2).for_each(|_| rig.cut(&(0..64).map(|key| (key, (LIVE, 5))).collect()));
+    let mut first = Vec::new();
+    while first.len() < 10 {
+        match rig.layers.due([5, -1], 3) {
+            Due::Nothing => panic!("there are 32 hashes"),
+            Due::Unread(read) => drop(rig.answer(read)),
+            Due::Keys(wakes) => first.extend(wakes),
+        }
+    }
+    rig.merge(100);
+    assert_eq!((rig.layers.count(), first.len() + rig.woken(5).len()), (1, 32));
+}
+
+#[test]
 fn a_pass_reads_few_bytes_twice_however_many_small_layers_there_are() {
     let (mut rig, lengths) = (Rig::new(), Lengths { part: usize::MAX / 2, block: 100 });
     // Keys and the length of their values: a large layer, small ones, and one with large keys.

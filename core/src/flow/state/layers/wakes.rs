@@ -59,6 +59,7 @@ impl Part {
         if self.next_block(clock, done) == Some(number) {
             let hull = self.hull.0..=self.hull.1;
             let wakes = wakes_in(block).filter(|(at, hash)| *at > done && hull.contains(hash));
+            let wakes = wakes.filter(|wake| Some(*wake) > self.taken[clock]);
             self.cursors[clock] = Some(Cursor { wakes: wakes.collect(), next_block: number + 1 });
         }
     }
@@ -90,8 +91,10 @@ impl Layers {
 
     /// Exactly the wakes up to these times count as done, whichever were taken before.
     pub(crate) fn seek(&mut self, done: ByClock<i64>) {
-        self.done = done;
-        self.parts.iter_mut().flatten().for_each(|part| part.cursors = [None, None]);
+        (self.done, self.taken) = (done, [None; 2]);
+        for part in self.parts.iter_mut().flatten() {
+            (part.cursors, part.taken) = ([None, None], [None; 2]);
+        }
         self.recount();
     }
 
@@ -158,6 +161,7 @@ impl Layers {
         wakes.dedup();
         wakes.truncate(keys);
         let Some(last) = wakes.last() else { return Due::Nothing };
+        self.taken[clock] = Some(*last);
         let cursors = self.parts.iter_mut().flatten().filter_map(|it| it.cursors[clock].as_mut());
         for cursor in cursors {
             cursor.wakes.drain(..cursor.wakes.partition_point(|wake| wake <= last));
