@@ -7,6 +7,7 @@ use gear_core::api::source::{PAUSED_PARTITIONS, WAITS_SINCE};
 use gear_core::dag::Edge;
 use gear_core::host::figures::{AppFigures, HeldBy, HeldWindow, Stage, TaskFigures, held_windows};
 use gear_core::id::TaskId;
+use gear_core::metrics::STATE_WAITED;
 use gear_core::time::{Duration, WallTime};
 use serde::{Deserialize, Serialize};
 
@@ -90,6 +91,7 @@ impl AppWhy {
             None => without_windows(clock_holder(of, now)),
         };
         text.extend(paused(&tasks));
+        text.extend(waited_for_state(&tasks));
         let windows = held.iter().filter(|held| held.is_window);
         Self { text, windows: windows.map(OpenWindow::from).collect() }
     }
@@ -113,6 +115,20 @@ fn paused(tasks: &BTreeMap<TaskId, TaskFigures>) -> Option<String> {
         ". Memory is short, so the partition {} of {source}, which is ahead in event time, waits \
          for {}{others}",
         paused.of, since.of
+    ))
+}
+
+/// Which task has waited longest for its state, if any has for a second: a sentence that begins
+/// with a full stop.
+fn waited_for_state(tasks: &BTreeMap<TaskId, TaskFigures>) -> Option<String> {
+    let waits = tasks.iter().filter_map(|(id, task)| {
+        let waited = task.connector.iter().find(|figure| figure.name == STATE_WAITED)?;
+        Some((Duration::from_micros(waited.value).as_secs(), &task.uid, id.index))
+    });
+    let (seconds, name, index) = waits.max().filter(|(seconds, ..)| *seconds > 0)?;
+    Some(format!(
+        ". Task {index} of {name} has waited {seconds} s for its state in the checkpoint store \
+         since it started; if that keeps growing, give the job more memory or a faster disk"
     ))
 }
 
@@ -221,6 +237,13 @@ mod tests {
             since: Some(55),
         };
         assert_eq!(silent.windows, [expected]);
+    }
+
+    #[test]
+    fn the_answer_names_a_task_that_waits_for_its_state() {
+        let text = |micros| answer(task("totals", &[(STATE_WAITED, "", micros)]), 56).text;
+        assert_eq!(text(999_999), "no window waits for event time");
+        assert!(text(7_500_000).contains(". Task 0 of totals has waited 7 s for its state"));
     }
 
     #[test]
