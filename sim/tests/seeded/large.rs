@@ -15,16 +15,16 @@ bugs! {
     Fault, in_one_process;
     evict_timers_alone: EvictTimersAlone, 14;
     evict_before_stored: EvictBeforeStored, 0;
-    load_over_present: LoadOverPresent, 9;
+    load_over_present: LoadOverPresent, 38;
     load_lowers_stamp: LoadLowersStamp, 2;
-    keep_stale_place: KeepStalePlace, 170;
+    keep_stale_place: KeepStalePlace, 13;
     cut_only_at_barrier: CutOnlyAtBarrier, 0;
     pass_cold_wakes: PassColdWakes, 13;
     record_before_expiry: RecordBeforeExpiry, 13;
     drop_tombstones_early: DropTombstonesEarly, 2;
-    ignore_part_range: IgnorePartRange, 230;
+    ignore_part_range: IgnorePartRange, 2330;
     list_part_later: ListPartLater, 38;
     failed_read_is_absent: FailedReadIsAbsent, 0;
-    forget_interrupted_cut: ForgetInterruptedCut, 0;
-    wake_beyond_horizon: WakeBeyondHorizon, 0;
+    forget_interrupted_cut: ForgetInterruptedCut, 433;
+    wake_beyond_horizon: WakeBeyondHorizon, 13;
 }
