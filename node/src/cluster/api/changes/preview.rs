@@ -369,7 +369,8 @@ mod tests {
         for (job, highest, is_refused) in [
             (description(), 2, true),
             (description(), 11, true),
-            (description(), 12, false),
+            (description(), 12, true),
+            (description(), 13, false),
             (others, 11, false),
         ] {
             let arguments = vec![format!("--{highest}-{is_refused}"), DROP_STATE.to_owned()];
