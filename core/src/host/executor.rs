@@ -55,7 +55,7 @@ pub struct ExecutorProcess<F: Faults> {
     /// The app master that it obeys.
     app_master: Option<Peer>,
     lost: LostExecutors,
-    store: StoreWaits,
+    pub(super) store: StoreWaits,
     folders: FolderWaits,
     /// Why a task has failed since the last deployment.
     failure: Option<String>,
@@ -359,7 +359,7 @@ impl<F: Faults> ExecutorProcess<F> {
     }
 
     /// Tells the app master what this process has waited for in vain.
-    fn complain(&mut self, now: Time) {
+    pub(super) fn complain(&mut self, now: Time) {
         let from = Role::Executor(self.id);
         let version = self.app_master.and_then(|peer| self.links.version(peer, &self.sockets));
         let all = self.store.complaint(now, from).into_iter();

@@ -10,6 +10,7 @@ use core::mem::discriminant;
 
 use super::app::{AppConfig, AppProcess, advised, shown};
 use super::control::Control;
+use super::executor::{ExecutorConfig, ExecutorProcess};
 use super::node::{NodeConfig, NodeProcess};
 use super::process::{ACCEPTED, Answer, Command, Process as _, ProcessEffect, ProcessInput};
 use super::sockets::{End, Heard, Local, Sockets};
@@ -17,24 +18,28 @@ use crate::api::files::{FileInfo, Files};
 use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
 use crate::checkpoint::record::Identity;
 use crate::checkpoint::recovery::RecoveryError;
+use crate::control::health::HealthMessage;
 use crate::control::{
     Address, AppSpec, ControlMessage, LaunchOrder, Peer, ProcessId, Reply, Request, Resources,
     Role, WorkerOrders,
 };
+use crate::executor::Program;
 use crate::fault::NoFaults;
-use crate::flow::chain::push::Unguarded;
+use crate::flow::chain::push::{Guard, Unguarded};
 use crate::id::{
     AppId, AppTerm, Attempt, ConnectionId, Epoch, ExecutorId, Incarnation, MasterTerm, NodeId,
-    ProcessorId, RequestId, TaskId,
+    ProcessorId, RequestId, TaskId, Token,
 };
 use crate::limits::{
     HANDSHAKE_TIMEOUT, HEARTBEAT_INTERVAL, MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX_V2, PING_INTERVAL,
     SILENCE_MAX, STRANGERS_MAX,
 };
-use crate::link::handshake::{Door, Purpose, Refusal, Standing, VERSIONS, Versions, Welcome};
+use crate::link::handshake::{
+    Door, Hello, Purpose, Refusal, Standing, VERSIONS, Versions, Welcome,
+};
 use crate::message::{Deployment, Message, Partition, TaskDeployment};
-use crate::request::IoError;
-use crate::task::World;
+use crate::request::{IoError, StoreRequest};
+use crate::task::{QuarantinePolicy, TaskOptions, World};
 use crate::time::{Duration, Time, WallTime};
 use crate::wire::decode_message;
 use crate::wire::stream::{Decoder, Entry, encode_entry, kind};
@@ -321,25 +326,91 @@ fn welcome_of(version: u16) -> Vec<u8> {
     bytes
 }
 
+/// True if a connected peer of this version gets the message.
+fn is_sent(version: u16, message: &ControlMessage) -> bool {
+    let (mut a, mut control, mut out) = (sockets(A), Control::default(), Vec::new());
+    control.know(B, &address());
+    control.send(Time(0), B, &refusal(1), &mut a, &mut out);
+    let ProcessEffect::Dial { connection, .. } = out[0] else { panic!("it dials: {out:?}") };
+    a.handle(Time(0), ProcessInput::Dialed { connection }, &mut out);
+    received(&mut a, connection, &welcome_of(version));
+    control.dialed(Time(0), connection, B, &a, &mut out);
+    out.clear();
+    control.send(Time(0), B, message, &mut a, &mut out);
+    !bytes_of(&out).is_empty()
+}
+
+fn refusal(bytes: usize) -> ControlMessage {
+    let reply = Reply::Refused { reason: "x".repeat(bytes) };
+    ControlMessage::Reply { id: RequestId { client: 1, number: 1 }, reply }
+}
+
 #[test]
 fn the_first_release_gets_no_message_that_is_too_long_for_it() {
-    for (version, is_sent) in [(2, false), (3, true)] {
-        let (mut a, mut control) = (sockets(A), Control::default());
-        control.know(B, &address());
-        let id = RequestId { client: 1, number: 1 };
-        let message = |bytes: usize| {
-            let reason = "x".repeat(bytes);
-            ControlMessage::Reply { id, reply: Reply::Refused { reason } }
-        };
-        let mut out = Vec::new();
-        control.send(Time(0), B, &message(1), &mut a, &mut out);
-        let ProcessEffect::Dial { connection, .. } = out[0] else { panic!("it dials: {out:?}") };
-        a.handle(Time(0), ProcessInput::Dialed { connection }, &mut out);
-        received(&mut a, connection, &welcome_of(version));
-        control.dialed(Time(0), connection, B, &a, &mut out);
-        out.clear();
-        control.send(Time(0), B, &message(MESSAGE_BYTES_MAX_V2), &mut a, &mut out);
-        assert_eq!(!bytes_of(&out).is_empty(), is_sent, "version {version}");
+    assert_eq!([2, 3].map(|it| is_sent(it, &refusal(MESSAGE_BYTES_MAX_V2))), [false, true]);
+}
+
+/// A driver that times steps, as receipts need it.
+struct Timing;
+
+impl Guard for Timing {
+    fn run(&mut self, call: &mut dyn FnMut()) -> Result<(), String> {
+        Unguarded.run(call)
+    }
+
+    fn now(&self) -> Option<Time> {
+        Some(Time(1))
+    }
+}
+
+/// An executor without tasks, which a peer of this version has dialled.
+fn dialled_executor(from: Peer, highest: u16) -> ExecutorProcess<NoFaults> {
+    let process = ProcessId { app: AppId(1), role: Role::Executor(ExecutorId(2)) };
+    let options = TaskOptions { align: true, quarantine: QuarantinePolicy::Keep };
+    let mut executor = ExecutorProcess::new(ExecutorConfig {
+        cluster: 9,
+        order: LaunchOrder { process, spec: AppSpec::default(), token: 5 },
+        incarnation: Incarnation(7),
+        program: Program { graph: Default::default(), factories: Vec::new(), options }.into(),
+        memory: 0,
+    });
+    let (to, purpose) = (Peer::Executor(AppId(1), ExecutorId(2)), Purpose::Link { session: 1 });
+    let hello = Hello {
+        versions: Versions { lowest: 2, highest },
+        cluster: 9,
+        from,
+        to,
+        token: 5,
+        purpose,
+    };
+    let (connection, mut bytes) = (ConnectionId(ACCEPTED | 1), Vec::new());
+    encode_entry(kind::HELLO, &hello, &mut bytes).expect("it is short");
+    let world =
+        &mut World { now: Time(1), wall: WallTime(0), files: &mut NoFiles, guard: &mut Timing };
+    for input in
+        [ProcessInput::Accepted { connection }, ProcessInput::Received { connection, bytes }]
+    {
+        executor.handle(world, input, &mut Vec::new());
+    }
+    assert_eq!(executor.links().count(), 1);
+    executor
+}
+
+#[test]
+fn a_peer_of_protocol_12_gets_no_receipts_and_no_complaints() {
+    for (version, knows) in [(12, false), (13, true)] {
+        let health = ControlMessage::Health(HealthMessage::Witness(address()));
+        assert_eq!(is_sent(version, &health), knows);
+
+        let executor = dialled_executor(Peer::Executor(AppId(1), ExecutorId(1)), version);
+        assert_eq!(executor.links().any(|(_, link)| link.gives_receipts), knows);
+
+        let mut executor = dialled_executor(Peer::AppMaster(AppId(1), AppTerm(1)), version);
+        let queued = |it: &ExecutorProcess<_>| it.links().map(|it| it.1.allocated()).sum::<usize>();
+        let before = queued(&executor);
+        executor.store.asked(Time(1), Token(1), &StoreRequest::Get { name: "log/1".into() });
+        executor.complain(Time(1) + Duration::from_secs(60));
+        assert_eq!(queued(&executor) > before, knows);
     }
 }
 

@@ -210,7 +210,7 @@ pub struct Link<F: Faults = NoFaults> {
     /// After this silence, the peer is lost.
     grace: Duration,
     /// True if the peer expects receipts, and not only credit.
-    gives_receipts: bool,
+    pub(crate) gives_receipts: bool,
     /// How many bytes are written at once.
     write_bytes: usize,
     figures: LinkFigures,
