@@ -7,6 +7,7 @@ use gear_core::control::{ProcessId, Role};
 use super::since_epoch;
 use crate::cluster::api::LocalProcess;
 use crate::dashboard::prometheus::{Families, Label};
+use crate::job::drivers::allocator::resident_bytes;
 
 /// Linux reports CPU time in hundredths of a second, on every machine.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -33,11 +34,8 @@ fn parse(stat: &str, status: &str) -> Option<Usage> {
     // The name is in parentheses, and may itself contain spaces and parentheses.
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     let number = |at: usize| fields.get(at)?.parse::<f64>().ok();
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kilobytes = resident.and_then(|it| it.split_whitespace().next()?.parse::<f64>().ok());
     Some(Usage {
-        // A zombie process has no such line.
-        resident_bytes: kilobytes.unwrap_or_default() * 1024.0,
+        resident_bytes: resident_bytes(status).unwrap_or(0) as f64,
         cpu_seconds: (number(11)? + number(12)?) / TICKS_PER_SECOND,
         threads: number(17)?,
         started: number(19)? / TICKS_PER_SECOND,

@@ -30,21 +30,30 @@ pub(super) fn trim_soon() {
     let Some((budget, _)) = next().take_if(|(_, at)| *at <= Instant::now()) else { return };
     tokio::task::spawn_blocking(move || {
         let began = Instant::now();
-        trim_above(budget / 100 * TRIMS_FROM_PERCENT);
+        if own_resident_bytes() > budget / 100 * TRIMS_FROM_PERCENT {
+            trim();
+        }
         next().get_or_insert((budget, began + PAUSE_MIN.max(PAUSE_TIMES * began.elapsed())));
     });
 }
 
+/// The resident set of a process in bytes, from its file `status` in `/proc`. A zombie has none.
+pub(crate) fn resident_bytes(status: &str) -> Option<usize> {
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"))?;
+    line.trim().parse::<usize>().ok()?.checked_mul(1_024)
+}
+
+fn own_resident_bytes() -> usize {
+    let status = std::fs::read_to_string("/proc/self/status");
+    status.ok().as_deref().and_then(resident_bytes).unwrap_or(0)
+}
+
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
-fn trim_above(bytes: usize) {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"));
-    if line.and_then(|it| it.trim().parse::<usize>().ok()).is_some_and(|kib| kib > bytes >> 10) {
-        // SAFETY: it takes the allocator's locks, and touches only memory that is free.
-        unsafe { libc::malloc_trim(0) };
-    }
+fn trim() {
+    // SAFETY: it takes the allocator's locks, and touches only memory that is free.
+    unsafe { libc::malloc_trim(0) };
 }
 
 /// Other allocators have no such call.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-const fn trim_above(_: usize) {}
+const fn trim() {}

@@ -1,6 +1,6 @@
 //! The drivers of a job's process: clock, files, checkpoint store, and the I/O of connectors.
 
-pub(super) mod allocator;
+pub(crate) mod allocator;
 pub(super) mod questions;
 pub mod store;
 pub(crate) mod transport;
