@@ -42,7 +42,11 @@ impl<F: Faults> Executor<F> {
         }
         let largest = (0..held.len()).max_by_key(|place| held[*place]).unwrap_or(0);
         let advice = self.advice_on_order();
+        let key = self.tasks[largest].task.oversized_key();
         let info = self.tasks[largest].task.info();
+        if let Some(key) = key {
+            return self.stop(info.task, info.attempt, format!("{}: {key}", info.uid), fx);
+        }
         let reason = format!(
             "the memory budget of this executor, {} MiB, is used up: {} holds {} MiB; give the job \
              more with --memory, and start it again: it continues with its state. On a cluster, \
@@ -66,6 +70,16 @@ impl<F: Faults> Executor<F> {
                      MiB. The job goes on more slowly, and reads keys from the checkpoint store \
                      when it needs them. For full speed, give it more with --memory{advice}",
                     self.memory >> 20
+                );
+                fx.push(Effect::Notice(Notice { level: Level::Warning, text }));
+            }
+            if let Some(bytes) = self.tasks[place].task.take_thrashing() {
+                let text = format!(
+                    "{} is slow because it loads large keys again and again, of about {} KiB each: \
+                     a record needs all state of its key in memory. Give the job more with \
+                     --memory, or choose a key with more values",
+                    self.task_name(place).unwrap_or_default(),
+                    bytes >> 10
                 );
                 fx.push(Effect::Notice(Notice { level: Level::Warning, text }));
             }

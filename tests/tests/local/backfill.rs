@@ -102,6 +102,31 @@ fn a_join_of_sorted_files_stores_little_even_for_ten_times_the_input() {
 }
 
 #[test]
+fn a_join_of_one_key_whose_history_is_unsorted_and_larger_than_the_memory_is_right() {
+    let (room, rows, text) =
+        (Room::new(BACKFILL), gear_tests::size(4_000, 40_000), "x".repeat(1_000));
+    for (side, factor) in [("views", 7_919), ("clicks", 6_007)] {
+        let line = |row: u64| format!("{}\tone\t{text}\n", BEGIN + row * factor % rows * 10);
+        room.write(side, (0..rows).map(line).collect::<String>());
+    }
+    let (ended, _) = run(&room, "clicks views --bound 1000000 --parallelism 1 --memory 4M");
+    let _ = ended.ok().says(&["does not fit into the memory"]);
+    assert_eq!(room.lines("out").len() as u64, rows);
+}
+
+#[test]
+fn a_job_that_loads_large_keys_again_and_again_says_so() {
+    let room = Room::new(BACKFILL);
+    let line =
+        |row: u64| format!("{}\t{}\n", BEGIN + row, format!("{:02}", row % 40).repeat(70_000));
+    room.write("log", (0..240).map(line).collect::<String>());
+    let ended = run(&room, "log --parallelism 1 --memory 6M").0.ok();
+    assert_eq!(ended.err.matches("loads large keys again and again").count(), 1, "{}", ended.err);
+    let sessions = room.lines("out");
+    assert!(sessions.len() == 40 && sessions.iter().all(|line| line.ends_with(" 6")));
+}
+
+#[test]
 fn a_file_waits_for_a_pipe_that_stalls() {
     const ROWS: u64 = 200_000;
     let room = Room::new(BACKFILL);

@@ -13,6 +13,9 @@ use crate::fault::Fault;
 use crate::flow::state::layers::{Answer, Covers, Read};
 use crate::time::EventTime;
 
+/// A key of this many bytes takes as long to load as hundreds of usual ones.
+const LARGE_KEY_BYTES: usize = 128 << 10;
+
 impl Layered {
     /// The operator has nothing due. Decides what has to happen before its next record, watermark
     /// or barrier.
@@ -129,7 +132,12 @@ impl Layered {
         let keys = entries.chunk_by(|one, next| one.hash == next.hash);
         let stored = keys.map(|of_key| of_key.iter().map(|entry| entry.bytes.len()).sum()).max();
         let grown = cx.logic.state_bytes().saturating_sub(before);
-        self.largest_key = self.largest_key.max(grown.min(stored.unwrap_or(0)));
+        let key = grown.min(stored.unwrap_or(0));
+        self.largest_key = self.largest_key.max(key);
+        if key >= LARGE_KEY_BYTES && self.has_evicted && matches!(answer.covers(), Covers::Keys(_))
+        {
+            self.large_loads = (self.large_loads.0 + 1, self.large_loads.1.saturating_add(key));
+        }
         Ok(())
     }
 

@@ -1,19 +1,23 @@
 //! How a task keeps its state within its share of the memory, and when it loads all of it.
 
 use alloc::format;
+use alloc::string::String;
 
 use super::super::error::TaskError;
 use super::{Context, Layered, Next};
 use crate::fault::Fault;
 
-fn too_large(key: usize, budget: usize) -> TaskError {
-    TaskError::lasting(format!(
-        "the state of one of its keys has {} MiB, which is more than half of the memory budget of \
-         its executor, {} MiB; all state of a key has to be in memory at once: give the job more \
-         with --memory and start it again, or divide the key",
-        key >> 20,
-        budget >> 20
-    ))
+/// Why a job stops that has a key of this size, and is short of memory; none if it can go on.
+pub(super) fn too_large(key: usize, budget: usize) -> Option<String> {
+    (budget > 0 && key > budget / 2).then(|| {
+        format!(
+            "the state of one of its keys has {} MiB, which is more than half of the memory budget \
+             of its executor, {} MiB; all state of a key has to be in memory at once: give the job \
+             more with --memory and start it again, or divide the key",
+            key >> 20,
+            budget >> 20
+        )
+    })
 }
 
 impl Layered {
@@ -34,8 +38,8 @@ impl Layered {
         if used <= limits.share {
             return Ok(None);
         }
-        if cx.budget > 0 && largest_key > cx.budget / 2 {
-            return Err(too_large(largest_key, cx.budget));
+        if let Some(reason) = too_large(largest_key, cx.budget) {
+            return Err(TaskError::lasting(reason));
         }
         if let Some(cut) = &self.cut {
             return Ok((used > cut.allows(cx)).then_some(Next::Waits));
@@ -47,11 +51,6 @@ impl Layered {
         if self.sweep(is_urgent, cx) {
             self.has_worked = true;
             return Ok(is_urgent.then_some(Next::Again));
-        }
-        // Just one key is left.
-        let left = cx.logic.state_bytes();
-        if cx.budget > 0 && left > cx.budget - cx.budget / 8 && cx.cache().entries() > 0 {
-            return Err(too_large(left, cx.budget));
         }
         // Only what the store has not confirmed can still go.
         self.is_exhausted = cx.uploads.is_idle();

@@ -47,6 +47,8 @@ pub(super) struct Large {
     waited: Blocked,
     /// The user knows that the state does not fit.
     has_told: bool,
+    /// The user knows that large keys make the job slow.
+    has_told_keys: bool,
     /// A seeded bug.
     bug: Option<Fault>,
 }
@@ -85,6 +87,8 @@ struct Layered {
     is_exhausted: bool,
     /// The most bytes that a cut or a load has had for one key since the memory was last checked.
     largest_key: usize,
+    /// The loads of a large key since the first eviction, and the bytes of these keys.
+    large_loads: (usize, usize),
     /// Keys that were loaded for records and wakes.
     loads: u64,
     /// What the records have needed in the last step, if it has come that far.
@@ -180,6 +184,7 @@ impl Layered {
             has_evicted: false,
             is_exhausted: false,
             largest_key: 0,
+            large_loads: (0, 0),
             loads: 0,
             last_next: None,
             has_worked: false,
@@ -220,6 +225,7 @@ impl Large {
             uploads: Uploads::new(),
             waited: Blocked::default(),
             has_told: false,
+            has_told_keys: false,
             bug: Fault::OF_LAYERS.into_iter().find(|bug| F::has(*bug)),
         }
     }

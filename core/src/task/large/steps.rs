@@ -8,6 +8,7 @@ use super::super::error::TaskError;
 use super::super::{Phase, Task, Turn, World};
 use super::import::Import;
 use super::limits::Limits;
+use super::memory::too_large;
 use super::writes::Barrier;
 use super::{Context, Layered, Moment, Next};
 use crate::api::ConnectorFigure;
@@ -22,6 +23,8 @@ use crate::time::{Time, WallTime};
 
 /// The filters of the parts take at most this fraction of the task's memory.
 const FILTERS_IN_SHARE: usize = 3;
+/// After this many loads of large keys, the job names them as the reason why it is slow.
+const LARGE_LOADS_MAX: usize = 100;
 
 /// The state changes to layers. Its tables stay, and the next cut has all of their entries.
 fn begin_layers(at: Moment, cx: &mut Context<'_>) -> Layered {
@@ -59,6 +62,21 @@ impl<F: Faults> Task<F> {
     pub(crate) fn take_outgrown(&mut self) -> bool {
         let has_evicted = self.large.layered.as_ref().is_some_and(|layered| layered.has_evicted);
         has_evicted && !core::mem::replace(&mut self.large.has_told, true)
+    }
+
+    /// The size of a key, once, if the task has had to load many large ones since then.
+    pub(crate) fn take_thrashing(&mut self) -> Option<usize> {
+        let (count, bytes) = self.large.layered.as_ref()?.large_loads;
+        let is_news =
+            count >= LARGE_LOADS_MAX && !core::mem::replace(&mut self.large.has_told_keys, true);
+        is_news.then(|| bytes / count)
+    }
+
+    /// Why the memory is used up, if the reason is the one key that the task cannot evict.
+    pub(crate) fn oversized_key(&mut self) -> Option<String> {
+        self.large.layered.as_ref().filter(|layered| layered.is_exhausted)?;
+        self.logic.cache().filter(|cache| cache.entries() > 0)?;
+        too_large(self.logic.state_bytes(), self.large.budget)
     }
 
     /// The task's state may take `share` bytes of its executor's `budget`.
