@@ -395,6 +395,11 @@ where
     }
 
     fn open_window(&self) -> Option<(EventTime, Option<u64>)> {
+        if self.store.is_layered() {
+            // If a lateness ends first, this gives the window that is open by then.
+            let windows = self.spans.holding(EventTime(self.store.next_wake_in_layers()?.0 - 1));
+            return Some((windows.last()?.end, None));
+        }
         let open = self.store.windows().find_map(|(start, keys)| {
             let end = self.spans.starting(start).end;
             (end > self.store.clocks().now() && keys > 0).then_some((end, keys))

@@ -161,6 +161,14 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
         self.storage.windows().map(|(start, window)| (start, self.storage.keys(window)))
     }
 
+    /// The earliest wake of a pane in layers that is known without a read.
+    pub(crate) fn next_wake_in_layers(&self) -> Option<EventTime> {
+        // The horizon is just after the clock while a part's wakes are unread.
+        let known = self.clocks.now().0.saturating_add(2)..i64::MAX;
+        let absent = self.residents.divides_keys().then_some(self.residents.horizon);
+        self.next_wake().into_iter().chain(absent).filter(|at| known.contains(&at.0)).min()
+    }
+
     /// Gives the next panes of a window to `each`. Returns true after the last ones; until then the
     /// operator has to go on with this window.
     #[inline]
