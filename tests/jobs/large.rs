@@ -1,12 +1,18 @@
 //! A job with as much keyed state as a test asks for. At its end, it writes a digest of all keys,
 //! which `gear_tests::chaos::large` computes without Gear.
 
+use std::fs::File;
+use std::io::Write as _;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::UNIX_EPOCH;
 
 use gear_node::prelude::*;
 
 /// The number of lines of the digest.
 const BUCKETS: u64 = 64;
+/// Milliseconds between two signs of life.
+const BEAT: u64 = 10;
 
 #[derive(clap::Args, Clone, Debug)]
 struct Options {
@@ -34,6 +40,10 @@ struct Options {
     #[arg(long)]
     hold: bool,
 
+    /// File for the times at which records have reached their state, in milliseconds since 1970
+    #[arg(long)]
+    beats: String,
+
     /// Folder for the output
     #[arg(long)]
     out: String,
@@ -47,8 +57,19 @@ const fn mix(number: u64) -> u64 {
     spread ^ (spread >> 32)
 }
 
+/// Output appears only with an epoch, which would hide how long a task has stood still.
+fn beat(path: &str) {
+    static LAST: AtomicU64 = AtomicU64::new(0);
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+    if LAST.swap(now / BEAT, Ordering::Relaxed) != now / BEAT {
+        let file = File::options().create(true).append(true).open(path);
+        file.and_then(|mut it| it.write_all(format!("{now}\n").as_bytes()))
+            .expect("it is writable");
+    }
+}
+
 fn job(app: &mut App<Options>) -> Result<()> {
-    let Options { keys, records, rate, text_bytes, step, hold, out } = app.options().clone();
+    let Options { keys, records, rate, text_bytes, step, hold, beats, out } = app.options().clone();
     let text = move |key: u64| format!("{:08x}", key as u32).repeat(text_bytes / 8);
     let ticks = generate::from_fn(if hold { u64::MAX } else { 0 }, 1, |_| u64::MAX).rate(1);
     let ticks = app.source("ticks", ticks);
@@ -71,6 +92,7 @@ fn job(app: &mut App<Options>) -> Result<()> {
         "values",
         Value::default(),
         move |(count, sum, kept): &mut Value, (key, number)| {
+            beat(&beats);
             if *count == 0 {
                 *kept = text(key);
             }

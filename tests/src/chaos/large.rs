@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use gear_core::control::{AppOutcome, AppStatus, Reply, Request};
 
@@ -208,6 +208,7 @@ impl Run<'_> {
             format!("--rate={}", large.records() / SECONDS_MIN),
             format!("--text-bytes={}", large.text_bytes),
             format!("--step={}", large.step()),
+            format!("--beats={}", self.cluster.path("beats").display()),
             format!("--out={}", self.out.display()),
             format!("--epoch-interval={epoch_interval}"),
             "--parallelism=1".to_owned(),
@@ -268,6 +269,7 @@ impl Run<'_> {
 
     fn disturb(&mut self, event: Event) {
         let (steps, began) = (self.steps(), Instant::now());
+        let since = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
         match event {
             Event::Kill(role) => self.processes(role).into_iter().for_each(kill),
             Event::KillNodes => {
@@ -287,7 +289,20 @@ impl Run<'_> {
         // The first may have been under way.
         self.wait_for_epochs(2);
         let took = began.elapsed().as_secs_f64();
-        self.tell(&format!("{event} at step {steps}; two more epochs after {took:.1} s"));
+        self.wait_for_steps(STEPS.min(self.steps() + 1));
+        let pause = self.longest_pause(since);
+        self.tell(&format!(
+            "{event} at step {steps}: no record for {pause} ms, two more epochs after {took:.1} s"
+        ));
+    }
+
+    /// The longest time in which no record has reached its state, in milliseconds.
+    fn longest_pause(&self, since: u128) -> u128 {
+        let text = fs::read_to_string(self.cluster.path("beats")).expect("the job has had records");
+        let beats = text.lines().flat_map(str::parse).filter(|at| *at > since);
+        let mut beats: Vec<u128> = beats.chain([since]).collect();
+        beats.sort_unstable();
+        beats.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(0)
     }
 
     fn update(&mut self, holds: bool, epoch_interval: &str) {
