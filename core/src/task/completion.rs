@@ -162,7 +162,11 @@ impl<F: Faults> Task<F> {
         if !object.is_intact(&bytes) {
             return Err(damaged(&object, "is not what was written"));
         }
-        let unreadable = |error: SnapshotError| damaged(&object, &error.to_string());
+        let unreadable = |error| match error {
+            // A backup would have the same format.
+            SnapshotError::Version { .. } => format!("{} cannot be read: {error}", object.name),
+            _ => damaged(&object, &error.to_string()),
+        };
         let head =
             is_layered(&bytes).then(|| Head::decode(&bytes)).transpose().map_err(unreadable)?;
         let meta = {

@@ -2,16 +2,21 @@
 
 use std::cell::Cell;
 
+use gear_core::api::window::WINDOW_END;
 use gear_core::api::{Owned, Record, Window};
 use gear_core::dsl::{Stream, Tumbling};
-use gear_core::flow::state::layers::{is_layered, is_part};
+use gear_core::flow::state::layers::{LAYERS_VERSION, is_layered, is_part};
 use gear_core::host::{Fault, Faults, Rare};
-use gear_core::time::Duration;
+use gear_core::time::{Duration, WallTime};
+use proptest::collection::vec;
+use proptest::prelude::*;
 
-use crate::rig::{Plane, Rig, drain, restore};
+use crate::rig::{Plane, Restore, Rig, drain, restore};
 
 const KEYS: u64 = 40;
 const HISTORY: i64 = 2_000;
+/// A time to live, in microseconds.
+const SPAN: i64 = 20;
 
 thread_local! {
     /// Which of the rare limits a new task has; none for the usual ones.
@@ -72,6 +77,12 @@ fn windows() -> Plane {
     Plane::of(true, |numbers: Stream<u64>| {
         let windows = numbers.key_by(|key| *key).window(Tumbling::of(Duration::from_micros(10)));
         windows.count("s").sink("out", drain());
+    })
+}
+
+fn sorted() -> Plane {
+    Plane::of(true, |numbers: Stream<u64>| {
+        numbers.key_by(|key| *key).in_order("s").sink("out", drain());
     })
 }
 
@@ -187,11 +198,8 @@ fn history_of_one_key<T: Owned>(plane: &Plane) -> Vec<i64> {
 
 #[test]
 fn the_history_of_one_key_leaves_the_memory_and_comes_back_in_order() {
-    let sorted = Plane::of(true, |numbers: Stream<u64>| {
-        numbers.key_by(|key| *key).in_order("s").sink("out", drain());
-    });
     let all: Vec<i64> = (0..HISTORY).collect();
-    assert_eq!(history_of_one_key::<u64>(&sorted), all);
+    assert_eq!(history_of_one_key::<u64>(&sorted()), all);
     assert_eq!(history_of_one_key::<(u64, Window, u64)>(&windows()), all);
 }
 
@@ -234,4 +242,141 @@ fn values_of_an_earlier_type_are_converted_although_they_do_not_fit() {
     let mut sums: Vec<(u64, Sum)> = third.records(0).into_iter().map(|(_, sum)| sum).collect();
     sums.sort_by_key(|(key, _)| *key);
     assert_eq!(sums, (0..KEYS).map(|key| (key, Sum(2 * key, true))).collect::<Vec<_>>());
+}
+
+fn figure(rig: &mut Rig, name: &str) -> Option<u64> {
+    rig.task.connector_figures().iter().find(|it| it.name == name).map(|it| it.value)
+}
+
+#[test]
+fn a_task_says_for_which_window_it_waits_although_that_is_not_in_memory() {
+    three_keys();
+    let mut rig = windows().task("s", 1);
+    give_all(&mut rig, |_| 5_000_000);
+    give_all(&mut rig, |_| 9_000_000);
+    assert_eq!(figure(&mut rig, WINDOW_END), Some(5));
+    rig.watermark(0, 6_000_000);
+    rig.settle();
+    assert_eq!(figure(&mut rig, WINDOW_END), Some(9));
+}
+
+fn distinct(timed: bool) -> Plane {
+    Plane::of(timed, |numbers: Stream<u64>| {
+        let keyed = numbers.key_by(|key| *key).time_to_live(Duration::from_micros(SPAN as u64));
+        keyed.distinct("s").sink("out", drain());
+    })
+}
+
+fn advance(rig: &mut Rig, timed: bool, to: i64) {
+    if timed {
+        rig.watermark(0, to);
+    } else {
+        rig.wall = WallTime(to);
+    }
+    rig.settle();
+}
+
+#[test]
+fn keys_of_distinct_expire_without_a_load_also_if_no_others_come() {
+    three_keys();
+    for timed in [true, false] {
+        let mut rig = distinct(timed).task("s", 1);
+        give_all(&mut rig, |_| 0);
+        commit(&mut rig, 1);
+        let (loads, stored) = (figure(&mut rig, "state_loads"), rig.snapshots[&1].chain.len());
+        for epoch in 2..10 {
+            advance(&mut rig, timed, epoch as i64 * SPAN);
+            commit(&mut rig, epoch);
+            assert_eq!(figure(&mut rig, "state_loads"), loads);
+        }
+        assert!(stored > 2 && rig.snapshots[&9].chain.len() == 1, "{:?}", rig.snapshots[&9]);
+    }
+}
+
+/// How far the clock advances, records with their distance from it, and whether the task then goes
+/// on (0), takes a snapshot (1 and 2), or starts from that (3).
+type Round = (i64, Vec<(i64, u64)>, u8);
+
+/// What `distinct` passes in each round.
+fn passed(limits: Option<usize>, timed: bool, rounds: &[Round]) -> Vec<Vec<(i64, u64)>> {
+    LIMITS.set(limits);
+    let (plane, mut now, mut epoch, mut all) = (distinct(timed), 0, 0, Vec::new());
+    let mut rig = plane.task("s", 1);
+    for (step, records, then) in rounds {
+        now += step;
+        advance(&mut rig, timed, now);
+        for (distance, key) in records {
+            rig.batch::<u64>(0, &[(now + distance, *key)]);
+            rig.settle();
+        }
+        all.push(rig.records::<u64>(0));
+        if *then > 0 {
+            epoch += 1;
+            commit(&mut rig, epoch);
+        }
+        if *then == 3 {
+            rig = plane.start("s", 1, Restore { wall: rig.wall, ..restore(epoch, &[&rig]) });
+        }
+    }
+    rig.end();
+    assert_eq!(rig.failed, None);
+    all.push(rig.records(0));
+    all.iter_mut().for_each(|records| records.sort_unstable());
+    all
+}
+
+fn rounds() -> impl Strategy<Value = Vec<Round>> {
+    let step = prop_oneof![6 => 1..SPAN / 2, 1 => 1..5 * SPAN];
+    let distance = prop_oneof![2 => 0..SPAN / 4, 1 => -5 * SPAN..3 * SPAN];
+    vec((step, vec((distance, 0..12_u64), 0..6), 0..4_u8), 30)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(50))]
+    #[test]
+    fn distinct_passes_the_same_at_the_same_time_whatever_its_memory(
+        timed in prop::bool::weighted(0.8),
+        limits in 0..2_usize,
+        rounds in rounds(),
+    ) {
+        prop_assert_eq!(passed(Some(limits), timed, &rounds), passed(None, timed, &rounds));
+    }
+}
+
+/// A snapshot in layers, with keys of different times.
+fn stored(plane: &Plane) -> Restore {
+    always_in_layers();
+    let mut rig = plane.task("s", 1);
+    give_all(&mut rig, |key| 1_000 * key as i64);
+    commit(&mut rig, 1);
+    assert!(has_layers(&rig, 1));
+    restore(1, &[&rig])
+}
+
+/// Other hashes, periods or filters would find no key in the parts that users have.
+#[test]
+fn the_bytes_of_layers_change_only_with_their_version() {
+    let digests = [counts(), sorted(), distinct(true)].map(|plane| {
+        stored(&plane).store.values().fold(0, |crc, bytes| crc32c::crc32c_append(crc, bytes))
+    });
+    assert_eq!(
+        (LAYERS_VERSION, digests),
+        (4, [2_411_648_691, 419_058_867, 687_258_366]),
+        "see docs/internals/formats.md"
+    );
+}
+
+#[test]
+fn layers_of_another_version_are_refused() {
+    for version in [3, LAYERS_VERSION as u8 + 1] {
+        let mut stored = stored(&counts());
+        for object in &mut stored.snapshots[0].chain {
+            let bytes = stored.store.get_mut(&object.name).expect("it is stored");
+            bytes[4] = version;
+            object.crc = crc32c::crc32c(bytes);
+        }
+        let error = counts().start("s", 1, stored).failed.expect("it is refused");
+        assert!(error.contains(&format!("has format version {version}, ")), "{error}");
+        assert!(error.ends_with("use the program that wrote it"), "{error}");
+    }
 }

@@ -110,6 +110,17 @@ pub struct States {
     /// Their names, each with its kind and its type.
     pub(crate) declared: Vec<(String, String)>,
     types: Vec<DeclaredType>,
+    pub(crate) lifetime: Option<Lifetime>,
+}
+
+/// When the quiet timers of an operator forget a key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Lifetime {
+    /// The number of the state with the time of the key's last record.
+    pub(crate) last: u16,
+    /// The time to live, in microseconds.
+    pub(crate) span: i64,
+    pub(crate) is_wall: bool,
 }
 
 /// The kind of a state that an operator had in an earlier version.
@@ -269,7 +280,7 @@ macro_rules! handle {
         $(#[$doc])*
         #[derive(Debug)]
         pub struct $name<$($param),+> {
-            id: u16,
+            pub(crate) id: u16,
             types: PhantomData<fn() -> ($($param,)+)>,
         }
 
@@ -310,6 +321,8 @@ pub(crate) trait KeyedStates {
     fn append(&mut self, state: u16, field: &[u8], bytes: &[u8]);
     fn remove(&mut self, state: u16, field: &[u8]);
     fn set_timer(&mut self, timer: Timer);
+    /// For a timer that only forgets state. A key is not loaded for it.
+    fn set_quiet_timer(&mut self, timer: Timer);
     fn clear_timer(&mut self, timer: Timer);
 }
 
@@ -324,6 +337,8 @@ pub struct ProcessContext<'a, O: Record, S: Record> {
     pub watermark: EventTime,
     /// The wall-clock time.
     pub wall: WallTime,
+    /// The watermark that has made the timer at hand due. A quiet one can run much later.
+    pub(crate) due_since: EventTime,
     pub(crate) states: &'a mut dyn KeyedStates,
     pub(crate) emit: &'a mut dyn FnMut(EventTime, O::View<'_>),
     pub(crate) side: &'a mut dyn FnMut(EventTime, S::View<'_>),

@@ -25,6 +25,8 @@ impl KeyedStates for OneKey {
 
     fn set_timer(&mut self, _: Timer) {}
 
+    fn set_quiet_timer(&mut self, _: Timer) {}
+
     fn clear_timer(&mut self, _: Timer) {}
 }
 
@@ -33,6 +35,7 @@ fn call(states: &mut OneKey, f: impl FnOnce(&mut ProcessContext<'_, (), ()>)) {
         at: EventTime::MIN,
         watermark: EventTime::MIN,
         wall: WallTime(0),
+        due_since: EventTime::MIN,
         states,
         emit: &mut |_, ()| {},
         side: &mut |_, ()| {},

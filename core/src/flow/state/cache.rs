@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use super::SnapshotReader;
 use super::group::{Change, Group, Slot};
 use super::layers::{Encoded, Entry, Unsorted};
+use super::lazy_expiry::LazyExpiry;
 use super::residents::{Residents, Swept};
 use super::scan::Scan;
 use super::table::{EntryId, Table};
@@ -19,11 +20,14 @@ use crate::time::EventTime;
 /// The keyed store of an operator, as the task drives it while the state is in layers.
 ///
 /// A *cut* writes what has changed since the cut before. Whatever moves or removes entries is only
-/// called while the operator has nothing due, and no cut is under way.
+/// called while the operator has nothing due up to the horizon, and no cut is under way.
 #[allow(clippy::missing_errors_doc, reason = "an error is always a malformed entry")]
 pub trait Cache {
     /// Which keys are in memory.
     fn residents(&mut self) -> &mut Residents;
+
+    /// Some if keys expire without being loaded.
+    fn lazy_expiry(&mut self) -> Option<&mut LazyExpiry>;
 
     /// The event time of the task, and the latest one that was reached for any of its keys.
     fn event_times(&self) -> (EventTime, EventTime);

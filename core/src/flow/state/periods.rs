@@ -30,8 +30,9 @@ impl Periods {
     /// For records that need the entries of a single time. They reach from 1828 to 2112.
     pub(crate) const SHORT: Self = Self(128);
 
+    /// Shorter ones than [`Self::SHORT`] would not reach the present.
     pub(crate) fn of(length: Duration) -> Self {
-        if micros(length) == 0 { Self::SHORT } else { Self(micros(length)) }
+        Self(micros(length).max(Self::SHORT.0))
     }
 
     /// The hash in layers of the entries that a key has for this time.
@@ -48,11 +49,12 @@ mod tests {
 
     #[test]
     fn the_periods_of_a_key_are_in_order_and_in_its_group_also_at_the_edges() {
+        let shortest = Periods::of(Duration::from_micros(1));
         let times = [i64::MIN, -1, 0, 128, 1_800_000_000_000_000, i64::MAX];
         for groups in [1, 3, 1_000, KEY_GROUPS_MAX] {
             let edge = u64::MAX / u64::from(groups);
             for key in [0, edge - COUNT, edge - 1, edge, edge.wrapping_add(1), u64::MAX] {
-                let hashes = times.map(|at| Periods::SHORT.hash(key, EventTime(at), groups));
+                let hashes = times.map(|at| shortest.hash(key, EventTime(at), groups));
                 assert!(hashes.is_sorted_by(|one, next| one < next), "{hashes:?}");
                 assert!(hashes.iter().all(|it| key_group(*it, groups) == key_group(key, groups)));
                 assert_eq!(hashes_of_key(key, groups), (hashes[0], hashes[5]));

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use crate::api::conversion::Conversion;
 use crate::api::key::Key;
+use crate::api::process::Lifetime;
 use crate::api::record::Malformed;
 use crate::api::state::State;
 use crate::flow::logic::{Captured, SnapshotOrder};
@@ -121,6 +122,11 @@ pub(crate) trait Format<K: Key, V>: Send {
     /// Some if layers keep the entries of a key apart by [`Self::time`]. What is due for an entry
     /// must then need no other one.
     fn periods(&self) -> Option<Periods> {
+        None
+    }
+
+    /// Some if the operator has quiet timers.
+    fn lifetime(&self) -> Option<Lifetime> {
         None
     }
 

@@ -39,6 +39,7 @@ pub(super) struct Import {
 impl Layered {
     /// Takes a step of the import. None unless the task is importing.
     pub(super) fn import(&mut self, cx: &mut Context<'_>) -> Result<Option<Next>, TaskError> {
+        let is_behind = self.import.is_some() && self.is_behind_with_merges(cx);
         let Some(import) = &mut self.import else { return Ok(None) };
         if self.cut.is_some() {
             return Ok(Some(Next::Waits));
@@ -49,7 +50,7 @@ impl Layered {
             self.import.take_if(|import| import.has_all);
             return Ok(Some(Next::Again));
         }
-        if self.layers.count() > cx.limits.merging.most {
+        if is_behind {
             return Ok(Some(Next::Waits));
         }
         let slice = cx.limits.slice;

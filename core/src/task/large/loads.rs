@@ -64,7 +64,7 @@ impl Layered {
             let wanted: Vec<u64> = residents.wanted().take(self.keys_at_once).collect();
             return Ok(self.load_keys(&wanted, cx));
         }
-        if !at.rests && self.layers.count() > cx.limits.merging.most {
+        if !at.rests && self.is_behind_with_merges(cx) {
             return Ok(Next::Waits);
         }
         if !at.rests && !self.load.is_open() && self.may_fit(cx) {

@@ -31,6 +31,9 @@ impl Large {
         heads.groups.push(head.groups.clone());
         heads.done = [EVENT, WALL].map(|clock| heads.done[clock].min(head.done[clock]));
         heads.types = core::mem::take(&mut head.snapshot);
+        if let Some(expiry) = cache.lazy_expiry() {
+            expiry.watermarks = core::mem::take(&mut head.watermarks);
+        }
         let own = cache.residents().all_hashes();
         heads.layers.restore(head, own);
         if self.bug == Some(Fault::IgnorePartRange) {

@@ -10,6 +10,8 @@ use crate::time::EventTime;
 impl Layered {
     /// Forgets the wakes that have run: the operator has done what was due up to the horizon.
     pub(super) fn pass_wakes(&mut self, cx: &mut Context<'_>) {
+        let (now, _) = cx.cache().event_times();
+        cx.cache().lazy_expiry().into_iter().for_each(|expiry| expiry.advance(now));
         let residents = cx.cache().residents();
         let horizon = residents.horizon.0;
         self.woken.retain(|(at, hash)| *at > horizon || !residents.has(*hash));
@@ -62,7 +64,9 @@ impl Layered {
         }
         let residents = cx.cache().residents();
         let hashes = self.woken.iter().map(|(_, hash)| *hash);
-        let absent: Vec<u64> = hashes.filter(|hash| !residents.has(*hash)).collect();
+        let absent = hashes.filter(|hash| !residents.has(*hash));
+        let most = if self.load.is_open() { 1 } else { usize::MAX };
+        let absent: Vec<u64> = absent.take(most).collect();
         Some(if absent.is_empty() { Next::Again } else { self.load_keys(&absent, cx) })
     }
 }

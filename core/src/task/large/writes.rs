@@ -10,7 +10,9 @@ use super::reading::{Reading, unreadable};
 use super::{Context, Layered};
 use crate::api::sink::ObjectRef;
 use crate::fault::Fault;
-use crate::flow::state::layers::{ByClock, Covers, Entry, LayerId, Layers, PartWriter, Unsorted};
+use crate::flow::state::layers::{
+    ByClock, Covers, Entry, LayerId, Layers, PartWriter, Unsorted, WALL,
+};
 use crate::id::Epoch;
 
 /// Each merge takes the layers that have come since the one before began. The second can last for
@@ -41,6 +43,7 @@ pub(super) struct Barrier {
     pub(super) epoch: Epoch,
     pub(super) snapshot: Vec<u8>,
     pub(super) done: ByClock<i64>,
+    pub(super) watermarks: Vec<i64>,
 }
 
 /// The last head, which also serves later epochs if nothing changes.
@@ -71,7 +74,7 @@ impl Cut {
     fn complete_part(&mut self, layers: &mut Layers, cx: &mut Context<'_>) {
         if let Some(part) = self.writer.finish(self.is_oldest, cx.limits.lengths) {
             let epoch = self.barrier.as_ref().map_or_else(|| cx.next_epoch(), |it| it.epoch);
-            let added = layers.add((self.layer, None), cx.uploads.name(epoch, cx.snapshots), part);
+            let added = layers.add(self.layer, cx.uploads.name(epoch, cx.snapshots), part);
             cx.uploads.put_part(added, cx.snapshots.token());
         }
     }
@@ -95,6 +98,10 @@ impl Layered {
 
     pub(super) fn begin_cut(&mut self, barrier: Option<Barrier>, cx: &mut Context<'_>) {
         cx.cache().begin_cut(core::mem::take(&mut self.needs_full));
+        let clocks = [cx.cache().event_times().0.0, self.layers.done()[WALL]];
+        if let Some(expiry) = cx.cache().lazy_expiry().filter(|_| self.import.is_none()) {
+            expiry.begin_cut(clocks);
+        }
         let (is_oldest, layer) = (self.layers.count() == 0, self.layers.new_layer());
         let (writer, group) = (PartWriter::default(), Unsorted::default());
         let (groups, entries, used_before) = (0, 0, self.used(cx));
@@ -171,7 +178,8 @@ impl Layered {
         }
     }
 
-    fn write_head(&mut self, Barrier { epoch, snapshot, mut done }: Barrier, cx: &mut Context<'_>) {
+    fn write_head(&mut self, barrier: Barrier, cx: &mut Context<'_>) {
+        let Barrier { epoch, snapshot, mut done, watermarks } = barrier;
         if cx.has(Fault::HeadAfterBarrier) {
             done = self.layers.done();
         }
@@ -184,7 +192,7 @@ impl Layered {
             last.content == content && last.done.iter().zip(done).all(|(last, done)| *last <= done)
         };
         let last = self.last_head.take().filter(serves).unwrap_or_else(|| {
-            let bytes = self.layers.head(cx.cache().residents().own(), snapshot, done);
+            let bytes = self.layers.head(cx.cache().residents().own(), snapshot, done, watermarks);
             let (name, crc) = (cx.snapshots.name(epoch), crc32c::crc32c(&bytes));
             let object = ObjectRef { name: name.clone(), len: bytes.len() as u64, crc };
             cx.uploads.put(name, bytes.into(), cx.snapshots.token());
@@ -196,21 +204,35 @@ impl Layered {
         self.last_head = Some(last);
     }
 
-    fn merge_some(&mut self, is_whole: bool, cx: &mut Context<'_>) -> Result<bool, TaskError> {
+    pub(super) fn is_behind_with_merges(&self, cx: &Context<'_>) -> bool {
+        self.layers.stalls_writes(self.merges.iter().map(|(merge, _)| merge), cx.limits.merging)
+    }
+
+    fn begin_merge_if_due(&mut self, is_whole: bool, cx: &mut Context<'_>) {
         let (limits, may_all) = (cx.limits, !self.prefers_full_cut(cx));
         let is_due = !is_whole
             || self.layers.count() >= limits.merges_whole_from
             || may_all && self.layers.has_changed_by(100);
-        let running = self.merges.iter().map(|(merge, _)| merge);
-        if is_due
-            && self.merges.len() < MERGES_MAX
-            && let Some(merge) = self.layers.next_merge(running, limits.merging, may_all)
-        {
-            // A merge of all layers takes over from the others.
-            self.merges.retain(|_| !merge.has_oldest);
-            self.merges.push((merge, Reading::new()));
+        if !is_due || self.merges.len() >= MERGES_MAX {
+            return;
         }
-        let mut has_worked = false;
+        let has_expired = !is_whole && cx.cache().lazy_expiry().is_some_and(|it| it.wants_merge());
+        let wants_all = has_expired || may_all && self.layers.has_changed_by(50);
+        let running = self.merges.iter().map(|(merge, _)| merge);
+        let Some(merge) = self.layers.next_merge(running, limits.merging, wants_all) else {
+            return;
+        };
+        if merge.has_oldest {
+            // A merge of all layers takes over from the others.
+            self.merges.clear();
+            cx.cache().lazy_expiry().into_iter().for_each(|expiry| expiry.begin_merge());
+        }
+        self.merges.push((merge, Reading::new()));
+    }
+
+    fn merge_some(&mut self, is_whole: bool, cx: &mut Context<'_>) -> Result<bool, TaskError> {
+        self.begin_merge_if_due(is_whole, cx);
+        let (limits, mut has_worked) = (cx.limits, false);
         // One works in each step. The newest comes first, because it ends soonest.
         for (merge, reading) in self.merges.iter_mut().rev() {
             if !has_worked
@@ -218,7 +240,10 @@ impl Layered {
                 && let Covers::Range(_, last) = *answer.covers()
             {
                 has_worked = true;
-                let entries = answer.entries().map_err(|reason| unreadable(&reason))?;
+                let mut entries = answer.entries().map_err(|reason| unreadable(&reason))?;
+                if let Some(expiry) = cx.cache().lazy_expiry().filter(|_| merge.has_oldest) {
+                    expiry.filter(&mut entries).map_err(|it| unreadable(&it.to_string()))?;
+                }
                 let drops_tombstones = merge.has_oldest || cx.has(Fault::DropTombstonesEarly);
                 let cache = &*cx.cache();
                 let fold = |entries: &[Entry<'_>], out: &mut _| cache.fold(entries, out);

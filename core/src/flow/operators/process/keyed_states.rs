@@ -113,7 +113,11 @@ impl<K: Key> KeyedStates for AtKey<'_, K> {
     }
 
     fn set_timer(&mut self, timer: Timer) {
-        self.states.store.set_timer(self.hash, view::<K>(self.key), timer);
+        self.states.store.set_timer(self.hash, view::<K>(self.key), timer, false);
+    }
+
+    fn set_quiet_timer(&mut self, timer: Timer) {
+        self.states.store.set_timer(self.hash, view::<K>(self.key), timer, true);
     }
 
     fn clear_timer(&mut self, timer: Timer) {

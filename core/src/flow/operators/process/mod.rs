@@ -13,7 +13,9 @@ use crate::api::conversion::Conversion;
 use crate::api::key::Key;
 use crate::api::process::forgotten::Forgotten;
 use crate::api::process::ties::Ties;
-use crate::api::process::{Again, Process, ProcessContext, States, Timer, is_bookkeeping};
+use crate::api::process::{
+    Again, Lifetime, Process, ProcessContext, States, Timer, is_bookkeeping,
+};
 use crate::api::record::{Malformed, Meta, Record};
 use crate::api::table::TableCopy;
 use crate::flow::chain::tail::KeyFn;
@@ -121,11 +123,13 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
             }
         };
         let (watermark, mut late) = (self.states.store.clocks().of(hash), 0);
+        let due_since = self.states.store.due_since(at).unwrap_or(watermark);
         let mut states = AtKey { states: &mut self.states, key: &self.encoded, hash };
         let mut cx = ProcessContext {
             at,
             watermark,
             wall,
+            due_since,
             states: &mut states,
             emit: &mut emit,
             side: &mut emit_side,
@@ -353,6 +357,10 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
 impl<K: Key> Format<StateKey<K>, Blob> for States {
     fn section(&self) -> &'static str {
         STATES
+    }
+
+    fn lifetime(&self) -> Option<Lifetime> {
+        self.lifetime
     }
 
     fn save(&self, clocks: &GroupClocks, has_gap: bool, out: &mut Vec<u8>) {

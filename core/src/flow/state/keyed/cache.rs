@@ -16,6 +16,7 @@ use crate::flow::state::cache::Cache;
 use crate::flow::state::clocks::GroupClocks;
 use crate::flow::state::group::Change;
 use crate::flow::state::layers::{ByClock, EVENT, Encoded, Entry, Unsorted, WALL, for_each_key};
+use crate::flow::state::lazy_expiry::LazyExpiry;
 use crate::flow::state::residents::{Residents, Swept};
 use crate::flow::state::snapshot::{GROWTH, LIVE, SnapshotReader, TOMBSTONE};
 use crate::flow::state::storage::Storage;
@@ -96,6 +97,10 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
 impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
     fn residents(&mut self) -> &mut Residents {
         &mut self.residents
+    }
+
+    fn lazy_expiry(&mut self) -> Option<&mut LazyExpiry> {
+        self.lazy_expiry.as_mut()
     }
 
     fn event_times(&self) -> (EventTime, EventTime) {
@@ -183,7 +188,8 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
             timers.cut_group(&mut |key, arena, change| {
                 let key = TimerKey::<T>::load(key, arena);
                 let (at, is_wall) = key.0;
-                let wakes = |_: &bool| [(!is_wall).then_some(at), is_wall.then_some(at)];
+                let wakes =
+                    |wakes: &bool| [!is_wall, is_wall].map(|is| (is && *wakes).then_some(at));
                 let hash = TimerKey::<T>::hash(&key, 0);
                 put::<TimerKey<T>, _>(&key, hash, change, true, wakes, out);
             })
@@ -197,6 +203,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
         types: Option<&SnapshotReader<'_>>,
     ) -> Result<(), Malformed> {
         let conversions = types.map(|types| self.conversions(types).ok_or(OF_LAYER)).transpose()?;
+        self.lazy_expiry.iter_mut().for_each(|it| it.is_catching_up = true);
         self.loaded = types.map(|_| Vec::new());
         // The pass of the end has given all entries that were in memory before, and these are gone.
         self.pass = self.has_passed.then(Cursor::default);
@@ -206,7 +213,8 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
             };
             if last.is_timer {
                 let key = TimerKey::<T>::decode(&mut { last.key })?;
-                let id = self.timers.as_mut().ok_or(OF_LAYER)?.insert_stored(last.hash, &key, true);
+                let (timers, wakes) = (self.timers.as_mut().ok_or(OF_LAYER)?, last.wakes);
+                let id = timers.insert_stored(last.hash, &key, wakes != [None; 2]);
                 self.wakes.load(
                     timer_of(key.0),
                     id,

@@ -31,6 +31,7 @@ use self::undo::{Undo, UndoLog};
 pub(crate) use self::windows::PerWindow;
 use super::cache::Cache;
 use super::clocks::GroupClocks;
+use super::lazy_expiry::LazyExpiry;
 use super::residents::Residents;
 use super::saved::{Format, Loaded, Snapshotted, restore};
 use super::snapshot::{SnapshotReader, SnapshotWriter};
@@ -70,7 +71,7 @@ pub(crate) struct Lookup<V> {
 /// key of its timers, if it has any.
 pub(crate) struct Keyed<S: Storage, M = (), T: Key = u8> {
     storage: S,
-    /// Timers that are saved as entries of their own.
+    /// Timers that are saved as entries of their own. The value of a quiet one is false.
     timers: Option<Table<TimerKey<T>, bool>>,
     clocks: GroupClocks,
     wakes: TimeIndex,
@@ -94,6 +95,7 @@ pub(crate) struct Keyed<S: Storage, M = (), T: Key = u8> {
     /// Cuts write the entries, and the storage is a cache of their layers.
     is_layered: bool,
     residents: Residents,
+    lazy_expiry: Option<LazyExpiry>,
     /// When the entries of the present cut that have something to show will show it.
     unseen_at: Option<WallTime>,
     /// The entries that the operator has to mend, if not all restored ones.
@@ -125,6 +127,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
             has_passed: false,
             late: 0,
             residents: Residents::new(groups, format.periods()),
+            lazy_expiry: format.lifetime().map(LazyExpiry::new),
             format: Box::new(format),
             meta: Vec::new(),
             is_writing_entries: false,

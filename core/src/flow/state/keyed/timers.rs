@@ -42,10 +42,12 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
         self.timers.as_ref().map_or(0, Table::len)
     }
 
-    /// Sets a timer, unless the key has it. A panic undoes that.
-    pub(crate) fn set_timer(&mut self, hash: u64, key: T::View<'_>, timer: Timer) {
-        let (id, _, inserted) =
-            self.timers().get_or_insert_with(hash, &(scope(timer), key), || true);
+    /// Sets a timer, unless the key has it. A panic undoes that. It is quiet until it is set once
+    /// without `is_quiet`.
+    pub(crate) fn set_timer(&mut self, hash: u64, key: T::View<'_>, timer: Timer, is_quiet: bool) {
+        let (id, wakes, inserted) =
+            self.timers().get_or_insert_with(hash, &(scope(timer), key), || false);
+        *wakes |= !is_quiet;
         if inserted {
             self.wakes.insert(timer, id);
             self.undo.push(id, Undo::TimerSet(timer));
@@ -68,13 +70,20 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     /// event time come first.
     pub(crate) fn take_timer(&mut self, wall: WallTime, key: &mut Vec<u8>) -> Option<Timer> {
         let event = self.wakes.pop_event(self.clocks.now()).map(|(at, id)| (Timer::Event(at), id));
-        let (timer, id) =
-            event.or_else(|| self.wakes.pop_wall(wall).map(|(at, id)| (Timer::Wall(at), id)))?;
+        let due = event.or_else(|| self.wakes.pop_wall(wall).map(|(at, id)| (Timer::Wall(at), id)));
+        self.lazy_expiry.iter_mut().for_each(|it| it.is_catching_up &= due.is_some());
+        let (timer, id) = due?;
         let timers = self.timers();
         key.clear();
         T::encode(&timers.key(id).1, key);
         timers.remove_id(id);
         Some(timer)
+    }
+
+    /// The watermark that has passed this time, if a loaded key runs its timers only now.
+    #[inline]
+    pub(crate) fn due_since(&self, at: EventTime) -> Option<EventTime> {
+        self.lazy_expiry.as_ref()?.due_since(at)
     }
 
     pub(super) fn wake_restored_timers(&mut self) {
@@ -96,8 +105,9 @@ mod tests {
     fn the_memory_of_timers_includes_their_order() {
         const TIMERS: i64 = 10_000;
         let mut store = PerKey::<u64, u64, (), u64>::new((0..16, 16), NoMeta).with_timers();
-        (0..TIMERS)
-            .for_each(|at| store.set_timer(u64::hash(&7, 0), 7, Timer::Event(EventTime(at))));
+        (0..TIMERS).for_each(|at| {
+            store.set_timer(u64::hash(&7, 0), 7, Timer::Event(EventTime(at)), false)
+        });
         let with_all = store.allocated();
         store.wakes = TimeIndex::default();
         // The nodes of its tree are half full.

@@ -13,8 +13,8 @@ use super::part::PartInfo;
 use super::{Layer, Layers, Span};
 use crate::flow::state::SnapshotError;
 
-/// The format of parts and heads.
-pub const LAYERS_VERSION: u16 = 3;
+/// The format of parts and heads. Format 3 has other hashes and filters, and no release wrote it.
+pub const LAYERS_VERSION: u16 = 4;
 /// The first version of the protocol between processes whose builds read that format.
 pub const LAYERS_VERSION_SINCE: u16 = 13;
 /// What parts and heads begin with.
@@ -48,6 +48,8 @@ pub(crate) struct Head {
     parts: Vec<PartInfo>,
     /// The oldest first. A span names its part by its place in `parts`.
     layers: Vec<Vec<Span>>,
+    /// Earlier watermarks of a task whose keys expire lazily.
+    pub(crate) watermarks: Vec<i64>,
 }
 
 impl Head {
@@ -79,6 +81,7 @@ impl Layers {
         groups: Range<u32>,
         snapshot: Vec<u8>,
         done: ByClock<i64>,
+        watermarks: Vec<i64>,
     ) -> Vec<u8> {
         let (mut parts, mut places) = (Vec::new(), Vec::new());
         for part in &self.parts {
@@ -88,8 +91,8 @@ impl Layers {
         let spans = |layer: &Layer| {
             layer.spans.iter().map(|span| Span { part: places[span.part], ..*span }).collect()
         };
-        let head =
-            Head { snapshot, groups, done, parts, layers: self.layers.iter().map(spans).collect() };
+        let layers = self.layers.iter().map(spans).collect();
+        let head = Head { snapshot, groups, done, parts, layers, watermarks };
         let mut bytes = HEADER.to_vec();
         put_block(&postcard::to_allocvec(&head).expect("invariant: it has only lists"), &mut bytes);
         bytes

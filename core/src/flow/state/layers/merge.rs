@@ -14,12 +14,16 @@ use crate::api::record::Malformed;
 use crate::api::sink::ObjectRef;
 use crate::request::Blob;
 
+/// With those that are being merged, a task has at most this many times [`Merging::most`] layers.
+/// Only one that is restarted again and again before its merges end comes near that.
+const LAYERS_TIMES_MAX: usize = 4;
+
 /// When layers are merged.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Merging {
     /// The fewest layers of a merge that leaves out the oldest one.
     pub(crate) fewest: usize,
-    /// With more layers, merging comes before records.
+    /// If more layers wait for a merge, merging comes before records.
     pub(crate) most: usize,
 }
 
@@ -49,18 +53,33 @@ impl Layers {
             && (is_much(newer.bytes, oldest.bytes) || is_much(newer.entries, oldest.entries))
     }
 
-    /// The merge that is due beside those that run. It may read the oldest layer if `may_all`.
-    /// Then it reads all layers, and the others have to end.
+    /// The place of the oldest layer that is newer than all of these merges.
+    fn first_free<'a>(&self, running: impl Iterator<Item = &'a Merge> + Clone) -> usize {
+        let is_used = |id| running.clone().any(|it| it.output == id || it.inputs.contains(&id));
+        self.layers.iter().rposition(|it| is_used(it.id)).map_or(0, |place| place + 1)
+    }
+
+    /// True if records have to wait for merges: a write stall. The inputs of a merge do not count,
+    /// because they stay until it ends, which takes as long as the state is large.
+    pub(crate) fn stalls_writes<'a>(
+        &self,
+        running: impl Iterator<Item = &'a Merge> + Clone,
+        Merging { most, .. }: Merging,
+    ) -> bool {
+        self.count() > LAYERS_TIMES_MAX * most
+            || self.count() > most && self.count() - self.first_free(running) > most
+    }
+
+    /// The merge that is due beside those that run. If `wants_all`, it reads all layers, and the
+    /// others have to end.
     pub(crate) fn next_merge<'a>(
         &mut self,
         running: impl Iterator<Item = &'a Merge> + Clone,
         rules: Merging,
-        may_all: bool,
+        wants_all: bool,
     ) -> Option<Merge> {
-        let is_used = |id| running.clone().any(|it| it.output == id || it.inputs.contains(&id));
-        let free = self.layers.iter().rposition(|it| is_used(it.id)).map_or(0, |place| place + 1);
-        let takes_all =
-            may_all && self.has_changed_by(50) && !running.clone().any(|it| it.has_oldest);
+        let free = self.first_free(running.clone());
+        let takes_all = wants_all && self.count() > 0 && !running.clone().any(|it| it.has_oldest);
         let first = if takes_all { 0 } else { self.first_of_merge(free.max(1), rules)? };
         Some(Merge {
             inputs: self.layers[first..].iter().map(|layer| layer.id).collect(),
@@ -135,7 +154,10 @@ impl Merge {
             return None;
         }
         let place = layers.layers.iter().position(|layer| self.inputs.contains(&layer.id));
-        let add = |part: Written| layers.add((self.output, place), name(), part);
+        let add = |part: Written| {
+            let place = place.expect("invariant: its entries are still in the inputs");
+            layers.add_at((self.output, place), name(), part)
+        };
         let stored = self.writer.finish(self.has_oldest, lengths).map(add);
         for layer in layers.layers.iter_mut().filter(|layer| self.inputs.contains(&layer.id)) {
             layer.spans.retain_mut(|span| {

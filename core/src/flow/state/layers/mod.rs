@@ -109,6 +109,9 @@ impl Part {
     /// Its share that lies in a span, if its hashes are spread evenly.
     fn size(&self, span: &Span) -> Size {
         let PartInfo { object, entries, hashes: (first, last), .. } = &*self.info;
+        if (span.first, span.last) == (*first, *last) {
+            return Size { bytes: object.len, entries: *entries };
+        }
         let (own, all) = (u128::from(span.last - span.first) + 1, u128::from(last - first) + 1);
         let share = |whole: u64| (u128::from(whole) * own).div_ceil(all) as u64;
         Size { bytes: share(object.len), entries: share(*entries) }
@@ -195,12 +198,20 @@ impl Layers {
         slot
     }
 
-    /// Adds a part behind the others of its layer. A new layer of a merge gets the place `at`, and
-    /// that of a cut the last one. Gives what has to be stored. Until [`Self::stored`], the part is
-    /// read from memory.
-    pub(crate) fn add(
+    /// Adds a part of a cut to the newest layer. Gives what has to be stored.
+    pub(crate) fn add(&mut self, id: LayerId, name: String, part: Written) -> (ObjectRef, Blob) {
+        // Its wakes are new, also those that sort before the ones that were taken.
+        self.taken = [None; 2];
+        let added = self.add_at((id, self.layers.len()), name, part);
+        self.tidy();
+        added
+    }
+
+    /// Adds a part behind the others of its layer, which gets the place `at` if it is new. Until
+    /// [`Self::stored`], the part is read from memory. [`Self::tidy`] has to follow.
+    fn add_at(
         &mut self,
-        (id, at): (LayerId, Option<usize>),
+        (id, at): (LayerId, usize),
         name: String,
         written: Written,
     ) -> (ObjectRef, Blob) {
@@ -208,21 +219,16 @@ impl Layers {
         info.object.name = name;
         let (object, (first, last)) = (info.object.clone(), info.hashes);
         let (slot, content) = (self.insert(info), Blob::from(bytes));
-        if at.is_none() {
-            self.taken = [None; 2];
-        }
         if let Some(part) = &mut self.parts[slot] {
             part.taken = self.taken;
             (part.index, part.filter) = (Some(index), Some(filter));
             part.content = Some(content.clone());
         }
         let place = self.place(id).unwrap_or_else(|| {
-            let place = at.unwrap_or(self.layers.len());
-            self.layers.insert(place, Layer::new(id));
-            place
+            self.layers.insert(at, Layer::new(id));
+            at
         });
         self.layers[place].spans.push(Span { part: slot, first, last });
-        self.tidy();
         (object, content)
     }
 
@@ -252,7 +258,10 @@ impl Layers {
             self.layers[place].size = spans.iter().map(|it| self.part(it.part).size(it)).sum();
         }
         for (slot, hull) in self.parts.iter_mut().zip(hulls) {
-            *slot = slot.take().zip(hull).map(|(part, hull)| Part { hull, ..part });
+            match (&mut *slot, hull) {
+                (Some(part), Some(hull)) => part.hull = hull,
+                _ => *slot = None,
+            }
         }
         self.recount();
     }

@@ -58,7 +58,7 @@ impl Rig {
         let (layer, mut writer) = (self.layers.new_layer(), PartWriter::default());
         let mut complete = |writer: &mut PartWriter| {
             let Some(part) = writer.finish(false, LENGTHS) else { return };
-            let added = self.layers.add((layer, None), format!("{}", self.store.len()), part);
+            let added = self.layers.add(layer, format!("{}", self.store.len()), part);
             self.keep(added);
         };
         let mut last = None;
@@ -108,7 +108,7 @@ impl Rig {
     }
 
     fn head(&self) -> Vec<u8> {
-        self.layers.head(0..1, Vec::new(), [-1; 2])
+        self.layers.head(0..1, Vec::new(), [-1; 2], Vec::new())
     }
 
     /// Two tasks take the state, and one takes it from them.
@@ -120,7 +120,8 @@ impl Rig {
             layers
         };
         let halves = [(0, at), (at + 1, u64::MAX)].map(|hashes| restored(&[self.head()], hashes));
-        self.layers = restored(&halves.map(|it| it.head(0..1, Vec::new(), [-1; 2])), ALL);
+        self.layers =
+            restored(&halves.map(|it| it.head(0..1, Vec::new(), [-1; 2], Vec::new())), ALL);
     }
 
     fn loaded(&mut self) -> BTreeMap<u8, Vec<u8>> {
@@ -204,6 +205,20 @@ fn a_merge_of_all_layers_leaves_only_what_has_a_value() {
 }
 
 #[test]
+fn records_do_not_wait_for_the_end_of_a_long_merge() {
+    let (mut rig, rules) = (one_layer(), Merging { fewest: 2, most: 4 });
+    let cuts = |rig: &mut Rig, count| (0..count).for_each(|_| rig.cut(&[(1, (LIVE, 1))].into()));
+    for is_too_many in [false, false, true] {
+        // As after a restart, no merge is running.
+        cuts(&mut rig, 4);
+        assert!(rig.layers.stalls_writes([].into_iter(), rules));
+        let merge = rig.layers.next_merge([].into_iter(), rules, true);
+        cuts(&mut rig, 2);
+        assert_eq!(rig.layers.stalls_writes(merge.iter(), rules), is_too_many);
+    }
+}
+
+#[test]
 fn a_merge_does_not_repeat_the_wakes_of_one_time_that_were_taken() {
     let mut rig = Rig::new();
     (0..2).for_each(|_| rig.cut(&(0..64).map(|key| (key, (LIVE, 5))).collect()));
@@ -242,7 +257,7 @@ fn a_pass_reads_few_bytes_twice_however_many_small_layers_there_are() {
         }
         let (id, part) =
             (rig.layers.new_layer(), writer.finish(false, lengths).expect("it has keys"));
-        let added = rig.layers.add((id, None), format!("{layer}"), part);
+        let added = rig.layers.add(id, format!("{layer}"), part);
         rig.keep(added);
     }
     let (mut next, mut bytes) = (Some(0), 0);

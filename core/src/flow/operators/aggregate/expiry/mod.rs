@@ -21,7 +21,7 @@ use alloc::vec::Vec;
 use self::older::Older;
 pub(crate) use self::waiting::Keeps;
 use self::waiting::{Bucket, Waiting};
-use crate::api::process::{ProcessContext, States, ValueState};
+use crate::api::process::{Lifetime, ProcessContext, States, Timer, ValueState};
 use crate::api::record::{Owned, Record};
 use crate::time::{Duration, EventTime, WallTime, hours, micros, minutes};
 
@@ -103,10 +103,14 @@ impl Expiry {
     /// A key has one timer for each time, whatever it was set for. So timers of event time are not
     /// cleared: one that is out of date finds nothing to do.
     fn set_timer<O: Record, S: Record>(self, at: i64, cx: &mut ProcessContext<'_, O, S>) {
+        cx.states.set_timer(self.timer(at));
+    }
+
+    fn timer(self, at: i64) -> Timer {
         if self.clock == Clock::Wall {
-            cx.set_wall_timer(WallTime(at));
+            Timer::Wall(WallTime(at))
         } else {
-            cx.set_event_timer(EventTime(at));
+            Timer::Event(EventTime(at))
         }
     }
 }
@@ -190,6 +194,28 @@ impl<V: Owned> Values<V> {
             self.expired = states.value("expired");
             self.waiting.open::<T>(states);
             self.earlier = states.value("earlier");
+        }
+        let (span, is_wall) = (self.expiry.span(), self.expiry.clock == Clock::Wall);
+        states.lifetime = self.is_quiet().then_some(Lifetime { last: self.last.id, span, is_wall });
+    }
+
+    /// True if to expire is only to forget. Another version of the job may emit values that this
+    /// one does not, so there must be none.
+    fn is_quiet(&self) -> bool {
+        self.value.is_none() && self.expiry.clock != Clock::Stopped
+    }
+
+    /// Sets the timer of an expiry. Records that wait need it to run in time.
+    fn expire_at<O: Record, T: Record>(
+        &self,
+        at: i64,
+        has_waiting: bool,
+        cx: &mut ProcessContext<'_, O, T>,
+    ) {
+        if self.is_quiet() && !has_waiting {
+            cx.states.set_quiet_timer(self.expiry.timer(at));
+        } else {
+            self.expiry.set_timer(at, cx);
         }
     }
 
@@ -282,7 +308,7 @@ impl<V: Owned> Values<V> {
             self.put_aside(times, cx);
         }
         self.grow(None, Times::at(now), false, cx);
-        if self.expiry.clock == Clock::Wall {
+        if self.expiry.clock == Clock::Wall && !self.is_quiet() {
             // No timer of the wall clock comes due after the end of the input.
             cx.set_event_timer(EventTime::MAX);
         }
@@ -324,7 +350,7 @@ impl<V: Owned> Values<V> {
             cx.set(self.first, &times.first);
         }
         if before.is_none() {
-            self.expiry.set_timer(self.expiry.after(times.last), cx);
+            self.expire_at(self.expiry.after(times.last), has_waiting, cx);
         }
     }
 
@@ -434,7 +460,7 @@ impl<V: Owned> Values<V> {
             let has_ended = expiry.clock == Clock::Wall && cx.watermark == EventTime::MAX;
             if expiry.after(last) > at && !has_ended {
                 // Records have come since the timer was set.
-                expiry.set_timer(expiry.after(last), cx);
+                self.expire_at(expiry.after(last), has_waiting, cx);
             } else {
                 has_expired = true;
                 expired.extend(self.take(cx));
@@ -463,6 +489,9 @@ impl<V: Owned> Values<V> {
                 let (times, buckets) = self.waiting.connected(first, cx);
                 self.take_in(buckets, true, cx);
                 self.grow(None, times, false, cx);
+                if self.is_quiet() && self.has_waiting(cx) {
+                    self.expiry.set_timer(self.expiry.after(times.last), cx);
+                }
             }
             Some(present) if first.last < present.first => self.follow_earlier(first, at, cx),
             Some(_) => {}
@@ -503,12 +532,12 @@ impl<V: Owned> Values<V> {
     ) {
         if has_expired && cx.watermark < EventTime::MAX {
             cx.set(self.expired, &at);
-            self.expiry.set_timer(self.expiry.after(at.max(cx.watermark.0)), cx);
+            self.expire_at(self.expiry.after(at.max(cx.due_since.0)), false, cx);
         } else if let Some(expired) = cx.get(self.expired) {
             match self.expiry.after(expired) {
                 until if until <= at => cx.clear(self.expired),
                 // The job may have had a shorter time to live.
-                until => self.expiry.set_timer(until, cx),
+                until => self.expire_at(until, false, cx),
             }
         }
     }
