@@ -33,6 +33,7 @@ import org.apache.flink.util.Collector;
  */
 public final class Jobs {
   private static final int TASKS = 2;
+  private static final long KEYS_PER_MILLISECOND = 50;
   private static final long STEP = 1_024;
   private static final AtomicLong RESULTS = new AtomicLong();
   private static final TypeInformation<byte[]> BYTES =
@@ -97,28 +98,28 @@ public final class Jobs {
   private static final class Values<K, T, V> extends KeyedProcessFunction<K, T, V> {
     private final TypeInformation<V> type;
     private final boolean isAsync;
-    private final boolean expires;
+    private final Duration timeToLive;
     private final Step<T, V> step;
     private transient ValueState<V> state;
     private transient org.apache.flink.api.common.state.v2.ValueState<V> asyncState;
 
-    Values(TypeInformation<V> type, boolean isAsync, boolean expires, Step<T, V> step) {
+    Values(TypeInformation<V> type, boolean isAsync, Duration timeToLive, Step<T, V> step) {
       this.type = type;
       this.isAsync = isAsync;
-      this.expires = expires;
+      this.timeToLive = timeToLive;
       this.step = step;
     }
 
     @Override
     public void open(OpenContext context) {
-      StateTtlConfig hour = StateTtlConfig.newBuilder(Duration.ofHours(1)).build();
+      StateTtlConfig ttl = timeToLive == null ? null : StateTtlConfig.newBuilder(timeToLive).build();
       if (isAsync) {
         var name = new org.apache.flink.api.common.state.v2.ValueStateDescriptor<>("value", type);
-        if (expires) name.enableTimeToLive(hour);
+        if (ttl != null) name.enableTimeToLive(ttl);
         asyncState = getRuntimeContext().getState(name);
       } else {
         var name = new ValueStateDescriptor<>("value", type);
-        if (expires) name.enableTimeToLive(hour);
+        if (ttl != null) name.enableTimeToLive(ttl);
         state = getRuntimeContext().getState(name);
       }
     }
@@ -203,11 +204,12 @@ public final class Jobs {
           if (value == null) out.collect(true);
           return true;
         };
+    Duration ttl = span.dividedBy(KEYS_PER_MILLISECOND);
     return switch (input.work()) {
-      case "fold", "hot" -> keyed(events()).process(new Values<>(BYTES, isAsync, false, fold), BYTES);
-      case "count" -> texts().process(new Values<>(Types.LONG, isAsync, false, count), Types.LONG);
+      case "fold", "hot" -> keyed(events()).process(new Values<>(BYTES, isAsync, null, fold), BYTES);
+      case "count" -> texts().process(new Values<>(Types.LONG, isAsync, null, count), Types.LONG);
       case "distinct" ->
-          texts().process(new Values<>(Types.BOOLEAN, isAsync, true, distinct), Types.BOOLEAN);
+          texts().process(new Values<>(Types.BOOLEAN, isAsync, ttl, distinct), Types.BOOLEAN);
       case "sessions" ->
           keyed(timed()).window(EventTimeSessionWindows.withGap(span)).reduce(Jobs::reduce);
       case "join" -> join(span);

@@ -16,6 +16,8 @@ use gear_node::prelude::*;
 const STEP: u64 = 1_024;
 /// Shorter pauses are not printed, in milliseconds.
 const PAUSE_MIN: u128 = 5;
+/// At this rate, `distinct` has all keys when the first ones expire.
+const KEYS_PER_MILLISECOND: u32 = 50;
 /// The keys that share all records of `history`.
 const SENSORS: u64 = 1_000;
 
@@ -145,7 +147,9 @@ fn job(app: &mut App<Options>) -> Result<()> {
             drain(events(app).key_by(key).fold("state", empty, add).updates());
         }
         Work::Count => drain(texts(app).count("state")),
-        Work::Distinct => drain(texts(app).time_to_live(hours(1)).distinct("state")),
+        Work::Distinct => {
+            drain(texts(app).time_to_live(span / KEYS_PER_MILLISECOND).distinct("state"));
+        }
         Work::Sessions => {
             let sessions = timed(app).key_by(key).window(Session::gap(span));
             let join = |value: &mut Payload, later: Payload| add(value, (0, 0, later));
