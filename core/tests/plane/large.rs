@@ -326,7 +326,7 @@ fn passed(limits: Option<usize>, timed: bool, rounds: &[Round]) -> Vec<Vec<(i64,
 }
 
 fn rounds() -> impl Strategy<Value = Vec<Round>> {
-    let step = prop_oneof![6 => 1..SPAN / 2, 1 => 1..5 * SPAN];
+    let step = prop_oneof![6 => 0..SPAN / 2, 1 => 1..5 * SPAN];
     let distance = prop_oneof![2 => 0..SPAN / 4, 1 => -5 * SPAN..3 * SPAN];
     vec((step, vec((distance, 0..12_u64), 0..6), 0..4_u8), 30)
 }

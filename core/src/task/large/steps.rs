@@ -64,7 +64,7 @@ impl<F: Faults> Task<F> {
         has_evicted && !core::mem::replace(&mut self.large.has_told, true)
     }
 
-    /// The size of a key, once, if the task has had to load many large ones since then.
+    /// The mean size of large keys, once, if the task has had to load many of them.
     pub(crate) fn take_thrashing(&mut self) -> Option<usize> {
         let (count, bytes) = self.large.layered.as_ref()?.large_loads;
         let is_news =
