@@ -74,12 +74,12 @@ impl Layers {
     /// others have to end.
     pub(crate) fn next_merge<'a>(
         &mut self,
-        running: impl Iterator<Item = &'a Merge> + Clone,
+        mut running: impl Iterator<Item = &'a Merge> + Clone,
         rules: Merging,
         wants_all: bool,
     ) -> Option<Merge> {
         let free = self.first_free(running.clone());
-        let takes_all = wants_all && self.count() > 0 && !running.clone().any(|it| it.has_oldest);
+        let takes_all = wants_all && self.count() > 0 && !running.any(|it| it.has_oldest);
         let first = if takes_all { 0 } else { self.first_of_merge(free.max(1), rules)? };
         Some(Merge {
             inputs: self.layers[first..].iter().map(|layer| layer.id).collect(),
