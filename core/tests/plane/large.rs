@@ -2,15 +2,18 @@
 
 use std::cell::Cell;
 
+use gear_core::api::key::{Key, key_group, task_of_group};
 use gear_core::api::window::WINDOW_END;
-use gear_core::api::{Owned, Record, Window};
-use gear_core::dsl::{Stream, Tumbling};
+use gear_core::api::{Either, Owned, Record, Window};
+use gear_core::dsl::{Stream, Tumbling, Within};
 use gear_core::flow::state::layers::{LAYERS_VERSION, is_layered, is_part};
 use gear_core::host::{Fault, Faults, Rare};
+use gear_core::limits::KEY_GROUPS_DEFAULT;
 use gear_core::time::{Duration, WallTime};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
+use crate::joins;
 use crate::rig::{Plane, Restore, Rig, drain, restore};
 
 const KEYS: u64 = 40;
@@ -260,9 +263,9 @@ fn a_task_says_for_which_window_it_waits_although_that_is_not_in_memory() {
     assert_eq!(figure(&mut rig, WINDOW_END), Some(9));
 }
 
-fn distinct(timed: bool) -> Plane {
+fn distinct(timed: bool, span: i64) -> Plane {
     Plane::of(timed, |numbers: Stream<u64>| {
-        let keyed = numbers.key_by(|key| *key).time_to_live(Duration::from_micros(SPAN as u64));
+        let keyed = numbers.key_by(|key| *key).time_to_live(Duration::from_micros(span as u64));
         keyed.distinct("s").sink("out", drain());
     })
 }
@@ -280,7 +283,7 @@ fn advance(rig: &mut Rig, timed: bool, to: i64) {
 fn keys_of_distinct_expire_without_a_load_also_if_no_others_come() {
     three_keys();
     for timed in [true, false] {
-        let mut rig = distinct(timed).task("s", 1);
+        let mut rig = distinct(timed, SPAN).task("s", 1);
         give_all(&mut rig, |_| 0);
         commit(&mut rig, 1);
         let (loads, stored) = (figure(&mut rig, "state_loads"), rig.snapshots[&1].chain.len());
@@ -293,42 +296,99 @@ fn keys_of_distinct_expire_without_a_load_also_if_no_others_come() {
     }
 }
 
-/// How far the clock advances, records with their distance from it, and whether the task then goes
-/// on (0), takes a snapshot (1 and 2), or starts from that (3).
-type Round = (i64, Vec<(i64, u64)>, u8);
+#[test]
+fn keys_of_distinct_leave_the_store_although_no_task_runs_for_a_time_to_live() {
+    three_keys();
+    for timed in [true, false] {
+        let plane = distinct(timed, SPAN);
+        let mut rig = plane.task("s", 1);
+        give_all(&mut rig, |_| 0);
+        commit(&mut rig, 1);
+        for epoch in (2..20).step_by(2) {
+            rig = plane.start("s", 1, Restore { wall: rig.wall, ..restore(epoch - 1, &[&rig]) });
+            advance(&mut rig, timed, epoch as i64 * SPAN / 4);
+            (epoch..epoch + 2).for_each(|epoch| commit(&mut rig, epoch));
+        }
+        assert_eq!(rig.snapshots[&19].chain.len(), 1, "{:?}", rig.snapshots[&19]);
+    }
+}
+
+#[test]
+fn a_longer_time_to_live_brings_no_key_back() {
+    three_keys();
+    for timed in [true, false] {
+        let mut rig = distinct(timed, SPAN).task("s", 1);
+        give_all(&mut rig, |_| 0);
+        advance(&mut rig, timed, SPAN);
+        commit(&mut rig, 1);
+        let stored = Restore { wall: rig.wall, ..restore(1, &[&rig]) };
+        let mut rig = distinct(timed, 10 * SPAN).start("s", 1, stored);
+        give_all(&mut rig, |_| SPAN);
+        assert_eq!(rig.records::<u64>(0).len() as u64, KEYS);
+    }
+}
+
+/// What the tasks do after the records of a round.
+#[derive(Clone, Debug)]
+enum Then {
+    GoOn,
+    Commit,
+    Restart { span: i64, tasks: u32 },
+}
+
+/// How far the clock advances, and records with their distance from it.
+type Round = (i64, Vec<(i64, u64)>, Then);
 
 /// What `distinct` passes in each round.
-fn passed(limits: Option<usize>, timed: bool, rounds: &[Round]) -> Vec<Vec<(i64, u64)>> {
+fn passed(limits: Option<usize>, timed: bool, span: i64, rounds: &[Round]) -> Vec<Vec<(i64, u64)>> {
     LIMITS.set(limits);
-    let (plane, mut now, mut epoch, mut all) = (distinct(timed), 0, 0, Vec::new());
-    let mut rig = plane.task("s", 1);
+    let (mut now, mut epoch, mut all) = (0, 0, Vec::<Vec<_>>::new());
+    let mut rigs = vec![distinct(timed, span).task("s", 1)];
     for (step, records, then) in rounds {
         now += step;
-        advance(&mut rig, timed, now);
+        rigs.iter_mut().for_each(|rig| advance(rig, timed, now));
         for (distance, key) in records {
-            rig.batch::<u64>(0, &[(now + distance, *key)]);
-            rig.settle();
+            let group = key_group(u64::hash(key, 0), KEY_GROUPS_DEFAULT);
+            let owner = task_of_group(group, rigs.len() as u32, KEY_GROUPS_DEFAULT) as usize;
+            rigs[owner].batch::<u64>(0, &[(now + distance, *key)]);
+            rigs[owner].settle();
         }
-        all.push(rig.records::<u64>(0));
-        if *then > 0 {
+        all.push(rigs.iter_mut().flat_map(|rig| rig.records::<u64>(0)).collect());
+        if !matches!(then, Then::GoOn) {
             epoch += 1;
-            commit(&mut rig, epoch);
+            rigs.iter_mut().for_each(|rig| commit(rig, epoch));
         }
-        if *then == 3 {
-            rig = plane.start("s", 1, Restore { wall: rig.wall, ..restore(epoch, &[&rig]) });
+        if let Then::Restart { span, tasks } = *then {
+            let (plane, before) = (distinct(timed, span), rigs.iter().collect::<Vec<_>>());
+            let stored = || Restore { wall: before[0].wall, ..restore(epoch, &before) };
+            rigs = (0..tasks).map(|it| plane.start_one_of("s", it, tasks, 1, stored())).collect();
         }
     }
-    rig.end();
-    assert_eq!(rig.failed, None);
-    all.push(rig.records(0));
+    for rig in &mut rigs {
+        rig.end();
+        assert_eq!(rig.failed, None);
+        all.push(rig.records(0));
+    }
     all.iter_mut().for_each(|records| records.sort_unstable());
     all
 }
 
-fn rounds() -> impl Strategy<Value = Vec<Round>> {
-    let step = prop_oneof![6 => 0..SPAN / 2, 1 => 1..5 * SPAN];
-    let distance = prop_oneof![2 => 0..SPAN / 4, 1 => -5 * SPAN..3 * SPAN];
-    vec((step, vec((distance, 0..12_u64), 0..6), 0..4_u8), 30)
+/// A time to live, and rounds for it. With the longer one, not every watermark is remembered.
+fn rounds(changes_span: bool) -> impl Strategy<Value = (i64, Vec<Round>)> {
+    prop_oneof![Just(SPAN), Just(50 * SPAN)].prop_flat_map(move |span| {
+        let step = prop_oneof![
+            3 => 0..=span / 64,
+            4 => 0..span / 2,
+            1 => span - span / 32..=span,
+            1 => 1..5 * span,
+        ];
+        let distance = prop_oneof![2 => 0..span / 4, 1 => -5 * span..3 * span];
+        let spans = if changes_span { span / 4..=4 * span } else { span..=span };
+        let restart = (prop_oneof![Just(span), spans], 1..3_u32);
+        let restart = restart.prop_map(|(span, tasks)| Then::Restart { span, tasks });
+        let then = prop_oneof![1 => Just(Then::GoOn), 2 => Just(Then::Commit), 1 => restart];
+        (Just(span), vec((step, vec((distance, 0..12_u64), 0..6), then), 30))
+    })
 }
 
 proptest! {
@@ -337,9 +397,10 @@ proptest! {
     fn distinct_passes_the_same_at_the_same_time_whatever_its_memory(
         timed in prop::bool::weighted(0.8),
         limits in 0..2_usize,
-        rounds in rounds(),
+        (span, rounds) in rounds(false),
     ) {
-        prop_assert_eq!(passed(Some(limits), timed, &rounds), passed(None, timed, &rounds));
+        let [layered, whole] = [Some(limits), None].map(|it| passed(it, timed, span, &rounds));
+        prop_assert_eq!(layered, whole);
     }
 }
 
@@ -356,19 +417,30 @@ fn stored(plane: &Plane) -> Restore {
 /// Other hashes, periods or filters would find no key in the parts that users have.
 #[test]
 fn the_bytes_of_layers_change_only_with_their_version() {
-    let digests = [counts(), sorted(), distinct(true)].map(|plane| {
-        stored(&plane).store.values().fold(0, |crc, bytes| crc32c::crc32c_append(crc, bytes))
-    });
+    let [counts, sorted, distinct] =
+        [counts(), sorted(), distinct(true, SPAN)].map(|it| stored(&it));
+    let mut join = joins::plane(Within::of(Duration::from_micros(10)), 0).task("w", 1);
+    let left = |it: u32| (1_000 * i64::from(it), Either::Left((7, it)));
+    join.batch::<joins::Both>(0, &(0..10).map(left).collect::<Vec<_>>());
+    commit(&mut join, 1);
+    // Windows change to layers only when they do not fit.
+    three_keys();
+    let mut windows = windows().task("s", 1);
+    give_all(&mut windows, |key| 1_000 * key as i64);
+    commit(&mut windows, 1);
+    assert!(has_layers(&join, 1) && has_layers(&windows, 1));
+    let digests = [counts.store, sorted.store, distinct.store, join.store, windows.store]
+        .map(|store| store.values().fold(0, |crc, bytes| crc32c::crc32c_append(crc, bytes)));
     assert_eq!(
         (LAYERS_VERSION, digests),
-        (4, [2_411_648_691, 419_058_867, 687_258_366]),
+        (5, [2_813_109_012, 1_377_950_791, 2_770_048_586, 2_420_036_497, 3_447_742_622]),
         "see docs/internals/formats.md"
     );
 }
 
 #[test]
 fn layers_of_another_version_are_refused() {
-    for version in [3, LAYERS_VERSION as u8 + 1] {
+    for version in [LAYERS_VERSION as u8 - 1, LAYERS_VERSION as u8 + 1] {
         let mut stored = stored(&counts());
         for object in &mut stored.snapshots[0].chain {
             let bytes = stored.store.get_mut(&object.name).expect("it is stored");
@@ -378,5 +450,21 @@ fn layers_of_another_version_are_refused() {
         let error = counts().start("s", 1, stored).failed.expect("it is refused");
         assert!(error.contains(&format!("has format version {version}, ")), "{error}");
         assert!(error.ends_with("use the program that wrote it"), "{error}");
+    }
+
+    /// After such a change, the next timer of a key releases its waiting records. A quiet timer
+    /// does so only in memory, so they can pass in different rounds.
+    #[test]
+    fn distinct_passes_the_same_whatever_its_memory_although_its_time_to_live_changes(
+        timed in prop::bool::weighted(0.8),
+        limits in 0..2_usize,
+        (span, rounds) in rounds(true),
+    ) {
+        let [layered, whole] = [Some(limits), None].map(|it| {
+            let mut all = passed(it, timed, span, &rounds).concat();
+            all.sort_unstable();
+            all
+        });
+        prop_assert_eq!(layered, whole);
     }
 }

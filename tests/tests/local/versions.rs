@@ -8,7 +8,7 @@ use gear_core::link::handshake::VERSIONS;
 use gear_tests::{repository_files, root};
 
 /// The version, and the digest of the definitions that belong to it.
-const DIGESTED: (u16, u64) = (13, 0x4fe7_754f_2278_5555);
+const DIGESTED: (u16, u64) = (13, 0x838e_68a1_653b_6b84);
 
 /// The version of the last release, and its constants that say since when a peer knows something.
 const RELEASED: (u16, [&str; 9]) = (

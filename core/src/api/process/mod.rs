@@ -123,6 +123,14 @@ pub(crate) struct Lifetime {
     pub(crate) is_wall: bool,
 }
 
+/// How things stood when a timer would have run if its key had been in memory.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Overdue {
+    pub(crate) watermark: i64,
+    /// The time to live.
+    pub(crate) span: i64,
+}
+
 /// The kind of a state that an operator had in an earlier version.
 const REMOVED: &str = "removed";
 /// The kind of a state with records of the input that wait for the watermark.
@@ -337,8 +345,8 @@ pub struct ProcessContext<'a, O: Record, S: Record> {
     pub watermark: EventTime,
     /// The wall-clock time.
     pub wall: WallTime,
-    /// The watermark that has made the timer at hand due. A quiet one can run much later.
-    pub(crate) due_since: EventTime,
+    /// Set if the timer at hand runs late, because its key was not in memory.
+    pub(crate) overdue: Option<Overdue>,
     pub(crate) states: &'a mut dyn KeyedStates,
     pub(crate) emit: &'a mut dyn FnMut(EventTime, O::View<'_>),
     pub(crate) side: &'a mut dyn FnMut(EventTime, S::View<'_>),

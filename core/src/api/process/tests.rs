@@ -35,7 +35,7 @@ fn call(states: &mut OneKey, f: impl FnOnce(&mut ProcessContext<'_, (), ()>)) {
         at: EventTime::MIN,
         watermark: EventTime::MIN,
         wall: WallTime(0),
-        due_since: EventTime::MIN,
+        overdue: None,
         states,
         emit: &mut |_, ()| {},
         side: &mut |_, ()| {},

@@ -5,93 +5,166 @@
 
 use alloc::vec::Vec;
 
+use serde::{Deserialize, Serialize};
+
 use super::layers::{ByClock, EVENT, Encoded, Entry, WALL, for_each_key};
-use crate::api::process::Lifetime;
-use crate::api::record::{Malformed, Record, take_len};
-use crate::time::EventTime;
+use crate::api::process::{Lifetime, Overdue};
+use crate::api::record::{Malformed, Record};
 
 /// A task remembers this many of its watermarks for each time to live.
 const WATERMARKS_PER_SPAN: i64 = 64;
+/// It remembers this many changes of the time to live.
+const EARLIER_SPANS_MAX: usize = 256;
+
+/// Rounds a watermark down to the precision with which a task remembers it.
+pub(crate) fn coarse(watermark: i64, span: i64) -> i64 {
+    watermark.saturating_sub(watermark.rem_euclid((span / WATERMARKS_PER_SPAN).max(1)))
+}
+
+/// Reads the time of a key's last record, if this entry has it.
+pub(super) type LastRecord<'a> = &'a dyn Fn(&Entry<'_>) -> Result<Option<i64>, Malformed>;
+
+/// What late timers need to know about the past. Each head has it.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct History {
+    /// True if all of its times are those of the wall clock.
+    is_wall: bool,
+    span: i64,
+    /// When each earlier time to live has ended, and how long it was.
+    earlier_spans: Vec<(i64, i64)>,
+    /// Rising; the last one for each [`coarse`] value. An expired key is remembered for a time to
+    /// live from the watermark that expired it. Watermarks jump, so that one does not follow from
+    /// the time of the timer.
+    watermarks: Vec<i64>,
+    /// The last merge of all layers has dropped the keys that expired up to this time. Before any
+    /// such merge, it is the first time that one could have had.
+    merged: Option<i64>,
+}
+
+impl History {
+    /// The time to live at this time, and all later ones.
+    fn spans_from(&self, at: i64) -> impl Iterator<Item = i64> {
+        let earlier = self.earlier_spans.iter().filter(move |(end, _)| at <= *end);
+        earlier.map(|(_, span)| *span).chain([self.span])
+    }
+
+    fn longest_span_from(&self, at: i64) -> i64 {
+        self.spans_from(at).fold(0, i64::max)
+    }
+
+    fn advance(&mut self, now: i64) {
+        if self.watermarks.last().is_some_and(|last| now <= *last) {
+            return;
+        }
+        let (span, changed) = (self.span, self.earlier_spans.last().map(|(end, _)| *end));
+        let is_near = |it: &mut i64| Some(*it) > changed && coarse(*it, span) == coarse(now, span);
+        let is_replaced = self.watermarks.pop_if(is_near).is_some();
+        self.watermarks.push(now);
+        if !is_replaced {
+            // The next watermark can stand in for one, if the keys are forgotten either way.
+            let pairs = self.watermarks.array_windows();
+            let needed =
+                pairs.filter(|[one, next]| next.saturating_add(self.longest_span_from(*one)) > now);
+            self.watermarks = needed.map(|[one, _]| *one).chain([now]).collect();
+        }
+    }
+
+    /// At this watermark, all keys are forgotten that have expired up to the returned one.
+    fn forgotten(&self, now: i64) -> Option<i64> {
+        let watermarks = self.watermarks.iter().copied();
+        watermarks.take_while(|it| it.saturating_add(self.longest_span_from(*it)) <= now).last()
+    }
+}
 
 /// What a task knows about the expiry of keys that are not in memory.
 pub struct LazyExpiry {
-    lifetime: Lifetime,
-    /// Rising. An expired key is remembered for a time to live from the watermark that expired it.
-    /// Watermarks jump, so that one does not follow from the time of the timer.
-    pub(crate) watermarks: Vec<i64>,
-    /// The timers that are due belong to keys that were just loaded.
-    pub(super) is_catching_up: bool,
+    pub(crate) history: History,
+    /// How far the keys that were just loaded have run their timers; none when they have caught up.
+    catching_up: Option<i64>,
     /// Keys that expire up to this time had been forgotten when the last cut began.
     of_cut: Option<i64>,
     /// The same for the newest cut that the last merge of all layers has read.
     of_merge: Option<i64>,
-    /// The same, or before any such merge for the first cut of this task.
-    merged: Option<i64>,
 }
 
 impl LazyExpiry {
-    pub(super) const fn new(lifetime: Lifetime) -> Self {
-        let watermarks = Vec::new();
-        Self {
-            lifetime,
-            watermarks,
-            is_catching_up: false,
-            of_cut: None,
-            of_merge: None,
-            merged: None,
+    pub(super) fn new(Lifetime { span, is_wall, .. }: Lifetime) -> Self {
+        let history = History { is_wall, span, ..History::default() };
+        Self { history, catching_up: None, of_cut: None, of_merge: None }
+    }
+
+    /// Takes the history of a head. After scaling, the one that goes back furthest counts.
+    pub(crate) fn restore(&mut self, mut saved: History) {
+        let (before, spans) = (saved.span, &mut saved.earlier_spans);
+        if before != self.history.span {
+            spans.extend(saved.watermarks.last().map(|end| (*end, before)));
+            spans.drain(..spans.len().saturating_sub(EARLIER_SPANS_MAX));
+        }
+        let length = |it: &History| (it.earlier_spans.len(), it.watermarks.len());
+        if saved.is_wall == self.history.is_wall && length(&saved) >= length(&self.history) {
+            self.history = History { span: self.history.span, ..saved };
         }
     }
 
-    /// The task has reached this watermark.
-    pub(crate) fn advance(&mut self, EventTime(now): EventTime) {
-        let step = self.lifetime.span / WATERMARKS_PER_SPAN;
-        if self.watermarks.last().is_none_or(|last| now > last.saturating_add(step)) {
-            self.watermarks.drain(..self.last_forgotten(now).unwrap_or(0));
-            self.watermarks.push(now);
-        }
+    /// The keys in memory have run their timers up to these times.
+    pub(crate) fn advance(&mut self, clocks: ByClock<i64>) {
+        self.history.advance(clocks[if self.history.is_wall { WALL } else { EVENT }]);
     }
 
-    /// The place of the last watermark that is a time to live before `now`.
-    fn last_forgotten(&self, now: i64) -> Option<usize> {
-        self.watermarks.iter().rposition(|it| it.saturating_add(self.lifetime.span) <= now)
+    pub(super) const fn note_load(&mut self) {
+        self.catching_up = Some(i64::MIN);
     }
 
-    /// The watermark at which a timer of this time would have run if its key had been in memory;
-    /// none if that is the present one.
-    pub(super) fn due_since(&self, at: EventTime) -> Option<EventTime> {
-        let earlier = if self.is_catching_up { self.watermarks.as_slice() } else { &[] };
-        earlier.iter().copied().map(EventTime).find(|it| *it >= at)
+    /// A timer of this time runs next, or none is due. One that it sets for an earlier time runs
+    /// at the same moment.
+    pub(super) fn note_timer(&mut self, at: Option<i64>) {
+        self.catching_up = self.catching_up.zip(at).map(|(before, at)| before.max(at));
+    }
+
+    /// None if the timer at hand runs in time.
+    pub(super) fn overdue(&self) -> Option<Overdue> {
+        let at = self.catching_up?;
+        let watermark = *self.history.watermarks.iter().find(|it| **it >= at)?;
+        Some(Overdue { watermark, span: self.history.spans_from(at).next()? })
     }
 
     /// A cut begins. Each key runs its timers up to these times before it changes again.
     pub(crate) fn begin_cut(&mut self, clocks: ByClock<i64>) {
-        self.of_cut = if self.lifetime.is_wall {
-            Some(clocks[WALL])
-        } else {
-            self.last_forgotten(clocks[EVENT]).map(|place| self.watermarks[place])
-        };
+        let history = &mut self.history;
+        self.of_cut =
+            if history.is_wall { Some(clocks[WALL]) } else { history.forgotten(clocks[EVENT]) };
+        history.merged = history.merged.or(self.of_cut);
     }
 
     /// True once for each time to live, so that keys also go when no others come.
-    pub(crate) fn wants_merge(&mut self) -> bool {
-        let Some(now) = self.of_cut else { return false };
-        now.saturating_sub(*self.merged.get_or_insert(now)) > self.lifetime.span
+    pub(crate) fn wants_merge(&self) -> bool {
+        let times = self.of_cut.zip(self.history.merged.max(self.of_merge));
+        times.is_some_and(|(now, merged)| now.saturating_sub(merged) > self.history.span)
     }
 
     /// A merge of all layers begins. It cannot see later changes, which may build on the entries
     /// that it reads, unless those had expired before.
     pub(crate) const fn begin_merge(&mut self) {
-        (self.of_merge, self.merged) = (self.of_cut, self.of_cut);
+        self.of_merge = self.of_cut;
+    }
+
+    /// That merge has read all keys. One that a restart interrupts has to begin again.
+    pub(crate) fn end_merge(&mut self) {
+        self.history.merged = self.history.merged.max(self.of_merge);
     }
 
     /// Removes the expired keys from what that merge has read.
-    pub(crate) fn filter(&self, entries: &mut Vec<Encoded<'_>>) -> Result<(), Malformed> {
+    pub(super) fn filter(
+        &self,
+        entries: &mut Vec<Encoded<'_>>,
+        last_record: LastRecord<'_>,
+    ) -> Result<(), Malformed> {
         let Some(until) = self.of_merge else { return Ok(()) };
         let mut alive = Vec::new();
         for_each_key(entries, &mut |of_key| {
             if let [.., newest] = of_key
                 && alive.last() != Some(&newest.hash)
-                && self.keeps_key(newest, until)?
+                && self.keeps_key(newest, until, last_record)?
             {
                 alive.push(newest.hash);
             }
@@ -101,22 +174,23 @@ impl LazyExpiry {
         Ok(())
     }
 
-    /// True if this entry of a `Process` shows that its key is not forgotten by this time. Its key
-    /// begins with the time of its timer, or with the number of its state.
-    fn keeps_key(&self, entry: &Entry<'_>, until: i64) -> Result<bool, Malformed> {
-        let Lifetime { last, span, is_wall } = self.lifetime;
-        let (key, value) = (&mut { entry.key }, &mut { entry.value });
+    /// True if this entry shows that its key is not forgotten by this time.
+    fn keeps_key(
+        &self,
+        entry: &Entry<'_>,
+        until: i64,
+        last_record: LastRecord<'_>,
+    ) -> Result<bool, Malformed> {
+        let history = &self.history;
         Ok(if entry.is_tombstone() {
             false
         } else if entry.is_timer {
-            let at = i64::decode(key)?;
+            let at = i64::decode(&mut { entry.key })?;
             // Earlier releases gave each such key a timer for the end of the input.
-            !(is_wall && at == i64::MAX) && (at > until || entry.wakes != [None; 2])
-        } else if u16::decode(key)? == last {
-            take_len(value, "state")?;
-            i64::decode(value)?.saturating_add(span) > until
+            !(history.is_wall && at == i64::MAX) && (at > until || entry.wakes != [None; 2])
         } else {
-            false
+            let expires = |last: i64| last.saturating_add(history.longest_span_from(last));
+            last_record(entry)?.is_some_and(|last| expires(last) > until)
         })
     }
 }

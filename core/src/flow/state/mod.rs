@@ -20,7 +20,7 @@ mod holds;
 mod index;
 mod keyed;
 pub mod layers;
-mod lazy_expiry;
+pub(crate) mod lazy_expiry;
 mod merge;
 mod newest;
 mod panes;

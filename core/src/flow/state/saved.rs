@@ -130,6 +130,11 @@ pub(crate) trait Format<K: Key, V>: Send {
         None
     }
 
+    /// With such a lifetime: the time of a key's last record, if this encoded entry has it.
+    fn last_record(&self, _key: &[u8], _value: &[u8]) -> Result<Option<i64>, Malformed> {
+        Ok(None)
+    }
+
     /// The event time to which an entry belongs.
     fn time(&self, _key: &K::View<'_>) -> EventTime {
         EventTime::MIN

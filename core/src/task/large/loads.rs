@@ -23,7 +23,7 @@ impl Layered {
         if at.is_end {
             return self.last_pass(cx);
         }
-        self.pass_wakes(cx);
+        self.pass_wakes(at, cx);
         let next = self.load_or_evict(at, cx)?;
         let next = if self.move_horizon(cx) { Next::Again } else { next };
         self.last_next = Some(next);

@@ -31,8 +31,8 @@ impl Large {
         heads.groups.push(head.groups.clone());
         heads.done = [EVENT, WALL].map(|clock| heads.done[clock].min(head.done[clock]));
         heads.types = core::mem::take(&mut head.snapshot);
-        if let Some(expiry) = cache.lazy_expiry() {
-            expiry.watermarks = core::mem::take(&mut head.watermarks);
+        if let Some((expiry, history)) = cache.lazy_expiry().zip(head.history.take()) {
+            expiry.restore(history);
         }
         let own = cache.residents().all_hashes();
         heads.layers.restore(head, own);

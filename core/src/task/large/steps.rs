@@ -171,9 +171,8 @@ impl<F: Faults> Task<F> {
         if !start.stop && layered.prefers_full_cut(&mut cx) && layered.layers.has_changed_by(100) {
             layered.replace_layers();
         }
-        let watermarks = cx.cache().lazy_expiry().map_or(Vec::new(), |it| it.watermarks.clone());
         let (epoch, done) = (start.epoch, layered.layers.done());
-        let barrier = Barrier { epoch, snapshot, done, watermarks };
+        let barrier = Barrier { epoch, snapshot, done, history: None };
         layered.begin_cut(Some(barrier), &mut cx);
         Ok(())
     }

@@ -9,9 +9,9 @@ use crate::time::EventTime;
 
 impl Layered {
     /// Forgets the wakes that have run: the operator has done what was due up to the horizon.
-    pub(super) fn pass_wakes(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn pass_wakes(&mut self, at: Moment, cx: &mut Context<'_>) {
         let (now, _) = cx.cache().event_times();
-        cx.cache().lazy_expiry().into_iter().for_each(|expiry| expiry.advance(now));
+        cx.cache().lazy_expiry().into_iter().for_each(|expiry| expiry.advance([now.0, at.wall.0]));
         let residents = cx.cache().residents();
         let horizon = residents.horizon.0;
         self.woken.retain(|(at, hash)| *at > horizon || !residents.has(*hash));

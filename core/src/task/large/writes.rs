@@ -13,6 +13,7 @@ use crate::fault::Fault;
 use crate::flow::state::layers::{
     ByClock, Covers, Entry, LayerId, Layers, PartWriter, Unsorted, WALL,
 };
+use crate::flow::state::lazy_expiry::History;
 use crate::id::Epoch;
 
 /// Each merge takes the layers that have come since the one before began. The second can last for
@@ -43,14 +44,14 @@ pub(super) struct Barrier {
     pub(super) epoch: Epoch,
     pub(super) snapshot: Vec<u8>,
     pub(super) done: ByClock<i64>,
-    pub(super) watermarks: Vec<i64>,
+    pub(super) history: Option<History>,
 }
 
 /// The last head, which also serves later epochs if nothing changes.
 pub(super) struct LastHead {
     object: ObjectRef,
-    /// The digest of its snapshot, and the revision of the layers.
-    content: (u64, u64),
+    /// The digest of its snapshot, the revision of the layers, and the history of expiry.
+    content: (u64, u64, Option<History>),
     done: ByClock<i64>,
 }
 
@@ -96,11 +97,12 @@ impl Layered {
         self.needs_full = true;
     }
 
-    pub(super) fn begin_cut(&mut self, barrier: Option<Barrier>, cx: &mut Context<'_>) {
+    pub(super) fn begin_cut(&mut self, mut barrier: Option<Barrier>, cx: &mut Context<'_>) {
         cx.cache().begin_cut(core::mem::take(&mut self.needs_full));
         let clocks = [cx.cache().event_times().0.0, self.layers.done()[WALL]];
         if let Some(expiry) = cx.cache().lazy_expiry().filter(|_| self.import.is_none()) {
             expiry.begin_cut(clocks);
+            barrier.iter_mut().for_each(|it| it.history = Some(expiry.history.clone()));
         }
         let (is_oldest, layer) = (self.layers.count() == 0, self.layers.new_layer());
         let (writer, group) = (PartWriter::default(), Unsorted::default());
@@ -179,20 +181,20 @@ impl Layered {
     }
 
     fn write_head(&mut self, barrier: Barrier, cx: &mut Context<'_>) {
-        let Barrier { epoch, snapshot, mut done, watermarks } = barrier;
+        let Barrier { epoch, snapshot, mut done, history } = barrier;
         if cx.has(Fault::HeadAfterBarrier) {
             done = self.layers.done();
         }
         if cx.has(Fault::WakesDoneAhead) {
             done = done.map(|at| at.saturating_add(1_000_000));
         }
-        let content = (xxh3_64(&snapshot), self.layers.revision());
+        let content = (xxh3_64(&snapshot), self.layers.revision(), history.clone());
         // With earlier times, some wakes only run again.
         let serves = |last: &LastHead| {
             last.content == content && last.done.iter().zip(done).all(|(last, done)| *last <= done)
         };
         let last = self.last_head.take().filter(serves).unwrap_or_else(|| {
-            let bytes = self.layers.head(cx.cache().residents().own(), snapshot, done, watermarks);
+            let bytes = self.layers.head(cx.cache().residents().own(), snapshot, done, history);
             let (name, crc) = (cx.snapshots.name(epoch), crc32c::crc32c(&bytes));
             let object = ObjectRef { name: name.clone(), len: bytes.len() as u64, crc };
             cx.uploads.put(name, bytes.into(), cx.snapshots.token());
@@ -241,8 +243,10 @@ impl Layered {
             {
                 has_worked = true;
                 let mut entries = answer.entries().map_err(|reason| unreadable(&reason))?;
-                if let Some(expiry) = cx.cache().lazy_expiry().filter(|_| merge.has_oldest) {
-                    expiry.filter(&mut entries).map_err(|it| unreadable(&it.to_string()))?;
+                if merge.has_oldest {
+                    cx.cache()
+                        .drop_expired(&mut entries)
+                        .map_err(|it| unreadable(&it.to_string()))?;
                 }
                 let drops_tombstones = merge.has_oldest || cx.has(Fault::DropTombstonesEarly);
                 let cache = &*cx.cache();
@@ -260,6 +264,9 @@ impl Layered {
                 reading.start(read, || cx.snapshots.token());
                 has_worked = true;
             }
+        }
+        if self.merges.iter().any(|(merge, _)| merge.has_oldest && merge.has_ended()) {
+            cx.cache().lazy_expiry().into_iter().for_each(|expiry| expiry.end_merge());
         }
         self.merges.retain(|(merge, _)| !merge.has_ended());
         Ok(has_worked)

@@ -16,7 +16,7 @@ use crate::api::process::ties::Ties;
 use crate::api::process::{
     Again, Lifetime, Process, ProcessContext, States, Timer, is_bookkeeping,
 };
-use crate::api::record::{Malformed, Meta, Record};
+use crate::api::record::{Malformed, Meta, Record, take_len};
 use crate::api::table::TableCopy;
 use crate::flow::chain::tail::KeyFn;
 pub(crate) use crate::flow::logic::stateful::SIDE_PORT;
@@ -123,13 +123,12 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
             }
         };
         let (watermark, mut late) = (self.states.store.clocks().of(hash), 0);
-        let due_since = self.states.store.due_since(at).unwrap_or(watermark);
         let mut states = AtKey { states: &mut self.states, key: &self.encoded, hash };
         let mut cx = ProcessContext {
             at,
             watermark,
             wall,
-            due_since,
+            overdue: None,
             states: &mut states,
             emit: &mut emit,
             side: &mut emit_side,
@@ -186,13 +185,16 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
     /// Calls the timer at hand, whose key is encoded.
     fn fire(&mut self, out: &mut Emitted<R::Out, R::Side>, now: WallTime) {
         let hash = R::Key::hash(&view::<R::Key>(&self.encoded), 0);
+        let overdue = self.states.store.overdue();
         match self.timer {
             Timer::Event(at) => self.at_key(at, now, hash, out, |process, key, cx| {
+                cx.overdue = overdue;
                 process.on_event_timer(at, key, cx);
             }),
             Timer::Wall(at) => {
                 let clock = self.states.store.clocks().of(hash);
                 self.at_key(clock, now, hash, out, |process, key, cx| {
+                    cx.overdue = overdue;
                     process.on_wall_timer(at, key, cx);
                 });
             }
@@ -361,6 +363,15 @@ impl<K: Key> Format<StateKey<K>, Blob> for States {
 
     fn lifetime(&self) -> Option<Lifetime> {
         self.lifetime
+    }
+
+    /// Reads only the number of the state from the key, because a merge asks for each entry.
+    fn last_record(&self, mut key: &[u8], mut value: &[u8]) -> Result<Option<i64>, Malformed> {
+        if Some(u16::decode(&mut key)?) != self.lifetime.map(|it| it.last) {
+            return Ok(None);
+        }
+        take_len(&mut value, "state")?;
+        i64::decode(&mut value).map(Some)
     }
 
     fn save(&self, clocks: &GroupClocks, has_gap: bool, out: &mut Vec<u8>) {

@@ -103,6 +103,11 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
         self.lazy_expiry.as_mut()
     }
 
+    fn drop_expired(&self, entries: &mut Vec<Encoded<'_>>) -> Result<(), Malformed> {
+        let Some(expiry) = &self.lazy_expiry else { return Ok(()) };
+        expiry.filter(entries, &|entry| self.format.last_record(entry.key, entry.value))
+    }
+
     fn event_times(&self) -> (EventTime, EventTime) {
         (self.clocks.now(), self.clocks.furthest())
     }
@@ -203,7 +208,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
         types: Option<&SnapshotReader<'_>>,
     ) -> Result<(), Malformed> {
         let conversions = types.map(|types| self.conversions(types).ok_or(OF_LAYER)).transpose()?;
-        self.lazy_expiry.iter_mut().for_each(|it| it.is_catching_up = true);
+        self.lazy_expiry.iter_mut().for_each(LazyExpiry::note_load);
         self.loaded = types.map(|_| Vec::new());
         // The pass of the end has given all entries that were in memory before, and these are gone.
         self.pass = self.has_passed.then(Cursor::default);

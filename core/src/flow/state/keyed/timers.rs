@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::Keyed;
 use super::undo::Undo;
 use crate::api::key::{Key, Scoped};
-use crate::api::process::Timer;
+use crate::api::process::{Overdue, Timer};
 use crate::flow::state::storage::Storage;
 use crate::flow::state::table::{EntryId, Table};
 use crate::time::{EventTime, WallTime};
@@ -71,7 +71,9 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     pub(crate) fn take_timer(&mut self, wall: WallTime, key: &mut Vec<u8>) -> Option<Timer> {
         let event = self.wakes.pop_event(self.clocks.now()).map(|(at, id)| (Timer::Event(at), id));
         let due = event.or_else(|| self.wakes.pop_wall(wall).map(|(at, id)| (Timer::Wall(at), id)));
-        self.lazy_expiry.iter_mut().for_each(|it| it.is_catching_up &= due.is_some());
+        self.lazy_expiry
+            .iter_mut()
+            .for_each(|it| it.note_timer(due.map(|(timer, _)| scope(timer).0)));
         let (timer, id) = due?;
         let timers = self.timers();
         key.clear();
@@ -80,10 +82,9 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
         Some(timer)
     }
 
-    /// The watermark that has passed this time, if a loaded key runs its timers only now.
-    #[inline]
-    pub(crate) fn due_since(&self, at: EventTime) -> Option<EventTime> {
-        self.lazy_expiry.as_ref()?.due_since(at)
+    /// None unless that timer runs late, because its key has just been loaded.
+    pub(crate) fn overdue(&self) -> Option<Overdue> {
+        self.lazy_expiry.as_ref()?.overdue()
     }
 
     pub(super) fn wake_restored_timers(&mut self) {

@@ -12,9 +12,10 @@ use super::entry::{ByClock, put_block, take_block};
 use super::part::PartInfo;
 use super::{Layer, Layers, Span};
 use crate::flow::state::SnapshotError;
+use crate::flow::state::lazy_expiry::History;
 
-/// The format of parts and heads. Format 3 has other hashes and filters, and no release wrote it.
-pub const LAYERS_VERSION: u16 = 4;
+/// The format of parts and heads. No release wrote the formats before it.
+pub const LAYERS_VERSION: u16 = 5;
 /// The first version of the protocol between processes whose builds read that format.
 pub const LAYERS_VERSION_SINCE: u16 = 13;
 /// What parts and heads begin with.
@@ -48,8 +49,8 @@ pub(crate) struct Head {
     parts: Vec<PartInfo>,
     /// The oldest first. A span names its part by its place in `parts`.
     layers: Vec<Vec<Span>>,
-    /// Earlier watermarks of a task whose keys expire lazily.
-    pub(crate) watermarks: Vec<i64>,
+    /// Only for a task whose keys expire lazily.
+    pub(crate) history: Option<History>,
 }
 
 impl Head {
@@ -81,7 +82,7 @@ impl Layers {
         groups: Range<u32>,
         snapshot: Vec<u8>,
         done: ByClock<i64>,
-        watermarks: Vec<i64>,
+        history: Option<History>,
     ) -> Vec<u8> {
         let (mut parts, mut places) = (Vec::new(), Vec::new());
         for part in &self.parts {
@@ -92,7 +93,7 @@ impl Layers {
             layer.spans.iter().map(|span| Span { part: places[span.part], ..*span }).collect()
         };
         let layers = self.layers.iter().map(spans).collect();
-        let head = Head { snapshot, groups, done, parts, layers, watermarks };
+        let head = Head { snapshot, groups, done, parts, layers, history };
         let mut bytes = HEADER.to_vec();
         put_block(&postcard::to_allocvec(&head).expect("invariant: it has only lists"), &mut bytes);
         bytes

@@ -108,7 +108,7 @@ impl Rig {
     }
 
     fn head(&self) -> Vec<u8> {
-        self.layers.head(0..1, Vec::new(), [-1; 2], Vec::new())
+        self.layers.head(0..1, Vec::new(), [-1; 2], None)
     }
 
     /// Two tasks take the state, and one takes it from them.
@@ -120,8 +120,7 @@ impl Rig {
             layers
         };
         let halves = [(0, at), (at + 1, u64::MAX)].map(|hashes| restored(&[self.head()], hashes));
-        self.layers =
-            restored(&halves.map(|it| it.head(0..1, Vec::new(), [-1; 2], Vec::new())), ALL);
+        self.layers = restored(&halves.map(|it| it.head(0..1, Vec::new(), [-1; 2], None)), ALL);
     }
 
     fn loaded(&mut self) -> BTreeMap<u8, Vec<u8>> {

@@ -360,7 +360,7 @@ mod tests {
         double.apps.lock().expect("not poisoned")[0].spec.binary = digest.to_bytes();
         let app = double.apps.lock().expect("not poisoned")[0].clone();
         let put =
-            StoreRequest::Put { name: "state/x".into(), bytes: b"GSNP\x04\0.".to_vec().into() };
+            StoreRequest::Put { name: "state/x".into(), bytes: b"GSNP\x05\0.".to_vec().into() };
         let store = api.backend().checkpoints().app(&app.spec.state);
         assert_eq!(perform(&*store, put).await, StoreReply::Done);
         keep_job(&api, digest, &["--others"], &[("rank", 1)]);

@@ -23,6 +23,7 @@ pub(crate) use self::waiting::Keeps;
 use self::waiting::{Bucket, Waiting};
 use crate::api::process::{Lifetime, ProcessContext, States, Timer, ValueState};
 use crate::api::record::{Owned, Record};
+use crate::flow::state::lazy_expiry::coarse;
 use crate::time::{Duration, EventTime, WallTime, hours, micros, minutes};
 
 /// A record that is further ahead of the machine's clock probably has a wrong time.
@@ -453,6 +454,21 @@ impl<V: Owned> Values<V> {
         at: i64,
         cx: &mut ProcessContext<'_, O, T>,
     ) -> Vec<V> {
+        if let Some(then) = cx.overdue.filter(|then| then.span != self.expiry.span()) {
+            // A longer time to live must not bring back the keys that had expired before.
+            let time_to_live = Duration::from_micros(then.span.unsigned_abs());
+            let expiry = Expiry { time_to_live, ..self.expiry };
+            let (older, waiting) = (self.older.with(expiry), self.waiting.with(expiry));
+            return Self { expiry, older, waiting, ..*self }.remove_expired(at, cx);
+        }
+        self.remove_expired(at, cx)
+    }
+
+    fn remove_expired<O: Record, T: Record>(
+        &self,
+        at: i64,
+        cx: &mut ProcessContext<'_, O, T>,
+    ) -> Vec<V> {
         let (expiry, mut expired) = (self.expiry, Vec::new());
         let has_waiting = expiry.clock == Clock::Watermark && self.has_waiting(cx);
         let mut has_expired = self.older.expire(at, &mut expired, cx);
@@ -532,7 +548,10 @@ impl<V: Owned> Values<V> {
     ) {
         if has_expired && cx.watermark < EventTime::MAX {
             cx.set(self.expired, &at);
-            self.expire_at(self.expiry.after(at.max(cx.due_since.0)), false, cx);
+            let since = cx.overdue.map_or(cx.watermark.0, |then| then.watermark);
+            // Keys in memory are no more precise than others, so that both have the same results.
+            let since = if self.is_quiet() { coarse(since, self.expiry.span()) } else { since };
+            self.expire_at(self.expiry.after(at.max(since)), false, cx);
         } else if let Some(expired) = cx.get(self.expired) {
             match self.expiry.after(expired) {
                 until if until <= at => cx.clear(self.expired),

@@ -27,6 +27,10 @@ impl<V: Owned> Older<V> {
         Self { expiry, firsts: MapState::default(), values: None }
     }
 
+    pub(super) const fn with(&self, expiry: Expiry) -> Self {
+        Self { expiry, ..*self }
+    }
+
     pub(super) fn open(&mut self, has_values: bool, states: &mut States) {
         self.firsts = states.map("older");
         self.values = has_values.then(|| states.map("older values"));

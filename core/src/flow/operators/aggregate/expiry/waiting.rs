@@ -55,6 +55,10 @@ impl<V: Owned> Waiting<V> {
         }
     }
 
+    pub(super) const fn with(&self, expiry: Expiry) -> Self {
+        Self { expiry, ..*self }
+    }
+
     pub(super) fn open<T: Record>(&mut self, states: &mut States) {
         self.buckets = states.value("waiting");
         self.times = states.map("waiting times");
