@@ -449,6 +449,23 @@ fn records_that_wait_are_kept_if_the_time_to_live_changes() {
 }
 
 #[test]
+fn no_value_is_lost_if_the_time_to_live_changes_again() {
+    for after in [3, 20] {
+        let mut rig = plane(true, Op::Count, 10).task("e", 1);
+        rig.batch(0, &of_one_key([100, 400, 500]));
+        rig.barrier(0, 1, None);
+        rig.settle();
+        let mut rig = plane(true, Op::Count, 5).start("e", 1, restore(1, &[&rig]));
+        rig.watermark(0, 200);
+        rig.barrier(0, 2, None);
+        assert_eq!(got(&mut rig).len(), 1);
+        let mut rig = plane(true, Op::Count, after).start("e", 1, restore(2, &[&rig]));
+        rig.watermark(0, 1_000);
+        assert_eq!(got(&mut rig), [(400 + after, (1, 1)), (500 + after, (1, 1))]);
+    }
+}
+
+#[test]
 fn the_input_can_get_another_type_unless_records_wait() {
     let texts = Plane::of(true, |events: Stream<(u8, String)>| {
         let keyed = events.key_by(|event| Counted(event.0));

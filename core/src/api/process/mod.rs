@@ -506,6 +506,11 @@ impl<O: Record, S: Record> ProcessContext<'_, O, S> {
         self.live_keys(state.id, self.removed_key_bytes(state.id) > 0)
     }
 
+    /// False only if the map is empty. It takes no longer for a large one.
+    pub(crate) fn map_may_have_keys<K, V>(&self, state: MapState<K, V>) -> bool {
+        self.states.read(state.id, MAP_KEYS).is_some()
+    }
+
     fn removed_key_bytes(&self, state: u16) -> usize {
         self.states.read(state, MAP_REMOVED).map_or(0, |bytes| decode::<u64>(bytes) as usize)
     }

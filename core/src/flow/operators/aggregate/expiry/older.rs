@@ -7,7 +7,7 @@
 
 use alloc::vec::Vec;
 
-use super::{Expiry, Times};
+use super::{Clock, Expiry, Times};
 use crate::api::process::{MapState, ProcessContext, States};
 use crate::api::record::{Owned, Record};
 use crate::time::micros;
@@ -99,6 +99,9 @@ impl<V: Owned> Older<V> {
         expired: &mut Vec<V>,
         cx: &mut ProcessContext<'_, O, S>,
     ) -> bool {
+        if !cx.map_may_have_keys(self.firsts) {
+            return false;
+        }
         // With a time to live of 0, a restored timer can be a microsecond early.
         let ago = |span| at.saturating_sub(span);
         let lasts = ago(self.expiry.span())..=ago(micros(self.expiry.time_to_live));
@@ -108,6 +111,20 @@ impl<V: Owned> Older<V> {
         };
         due.sort_unstable();
         expired.extend(due.iter().filter_map(|last| self.remove(*last, cx)));
+        if due.is_empty() && at < i64::MAX {
+            self.renew_timers(cx);
+        }
         !due.is_empty()
+    }
+
+    /// A timer that finds no value may have been set for another time to live.
+    fn renew_timers<O: Record, S: Record>(&self, cx: &mut ProcessContext<'_, O, S>) {
+        if self.expiry.clock == Clock::Stopped {
+            // The input has ended, and a key may have too many values to list them for each timer.
+            return self.expiry.set_timer(i64::MAX, cx);
+        }
+        for last in cx.map_keys(self.firsts) {
+            self.expiry.set_timer(self.expiry.after(last), cx);
+        }
     }
 }
