@@ -134,9 +134,13 @@ impl Layered {
         let grown = cx.logic.state_bytes().saturating_sub(before);
         let key = grown.min(stored.unwrap_or(0));
         self.largest_key = self.largest_key.max(key);
-        if key >= LARGE_KEY_BYTES && self.has_evicted && matches!(answer.covers(), Covers::Keys(_))
-        {
-            self.large_loads = (self.large_loads.0 + 1, self.large_loads.1.saturating_add(key));
+        if self.has_evicted && matches!(answer.covers(), Covers::Keys(_)) {
+            let (count, bytes) = self.large_loads;
+            self.large_loads = if key >= LARGE_KEY_BYTES {
+                (count + 1, bytes.saturating_add(key))
+            } else {
+                (count.saturating_sub(1), bytes - bytes / count.max(1))
+            };
         }
         Ok(())
     }

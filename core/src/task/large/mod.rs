@@ -87,7 +87,7 @@ struct Layered {
     is_exhausted: bool,
     /// The most bytes that a cut or a load has had for one key since the memory was last checked.
     largest_key: usize,
-    /// The loads of a large key since the first eviction, and the bytes of these keys.
+    /// How many more of the recent loads had a large key than had none, and the bytes of such keys.
     large_loads: (usize, usize),
     /// Keys that were loaded for records and wakes.
     loads: u64,

@@ -23,7 +23,7 @@ use crate::time::{Time, WallTime};
 
 /// The filters of the parts take at most this fraction of the task's memory.
 const FILTERS_IN_SHARE: usize = 3;
-/// After this many loads of large keys, the job names them as the reason why it is slow.
+/// With this many more loads of large keys than others, the job names them as why it is slow.
 const LARGE_LOADS_MAX: usize = 100;
 
 /// The state changes to layers. Its tables stay, and the next cut has all of their entries.
