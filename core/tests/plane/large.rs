@@ -328,6 +328,31 @@ fn a_longer_time_to_live_brings_no_key_back() {
     }
 }
 
+#[test]
+fn records_and_barriers_do_not_wait_for_the_expiry_of_other_keys_by_the_wall_clock() {
+    const MANY: u64 = 5 * KEYS;
+    LIMITS.set(Some(1));
+    let plane = Plane::of(false, |numbers: Stream<u64>| {
+        let keyed = numbers.key_by(|key| *key).time_to_live(Duration::from_micros(SPAN as u64));
+        keyed.count("s").sink("out", drain());
+    });
+    let mut first = plane.task("s", 1);
+    first.batch::<u64>(0, &(0..MANY).map(|key| (0, key)).collect::<Vec<_>>());
+    commit(&mut first, 1);
+    first.wall = WallTime(SPAN);
+    first.batch::<u64>(0, &[(0, 7)]);
+    commit(&mut first, 2);
+    assert_eq!(first.records::<(u64, u64)>(0).len() as u64, MANY);
+    // What a restored task emits had not expired before the barrier.
+    let mut second = plane.start("s", 1, Restore { wall: first.wall, ..restore(2, &[&first]) });
+    second.settle();
+    let rest = second.records::<(u64, u64)>(0);
+    assert!(rest.len() as u64 > MANY / 2, "{}", rest.len());
+    assert!(rest.iter().all(|(_, (key, count))| *key != 7 && *count == 1), "{rest:?}");
+    second.end();
+    assert!(matches!(second.records::<(u64, u64)>(0)[..], [(_, (7, 1))]));
+}
+
 /// What the tasks do after the records of a round.
 #[derive(Clone, Debug)]
 enum Then {
@@ -402,6 +427,22 @@ proptest! {
         let [layered, whole] = [Some(limits), None].map(|it| passed(it, timed, span, &rounds));
         prop_assert_eq!(layered, whole);
     }
+
+    /// After such a change, the next timer of a key releases its waiting records. A quiet timer
+    /// does so only in memory, so they can pass in different rounds.
+    #[test]
+    fn distinct_passes_the_same_whatever_its_memory_although_its_time_to_live_changes(
+        timed in prop::bool::weighted(0.8),
+        limits in 0..2_usize,
+        (span, rounds) in rounds(true),
+    ) {
+        let [layered, whole] = [Some(limits), None].map(|it| {
+            let mut all = passed(it, timed, span, &rounds).concat();
+            all.sort_unstable();
+            all
+        });
+        prop_assert_eq!(layered, whole);
+    }
 }
 
 /// A snapshot in layers, with keys of different times.
@@ -450,21 +491,5 @@ fn layers_of_another_version_are_refused() {
         let error = counts().start("s", 1, stored).failed.expect("it is refused");
         assert!(error.contains(&format!("has format version {version}, ")), "{error}");
         assert!(error.ends_with("use the program that wrote it"), "{error}");
-    }
-
-    /// After such a change, the next timer of a key releases its waiting records. A quiet timer
-    /// does so only in memory, so they can pass in different rounds.
-    #[test]
-    fn distinct_passes_the_same_whatever_its_memory_although_its_time_to_live_changes(
-        timed in prop::bool::weighted(0.8),
-        limits in 0..2_usize,
-        (span, rounds) in rounds(true),
-    ) {
-        let [layered, whole] = [Some(limits), None].map(|it| {
-            let mut all = passed(it, timed, span, &rounds).concat();
-            all.sort_unstable();
-            all
-        });
-        prop_assert_eq!(layered, whole);
     }
 }

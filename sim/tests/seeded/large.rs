@@ -17,11 +17,11 @@ bugs! {
     evict_before_stored: EvictBeforeStored, 0;
     load_over_present: LoadOverPresent, 38;
     load_lowers_stamp: LoadLowersStamp, 2;
-    keep_stale_place: KeepStalePlace, 13;
+    keep_stale_place: KeepStalePlace, 224;
     cut_only_at_barrier: CutOnlyAtBarrier, 0;
     pass_cold_wakes: PassColdWakes, 13;
     record_before_expiry: RecordBeforeExpiry, 13;
-    drop_tombstones_early: DropTombstonesEarly, 2;
+    drop_tombstones_early: DropTombstonesEarly, 13;
     ignore_part_range: IgnorePartRange, 2330;
     list_part_later: ListPartLater, 38;
     failed_read_is_absent: FailedReadIsAbsent, 0;

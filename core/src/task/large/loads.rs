@@ -62,6 +62,9 @@ impl Layered {
         }
         if residents.lacks_next() {
             let wanted: Vec<u64> = residents.wanted().take(self.keys_at_once).collect();
+            if !self.load.is_open() {
+                self.turns.note_load(wanted.len());
+            }
             return Ok(self.load_keys(&wanted, cx));
         }
         if !at.rests && self.is_behind_with_merges(cx) {
@@ -71,6 +74,8 @@ impl Layered {
             // Records do not wait for it, unless they need a load themselves.
             self.has_worked |= self.load_range(cx) == Some(Next::Again);
         }
+        self.has_worked |= self.turns.is_for_records;
+        self.turns.note_step();
         Ok(Next::Record)
     }
 

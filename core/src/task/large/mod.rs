@@ -10,6 +10,7 @@ mod memory;
 mod reading;
 mod restore;
 mod steps;
+mod turns;
 mod uploads;
 mod wakes;
 mod writes;
@@ -21,6 +22,7 @@ use self::import::Import;
 use self::limits::Limits;
 use self::reading::Reading;
 use self::restore::Heads;
+use self::turns::Turns;
 use self::uploads::Uploads;
 use self::writes::{Cut, LastHead};
 use super::blocked::Blocked;
@@ -69,6 +71,7 @@ struct Layered {
     keys_at_once: usize,
     /// Wakes that were taken from the layers and have not run, as sorted event times and hashes.
     woken: Vec<(i64, u64)>,
+    turns: Turns,
     /// The times up to which wakes were asked for last.
     asked: ByClock<i64>,
     /// When keys that are not in memory may have a timer of the wall clock.
@@ -175,6 +178,7 @@ impl Layered {
             load: Reading::new(),
             keys_at_once: 1,
             woken: Vec::new(),
+            turns: Turns::default(),
             next_timer: None,
             pass: Some(0),
             is_at_end: false,

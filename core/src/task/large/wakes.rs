@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use super::turns::Turns;
 use super::{Context, Layered, Moment, Next};
 use crate::fault::Fault;
 use crate::flow::state::layers::{Due, EVENT, WALL};
@@ -18,6 +19,10 @@ impl Layered {
         // Otherwise each new part would repeat all wakes since the watermark before.
         let mut done = self.layers.done();
         done[EVENT] = done[EVENT].max(horizon.saturating_sub(1).min(self.asked[EVENT]));
+        if let Some(next) = self.layers.next_wall_wake().filter(|_| self.woken.is_empty()) {
+            // A restart during a backlog goes on from here.
+            done[WALL] = done[WALL].max(next.saturating_sub(1).min(self.asked[WALL]));
+        }
         self.layers.skip(done);
     }
 
@@ -32,7 +37,7 @@ impl Layered {
         residents.divides_keys() && before < now.min(horizon)
     }
 
-    /// Loads the keys whose wakes are due. None when all of these wakes have run.
+    /// Loads the keys whose wakes are due. None when records need not wait for any more of them.
     pub(super) fn load_woken(&mut self, at: Moment, cx: &mut Context<'_>) -> Option<Next> {
         let (now, furthest) = cx.cache().event_times();
         // A job that runs at most once drops what an earlier task may have emitted.
@@ -51,6 +56,13 @@ impl Layered {
             self.layers.skip(until);
             return None;
         }
+        let has_backlog = self.layers.may_be_due([i64::MIN, wall]);
+        // The timers that were due before the end of the input all run.
+        if !has_backlog || drops || now == EventTime::MAX {
+            self.turns = Turns::default();
+        }
+        let yields = self.turns.is_for_records || has_backlog && at.rests;
+        let until = [until[EVENT], if yields { i64::MIN } else { wall }];
         // A new part can have earlier wakes than those that were taken before.
         let until = self.woken.first().map_or(until, |(at, _)| [at.saturating_sub(1), i64::MIN]);
         if self.load.is_open() && self.layers.may_be_due(until) {
@@ -60,7 +72,10 @@ impl Layered {
             Due::Nothing if self.woken.is_empty() => return None,
             Due::Nothing => {}
             Due::Unread(read) => return Some(self.start(read, cx)),
-            Due::Keys(earlier) => drop(self.woken.splice(..0, earlier)),
+            Due::Keys(earlier) => {
+                self.turns.note_wakes(earlier.partition_point(|(at, _)| *at == i64::MIN));
+                self.woken.splice(..0, earlier);
+            }
         }
         let residents = cx.cache().residents();
         let hashes = self.woken.iter().map(|(_, hash)| *hash);

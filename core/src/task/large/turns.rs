@@ -1,0 +1,39 @@
+//! Lets records and barriers pass while a task works off timers of the wall clock.
+//!
+//! The keys of a backfill all expire within a short time, and to load them takes much longer than
+//! it took to write them. Records need not wait for that, because each runs after the timers of its
+//! own key.
+
+/// The wakes that pay for a key that a record loads. That key may add a wake, so a backlog shrinks.
+const WAKES_PER_LOAD: isize = 2;
+/// The wakes that take about as long as a step with records whose keys are in memory.
+const WAKES_PER_STEP: isize = 16;
+
+/// A deficit round robin between wakes and records.
+#[derive(Default)]
+pub(super) struct Turns {
+    /// What the records may still spend, in wakes.
+    credit: isize,
+    /// Only a step ends their turn, so the keys that they have loaded are used.
+    pub(super) is_for_records: bool,
+}
+
+impl Turns {
+    pub(super) const fn note_wakes(&mut self, count: usize) {
+        self.credit += count.cast_signed();
+        self.is_for_records = self.credit > 0;
+    }
+
+    pub(super) const fn note_load(&mut self, keys: usize) {
+        if self.is_for_records {
+            self.credit -= WAKES_PER_LOAD * keys.cast_signed();
+        }
+    }
+
+    pub(super) const fn note_step(&mut self) {
+        if self.is_for_records {
+            self.credit -= WAKES_PER_STEP;
+            self.is_for_records = self.credit > 0;
+        }
+    }
+}
