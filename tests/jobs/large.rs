@@ -7,10 +7,14 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::UNIX_EPOCH;
 
+use gear_core::api::key::{Key, key_group, task_of_group};
+use gear_core::limits::KEY_GROUPS_DEFAULT;
 use gear_node::prelude::*;
 
 /// The number of lines of the digest.
 const BUCKETS: u64 = 64;
+/// Ranges of key groups with their own signs of life. With up to three tasks, each task has some.
+const RANGES: u32 = 6;
 /// Milliseconds between two signs of life.
 const BEAT: u64 = 10;
 
@@ -58,12 +62,14 @@ const fn mix(number: u64) -> u64 {
 }
 
 /// Output appears only with an epoch, which would hide how long a task has stood still.
-fn beat(path: &str) {
-    static LAST: AtomicU64 = AtomicU64::new(0);
+fn beat(path: &str, key: u64) {
+    static LAST: [AtomicU64; RANGES as usize] = [const { AtomicU64::new(0) }; _];
+    let group = key_group(<u64 as Key>::hash(&key, 0), KEY_GROUPS_DEFAULT);
+    let range = task_of_group(group, RANGES, KEY_GROUPS_DEFAULT);
     let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
-    if LAST.swap(now / BEAT, Ordering::Relaxed) != now / BEAT {
+    if LAST[range as usize].swap(now / BEAT, Ordering::Relaxed) != now / BEAT {
         let file = File::options().create(true).append(true).open(path);
-        file.and_then(|mut it| it.write_all(format!("{now}\n").as_bytes()))
+        file.and_then(|mut it| it.write_all(format!("{range} {now}\n").as_bytes()))
             .expect("it is writable");
     }
 }
@@ -92,7 +98,7 @@ fn job(app: &mut App<Options>) -> Result<()> {
         "values",
         Value::default(),
         move |(count, sum, kept): &mut Value, (key, number)| {
-            beat(&beats);
+            beat(&beats, key);
             if *count == 0 {
                 *kept = text(key);
             }

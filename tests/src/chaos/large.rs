@@ -1,6 +1,7 @@
 //! A job whose state is ten times its memory is killed, scaled and updated on a real cluster. Its
 //! result is compared with a count that uses nothing of Gear.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -296,13 +297,23 @@ impl Run<'_> {
         ));
     }
 
-    /// The longest time in which no record has reached its state, in milliseconds.
+    /// The longest time in which no record has reached the state of some task, in milliseconds.
     fn longest_pause(&self, since: u128) -> u128 {
         let text = fs::read_to_string(self.cluster.path("beats")).expect("the job has had records");
-        let beats = text.lines().flat_map(str::parse).filter(|at| *at > since);
-        let mut beats: Vec<u128> = beats.chain([since]).collect();
-        beats.sort_unstable();
-        beats.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(0)
+        let mut ranges: BTreeMap<&str, Vec<u128>> = BTreeMap::new();
+        for (range, at) in text.lines().filter_map(|line| line.split_once(' ')) {
+            ranges
+                .entry(range)
+                .or_default()
+                .extend(at.parse().ok().filter(|at: &u128| *at > since));
+        }
+        let end = ranges.values().flatten().copied().max().unwrap_or(since);
+        let longest = |mut beats: Vec<u128>| {
+            beats.extend([since, end]);
+            beats.sort_unstable();
+            beats.windows(2).map(|pair| pair[1] - pair[0]).max()
+        };
+        ranges.into_values().filter_map(longest).max().unwrap_or(0)
     }
 
     fn update(&mut self, holds: bool, epoch_interval: &str) {
