@@ -83,7 +83,7 @@ fn job(app: &mut App<Options>) -> Result<()> {
         Some(right) => left
             .join(read("right", right), Within::of(seconds(1)))
             .inner("pairs")
-            .map("line", |(left, _)| left.1)
+            .map("line", |(left, right)| format!("{} {} {}", left.1, left.0, right.0))
             .sink("out", sink),
         None => left
             .window(Session::gap(minutes(30)))

@@ -111,7 +111,9 @@ fn a_join_of_one_key_whose_history_is_unsorted_and_larger_than_the_memory_is_rig
     }
     let (ended, _) = run(&room, "clicks views --bound 1000000 --parallelism 1 --memory 4M");
     let _ = ended.ok().says(&["does not fit into the memory"]);
-    assert_eq!(room.lines("out").len() as u64, rows);
+    let mut pairs = room.lines("out");
+    pairs.sort_unstable();
+    assert!(pairs.into_iter().eq((0..rows).map(|row| format!("one {0} {0}", BEGIN + row * 10))));
 }
 
 #[test]
