@@ -27,6 +27,10 @@ const BITS_IN_OTHERS: usize = 16;
 const LONG: usize = 4;
 /// The length of a wake.
 const WAKE: usize = 16;
+/// A block of wakes takes at most this fraction of its part, because a task holds one of each part.
+const WAKE_BLOCKS_IN_PART: usize = 512;
+/// It has this many wakes all the same.
+const BLOCK_WAKES_MIN: usize = 16;
 
 /// What a head says about a part.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -200,10 +204,11 @@ impl PartWriter {
         let range = (*hashes.first()?, *hashes.last()?);
         end_block(*index.entries.offsets.last()? as usize, &mut bytes);
         index.entries.offsets.push(bytes.len() as u64);
+        let most = (lengths.part / WAKE_BLOCKS_IN_PART / WAKE).max(BLOCK_WAKES_MIN);
         for (wakes, blocks) in wakes.iter_mut().zip(&mut index.wakes) {
             wakes.sort_unstable();
             wakes.dedup();
-            for some in wakes.chunks(2 * lengths.block.div_ceil(WAKE)) {
+            for some in wakes.chunks(most.min(2 * lengths.block.div_ceil(WAKE))) {
                 let at = begin_block(&mut bytes);
                 some.iter().for_each(|wake| <(i64, u64)>::encode(wake, &mut bytes));
                 end_block(at, &mut bytes);

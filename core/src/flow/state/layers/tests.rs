@@ -234,6 +234,37 @@ fn a_merge_does_not_repeat_the_wakes_of_one_time_that_were_taken() {
 }
 
 #[test]
+fn the_wakes_of_many_small_parts_take_little_memory_and_few_requests() {
+    const KEYS: u64 = 50_000;
+    let (mut rig, lengths) = (Rig::new(), Lengths { part: 256 << 10, block: 4_000 });
+    let (layer, mut writer) = (rig.layers.new_layer(), PartWriter::default());
+    for hash in 1..=KEYS {
+        let wakes = [Some((u64::hash(&hash, 0) >> 2) as i64), None];
+        let entry = Entry { hash, is_timer: false, flag: LIVE, wakes, key: &[], value: &[0; 400] };
+        writer.put(&entry, lengths);
+        if writer.is_full(lengths) || hash == KEYS {
+            let part = writer.finish(false, lengths).expect("it has keys");
+            let added = rig.layers.add(layer, format!("{hash}"), part);
+            rig.keep(added);
+        }
+    }
+    let (mut woken, mut requests, mut held) = (Vec::new(), 0, 0);
+    loop {
+        match rig.layers.due([i64::MAX - 1, -1], 50) {
+            Due::Nothing => break,
+            Due::Unread(read) => {
+                rig.answer(read);
+                requests += 1;
+            }
+            Due::Keys(wakes) => woken.extend(wakes),
+        }
+        held = held.max(rig.layers.allocated() as u64);
+    }
+    assert!(woken.len() as u64 == KEYS && woken.is_sorted_by(|one, next| one < next));
+    assert!(held < rig.layers.size().bytes / 60 && requests < KEYS / 500, "{held}, {requests}");
+}
+
+#[test]
 fn a_pass_reads_few_bytes_twice_however_many_small_layers_there_are() {
     let (mut rig, lengths) = (Rig::new(), Lengths { part: usize::MAX / 2, block: 100 });
     // Keys and the length of their values: a large layer, small ones, and one with large keys.

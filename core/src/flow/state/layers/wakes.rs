@@ -8,13 +8,19 @@ use alloc::vec::Vec;
 
 use super::entry::{ByClock, EVENT, WALL};
 use super::part::wakes_in;
-use super::read::{Content, Covers, Read};
+use super::read::{Content, Covers, Piece, Read};
 use super::{Layers, Part};
+
+/// The search for the earliest wakes holds this many for each key that it gives. Several layers can
+/// have the same one.
+const CANDIDATES_PER_KEY: usize = 8;
 
 /// How far the wakes of a part have been taken.
 pub(super) struct Cursor {
-    /// What is left of the last block that was read.
+    /// What is left of the blocks that were read.
     wakes: VecDeque<(i64, u64)>,
+    /// With no more than this many left, the next block is read together with those of other parts.
+    low: usize,
     next_block: usize,
 }
 
@@ -60,7 +66,11 @@ impl Part {
             let hull = self.hull.0..=self.hull.1;
             let wakes = wakes_in(block).filter(|(at, hash)| *at > done && hull.contains(hash));
             let wakes = wakes.filter(|wake| Some(*wake) > self.taken[clock]);
-            self.cursors[clock] = Some(Cursor { wakes: wakes.collect(), next_block: number + 1 });
+            let rest = self.cursors[clock].take().into_iter().flat_map(|it| it.wakes);
+            let mut wakes: VecDeque<_> = rest.chain(wakes).collect();
+            wakes.shrink_to_fit();
+            let low = wakes_in(block).count() / 2;
+            self.cursors[clock] = Some(Cursor { wakes, low, next_block: number + 1 });
         }
     }
 }
@@ -123,40 +133,50 @@ impl Layers {
         Due::Nothing
     }
 
+    /// What a part has to read next, if few of its wakes are in memory.
+    fn wakes_to_read(&self, slot: usize, clock: usize) -> Option<Piece> {
+        let part = self.part(slot);
+        let Some(index) = &part.index else { return Some(self.index_piece(slot)) };
+        let is_low = part.cursors[clock].as_ref().is_none_or(|it| it.wakes.len() <= it.low);
+        let blocks = &index.wakes[clock];
+        let block = part
+            .next_block(clock, self.done[clock])
+            .filter(|it| is_low && *it < blocks.firsts.len())?;
+        Some(self.piece(slot, blocks.bytes(block, block), Content::Wakes { clock, block }))
+    }
+
     /// The wakes of all parts are taken in one order. So a key that several layers have is loaded
     /// once, and the keys of one window are read in the order of their blocks.
     fn due_by(&mut self, clock: usize, until: i64, keys: usize) -> Due {
         let done = self.done[clock];
         let is_due = |part: &Part| part.next_wake(clock, done).is_some_and(|at| at <= until);
-        let (mut unread, mut bound, mut wakes) = (Vec::new(), (until, u64::MAX), Vec::new());
-        for (slot, part) in self.parts.iter().enumerate() {
-            let Some(part) = part.as_ref().filter(|part| is_due(part)) else { continue };
-            let cursor = part.cursors[clock].as_ref();
-            match (cursor.filter(|it| !it.wakes.is_empty()), &part.index) {
-                (Some(Cursor { wakes: read, .. }), _) => {
-                    // Its next block may have wakes that come before those of other parts.
-                    let has_more = part.next_block_time(clock, done).is_some();
-                    bound = read.back().filter(|_| has_more).map_or(bound, |it| bound.min(*it));
-                    wakes.extend(read.iter().take_while(|wake| **wake <= bound).take(keys));
-                }
-                (None, None) => unread.push(self.index_piece(slot)),
-                (None, Some(index)) => {
-                    let blocks = &index.wakes[clock];
-                    let block = part.next_block(clock, done).filter(|it| *it < blocks.firsts.len());
-                    unread.extend(block.map(|block| {
-                        self.piece(
-                            slot,
-                            blocks.bytes(block, block),
-                            Content::Wakes { clock, block },
-                        )
-                    }));
-                }
+        let parts = self.parts.iter().enumerate();
+        let parts =
+            parts.filter_map(|(slot, it)| Some((slot, it.as_ref().filter(|it| is_due(it))?)));
+        let has_none =
+            |part: &Part| part.cursors[clock].as_ref().is_none_or(|it| it.wakes.is_empty());
+        if parts.clone().any(|(_, part)| has_none(part)) {
+            // Without reading ahead, some part would run out after each block's worth of wakes.
+            let unread: Vec<_> =
+                parts.clone().filter_map(|(slot, _)| self.wakes_to_read(slot, clock)).collect();
+            if !unread.is_empty() {
+                return Due::Unread(Read::of(unread, Covers::Nothing));
             }
         }
-        if !unread.is_empty() {
-            return Due::Unread(Read::of(unread, Covers::Nothing));
+        let (mut bound, mut wakes) = ((until, u64::MAX), Vec::<(i64, u64)>::new());
+        for (_, part) in parts {
+            let Some(Cursor { wakes: read, .. }) = &part.cursors[clock] else { continue };
+            // Its next block may have wakes that come before those of other parts.
+            let has_more = part.next_block_time(clock, done).is_some();
+            bound = read.back().filter(|_| has_more).map_or(bound, |it| bound.min(*it));
+            wakes.extend(read.iter().take_while(|wake| **wake <= bound).take(keys));
+            if wakes.len() / CANDIDATES_PER_KEY > keys {
+                let half = wakes.len() / 2;
+                bound = bound.min(*wakes.select_nth_unstable(half).1);
+                wakes.truncate(half + 1);
+            }
         }
-        wakes.retain(|wake: &(i64, u64)| *wake <= bound);
+        wakes.retain(|wake| *wake <= bound);
         wakes.sort_unstable();
         wakes.dedup();
         wakes.truncate(keys);
