@@ -29,11 +29,11 @@ import org.apache.flink.util.Collector;
 
 /**
  * The jobs of `large/job/src/main.rs` for Flink, in one process: `Jobs WORK KEYS HOT_KEYS
- * sync|async [SETTING=VALUE...]`. An event has a key, the number of the record, and 100 bytes.
+ * sync|async TTL_MILLIS [SETTING=VALUE...]`. An event has a key, the number of the record,
+ * and 100 bytes.
  */
 public final class Jobs {
   private static final int TASKS = 2;
-  private static final long KEYS_PER_MILLISECOND = 50;
   private static final long STEP = 1_024;
   private static final AtomicLong RESULTS = new AtomicLong();
   private static final TypeInformation<byte[]> BYTES =
@@ -190,7 +190,7 @@ public final class Jobs {
     }
   }
 
-  private DataStream<?> results() {
+  private DataStream<?> results(Duration ttl) {
     Duration span = Duration.ofMillis(input.keys());
     Step<Tuple3<Long, Long, byte[]>, byte[]> fold =
         (value, event, out) -> {
@@ -204,7 +204,6 @@ public final class Jobs {
           if (value == null) out.collect(true);
           return true;
         };
-    Duration ttl = span.dividedBy(KEYS_PER_MILLISECOND);
     return switch (input.work()) {
       case "fold", "hot" -> keyed(events()).process(new Values<>(BYTES, isAsync, null, fold), BYTES);
       case "count" -> texts().process(new Values<>(Types.LONG, isAsync, null, count), Types.LONG);
@@ -231,12 +230,13 @@ public final class Jobs {
 
   public static void main(String[] arguments) throws Exception {
     Map<String, String> settings = new HashMap<>();
-    for (String setting : List.of(arguments).subList(4, arguments.length)) {
+    for (String setting : List.of(arguments).subList(5, arguments.length)) {
       settings.put(setting.split("=", 2)[0], setting.split("=", 2)[1]);
     }
     var env = StreamExecutionEnvironment.createLocalEnvironment(TASKS, Configuration.fromMap(settings));
     Input input = new Input(arguments[0], Long.parseLong(arguments[1]), Long.parseLong(arguments[2]));
-    drain(new Jobs(env, input, arguments[3].equals("async")).results());
+    Duration ttl = Duration.ofMillis(Long.parseLong(arguments[4]));
+    drain(new Jobs(env, input, arguments[3].equals("async")).results(ttl));
     env.execute();
   }
 }

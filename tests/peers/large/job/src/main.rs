@@ -16,8 +16,6 @@ use gear_node::prelude::*;
 const STEP: u64 = 1_024;
 /// Shorter pauses are not printed, in milliseconds.
 const PAUSE_MIN: u128 = 5;
-/// At this rate, `distinct` has all keys when the first ones expire.
-const KEYS_PER_MILLISECOND: u32 = 50;
 /// The keys that share all records of `history`.
 const SENSORS: u64 = 1_000;
 
@@ -33,6 +31,7 @@ enum Work {
     Hot,
     Count,
     Distinct,
+    Expiry,
     Sessions,
     Join,
     Window,
@@ -51,12 +50,16 @@ struct Options {
     /// The keys that get 95 % of the records of `hot`
     #[arg(long)]
     hot_keys: u64,
+
+    /// The time to live of `distinct` and `expiry`, in milliseconds
+    #[arg(long)]
+    ttl: u64,
 }
 
 impl Options {
     /// The key of a record.
     fn key(self, number: u64) -> u64 {
-        let Self { work, keys, hot_keys } = self;
+        let Self { work, keys, hot_keys, .. } = self;
         if number < keys {
             return number;
         }
@@ -65,10 +68,10 @@ impl Options {
         match work {
             Work::Hot if dice < 95 => random % hot_keys,
             Work::Fold | Work::Hot | Work::Count | Work::Window => random % keys,
-            Work::Distinct if dice < 10 => recent,
+            Work::Distinct | Work::Expiry if dice < 10 => recent,
             Work::Sessions if dice < 50 => recent,
             Work::Join if number % 2 == 1 => recent & !1,
-            Work::Distinct | Work::Sessions | Work::Join | Work::History => number,
+            Work::Distinct | Work::Expiry | Work::Sessions | Work::Join | Work::History => number,
         }
     }
 }
@@ -134,7 +137,7 @@ fn drain<T: AnyRecord>(results: Stream<T, impl Flow<Out = T>>) {
 }
 
 fn job(app: &mut App<Options>) -> Result<()> {
-    let Options { work, keys, .. } = *app.options();
+    let Options { work, keys, ttl, .. } = *app.options();
     let events = |app: &mut App<Options>| source(app, |key, number| (key, number, payload(number)));
     let timed = |app: &mut App<Options>| {
         let time = |event: &Event| EventTime::from_millis(event.1 as i64);
@@ -147,9 +150,8 @@ fn job(app: &mut App<Options>) -> Result<()> {
             drain(events(app).key_by(key).fold("state", empty, add).updates());
         }
         Work::Count => drain(texts(app).count("state")),
-        Work::Distinct => {
-            drain(texts(app).time_to_live(span / KEYS_PER_MILLISECOND).distinct("state"));
-        }
+        Work::Distinct => drain(texts(app).time_to_live(millis(ttl)).distinct("state")),
+        Work::Expiry => drain(texts(app).time_to_live(millis(ttl)).count("state").updates()),
         Work::Sessions => {
             let sessions = timed(app).key_by(key).window(Session::gap(span));
             let join = |value: &mut Payload, later: Payload| add(value, (0, 0, later));
