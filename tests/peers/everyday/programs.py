@@ -12,29 +12,29 @@ DUCKDB_VERSION = "2.0.1"
 HERE = PEERS / "everyday"
 
 
-def built(package: str, *options: str) -> Path:
-    """Builds a package of this folder with `--release`, and returns its program."""
+def built(package: Path, *options: str) -> Path:
+    """Builds the package in a folder with `--release`, and returns its program."""
     target = Path(os.environ.get("CARGO_TARGET_DIR", CACHE / "target")).resolve()
-    manifest = HERE / package / "Cargo.toml"
+    manifest = package / "Cargo.toml"
     output_of(
         ["cargo", "build", "--quiet", "--release", "--manifest-path", manifest, *options],
         # An empty value also overrides the flags in Cargo's configuration.
         {"CARGO_TARGET_DIR": str(target), "CARGO_ENCODED_RUSTFLAGS": ""},
     )
-    return target / "release" / f"everyday-{package}"
+    return target / "release" / f"everyday-{package.name}"
 
 
 @cache
 def plain() -> Path:
     """The plain program, which also makes the input and checks the answers."""
-    return built("plain", "--locked")
+    return built(HERE / "plain", "--locked")
 
 
 @cache
 def gear() -> Path:
     """Gear's job, with the versions of the libraries that Gear is tested with."""
     shutil.copy(PEERS / "../../Cargo.lock", HERE / "job")
-    return built("job", "--bin", "everyday-job")
+    return built(HERE / "job", "--bin", "everyday-job")
 
 
 @cache
