@@ -549,7 +549,7 @@ impl<V: Owned> Values<V> {
         if has_expired && cx.watermark < EventTime::MAX {
             cx.set(self.expired, &at);
             let since = cx.overdue.map_or(cx.watermark.0, |then| then.watermark);
-            // Keys in memory are no more precise than others, so that both have the same results.
+            // Keys in memory are rounded like the others, so that both have the same results.
             let since = if self.is_quiet() { coarse(since, self.expiry.span()) } else { since };
             self.expire_at(self.expiry.after(at.max(since)), false, cx);
         } else if let Some(expired) = cx.get(self.expired) {
