@@ -1,4 +1,4 @@
-//! The metrics that a job records, on a cluster of real processes.
+//! What nodes report about a job, on a cluster of real processes.
 
 use std::path::Path;
 
@@ -24,4 +24,18 @@ fn nodes_serve_what_the_functions_of_a_job_record() {
         let series = || rest::get(at, &path).and_then(|it| it["series"].as_array().cloned());
         cluster.wait_for("REST has all series", |_| series().is_some_and(|all| all.len() == 6));
     }
+}
+
+#[test]
+fn an_app_that_has_been_seen_running_is_not_listed_as_starting() {
+    let mut cluster = Cluster::start(NODE, 1, 1);
+    let at = cluster.serves(0);
+    let app = cluster.submit(Path::new(HOSTILE), 1, &["--case", "metrics", "--count", "100000000"]);
+    let path = format!("/api/v1/apps/{}", app.0);
+    cluster.wait_for("the app runs", |_| {
+        rest::get(at, &path).is_some_and(|it| it["summary"]["condition"] == "running")
+    });
+    let listed = &rest::get(at, "/api/v1/apps").expect("it answers")[0];
+    assert_eq!(listed["condition"], "running");
+    assert_eq!(listed["quarantined"], 0, "the list has a report of the app master");
 }

@@ -301,16 +301,17 @@ impl ChildProcess {
                 self.note(|info| info.state = ChildState::Running { address: address.clone() });
                 self.events.running(self.process, address);
             }
-            FromChild::Answer { id: STATUS_COMMAND, mut answer } => {
-                channel.looks = false;
+            FromChild::Answer { id, mut answer } => {
+                // Also a status that a request has asked for is a report. Otherwise that request
+                // would know more than the list of apps after it.
                 if let Answer::Status(figures) = &mut *answer {
                     for_cluster(&mut figures.waiting);
                     self.config.table.recorder().take(figures);
                 }
-                self.config.table.report(self.process, self.launch, *answer);
-            }
-            FromChild::Answer { id, answer } => {
-                if let Some(asker) = channel.asked.remove(&id) {
+                if id == STATUS_COMMAND {
+                    channel.looks = false;
+                    self.config.table.report(self.process, self.launch, *answer);
+                } else if let Some(asker) = channel.asked.remove(&id) {
                     // This fails if the caller no longer waits, which does no harm.
                     let _ = asker.send(*answer);
                 }

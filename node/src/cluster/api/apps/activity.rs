@@ -28,9 +28,6 @@ use crate::dashboard::query::{AppQuery, Unanswered};
 
 /// Time limit for a node that is asked what its apps do. People wait for the list.
 const NODE_TIME_MAX: Duration = Duration::from_secs(1);
-/// Within this time, what is known of the apps is used again. While somebody follows the events, it
-/// is needed once per second.
-const FRESH: Duration = Duration::from_millis(900);
 
 /// When the nodes were asked last, and what all running apps did then.
 #[derive(Debug, Default)]
@@ -39,10 +36,13 @@ pub(crate) struct KnownActivity(Mutex<(Option<Instant>, BTreeMap<u64, AppActivit
 impl KnownActivity {
     /// What these apps do, which are all apps. Nodes that do not answer are left out.
     async fn of(&self, api: &Api, apps: &[AppStatus]) -> BTreeMap<u64, AppActivity> {
-        // While one request asks the nodes, others wait for its result.
+        // Requests that wait together share one round of questions (request coalescing). A result
+        // from before a request could contradict what its sender has just read about one app.
+        let came = Instant::now();
         let mut last = self.0.lock().await;
         let (asked, known) = &mut *last;
-        if asked.is_none_or(|at| at.elapsed() >= FRESH) {
+        if asked.is_none_or(|at| at <= came) {
+            let began = Instant::now();
             let running = apps.iter().filter(|app| app.outcome.is_none());
             let workers = running.filter_map(|app| Some(app.app_master.as_ref()?.worker));
             let workers: BTreeSet<NodeId> = workers.collect();
@@ -52,7 +52,7 @@ impl KnownActivity {
             let answers = api.others().ask::<Vec<AppActivity>>(nodes, path, NODE_TIME_MAX).await;
             let theirs = answers.into_iter().filter_map(|(_, answer)| answer.ok()).flatten();
             *known = theirs.chain(activity_here(api.backend())).map(|it| (it.app, it)).collect();
-            *asked = Some(Instant::now());
+            *asked = Some(began);
         }
         known.clone()
     }

@@ -55,6 +55,17 @@ async fn an_app_whose_tasks_are_down_keeps_its_state_and_gets_another_condition(
 }
 
 #[tokio::test]
+async fn the_list_is_never_older_than_what_was_read_about_one_app() {
+    let double = Arc::new(Double::new(1));
+    let router = open(&double);
+    for (stage, expected) in [(Stage::Deploying, "starting"), (Stage::Running, "running")] {
+        double.recorder.take(&AppFigures { stage, ..figures() });
+        assert_eq!(get(&router, "/api/v1/apps/1").await.1["summary"]["condition"], expected);
+        assert_eq!(get(&router, "/api/v1/apps").await.1[0]["condition"], expected);
+    }
+}
+
+#[tokio::test]
 async fn an_app_says_what_it_waits_for_whatever_its_state() {
     let double = Arc::new(Double::new(1));
     let api = api(&double, Access::everybody(), None);
