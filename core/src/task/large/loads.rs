@@ -15,6 +15,8 @@ use crate::time::EventTime;
 
 /// A key of this many bytes takes as long to load as hundreds of usual ones.
 const LARGE_KEY_BYTES: usize = 128 << 10;
+/// To ask the filters for this many keys takes less time than a request to the store.
+pub(super) const FEW_KEYS: usize = 64;
 
 impl Layered {
     /// The operator has nothing due. Decides what has to happen before its next record, watermark
@@ -62,9 +64,6 @@ impl Layered {
         }
         if residents.lacks_next() {
             let wanted: Vec<u64> = residents.wanted().take(self.keys_at_once).collect();
-            if !self.load.is_open() {
-                self.turns.note_load(wanted.len());
-            }
             return Ok(self.load_keys(&wanted, cx));
         }
         if !at.rests && self.is_behind_with_merges(cx) {
@@ -93,9 +92,15 @@ impl Layered {
             return self.after_load();
         }
         let read = self.layers.read_keys(hashes, cx.limits.load_bytes);
-        if let Covers::Keys(_) = &read.covers {
+        if let Covers::Keys(keys) = &read.covers {
+            let taken = hashes.iter().take_while(|it| keys.binary_search(it).is_ok()).count();
+            if self.woken.is_empty() {
+                self.turns.note_load(taken);
+            }
+            // Keys that do not fit into a load have asked all filters in vain.
+            let most = if taken < hashes.len() { (2 * taken).max(FEW_KEYS) } else { usize::MAX };
             // The first records after a start need only the filters of their own parts.
-            self.keys_at_once = (2 * self.keys_at_once).min(cx.limits.load_keys);
+            self.keys_at_once = (2 * self.keys_at_once).min(most).min(cx.limits.load_keys);
         }
         self.start(read, cx)
     }

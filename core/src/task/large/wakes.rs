@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use super::loads::FEW_KEYS;
 use super::turns::Turns;
 use super::{Context, Layered, Moment, Next};
 use crate::fault::Fault;
@@ -80,7 +81,7 @@ impl Layered {
         let residents = cx.cache().residents();
         let hashes = self.woken.iter().map(|(_, hash)| *hash);
         let absent = hashes.filter(|hash| !residents.has(*hash));
-        let most = if self.load.is_open() { 1 } else { usize::MAX };
+        let most = if self.load.is_open() { 1 } else { self.keys_at_once.max(FEW_KEYS) };
         let absent: Vec<u64> = absent.take(most).collect();
         Some(if absent.is_empty() { Next::Again } else { self.load_keys(&absent, cx) })
     }
