@@ -156,7 +156,8 @@ impl Merge {
         let place = layers.layers.iter().position(|layer| self.inputs.contains(&layer.id));
         let add = |part: Written| {
             let place = place.expect("invariant: its entries are still in the inputs");
-            layers.add_at((self.output, place), name(), part)
+            let taken = layers.taken_from(&self.inputs, part.info.hashes.1);
+            layers.add_at((self.output, place), name(), part, taken)
         };
         let stored = self.writer.finish(self.has_oldest, lengths).map(add);
         for layer in layers.layers.iter_mut().filter(|layer| self.inputs.contains(&layer.id)) {

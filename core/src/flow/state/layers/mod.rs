@@ -32,8 +32,8 @@ pub use self::outside::{Found, Outside};
 use self::part::{Index, PartInfo};
 pub(crate) use self::part::{Lengths, PartWriter, Unsorted, Written};
 pub(crate) use self::read::{Answer, Covers, Read};
-use self::wakes::Cursor;
 pub(crate) use self::wakes::Due;
+use self::wakes::{Cursor, Taken};
 use crate::api::sink::ObjectRef;
 use crate::request::Blob;
 
@@ -97,8 +97,8 @@ struct Part {
     /// The whole object, until the store has confirmed it.
     content: Option<Blob>,
     cursors: ByClock<Option<Cursor>>,
-    /// The wakes up to these were taken from the parts that it was merged from.
-    taken: ByClock<Option<(i64, u64)>>,
+    /// Taken from this part, or from those that it was merged from.
+    taken: Taken,
 }
 
 impl Part {
@@ -135,8 +135,6 @@ pub(crate) struct Layers {
     bytes: usize,
     /// The wakes up to these times have run.
     done: ByClock<i64>,
-    /// The wakes up to these have been taken from all parts. Millions can have the same time.
-    taken: ByClock<Option<(i64, u64)>>,
     /// No listed wake that is left is earlier.
     next_wakes: ByClock<i64>,
 }
@@ -201,8 +199,7 @@ impl Layers {
     /// Adds a part of a cut to the newest layer. Gives what has to be stored.
     pub(crate) fn add(&mut self, id: LayerId, name: String, part: Written) -> (ObjectRef, Blob) {
         // Its wakes are new, also those that sort before the ones that were taken.
-        self.taken = [None; 2];
-        let added = self.add_at((id, self.layers.len()), name, part);
+        let added = self.add_at((id, self.layers.len()), name, part, [None; 2]);
         self.tidy();
         added
     }
@@ -214,13 +211,14 @@ impl Layers {
         (id, at): (LayerId, usize),
         name: String,
         written: Written,
+        taken: Taken,
     ) -> (ObjectRef, Blob) {
         let Written { bytes, mut info, index, filter } = written;
         info.object.name = name;
         let (object, (first, last)) = (info.object.clone(), info.hashes);
         let (slot, content) = (self.insert(info), Blob::from(bytes));
         if let Some(part) = &mut self.parts[slot] {
-            part.taken = self.taken;
+            part.taken = taken;
             (part.index, part.filter) = (Some(index), Some(filter));
             part.content = Some(content.clone());
         }

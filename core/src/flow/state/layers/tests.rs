@@ -217,8 +217,8 @@ fn records_do_not_wait_for_the_end_of_a_long_merge() {
     }
 }
 
-#[test]
-fn a_merge_does_not_repeat_the_wakes_of_one_time_that_were_taken() {
+/// Two layers whose wakes all have the time 5, and those of them that were taken.
+fn partly_woken() -> (Rig, Vec<(i64, u64)>) {
     let mut rig = Rig::new();
     (0..2).for_each(|_| rig.cut(&(0..64).map(|key| (key, (LIVE, 5))).collect()));
     let mut first = Vec::new();
@@ -229,8 +229,27 @@ fn a_merge_does_not_repeat_the_wakes_of_one_time_that_were_taken() {
             Due::Keys(wakes) => first.extend(wakes),
         }
     }
-    rig.merge(100);
-    assert_eq!((rig.layers.count(), first.len() + rig.woken(5).len()), (1, 32));
+    (rig, first)
+}
+
+#[test]
+fn a_merge_does_not_repeat_the_wakes_of_one_time_that_were_taken() {
+    for cut in [None, Some((0, (TOMBSTONE, 0))), Some((0, (LIVE, 6)))] {
+        let (mut rig, first) = partly_woken();
+        cut.into_iter().for_each(|change| rig.cut(&[change].into()));
+        rig.merge(100);
+        assert_eq!((rig.layers.count(), first.len() + rig.woken(5).len()), (1, 32));
+    }
+}
+
+#[test]
+fn a_merge_keeps_a_new_wake_that_sorts_before_those_that_were_taken() {
+    for key in 0..64 {
+        let (mut rig, _) = partly_woken();
+        rig.cut(&[(key, (LIVE, 5))].into());
+        rig.merge(100);
+        assert!(rig.woken(5).contains(&hash(key)), "{key}");
+    }
 }
 
 #[test]

@@ -9,13 +9,16 @@ use alloc::vec::Vec;
 use super::entry::{ByClock, EVENT, WALL};
 use super::part::wakes_in;
 use super::read::{Content, Covers, Piece, Read};
-use super::{Layers, Part};
+use super::{LayerId, Layers, Part};
 
 /// The search for the earliest wakes holds this many for each key that it gives. Several layers can
 /// have the same one.
 const CANDIDATES_PER_KEY: usize = 8;
 
-/// How far the wakes of a part have been taken.
+/// The time and the hash up to which wakes have been taken. Millions can have the same time.
+pub(super) type Taken = ByClock<Option<(i64, u64)>>;
+
+/// How far the wakes of a part have been read.
 pub(super) struct Cursor {
     /// What is left of the blocks that were read.
     wakes: VecDeque<(i64, u64)>,
@@ -55,7 +58,8 @@ impl Part {
 
     /// No wake that is left is earlier; none if none is left.
     fn next_wake(&self, clock: usize, done: i64) -> Option<i64> {
-        let (first, _) = self.info.wakes[clock].filter(|(_, last)| *last > done)?;
+        let has_more = |last| last > done && Some((last, self.hull.1)) > self.taken[clock];
+        let (first, _) = self.info.wakes[clock].filter(|(_, last)| has_more(*last))?;
         let Some(cursor) = &self.cursors[clock] else { return Some(first.max(done + 1)) };
         cursor.wakes.front().map(|(at, _)| *at).or_else(|| self.next_block_time(clock, done))
     }
@@ -99,9 +103,23 @@ impl Layers {
         });
     }
 
+    /// The wakes that a merge of these layers up to the hash `last` need not repeat. Each would
+    /// cost a load that gives no result.
+    pub(super) fn taken_from(&self, inputs: &[LayerId], last: u64) -> Taken {
+        let layers = self.layers.iter().filter(|layer| inputs.contains(&layer.id));
+        let spans = layers.flat_map(|it| it.spans.iter().take_while(move |it| it.first <= last));
+        [EVENT, WALL].map(|clock| {
+            let of_parts = spans.clone().map(|span| self.part(span.part)).filter_map(|part| {
+                let (first, _) = part.info.wakes[clock]?;
+                Some(part.taken[clock].max(first.checked_sub(1).map(|at| (at, u64::MAX))))
+            });
+            of_parts.min().flatten()
+        })
+    }
+
     /// Exactly the wakes up to these times count as done, whichever were taken before.
     pub(crate) fn seek(&mut self, done: ByClock<i64>) {
-        (self.done, self.taken) = (done, [None; 2]);
+        self.done = done;
         for part in self.parts.iter_mut().flatten() {
             (part.cursors, part.taken) = ([None, None], [None; 2]);
         }
@@ -181,10 +199,11 @@ impl Layers {
         wakes.dedup();
         wakes.truncate(keys);
         let Some(last) = wakes.last() else { return Due::Nothing };
-        self.taken[clock] = Some(*last);
-        let cursors = self.parts.iter_mut().flatten().filter_map(|it| it.cursors[clock].as_mut());
-        for cursor in cursors {
-            cursor.wakes.drain(..cursor.wakes.partition_point(|wake| wake <= last));
+        for part in self.parts.iter_mut().flatten() {
+            part.taken[clock] = part.taken[clock].max(Some(*last));
+            if let Some(cursor) = &mut part.cursors[clock] {
+                cursor.wakes.drain(..cursor.wakes.partition_point(|wake| wake <= last));
+            }
         }
         if clock == WALL {
             wakes.iter_mut().for_each(|(at, _)| *at = i64::MIN);
