@@ -60,7 +60,9 @@ impl Large {
             // and its clocks may have been behind those of the heads.
             let import =
                 (cache.entries() > 0).then(|| Import { has_others: true, ..Import::default() });
-            layers.seek(if import.is_some() { [i64::MIN; 2] } else { done });
+            for (clock, done) in done.into_iter().enumerate() {
+                layers.seek(clock, if import.is_some() { i64::MIN } else { done });
+            }
             Layered::new(layers, import)
         };
         // The first step goes back to the restored clocks, which would hide these seeded bugs.

@@ -46,10 +46,9 @@ impl Layered {
         let drops = residents.is_at_most_once && residents.is_starting;
         let wall = if at.rests { self.asked[WALL] } else { at.wall.0 };
         let until = [if drops { furthest } else { now }.0, wall];
-        if until[EVENT] < self.asked[EVENT] || until[WALL] < self.asked[WALL] {
+        for clock in [EVENT, WALL].into_iter().filter(|it| until[*it] < self.asked[*it]) {
             // Keys that were woken by a later time may be evicted before that time comes again.
-            let done = self.layers.done();
-            self.layers.seek([EVENT, WALL].map(|clock| done[clock].min(until[clock])));
+            self.layers.seek(clock, self.layers.done()[clock].min(until[clock]));
         }
         self.asked = until;
         if cx.cache().residents().is_whole() || cx.has(Fault::PassColdWakes) {

@@ -243,6 +243,15 @@ fn a_merge_does_not_repeat_the_wakes_of_one_time_that_were_taken() {
 }
 
 #[test]
+fn a_clock_that_goes_back_repeats_only_its_own_wakes() {
+    for clock in [EVENT, WALL] {
+        let (mut rig, first) = partly_woken();
+        rig.layers.seek(clock, -1);
+        assert_eq!(rig.woken(5).len(), if clock == EVENT { 32 } else { 32 - first.len() });
+    }
+}
+
+#[test]
 fn a_merge_keeps_a_new_wake_that_sorts_before_those_that_were_taken() {
     for key in 0..64 {
         let (mut rig, _) = partly_woken();

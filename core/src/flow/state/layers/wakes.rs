@@ -117,11 +117,11 @@ impl Layers {
         })
     }
 
-    /// Exactly the wakes up to these times count as done, whichever were taken before.
-    pub(crate) fn seek(&mut self, done: ByClock<i64>) {
-        self.done = done;
+    /// Exactly the wakes of a clock up to this time count as done, whichever were taken before.
+    pub(crate) fn seek(&mut self, clock: usize, done: i64) {
+        self.done[clock] = done;
         for part in self.parts.iter_mut().flatten() {
-            (part.cursors, part.taken) = ([None, None], [None; 2]);
+            (part.cursors[clock], part.taken[clock]) = (None, None);
         }
         self.recount();
     }
