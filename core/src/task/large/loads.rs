@@ -63,7 +63,8 @@ impl Layered {
             return Ok(Next::Again);
         }
         if residents.lacks_next() {
-            let wanted: Vec<u64> = residents.wanted().take(self.keys_at_once).collect();
+            let most = self.turns.allows(self.keys_at_once);
+            let wanted: Vec<u64> = residents.wanted().take(most).collect();
             return Ok(self.load_keys(&wanted, cx));
         }
         if !at.rests && self.is_behind_with_merges(cx) {

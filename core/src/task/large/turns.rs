@@ -4,6 +4,8 @@
 //! it took to write them. Records need not wait for that, because each runs after the timers of its
 //! own key.
 
+/// The most wakes that records wait for. Fewer would not keep a disk busy.
+pub(super) const WAKES_PER_TURN: usize = 512;
 /// The wakes that pay for a key that a record loads. That key may add a wake, so a backlog shrinks.
 const WAKES_PER_LOAD: isize = 2;
 /// The wakes that take about as long as a step with records whose keys are in memory.
@@ -22,6 +24,13 @@ impl Turns {
     pub(super) const fn note_wakes(&mut self, count: usize) {
         self.credit += count.cast_signed();
         self.is_for_records = self.credit > 0;
+    }
+
+    /// How many of these keys the records may load. New keys need no read, so thousands fit into a
+    /// load, and the next records would wait until the wakes have paid for them.
+    pub(super) fn allows(&self, keys: usize) -> usize {
+        let paid = (self.credit / WAKES_PER_LOAD).max(1).cast_unsigned();
+        if self.is_for_records { keys.min(paid) } else { keys }
     }
 
     pub(super) const fn note_load(&mut self, keys: usize) {

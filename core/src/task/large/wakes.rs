@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use super::loads::FEW_KEYS;
-use super::turns::Turns;
+use super::turns::{Turns, WAKES_PER_TURN};
 use super::{Context, Layered, Moment, Next};
 use crate::fault::Fault;
 use crate::flow::state::layers::{Due, EVENT, WALL};
@@ -47,8 +47,7 @@ impl Layered {
         let wall = if at.rests { self.asked[WALL] } else { at.wall.0 };
         let until = [if drops { furthest } else { now }.0, wall];
         for clock in [EVENT, WALL].into_iter().filter(|it| until[*it] < self.asked[*it]) {
-            // Keys that were woken by a later time may be evicted before that time comes again.
-            self.layers.seek(clock, self.layers.done()[clock].min(until[clock]));
+            self.layers.rewind(clock, until[clock]);
         }
         self.asked = until;
         if cx.cache().residents().is_whole() || cx.has(Fault::PassColdWakes) {
@@ -68,7 +67,8 @@ impl Layered {
         if self.load.is_open() && self.layers.may_be_due(until) {
             return Some(self.after_load());
         }
-        match self.layers.due(until, self.keys_at_once.max(cx.limits.load_keys / 4)) {
+        let keys = self.keys_at_once.max(cx.limits.load_keys / 4);
+        match self.layers.due(until, if has_backlog { keys.min(WAKES_PER_TURN) } else { keys }) {
             Due::Nothing if self.woken.is_empty() => return None,
             Due::Nothing => {}
             Due::Unread(read) => return Some(self.start(read, cx)),

@@ -126,6 +126,15 @@ impl Layers {
         self.recount();
     }
 
+    /// A clock has gone back to this time. Keys that a later time has woken may be evicted before
+    /// that time comes again, so their wakes are repeated. A backlog of earlier ones goes on.
+    pub(crate) fn rewind(&mut self, clock: usize, now: i64) {
+        let has_later = |part: &Part| part.taken[clock].is_some_and(|(at, _)| at > now);
+        if self.done[clock] > now || self.parts.iter().flatten().any(has_later) {
+            self.seek(clock, self.done[clock].min(now));
+        }
+    }
+
     /// The wakes up to these times have run, whether they were taken or not.
     pub(crate) const fn skip(&mut self, done: ByClock<i64>) {
         self.done = done;
