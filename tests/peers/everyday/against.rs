@@ -4,6 +4,9 @@
 #[allow(dead_code, reason = "the everyday job has more kinds of input")]
 #[path = "job/src/records.rs"]
 mod records;
+#[macro_use]
+#[path = "job/src/steps.rs"]
+mod steps;
 
 use gear_node::prelude::*;
 
@@ -28,22 +31,6 @@ struct Options {
     output: String,
 }
 
-macro_rules! per_minute {
-    ($views:expr, $output:expr) => {{
-        $views
-            .timed("time", Watermarks::bounded(seconds(5)), |view| view.at)
-            .key_by_str(|view| &view.page)
-            .window(Tumbling::of(minutes(1)))
-            .fold("sums", (0, 0), |sums: &mut (u64, u64), view| {
-                *sums = (sums.0 + 1, sums.1 + view.bytes);
-            })
-            .map("line", |(page, window, (views, bytes))| {
-                format!("{},{page},{views},{bytes}", window.start.as_seconds())
-            })
-            .sink("out", files::lines_sink::<String>($output));
-    }};
-}
-
 fn job(app: &mut App<Options>) -> Result<()> {
     let Options { job, input, output } = app.options().clone();
     match job {
@@ -55,12 +42,15 @@ fn job(app: &mut App<Options>) -> Result<()> {
                 .map("line", |(_, count)| count.to_string())
                 .sink("out", files::lines_sink::<String>(output));
         }
-        Job::Json => per_minute!(app.source("views", json::source::<View>([input])), output),
-        Job::Csv => per_minute!(app.source("views", csv::source::<View>([input])), output),
-        Job::Filter => {
-            let views = app.source("views", json::source::<Flat>([input]));
-            views.filter("succeeded", |view| view.status < 400).sink("out", files::json(output));
+        Job::Json => {
+            let views = app.source("views", json::source::<View>([input]));
+            write_lines!(per_minute!(views, key_by_str(|view| &view.page)), output);
         }
+        Job::Csv => {
+            let views = app.source("views", csv::source::<View>([input]));
+            write_lines!(per_minute!(views, key_by_str(|view| &view.page)), output);
+        }
+        Job::Filter => filter!(app.source("views", json::source::<Flat>([input])), output),
     }
     Ok(())
 }
