@@ -12,8 +12,8 @@ DUCKDB_VERSION = "2.0.1"
 HERE = PEERS / "everyday"
 
 
-def built(package: Path, *options: str) -> Path:
-    """Builds the package in a folder with `--release`, and returns its program."""
+def built(package: Path, name: str, *options: str) -> Path:
+    """Builds the package in a folder with `--release`, and returns its program of this name."""
     target = Path(os.environ.get("CARGO_TARGET_DIR", CACHE / "target")).resolve()
     manifest = package / "Cargo.toml"
     output_of(
@@ -21,20 +21,20 @@ def built(package: Path, *options: str) -> Path:
         # An empty value also overrides the flags in Cargo's configuration.
         {"CARGO_TARGET_DIR": str(target), "CARGO_ENCODED_RUSTFLAGS": ""},
     )
-    return target / "release" / f"everyday-{package.name}"
+    return target / "release" / name
 
 
 @cache
 def plain() -> Path:
     """The plain program, which also makes the input and checks the answers."""
-    return built(HERE / "plain", "--locked")
+    return built(HERE / "plain", "everyday-plain", "--locked")
 
 
 @cache
-def gear() -> Path:
-    """Gear's job, with the versions of the libraries that Gear is tested with."""
-    shutil.copy(PEERS / "../../Cargo.lock", HERE / "job")
-    return built(HERE / "job", "--bin", "everyday-job")
+def gear(package: Path = HERE / "job", name: str = "everyday-job") -> Path:
+    """A job of Gear, with the versions of the libraries that Gear is tested with."""
+    shutil.copy(PEERS / "../../Cargo.lock", package)
+    return built(package, name, "--bin", name)
 
 
 @cache

@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -14,8 +15,13 @@ from processes import Command, Failure
 
 # Seconds between two rounds in which the files of the state leave the page cache.
 DROP_PAUSE = 0.1
+# Seconds between two reads that probe the disk, and their bytes.
+PROBE_PAUSE, PROBE_BYTES = 0.005, 4_096
 # An engine that takes this many seconds for one phase has failed.
 PATIENCE = 3_600
+# The longest pause of a task, and the most that each cause has added to any pause. `disk`
+# is the longest read of one block by this script.
+PAUSES = ["pause", "working", "queued", "asleep", "disk"]
 
 
 @dataclass(frozen=True)
@@ -59,7 +65,7 @@ class Engine:
 
     def __init__(self, command: Command, folder: Path) -> None:
         self.log, self.state = folder / "log", folder / "state"
-        self.counts = {"records": 0, "results": 0, "pause": 0}
+        self.counts = dict.fromkeys(["records", "results", *PAUSES], 0)
         self.began = time.perf_counter()
         self.first_result: float | None = None
         with self.log.open("ab") as log:
@@ -92,15 +98,29 @@ class Engine:
                     self.first_result = time.perf_counter() - self.began
 
     def keep_cold(self) -> None:
-        """Keeps the state out of the page cache from now on."""
+        """Keeps the state out of the page cache from now on, and probes the disk."""
 
         def drop() -> None:
             while self.process.returncode is None:
                 drop_from_page_cache(self.state)
                 time.sleep(DROP_PAUSE)
 
-        self.threads.append(threading.Thread(target=drop))
-        self.threads[-1].start()
+        for work in (drop, self.probe_disk):
+            self.threads.append(threading.Thread(target=work))
+            self.threads[-1].start()
+
+    def probe_disk(self) -> None:
+        """Notes how long the disk lets a read wait that is not the engine's."""
+        with tempfile.TemporaryFile(dir=self.state, buffering=0) as file:
+            file.write(os.urandom(PROBE_BYTES))
+            os.fsync(file)
+            while self.process.returncode is None:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+                began = time.perf_counter()
+                os.pread(file.fileno(), PROBE_BYTES, 0)
+                took = int(1_000 * (time.perf_counter() - began))
+                self.counts["disk"] = max(self.counts["disk"], took)
+                time.sleep(PROBE_PAUSE)
 
     def wait_until(self, is_so: Callable[[], bool]) -> None:
         """Waits for a condition, while the process runs."""

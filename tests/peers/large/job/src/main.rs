@@ -1,21 +1,18 @@
 //! Jobs whose state is larger than their memory. `flink/large/Jobs.java` has most of them.
 //!
 //! Record `i` has the event time `i` ms. The first `--keys` records each add a key with 100 bytes.
-//! The program prints `records N` and `results N` while it runs, and never ends. `pause N` says
-//! that a task has had no result for that many milliseconds.
+//! The program prints `records N` and `results N` while it runs, and never ends.
 
-use std::cell::Cell;
+mod pauses;
+
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
 
 use gear_node::core::api::Record as AnyRecord;
 use gear_node::prelude::*;
 
 /// The job prints a line each time it has passed this number of records, or of results.
 const STEP: u64 = 1_024;
-/// Shorter pauses are not printed, in milliseconds.
-const PAUSE_MIN: u128 = 5;
 /// The keys that share all records of `history`.
 const SENSORS: u64 = 1_000;
 
@@ -121,13 +118,9 @@ fn source<T: Owned>(
 
 fn drain<T: AnyRecord>(results: Stream<T, impl Flow<Out = T>>) {
     static RESULTS: AtomicU64 = AtomicU64::new(0);
-    thread_local!(static LAST: Cell<Option<Instant>> = const { Cell::new(None) });
     let counted = results.filter("results", |_| {
-        let (number, now) = (RESULTS.fetch_add(1, Ordering::Relaxed), Instant::now());
-        let pause = LAST.replace(Some(now)).map_or(0, |last| (now - last).as_millis());
-        if pause >= PAUSE_MIN {
-            println!("pause {pause}");
-        }
+        pauses::note_result();
+        let number = RESULTS.fetch_add(1, Ordering::Relaxed);
         if number.is_multiple_of(STEP) {
             println!("results {number}");
         }
