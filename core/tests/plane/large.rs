@@ -5,7 +5,8 @@ use std::cell::Cell;
 use gear_core::api::key::{Key, key_group, task_of_group};
 use gear_core::api::window::WINDOW_END;
 use gear_core::api::{Either, Owned, Record, Window};
-use gear_core::dsl::{Stream, Tumbling, Within};
+use gear_core::clock::Watermarks;
+use gear_core::dsl::{App, Settings, Stream, Tumbling, Within};
 use gear_core::flow::state::layers::{LAYERS_VERSION, is_layered, is_part};
 use gear_core::host::{Fault, Faults, Rare};
 use gear_core::limits::KEY_GROUPS_DEFAULT;
@@ -14,7 +15,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use crate::joins;
-use crate::rig::{Plane, Restore, Rig, drain, restore};
+use crate::rig::{Plane, Restore, Rig, drain, endless, restore};
 
 const KEYS: u64 = 40;
 const MANY: u64 = 5 * KEYS;
@@ -313,6 +314,28 @@ fn keys_of_distinct_leave_the_store_although_no_task_runs_for_a_time_to_live() {
         }
         assert_eq!(rig.snapshots[&19].chain.len(), 1, "{:?}", rig.snapshots[&19]);
     }
+}
+
+#[test]
+fn distinct_remembers_its_keys_if_a_source_without_watermarks_stops_event_time() {
+    three_keys();
+    let settings = Settings { parallelism: 1, key_groups: KEY_GROUPS_DEFAULT };
+    let mut app = App::new("plane", (), settings);
+    let timed = app.source("timed", endless::<u64>()).watermarks(Watermarks::monotonic());
+    let both = timed.union("both", app.source("other", endless::<u64>())).rebalance();
+    let keyed = both.key_by(|key| *key).time_to_live(Duration::from_micros(SPAN as u64));
+    keyed.distinct("s").sink("out", drain());
+    let mut rig = Plane { job: app.finish().expect("it only warns") }.task("s", 1);
+    let times: [fn(u64) -> i64; 4] = [|_| 0, |_| 1, |_| 10 * SPAN, |_| 10 * SPAN + 1];
+    for (epoch, at) in (1..).zip(times) {
+        rig.wall = WallTime(100 * SPAN * epoch as i64);
+        give_all(&mut rig, at);
+        commit(&mut rig, epoch);
+    }
+    assert!(has_layers(&rig, 4));
+    rig.end();
+    let passed: Vec<i64> = rig.records::<u64>(0).iter().map(|(at, _)| *at).collect();
+    assert_eq!(passed, [[0; KEYS as usize], [10 * SPAN; _]].concat());
 }
 
 #[test]
