@@ -392,8 +392,8 @@ impl<P: Process, E: Platform> EventLoop<P, E> {
 
     fn handle_input(&mut self, input: ProcessInput) {
         let mut world = World {
-            now: self.drivers.clock.now(),
             wall: self.drivers.clock.wall(),
+            now: self.drivers.clock.now(),
             files: &mut self.drivers.files,
             guard: &mut self.drivers.guard,
         };
@@ -406,10 +406,11 @@ impl<P: Process, E: Platform> EventLoop<P, E> {
         while let Some(buffer) = self.pool.take_written() {
             self.process.give_spent(buffer);
         }
+        let wall = self.drivers.clock.wall();
         self.began = self.drivers.clock.now();
         let mut world = World {
             now: self.began,
-            wall: self.drivers.clock.wall(),
+            wall,
             files: &mut self.drivers.files,
             guard: &mut self.drivers.guard,
         };

@@ -10,7 +10,8 @@ use crate::time::{Duration, Time, WallTime};
 pub struct World<'a> {
     /// The monotonic time.
     pub now: Time,
-    /// The wall-clock time.
+    /// The wall-clock time. A driver reads it before `now`: tasks advance it by the time since
+    /// `now`, so it would otherwise run ahead, and go back at the next reading.
     pub wall: WallTime,
     /// Files to read.
     pub files: &'a mut dyn Files,

@@ -91,8 +91,8 @@ pub(crate) fn run(
     let mut idle_since: Option<Time> = None;
     loop {
         inbox.take(&mut mail);
-        let now = clock::now();
-        let mut world = World { now, wall: clock::wall(), files: &mut files, guard: &mut guard };
+        let (wall, now) = (clock::wall(), clock::now());
+        let mut world = World { now, wall, files: &mut files, guard: &mut guard };
         let has_mail = !mail.is_empty();
         for input in mail.drain(..) {
             executor.handle(input, &mut world, &mut fx);
