@@ -1,7 +1,7 @@
 //! The sizes by which a task with a large state decides. They follow from its share of the memory.
 
 use crate::fault::{Faults, Rare};
-use crate::flow::state::layers::{Lengths, Merging, Size};
+use crate::flow::state::layers::{Budget, Lengths, Merging, Size};
 use crate::limits::{
     KEYS_PER_LOAD, LAYER_BLOCK_BYTES, LAYERS_FROM_BYTES, LAYERS_MAX, PART_BYTES_MAX, PART_BYTES_MIN,
 };
@@ -9,6 +9,16 @@ use crate::limits::{
 /// A part has this fraction of the task's memory. Up to seven are in memory: those that a cut and
 /// three merges build, and those that the store has not confirmed.
 const PARTS_IN_SHARE: usize = 32;
+/// A merge makes its parts longer rather than write more than this many. Each part costs memory,
+/// and time whenever the layers change.
+const PARTS_PER_MERGE: u64 = 512;
+/// They are at most this many times as long as usual.
+const PART_TIMES_MAX: usize = 4;
+/// The filters and the indexes of the parts take at most these fractions of the task's memory.
+const FILTERS_IN_SHARE: usize = 3;
+const INDEXES_IN_SHARE: usize = 8;
+/// The most wakes of a backlog that records wait for.
+const WAKES_PER_TURN: usize = 512;
 /// Parts that the store has not confirmed, before cuts and merges wait.
 const UNSTORED_PARTS: usize = 3;
 /// The most bytes that a merge or a pass takes in one step.
@@ -32,10 +42,12 @@ pub(super) struct Limits {
     pub(super) merges_whole_from: usize,
     pub(super) merging: Merging,
     pub(super) lengths: Lengths,
+    pub(super) budget: Budget,
     pub(super) unstored_bytes: usize,
     pub(super) range_bytes: u64,
     pub(super) load_bytes: u64,
     pub(super) load_keys: usize,
+    pub(super) wakes_per_turn: usize,
     /// Entries that a cut or a sweep looks at in one step.
     pub(super) slice: usize,
 }
@@ -49,14 +61,17 @@ impl Limits {
             merges_whole_from: 4,
             merging: Merging { fewest: 2, most: 8 },
             lengths: Lengths { part: 300 * block, block },
+            budget: Budget::default(),
             unstored_bytes: 2_000 * block,
             range_bytes: 300 * block as u64,
             load_bytes: 1_000 * block as u64,
             load_keys: (share / 2).min(KEYS_PER_LOAD),
+            wakes_per_turn: (share / 5).clamp(3, WAKES_PER_TURN),
             slice: 3 + block / 10,
         };
+        let sparse = Self { budget: Budget { filters: 256, indexes: 256 }, ..tiny(24, 8, 1) };
         // The first has memory for three keys: each counts as present, and with its entry.
-        let rare = [tiny(6, 6, 1), tiny(24, 8, 1), tiny(100, 20, 100), tiny(usize::MAX, 1, 20)];
+        let rare = [tiny(6, 6, 1), sparse, tiny(100, 20, 100), tiny(usize::MAX, 1, 20)];
         F::choose(Rare::Layers, Self::of_share(usize::MAX), &rare)
     }
 
@@ -70,12 +85,21 @@ impl Limits {
             merges_whole_from: 12,
             merging: Merging { fewest: 4, most: LAYERS_MAX },
             lengths: Lengths { part, block: LAYER_BLOCK_BYTES },
+            budget: Budget { filters: share / FILTERS_IN_SHARE, indexes: share / INDEXES_IN_SHARE },
             unstored_bytes: UNSTORED_PARTS * part,
             range_bytes: (part / 2).min(RANGE_BYTES_MAX) as u64,
             load_bytes: part.min(LOAD_BYTES_MAX) as u64,
             load_keys: KEYS_PER_LOAD,
+            wakes_per_turn: WAKES_PER_TURN,
             slice: ENTRIES_PER_SLICE,
         }
+    }
+
+    /// Those of the parts that a merge of this many bytes writes.
+    pub(super) fn lengths_of_merge(&self, bytes: u64) -> Lengths {
+        let longest = (PART_TIMES_MAX * self.lengths.part).min(PART_BYTES_MAX) as u64;
+        let part = (bytes / PARTS_PER_MERGE).min(longest) as usize;
+        Lengths { part: part.max(self.lengths.part), ..self.lengths }
     }
 
     /// With more than this in memory, the task takes no records until it has evicted some keys.

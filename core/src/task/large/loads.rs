@@ -92,12 +92,17 @@ impl Layered {
         if self.load.is_open() {
             return self.after_load();
         }
+        // Merges rest during a cut.
+        if self.throttle.has_debt() && self.cut.is_none() && !self.merges.is_empty() {
+            return Next::Waits;
+        }
         let read = self.layers.read_keys(hashes, cx.limits.load_bytes);
         if let Covers::Keys(keys) = &read.covers {
             let taken = hashes.iter().take_while(|it| keys.binary_search(it).is_ok()).count();
             if self.woken.is_empty() {
                 self.turns.note_load(taken);
             }
+            self.throttle.note_load(taken, self.layers.count(), cx.limits.merging);
             // Keys that do not fit into a load have asked all filters in vain.
             let most = if taken < hashes.len() { (2 * taken).max(FEW_KEYS) } else { usize::MAX };
             // The first records after a start need only the filters of their own parts.

@@ -22,10 +22,11 @@ pub(super) fn too_large(key: usize, budget: usize) -> Option<String> {
 
 impl Layered {
     /// The memory in use, in the unit of the task's share. Buffers have limits of their own: if
-    /// they counted, each cut would fill the memory, and stop the records.
+    /// they counted, each cut would fill the memory, and stop the records. The parts count only up
+    /// to two thirds: with less room for keys, tiny cuts would make ever more parts.
     pub(super) fn used(&self, cx: &mut Context<'_>) -> usize {
         let others = if cx.limits.counts_entries { 0 } else { self.bytes_of_parts() };
-        cx.size_in_memory() + others
+        cx.size_in_memory() + others.min(cx.limits.share / 3 * 2)
     }
 
     /// Evicts some keys if the memory is short. None if records need not wait for that.

@@ -10,6 +10,7 @@ mod memory;
 mod reading;
 mod restore;
 mod steps;
+mod throttle;
 mod turns;
 mod uploads;
 mod wakes;
@@ -22,6 +23,7 @@ use self::import::Import;
 use self::limits::Limits;
 use self::reading::Reading;
 use self::restore::Heads;
+use self::throttle::Throttle;
 use self::turns::Turns;
 use self::uploads::Uploads;
 use self::writes::{Cut, LastHead};
@@ -65,6 +67,7 @@ struct Layered {
     last_cut: usize,
     last_head: Option<LastHead>,
     merges: Vec<(Merge, Reading)>,
+    throttle: Throttle,
     import: Option<Import>,
     load: Reading,
     /// The most keys of the next load.
@@ -174,6 +177,7 @@ impl Layered {
             last_cut: 0,
             last_head: None,
             merges: Vec::new(),
+            throttle: Throttle::default(),
             import,
             load: Reading::new(),
             keys_at_once: 1,

@@ -21,8 +21,6 @@ use crate::metrics::{STATE_LAYERS, STATE_LOADS, STATE_STORED_BYTES, STATE_WAITED
 use crate::request::StoreReply;
 use crate::time::{Time, WallTime};
 
-/// The filters of the parts take at most this fraction of the task's memory.
-const FILTERS_IN_SHARE: usize = 3;
 /// With this many more loads of large keys than others, the job names them as why it is slow.
 const LARGE_LOADS_MAX: usize = 100;
 
@@ -54,8 +52,10 @@ impl<F: Faults> Task<F> {
 
     /// True if the task holds more than its share of the memory, and is giving some back.
     pub(crate) fn is_shedding(&mut self) -> bool {
-        let is_exhausted = self.large.layered.as_ref().is_some_and(|layered| layered.is_exhausted);
-        !is_exhausted && self.evictable().is_some_and(|bytes| bytes > self.large.limits.share)
+        let share = self.large.limits.share;
+        let is_stuck = |it: &Layered| it.is_exhausted || it.bytes_of_parts() > share;
+        !self.large.layered.as_deref().is_some_and(is_stuck)
+            && self.evictable().is_some_and(|bytes| bytes > share)
     }
 
     /// True, once, if the task has had to drop keys from its memory.
@@ -95,9 +95,7 @@ impl<F: Faults> Task<F> {
     pub(in crate::task) fn write_layers(&mut self) -> Result<bool, TaskError> {
         let may_merge = self.phase == Phase::Running && !self.stopped;
         let (Some(layered), mut cx) = self.parts() else { return Ok(false) };
-        if !cx.limits.counts_entries {
-            layered.layers.filters_max = cx.limits.share / FILTERS_IN_SHARE;
-        }
+        layered.layers.budget = cx.limits.budget;
         layered.has_worked =
             layered.take_precedence(&mut cx) || layered.write(may_merge, &mut cx)?;
         Ok(layered.has_worked)

@@ -4,8 +4,6 @@
 //! it took to write them. Records need not wait for that, because each runs after the timers of its
 //! own key.
 
-/// The most wakes that records wait for. Fewer would not keep a disk busy.
-pub(super) const WAKES_PER_TURN: usize = 512;
 /// The wakes that pay for a key that a record loads. That key may add a wake, so a backlog shrinks.
 const WAKES_PER_LOAD: isize = 2;
 /// The wakes that take about as long as a step with records whose keys are in memory.

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use super::loads::FEW_KEYS;
-use super::turns::{Turns, WAKES_PER_TURN};
+use super::turns::Turns;
 use super::{Context, Layered, Moment, Next};
 use crate::fault::Fault;
 use crate::flow::state::layers::{Due, EVENT, WALL};
@@ -56,8 +56,10 @@ impl Layered {
             return None;
         }
         let has_backlog = self.layers.may_be_due([i64::MIN, wall]);
+        // While the last wakes are loaded, the next ones may come due. Records keep their turn.
+        let has_caught_up = !has_backlog && self.woken.is_empty();
         // The timers that were due before the end of the input all run.
-        if !has_backlog || drops || now == EventTime::MAX {
+        if has_caught_up || drops || now == EventTime::MAX {
             self.turns = Turns::default();
         }
         let yields = self.turns.is_for_records || has_backlog && at.rests;
@@ -68,12 +70,16 @@ impl Layered {
             return Some(self.after_load());
         }
         let keys = self.keys_at_once.max(cx.limits.load_keys / 4);
-        match self.layers.due(until, if has_backlog { keys.min(WAKES_PER_TURN) } else { keys }) {
+        let keys = if has_backlog { keys.min(cx.limits.wakes_per_turn) } else { keys };
+        match self.layers.due(until, keys) {
             Due::Nothing if self.woken.is_empty() => return None,
             Due::Nothing => {}
             Due::Unread(read) => return Some(self.start(read, cx)),
             Due::Keys(earlier) => {
-                self.turns.note_wakes(earlier.partition_point(|(at, _)| *at == i64::MIN));
+                let count = earlier.partition_point(|(at, _)| *at == i64::MIN);
+                // A few wakes cost a round trip, too. If none is left, they count as a full turn.
+                let is_last = count > 0 && !self.layers.may_be_due([i64::MIN, wall]);
+                self.turns.note_wakes(if is_last { cx.limits.wakes_per_turn } else { count });
                 self.woken.splice(..0, earlier);
             }
         }

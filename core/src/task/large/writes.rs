@@ -7,6 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::super::error::TaskError;
 use super::reading::{Reading, unreadable};
+use super::throttle::Throttle;
 use super::{Context, Layered};
 use crate::api::sink::ObjectRef;
 use crate::fault::Fault;
@@ -135,6 +136,7 @@ impl Layered {
             return Ok(true);
         }
         if !may_merge {
+            self.throttle = Throttle::default();
             return Ok(false);
         }
         let is_whole = cx.cache().residents().is_whole();
@@ -243,6 +245,8 @@ impl Layered {
             {
                 has_worked = true;
                 let mut entries = answer.entries().map_err(|reason| unreadable(&reason))?;
+                self.throttle
+                    .note_merged(entries.chunk_by(|one, next| one.hash == next.hash).count());
                 if merge.has_oldest {
                     cx.cache()
                         .drop_expired(&mut entries)
@@ -251,10 +255,11 @@ impl Layered {
                 let drops_tombstones = merge.has_oldest || cx.has(Fault::DropTombstonesEarly);
                 let cache = &*cx.cache();
                 let fold = |entries: &[Entry<'_>], out: &mut _| cache.fold(entries, out);
-                let taken = merge.take(&entries, last, drops_tombstones, &fold, limits.lengths);
+                let lengths = limits.lengths_of_merge(merge.bytes);
+                let taken = merge.take(&entries, last, drops_tombstones, &fold, lengths);
                 taken.map_err(|malformed| unreadable(&malformed.to_string()))?;
                 let name = || cx.uploads.name(cx.next_epoch(), cx.snapshots);
-                if let Some(part) = merge.complete_part(&mut self.layers, limits.lengths, name) {
+                if let Some(part) = merge.complete_part(&mut self.layers, lengths, name) {
                     cx.uploads.put_part(part, cx.snapshots.token());
                 }
             }

@@ -27,12 +27,21 @@ pub(crate) struct Merging {
     pub(crate) most: usize,
 }
 
+impl Merging {
+    /// With more layers than this, merges are falling behind.
+    pub(crate) const fn crowded(self) -> usize {
+        3 * self.most / 4
+    }
+}
+
 /// A merge that is under way.
 pub(crate) struct Merge {
     inputs: Vec<LayerId>,
     output: LayerId,
     /// It reads the oldest layer, so nothing is left that a tombstone would have to hide.
     pub(crate) has_oldest: bool,
+    /// What its inputs had when it began.
+    pub(crate) bytes: u64,
     /// The next hash to read; none after the last one.
     next: Option<u64>,
     writer: PartWriter,
@@ -85,6 +94,7 @@ impl Layers {
             inputs: self.layers[first..].iter().map(|layer| layer.id).collect(),
             output: self.new_layer(),
             has_oldest: first == 0,
+            bytes: self.layers[first..].iter().map(|it| it.size).sum::<Size>().bytes,
             next: Some(0),
             writer: PartWriter::default(),
         })
@@ -95,7 +105,8 @@ impl Layers {
     fn first_of_merge(&self, free: usize, rules: Merging) -> Option<usize> {
         let newer = |place: usize| self.layers[place + 1..].iter().map(|it| it.size).sum::<Size>();
         let mut places = free..(self.count() + 1).saturating_sub(rules.fewest);
-        let is_crowded = 4 * self.count() > 3 * rules.most && free + 2 <= self.count();
+        // The inputs of other merges do not count: each cut would rewrite the last result.
+        let is_crowded = self.count().saturating_sub(free) > rules.crowded();
         let crowded = is_crowded.then(|| self.count().saturating_sub(rules.fewest).max(free));
         places.find(|place| self.layers[*place].size.bytes <= newer(*place).bytes / 2).or(crowded)
     }

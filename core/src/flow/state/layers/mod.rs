@@ -5,6 +5,7 @@
 //! bytes and does no I/O: it plans reads, and takes their answers.
 //! `docs/internals/large-state.md` has the rules.
 
+mod budget;
 mod entry;
 mod filter;
 mod head;
@@ -22,6 +23,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::budget::Budget;
 pub(crate) use self::entry::{ByClock, EVENT, Encoded, Entry, WALL, for_each_key};
 use self::filter::Filter;
 pub(crate) use self::filter::spread;
@@ -102,10 +104,6 @@ struct Part {
 }
 
 impl Part {
-    fn filter_bytes(&self) -> usize {
-        self.filter.as_ref().map_or(0, |filter| filter.bytes().len())
-    }
-
     /// Its share that lies in a span, if its hashes are spread evenly.
     fn size(&self, span: &Span) -> Size {
         let PartInfo { object, entries, hashes: (first, last), .. } = &*self.info;
@@ -128,9 +126,7 @@ pub(crate) struct Layers {
     last_id: u64,
     /// Counts the changes of the spans.
     revision: u64,
-    /// The most bytes of all filters in memory.
-    pub(crate) filters_max: usize,
-    filters: usize,
+    pub(crate) budget: Budget,
     /// Bytes of memory, without the contents of parts.
     bytes: usize,
     /// The wakes up to these times have run.
@@ -142,7 +138,7 @@ pub(crate) struct Layers {
 impl Layers {
     /// No layers. The wakes up to these times have run.
     pub(crate) fn new(done: ByClock<i64>) -> Self {
-        Self { done, next_wakes: [i64::MAX; 2], filters_max: usize::MAX, ..Self::default() }
+        Self { done, next_wakes: [i64::MAX; 2], ..Self::default() }
     }
 
     pub(crate) const fn count(&self) -> usize {
@@ -262,28 +258,5 @@ impl Layers {
             }
         }
         self.recount();
-    }
-
-    /// Follows each change of what is in memory. If the filters are too large, those of the oldest
-    /// layers go: they are the largest, and save the fewest reads.
-    fn recount(&mut self) {
-        self.filters = self.parts.iter().flatten().map(Part::filter_bytes).sum();
-        for span in self.layers.iter().flat_map(|layer| &layer.spans) {
-            if self.filters <= self.filters_max {
-                break;
-            }
-            if let Some(part) = &mut self.parts[span.part] {
-                self.filters -= part.filter_bytes();
-                (part.filter, part.is_unfiltered) = (None, true);
-            }
-        }
-        let others = self.parts.iter().flatten().map(|part| {
-            let cursors = part.cursors.iter().flatten().map(Cursor::allocated);
-            size_of::<Part>()
-                + part.index.as_ref().map_or(0, Index::allocated)
-                + cursors.sum::<usize>()
-        });
-        self.bytes = self.filters + others.sum::<usize>();
-        self.find_next_wakes();
     }
 }

@@ -27,9 +27,7 @@ const BITS_IN_OTHERS: usize = 16;
 const LONG: usize = 4;
 /// The length of a wake.
 const WAKE: usize = 16;
-/// A block of wakes takes at most this fraction of its part, because a task holds one of each part.
-const WAKE_BLOCKS_IN_PART: usize = 512;
-/// It has this many wakes all the same.
+/// A block of wakes has at least this many, unless blocks are shorter.
 const BLOCK_WAKES_MIN: usize = 16;
 
 /// What a head says about a part.
@@ -79,8 +77,33 @@ impl<T: Ord> Blocks<T> {
             && self.firsts.is_sorted()
     }
 
-    fn allocated(&self) -> usize {
+    fn shrink_to_fit(&mut self) {
+        self.firsts.shrink_to_fit();
+        self.offsets.shrink_to_fit();
+    }
+
+    pub(super) fn allocated(&self) -> usize {
         size_of_val(self.firsts.as_slice()) + size_of_val(self.offsets.as_slice())
+    }
+}
+
+impl Blocks<u64> {
+    /// Makes the index sparser: neighbours are read together from now on, except for long blocks.
+    /// Returns the bytes of memory that this saves.
+    pub(super) fn halve(&mut self) -> usize {
+        let (before, count) = (self.allocated(), self.firsts.len());
+        let end = self.offsets[count];
+        let longest = ((end - self.offsets[0]) / count as u64).saturating_mul(LONG as u64);
+        let (mut block, mut kept) = (0, 0);
+        while block < count {
+            let at = self.offsets[block];
+            (self.firsts[kept], self.offsets[kept]) = (self.firsts[block], at);
+            let joins = self.offsets.get(block + 2).is_some_and(|end| end - at <= longest);
+            (block, kept) = (block + 1 + usize::from(joins), kept + 1);
+        }
+        self.offsets[kept] = end;
+        (self.firsts, self.offsets) = (self.firsts[..kept].into(), self.offsets[..=kept].into());
+        before - self.allocated()
     }
 }
 
@@ -204,10 +227,11 @@ impl PartWriter {
         let range = (*hashes.first()?, *hashes.last()?);
         end_block(*index.entries.offsets.last()? as usize, &mut bytes);
         index.entries.offsets.push(bytes.len() as u64);
-        let most = (lengths.part / WAKE_BLOCKS_IN_PART / WAKE).max(BLOCK_WAKES_MIN);
         for (wakes, blocks) in wakes.iter_mut().zip(&mut index.wakes) {
             wakes.sort_unstable();
             wakes.dedup();
+            // A task holds the index of these blocks and one of them. This minimises their sum.
+            let most = wakes.len().isqrt().max(BLOCK_WAKES_MIN);
             for some in wakes.chunks(most.min(2 * lengths.block.div_ceil(WAKE))) {
                 let at = begin_block(&mut bytes);
                 some.iter().for_each(|wake| <(i64, u64)>::encode(wake, &mut bytes));
@@ -216,6 +240,7 @@ impl PartWriter {
                 blocks.offsets.push(at as u64);
             }
             blocks.offsets.push(bytes.len() as u64);
+            blocks.shrink_to_fit();
         }
         let filter = Filter::new(&hashes, if is_oldest { BITS_IN_OLDEST } else { BITS_IN_OTHERS });
         let filter_at = bytes.len() as u64;
@@ -226,8 +251,7 @@ impl PartWriter {
             &mut bytes,
         );
         bytes.shrink_to_fit();
-        index.entries.firsts.shrink_to_fit();
-        index.entries.offsets.shrink_to_fit();
+        index.entries.shrink_to_fit();
         let (len, crc) = (bytes.len() as u64, crc32c::crc32c(&bytes));
         let info = PartInfo {
             object: ObjectRef { name: Default::default(), len, crc },

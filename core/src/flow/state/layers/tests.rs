@@ -170,9 +170,11 @@ proptest! {
     #[test]
     fn every_way_to_read_gives_the_newest_values_and_misses_no_wake(
         steps in prop::collection::vec((changes(), 0..8_usize, any::<Option<u64>>()), 1..12),
+        indexes in prop_oneof![Just(usize::MAX), 0..1_000_usize],
     ) {
         let mut rig = Rig::new();
         for (changes, reads, scale) in steps {
+            rig.layers.budget.indexes = indexes;
             rig.cut(&changes);
             rig.merge(reads);
             scale.into_iter().for_each(|at| rig.scale(at.min(u64::MAX - 1)));
@@ -215,6 +217,16 @@ fn records_do_not_wait_for_the_end_of_a_long_merge() {
         cuts(&mut rig, 2);
         assert_eq!(rig.layers.stalls_writes(merge.iter(), rules), is_too_many);
     }
+}
+
+#[test]
+fn the_inputs_of_a_long_merge_do_not_let_each_small_cut_rewrite_a_large_layer() {
+    let (mut rig, rules) = (one_layer(), Merging { fewest: 2, most: 4 });
+    (0..4).for_each(|_| rig.cut(&[(1, (LIVE, 1))].into()));
+    let long = rig.layers.next_merge([].into_iter(), rules, true);
+    rig.cut(&(0..64).map(|key| (key, (LIVE, 2))).collect());
+    rig.cut(&[(1, (LIVE, 3))].into());
+    assert!(long.is_some() && rig.layers.next_merge(long.iter(), rules, false).is_none());
 }
 
 /// Two layers whose wakes all have the time 5, and those of them that were taken.
@@ -261,9 +273,10 @@ fn a_merge_keeps_a_new_wake_that_sorts_before_those_that_were_taken() {
     }
 }
 
-#[test]
-fn the_wakes_of_many_small_parts_take_little_memory_and_few_requests() {
-    const KEYS: u64 = 50_000;
+const KEYS: u64 = 50_000;
+
+/// One layer with the hashes from 1 to [`KEYS`], each with a wake.
+fn many_small_parts() -> Rig {
     let (mut rig, lengths) = (Rig::new(), Lengths { part: 256 << 10, block: 4_000 });
     let (layer, mut writer) = (rig.layers.new_layer(), PartWriter::default());
     for hash in 1..=KEYS {
@@ -276,6 +289,12 @@ fn the_wakes_of_many_small_parts_take_little_memory_and_few_requests() {
             rig.keep(added);
         }
     }
+    rig
+}
+
+#[test]
+fn the_wakes_of_many_small_parts_take_little_memory_and_few_requests() {
+    let mut rig = many_small_parts();
     let (mut woken, mut requests, mut held) = (Vec::new(), 0, 0);
     loop {
         match rig.layers.due([i64::MAX - 1, -1], 50) {
@@ -346,9 +365,24 @@ fn each_wrong_byte_of_an_answer_names_its_part() {
 fn filters_that_do_not_fit_are_left_out() {
     let mut rig = one_layer();
     rig.scale(0);
-    rig.layers.filters_max = 64;
+    rig.layers.budget.filters = 64;
     assert_eq!(rig.loaded(), rig.model);
-    assert!(rig.layers.objects().count() > 4 && rig.layers.filters <= 64);
+    assert!(rig.layers.objects().count() > 4 && rig.layers.sum(Part::filter_bytes) <= 64);
+}
+
+#[test]
+fn indexes_that_do_not_fit_get_sparser_and_a_key_still_costs_one_short_read() {
+    let mut rig = many_small_parts();
+    let whole = rig.layers.sum(Part::index_bytes);
+    rig.layers.budget.indexes = whole / 3;
+    rig.layers.tidy();
+    assert!((whole / 4..=whole / 3).contains(&rig.layers.sum(Part::index_bytes)));
+    for hash in (1..=KEYS).step_by(97) {
+        let read = rig.layers.read_keys(&[hash], 0);
+        assert!(read.bytes() < 5 * 4_000, "{}", read.bytes());
+        let answer = rig.answer(read);
+        assert!(matches!(answer.entries().as_deref(), Ok([only]) if only.hash == hash));
+    }
 }
 
 #[test]

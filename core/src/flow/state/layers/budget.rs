@@ -1,0 +1,84 @@
+//! Keeps the filters and indexes of the parts within their memory, however large the state is.
+
+use alloc::collections::BinaryHeap;
+
+use super::part::Index;
+use super::wakes::Cursor;
+use super::{Layers, Part};
+
+/// The most bytes in memory of all filters, and of all indexes of entries.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Budget {
+    pub(crate) filters: usize,
+    pub(crate) indexes: usize,
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self { filters: usize::MAX, indexes: usize::MAX }
+    }
+}
+
+impl Part {
+    pub(super) fn filter_bytes(&self) -> usize {
+        self.filter.as_ref().map_or(0, |filter| filter.bytes().len())
+    }
+
+    pub(super) fn index_bytes(&self) -> usize {
+        self.index.as_ref().map_or(0, |index| index.entries.allocated())
+    }
+
+    fn allocated(&self) -> usize {
+        size_of::<Self>()
+            + self.filter_bytes()
+            + self.index.as_ref().map_or(0, Index::allocated)
+            + self.cursors.iter().flatten().map(Cursor::allocated).sum::<usize>()
+    }
+}
+
+impl Layers {
+    /// Follows each change of what is in memory.
+    pub(super) fn recount(&mut self) {
+        self.drop_filters();
+        self.thin_indexes();
+        self.bytes = self.sum(Part::allocated);
+        self.find_next_wakes();
+    }
+
+    pub(super) fn sum(&self, bytes: impl Fn(&Part) -> usize) -> usize {
+        self.parts.iter().flatten().map(bytes).sum()
+    }
+
+    /// The filters of the oldest layers go first: they are the largest, and save the fewest reads.
+    fn drop_filters(&mut self) {
+        let mut bytes = self.sum(Part::filter_bytes);
+        for span in self.layers.iter().flat_map(|layer| &layer.spans) {
+            if bytes <= self.budget.filters {
+                break;
+            }
+            if let Some(part) = &mut self.parts[span.part] {
+                bytes -= part.filter_bytes();
+                (part.filter, part.is_unfiltered) = (None, true);
+            }
+        }
+    }
+
+    /// The largest indexes become sparser. A key then costs a longer read, but still only one.
+    fn thin_indexes(&mut self) {
+        let mut bytes = self.sum(Part::index_bytes);
+        if bytes <= self.budget.indexes {
+            return;
+        }
+        let parts = self.parts.iter().enumerate();
+        let mut largest: BinaryHeap<(usize, usize)> =
+            parts.filter_map(|(slot, it)| Some((it.as_ref()?.index_bytes(), slot))).collect();
+        while bytes > self.budget.indexes
+            && let Some((before, slot)) = largest.pop()
+            && let Some(index) = self.parts[slot].as_mut().and_then(|it| it.index.as_mut())
+        {
+            let saved = index.entries.halve();
+            bytes -= saved;
+            largest.extend((saved > 0).then_some((before - saved, slot)));
+        }
+    }
+}

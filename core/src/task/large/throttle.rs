@@ -1,0 +1,29 @@
+//! Slows a task down when its merges fall behind, before a write stall stops it for seconds.
+
+use crate::flow::state::layers::Merging;
+
+/// For each key that is loaded, merges owe one more with this many more layers. A steeper price
+/// keeps the layers fewer, but writes each entry more often.
+const LAYERS_PER_KEY: usize = 2;
+
+/// Each key that is loaded may be written, so merges have to take some keys for it first.
+#[derive(Default)]
+pub(super) struct Throttle {
+    /// The keys that merges have to take before the next load.
+    debt: usize,
+}
+
+impl Throttle {
+    /// The price of a key rises with the number of layers, until that number stops growing.
+    pub(super) const fn note_load(&mut self, keys: usize, layers: usize, rules: Merging) {
+        self.debt = (keys * layers.saturating_sub(rules.crowded())).div_ceil(LAYERS_PER_KEY);
+    }
+
+    pub(super) const fn note_merged(&mut self, keys: usize) {
+        self.debt = self.debt.saturating_sub(keys);
+    }
+
+    pub(super) const fn has_debt(&self) -> bool {
+        self.debt > 0
+    }
+}
