@@ -122,6 +122,11 @@ impl Partners {
         }
     }
 
+    /// For how many microseconds a row may stay when it is over: an eighth of the span or window.
+    fn grace(&self, slice: EventTime) -> i64 {
+        self.width().unwrap_or_else(|| self.end(slice).0.saturating_sub(slice.0) / SLICES as i64)
+    }
+
     /// The last time at which a record of a side can have a partner.
     fn last(&self, is_right: bool, at: EventTime) -> EventTime {
         self.of(is_right, at).map_or(at, |(_, last)| last)
@@ -403,7 +408,9 @@ where
         if inserted || alone {
             let due = match alone {
                 true => partners.last(is_right, meta.at) + MICRO,
-                false => Self::over(partners, is_right, start),
+                false => rows.staggered(entry, Self::over(partners, is_right, start), || {
+                    partners.grace(start)
+                }),
             };
             rows.wake_at(entry, due);
         }
@@ -447,6 +454,7 @@ where
         }
         self.met.iter().for_each(|(_, position)| self.rows.value_mut(entry).value.meet(*position));
         if is_whole {
+            let over = self.rows.staggered(entry, over, || self.partners.grace(slice));
             self.rows.wake_at(entry, wake.min(over));
         } else {
             self.looking = Some((from, wake));

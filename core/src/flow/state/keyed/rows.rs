@@ -123,6 +123,23 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
         }
     }
 
+    /// When to wake a row only to remove it, if many others are over at the same time `at`. In
+    /// layers each may cost a read, so the key groups take turns over the next `micros`.
+    #[inline]
+    pub(crate) fn staggered(
+        &self,
+        row: Handle,
+        at: EventTime,
+        micros: impl FnOnce() -> i64,
+    ) -> EventTime {
+        if !self.is_layered {
+            return at;
+        }
+        let own = self.residents.own();
+        let delay = i128::from(micros()) * i128::from(row.0.group - own.start) / own.len() as i128;
+        EventTime(at.0.saturating_add(delay as i64))
+    }
+
     /// Lets the operator say when each restored row wakes.
     pub(crate) fn wake_restored(&mut self, wake: impl Fn(K::View<'_>, &V) -> Option<EventTime>) {
         let mut cursor = Cursor::default();
