@@ -300,6 +300,7 @@ impl Plane {
             visible: Vec::new(),
             refuses: 0,
             unread: 0,
+            delayed: None,
             pauses_until: None,
             notices: Vec::new(),
         };
@@ -358,6 +359,8 @@ pub(crate) struct Rig {
     pub(crate) refuses: u32,
     /// How many reads the store will refuse.
     pub(crate) unread: u32,
+    /// If set, requests to the store wait here for [`Self::round_trip`].
+    delayed: Option<Vec<(Token, StoreRequest)>>,
     /// Until when the driver lets the source read nothing.
     pub(crate) pauses_until: Option<Time>,
     /// What the task has told its user.
@@ -508,7 +511,10 @@ impl Rig {
     fn perform(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
-                Effect::Store { token, request } => self.serve(token, request),
+                Effect::Store { token, request } => match &mut self.delayed {
+                    Some(delayed) => delayed.push((token, request)),
+                    None => self.serve(token, request),
+                },
                 Effect::Send { message, .. } => match message {
                     Message::Ready { .. } => self.task.run(),
                     Message::Snapshot { epoch, snapshot, .. } => {
@@ -529,6 +535,14 @@ impl Rig {
                 Effect::Notice(notice) => self.notices.push(notice.text),
             }
         }
+    }
+
+    /// A slow store answers, and the task runs until it waits again. False if it has asked nothing.
+    pub(crate) fn round_trip(&mut self) -> bool {
+        let delayed = self.delayed.replace(Vec::new()).unwrap_or_default();
+        delayed.into_iter().for_each(|(token, request)| self.serve(token, request));
+        self.settle();
+        self.delayed.as_ref().is_some_and(|it| !it.is_empty())
     }
 
     fn serve(&mut self, token: Token, request: StoreRequest) {

@@ -1,5 +1,7 @@
 //! A task with memory for three keys, at moments that simulations seldom reach.
 
+mod pauses;
+
 use std::cell::Cell;
 
 use gear_core::api::key::{Key, key_group, task_of_group};
@@ -18,7 +20,6 @@ use crate::joins;
 use crate::rig::{Plane, Restore, Rig, drain, endless, restore};
 
 const KEYS: u64 = 40;
-const MANY: u64 = 5 * KEYS;
 const HISTORY: i64 = 2_000;
 /// A time to live, in microseconds.
 const SPAN: i64 = 20;
@@ -28,7 +29,6 @@ thread_local! {
     static LIMITS: Cell<Option<usize>> = const { Cell::new(None) };
     static BUG: Cell<Option<Fault>> = const { Cell::new(None) };
     static REFUSES: Cell<bool> = const { Cell::new(false) };
-    static COUNTED: Cell<u64> = const { Cell::new(0) };
 }
 
 /// The tasks of all tests behave as usual, unless their thread says otherwise.
@@ -351,82 +351,6 @@ fn a_longer_time_to_live_brings_no_key_back() {
         give_all(&mut rig, |_| SPAN);
         assert_eq!(rig.records::<u64>(0).len() as u64, KEYS);
     }
-}
-
-/// Emits the count of each key when it expires by the wall clock.
-fn expiring() -> Plane {
-    Plane::of(false, |numbers: Stream<u64>| {
-        let keyed = numbers.key_by(|key| *key).time_to_live(Duration::from_micros(SPAN as u64));
-        let count = |count: &mut u64, _| {
-            COUNTED.set(COUNTED.get() + 1);
-            *count += 1;
-        };
-        keyed.fold("s", 0, count).sink("out", drain());
-    })
-}
-
-/// A task in which this many keys have just come due.
-fn with_backlog(plane: &Plane, keys: u64) -> Rig {
-    let mut rig = plane.task("s", 1);
-    rig.batch::<u64>(0, &(0..keys).map(|key| (0, key)).collect::<Vec<_>>());
-    commit(&mut rig, 1);
-    rig.wall = WallTime(SPAN);
-    rig
-}
-
-/// The loads in which all keys expire, while the clock often steps back to this time.
-fn loads_with_steps_back(to: i64) -> Option<u64> {
-    LIMITS.set(Some(1));
-    let mut rig = with_backlog(&expiring(), MANY);
-    for step in 0..=2_000 {
-        rig.wall = WallTime(if step % 50 > 40 { to } else { SPAN + 1 });
-        rig.step();
-    }
-    rig.settle();
-    assert_eq!(rig.records::<(u64, u64)>(0).len() as u64, MANY);
-    figure(&mut rig, "state_loads")
-}
-
-#[test]
-fn a_step_back_of_the_wall_clock_repeats_only_the_wakes_that_it_passes() {
-    let steady = loads_with_steps_back(SPAN + 1);
-    assert_eq!(loads_with_steps_back(SPAN), steady);
-    assert!(loads_with_steps_back(SPAN - 1) > steady);
-}
-
-#[test]
-fn a_backlog_of_expiry_takes_one_load_between_two_turns_of_the_records() {
-    const KEYS_PER_LOAD: u64 = 50;
-    LIMITS.set(Some(2));
-    let mut rig = with_backlog(&expiring(), 5 * MANY);
-    rig.batch::<u64>(0, &(5 * MANY..10 * MANY).map(|key| (0, key)).collect::<Vec<_>>());
-    let mut at_turns = std::collections::BTreeMap::new();
-    while rig.step() {
-        at_turns.entry(COUNTED.get()).or_insert(figure(&mut rig, "state_loads"));
-    }
-    let loads: Vec<u64> = at_turns.into_values().flatten().collect();
-    let most = loads.array_windows().map(|[one, next]| next - one).max();
-    // The records have a load of their own, too.
-    assert!(most.is_some_and(|it| it <= 2 * KEYS_PER_LOAD), "{loads:?}");
-    assert_eq!(rig.records::<(u64, u64)>(0).len() as u64, 5 * MANY);
-}
-
-#[test]
-fn records_and_barriers_do_not_wait_for_the_expiry_of_other_keys_by_the_wall_clock() {
-    LIMITS.set(Some(1));
-    let plane = expiring();
-    let mut first = with_backlog(&plane, MANY);
-    first.batch::<u64>(0, &[(0, 7)]);
-    commit(&mut first, 2);
-    assert_eq!(first.records::<(u64, u64)>(0).len() as u64, MANY);
-    // What a restored task emits had not expired before the barrier.
-    let mut second = plane.start("s", 1, Restore { wall: first.wall, ..restore(2, &[&first]) });
-    second.settle();
-    let rest = second.records::<(u64, u64)>(0);
-    assert!(rest.len() as u64 > MANY / 2, "{}", rest.len());
-    assert!(rest.iter().all(|(_, (key, count))| *key != 7 && *count == 1), "{rest:?}");
-    second.end();
-    assert!(matches!(second.records::<(u64, u64)>(0)[..], [(_, (7, 1))]));
 }
 
 /// What the tasks do after the records of a round.
