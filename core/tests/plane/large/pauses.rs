@@ -137,8 +137,10 @@ fn the_rows_of_a_join_expire_in_turns_and_find_no_partner_meanwhile() {
     {
         LIMITS.set(Some(1));
         let mut rig = plane.task("w", 1);
-        for key in 0..=u8::MAX {
-            rig.batch::<joins::Both>(0, &[(0, Either::Left((key, 0)))]);
+        // The first half comes before the task has layers.
+        let left: Vec<_> = (0..=u8::MAX).map(|key| (0, Either::Left((key, 0)))).collect();
+        for half in left.chunks(128) {
+            rig.batch::<joins::Both>(0, half);
             rig.settle();
         }
         let mut loads = vec![figure(&mut rig, "state_loads").expect("it has layers")];

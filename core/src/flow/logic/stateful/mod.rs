@@ -186,6 +186,9 @@ pub(crate) trait StatefulOperator: Send {
     /// Puts into the store what the operator holds beside it, because a snapshot begins.
     fn before_snapshot(&mut self) {}
 
+    /// The state changes to layers, in which each entry that wakes may cost a read.
+    fn before_layers(&mut self) {}
+
     /// Bytes of memory of the state.
     fn allocated(&self) -> usize {
         self.store().allocated()
@@ -587,6 +590,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
 
     fn before_layers(&mut self) {
         self.step.before_snapshot();
+        self.step.before_layers();
     }
 
     fn has_gap_to_mend(&self) -> bool {

@@ -477,6 +477,14 @@ where
         self.partners.slice(first)..=self.partners.slice(last)
     }
 
+    fn before_layers(&mut self) {
+        let partners = &self.partners;
+        self.rows.stagger_all(|((is_right, slice), _), waiting| {
+            let has_result = M::KIND.alone(is_right) && waiting.iter().any(|it| !it.met);
+            (!has_result).then(|| partners.grace(slice))
+        });
+    }
+
     fn spoil(&mut self, fault: Fault) {
         if fault == Fault::ConfusePartners {
             self.rows.change_all(|row| row.value.confuse());

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::{Handle, PerKey};
+use super::{Handle, PerKey, handle};
 use crate::api::conversion::{Conversion, KnownType, StoredType};
 use crate::api::key::Key;
 use crate::api::process::Timer;
@@ -132,11 +132,29 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
         at: EventTime,
         micros: impl FnOnce() -> i64,
     ) -> EventTime {
-        if !self.is_layered {
-            return at;
+        if self.is_layered { self.turn_of(row.0.group, at, micros()) } else { at }
+    }
+
+    /// Staggers the rows that are there before the layers begin. `micros` gives none for a row that
+    /// wakes for more than its removal.
+    pub(crate) fn stagger_all(&mut self, micros: impl Fn(K::View<'_>, &V) -> Option<i64>) {
+        let mut cursor = Cursor::default();
+        while let Some((id, before, micros)) = self
+            .storage
+            .next_entry(&mut cursor)
+            .map(|(id, key, row)| (id, row.wake, micros(key, &row.value)))
+        {
+            let Some(micros) = micros else { continue };
+            let at = self.turn_of(id.group, before, micros);
+            self.wakes.remove(Timer::Event(before), id);
+            self.wakes.insert(Timer::Event(at), id);
+            self.value_mut(handle(id)).wake = at;
         }
+    }
+
+    fn turn_of(&self, group: u32, at: EventTime, micros: i64) -> EventTime {
         let own = self.residents.own();
-        let delay = i128::from(micros()) * i128::from(row.0.group - own.start) / own.len() as i128;
+        let delay = i128::from(micros) * i128::from(group - own.start) / own.len() as i128;
         EventTime(at.0.saturating_add(delay as i64))
     }
 
