@@ -3,7 +3,9 @@
 /// The second release.
 pub const SECOND: &str = "de59f94f";
 /// The releases that have run this job, and the folders of their fixtures.
-pub const LATER_RELEASES: [&str; 2] = [SECOND, "a7c9c448"];
+pub const LATER_RELEASES: [&str; 3] = [SECOND, "a7c9c448", "137cd92b"];
+/// Those whose positions in files have new formats.
+pub const RELEASES_WITH_FILES: [&str; 2] = [SECOND, "a7c9c448"];
 
 /// The wrong lines of the second release. Its join by a foreign key dropped rows with old times,
 /// although they were the newest of their keys. And with a time to live, the late events 122 and

@@ -14,11 +14,12 @@ use gear_core::master::state::State;
 use gear_core::wire::message::HEADER_BYTES;
 use gear_core::wire::{decode_message, encode_message};
 use gear_tests::process::Room;
-use gear_tests::released::{LATER_RELEASES, SECOND, corrected};
+use gear_tests::released::{LATER_RELEASES, RELEASES_WITH_FILES, SECOND, corrected};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 const JOB: &str = env!("CARGO_BIN_EXE_job_released");
+const LARGE: &str = env!("CARGO_BIN_EXE_job_released_large");
 const OPERATORS: &str = env!("CARGO_BIN_EXE_job_operators");
 
 /// A folder with the files of a fixture.
@@ -58,7 +59,8 @@ fn messages_of_the_releases_are_read_and_written_unchanged() {
         let path = gear_tests::root().join("tests/fixtures/released").join(name);
         fs::read_to_string(path).expect("the fixture is there")
     };
-    let messages = read("messages.txt") + &read("de59f94f/messages.txt");
+    let messages =
+        ["", "de59f94f/", "137cd92b/"].map(|it| read(&format!("{it}messages.txt"))).concat();
     for line in messages.lines() {
         println!("{line}");
         let (name, digits) = line.split_once(' ').expect("a name and a value");
@@ -184,6 +186,29 @@ fn timers_of_the_later_releases_fire_and_their_state_survives_further_epochs() {
     }
 }
 
+#[test]
+fn large_state_a_position_of_the_kit_and_staged_output_of_the_fourth_release_continue() {
+    let text = |lines: &mut dyn Iterator<Item = String>| {
+        let mut lines: Vec<_> = lines.collect();
+        lines.sort_unstable();
+        lines
+    };
+    let numbers = text(&mut (0..6_000).map(|number| number.to_string()));
+    let sums = text(&mut (0..2_000).map(|key| format!("{key} {} 1024", 3 * key + 6_000)));
+    let expired = text(&mut (0..6_000).map(|number| format!("{} {number} 1024", number % 2_000)));
+    for options in [["--parallelism=3", "--memory=12M"], ["--parallelism=1", "--memory=256M"]] {
+        let room = room(LARGE, "137cd92b/large");
+        let said = room.run(&options).ok().err;
+        assert!(said.contains("goes on from epoch"), "{said}");
+        assert!(sorted(&room, "out/sums") == sums, "{options:?}");
+        assert!(sorted(&room, "out/expiring") == expired, "{options:?}");
+        assert!(sorted(&room, "out/batches") == numbers, "{options:?}");
+        let whole = Command::new("gzip").arg("-dcr").arg(room.path("out/whole")).output();
+        let whole = String::from_utf8(whole.expect("`gzip` can be started").stdout);
+        assert!(text(&mut whole.expect("it is text").lines().map(str::to_owned)) == numbers);
+    }
+}
+
 fn assert_each_once(lines: &[String], last: u32) {
     let mut numbers: Vec<u32> = lines.iter().map(|it| it.parse().expect("a number")).collect();
     numbers.sort_unstable();
@@ -223,7 +248,7 @@ fn give_identities(room: &Room, release: &str) {
 
 #[test]
 fn files_that_the_later_releases_have_partly_read_are_read_to_their_ends() {
-    for release in LATER_RELEASES {
+    for release in RELEASES_WITH_FILES {
         let room = room(OPERATORS, &format!("{release}/files"));
         give_identities(&room, release);
         let _ = room.run(&["--read", "in", "--parallelism", "3"]).ok();
@@ -239,7 +264,7 @@ fn files_that_the_later_releases_have_partly_read_are_read_to_their_ends() {
 
 #[test]
 fn logs_that_the_later_releases_have_followed_are_followed_through_a_rotation() {
-    LATER_RELEASES.into_iter().for_each(follow_through_a_rotation);
+    RELEASES_WITH_FILES.into_iter().for_each(follow_through_a_rotation);
 }
 
 fn follow_through_a_rotation(release: &str) {
