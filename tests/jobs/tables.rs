@@ -59,6 +59,14 @@ struct Types {
     large: Option<String>,
 }
 
+/// A row of the table `items`.
+#[derive(Clone, Debug, Deserialize, Serialize, Record)]
+struct Item {
+    id: i64,
+    name: Option<String>,
+    user_id: Option<i64>,
+}
+
 #[derive(clap::Args, Clone, Debug)]
 struct Options {
     database: String,
@@ -85,7 +93,7 @@ fn main() -> ExitCode {
 
 fn job(app: &mut App<Options>) -> Result<()> {
     let Options { database, table, password, ca, lenient, also, cost } = app.options().clone();
-    let slot = database.rsplit('/').next().unwrap_or_default().to_owned();
+    let slot = database.split(['/', '?']).nth(3).unwrap_or_default().to_owned();
     let mut database = postgres::connect(database).password_file(password);
     if let Some(ca) = ca {
         database = database.ca_file(ca);
@@ -94,6 +102,14 @@ fn job(app: &mut App<Options>) -> Result<()> {
     if table == "types" {
         let changes = database.changes(publication).table(&table, |it: Change<Types>, _| it);
         app.source("changes", changes.slot(&slot)).sink("copy", database.apply::<Types>(&copy));
+        return Ok(());
+    }
+    if table == "items" {
+        let mut changes = database.changes(publication).table(&table, |it: Change<Item>, _| it);
+        if lenient {
+            changes = changes.ignore_truncate().ignore_schema_changes();
+        }
+        app.source("changes", changes.slot(&slot)).sink("copy", database.apply::<Item>(&copy));
         return Ok(());
     }
     let mut changes = database.changes(publication).table(&table, |it: Change<Row>, at| (at, it));

@@ -17,6 +17,8 @@ pub(crate) struct Address {
     pub(crate) database: String,
     /// `None` unless the URL says it.
     pub(crate) is_encrypted: Option<bool>,
+    /// `sslmode=verify-ca`.
+    pub(crate) takes_any_name: bool,
 }
 
 impl Address {
@@ -28,14 +30,15 @@ impl Address {
             return Err("the URL has a password, which others could see; give it with \
                         `.password_file(..)`");
         }
-        let mut is_encrypted = None;
+        let (mut is_encrypted, mut takes_any_name) = (None, false);
         for (name, value) in url.query_pairs() {
+            takes_any_name = value == "verify-ca";
             is_encrypted = Some(match (&*name, &*value) {
                 ("sslmode", "disable") => false,
                 ("sslmode", "require" | "verify-ca" | "verify-full") => true,
                 _ => {
-                    return Err("the only settings of the URL are `sslmode=disable` and \
-                                `sslmode=verify-full`; see also `.password_file(..)` and \
+                    return Err("the only settings of the URL are `sslmode=disable`, \
+                                `verify-ca` and `verify-full`; see also `.password_file(..)` and \
                                 `.ca_file(..)`");
                 }
             });
@@ -46,6 +49,7 @@ impl Address {
             user: text(url.username()),
             database: text(url.path().trim_start_matches('/')),
             is_encrypted,
+            takes_any_name,
         };
         let is_whole = ![&address.host, &address.user, &address.database].contains(&&String::new());
         (is_whole && matches!(url.scheme(), "postgres" | "postgresql"))

@@ -2,7 +2,6 @@
 //! client that is built on it has no replication, so this one connection serves sinks too.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
@@ -12,16 +11,15 @@ use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use postgres_protocol::message::frontend;
 use rustix::net::sockopt;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use tokio::io::{
     AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf,
 };
 use tokio::net::TcpStream;
 
-use super::Database;
 use super::address::Address;
 use super::error::{Error, Result, stop, unexpected};
+use super::{Database, tls};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this silence, and between further probes, the kernel asks whether the server is there.
@@ -31,10 +29,27 @@ const CHUNK_BYTES: usize = 256 * 1_024;
 /// The server's own limit for a message.
 const MESSAGE_BYTES_MAX: usize = 1 << 30;
 /// The text of values must not depend on the settings of a server or a role. Notices could fill the
-/// socket while rows are sent.
-const SETTINGS: &str = "SET DateStyle = ISO; SET TimeZone = UTC; SET IntervalStyle = postgres; \
-    SET extra_float_digits = 3; SET bytea_output = hex; SET client_min_messages = error; \
-    SET statement_timeout = 0";
+/// socket while rows are sent. A snapshot can take hours, and a large batch minutes.
+const SETTINGS: &str = "('DateStyle', 'ISO'), ('TimeZone', 'UTC'), ('IntervalStyle', 'postgres'), \
+    ('extra_float_digits', '3'), ('bytea_output', 'hex'), ('client_min_messages', 'error'), \
+    ('statement_timeout', '0'), ('transaction_timeout', '0')";
+
+/// How long settings last.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// Behind PgBouncer, another client gets the same session next.
+    Transaction,
+    Session,
+}
+
+/// The statement that makes Gear's settings, as far as the server knows them. It returns no row.
+pub(crate) fn settings(scope: Scope) -> String {
+    format!(
+        "SELECT FROM (VALUES {SETTINGS}) s (name, value) WHERE CASE \
+         WHEN current_setting(name, true) IS NOT NULL THEN set_config(name, value, {}) IS NULL END",
+        scope == Scope::Transaction
+    )
+}
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Stream for S {}
@@ -99,7 +114,6 @@ impl Connection {
             connection.send(|out| frontend::startup_message(settings, out)).await?;
             connection.log_in(&address.user, database.password.as_deref()).await?;
             connection.finish().await?;
-            connection.query(SETTINGS).await?;
             Ok(connection)
         };
         let late = |_| Error::Other(Failure::again("the server has not answered within 10 s"));
@@ -265,30 +279,16 @@ async fn dial(address: &Address, database: &Database) -> Result<Box<dyn Stream>>
         _ => return Err(unexpected()),
     }
     let name = ServerName::try_from(address.bare_host().to_owned()).or_else(stop)?;
-    let connector = tokio_rustls::TlsConnector::from(tls(database.authority.as_deref())?);
+    let config = tls::config(database.authority.as_deref(), address.takes_any_name)?;
+    let connector = tokio_rustls::TlsConnector::from(config);
     match connector.connect(name, stream).await {
         Ok(stream) => Ok(Box::new(stream)),
         Err(error) => match error.get_ref().and_then(|it| it.downcast_ref()) {
             Some(rustls::Error::InvalidCertificate(why)) => stop(format_args!(
                 "the server's certificate is not trusted ({why}); give its authority with \
-                 `.ca_file(..)`, and use the name of the host that it has"
+                 `.ca_file(..)`, and use the name of the host that it has, or `?sslmode=verify-ca`"
             )),
             _ => Err(error.into()),
         },
     }
-}
-
-fn tls(authority: Option<&Path>) -> Result<Arc<rustls::ClientConfig>> {
-    let certificates = match authority {
-        Some(path) => CertificateDer::pem_file_iter(path)
-            .and_then(Iterator::collect)
-            .or_else(|error| stop(format_args!("{}: {error}", path.display())))?,
-        None => rustls_native_certs::load_native_certs().certs,
-    };
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add_parsable_certificates(certificates);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = rustls::ClientConfig::builder_with_provider(provider);
-    let builder = builder.with_safe_default_protocol_versions().or_else(stop)?;
-    Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
 }

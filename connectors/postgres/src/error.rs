@@ -74,8 +74,9 @@ impl Error {
     /// A refused login ends the job, unless it has worked before: a password can be renewed.
     pub(crate) fn failure(self, has_worked: bool) -> Failure {
         // A lost connection, a rolled back transaction, a lack of resources, a server that stops or
-        // starts, a standby, a slot in use, a lock, and a transaction that was idle for too long.
-        let passes = self.is(&["08", "40", "53", "57", "25006", "55006", "55P03", "25P03"])
+        // starts, a standby, a slot in use, a lock, and a transaction that took too long.
+        let passes = self
+            .is(&["08", "40", "53", "57", "25006", "55006", "55P03", "25P03", "25P04"])
             || has_worked && self.is(&["28"]);
         match self {
             Self::Other(failure) => failure,

@@ -29,6 +29,7 @@ mod error;
 mod sink;
 mod source;
 mod table;
+mod tls;
 
 use std::fmt;
 use std::path::PathBuf;

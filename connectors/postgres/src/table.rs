@@ -36,13 +36,7 @@ impl Table {
     /// Finds a table by its exact name, or by `schema.name`. The server compares the names, so none
     /// needs quotes.
     pub(crate) async fn find(connection: &mut Connection, name: &str) -> Result<Self> {
-        let literal = escape_literal(name);
-        let sql = format!(
-            "SELECT c.oid, nspname, relname, relkind FROM pg_class c \
-             JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind IN ('r', 'p') \
-             AND (relname = {literal} AND pg_table_is_visible(c.oid) \
-                  OR nspname || '.' || relname = {literal}) ORDER BY relname = {literal} DESC"
-        );
+        let sql = format!("SELECT c.oid, nspname, relname, relkind {}", named(name));
         let Some([oid, schema, own, kind]) = connection.row(&sql).await? else {
             return stop(format_args!(
                 "the table `{name}` does not exist; create it, or write its name with its schema \
@@ -87,6 +81,20 @@ impl Table {
     pub(crate) fn column(&self, name: &str) -> Option<&Column> {
         self.columns.iter().find(|column| column.name == name)
     }
+}
+
+/// The end of a query whose first row `c` of `pg_class` is the table with this name.
+pub(crate) fn named(name: &str) -> String {
+    let literal = escape_literal(name);
+    // The first condition lets the server use its index of names.
+    let ends = name.match_indices('.').map(|(at, _)| escape_literal(&name[at + 1..]));
+    format!(
+        "FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
+         WHERE relname IN ({}) AND relkind IN ('r', 'p') \
+         AND (relname = {literal} AND pg_table_is_visible(c.oid) \
+              OR nspname || '.' || relname = {literal}) ORDER BY relname = {literal} DESC",
+        ends.chain([literal.clone()]).collect::<Vec<_>>().join(", ")
+    )
 }
 
 pub(crate) fn number<T: std::str::FromStr>(text: &str) -> Result<T> {

@@ -43,6 +43,8 @@ pub mod csv;
 pub mod debezium;
 #[cfg(feature = "json")]
 pub mod json;
+#[cfg(any(feature = "csv", feature = "json"))]
+pub(crate) mod names;
 #[cfg(feature = "protobuf")]
 pub mod protobuf;
 #[doc(hidden)]

@@ -11,6 +11,8 @@ pub use crate::files::text::utf8::short_text;
 #[cfg(any(feature = "avro", feature = "csv", feature = "json", feature = "protobuf"))]
 pub use crate::formats::bounds::reason;
 #[cfg(any(feature = "csv", feature = "json"))]
+pub use crate::formats::names::{always_empty, field_of, fields_without_column};
+#[cfg(any(feature = "csv", feature = "json"))]
 pub use crate::formats::shape::Shape;
 pub use crate::fs::{ONCE, io_error};
 pub use crate::kit::failure::{Outage, call};

@@ -7,7 +7,7 @@ use gear_connectors::kit::Batch;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::{Layout, Mode, REPLACES};
-use crate::connection::Connection;
+use crate::connection::{Connection, Scope, settings};
 use crate::error::{Error, Result, stop};
 use crate::table::{Table, list, number};
 
@@ -76,7 +76,9 @@ impl<'a> Delivery<'a> {
 
     pub(super) async fn run(&self, connection: &mut Connection, batch: &Batch<'_>) -> Result<()> {
         let session = escape_literal(&format!("gear {}", batch.writer()));
-        connection.query(&format!("{BEGIN}; SET LOCAL application_name = {session}")).await?;
+        let settings = settings(Scope::Transaction);
+        let sql = format!("{BEGIN}; {settings}; SET LOCAL application_name = {session}");
+        connection.query(&sql).await?;
         match self.mark(connection, batch).await {
             Ok(true) => {}
             Ok(false) => return connection.query("ROLLBACK").await.map(drop),

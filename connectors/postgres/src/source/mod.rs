@@ -5,7 +5,10 @@
 //! in the log. So each range of keys has its *cut*, and a change is dropped if it has committed
 //! before the cut of its key: the snapshot has it.
 
+mod advice;
+mod catalog;
 mod columns;
+mod definition;
 mod pgoutput;
 mod position;
 mod publication;
@@ -17,12 +20,12 @@ mod stream;
 mod watch;
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use gear_connectors::internal::Shape;
 use gear_connectors::internal::avro::Typed;
-use gear_connectors::kit::{self, Failure, KitSource, Output, Reader};
+use gear_connectors::internal::{Shape, fields_without_column};
+use gear_connectors::kit::{self, Failure, KitSource, Output, Reader, Reporter};
 use gear_core::api::Owned;
 use gear_core::time::EventTime;
 use serde::de::DeserializeOwned;
@@ -30,37 +33,54 @@ use serde::de::DeserializeOwned;
 use super::{Change, Database};
 use columns::Sent;
 pub use position::Position;
-use row::Row;
+use row::{Mapped, Row};
 use server::Server;
 
 type Decode<Out> = dyn Fn(Change<Row<'_>>, EventTime) -> Result<Out, String> + Send + Sync;
 
-/// Finds a field that needs a column, and has none of those that pass.
-type Lacking = fn(&dyn Fn(&str) -> bool) -> Option<&'static str>;
+/// Finds fields of a type that have none of the columns which pass.
+type Search<Found> = fn(&dyn Fn(&str) -> bool) -> Found;
 
 /// A table that the job reads.
 struct Wanted<Out> {
     name: String,
     decode: Box<Decode<Out>>,
-    lacking: Lacking,
+    /// A field that needs a column.
+    lacking: Search<Option<&'static str>>,
+    without_column: Search<Vec<&'static str>>,
     shape: Shape,
+    /// The warnings that still hold. A new connection does not repeat them.
+    warned: Mutex<Vec<String>>,
+}
+
+impl<Out> Wanted<Out> {
+    /// The name under which the job's type takes one of these columns, if it does.
+    fn field<'a>(&self, column: &'a str, columns: &[Sent]) -> Option<&'a str> {
+        columns::field(self.shape, column, columns)
+    }
+
+    /// Shows those of the present warnings that are new.
+    fn warn_once(&self, warnings: Vec<String>, reporter: &Reporter) {
+        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        warnings.iter().filter(|it| !warned.contains(it)).for_each(|it| reporter.warn(it));
+        *warned = warnings;
+    }
 }
 
 impl<Out: Owned> Wanted<Out> {
-    /// Gives the job a change at this time, or quarantines the bytes that it came in.
+    /// Gives the job a change at this time. The error says why a row does not decode.
     #[inline]
     async fn push(
         &self,
         change: Change<Row<'_>>,
-        (at, bytes): (i64, &[u8]),
+        at: i64,
         position: &mut Position,
         out: &mut Output<Changes<Out>>,
-    ) {
-        let reason = match (self.decode)(change, EventTime(position.next_time(at))) {
-            Ok(record) => return out.push(position.clone(), record).await,
-            Err(reason) => format!("a row of `{}`: {reason}", self.name),
-        };
-        out.malformed(position.clone(), bytes, &reason).await;
+    ) -> Result<(), String> {
+        let decoded = (self.decode)(change, EventTime(position.next_time(at)));
+        let record = decoded.map_err(|reason| format!("a row of `{}`: {reason}", self.name))?;
+        out.push(position.clone(), record).await;
+        Ok(())
     }
 }
 
@@ -72,7 +92,7 @@ pub fn decode_anything(bytes: &[u8]) {
         values.extend(old.into_iter().chain(new).flatten());
     }
     for values in values.chunks(1) {
-        let row = Row { columns: &[Sent::default()], values };
+        let row = Row { columns: &[Mapped::default()], values };
         let _ = (row.decode::<Column<Vec<Vec<Option<String>>>>>(), row.decode::<Column<Vec<u8>>>());
         let _ = (row.decode::<Column<EventTime>>(), row.decode::<Column<i64>>());
     }
@@ -110,12 +130,15 @@ pub struct Changes<Out> {
 }
 
 impl<Out: Owned> Changes<Out> {
-    /// Reads a table as `T`, whose fields find their columns by name. `record` makes the source's
-    /// record from a change and its time.
+    /// Reads a table as `T`, whose fields find their columns by name, whatever its case and its
+    /// underscores. `record` makes the source's record from a change and its time.
     ///
     /// A row of the snapshot is an insert, and an update of the primary key is a delete and an
     /// insert. The time is that of the commit, raised by microseconds so that it grows with each
     /// record of the source.
+    ///
+    /// The job sees the rows that decode as `T`; others are quarantined. So an update that corrects
+    /// a row is an insert, and one that spoils it is a delete.
     #[must_use]
     pub fn table<T: DeserializeOwned>(
         mut self,
@@ -129,7 +152,9 @@ impl<Out: Owned> Changes<Out> {
             name,
             decode,
             lacking: Typed::lacking::<T>,
+            without_column: fields_without_column::<T>,
             shape: Shape::of::<T>(),
+            warned: Mutex::default(),
         });
         self
     }
@@ -142,8 +167,8 @@ impl<Out: Owned> Changes<Out> {
         self
     }
 
-    /// Goes on when a column that the job reads is gone or has another type, and when a table is
-    /// published in another way. No change says what became of its rows, so otherwise that stops
+    /// Only warns when a column that the job reads is gone, replaced or converted, and when a table
+    /// is published in another way. No change says what became of its rows, so otherwise that stops
     /// the job. The source remembers what it has passed, and a later start needs no such call.
     #[must_use]
     pub const fn ignore_schema_changes(mut self) -> Self {
@@ -175,10 +200,14 @@ impl<Out: Owned> Reader for Changes<Out> {
         out: &mut Output<Self>,
     ) -> Result<(), Failure> {
         let read = async {
-            let mut server = Server::open(self).await?;
+            let mut server = Server::open(self, out.reporter().clone()).await?;
+            server.check_ready(after.as_ref()).await?;
             self.has_worked.store(true, Ordering::Relaxed);
             let mut position = server.resume(after).await?;
-            let watch = server.watch(position.lsn, out.reporter().clone()).await?;
+            if server.compare_altered(&mut position.origin).await? {
+                out.advance(position.clone()).await;
+            }
+            let watch = server.watch(position.lsn).await?;
             snapshot::read(&mut server, &mut position, out).await?;
             let read = stream::read(&mut server, position, watch, out).await;
             // If the watch has failed, that is why the replication has ended.

@@ -20,10 +20,13 @@ pub(super) enum Message<'a> {
     },
     /// The transaction is complete, and the next one commits at this place or later.
     Commit(Lsn),
-    /// The columns of the rows that follow for a table.
+    /// The columns of the rows that follow for a table. A partition is described behind its root.
     Relation {
         oid: u32,
+        name: &'a str,
         columns: Vec<Sent>,
+        /// The names of the columns outside its replica identity.
+        unkeyed: Vec<&'a str>,
     },
     /// An insert, an update or a delete.
     Row {
@@ -82,16 +85,18 @@ fn name<'a>(input: &mut &'a [u8]) -> Option<&'a str> {
     str::from_utf8(name.split_last()?.1).ok()
 }
 
-fn relation<'a>(input: &mut &[u8]) -> Option<Message<'a>> {
+fn relation<'a>(input: &mut &'a [u8]) -> Option<Message<'a>> {
     let oid = input.try_get_u32().ok()?;
-    let (_schema, _table, _identity) = (name(input)?, name(input)?, input.try_get_u8().ok()?);
-    let count = input.try_get_u16().ok()?;
+    let (_schema, table, _identity) = (name(input)?, name(input)?, input.try_get_u8().ok()?);
+    let (count, mut unkeyed) = (input.try_get_u16().ok()?, Vec::new());
     let column = |_| {
-        let (_flags, name) = (input.try_get_u8().ok()?, name(input)?);
+        let (flags, name) = (input.try_get_u8().ok()?, name(input)?);
+        unkeyed.extend((flags & 1 == 0).then_some(name));
         let (type_oid, modifier) = (input.try_get_u32().ok()?, input.try_get_i32().ok()?);
         Some(Sent { name: name.to_owned(), type_oid, modifier })
     };
-    Some(Message::Relation { oid, columns: (0..count).map(column).collect::<Option<_>>()? })
+    let columns = (0..count).map(column).collect::<Option<_>>()?;
+    Some(Message::Relation { oid, name: table, columns, unkeyed })
 }
 
 /// A large value (TOAST) that an update has not changed is only in the old row.

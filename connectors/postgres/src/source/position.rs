@@ -4,9 +4,11 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::de::{self, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::columns::Sent;
+use super::definition::Definition;
 
 /// A place in the server's log (WAL).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -54,6 +56,43 @@ pub(super) struct Origin {
     pub(super) timeline: u32,
     /// The tables whose snapshot has begun.
     pub(super) tables: Vec<Snapshot>,
+    /// It is the end of a position, and those of the release 137cd92b end before it.
+    pub(super) definitions: Definitions,
+}
+
+/// The definitions of the tables whose snapshot has begun, behind the version of their encoding.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Definitions(pub(super) Vec<Definition>);
+
+const DEFINITIONS_VERSION: u8 = 1;
+
+impl Serialize for Definitions {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (DEFINITIONS_VERSION, &self.0).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Definitions {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_tuple(2, Self::default())
+    }
+}
+
+impl<'de> Visitor<'de> for Definitions {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the definitions of tables")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Self, A::Error> {
+        // Reading a byte fails only at the end of the input.
+        match parts.next_element::<u8>().unwrap_or_default() {
+            None => Ok(self),
+            Some(DEFINITIONS_VERSION) => Ok(Self(parts.next_element()?.unwrap_or_default())),
+            Some(_) => Err(de::Error::custom("a later version of Gear has written it")),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -98,23 +137,41 @@ impl fmt::Debug for Position {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::source::definition::{Attribute, Heap};
+
+    /// As the release 137cd92b stores a position in the middle of a snapshot.
+    const RELEASED: &[u8] =
+        b"\x01\x02\x03\x08\x01\x018\x01s\x01\x01\x01t\x09\x01m\x01\x01a\x14\x01\
+        \x02\x06\x07\x01\x015";
 
     #[test]
-    fn a_stored_position_keeps_its_encoding() {
-        let table = Snapshot {
-            name: "t".into(),
-            oid: 9,
-            membership: "m".into(),
-            columns: vec![Sent { name: "a".into(), type_oid: 20, modifier: -1 }],
-            cuts: vec![Lsn(6), Lsn(7)],
-            bounds: vec!["5".into()],
-        };
-        let origin = Arc::new(Origin { system: "s".into(), timeline: 1, tables: vec![table] });
-        let position =
-            Position { lsn: Lsn(1), open: (Lsn(2), 3), at: 4, key: Some("8".into()), origin };
-        let stored = b"\x01\x02\x03\x08\x01\x018\x01s\x01\x01\x01t\x09\x01m\x01\x01a\x14\x01\
-            \x02\x06\x07\x01\x015";
-        assert_eq!(postcard::to_allocvec(&position).unwrap(), stored);
+    fn a_released_position_is_read_and_a_stored_one_keeps_its_encoding() {
+        let mut position: Position = postcard::from_bytes(RELEASED).unwrap();
+        let Position { lsn, open, at, key, origin } = &position;
+        assert_eq!((*lsn, *open, *at, key.as_deref()), (Lsn(1), (Lsn(2), 3), 4, Some("8")));
+        let [table] = &origin.tables[..] else { panic!("{origin:?}") };
+        let sent = Sent { name: "a".into(), type_oid: 20, modifier: -1 };
+        assert_eq!((&*table.name, table.oid, &*table.membership), ("t", 9, "m"));
+        assert_eq!((&table.columns, &*table.bounds[0]), (&vec![sent.clone()], "5"));
         assert_eq!(position.newest(), "0/7".parse().unwrap());
+
+        let columns = vec![Attribute {
+            sent,
+            number: 1,
+            is_key: true,
+            xmin: 3,
+            settings: 2,
+            has_missing: false,
+            labels: vec![3],
+        }];
+        let heaps = vec![Heap { oid: 9, file: 10 }];
+        let definitions = &mut Arc::make_mut(&mut position.origin).definitions;
+        definitions.0.push(Definition { oid: 9, columns, last_number: 2, last_dropped: 2, heaps });
+        let end = b"\x01\x01\x09\x01\x01a\x14\x01\x02\x01\x03\x04\x00\x01\x06\x04\x04\x01\x09\x0a";
+        let stored = [RELEASED, end].concat();
+        assert_eq!(postcard::to_allocvec(&position).unwrap(), stored);
+        let read = |len: usize| postcard::from_bytes::<Position>(&stored[..len]);
+        assert_eq!(read(stored.len()).unwrap().origin.definitions, position.origin.definitions);
+        assert!((RELEASED.len() + 1..stored.len()).all(|len| read(len).is_err()));
     }
 }

@@ -1,13 +1,59 @@
-//! A table as its publication shows it.
+//! A table as its publication shows it, and what keeps the job from getting all of its changes.
 
-use postgres_protocol::escape::{escape_identifier, escape_literal};
+use gear_connectors::internal::always_empty;
+use postgres_protocol::escape::escape_literal;
 
 use super::Wanted;
+use super::catalog::Catalog;
 use super::columns::Sent;
+use super::definition::Definition;
 use super::server::BEGIN_AGAIN;
 use crate::connection::{Connection, columns};
 use crate::error::{Result, stop};
 use crate::table::{Column, Table};
+
+/// The settings of a publication. One that does not exist yet has the defaults.
+#[derive(Clone, Debug)]
+pub(super) struct Publication {
+    pub(super) name: String,
+    pub(super) exists: bool,
+    /// It has no table, so other settings cannot harm a subscriber.
+    pub(super) is_empty: bool,
+    /// The kinds of changes that it leaves out.
+    left_out: Vec<&'static str>,
+    pub(super) is_via_root: bool,
+    /// `publish_generated_columns`, since PostgreSQL 18.
+    pub(super) sends_generated: bool,
+}
+
+impl Publication {
+    pub(super) async fn find(connection: &mut Connection, name: &str) -> Result<Self> {
+        let sql = format!(
+            "SELECT NOT EXISTS (SELECT FROM pg_publication_tables t WHERE t.pubname = p.pubname), \
+               pubviaroot, to_jsonb(p) ->> 'pubgencols', \
+               pubinsert, pubupdate, pubdelete, pubtruncate \
+             FROM pg_publication p WHERE pubname = {}",
+            escape_literal(name)
+        );
+        let found = connection.row::<7>(&sql).await?;
+        let exists = found.is_some();
+        let [is_empty, is_via_root, generated, kinds @ ..] = found.unwrap_or_default();
+        let kinds = ["insert", "update", "delete", "truncate"].into_iter().zip(kinds);
+        Ok(Self {
+            name: name.to_owned(),
+            exists,
+            is_empty: is_empty != "f",
+            left_out: kinds.filter(|it| it.1 == "f").map(|it| it.0).collect(),
+            is_via_root: is_via_root == "t",
+            sends_generated: generated == "s",
+        })
+    }
+
+    /// True if it publishes updates or deletes.
+    pub(super) fn sends_old_rows(&self) -> bool {
+        !["update", "delete"].iter().all(|kind| self.left_out.contains(kind))
+    }
+}
 
 #[derive(Clone)]
 pub(super) struct Published {
@@ -15,62 +61,73 @@ pub(super) struct Published {
     pub(super) table: Table,
     /// The condition for its rows.
     pub(super) filter: String,
-    /// See [`membership`].
+    /// See [`membership`]; empty if the publication lacks the table.
     pub(super) membership: String,
+    /// The columns that the publication's list leaves out.
+    unlisted: Vec<String>,
+    sends_generated: bool,
+    /// As of the reader's last look.
+    pub(super) catalog: Catalog,
 }
 
 impl Published {
-    /// Adds the statements that the table still needs to `missing`.
-    pub(super) async fn find<Out>(
+    pub(super) async fn find(
         connection: &mut Connection,
-        publication: &str,
-        wanted: &Wanted<Out>,
-        missing: &mut Vec<String>,
+        publication: &Publication,
+        name: &str,
     ) -> Result<Self> {
-        let mut table = Table::find(connection, &wanted.name).await?;
-        let (oid, name) = (table.oid, &table.sql);
+        let table = Table::find(connection, name).await?;
         if table.key_len == 0 {
-            return stop(format_args!("the table {name} needs a primary key; add one"));
+            return stop(format_args!("the table {} needs a primary key; add one", table.sql));
         }
-        let sql = format!(
-            "SELECT format('ALTER TABLE %s REPLICA IDENTITY FULL', oid::regclass) FROM pg_class \
-               WHERE relreplident <> 'f' \
-               AND (oid = {oid} OR oid IN (SELECT relid FROM pg_partition_tree({oid}))); \
-             SELECT {} || quote_ident(current_user) \
-               WHERE NOT has_any_column_privilege({oid}, 'SELECT')",
-            escape_literal(&format!("GRANT SELECT ON {name} TO "))
-        );
-        missing.extend(connection.query(&sql).await?.into_iter().flatten());
-        let membership = membership(connection, publication, oid).await?.unwrap_or_default();
+        let catalog = Catalog::read(connection, table.oid, name).await?;
+        let membership = membership(connection, &publication.name, table.oid).await?;
         let sql = format!(
             "SELECT unnest(attnames), coalesce(rowfilter, 'true') {}",
-            in_publication(publication, oid)
+            in_publication(&publication.name, table.oid)
         );
         let rows = connection.query(&sql).await?.into_iter().map(columns);
-        let sent: Vec<[String; 2]> = rows.collect::<Result<_>>()?;
-        let Some([_, filter]) = sent.first().cloned() else {
-            let publication = escape_identifier(publication);
-            if table.is_partitioned {
-                missing.push(format!(
-                    "ALTER PUBLICATION {publication} SET (publish_via_partition_root = true)"
-                ));
-            }
-            missing.push(format!("ALTER PUBLICATION {publication} ADD TABLE {name}"));
-            return Ok(Self { table, filter: String::new(), membership });
-        };
-        let is_sent = |it: &Column| !it.is_generated && sent.iter().any(|[own, _]| *own == it.name);
-        let has = |own: &str| table.column(own).is_some_and(is_sent);
-        let key = table.key().iter().find(|it| !is_sent(it)).map(|it| &*it.name);
-        if let Some(lacking) = key.or_else(|| (wanted.lacking)(&has)) {
-            return stop(format_args!(
-                "the table {name} lacks the column `{lacking}`, or does not publish it, as it \
-                 never does with generated ones; change the job's type or the publication"
-            ));
-        }
-        table.columns.retain(is_sent);
-        Ok(Self { table, filter, membership })
+        let listed: Vec<[String; 2]> = rows.collect::<Result<_>>()?;
+        let is_unlisted = |name: &String| listed.iter().all(|[own, _]| own != name);
+        let names = table.columns.iter().map(|it| it.name.clone());
+        Ok(Self {
+            unlisted: names.filter(|it| !listed.is_empty() && is_unlisted(it)).collect(),
+            filter: listed.first().map(|[_, filter]| filter.clone()).unwrap_or_default(),
+            membership: membership.unwrap_or_default(),
+            sends_generated: publication.sends_generated,
+            table,
+            catalog,
+        })
     }
 
+    /// Leaves out the columns that are not sent. Stops if the job needs one of them.
+    pub(super) fn keep_sent<Out>(&mut self, wanted: &Wanted<Out>) -> Result<()> {
+        let sent = self.sent();
+        let has = |field: &str| sent.iter().any(|it| wanted.field(&it.name, &sent) == Some(field));
+        let key = self.table.key().iter().find(|it| !self.is_sent(&it.name)).map(|it| &*it.name);
+        if let Some(lacking) = key.or_else(|| (wanted.lacking)(&has)) {
+            return stop(format_args!(
+                "the table {} lacks the column `{lacking}`, or does not publish it, as it does not \
+                 with generated ones; change the job's type or the publication",
+                self.table.sql
+            ));
+        }
+        self.table.columns.retain(|column| sent.iter().any(|it| it.name == column.name));
+        Ok(())
+    }
+
+    fn is_sent(&self, name: &str) -> bool {
+        let generated = self.catalog.generated.iter().find(|it| it.0 == name);
+        generated.is_none_or(|(_, is_stored)| *is_stored && self.sends_generated)
+            && !self.unlisted.iter().any(|it| it == name)
+    }
+
+    /// The columns that the stream has now.
+    fn sent(&self) -> Vec<Sent> {
+        self.catalog.columns().filter(|it| self.is_sent(&it.name)).cloned().collect()
+    }
+
+    /// The columns of the snapshot, in their order.
     pub(super) fn columns(&self) -> Vec<Sent> {
         let sent = |it: &Column| Sent {
             name: it.name.clone(),
@@ -78,6 +135,62 @@ impl Published {
             modifier: it.modifier,
         };
         self.table.columns.iter().map(sent).collect()
+    }
+
+    pub(super) fn definition<Out>(&self, wanted: &Wanted<Out>) -> Definition {
+        let sent = self.sent();
+        self.catalog.definition(|name| self.is_sent(name) && wanted.field(name, &sent).is_some())
+    }
+
+    /// Why the job would get wrong rows of this table. `read` has the ids of all that it reads.
+    pub(super) fn defects<Out>(&self, wanted: &Wanted<Out>, read: &[u32]) -> Vec<String> {
+        let (table, mut defects) = (&self.table.sql, Vec::new());
+        if self.catalog.has_deferrable_key {
+            defects.push(format!(
+                "the primary key of {table} is `DEFERRABLE`, so two rows can have one key between \
+                 two changes, and a copy would lose one; give the table a key that is not"
+            ));
+        }
+        for (oid, member) in &self.catalog.members {
+            let name = &member.name;
+            if member.is_child && !read.contains(oid) {
+                defects.push(format!(
+                    "{name} inherits from {table}, and PostgreSQL sends its rows apart; give the \
+                     source a `.table(..)` for it too"
+                ));
+            } else if member.sends_nothing && !member.is_child {
+                defects.push(format!(
+                    "{name} is unlogged or foreign, so PostgreSQL sends none of its changes; only \
+                     a table that is logged can be followed"
+                ));
+            }
+        }
+        let all: Vec<_> = self.catalog.columns().cloned().collect();
+        for Sent { name, .. } in all.iter().filter(|it| !self.is_sent(&it.name)) {
+            // A map takes whatever is sent.
+            if !wanted.shape.fields().is_empty() && wanted.field(name, &all).is_some() {
+                defects.push(format!(
+                    "the column `{name}` of {table} is generated, or is not in the publication's \
+                     list of columns. PostgreSQL does not send it, so its field would always be \
+                     empty; take the field out of the job's type"
+                ));
+            }
+        }
+        defects
+    }
+
+    /// What a copy of this table will lack, which may be intended.
+    pub(super) fn gaps<Out>(&self, wanted: &Wanted<Out>, publication: &Publication) -> Vec<String> {
+        let (table, all) = (&self.table.sql, self.catalog.columns().cloned().collect::<Vec<_>>());
+        let has = |field: &str| all.iter().any(|it| wanted.field(&it.name, &all) == Some(field));
+        let empty = always_empty(&(wanted.without_column)(&has), format_args!("the table {table}"));
+        let kinds = publication.left_out.iter().map(|kind| {
+            format!(
+                "the publication `{}` leaves `{kind}` out, so the job gets no such change of {table}",
+                publication.name
+            )
+        });
+        kinds.chain(empty).collect()
     }
 }
 

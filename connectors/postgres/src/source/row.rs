@@ -3,22 +3,39 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
-use gear_connectors::internal::reason;
+use gear_connectors::internal::{Shape, reason};
 use gear_core::time::EventTime;
 use serde::de::value::{Error, SeqDeserializer, StrDeserializer};
 use serde::de::{self, DeserializeOwned, Deserializer, Error as _, IntoDeserializer, Visitor};
 
-use super::columns::Sent;
+use super::columns::{self, Sent};
 
 /// The ids of the types `json` and `jsonb`.
 const JSON: [u32; 2] = [114, 3_802];
 /// PostgreSQL's limit for the dimensions of an array.
 const DIMENSIONS_MAX: usize = 6;
 
+/// A column, and the name under which the job's type gets it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Mapped {
+    pub(super) column: Sent,
+    field: String,
+}
+
+impl Mapped {
+    pub(super) fn all(columns: &[Sent], shape: Shape) -> Vec<Self> {
+        let map = |it: &Sent| Self {
+            field: columns::field(shape, &it.name, columns).unwrap_or(&it.name).to_owned(),
+            column: it.clone(),
+        };
+        columns.iter().map(map).collect()
+    }
+}
+
 /// The values of a row, and their columns.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Row<'a> {
-    pub(super) columns: &'a [Sent],
+    pub(super) columns: &'a [Mapped],
     pub(super) values: &'a [Option<Cow<'a, str>>],
 }
 
@@ -37,13 +54,13 @@ impl<'de> de::MapAccess<'de> for Row<'_> {
         &mut self,
         seed: K,
     ) -> Result<Option<K::Value>, Error> {
-        self.columns.first().map(|it| seed.deserialize(StrDeserializer::new(&it.name))).transpose()
+        self.columns.first().map(|it| seed.deserialize(StrDeserializer::new(&it.field))).transpose()
     }
 
     #[inline]
     fn next_value_seed<V: de::DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
         let next = self.columns.split_off_first().zip(self.values.split_off_first());
-        let (Sent { name, type_oid, .. }, text) =
+        let (Mapped { column: Sent { name, type_oid, .. }, .. }, text) =
             next.ok_or_else(|| Error::custom("the row has too few values"))?;
         let decoded =
             seed.deserialize(Value { text: text.as_deref(), type_oid: *type_oid, dimension: 0 });
@@ -284,7 +301,8 @@ mod tests {
     }
 
     fn read_as<T: DeserializeOwned>(type_oid: u32, text: &str) -> Result<T, String> {
-        let columns = &[Sent { name: "a".into(), type_oid, modifier: -1 }];
+        let columns =
+            &Mapped::all(&[Sent { name: "a".into(), type_oid, modifier: -1 }], Shape::Map);
         let row = Row { columns, values: &[Some(text.into())] };
         row.decode::<BTreeMap<String, T>>().map(|mut it| it.remove("a").unwrap())
     }

@@ -3,17 +3,21 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use gear_connectors::kit::{Failure, Reporter};
 use gear_core::api::Owned;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 use tokio::task::{AbortHandle, JoinSet};
 
+use super::advice::Adviser;
+use super::catalog::Catalog;
+use super::definition::Difference;
 use super::position::{Key, Lsn, Origin, Position};
-use super::publication::{Published, changed_publication};
+use super::publication::{Publication, Published, changed_publication};
 use super::watch::Watch;
 use super::{Changes, slot};
-use crate::connection::Connection;
+use crate::connection::{Connection, Scope, settings};
 use crate::copy;
 use crate::error::{Error, Result, stop, unexpected};
 use crate::table::{Column, number};
@@ -28,7 +32,12 @@ const REPLICATION_SETTINGS: &str = "SET idle_in_transaction_session_timeout = 0;
     SET row_security = off; SET lock_timeout = '60s'; SET wal_sender_timeout = '20s'";
 /// The remedy if changes are missing.
 pub(super) const BEGIN_AGAIN: &str = "to begin with a new snapshot, drop the slot with \
-    `pg_drop_replication_slot`, and start the job with new state (`--fresh`, or a new app)";
+    `pg_drop_replication_slot`, empty the copies, because a snapshot has no deletes, and start the \
+    job with new state (`--fresh`, or a new app)";
+const NEEDS_LOGICAL: &str = "ALTER SYSTEM SET wal_level = logical /* and restart the server. On \
+    RDS, set rds.logical_replication to 1 in the parameter group instead */";
+const NEEDS_REPLICATION: &str = "run `ALTER ROLE .. REPLICATION` for the job's user, or on RDS \
+    `GRANT rds_replication TO ..`";
 pub(super) const WAITS_FOR_WRITERS: &str = "creating a slot waits for the transactions that are \
     open; `pg_stat_activity` shows them";
 
@@ -36,14 +45,17 @@ pub(super) struct Server<'a, Out> {
     pub(super) changes: &'a Changes<Out>,
     /// One for each table of `changes`.
     pub(super) tables: Vec<Published>,
+    /// For each table: true if its catalog has to be compared with the position.
+    pub(super) is_altered: Arc<[AtomicBool]>,
+    publication: Publication,
     connection: Connection,
     version: u32,
+    reporter: Reporter,
     watch: JoinSet<Result<Infallible>>,
 }
 
 impl<'a, Out: Owned> Server<'a, Out> {
-    /// Stops with all statements that are missing, so that one start finds them.
-    pub(super) async fn open(changes: &'a Changes<Out>) -> Result<Self> {
+    pub(super) async fn open(changes: &'a Changes<Out>, reporter: Reporter) -> Result<Self> {
         let is_valid = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'_';
         if !(1..=SLOT_BYTES_MAX).contains(&changes.slot.len())
             || !changes.slot.bytes().all(is_valid)
@@ -51,46 +63,133 @@ impl<'a, Out: Owned> Server<'a, Out> {
             return stop("the name of a slot has up to 63 small letters, digits and `_`");
         }
         let mut connection = Connection::open(&changes.database, false).await?;
-        let publication = escape_literal(&changes.publication);
-        let sql = format!(
-            "SELECT current_setting('server_version_num'), current_setting('wal_level'), \
-               EXISTS (SELECT FROM pg_publication WHERE pubname = {publication})"
-        );
-        let [version, level, exists] = connection.row(&sql).await?.ok_or_else(unexpected)?;
+        let sql = "SELECT current_setting('server_version_num')";
+        let [version] = connection.row(sql).await?.ok_or_else(unexpected)?;
         let version = number(&version)?;
         if version < VERSION_MIN || changes.tables.is_empty() {
             return stop("the source needs PostgreSQL 15 or later, and at least one `.table(..)`");
         }
-        let (mut tables, mut missing) = (Vec::<Published>::new(), Vec::new());
-        if level != "logical" {
-            missing
-                .push("ALTER SYSTEM SET wal_level = logical /* and restart the server */".into());
-        }
-        if exists != "t" {
-            missing.push(format!("CREATE PUBLICATION {}", escape_identifier(&changes.publication)));
-        }
+        let publication = Publication::find(&mut connection, &changes.publication).await?;
+        let mut tables = Vec::<Published>::new();
         for wanted in &changes.tables {
-            let published =
-                Published::find(&mut connection, &changes.publication, wanted, &mut missing)
-                    .await?;
+            let published = Published::find(&mut connection, &publication, &wanted.name).await?;
             if tables.iter().any(|other| other.table.oid == published.table.oid) {
                 return stop(format_args!("the table `{}` is named twice", wanted.name));
             }
             tables.push(published);
         }
+        let is_altered = tables.iter().map(|_| AtomicBool::new(true)).collect();
+        let watch = JoinSet::new();
+        Ok(Self { changes, tables, is_altered, publication, connection, version, reporter, watch })
+    }
+
+    /// Stops with all statements that are missing, so that one start finds them. A table that
+    /// would give wrong rows is refused, unless the job has read it before: then it only warns.
+    pub(super) async fn check_ready(&mut self, after: Option<&Position>) -> Result<()> {
+        let sql = "SELECT 1 WHERE current_setting('wal_level') <> 'logical'";
+        let mut missing = Vec::new();
+        missing.extend(self.connection.query(sql).await?.first().map(|_| NEEDS_LOGICAL.to_owned()));
+        if !self.publication.exists {
+            missing
+                .push(format!("CREATE PUBLICATION {}", escape_identifier(&self.publication.name)));
+        }
+        let (known, oids) = (after.map(|it| &*it.origin.tables).unwrap_or_default(), self.oids());
+        for (published, wanted) in self.tables.iter_mut().zip(&self.changes.tables) {
+            let is_new = known.iter().all(|table| table.name != wanted.name);
+            if is_new && let Some(defect) = published.defects(wanted, &oids).first() {
+                return stop(defect);
+            }
+            let (connection, publication) = (&mut self.connection, &self.publication);
+            let mut adviser = Adviser { connection, publication, version: self.version };
+            missing.extend(adviser.statements(published).await?);
+            published.keep_sent(wanted)?;
+        }
         if !missing.is_empty() {
             return stop(format_args!("the database is not ready; run: {};", missing.join("; ")));
         }
-        Ok(Self { changes, tables, connection, version, watch: JoinSet::new() })
+        Ok(())
+    }
+
+    fn oids(&self) -> Vec<u32> {
+        self.tables.iter().map(|it| it.table.oid).collect()
+    }
+
+    /// True if the catalog of a table is not as it was at the last look.
+    pub(super) async fn has_changed(&mut self, place: usize) -> Result<bool> {
+        Ok(self.catalog(place).await? != self.tables[place].catalog)
+    }
+
+    async fn catalog(&mut self, place: usize) -> Result<Catalog> {
+        let (oid, name) = (self.tables[place].table.oid, &self.changes.tables[place].name);
+        Catalog::read(&mut self.connection, oid, name).await
+    }
+
+    /// Compares the catalog with the position, for the tables that may be altered and whose
+    /// snapshot has begun. Stops or warns if their rows have changed unseen. True if the position
+    /// has new definitions.
+    pub(super) async fn compare_altered(&mut self, origin: &mut Arc<Origin>) -> Result<bool> {
+        let mut has_news = false;
+        for place in 0..self.tables.len() {
+            let is_altered = &self.is_altered[place];
+            let has_begun = |oid| origin.tables.iter().any(|it| it.oid == oid);
+            if is_altered.load(Ordering::Relaxed) && has_begun(self.tables[place].table.oid) {
+                is_altered.store(false, Ordering::Relaxed);
+                has_news |= self.compare(place, origin).await?;
+            }
+        }
+        Ok(has_news)
+    }
+
+    #[cold]
+    async fn compare(&mut self, place: usize, origin: &mut Arc<Origin>) -> Result<bool> {
+        let (now, oids) = (self.catalog(place).await?, self.oids());
+        let earlier = std::mem::replace(&mut self.tables[place].catalog, now);
+        let (published, wanted) = (&self.tables[place], &self.changes.tables[place]);
+        let (catalog, name) = (&published.catalog, &wanted.name);
+        if catalog.members.is_empty() || catalog.named.is_some_and(|it| it != catalog.oid()) {
+            return replaced(name);
+        }
+        let new = published.definition(wanted);
+        let known = origin.definitions.0.iter().position(|it| it.oid == new.oid);
+        let old = known.map(|place| &origin.definitions.0[place]);
+        if let Some(old) = old {
+            let columns: Vec<_> = old.columns.iter().map(|it| it.sent.clone()).collect();
+            for difference in old.differences(&new, |it| wanted.field(it, &columns).is_some()) {
+                let (Difference::Breaking(what) | Difference::Doubtful(what)) = &difference;
+                if matches!(difference, Difference::Breaking(_))
+                    && !self.changes.ignores_schema_changes
+                {
+                    return stop(changed_schema(name, what));
+                }
+                self.reporter.warn(format_args!("the table `{name}` {what}"));
+            }
+            let warnings = catalog.partition_warnings(&mut self.connection, old, &earlier).await?;
+            warnings.into_iter().for_each(|warning| self.reporter.warn(warning));
+        }
+        let (connection, publication) = (&mut self.connection, &self.publication);
+        let mut adviser = Adviser { connection, publication, version: self.version };
+        let mut lasting = published.defects(wanted, &oids);
+        lasting.extend(published.gaps(wanted, publication));
+        lasting.extend(adviser.identity_warning(catalog).await?);
+        wanted.warn_once(lasting, &self.reporter);
+        if old == Some(&new) {
+            return Ok(false);
+        }
+        let definitions = &mut Arc::make_mut(origin).definitions.0;
+        match known {
+            Some(place) => definitions[place] = new,
+            None => definitions.push(new),
+        }
+        Ok(true)
     }
 
     pub(super) async fn replication(&self) -> Result<Connection> {
         let opened = Connection::open(&self.changes.database, true).await;
         let mut connection = opened.map_err(|error| match error.is(&["42501"]) {
-            true => error.advise("run `ALTER ROLE .. REPLICATION` for the job's user"),
+            true => error.advise(NEEDS_REPLICATION),
             false => error,
         })?;
-        connection.query(REPLICATION_SETTINGS).await?;
+        connection.query(&format!("{}; {REPLICATION_SETTINGS}", settings(Scope::Session))).await?;
         Ok(connection)
     }
 
@@ -102,8 +201,11 @@ impl<'a, Out: Owned> Server<'a, Out> {
         let timeline = number(&timeline)?;
         let Some(mut position) = after else {
             if slot::find(&mut self.connection, &self.changes.slot).await?.is_none() {
-                let failover =
-                    if self.version >= VERSION_WITH_FAILOVER { ", FAILOVER" } else { "" };
+                // A standby refuses the option.
+                let is_primary = "SELECT 1 WHERE NOT pg_is_in_recovery()";
+                let can_fail_over = self.version >= VERSION_WITH_FAILOVER
+                    && !self.connection.query(is_primary).await?.is_empty();
+                let failover = if can_fail_over { ", FAILOVER" } else { "" };
                 let slot = escape_identifier(&self.changes.slot);
                 let sql = format!(
                     "CREATE_REPLICATION_SLOT {slot} LOGICAL pgoutput (SNAPSHOT 'nothing'{failover})"
@@ -112,7 +214,7 @@ impl<'a, Out: Owned> Server<'a, Out> {
             }
             let slot = slot::find(&mut self.connection, &self.changes.slot).await?;
             let lsn = slot.ok_or_else(unexpected)?.confirmed;
-            let origin = Arc::new(Origin { system, timeline, tables: Vec::new() });
+            let origin = Arc::new(Origin { system, timeline, ..Origin::default() });
             return Ok(Position { lsn, open: (Lsn(0), 0), at: i64::MIN, key: None, origin });
         };
         let mut is_same = system == position.origin.system;
@@ -164,21 +266,24 @@ impl<'a, Out: Owned> Server<'a, Out> {
             let place = self.changes.tables.iter().position(|wanted| wanted.name == name)?;
             Some(&self.tables[place])
         };
-        let tables = &mut Arc::make_mut(&mut position.origin).tables;
+        let Origin { tables, definitions, .. } = Arc::make_mut(&mut position.origin);
         position.key.take_if(|_| tables.last().is_none_or(|it| now(&it.name).is_none()));
         tables.retain(|table| now(&table.name).is_some());
+        definitions.0.retain(|it| tables.iter().any(|table| table.oid == it.oid));
         for (Published { table, membership, .. }, known) in
             tables.iter_mut().filter_map(|it| Some((now(&it.name)?, it)))
         {
             if table.oid != known.oid {
-                return stop(format_args!(
-                    "the table `{}` was dropped and created again, and no change says which rows \
-                     are gone; {BEGIN_AGAIN}",
-                    known.name
-                ));
+                return replaced(&known.name);
             }
-            if *membership != known.membership && !self.changes.ignores_schema_changes {
-                return changed_publication(&table.sql);
+            if *membership != known.membership {
+                if !self.changes.ignores_schema_changes {
+                    return changed_publication(&table.sql);
+                }
+                self.reporter.warn(format_args!(
+                    "the table {} is published in another way, so changes may be missing",
+                    table.sql
+                ));
             }
             known.membership.clone_from(membership);
         }
@@ -191,17 +296,18 @@ impl<'a, Out: Owned> Server<'a, Out> {
     }
 
     /// Begins the [`Watch`] of a read from this place. It ends only if it fails.
-    pub(super) async fn watch(&mut self, begun: Lsn, reporter: Reporter) -> Result<AbortHandle> {
-        let Changes { database, publication, slot, released, .. } = self.changes;
+    pub(super) async fn watch(&mut self, begun: Lsn) -> Result<AbortHandle> {
+        let Changes { database, publication, slot, released, tables, .. } = self.changes;
         let watch = Watch {
             connection: Connection::open(database, false).await?,
             slot: slot.clone(),
             publication: publication.clone(),
-            tables: self.tables.clone(),
+            tables: tables.iter().map(|it| it.name.clone()).zip(self.tables.clone()).collect(),
+            is_altered: Arc::clone(&self.is_altered),
             ignores_schema_changes: self.changes.ignores_schema_changes,
             begun,
             released: Arc::clone(released),
-            reporter,
+            reporter: self.reporter.clone(),
         };
         Ok(self.watch.spawn(watch.run()))
     }
@@ -232,13 +338,29 @@ impl<'a, Out: Owned> Server<'a, Out> {
             format!("({place}, {})", values.join(", "))
         };
         let sql = format!(
-            "SELECT {} FROM (VALUES {}) v (n, {}) ORDER BY n",
+            "{}; SELECT {} FROM (VALUES {}) v (n, {}) ORDER BY n",
+            settings(Scope::Transaction),
             bounds.iter().map(beyond).collect::<Vec<_>>().join(" + "),
             keys.iter().enumerate().map(line).collect::<Vec<_>>().join(", "),
             names.join(", ")
         );
         self.connection.query(&sql).await?.iter().flatten().map(|it| number(it)).collect()
     }
+}
+
+fn replaced<T>(table: &str) -> Result<T> {
+    stop(format_args!(
+        "the table `{table}` was dropped, or another table has got its name, and no change says \
+         which rows are gone; {BEGIN_AGAIN}"
+    ))
+}
+
+/// Why the job stops after a table has changed in this way.
+pub(super) fn changed_schema(table: &str, what: &str) -> String {
+    format!(
+        "the table `{table}` {what}; to go on with the rows that the job has, give the source \
+         `.ignore_schema_changes()`; {BEGIN_AGAIN}"
+    )
 }
 
 /// A key as a row in SQL.

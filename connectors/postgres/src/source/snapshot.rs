@@ -8,11 +8,11 @@ use gear_core::api::Owned;
 use super::Changes;
 use super::position::{Lsn, Position, Snapshot};
 use super::publication::Published;
-use super::row::Row;
+use super::row::{Mapped, Row};
 use super::server::{Server, WAITS_FOR_WRITERS, literal};
 use crate::connection::Connection;
 use crate::error::{Error, Result, stop, unexpected};
-use crate::table::{Table, list, number};
+use crate::table::{list, number};
 use crate::{Change, copy};
 
 /// After this many rows, the snapshot looks whether the watch has failed.
@@ -35,9 +35,10 @@ pub(super) async fn read<Out: Owned>(
     let mut connection = server.replication().await?;
     let (cut, at) = begin(&mut connection).await?;
     for place in places {
-        let published @ Published { table, filter, membership } = &server.tables[place];
-        let (wanted, columns) = (&wanted[place], published.columns());
-        lock(&mut connection, table).await?;
+        lock(server, &mut connection, place).await?;
+        let published @ Published { table, filter, membership, .. } = &server.tables[place];
+        let (wanted, sent) = (&wanted[place], published.columns());
+        let columns = Mapped::all(&sent, wanted.shape);
         let names: Vec<_> = table.columns.iter().map(|column| column.name.clone()).collect();
         let (key_len, keys) = (table.key_len, list("", &names[..table.key_len]));
         let (tables, mut rest) = (&mut Arc::make_mut(&mut position.origin).tables, String::new());
@@ -51,7 +52,7 @@ pub(super) async fn read<Out: Owned>(
                 name: wanted.name.clone(),
                 oid: table.oid,
                 membership: membership.clone(),
-                columns: columns.clone(),
+                columns: sent,
                 cuts: vec![cut],
                 bounds: Vec::new(),
             }),
@@ -62,6 +63,7 @@ pub(super) async fn read<Out: Owned>(
             list("", &names),
             table.sql
         );
+        server.compare_altered(&mut position.origin).await?;
         connection.begin_copy(&sql).await?;
         for count in (0..ROWS_BETWEEN_LOOKS).cycle() {
             let bytes = match connection.incoming.next().await? {
@@ -78,7 +80,9 @@ pub(super) async fn read<Out: Owned>(
                 memchr::memchr_iter(b'\t', line.as_bytes()).nth(key_len - 1).unwrap_or(line.len());
             position.key = Some(line[..end].into());
             let row = Row { columns: &columns, values: &copy::values(line, columns.len()) };
-            wanted.push(Change::Insert(row), (at, &bytes), position, out).await;
+            if let Err(reason) = wanted.push(Change::Insert(row), at, position, out).await {
+                out.malformed(position.clone(), &bytes, &reason).await;
+            }
             if count == 0 {
                 server.check_watch()?;
             }
@@ -90,20 +94,20 @@ pub(super) async fn read<Out: Owned>(
     Ok(())
 }
 
-/// Keeps others from rewriting a table, as some forms of `ALTER TABLE` do. One that was rewritten
-/// since the transaction began would seem to be empty, so it needs a new transaction.
-async fn lock(connection: &mut Connection, table: &Table) -> Result<()> {
-    let Table { oid, sql: name, .. } = table;
-    // The catalog is that of the snapshot, and the function knows the present file.
-    let sql = format!(
-        "SELECT FROM {name} LIMIT 0; SELECT 1 FROM pg_class \
-         WHERE (oid = {oid} OR oid IN (SELECT relid FROM pg_partition_tree({oid}))) \
-         AND relfilenode <> pg_relation_filenode(oid)"
-    );
-    if connection.query(&sql).await?.is_empty() {
+/// Keeps others from altering a table. One that was rewritten since the transaction began would
+/// seem to be empty, and another one may have its name by now. So after any change, the read begins
+/// again.
+async fn lock<Out: Owned>(
+    server: &mut Server<'_, Out>,
+    connection: &mut Connection,
+    place: usize,
+) -> Result<()> {
+    let name = server.tables[place].table.sql.clone();
+    connection.query(&format!("SELECT FROM {name} LIMIT 0")).await?;
+    if !server.has_changed(place).await? {
         return Ok(());
     }
-    let reason = format_args!("the table {name} was rewritten before its snapshot");
+    let reason = format_args!("the table {name} was altered before its snapshot");
     Err(Error::Other(Failure::again(reason)))
 }
 

@@ -13,12 +13,14 @@ use postgres_protocol::escape::escape_identifier;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::Changes;
-use super::columns::{Sent, breaking_change, is_read};
+use super::catalog::lost_partition;
+use super::columns::Sent;
+use super::definition::new_column;
 use super::pgoutput::{self, Message};
 use super::position::{Lsn, Origin, Position, Snapshot};
-use super::row::Row;
-use super::server::{BEGIN_AGAIN, Server};
+use super::row::{Mapped, Row};
+use super::server::{BEGIN_AGAIN, Server, changed_schema};
+use super::{Changes, Wanted};
 use crate::Change;
 use crate::connection::{Connection, Incoming, copy_data};
 use crate::copy::Values;
@@ -36,7 +38,7 @@ struct Relation {
     /// The place of the table in the job, and in the position.
     table: usize,
     snapshot: usize,
-    columns: Vec<Sent>,
+    columns: Vec<Mapped>,
     /// The places of the primary key's columns; empty if one had another name then.
     key: Vec<usize>,
     /// True once its columns were compared with those in the position.
@@ -70,11 +72,55 @@ struct Changed<'a> {
     message: &'a [u8],
 }
 
+impl Changed<'_> {
+    /// Gives the job the rows of this change that decode, and quarantines a new one that does not.
+    /// False for the delete of a row that does not decode, which the job has not got either.
+    #[inline]
+    async fn push<Out: Owned>(
+        &self,
+        wanted: &Wanted<Out>,
+        position: &mut Position,
+        out: &mut Output<Changes<Out>>,
+    ) -> bool {
+        let Self { relation, open, at, change, message } = self;
+        let before = std::mem::replace(&mut position.open, *open);
+        let rows = change.as_ref().map(|values| Row { columns: &relation.columns, values });
+        let Err(mut reason) = wanted.push(rows.clone(), *at, position, out).await else {
+            return true;
+        };
+        match rows {
+            Change::Delete(_) => return false,
+            Change::Update { old: Some(old), new } => {
+                match wanted.push(Change::Insert(new), *at, position, out).await {
+                    Ok(()) => return true,
+                    Err(of_new) => reason = of_new,
+                }
+                // An update has room for two records, and an epoch can end between them.
+                position.open = (open.0, open.1 - 1);
+                if before < position.open {
+                    let _ = wanted.push(Change::Delete(old), *at, position, out).await;
+                }
+                position.open = *open;
+            }
+            _ => {}
+        }
+        out.malformed(position.clone(), message, &reason).await;
+        true
+    }
+}
+
 /// Makes events of messages.
 struct Decoder {
     origin: Arc<Origin>,
     /// `None` for a table that the job does not read.
     relations: BTreeMap<u32, Option<Arc<Relation>>>,
+    /// The partitioned table that the last message has described.
+    root: Option<u32>,
+    /// The partitions that lack `REPLICA IDENTITY FULL`, by their roots and their own ids, with the
+    /// columns that are null in their old rows.
+    partial: BTreeMap<(u32, u32), Vec<String>>,
+    /// The partitions that were just described: their roots, ids and names.
+    described: Vec<(u32, u32, String)>,
     /// What earlier reads have passed of a transaction.
     passed: (Lsn, u64),
     /// The present transaction with its changes so far, and its time.
@@ -104,8 +150,17 @@ pub(super) async fn read<Out: Owned>(
     let mut status = JoinSet::new();
     status.spawn(confirm(outgoing, Arc::clone(&changes.released), watch));
     let origin = Arc::clone(&position.origin);
-    let mut decoder =
-        Decoder { origin, relations: BTreeMap::new(), passed: position.open, open: None };
+    let (relations, partial, passed) = (BTreeMap::new(), BTreeMap::new(), position.open);
+    let mut decoder = Decoder {
+        origin,
+        relations,
+        root: None,
+        partial,
+        described: Vec::new(),
+        passed,
+        open: None,
+    };
+    let mut has_skipped_delete = vec![false; changes.tables.len()];
     let mut silent_since = Instant::now();
     loop {
         let messages = receive(&mut incoming).await?;
@@ -116,6 +171,16 @@ pub(super) async fn read<Out: Owned>(
         for message in &messages {
             decoder.decode(server, message, &mut events)?;
         }
+        if server.compare_altered(&mut decoder.origin).await? {
+            events.push(Event::Altered(Arc::clone(&decoder.origin)));
+        }
+        // The catalog has no trace of a partition that came and went while the job was stopped.
+        for (root, oid, name) in decoder.described.drain(..) {
+            let definitions = &decoder.origin.definitions.0;
+            if definitions.iter().any(|it| it.oid == root && it.heap(oid).is_none()) {
+                out.reporter().warn(lost_partition(&name));
+            }
+        }
         drop_what_snapshots_have(server, &decoder.origin, &mut events).await?;
         for event in events {
             match event {
@@ -124,14 +189,23 @@ pub(super) async fn read<Out: Owned>(
                     position.lsn = lsn;
                     out.advance(position.clone()).await;
                 }
-                Event::Changed(Changed { relation, open, at, change, message }) => {
-                    position.open = open;
-                    let change =
-                        change.as_ref().map(|values| Row { columns: &relation.columns, values });
-                    let wanted = &changes.tables[relation.table];
-                    wanted.push(change, (at, message), &mut position, out).await;
+                Event::Changed(changed) => {
+                    let table = changed.relation.table;
+                    if !changed.push(&changes.tables[table], &mut position, out).await
+                        && !std::mem::replace(&mut has_skipped_delete[table], true)
+                    {
+                        out.reporter().warn(format_args!(
+                            "a row of `{}` that does not decode was deleted, and the job gets no \
+                             change for it; if an earlier version of the job could read that row, \
+                             delete it from the copies",
+                            changes.tables[table].name
+                        ));
+                    }
                 }
-                Event::Altered(origin) => position.origin = origin,
+                Event::Altered(origin) => {
+                    position.origin = origin;
+                    out.advance(position.clone()).await;
+                }
                 Event::Warning(text) => out.reporter().warn(text),
                 Event::Stop(reason) => return stop(reason),
             }
@@ -192,7 +266,16 @@ impl Decoder {
                 events.push(Event::Stop(format!("the table `{}` {what}", table.name)));
             }
         };
-        match pgoutput::decode(message).ok_or_else(unexpected)? {
+        let lacks_identity = || {
+            format!(
+                "or one of its partitions lacks `REPLICA IDENTITY FULL`, so a change has come \
+                 without its old row; {BEGIN_AGAIN}"
+            )
+        };
+        let decoded = pgoutput::decode(message).ok_or_else(unexpected)?;
+        // The types of a partition's columns can be described between it and its root.
+        let root = if decoded == Message::Other { None } else { self.root.take() };
+        match decoded {
             // The log also grows for other tables and databases, which the slot must not keep.
             Message::KeepAlive(lsn) if self.open.is_none() => events.push(Event::Reached(lsn)),
             Message::KeepAlive(_) | Message::Other => {}
@@ -201,8 +284,16 @@ impl Decoder {
                 self.open = None;
                 events.push(Event::Reached(end));
             }
-            Message::Relation { oid, columns } => {
-                let relation = self.relation(server, oid, columns);
+            Message::Relation { oid, name, columns, unkeyed } => {
+                let relation = self.relation(server, oid, &columns);
+                if let Some(Relation { table, .. }) = &relation {
+                    server.is_altered[*table].store(true, Ordering::Relaxed);
+                    self.root = server.tables[*table].table.is_partitioned.then_some(oid);
+                } else if let Some(root) = root {
+                    self.partial.insert((root, oid), unkeyed.into_iter().map(Into::into).collect());
+                    self.partial.retain(|_, unkeyed| !unkeyed.is_empty());
+                    self.described.push((root, oid, name.to_owned()));
+                }
                 self.relations.insert(oid, relation.map(Arc::new));
             }
             Message::Truncate(_) if server.changes.ignores_truncate => {}
@@ -213,9 +304,11 @@ impl Decoder {
                 );
                 oids.into_iter().for_each(|oid| refuse(self, oid, &what));
             }
-            Message::Partial { oid } => {
-                let what = format!("has lost `REPLICA IDENTITY FULL`; set it, and {BEGIN_AGAIN}");
-                refuse(self, oid, &what);
+            Message::Partial { oid } => refuse(self, oid, &lacks_identity()),
+            Message::Row { oid, old: Some(old), .. } if self.is_partial(oid, &old) => {
+                refuse(self, oid, &lacks_identity());
+                // Later changes keep their places in the transaction.
+                self.row(server.changes, None, (None, None), message, events)?;
             }
             Message::Row { oid, old, new } => {
                 let relation = self.relations.get(&oid).ok_or_else(unexpected)?.clone();
@@ -223,6 +316,19 @@ impl Decoder {
             }
         }
         Ok(())
+    }
+
+    /// True if an old row looks like one of a partition that sends only its key. The server marks
+    /// it as whole if the root has the full identity, and does not name the partition.
+    #[inline]
+    fn is_partial(&self, root: u32, old: &Values<'_>) -> bool {
+        self.partial.range((root, 0)..=(root, u32::MAX)).any(|(_, unkeyed)| {
+            let columns =
+                self.relations.get(&root).into_iter().flatten().flat_map(|it| &it.columns);
+            columns
+                .zip(old)
+                .all(|(it, value)| value.is_none() || !unkeyed.contains(&it.column.name))
+        })
     }
 
     /// True if the snapshot of all of this table has the present transaction.
@@ -234,17 +340,19 @@ impl Decoder {
         &self,
         server: &Server<'_, Out>,
         oid: u32,
-        columns: Vec<Sent>,
+        columns: &[Sent],
     ) -> Option<Relation> {
         let table = server.tables.iter().position(|it| it.table.oid == oid)?;
         let snapshot = self.origin.tables.iter().position(|it| it.oid == oid)?;
         let place = |name: &String| columns.iter().position(|it| it.name == *name);
         let key = server.tables[table].table.key().iter().map(|column| place(&column.name));
         let key = key.collect::<Option<_>>().unwrap_or_default();
+        let columns = Mapped::all(columns, server.changes.tables[table].shape);
         Some(Relation { table, snapshot, columns, key, is_compared: AtomicBool::new(false) })
     }
 
-    /// Compares the columns of a table's next change with those of its last one.
+    /// Compares the columns of a table's next change with those of its last one. The catalog does
+    /// not show what was altered and then altered back.
     #[cold]
     fn compare<Out>(
         &mut self,
@@ -254,24 +362,27 @@ impl Decoder {
     ) {
         relation.is_compared.store(true, Ordering::Relaxed);
         let Snapshot { name, columns: old, .. } = &self.origin.tables[relation.snapshot];
-        let (new, shape) = (&relation.columns, changes.tables[relation.table].shape);
+        let wanted = &changes.tables[relation.table];
+        let new: Vec<_> = relation.columns.iter().map(|it| it.column.clone()).collect();
         let is_key = |name: &str| relation.key.iter().any(|place| new[*place].name == name);
-        let broken = breaking_change(old, new, |it| is_read(shape, it) || is_key(it));
+        let now = |was: &Sent| new.iter().find(|it| it.name == was.name);
+        let mut read =
+            old.iter().filter(|it| wanted.field(&it.name, old).is_some() || is_key(&it.name));
+        let broken = read.find_map(|was| was.breaking_change(now(was), is_key(&was.name)));
         if let Some(what) = broken.filter(|_| !changes.ignores_schema_changes) {
-            return events.push(Event::Stop(format!(
-                "the table `{name}` {what}; to go on, give the source `.ignore_schema_changes()`; \
-                 {BEGIN_AGAIN}"
-            )));
+            return events.push(Event::Stop(changed_schema(name, &what)));
         }
-        let is_new = |it: &&Sent| old.iter().all(|was| was.name != it.name);
-        for column in new.iter().filter(is_new).filter(|it| is_read(shape, &it.name)) {
-            events.push(Event::Warning(format!(
-                "the table `{name}` has the new column `{}`; the job gets its value in an older \
-                 row only with the next change of that row",
-                column.name
-            )));
+        if *old == new {
+            return;
         }
-        Arc::make_mut(&mut self.origin).tables[relation.snapshot].columns.clone_from(new);
+        // The catalog cannot tell a new column from one that was filled under another name.
+        let may_be_renamed = old.iter().any(|was| now(was).is_none());
+        let is_new = |it: &&Sent| may_be_renamed && old.iter().all(|was| was.name != it.name);
+        for column in new.iter().filter(is_new).filter(|it| wanted.field(&it.name, &new).is_some())
+        {
+            events.push(Event::Warning(format!("the table `{name}` {}", new_column(&column.name))));
+        }
+        Arc::make_mut(&mut self.origin).tables[relation.snapshot].columns = new;
         events.push(Event::Altered(Arc::clone(&self.origin)));
     }
 

@@ -3,6 +3,7 @@
 use super::numbers::advice_for_null;
 use super::row::Row;
 use super::table::list;
+use crate::formats::names::{MARKS, field_with_marks, is_alike};
 use crate::formats::{self, SEPARATORS, reason};
 
 /// What begins a unit in the name of a column, such as `weight (kg)`.
@@ -49,10 +50,8 @@ pub(super) fn is_numbered(columns: &Row) -> bool {
     formats::is_numbered(columns.iter().map(str::as_bytes))
 }
 
-/// What may differ between the name of a column and that of a field, beside case and blanks.
-const MARKS: &str = "_-";
-/// The same for columns of which no field has such a name. R writes a point for a blank, and quotes
-/// behind a space belong to the name.
+/// What may differ between names, for columns that no field takes otherwise. R writes a point for a
+/// blank, and quotes behind a space belong to the name.
 const MORE_MARKS: &str = "_-.\"";
 
 /// The columns of a file, each under the name of the field to which it belongs. Case, blanks, `_`,
@@ -91,14 +90,7 @@ pub(super) fn matched(columns: &Row, fields: &[&str]) -> Result<Row, String> {
 /// most in case, blanks and `marks`.
 fn renamed(columns: &Row, fields: &[&str], marks: &str) -> Row {
     let has = |field: &str| columns.iter().any(|column| column == field);
-    let names = columns.iter().map(|column| {
-        if fields.contains(&column) {
-            return column;
-        }
-        let mut others = fields.iter().copied().filter(|field| !has(field));
-        others.find(|field| is_alike(column, field, marks)).unwrap_or(column)
-    });
-    names.collect()
+    columns.iter().map(|it| field_with_marks(it, fields, has, marks).unwrap_or(it)).collect()
 }
 
 /// What to do with a header that names none of the fields.
@@ -115,16 +107,6 @@ fn advice(columns: &Row, fields: &[&str]) -> String {
                  \"...\")]` above fields whose columns have other names"
             .to_owned(),
     }
-}
-
-/// True if two names differ at most in case, blanks and `marks`.
-fn is_alike(one: &str, other: &str, marks: &str) -> bool {
-    letters(one, marks).eq(letters(other, marks))
-}
-
-fn letters(name: &str, marks: &str) -> impl Iterator<Item = char> {
-    let letters = name.chars().filter(move |c| !c.is_whitespace() && !marks.contains(*c));
-    letters.flat_map(char::to_lowercase)
 }
 
 /// The name of a column in front of its unit, if it has one.

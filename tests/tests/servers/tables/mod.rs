@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests may panic as the tests do")]
 
 mod iceberg;
+mod items;
+mod migrations;
 mod postgres;
 
 use std::io::Write as _;
@@ -14,6 +16,10 @@ use std::time::Duration;
 use gear_node::prelude::postgres::{Database, connect};
 use gear_tests::process::Room;
 use gear_tests::services::{Kind, Lease, PASSWORD, lease_of};
+
+const TABLES: &str = env!("CARGO_BIN_EXE_job_tables");
+/// The publication that this job reads.
+const PUBLICATION: &str = r#""It's ""all""""#;
 
 /// A new database, and a folder with its password.
 struct Shop {
@@ -52,6 +58,13 @@ impl Shop {
         let output = psql.wait_with_output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap().trim_end().to_owned()
+    }
+
+    /// Runs the statements that a job has printed.
+    #[track_caller]
+    fn follow_advice(&self, said: &str) {
+        let (_, statements) = said.split_once("run: ").unwrap();
+        self.sql(&statements[..=statements.lines().next().unwrap().rfind(';').unwrap()]);
     }
 
     /// How many rows only one of two queries has.

@@ -5,10 +5,8 @@ use gear_node::prelude::{Record, kit};
 use gear_tests::process::{Dice, Running};
 use gear_tests::services::{Kind, PASSWORD};
 
-use super::Shop;
+use super::{PUBLICATION, Shop, TABLES};
 
-const TABLES: &str = env!("CARGO_BIN_EXE_job_tables");
-const PUBLICATION: &str = r#""It's ""all""""#;
 /// The job gets the name without these quotes.
 const TABLE: &str = r#""My.""T'; --""#;
 const COPY: &str = r#""My.""T'; -- copy""#;
@@ -195,6 +193,15 @@ fn what_is_missing_stops_the_job_at_its_start_with_the_remedy_and_without_secret
     let other = rcgen::generate_simple_self_signed(["other".to_owned()]).unwrap();
     shop.room.write("other", other.cert.pem());
     refused(&["--ca=other"], &["not trusted", ".ca_file(..)"]);
+    // The same server, by a name that its certificate lacks.
+    let own = shop.services.folder().join("postgres/server.crt").display().to_string();
+    let start = |mode: &str, ca: &str| {
+        let url = format!("{}?sslmode={mode}", shop.url.replace("127.0.0.1", "[::ffff:7f00:1]"));
+        shop.room.start(&[&url, "missing", "--ca", ca, "--fresh"]).wait()
+    };
+    let _ = start("verify-full", &own).refused(&["not trusted", "verify-ca"]);
+    let _ = start("verify-ca", "other").refused(&["not trusted"]);
+    let _ = start("verify-ca", &own).refused(&["does not exist"]);
     shop.sql(&format!("ALTER TABLE {HISTORY} ALTER at TYPE int USING 0"));
     refused(&[], &["the column `at` has the type integer"]);
     shop.sql(&format!(
@@ -202,8 +209,7 @@ fn what_is_missing_stops_the_job_at_its_start_with_the_remedy_and_without_secret
          ALTER TABLE {TABLE} REPLICA IDENTITY DEFAULT"
     ));
     let said = refused(&[], &["the database is not ready"]);
-    let (_, statements) = said.split_once("run: ").unwrap();
-    shop.sql(&statements[..=statements.lines().next().unwrap().rfind(';').unwrap()]);
+    shop.follow_advice(&said);
     shop.catch_up(&["--fresh"]);
 }
 
@@ -347,15 +353,11 @@ fn a_partitioned_table_is_followed_with_warnings_about_what_no_change_tells() {
          INSERT INTO {TABLE} VALUES (0, 1, 'a'), (0, 2, 'b')"
     ));
     let said = shop.start(&[]).wait().refused(&["the database is not ready"]).err;
-    let (_, statements) = said.split_once("run: ").unwrap();
-    shop.sql(&statements[..=statements.lines().next().unwrap().rfind(';').unwrap()]);
+    shop.follow_advice(&said);
     let mut job = shop.start(&[]);
     shop.await_copy(&mut job);
     shop.sql(&format!("UPDATE {TABLE} SET n = n + 1; UPDATE {TABLE} SET part = 3 - part"));
     shop.await_copy(&mut job);
-    let has_looked = "SELECT count(*) FROM pg_stat_activity
-        WHERE application_name = 'gear' AND state = 'idle' AND query LIKE 'WITH RECURSIVE below%'";
-    assert!(job.wait_until(|| shop.sql(has_looked) == "1"), "{}", job.err());
     shop.sql(&format!(
         "TRUNCATE one; DROP TABLE two; ALTER TABLE {TABLE} ATTACH PARTITION three FOR VALUES IN (3)"
     ));

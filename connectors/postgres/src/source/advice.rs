@@ -1,0 +1,144 @@
+//! The statements that make a database ready for the source.
+//!
+//! People run what an error prints, in production. PostgreSQL accepts several of these statements
+//! and then refuses each `UPDATE` and `DELETE` of the application. So none is printed before all
+//! publications and partitions of its table were checked.
+
+use postgres_protocol::escape::{escape_identifier, escape_literal};
+
+use super::catalog::Catalog;
+use super::publication::{Publication, Published};
+use crate::connection::Connection;
+use crate::error::{Result, stop};
+
+/// From this version on, `REPLICA IDENTITY FULL` includes generated columns.
+const VERSION_WITH_GENERATED: u32 = 180_000;
+const OWN_PUBLICATION: &str = "give the job the name of a new publication, and start it again";
+
+/// Looks at one database.
+pub(super) struct Adviser<'a> {
+    pub(super) connection: &'a mut Connection,
+    pub(super) publication: &'a Publication,
+    pub(super) version: u32,
+}
+
+impl Adviser<'_> {
+    /// What a table still needs, in an order in which each step is harmless.
+    pub(super) async fn statements(&mut self, published: &Published) -> Result<Vec<String>> {
+        let Published { table, catalog, membership, .. } = published;
+        let (publication, name) = (self.publication, &table.sql);
+        let (quoted, is_member) = (escape_identifier(&publication.name), !membership.is_empty());
+        let mut statements = full_identity(catalog, publication);
+        if (!statements.is_empty() || !is_member)
+            && let Some(conflict) = self.conflict(catalog).await?
+        {
+            return stop(format_args!(
+                "the source needs whole old rows of {name}, but {conflict}. With both, PostgreSQL \
+                 would refuse each `UPDATE` and `DELETE` of this table"
+            ));
+        }
+        if !is_member {
+            let needs_generated = self.has_generated(catalog) && !publication.sends_generated;
+            for (is_needed, setting) in [
+                (table.is_partitioned && !publication.is_via_root, "publish_via_partition_root"),
+                (needs_generated, "publish_generated_columns = stored"),
+            ] {
+                if is_needed && !publication.is_empty {
+                    return stop(format_args!(
+                        "{name} needs a publication with `{setting}`, which could break other \
+                         subscribers of {quoted}; {OWN_PUBLICATION}"
+                    ));
+                }
+                statements.extend(
+                    is_needed.then(|| format!("ALTER PUBLICATION {quoted} SET ({setting})")),
+                );
+            }
+            let shared = match publication.is_empty {
+                true => String::new(),
+                false => format!(" /* but if others subscribe to it, {OWN_PUBLICATION} */"),
+            };
+            // Without `ONLY`, children would join that have no replica identity.
+            statements.push(format!("ALTER PUBLICATION {quoted} ADD TABLE ONLY {name}{shared}"));
+        }
+        let sql = format!(
+            "SELECT {} || quote_ident(current_user) \
+             WHERE NOT has_any_column_privilege({}, 'SELECT')",
+            escape_literal(&format!("GRANT SELECT ON {name} TO ")),
+            table.oid
+        );
+        statements.extend(self.connection.query(&sql).await?.into_iter().flatten());
+        Ok(statements)
+    }
+
+    /// The warning about a table that the job is reading, if it or a partition lacks the identity.
+    pub(super) async fn identity_warning(&mut self, catalog: &Catalog) -> Result<Option<String>> {
+        let statements = full_identity(catalog, self.publication).join("`, `");
+        if statements.is_empty() {
+            return Ok(None);
+        }
+        let remedy = match self.conflict(catalog).await? {
+            None => format!("before there are any, run `{statements}`"),
+            Some(conflict) => format!("it cannot get one, because {conflict}"),
+        };
+        Ok(Some(format!(
+            "a table or partition lacks a full replica identity, so the job stops at its first \
+             update or delete; {remedy}"
+        )))
+    }
+
+    fn has_generated(&self, catalog: &Catalog) -> bool {
+        self.version >= VERSION_WITH_GENERATED
+            && self.publication.sends_old_rows()
+            && !catalog.generated.is_empty()
+    }
+
+    /// What does not go together with `REPLICA IDENTITY FULL`, and what to do about it.
+    async fn conflict(&mut self, catalog: &Catalog) -> Result<Option<String>> {
+        if !self.publication.sends_old_rows() {
+            return Ok(None);
+        }
+        let members: Vec<_> = catalog.members.keys().map(u32::to_string).collect();
+        let family = format!(
+            "(SELECT unnest('{{{}}}'::oid[]) UNION SELECT relid FROM pg_partition_ancestors({}))",
+            members.join(","),
+            catalog.oid()
+        );
+        let sql = format!(
+            "SELECT pubname FROM pg_publication p JOIN pg_publication_rel ON prpubid = p.oid \
+             WHERE (pubupdate OR pubdelete) AND prattrs IS NOT NULL AND prrelid IN {family}"
+        );
+        if let Some([other]) = self.connection.row(&sql).await? {
+            return Ok(Some(format!(
+                "the publication `{other}` has a list of columns for it (publish the table without \
+                 the list, if all its columns may leave the database)"
+            )));
+        }
+        if !self.has_generated(catalog) {
+            return Ok(None);
+        }
+        if let Some((column, _)) = catalog.generated.iter().find(|(_, is_stored)| !is_stored) {
+            return Ok(Some(format!(
+                "its generated column `{column}` is virtual, and no publication can send that \
+                 (make the column `STORED`)"
+            )));
+        }
+        let sql = format!(
+            "SELECT pubname FROM pg_publication p, pg_get_publication_tables(pubname::text) t \
+             WHERE (pubupdate OR pubdelete) AND pubgencols <> 's' AND t.relid IN {family}"
+        );
+        Ok(self.connection.row(&sql).await?.map(|[other]| {
+            format!(
+                "the publication `{other}` leaves its generated columns out (it needs \
+                 `publish_generated_columns = stored`, which its subscribers must accept)"
+            )
+        }))
+    }
+}
+
+/// The statements for a table and its partitions, which do not inherit the identity.
+fn full_identity(catalog: &Catalog, publication: &Publication) -> Vec<String> {
+    let lacking = catalog.members.values().filter(|it| {
+        publication.sends_old_rows() && !(it.has_full_identity || it.is_child || it.sends_nothing)
+    });
+    lacking.map(|it| format!("ALTER TABLE {} REPLICA IDENTITY FULL", it.name)).collect()
+}

@@ -1,0 +1,182 @@
+//! Reads what the catalog says about a table now. No query here waits for a lock on the table.
+
+use std::collections::BTreeMap;
+
+use super::columns::Sent;
+use super::definition::{Attribute, Definition, Heap};
+use crate::connection::{Connection, columns};
+use crate::error::{Result, unexpected};
+use crate::table::{named, number};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Catalog {
+    /// With all columns. [`Self::definition`] keeps those that the job needs.
+    whole: Definition,
+    /// The table that has the name which the job uses, if any has.
+    pub(super) named: Option<u32>,
+    pub(super) has_deferrable_key: bool,
+    /// The names of the generated columns, each with true if it is stored.
+    pub(super) generated: Vec<(String, bool)>,
+    /// The table and all below it by their ids: partitions, or the children of `INHERITS`.
+    pub(super) members: BTreeMap<u32, Member>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Member {
+    /// As it stands in SQL.
+    pub(super) name: String,
+    /// It inherits from the table, and is not a partition.
+    pub(super) is_child: bool,
+    /// It is unlogged or foreign.
+    pub(super) sends_nothing: bool,
+    pub(super) has_full_identity: bool,
+    /// It was a table of its own first.
+    pub(super) was_attached: bool,
+}
+
+impl Catalog {
+    pub(super) async fn read(connection: &mut Connection, oid: u32, name: &str) -> Result<Self> {
+        // A migration that commits between the queries must not be seen by half.
+        connection.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ").await?;
+        let sql = format!(
+            "SELECT (SELECT c.oid {} LIMIT 1), EXISTS (SELECT FROM pg_index \
+               WHERE indrelid = {oid} AND indisprimary AND NOT indimmediate)",
+            named(name)
+        );
+        let [named, is_deferrable] = connection.row(&sql).await?.ok_or_else(unexpected)?;
+        let mut catalog = Self {
+            whole: Definition { oid, ..Definition::default() },
+            named: named.parse().ok(),
+            has_deferrable_key: is_deferrable == "t",
+            ..Self::default()
+        };
+        catalog.read_columns(connection).await?;
+        catalog.read_members(connection).await?;
+        connection.query("COMMIT").await?;
+        Ok(catalog)
+    }
+
+    async fn read_columns(&mut self, connection: &mut Connection) -> Result<()> {
+        let sql = format!(
+            "SELECT attname, atttypid, atttypmod, attnum, attisdropped, attgenerated, \
+               attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]), a.xmin, atthasmissing, \
+               hashtext(concat_ws(' ', attnotnull, atthasmissing, attstattarget, attstorage, \
+                 attcompression, attidentity, attcollation, attacl, attoptions, adbin)), \
+               (SELECT string_agg(hashtext(e.oid || ' ' || enumlabel)::text, ' ' ORDER BY e.oid) \
+                 FROM pg_enum e WHERE enumtypid IN (atttypid, typelem, typbasetype)) \
+             FROM pg_attribute a LEFT JOIN pg_type t ON t.oid = atttypid \
+             LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum \
+             LEFT JOIN pg_index ON indrelid = attrelid AND indisprimary \
+             WHERE attrelid = {} AND attnum > 0 ORDER BY attnum",
+            self.whole.oid
+        );
+        for row in connection.query(&sql).await? {
+            let [name, type_oid, modifier, own, is_dropped, rest @ ..] = columns::<11>(row)?;
+            let [generated, is_key, xmin, has_missing, settings, labels] = rest;
+            self.whole.last_number = number(&own)?;
+            if is_dropped == "t" {
+                self.whole.last_dropped = self.whole.last_number;
+                continue;
+            }
+            self.generated
+                .extend((!generated.is_empty()).then(|| (name.clone(), generated == "s")));
+            self.whole.columns.push(Attribute {
+                sent: Sent { name, type_oid: number(&type_oid)?, modifier: number(&modifier)? },
+                number: self.whole.last_number,
+                is_key: is_key == "t",
+                xmin: number(&xmin)?,
+                settings: number(&settings)?,
+                has_missing: has_missing == "t",
+                labels: labels.split_whitespace().map(number).collect::<Result<_>>()?,
+            });
+        }
+        Ok(())
+    }
+
+    /// `pg_partition_tree` would wait for the lock of each partition.
+    async fn read_members(&mut self, connection: &mut Connection) -> Result<()> {
+        let root = self.whole.oid;
+        let sql = format!(
+            "WITH RECURSIVE below (id, attached) AS (SELECT {root}::oid, NULL UNION ALL \
+               SELECT inhrelid, i.xmin::text FROM pg_inherits i JOIN below ON inhparent = id) \
+             SELECT id, id::regclass, relkind, relfilenode, relispartition, \
+               relpersistence <> 'p' AND relkind = 'r', relreplident = 'f', \
+               attached <> t.xmin::text \
+             FROM below JOIN pg_class c ON c.oid = id JOIN pg_type t ON t.oid = reltype ORDER BY 1"
+        );
+        for row in connection.query(&sql).await? {
+            let [oid, name, kind, file, is_partition, is_unlogged, is_full, attached] =
+                columns(row)?;
+            let oid = number(&oid)?;
+            let is_child = oid != root && is_partition != "t";
+            if kind == "r" && !is_child {
+                self.whole.heaps.push(Heap { oid, file: number(&file)? });
+            }
+            let member = Member {
+                name,
+                is_child,
+                sends_nothing: kind == "f" || is_unlogged == "t",
+                has_full_identity: is_full == "t",
+                was_attached: attached == "t",
+            };
+            self.members.insert(oid, member);
+        }
+        Ok(())
+    }
+
+    pub(super) const fn oid(&self) -> u32 {
+        self.whole.oid
+    }
+
+    pub(super) fn columns(&self) -> impl Iterator<Item = &Sent> {
+        self.whole.columns.iter().map(|it| &it.sent)
+    }
+
+    /// What a position keeps, for a job that reads the columns which pass.
+    pub(super) fn definition(&self, is_read: impl Fn(&str) -> bool) -> Definition {
+        let mut definition = self.whole.clone();
+        definition.columns.retain(|it| it.is_key || is_read(&it.sent.name));
+        definition
+    }
+
+    /// Says which partitions have gained or lost rows without a change, since `old`. Routine
+    /// maintenance looks the same, so none of this stops the job. `earlier` may have the names of
+    /// those that are gone.
+    pub(super) async fn partition_warnings(
+        &self,
+        connection: &mut Connection,
+        old: &Definition,
+        earlier: &Self,
+    ) -> Result<Vec<String>> {
+        let mut warnings = Vec::new();
+        for Heap { oid, .. } in old.heaps.iter().filter(|it| self.whole.heap(it.oid).is_none()) {
+            let name = earlier.members.get(oid).map(|it| it.name.clone());
+            warnings.push(lost_partition(&name.unwrap_or_else(|| format!("with the id {oid}"))));
+        }
+        for Heap { oid, file } in self.whole.heaps.iter().filter(|it| it.oid != self.whole.oid) {
+            let Some(Member { name, was_attached, .. }) = self.members.get(oid) else { continue };
+            let before = old.heap(*oid).map(|it| it.file);
+            if before.is_none() && *was_attached {
+                let sql = format!("SELECT 1 WHERE pg_relation_size({oid}) > 0");
+                warnings.extend(connection.query(&sql).await?.first().map(|_| {
+                    format!(
+                        "the partition {name} was attached, and the job gets no inserts for its \
+                         old rows"
+                    )
+                }));
+            } else if before.unwrap_or(*oid) != *file {
+                warnings.push(format!(
+                    "the partition {name} was rewritten or truncated; if it was truncated, the job \
+                     gets no deletes for its rows"
+                ));
+            }
+        }
+        Ok(warnings)
+    }
+}
+
+pub(super) fn lost_partition(name: &str) -> String {
+    format!(
+        "the partition {name} was detached or dropped, and the job gets no deletes for its rows"
+    )
+}

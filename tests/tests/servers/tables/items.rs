@@ -1,0 +1,64 @@
+//! The table `items` with its copy, for tests that change the database.
+
+use std::ops::Deref;
+
+use gear_tests::process::Running;
+use gear_tests::services::Kind;
+
+use super::{PUBLICATION, Shop, TABLES};
+
+/// The columns of the job's type.
+pub(super) const COLUMNS: &str = "id bigint PRIMARY KEY, name text, user_id bigint";
+pub(super) const COPY: &str = r#""items copy""#;
+pub(super) const ROWS: &str = "INSERT INTO items VALUES (1, 'a', 1), (2, 'b', 2), (3, 'c', 3)";
+
+pub(super) struct Items(pub(super) Shop);
+
+impl Deref for Items {
+    type Target = Shop;
+
+    fn deref(&self) -> &Shop {
+        &self.0
+    }
+}
+
+impl Items {
+    /// A database with the copy, and with what these statements make. `PUB` is the publication.
+    pub(super) fn new(name: &str, statements: &str) -> Self {
+        let items = Self(Shop::new(Kind::Postgres, TABLES, name));
+        items.run(&format!("CREATE TABLE {COPY} ({COLUMNS}); {statements}"));
+        items
+    }
+
+    /// With three rows in a published table of these columns.
+    pub(super) fn published(name: &str, before: &str, columns: &str) -> Self {
+        let full = "ALTER TABLE items REPLICA IDENTITY FULL";
+        let table = format!("{before}; CREATE TABLE items ({columns}); {full}; {ROWS}");
+        Self::new(name, &format!("{table}; CREATE PUBLICATION PUB FOR TABLE items"))
+    }
+
+    #[track_caller]
+    pub(super) fn run(&self, statements: &str) -> String {
+        self.sql(&statements.replace("PUB ", &format!("{PUBLICATION} ")))
+    }
+
+    pub(super) fn job(&self, options: &[&str]) -> Running {
+        self.room.start(&[&[&*self.url, "items", "--epoch-interval=100ms"], options].concat())
+    }
+
+    /// Waits until the copy has the rows of a query.
+    #[track_caller]
+    pub(super) fn await_rows(&self, job: &mut Running, query: &str) {
+        let copy = format!("TABLE {COPY}");
+        assert!(job.wait_until(|| self.difference(query, &copy) == "0"), "{}", job.err());
+    }
+
+    #[track_caller]
+    pub(super) fn await_equal(&self, job: &mut Running) {
+        self.await_rows(job, "SELECT id::bigint, name::text, user_id::bigint FROM items");
+    }
+
+    pub(super) fn is_version_18(&self) -> bool {
+        self.sql("SELECT current_setting('server_version_num')::int >= 180000") == "t"
+    }
+}
