@@ -8,6 +8,7 @@ mod report;
 mod tests;
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -147,6 +148,9 @@ pub struct OwnMetrics {
     /// How many series they are, and may be.
     series: usize,
     limit: usize,
+    /// How many series with labels each metric has, and the metric that has the most.
+    labelled: BTreeMap<&'static str, usize>,
+    largest: (&'static str, usize),
     /// Values that were left out.
     refused: u64,
     /// A bit for each [`Refusal`] that has a warning.
@@ -167,6 +171,8 @@ impl OwnMetrics {
             entries: HashTable::new(),
             series: 0,
             limit: TASK_SERIES_MAX.min(APP_SERIES_MAX / tasks.max(1)),
+            labelled: BTreeMap::new(),
+            largest: ("", 0),
             refused: 0,
             warned: 0,
             warnings: Vec::new(),
@@ -238,9 +244,38 @@ impl OwnMetrics {
         if let Err(refusal) = self.check(name, labels, &value) {
             return self.refuse(refusal, name);
         }
+        while self.series + value.series() > self.limit {
+            self.evict();
+        }
         self.series += value.series();
+        if !labels.is_empty() {
+            let series = self.labelled.entry(name).or_default();
+            *series += value.series();
+            self.largest = core::cmp::max_by_key(self.largest, (name, *series), |it| it.1);
+        }
         let entry = Entry { name, labels: labels.into(), value };
         self.entries.insert_unique(hash(name, labels), entry, |it| hash(it.name, &it.labels));
+    }
+
+    /// True if a metric can get this many further series. If the table is full, the metric with
+    /// the most labels gives some up, as long as it keeps more than twice as many as this one. So a
+    /// label for each user does not hide the counter that an alarm needs.
+    fn has_room(&self, name: &str, series: usize) -> bool {
+        let own = || self.labelled.get(name).copied().unwrap_or(0);
+        self.series + series <= self.limit
+            || name != self.largest.0 && 2 * (own() + series) < self.largest.1
+    }
+
+    /// Drops a series of the metric that has the most.
+    fn evict(&mut self) {
+        let name = self.largest.0;
+        self.refuse(Refusal::Full, name);
+        let victim = self.entries.extract_if(|it| it.name == name && !it.labels.is_empty()).next();
+        let series = victim.expect("the largest metric has labels").value.series();
+        self.series -= series;
+        self.labelled.insert(name, self.largest.1 - series);
+        let all = self.labelled.iter().map(|(name, series)| (*name, *series));
+        self.largest = all.max_by_key(|it| it.1).unwrap_or_default();
     }
 
     fn check(&mut self, name: &str, labels: &[u8], value: &Value) -> Result<(), Refusal> {
@@ -253,7 +288,7 @@ impl OwnMetrics {
         demand(number.is_finite(), Refusal::NotFinite)?;
         demand(self.find(name, labels).is_none(), Refusal::OtherKind)?;
         // Before the slower checks: from now on, each record may come here.
-        demand(self.series + value.series() <= self.limit, Refusal::Full)?;
+        demand(self.has_room(name, value.series()), Refusal::Full)?;
         demand(is_name(name), Refusal::Name)?;
         for (place, (label, _)) in pairs(labels).enumerate() {
             let is_new = pairs(labels).take(place).all(|(other, _)| other != label);
@@ -286,11 +321,14 @@ impl OwnMetrics {
         let name: String = name.chars().take(NAME_BYTES_MAX).collect();
         let why = match refusal {
             Refusal::Full => format!(
-                "the task has reached its limit of {} series, so it records no new ones{}. Each \
+                "the task has reached its limit of {} series{}. Each \
                  combination of labels is a series, and so is each bucket of a histogram: use \
                  labels with few values, such as a country, and never an id",
                 self.limit,
-                self.largest()
+                match self.largest {
+                    (_, 0) => String::new(),
+                    (name, series) => format!(", of which `{name}` has {series}"),
+                }
             ),
             Refusal::Name => format!(
                 "the name of a metric has 1 to {NAME_BYTES_MAX} characters, which are ASCII \
@@ -314,16 +352,6 @@ impl OwnMetrics {
             Refusal::NotFinite => String::from("it is infinite, or not a number"),
         };
         format!("a value of the metric `{name}` is left out: {why}")
-    }
-
-    /// Names the metric with the most series, which need not be the one that found no room.
-    fn largest(&self) -> String {
-        let mut series = alloc::collections::BTreeMap::<&str, usize>::new();
-        for entry in &self.entries {
-            *series.entry(entry.name).or_default() += entry.value.series();
-        }
-        let largest = series.into_iter().max_by_key(|(_, series)| *series);
-        largest.map_or_else(String::new, |(name, series)| format!("; `{name}` has {series}"))
     }
 
     /// Adds what the task's functions have recorded on another thread.

@@ -56,6 +56,28 @@ fn a_full_table_goes_on_with_its_series_and_warns_once() {
 }
 
 #[test]
+fn a_metric_with_too_many_labels_does_not_hide_those_that_come_later() {
+    let mut own = OwnMetrics::default();
+    for user in 0..10_000 {
+        let user = format!("{user}");
+        own.count(&key("clicks", &[("user", &user)]), 1);
+        if user.len() > 3 && user.starts_with('9') {
+            own.count(&key("bad", &[]), 1);
+            own.count(&key("by-kind", &[("kind", &user[3..])]), 1);
+            own.observe(&key("size", &[]), DEFAULT_BOUNDS, 1.0);
+            own.count(&key("views", &[("user", &user)]), 1);
+        }
+    }
+    let all = own_series(&figures(&own));
+    let of = |name| all.iter().filter(|it| it.name == name).map(|it| &it.value).collect::<Vec<_>>();
+    assert_eq!(of("bad"), [&SeriesValue::Counter(1_000)]);
+    assert_eq!(of("by-kind"), [&SeriesValue::Counter(100); 10]);
+    assert!(matches!(of("size")[..], [SeriesValue::Histogram(it)] if it.count() == 1_000));
+    assert_eq!(all.len() + DEFAULT_BOUNDS.len() + 2, TASK_SERIES_MAX);
+    assert!(of("views").len() < of("clicks").len());
+}
+
+#[test]
 fn a_wrong_value_is_left_out_with_its_reason() {
     let cases: [(fn(&mut OwnMetrics), &str); 11] = [
         (|it| it.count(&key("bad lines", &[]), 1), "the name of a metric"),

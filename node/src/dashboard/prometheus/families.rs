@@ -22,6 +22,19 @@ impl Families {
         Self { all: BTreeMap::new(), room: series_max, dropped: 0 }
     }
 
+    /// Two jobs can give one name to metrics of different kinds. And the series of a histogram
+    /// have further names, which a gauge can have too.
+    fn is_taken(&self, kind: MetricType, name: &str) -> bool {
+        let kind_of = |name: &str| self.all.get(name).map(MetricFamily::get_field_type);
+        if let Some(other) = kind_of(name) {
+            return other != kind;
+        }
+        ["_bucket", "_count", "_sum"].iter().any(|end| {
+            name.strip_suffix(end).and_then(kind_of) == Some(MetricType::HISTOGRAM)
+                || kind == MetricType::HISTOGRAM && kind_of(&[name, end].concat()).is_some()
+        })
+    }
+
     fn add(
         &mut self,
         kind: MetricType,
@@ -29,9 +42,7 @@ impl Families {
         help: &'static str,
         labels: &[Label<'_>],
     ) -> Option<&mut Metric> {
-        // Two jobs can give one name to metrics of different kinds.
-        let is_taken = self.all.get(name).is_some_and(|it| it.get_field_type() != kind);
-        if self.room == 0 || is_taken {
+        if self.room == 0 || self.is_taken(kind, name) {
             self.dropped += 1;
             return None;
         }
@@ -123,7 +134,8 @@ impl Families {
         // This metric must always fit.
         self.room = 1;
         let dropped = self.dropped as f64;
-        let help = "Series that this answer leaves out because there are too many";
+        let help = "Series that this answer leaves out because there are too many, or because \
+                    a metric of another kind has their name";
         self.gauge("gear_metrics_dropped_series", help, &[], dropped);
         self.all.into_values().collect()
     }

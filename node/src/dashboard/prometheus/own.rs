@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use gear_core::api::ConnectorFigure;
 use gear_core::host::figures::ProcessFigures;
 use gear_core::id::AppId;
 use gear_core::metrics::own::{Series, SeriesValue, own_series, refused_values};
@@ -20,16 +21,23 @@ pub(crate) fn collect(all: &mut Families, app: AppId, figures: &ProcessFigures) 
             let help = "Values of the job's own metrics that the task has left out";
             all.counter("gear_task_refused_metric_values_total", help, &task, refused as f64);
         }
-        // `late-events` and `late_events` have one name here, and a series must come only once.
-        let mut named = BTreeMap::<_, SeriesValue>::new();
-        for series in own_series(&figures.connector) {
-            let (name, Series { labels, value, .. }) = (name(&series), series);
-            named.entry((name, labels)).and_modify(|sum| sum.add(&value)).or_insert(value);
-        }
-        for ((name, labels), value) in &named {
-            let own = labels.iter().map(|(label, value)| (label.as_str(), value.as_str()));
-            put(all, name, &task.into_iter().chain(own).collect::<Vec<_>>(), value);
-        }
+        put_all(all, &task, &figures.connector);
+    }
+}
+
+fn put_all(all: &mut Families, task: &[Label<'_>], figures: &[ConnectorFigure]) {
+    // A series must come only once. `late-events` and `late_events` have one name here, and
+    // Prometheus takes an empty label for a missing one.
+    let mut named = BTreeMap::<_, SeriesValue>::new();
+    for series in own_series(figures) {
+        let (name, Series { mut labels, value, .. }) = (name(&series), series);
+        labels.retain(|_, value| !value.is_empty());
+        let key = (name, labels, matches!(value, SeriesValue::Gauge(_)));
+        named.entry(key).and_modify(|sum| sum.add(&value)).or_insert(value);
+    }
+    for ((name, labels, _), value) in &named {
+        let own = labels.iter().map(|(label, value)| (label.as_str(), value.as_str()));
+        put(all, name, &task.iter().copied().chain(own).collect::<Vec<_>>(), value);
     }
 }
 
@@ -54,5 +62,39 @@ fn put(all: &mut Families, name: &str, labels: &[Label<'_>], value: &SeriesValue
             all.histogram(name, HELP, labels, bounded, above.1, buckets.sum);
         }
         _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn no_series_appears_twice() {
+        let figures = [
+            ("counter a", ""),
+            ("counter a", "country=\n"),
+            ("counter a.total", ""),
+            ("gauge a_total", ""),
+            ("gauge b-count", ""),
+            ("bucket b", "le=1\n"),
+            ("gauge a_b_sum", ""),
+            ("bucket a.b", "le=1\n"),
+        ];
+        let figure = |(name, of): (&str, &str)| ConnectorFigure {
+            name: format!("own {name}"),
+            of: of.to_owned(),
+            value: 1,
+        };
+        let mut all = Families::new(100);
+        put_all(&mut all, &[], &figures.map(figure));
+        let text = prometheus::TextEncoder::new().encode_to_string(&all.finish()).unwrap();
+        let samples: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
+        let series: BTreeSet<_> = samples.iter().map(|line| line.split(' ').next()).collect();
+        assert_eq!(series.len(), samples.len(), "{text}");
+        assert!(samples.contains(&"gear_job_a_total 3") && !text.contains("country"), "{text}");
+        assert!(samples.contains(&"gear_metrics_dropped_series 3"), "{text}");
     }
 }
