@@ -3,6 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use super::all_refused::{AllRefused, Verdict};
 use super::master::{AppMaster, send};
 use super::notices::{self, Topic};
 use super::outcome::Outcome;
@@ -11,9 +12,11 @@ use crate::checkpoint::plan::AppPlan;
 use crate::checkpoint::record::{AttemptRecord, Closed, EpochRecord, Record, TaskKey};
 use crate::effect::Effect;
 use crate::fault::Faults;
+use crate::id::Token;
 use crate::id::{AppTerm, Epoch};
 use crate::master::duties::TERMS_PER_APP;
 use crate::message::Message;
+use crate::request::StoreReply;
 use crate::time::{Duration, Time, millis};
 
 /// An app that continues from another version or from a savepoint starts its first own epoch after
@@ -166,12 +169,32 @@ impl<F: Faults> AppMaster<F> {
 
     pub(super) fn finish(&mut self, ending: Ending, out: &mut Vec<Effect>) {
         let epoch = ending.epoch;
-        let outcome = if ending.finished {
-            Outcome::Finished { epoch }
-        } else {
-            Outcome::Stopped { epoch: Some(epoch) }
-        };
-        self.end(outcome, out);
+        if !ending.finished {
+            return self.end(Outcome::Stopped { epoch: Some(epoch) }, out);
+        }
+        // A job in one process has a report of its quarantine, and judges by that.
+        if let Some(run) = self.run.as_mut().filter(|_| self.fleet.is_some()) {
+            (self.all_refused, run.closing) =
+                (AllRefused::begin(&self.plan, run, out), Some(ending));
+        }
+        if self.all_refused.is_none() {
+            self.end(Outcome::Finished { epoch }, out);
+        }
+    }
+
+    /// Takes an answer for the check that stands between the last epoch and the end.
+    pub(super) fn on_quarantine_read(
+        &mut self,
+        now: Time,
+        token: Token,
+        reply: StoreReply,
+        out: &mut Vec<Effect>,
+    ) {
+        let (Some(check), Some(run)) = (&mut self.all_refused, &self.run) else { return };
+        let verdict = check.handle_stored(now, token, reply, &self.plan, run, out);
+        if let Some((Verdict(failure), Ending { epoch, .. })) = verdict.zip(run.closing) {
+            self.end(failure.map_or(Outcome::Finished { epoch }, Outcome::Failed), out);
+        }
     }
 }
 

@@ -59,6 +59,7 @@ pub fn plan_job(
             sink: processor.kind == Kind::Sink,
             partitions,
             discovers: source.is_some_and(|source| source.connector.discovers()),
+            is_typed: source.is_some_and(|source| source.connector.is_typed()),
             state: job.states.get(&id).copied(),
         });
         if let Some(source) = source.filter(|source| source.connector.discovers()) {

@@ -11,6 +11,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 
+use super::all_refused::AllRefused;
 use super::fleet::{EXECUTORS_WAIT, Fleet, REPLACEMENT_WAIT};
 use super::handover::Inheritance;
 use super::outcome::{Failure, Outcome};
@@ -54,6 +55,8 @@ pub struct AppMaster<F: Faults = NoFaults> {
     pub(super) run: Option<Run>,
     pub(super) savepoints: Savepoints,
     pub(super) replays: Replays,
+    /// The last check of an app that has finished.
+    pub(super) all_refused: Option<AllRefused>,
     pub(super) scaling: Scaling,
     pub(super) spreading: Spreading,
     pub(super) inheritance: Inheritance,
@@ -143,7 +146,7 @@ pub enum Timer {
     RegionRetry,
     /// A savepoint repeats a request, or has taken too long.
     Savepoint,
-    /// A replay of the quarantine repeats a request, or has taken too long.
+    /// A replay or a read of the quarantine repeats a request, or has taken too long.
     Replay,
     /// A change of the parallelism has taken too long.
     Scale,
@@ -195,6 +198,7 @@ impl<F: Faults> AppMaster<F> {
             run: None,
             savepoints: Savepoints::default(),
             replays: Replays::new(),
+            all_refused: None,
             spreading: Spreading::default(),
             inheritance: Inheritance::default(),
             paces: Paces::default(),
@@ -233,7 +237,9 @@ impl<F: Faults> AppMaster<F> {
         let regions = self.tasks.regions.iter().filter_map(Region::not_before).min();
         let regions = regions.map(|at| (at, Timer::RegionRetry));
         let savepoints = self.savepoints.next_timeout().map(|at| (at, Timer::Savepoint));
-        let replays = self.replays.next_timeout().map(|at| (at, Timer::Replay));
+        let reads = self.all_refused.as_ref().and_then(|it| it.requests.next_timeout());
+        let replays = self.replays.next_timeout().into_iter().chain(reads).min();
+        let replays = replays.map(|at| (at, Timer::Replay));
         let scaling = self.scaling.next_timeout().map(|at| (at, Timer::Scale));
         let first = run.and_then(|run| run.first_epoch_at).map(|at| (at, Timer::Epoch));
         let all = [epoch, first, log, retention, executors, regions, savepoints, replays, scaling];
@@ -270,6 +276,8 @@ impl<F: Faults> AppMaster<F> {
                     let (plan, run) = (&self.plan, self.run.as_ref());
                     let step = self.replays.handle_stored(now, token, reply, plan, run, out);
                     self.carry_out(now, step, out);
+                } else if self.all_refused.as_ref().is_some_and(|it| it.requests.owns(token)) {
+                    self.on_quarantine_read(now, token, reply, out);
                 } else if let Some(run) = &mut self.run {
                     let Run { coordinator, retention, .. } = run;
                     let named = names(coordinator.named().chain(self.savepoints.named()));
@@ -324,6 +332,7 @@ impl<F: Faults> AppMaster<F> {
         self.log.handle_timeout(now, out);
         self.savepoints.handle_timeout(now, out);
         self.replays.handle_timeout(now, out);
+        self.all_refused.iter_mut().for_each(|it| it.requests.handle_timeout(now, out));
         if let Some(fleet) = &mut self.fleet {
             fleet.handle_timeout(now);
         }

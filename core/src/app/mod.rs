@@ -10,6 +10,7 @@
 //! `Paces` of sources that wait for each other. `Tasks` and `Fleet` know where the tasks run.
 //! `previous_runs` decides what a run has to do before its app master starts.
 
+mod all_refused;
 mod deploy;
 mod epochs;
 mod fleet;

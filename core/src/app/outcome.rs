@@ -69,6 +69,19 @@ pub enum Failure {
         /// What happened and what to do.
         reason: String,
     },
+    /// A typed source has reached its end without a single record that decodes.
+    #[error(
+        "`{name}` has refused all of its {records} records, so the job's type or an option of the \
+         source does not fit the input; correct that, and submit a new app. One reason: {reason}"
+    )]
+    AllRefused {
+        /// The source.
+        name: String,
+        /// How many records it has read.
+        records: u64,
+        /// Why it has refused one of them.
+        reason: String,
+    },
 }
 
 /// The state of an app.

@@ -485,7 +485,7 @@ impl Replays {
 
 /// The task that takes an object. It has the index of the task that quarantined the object,
 /// modulo the present parallelism.
-fn task_of(plan: &AppPlan, object: &str) -> Option<TaskId> {
+pub(super) fn task_of(plan: &AppPlan, object: &str) -> Option<TaskId> {
     let (folder, _) = object.strip_prefix(QUARANTINE)?.rsplit_once('/')?;
     let (uid, index) = folder.rsplit_once('-')?;
     let index: u32 = index.parse().ok()?;

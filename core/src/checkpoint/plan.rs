@@ -288,6 +288,8 @@ pub struct ProcessorPlan {
     pub partitions: Vec<String>,
     /// True if the source also reads partitions that appear later.
     pub discovers: bool,
+    /// True for a source that decodes its input to a type of the job.
+    pub is_typed: bool,
     /// Which tasks get the state of earlier ones if the parallelism has changed; none if the state
     /// belongs to keys, and goes where its key groups go.
     pub state: Option<StateScope>,

@@ -398,6 +398,7 @@ mod tests {
             sink: false,
             partitions: partitions.iter().map(ToString::to_string).collect(),
             discovers,
+            is_typed: false,
             state: None,
         }
     }

@@ -452,6 +452,7 @@ fn an_app_ends_if_an_executor_has_more_files_than_its_orders_can_name() {
         sink: false,
         partitions: Vec::new(),
         discovers: false,
+        is_typed: false,
         state: None,
     });
     let mut app = AppProcess::<NoFaults>::new(config(plan));

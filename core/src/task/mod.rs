@@ -117,6 +117,7 @@ pub struct Task<F: Faults = NoFaults> {
     snapshots: Snapshots,
     large: Large,
     replays: Replays,
+    quarantine_warnings: quarantine::Warnings,
     phase: Phase,
     assignment: Assignment,
     restored: Epoch,
@@ -191,6 +192,7 @@ impl<F: Faults> Task<F> {
             ),
             large: Large::new::<F>(parts.logic.cache().is_some()),
             replays: Replays::default(),
+            quarantine_warnings: quarantine::Warnings::default(),
             info: parts.info,
             options: parts.options,
             logic: parts.logic,
@@ -295,6 +297,7 @@ impl<F: Faults> Task<F> {
         match self.try_step(world, fx) {
             Ok(turn) => {
                 self.submit(world.now, fx);
+                self.quarantine_warnings.show(&self.info.uid, world.now, fx);
                 // A task without room reads no object. It does so as soon as it has room again, so
                 // until then this is not a deadline: it would stay in the past.
                 let replay = self.replays.next_retry().filter(|_| !self.blocked.is_blocked());
@@ -673,6 +676,7 @@ impl<F: Faults> Task<F> {
         {
             return Err(TaskError::lasting(quarantine::refuse(entry)));
         }
+        self.quarantine_warnings.count(&entries);
         self.snapshots.put_aside(entries).map_err(TaskError::lasting)
     }
 }

@@ -1,4 +1,4 @@
-//! Quarantined records: the policy, and the object that contains those of an epoch.
+//! Quarantined records: the policy, the warnings, and the object that contains those of an epoch.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -6,9 +6,16 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::effect::Effect;
 use crate::flow::chain::push::Quarantined;
 use crate::flow::outputs::layouts::Layouts;
 pub use crate::id::QuarantineGroup;
+use crate::request::{Level, Notice};
+use crate::tally::{Due, Tally};
+use crate::time::Time;
+
+/// How many bytes of a reason a warning shows. A panic can quote a whole record.
+const WARNED_BYTES_MAX: usize = 500;
 
 /// What happens to a record if an operator panics or the record cannot be decoded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,6 +92,38 @@ pub fn decode_with_layouts(bytes: &[u8]) -> Result<(Vec<Quarantined>, Layouts), 
         .map_err(|error| alloc::format!("is damaged: {error}"))?;
     // The records are whole without their layouts, which only help to show them.
     Ok((entries, Layouts { fields: postcard::from_bytes(rest).unwrap_or_default() }))
+}
+
+/// The warnings of a task about the records that it has quarantined since its start.
+#[derive(Debug, Default)]
+pub(super) struct Warnings(Tally<QuarantineGroup>);
+
+impl Warnings {
+    pub(super) fn count(&mut self, entries: &[Quarantined]) {
+        for entry in entries {
+            self.0.add(QuarantineGroup::of(entry), || {
+                let error = &entry.error[..entry.error.floor_char_boundary(WARNED_BYTES_MAX)];
+                alloc::format!("`{}` has refused it: {error}", entry.operator)
+            });
+        }
+    }
+
+    /// Shows those that are due, for a task of the processor `uid`.
+    #[inline]
+    pub(super) fn show(&mut self, uid: &str, now: Time, fx: &mut Vec<Effect>) {
+        while let Some(Due { count, example }) = self.0.take_due(now) {
+            let text = match count {
+                1 => alloc::format!(
+                    "{uid}: a record was quarantined, and the job goes on. {example}"
+                ),
+                _ => alloc::format!(
+                    "{uid}: this task has quarantined {count} records of one kind, and the job \
+                     goes on. For one of them, {example}"
+                ),
+            };
+            fx.push(Effect::Notice(Notice { level: Level::Warning, text }));
+        }
+    }
 }
 
 /// Why the job stops at this record.

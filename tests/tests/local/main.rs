@@ -14,6 +14,7 @@ mod options;
 mod own_driver;
 mod pictures;
 mod prints;
+mod quarantine;
 mod released;
 mod restarts;
 mod state;

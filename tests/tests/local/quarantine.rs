@@ -1,0 +1,59 @@
+//! What a job says about the records that it quarantines.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use gear_node::prelude::*;
+use gear_node::testing::{self, Harness, Input, Output};
+use gear_sim::{Cluster, Faults, Seeds};
+
+#[test]
+fn a_running_job_warns_at_the_first_record_of_each_cause_and_later_with_the_count() {
+    let (input, numbers) = (Input::<String>::new(), Output::new());
+    let texts = input.clone();
+    let describe = move |app: &mut App| {
+        app.source("texts", testing::input(&texts))
+            .parse("parse", |text| text.parse::<u8>())
+            .sink("out", testing::output(&numbers));
+        Ok(())
+    };
+    let mut job = Harness::setup(describe).parallelism(1).start().expect("the job is valid");
+    let mut warnings = |texts: &[&str], span| {
+        let before = job.notices().len();
+        texts.iter().for_each(|text| input.push((*text).to_owned(), EventTime::MIN));
+        job.run();
+        job.advance(span);
+        job.epoch();
+        let new = job.notices()[before..].iter().filter(|it| it.level == testing::Level::Warning);
+        new.map(|it| it.text.clone()).collect::<Vec<_>>()
+    };
+    let first = "texts: a record was quarantined, and the job goes on. `parse` has refused it: \
+                 invalid digit found in string";
+    assert_eq!(warnings(&["1", "x"], seconds(1)), [first]);
+    assert!(
+        matches!(&warnings(&["y", "300", "z"], seconds(1))[..], [it] if it.contains("too large"))
+    );
+    assert!(matches!(&warnings(&[], seconds(9))[..], [it] if it.contains("quarantined 3 records")));
+    assert!(warnings(&[], hours(1)).is_empty());
+}
+
+/// Why the job fails on a simulated cluster, if it does.
+fn failure(lines: &str) -> Option<String> {
+    let job = |app: &mut App| -> Result<()> {
+        app.source("numbers", json::source::<u32>(["in"]))
+            .parse("narrow", |number| u8::try_from(*number))
+            .sink("out", files::lines_sink::<u8>("out"));
+        Ok(())
+    };
+    let cluster = Cluster::new(job).file("in/a", "\"x\"\n\"y\"\n").file("in/b", lines);
+    let cluster = cluster.faults(Faults::none());
+    let checked = catch_unwind(AssertUnwindSafe(|| drop(cluster.check(Seeds::first(3)))));
+    checked.err().map(|panic| *panic.downcast::<String>().expect("it has a message"))
+}
+
+#[test]
+fn an_app_on_a_cluster_fails_only_if_its_typed_source_has_refused_every_record() {
+    let said = failure("\"z\"\n").unwrap_or_default();
+    assert!(said.contains("`numbers` has refused all of its 3 records"), "{said}");
+    assert_eq!(failure("7\n"), None);
+    assert_eq!(failure("300\n"), None, "another operator has refused this one");
+}
