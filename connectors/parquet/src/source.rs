@@ -98,6 +98,10 @@ impl<T: Owned + DeserializeOwned> SourceConnector for ParquetSource<T> {
         true
     }
 
+    fn can_read_in_order(&self) -> bool {
+        true
+    }
+
     fn time_order(&self) -> TimeOrder {
         TimeOrder::Unsorted
     }

@@ -51,6 +51,13 @@ pub trait SinkConnector: Send + Sync + 'static {
         None
     }
 
+    /// True if a record replaces the earlier ones of its key, as in an upsert. One task then reads
+    /// files that stand directly before the sink, in their order. If the records can overtake each
+    /// other all the same, the job warns.
+    fn needs_order(&self) -> bool {
+        false
+    }
+
     /// True if it writes to standard output, which may be a terminal.
     fn writes_stdout(&self) -> bool {
         false

@@ -88,8 +88,14 @@ pub trait SourceConnector: Send + Sync + 'static {
         false
     }
 
-    /// True if it decodes its input to a type of the job. A job in one process fails at its end if
-    /// such a source has refused all of its records: the type or an option is then wrong.
+    /// As [`Self::is_sequential`], but only for readers that know nothing of event time, such as
+    /// a sink that upserts. Joins and totals still read it with all tasks.
+    fn can_read_in_order(&self) -> bool {
+        self.is_sequential()
+    }
+
+    /// True if it decodes its input to a type of the job. A job fails at its end if such a source
+    /// has refused all of its records: the type or an option is then wrong.
     fn is_typed(&self) -> bool {
         false
     }

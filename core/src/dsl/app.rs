@@ -18,6 +18,7 @@ use crate::dag::{self, Graph, GraphError, GraphWarning, Kind};
 use crate::dsl::builder::{Builder, Draft, JobError, Shared, left_out};
 use crate::dsl::chain::FromSource;
 use crate::dsl::model::{Model, ModelOp};
+use crate::dsl::sequential::Sequential;
 use crate::dsl::stream::Stream;
 use crate::flow::logic::Factory;
 use crate::id::{Attempt, Epoch, ProcessorId};
@@ -79,8 +80,9 @@ impl<O> App<O> {
         builder.claim(name, None);
         let id = builder.reserve();
         let node = builder.node(name, Vec::new(), String::new(), ModelOp::Source);
-        if connector.is_sequential() {
-            builder.sequential.insert(id, false);
+        if connector.can_read_in_order() {
+            let breaks_ties = connector.is_sequential();
+            builder.sequential.insert(id, Sequential { node: node.0, breaks_ties, is_kept: false });
         }
         let admin = Arc::clone(&connector);
         builder.sources.push(SourceInfo {

@@ -14,6 +14,7 @@ use crate::dag::{Edge, Graph, GraphWarning, Kind, Partitioner, Port, Processor, 
 use crate::dsl::app::{RecordType, SinkInfo, SourceInfo};
 pub use crate::dsl::error::JobError;
 use crate::dsl::model::{Model, ModelNode, ModelOp};
+use crate::dsl::sequential::Sequential;
 use crate::dsl::stream::port;
 use crate::dsl::table::DraftTable;
 use crate::flow::logic::{Factory, Logic, TaskInfo};
@@ -40,8 +41,8 @@ pub(crate) struct Builder {
     pub(crate) same_parallelism: BTreeMap<ProcessorId, ProcessorId>,
     /// The tables of processors.
     pub(crate) tables: BTreeMap<ProcessorId, DraftTable>,
-    /// The sources whose records have an order, and whether a table needs it.
-    pub(super) sequential: BTreeMap<ProcessorId, bool>,
+    /// The sources whose records have an order.
+    pub(super) sequential: BTreeMap<ProcessorId, Sequential>,
     half_timed: Vec<HalfTimed>,
     /// The places in the model of streams whose event time does not move before they end.
     standing: BTreeSet<usize>,
@@ -364,7 +365,7 @@ impl Builder {
     }
 
     /// A processor since the last key of a stream whose tasks get their records in turn.
-    fn spread_before(&self, stream: &Draft) -> Option<String> {
+    pub(super) fn spread_before(&self, stream: &Draft) -> Option<String> {
         let tasks = stream.parallelism.unwrap_or(self.parallelism);
         let mut next: Vec<_> = stream.upstream.iter().map(|it| (it, &stream.uid, tasks)).collect();
         let mut found = BTreeSet::new();

@@ -602,11 +602,14 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
 
     /// Writes the records to a sink. What the sink has written and not yet made visible is stored
     /// under `name`, so do not rename it.
-    pub fn sink<S>(self, name: &str, connector: S)
+    pub fn sink<S>(mut self, name: &str, connector: S)
     where
         S: SinkConnector,
         S::Sink: Sink<In = T>,
     {
+        if connector.needs_order() {
+            self.builder.borrow_mut().order_changes(name, &mut self.draft);
+        }
         let (builder, upstream, before) = self.readable();
         let mut builder = builder.borrow_mut();
         builder.check_copies(name, &before);

@@ -59,6 +59,8 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
     /// depends on timing, and not on event time. Without [`TableStream::wait_for_table`], the first
     /// records of a new job may find the table empty.
     ///
+    /// If the changes come from files, one task reads them in the order of their names.
+    ///
     /// The table is saved with each epoch, under the operator's name with `.table` behind it.
     ///
     /// ```
@@ -117,7 +119,8 @@ impl<S, K, V> TableStream<S, K, V> {
 }
 
 impl<K: Key + Owned, V: Owned> Changes<K, V> {
-    fn new(changes: Stream<(K, Option<V>), impl Flow<Out = (K, Option<V>)>>) -> Self {
+    fn new(mut changes: Stream<(K, Option<V>), impl Flow<Out = (K, Option<V>)>>) -> Self {
+        changes.builder.borrow_mut().order_changes(".with_table(..)", &mut changes.draft);
         let (_, upstream, before) =
             changes.finish(|_| OneLane, Connect::Chosen(Partitioner::Global));
         Self { upstream, before, waits: false, types: PhantomData }

@@ -11,6 +11,7 @@ mod harness;
 mod metrics;
 mod nexmark_queries;
 mod options;
+mod order;
 mod own_driver;
 mod pictures;
 mod prints;

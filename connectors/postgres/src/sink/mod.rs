@@ -64,14 +64,15 @@ impl Database {
     }
 
     /// A sink that keeps the last record of each primary key in this table. All records of a key
-    /// must come to one task, as they do after an operator with this key.
+    /// must come to one task, as they do after an operator with this key. Files that stand directly
+    /// before it are read by one task, in the order of their names.
     #[must_use]
     pub fn upsert<T: Record>(&self, table: &str) -> impl SinkConnector<Sink: Sink<In = T>> + use<T>
     where
         for<'a> T::View<'a>: Serialize + Deserialize<'a>,
     {
         // The type hides `batch_after`: after scaling, an open batch could come behind newer rows.
-        self.sink::<T, T>(table, Mode::Upsert, |rows, row, out| rows.write(row, out))
+        self.sink::<T, T>(table, Mode::Upsert, |rows, row, out| rows.write(row, out)).in_order()
     }
 
     /// As [`Self::upsert`], for changes: it also deletes rows.
@@ -93,6 +94,7 @@ impl Database {
             }
             Ok(())
         })
+        .in_order()
     }
 
     fn sink<T: Record, In: Record>(

@@ -77,7 +77,7 @@ pub fn sink<W: Writer>(writer: W) -> KitSink<W> {
     let driver = Deliverer::new(writer);
     let (service, place) = (driver.name.clone(), driver.writer.place());
     let batching = Batching { service, place, bytes: BATCH_BYTES_DEFAULT, age: Duration::ZERO };
-    KitSink { driver, batching, is_transactional: true, faults: PhantomData }
+    KitSink { driver, batching, is_transactional: true, needs_order: false, faults: PhantomData }
 }
 
 /// A sink with a [`Writer`]; made by [`sink`].
@@ -85,6 +85,7 @@ pub struct KitSink<W, F = NoFaults> {
     driver: Deliverer<W>,
     batching: Batching,
     is_transactional: bool,
+    needs_order: bool,
     faults: PhantomData<fn() -> F>,
 }
 
@@ -118,6 +119,14 @@ impl<W: Writer, F: Faults> KitSink<W, F> {
         self
     }
 
+    /// Declares that a record replaces the earlier ones of its key, as in an upsert. The job then
+    /// keeps the order of files before the sink, or warns: see [`SinkConnector::needs_order`].
+    #[must_use]
+    pub const fn in_order(mut self) -> Self {
+        self.needs_order = true;
+        self
+    }
+
     /// Its writer, for [`check_sink`](super::check_sink); `None` while a job uses it.
     #[must_use]
     pub fn into_writer(self) -> Option<W> {
@@ -127,8 +136,8 @@ impl<W: Writer, F: Faults> KitSink<W, F> {
     /// The same sink with other seeded bugs, for a simulator.
     #[must_use]
     pub fn with_faults<G: Faults>(self) -> KitSink<W, G> {
-        let Self { driver, batching, is_transactional, .. } = self;
-        KitSink { driver, batching, is_transactional, faults: PhantomData }
+        let Self { driver, batching, is_transactional, needs_order, .. } = self;
+        KitSink { driver, batching, is_transactional, needs_order, faults: PhantomData }
     }
 }
 
@@ -148,6 +157,10 @@ impl<W: Writer, F: Faults> SinkConnector for KitSink<W, F> {
 
     fn transactional(&self) -> bool {
         self.is_transactional
+    }
+
+    fn needs_order(&self) -> bool {
+        self.needs_order
     }
 
     fn driver(&self) -> Option<Arc<dyn Driver>> {

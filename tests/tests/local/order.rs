@@ -1,0 +1,89 @@
+//! Readers that keep the last change of a key get the changes of files in their order.
+
+use std::sync::{Arc, Mutex};
+
+use gear_node::prelude::*;
+use gear_node::testing::{self, Harness};
+
+type Rule = (u64, Option<u64>);
+
+/// Keeps the last limit of key 0, as an upsert would.
+struct Last(Arc<Mutex<Option<Rule>>>);
+
+impl kit::Writer for Last {
+    type In = Rule;
+
+    fn place(&self) -> String {
+        "last".into()
+    }
+
+    fn encode(&self, rule: &Rule, _: &mut Vec<u8>) -> Result<(), kit::Refused> {
+        if rule.0 == 0 {
+            *self.0.lock().expect("nothing has panicked") = Some(*rule);
+        }
+        Ok(())
+    }
+
+    async fn deliver(&self, _: &kit::Batch<'_>) -> Result<(), kit::Failure> {
+        Ok(())
+    }
+}
+
+/// A long file sets the limit of key 0 at its end, and the short file of the next day removes it.
+fn run(job: impl Fn(&mut App) -> Result<()> + 'static, last: &Arc<Mutex<Option<Rule>>>) -> Harness {
+    let long: String = (0..20_000).rev().map(|key| format!("[{key},100]\n")).collect();
+    let setup = Harness::setup(job).parallelism(2).file("keys", "0\n1\n");
+    let setup = setup.file("rules/day-9", long).file("rules/day-10", "[0,null]\n");
+    let setup = setup.driver(kit::Deliverer::new(Last(Arc::clone(last))));
+    let mut job = setup.start().expect("the job is valid");
+    job.run();
+    job
+}
+
+fn warnings(job: &Harness) -> Vec<&str> {
+    let all = job.notices().iter().filter(|it| it.level == testing::Level::Warning);
+    all.map(|it| &*it.text).collect()
+}
+
+fn look_up(app: &mut App, rules: Stream<Rule, impl Flow<Out = Rule>>) {
+    app.source("keys", json::source::<u64>(["keys"]))
+        .with_table(rules)
+        .wait_for_table()
+        .filter("limited", |key, rules| rules.contains_key(key))
+        .sink("out", files::lines_sink::<u64>("out"));
+}
+
+#[test]
+fn a_removed_rule_does_not_come_back_in_a_table_or_an_upsert() {
+    let last = Arc::default();
+    let written = Arc::clone(&last);
+    let job = move |app: &mut App| {
+        let rules = app.source("rules", json::source::<Rule>(["rules"])).filter("all", |_| true);
+        look_up(app, rules);
+        let sink = kit::sink(Last(Arc::clone(&written))).in_order();
+        app.source("again", json::source::<Rule>(["rules"])).sink("upsert", sink);
+        Ok(())
+    };
+    let job = run(job, &last);
+    assert_eq!((job.lines("out"), warnings(&job)), (vec!["1".to_owned()], vec![]));
+    assert_eq!(*last.lock().expect("nothing has panicked"), Some((0, None)));
+}
+
+#[test]
+fn changes_that_can_overtake_each_other_cause_a_warning_unless_an_operator_orders_them() {
+    let job = |app: &mut App| {
+        let rules = app.source("rules", json::source::<Rule>(["rules"])).fork();
+        look_up(app, rules);
+        let sink = || kit::sink(Last(Arc::default())).in_order();
+        let rules = || generate::from_fn(10, 1, |key| (key, Some(key)));
+        app.source("spread", rules()).rebalance().sink("a", sink());
+        app.source("direct", rules()).sink("b", sink());
+        let counts = app.source("files", json::source::<u64>(["keys"])).key_by(|it| *it).count("n");
+        counts.map("rule", |(key, count)| (key, Some(count))).sink("c", sink());
+        Ok(())
+    };
+    let job = run(job, &Arc::default());
+    let [table, sink] = warnings(&job)[..] else { panic!("{:?}", job.notices()) };
+    assert!(table.contains("`rules` reads its files side by side"), "{table}");
+    assert!(sink.starts_with("`a` keeps the last change") && sink.contains("in turn"), "{sink}");
+}
