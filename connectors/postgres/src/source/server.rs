@@ -49,6 +49,8 @@ pub(super) struct Server<'a, Out> {
     pub(super) is_altered: Arc<[AtomicBool]>,
     publication: Publication,
     connection: Connection,
+    /// If the server is a standby: a connection that tells its timeline, and the one that it had.
+    standby: Option<(Connection, u32)>,
     version: u32,
     reporter: Reporter,
     watch: JoinSet<Result<Infallible>>,
@@ -79,8 +81,18 @@ impl<'a, Out: Owned> Server<'a, Out> {
             tables.push(published);
         }
         let is_altered = tables.iter().map(|_| AtomicBool::new(true)).collect();
-        let watch = JoinSet::new();
-        Ok(Self { changes, tables, is_altered, publication, connection, version, reporter, watch })
+        let (watch, standby) = (JoinSet::new(), None);
+        Ok(Self {
+            changes,
+            tables,
+            is_altered,
+            publication,
+            connection,
+            standby,
+            version,
+            reporter,
+            watch,
+        })
     }
 
     /// Stops with all statements that are missing, so that one start finds them. A table that
@@ -196,15 +208,16 @@ impl<'a, Out: Owned> Server<'a, Out> {
     /// Makes sure that the server has all that follows a position. Without one, creates the slot.
     pub(super) async fn resume(&mut self, after: Option<Position>) -> Result<Position> {
         let mut replication = self.replication().await?;
+        // It can be promoted at any moment, so this is asked before its timeline.
+        let is_primary =
+            self.connection.query("SELECT 1 WHERE pg_is_in_recovery()").await?.is_empty();
         let identity = replication.row("IDENTIFY_SYSTEM").await?;
         let [system, timeline, end, _] = identity.ok_or_else(unexpected)?;
         let timeline = number(&timeline)?;
         let Some(mut position) = after else {
             if slot::find(&mut self.connection, &self.changes.slot).await?.is_none() {
                 // A standby refuses the option.
-                let is_primary = "SELECT 1 WHERE NOT pg_is_in_recovery()";
-                let can_fail_over = self.version >= VERSION_WITH_FAILOVER
-                    && !self.connection.query(is_primary).await?.is_empty();
+                let can_fail_over = self.version >= VERSION_WITH_FAILOVER && is_primary;
                 let failover = if can_fail_over { ", FAILOVER" } else { "" };
                 let slot = escape_identifier(&self.changes.slot);
                 let sql = format!(
@@ -215,6 +228,7 @@ impl<'a, Out: Owned> Server<'a, Out> {
             let slot = slot::find(&mut self.connection, &self.changes.slot).await?;
             let lsn = slot.ok_or_else(unexpected)?.confirmed;
             let origin = Arc::new(Origin { system, timeline, ..Origin::default() });
+            self.standby = (!is_primary).then_some((replication, timeline));
             return Ok(Position { lsn, open: (Lsn(0), 0), at: i64::MIN, key: None, origin });
         };
         let mut is_same = system == position.origin.system;
@@ -241,7 +255,20 @@ impl<'a, Out: Owned> Server<'a, Out> {
         self.check_slot(position.lsn).await?;
         self.follow_tables(&mut position)?;
         Arc::make_mut(&mut position.origin).timeline = timeline;
+        self.standby = (!is_primary).then_some((replication, timeline));
         Ok(position)
+    }
+
+    /// Makes sure that all that was received so far is of the position's timeline. The connections
+    /// to a standby outlast its promotion, and would go on in the next one.
+    pub(super) async fn check_timeline(&mut self) -> Result<()> {
+        let Some((connection, known)) = &mut self.standby else { return Ok(()) };
+        let identity = connection.row("IDENTIFY_SYSTEM").await?;
+        let [_, timeline, _, _] = identity.ok_or_else(unexpected)?;
+        if number::<u32>(&timeline)? == *known {
+            return Ok(());
+        }
+        Err(Error::Other(Failure::again("the standby was promoted, or follows another server")))
     }
 
     /// In a failover, the job can reach the standby before that is promoted. Until then it may lack

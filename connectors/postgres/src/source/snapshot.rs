@@ -34,6 +34,7 @@ pub(super) async fn read<Out: Owned>(
     }
     let mut connection = server.replication().await?;
     let (cut, at) = begin(&mut connection).await?;
+    server.check_timeline().await?;
     for place in places {
         lock(server, &mut connection, place).await?;
         let published @ Published { table, filter, membership, .. } = &server.tables[place];

@@ -167,6 +167,7 @@ pub(super) async fn read<Out: Owned>(
         if messages.is_empty() && silent_since.elapsed() > SILENCE_MAX {
             return Err(Error::Other(Failure::again("the server has been silent for 2 minutes")));
         }
+        server.check_timeline().await?;
         let mut events = Vec::with_capacity(messages.len());
         for message in &messages {
             decoder.decode(server, message, &mut events)?;
