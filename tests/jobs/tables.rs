@@ -67,6 +67,13 @@ struct Item {
     user_id: Option<i64>,
 }
 
+/// The same in a later version of the job.
+#[derive(Clone, Debug, Deserialize, Serialize, Record)]
+struct Narrow {
+    id: i64,
+    name: Option<String>,
+}
+
 #[derive(clap::Args, Clone, Debug)]
 struct Options {
     database: String,
@@ -85,34 +92,101 @@ struct Options {
     /// Microseconds for each record
     #[arg(long, default_value_t = 0)]
     cost: u64,
+    /// Goes on only after rows that are refused
+    #[arg(long)]
+    rejects: bool,
+    /// Writes as a replica
+    #[arg(long)]
+    replica: bool,
+    /// Leaves the last column of `items` out
+    #[arg(long)]
+    narrow: bool,
+    /// Another URL for the copy of `items`
+    #[arg(long)]
+    target: Option<String>,
+    /// A catalog of Iceberg, which gets the changes of `items`
+    #[arg(long)]
+    lake: Option<String>,
 }
 
+const PUBLICATION: &str = "It's \"all\"";
+
 fn main() -> ExitCode {
-    gear_node::JobMain::new("tables", job).display_option("lenient").display_option("cost").run()
+    let options = ["lenient", "cost", "rejects", "replica", "narrow"];
+    options
+        .into_iter()
+        .fold(gear_node::JobMain::new("tables", job), |it, name| it.display_option(name))
+        .run()
+}
+
+fn items(app: &mut App<Options>, source: &postgres::Database, slot: &str) {
+    let Options { password, lenient, also, cost, rejects, replica, narrow, target, lake, .. } =
+        app.options().clone();
+    let changes = source.changes(PUBLICATION);
+    let mut changes = changes.table("items", |it: Change<Item>, at| (Some(at), it));
+    if let Some(also) = &also {
+        changes = changes.table(also, |it: Change<Item>, _| (None, it));
+    }
+    if lenient {
+        changes = changes.ignore_truncate().ignore_schema_changes();
+    }
+    let other = |url| postgres::connect(url).password_file(password);
+    let target = target.map_or_else(|| source.clone(), other);
+    let target = if rejects { target.rejects("refused") } else { target };
+    let target = if replica { target.as_replica() } else { target };
+    let slowly = move |_: &_| std::thread::sleep(Duration::from_micros(cost));
+    let changes = app.source("changes", changes.slot(slot)).inspect("slowly", slowly).fork();
+    if let Some(also) = also {
+        let second = changes.clone().filter_map("second", |(at, it)| at.is_none().then_some(it));
+        second.sink("second-copy", target.apply::<Item>(&format!("{also} copy")));
+    }
+    let table = lake.map(|url| iceberg::rest(url).table(&format!("shop.{slot}")).create());
+    macro_rules! write_as {
+        ($row:ty, $convert:expr) => {{
+            #[derive(Clone, Debug, Deserialize, Serialize, Record)]
+            struct Logged {
+                at: EventTime,
+                before: Option<$row>,
+                after: Option<$row>,
+            }
+            let first =
+                changes.filter_map("first", |(at, it)| Some((at?, it.map($convert)))).fork();
+            first.clone().map("change", |it| it.1).sink("copy", target.apply::<$row>("items copy"));
+            if let Some(table) = table {
+                let sink = table.append::<Logged>().batch_after(millis(300));
+                let log = |(at, it): (EventTime, Change<$row>)| Logged {
+                    at,
+                    before: it.before().cloned(),
+                    after: it.after().cloned(),
+                };
+                first.map("log", log).sink("lake", sink);
+            }
+        }};
+    }
+    match narrow {
+        true => write_as!(Narrow, |Item { id, name, .. }| Narrow { id, name }),
+        false => write_as!(Item, |item| item),
+    }
 }
 
 fn job(app: &mut App<Options>) -> Result<()> {
-    let Options { database, table, password, ca, lenient, also, cost } = app.options().clone();
+    let Options { database, table, password, ca, lenient, also, cost, .. } = app.options().clone();
     let slot = database.split(['/', '?']).nth(3).unwrap_or_default().to_owned();
     let mut database = postgres::connect(database).password_file(password);
     if let Some(ca) = ca {
         database = database.ca_file(ca);
     }
-    let (copy, publication) = (format!("{table} copy"), "It's \"all\"");
+    let copy = format!("{table} copy");
     if table == "types" {
-        let changes = database.changes(publication).table(&table, |it: Change<Types>, _| it);
+        let changes = database.changes(PUBLICATION).table(&table, |it: Change<Types>, _| it);
         app.source("changes", changes.slot(&slot)).sink("copy", database.apply::<Types>(&copy));
         return Ok(());
     }
     if table == "items" {
-        let mut changes = database.changes(publication).table(&table, |it: Change<Item>, _| it);
-        if lenient {
-            changes = changes.ignore_truncate().ignore_schema_changes();
-        }
-        app.source("changes", changes.slot(&slot)).sink("copy", database.apply::<Item>(&copy));
+        items(app, &database, &slot);
         return Ok(());
     }
-    let mut changes = database.changes(publication).table(&table, |it: Change<Row>, at| (at, it));
+    let mut changes = database.changes(PUBLICATION).table(&table, |it: Change<Row>, at| (at, it));
     if let Some(also) = also {
         changes = changes.table(&also, |it: Change<Row>, at| (at, it));
     }

@@ -255,6 +255,12 @@ impl Running {
         assert!(status.expect("the command `kill` could not be started").success());
     }
 
+    /// The file that gets its standard error.
+    #[must_use]
+    pub fn err_file(&self) -> PathBuf {
+        self.err.clone()
+    }
+
     /// Waits until a condition is true or the process has ended. Returns false if the condition was
     /// never true.
     ///

@@ -5,8 +5,11 @@ files TABLE FILTER     prints how many files a reader would open
 manifests TABLE        prints how many manifests it has, and how many commits have added their files
 create TABLE FOLDER    creates a table of clicks in two partitions, with one row; or one of sales
 append TABLE           adds such a row
+meddle TABLE           adds a row with only a time, and expires all older snapshots
+drop TABLE COLUMN      drops a column
 """
 
+import contextlib
 import json
 import os
 import sys
@@ -14,6 +17,7 @@ from datetime import datetime, timezone
 
 import pyarrow as pa
 from pyiceberg.catalog.rest import RestCatalog
+from pyiceberg.exceptions import CommitFailedException
 from pyiceberg.table import Table
 from pyiceberg.transforms import HourTransform
 
@@ -82,6 +86,12 @@ def main(action: str, name: str, argument: str = "true") -> None:
         entries = [entry for manifest in manifests for entry in manifest.fetch_manifest_entry(table.io)]
         assert all(table.snapshot_by_id(it.snapshot_id).sequence_number == it.sequence_number for it in entries)
         print(len(manifests), len({it.sequence_number for it in entries}))
+    elif action == "meddle":
+        with contextlib.suppress(CommitFailedException):
+            table.append(pa.Table.from_pylist([{"at": datetime.now(timezone.utc)}], table.schema().as_arrow()))
+            table.maintenance.expire_snapshots().older_than(datetime.now(timezone.utc)).commit()
+    elif action == "drop":
+        table.update_schema().delete_column(argument).commit()
     else:
         append(table)
 

@@ -10,7 +10,9 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, SystemTime};
 
 use gear_connectors::internal::avro::Typed;
+use gear_connectors::internal::versioned::damaged;
 use gear_connectors::kit::{Batch, Failure};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::catalog::Session;
@@ -18,7 +20,8 @@ use super::data::Files;
 use super::manifest::{self, Format, Listed};
 use super::merge::Merged;
 use super::metadata::Metadata;
-use super::{container, storage};
+use super::schema::Type;
+use super::{container, narrow, storage};
 
 /// After this many conflicts the kit warns, and the delivery begins again.
 const CONFLICTS_MAX: u64 = 50;
@@ -29,10 +32,14 @@ pub(crate) fn random() -> u64 {
     RandomState::new().hash_one(())
 }
 
+/// Adds a batch whose rows have the type `staged`. `present` is the type that the job has now. Adds
+/// the names of the fields that it leaves out to `dropped`.
 pub(crate) async fn append(
     session: &Session<'_>,
-    typed: &Typed,
     batch: &Batch<'_>,
+    staged: &Typed,
+    present: Option<&Typed>,
+    dropped: &mut Vec<String>,
 ) -> Result<(), Failure> {
     let mut table = session.load().await?;
     if has(&table, batch)? {
@@ -40,8 +47,13 @@ pub(crate) async fn append(
     }
     // Nothing is ever replaced or deleted, because a commit that seems lost may still succeed.
     let (name, uuid) = (format!("gear-{}-{:016x}", batch.id(), random()), table.table_uuid.clone());
-    let files = Files::new(&table, typed).map_err(Failure::stop)?;
-    let stored = files.store(batch.bytes(), &format!("{}/{name}", table.folder("data"))).await?;
+    let schema = Type::deserialize(table.schema()).map_err(Failure::stop)?;
+    let typed = narrow::narrowed(staged, &schema, present, dropped);
+    let narrow = (!dropped.is_empty()).then(|| narrow::rows(staged, &typed, batch.bytes()));
+    let narrow = narrow.map(|it| it.ok_or_else(|| Failure::stop(damaged("a staged row"))));
+    let (narrow, files) = (narrow.transpose()?, Files::new(&table, &typed).map_err(Failure::stop)?);
+    let rows = narrow.as_deref().unwrap_or(batch.bytes());
+    let stored = files.store(rows, &format!("{}/{name}", table.folder("data"))).await?;
     let (format, prefix) =
         (Format::new(&table, &files.partitions), format!("{}/{name}", table.folder("metadata")));
     let (content, new) = format.of_files(format!("{prefix}{}", format.ending()), &stored);

@@ -27,6 +27,7 @@ mod data;
 mod manifest;
 mod merge;
 mod metadata;
+mod narrow;
 mod partition;
 mod schema;
 mod storage;
@@ -36,12 +37,13 @@ mod tests;
 use std::fmt;
 use std::marker::PhantomData;
 use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use gear_connectors::internal::avro::Plan;
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::avro::encode;
-use gear_connectors::internal::{http, versioned};
+use gear_connectors::internal::{dropped_columns, http, versioned};
 use gear_connectors::kit::{self, Batch, Failure, KitSink, Refused, Writer};
 use gear_core::api::Record;
 use serde::{Deserialize, Serialize};
@@ -190,7 +192,13 @@ impl Table {
             Ok(typed)
         });
         let plan = typed.as_ref().map(Typed::plan).unwrap_or_default();
-        let writer = TableWriter { table: self, typed, plan, records: PhantomData };
+        let writer = TableWriter {
+            table: self,
+            typed,
+            plan,
+            dropped: Mutex::default(),
+            records: PhantomData,
+        };
         kit::sink(writer).batch_after(BATCH_AGE).batch_bytes(BATCH_BYTES).timeout(TIMEOUT)
     }
 }
@@ -201,6 +209,8 @@ pub struct TableWriter<T> {
     /// A type without a schema stops the job at its start.
     typed: Result<Typed, String>,
     plan: Plan,
+    /// The fields that the last batch was written without.
+    dropped: Mutex<Vec<String>>,
     records: PhantomData<fn(T)>,
 }
 
@@ -248,7 +258,16 @@ where
         let typed = versioned::decode(TAG, VERSION, "a batch's schema", batch.layout());
         let typed: Option<Typed> = typed.map_err(Failure::stop)?;
         let typed = typed.ok_or_else(|| Failure::stop(versioned::damaged("a batch's schema")))?;
-        commit::append(&Session::open(&self.table, true).await?, &typed, batch).await
+        let (session, mut dropped) = (Session::open(&self.table, true).await?, Vec::new());
+        commit::append(&session, batch, &typed, self.typed.as_ref().ok(), &mut dropped).await?;
+        self.dropped.lock().unwrap_or_else(PoisonError::into_inner).extend(dropped);
+        Ok(())
+    }
+
+    fn take_warnings(&self) -> Vec<String> {
+        let dropped =
+            std::mem::take(&mut *self.dropped.lock().unwrap_or_else(PoisonError::into_inner));
+        Vec::from_iter(dropped_columns(&dropped, format_args!("the table `{}`", self.table.name)))
     }
 }
 

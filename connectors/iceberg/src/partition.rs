@@ -153,7 +153,7 @@ impl Partition {
 }
 
 /// Takes a value from the front of a row. One that cannot be a partition's counts as null.
-fn take<'a>(typed: &Typed, row: &mut &'a [u8]) -> Option<Part<'a>> {
+pub(crate) fn take<'a>(typed: &Typed, row: &mut &'a [u8]) -> Option<Part<'a>> {
     match typed {
         Typed::Optional(inner) => {
             return if take_long(row)? == 0 { Some(None) } else { take(inner, row) };

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use gear_connectors::internal::secret_in;
 use gear_connectors::kit::Failure;
+use postgres_protocol::IsNull;
 use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use postgres_protocol::message::frontend;
@@ -197,6 +198,26 @@ impl Connection {
         }
         self.send(|out| {
             frontend::copy_done(out);
+            Ok(())
+        })
+        .await?;
+        self.finish().await.map(drop)
+    }
+
+    /// Runs one statement with parameters in the binary format. It is not named, so it also works
+    /// behind PgBouncer.
+    pub(crate) async fn execute(&mut self, sql: &str, parameters: &[Vec<u8>]) -> Result<()> {
+        const BINARY: i16 = 1;
+        let put = |value: &Vec<u8>, out: &mut BytesMut| {
+            out.put_slice(value);
+            Ok(IsNull::No)
+        };
+        self.send(|out| {
+            frontend::parse("", sql, [], out)?;
+            frontend::bind("", "", [BINARY], parameters, put, [], out)
+                .map_err(|_| std::io::ErrorKind::InvalidInput)?;
+            frontend::execute("", 0, out)?;
+            frontend::sync(out);
             Ok(())
         })
         .await?;

@@ -15,6 +15,8 @@ pub(crate) enum Error {
     /// The server's own message, with its SQLSTATE.
     Server {
         code: String,
+        /// The name of the constraint that a row has broken, if it has.
+        constraint: String,
         text: String,
     },
     Other(Failure),
@@ -40,7 +42,8 @@ impl Error {
         };
         // The message, its detail, where it happened, and the hint.
         let parts: Vec<_> = b"MDWH".iter().filter_map(|kind| field(*kind)).collect();
-        Self::Server { code: field(b'C').unwrap_or_default(), text: parts.join("; ") }
+        let [code, constraint] = [b'C', b'n'].map(|kind| field(kind).unwrap_or_default());
+        Self::Server { code, constraint, text: parts.join("; ") }
     }
 
     /// True if the server has refused with one of these codes, or classes of codes.
@@ -49,9 +52,9 @@ impl Error {
     }
 
     /// True if the fault is in a row: a wrong value, a broken constraint, a value too large for an
-    /// index, or the exception of a trigger.
+    /// index, the exception of a trigger, or two rows whose keys only the server finds equal.
     pub(crate) fn is_of_row(&self) -> bool {
-        self.is(&["22", "23", "54000", "P0001"])
+        self.is(&["22", "23", "54000", "P0001", "21000"])
     }
 
     /// True if a statement has waited too long for a lock.
@@ -60,11 +63,11 @@ impl Error {
     }
 
     /// Adds what to do.
-    pub(crate) fn advise(self, remedy: impl fmt::Display) -> Self {
-        match self {
-            Self::Server { code, text } => Self::Server { code, text: format!("{text}; {remedy}") },
-            other @ Self::Other(_) => other,
+    pub(crate) fn advise(mut self, remedy: impl fmt::Display) -> Self {
+        if let Self::Server { text, .. } = &mut self {
+            *text = format!("{text}; {remedy}");
         }
+        self
     }
 
     pub(crate) fn advise_on_lock(self, remedy: &str) -> Self {

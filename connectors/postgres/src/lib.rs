@@ -33,6 +33,7 @@ mod tls;
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
 
 pub use gear_connectors::formats::debezium::Change;
 pub use sink::TableWriter;
@@ -47,7 +48,8 @@ pub use source::{Changes, Position};
 /// machine or the URL ends with `?sslmode=disable`.
 pub fn connect(url: impl AsRef<str>) -> Database {
     let address = address::Address::parse(url.as_ref());
-    Database { address, password: None, authority: None, rejects: None }
+    let (password, authority, rejects) = (None, None, None);
+    Database { address, password, authority, rejects, is_replica: false, targets: Arc::default() }
 }
 
 /// Where a database is, and how to log in; made by [`connect`].
@@ -58,6 +60,9 @@ pub struct Database {
     password: Option<PathBuf>,
     authority: Option<PathBuf>,
     rejects: Option<String>,
+    is_replica: bool,
+    /// The tables of all sinks that were made of it and of its clones.
+    targets: Arc<Mutex<Vec<String>>>,
 }
 
 impl Database {
@@ -77,10 +82,19 @@ impl Database {
     }
 
     /// Lets sinks put the rows that the database refuses into this table, which they create in the
-    /// schema of their own. Otherwise such a row stops the job.
+    /// schema of their own, and warn. Otherwise such a row stops the job.
     #[must_use]
     pub fn rejects(mut self, table: impl Into<String>) -> Self {
         self.rejects = Some(table.into());
+        self
+    }
+
+    /// Lets sinks write as PostgreSQL's own subscribers do, with `session_replication_role` set to
+    /// `replica`. The server then checks no foreign keys, cascades no deletes, and fires no ordinary
+    /// triggers. Copies with foreign keys between them need this, because each sink commits alone.
+    #[must_use]
+    pub const fn as_replica(mut self) -> Self {
+        self.is_replica = true;
         self
     }
 }

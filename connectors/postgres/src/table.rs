@@ -5,6 +5,14 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use super::connection::{Connection, columns};
 use super::error::{Result, stop, unexpected};
 
+/// The type below the domains of a column. Numbers and times keep their precision, so that a key is
+/// rounded before it is compared.
+const BASE_TYPE: &str = "WITH RECURSIVE below (id, modifier, depth) AS ( \
+      SELECT atttypid, atttypmod, 0 UNION ALL SELECT typbasetype, typtypmod, depth + 1 \
+      FROM below JOIN pg_type d ON d.oid = id AND d.typtype = 'd') \
+    SELECT format_type(id, CASE WHEN t.typcategory IN ('N', 'D', 'T') THEN modifier ELSE -1 END) \
+    FROM below ORDER BY depth DESC LIMIT 1";
+
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
     pub(crate) oid: u32,
@@ -23,6 +31,8 @@ pub(crate) struct Column {
     pub(crate) type_oid: u32,
     pub(crate) modifier: i32,
     pub(crate) type_sql: String,
+    /// The type to which a text can be cast without being cut: not a domain, and without a length.
+    pub(crate) cast_sql: String,
     /// Empty if its type has no collation.
     pub(crate) collation_sql: String,
     /// The letter of `pg_type.typcategory`.
@@ -30,6 +40,8 @@ pub(crate) struct Column {
     /// True if it has no default and cannot be null.
     pub(crate) is_required: bool,
     pub(crate) is_generated: bool,
+    /// `GENERATED ALWAYS AS IDENTITY`: it can be inserted, but not updated.
+    pub(crate) is_identity: bool,
 }
 
 impl Table {
@@ -48,27 +60,29 @@ impl Table {
         let is_partitioned = kind == "p";
         let mut table = Self { oid, schema, sql, is_partitioned, columns: Vec::new(), key_len: 0 };
         let sql = format!(
-            "SELECT attname, atttypid, atttypmod, format_type(atttypid, atttypmod), \
+            "SELECT attname, atttypid, atttypmod, format_type(atttypid, atttypmod), ({BASE_TYPE}), \
                nullif(attcollation, 0)::regcollation, typcategory, \
-               attnotnull AND NOT atthasdef AND attidentity = '', attgenerated <> '', \
+               attnotnull AND NOT atthasdef AND attidentity = '', attgenerated <> '', attidentity, \
                array_position((indkey::int2[])[0:indnkeyatts - 1], attnum) AS place \
              FROM pg_attribute JOIN pg_type t ON t.oid = atttypid \
              LEFT JOIN pg_index ON indrelid = attrelid AND indisprimary \
              WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped ORDER BY place, attnum"
         );
         for row in connection.query(&sql).await? {
-            let [name, type_oid, modifier, type_sql, rest @ ..] = columns::<9>(row)?;
-            let [collation_sql, category, required, generated, place] = rest;
+            let [name, type_oid, modifier, type_sql, cast_sql, rest @ ..] = columns::<11>(row)?;
+            let [collation_sql, category, required, generated, identity, place] = rest;
             table.key_len += usize::from(!place.is_empty());
             table.columns.push(Column {
                 name,
                 type_oid: number(&type_oid)?,
                 modifier: number(&modifier)?,
                 type_sql,
+                cast_sql,
                 collation_sql,
                 category,
                 is_required: required == "t",
                 is_generated: generated == "t",
+                is_identity: identity == "a",
             });
         }
         Ok(table)

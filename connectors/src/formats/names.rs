@@ -71,6 +71,17 @@ pub fn always_empty(fields: &[&str], input: impl std::fmt::Display) -> Option<St
     ))
 }
 
+/// The warning of a sink about columns of staged rows that both its table and its type have lost.
+pub fn dropped_columns(columns: &[String], table: impl std::fmt::Display) -> Option<String> {
+    (!columns.is_empty()).then(|| {
+        format!(
+            "an earlier version of the job has staged rows with `{}`, which neither {table} nor \
+             the job's type has any more; they are written without it",
+            columns.join("`, `")
+        )
+    })
+}
+
 /// Finds the field that a name belongs to. Serde derives an enum with a variant for each field, and
 /// makes one of each key.
 struct KeyProbe<'a> {

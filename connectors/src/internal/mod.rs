@@ -11,7 +11,7 @@ pub use crate::files::text::utf8::short_text;
 #[cfg(any(feature = "avro", feature = "csv", feature = "json", feature = "protobuf"))]
 pub use crate::formats::bounds::reason;
 #[cfg(any(feature = "csv", feature = "json"))]
-pub use crate::formats::names::{always_empty, field_of, fields_without_column};
+pub use crate::formats::names::{always_empty, dropped_columns, field_of, fields_without_column};
 #[cfg(any(feature = "csv", feature = "json"))]
 pub use crate::formats::shape::Shape;
 pub use crate::fs::{ONCE, io_error};

@@ -3,13 +3,18 @@
 
 use std::cmp::Ordering;
 
+use gear_connectors::internal::reason;
+use gear_connectors::internal::versioned::damaged;
 use gear_connectors::kit::Batch;
+use gear_core::escape::one_line;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
+use super::upsert::Upsert;
 use super::{Layout, Mode, REPLACES};
+use crate::Database;
 use crate::connection::{Connection, Scope, settings};
 use crate::error::{Error, Result, stop};
-use crate::table::{Table, list, number};
+use crate::table::{Table, list, named, number};
 
 /// A frozen process must lose its locks, and a commit must outlive a crash of the server.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '10s'; \
@@ -20,37 +25,67 @@ const MARKS: &str = "writer text PRIMARY KEY, batch bigint NOT NULL, target regc
     at timestamptz NOT NULL DEFAULT now()";
 const REJECTS: &str = "at timestamptz NOT NULL DEFAULT now(), target text NOT NULL, \
     columns text NOT NULL, line text NOT NULL, reason text NOT NULL";
-/// The columns that the temporary table has besides those of the rows.
-const DELETES: &str = "\"gear deletes\"";
-const NUMBER: &str = "\"gear number\"";
+const BETWEEN_COPIES: &str = "each sink commits alone, so a row can come before the one that it \
+    refers to; give the database `.as_replica()`, or drop the foreign key";
+
+/// A record that went to the table of rejects.
+pub(super) struct Rejected {
+    /// The server's code and constraint.
+    pub(super) cause: String,
+    pub(super) reason: String,
+}
 
 /// The statements for one table and one layout of lines.
 pub(super) struct Delivery<'a> {
+    database: &'a Database,
     table: &'a Table,
     mode: Mode,
     columns: String,
     marks: String,
     rejects: Option<String>,
-    /// Runs once in the transaction.
-    prepare: String,
-    /// Takes lines, and writes them to the table.
-    write: String,
+    /// Without it, lines are appended.
+    upsert: Option<Upsert>,
 }
 
 impl<'a> Delivery<'a> {
-    pub(super) fn new(table: &'a Table, layout: &Layout, rejects: Option<&str>) -> Result<Self> {
-        let (target, columns) = (&table.sql, list("", &layout.columns));
+    pub(super) fn new(database: &'a Database, table: &'a Table, layout: &Layout) -> Result<Self> {
         let beside = |name| format!("{}.{}", table.schema, escape_identifier(name));
-        let (prepare, write) = match layout.mode {
-            Mode::Append => (String::new(), format!("COPY {target} ({columns}) FROM STDIN")),
-            Mode::Upsert | Mode::Apply => upsert(table, layout)?,
-        };
-        let (marks, rejects) = (beside("gear_marks"), rejects.map(beside));
-        Ok(Self { table, mode: layout.mode, columns, marks, rejects, prepare, write })
+        let (marks, rejects) = (beside("gear_marks"), database.rejects.as_deref().map(beside));
+        let upsert =
+            (layout.mode != Mode::Append).then(|| Upsert::new(table, layout)).transpose()?;
+        let (mode, columns) = (layout.mode, list("", &layout.columns));
+        Ok(Self { database, table, mode, columns, marks, rejects, upsert })
     }
 
-    /// Creates the tables that are missing, and tries the statements without a row.
-    pub(super) async fn check(&self, connection: &mut Connection) -> Result<()> {
+    /// Begins a transaction. All its settings end with it.
+    async fn begin(&self, connection: &mut Connection, more: &str) -> Result<()> {
+        let role = if self.database.is_replica {
+            "SET LOCAL session_replication_role = replica"
+        } else {
+            ""
+        };
+        let sql = format!("{BEGIN}; {}; {role}; {more}", settings(Scope::Transaction));
+        connection.query(&sql).await.map(drop).map_err(|error| match error.is(&["42501"]) {
+            true => error.advise(
+                "let a superuser run `GRANT SET ON PARAMETER session_replication_role TO ..` for \
+                 the job's user",
+            ),
+            false => error,
+        })
+    }
+
+    async fn write(&self, connection: &mut Connection, lines: &[u8]) -> Result<()> {
+        let Some(upsert) = &self.upsert else {
+            let sql = format!("COPY {} ({}) FROM STDIN", self.table.sql, self.columns);
+            return connection.copy_in(&sql, lines).await;
+        };
+        let arrays = upsert.arrays(lines).map_or_else(|| stop(damaged("a staged row")), Ok)?;
+        connection.execute(&upsert.sql, &arrays).await
+    }
+
+    /// Creates the tables that are missing, and tries the statements without a row. Returns
+    /// warnings.
+    pub(super) async fn check(&self, connection: &mut Connection) -> Result<Vec<String>> {
         let own = [(Some(&self.marks), MARKS), (self.rejects.as_ref(), REJECTS)];
         for (name, columns) in own.into_iter().filter_map(|(name, it)| Some((name?, it))) {
             let sql = format!("SELECT 1 WHERE to_regclass({}) IS NULL", escape_literal(name));
@@ -64,24 +99,53 @@ impl<'a> Delivery<'a> {
                 connection.query(&sql).await.map_err(|error| error.advise(remedy))?;
             }
         }
-        let Self { marks, prepare, write, .. } = self;
-        let sql = format!(
-            "{BEGIN}; UPDATE {marks} SET batch = batch WHERE false; {prepare}; {write}; ROLLBACK"
-        );
-        connection.copy_in(&sql, &[]).await.map_err(|error| match error.is(&["42501"]) {
+        self.begin(connection, "").await?;
+        let tried = async {
+            connection
+                .query(&format!("UPDATE {} SET batch = batch WHERE false", self.marks))
+                .await?;
+            self.write(connection, &[]).await
+        };
+        tried.await.map_err(|error| match error.is(&["42501"]) {
             true => error.advise("let the owner grant the job's user this right"),
             false => error,
-        })
+        })?;
+        let keys = self.keys_between_copies(connection).await?;
+        connection.query("ROLLBACK").await?;
+        let warning = |key| {
+            let table = &self.table.sql;
+            format!("the foreign key `{key}` links {table} to another copy: {BETWEEN_COPIES}")
+        };
+        Ok(keys.iter().map(warning).collect())
     }
 
-    pub(super) async fn run(&self, connection: &mut Connection, batch: &Batch<'_>) -> Result<()> {
+    /// The foreign keys between the table and another one that sinks write, unless they are off.
+    async fn keys_between_copies(&self, connection: &mut Connection) -> Result<Vec<String>> {
+        let mut copies = format!("SELECT target::oid FROM {}", self.marks);
+        for name in &self.database.targets() {
+            copies += &format!(" UNION (SELECT c.oid {} LIMIT 1)", named(name));
+        }
+        let (oid, is_replica) = (self.table.oid, self.database.is_replica);
+        let sql = format!(
+            "SELECT conname FROM pg_constraint WHERE contype = 'f' AND NOT {is_replica} \
+             AND conrelid <> confrelid AND {oid} IN (conrelid, confrelid) \
+             AND CASE conrelid WHEN {oid} THEN confrelid ELSE conrelid END IN ({copies})"
+        );
+        Ok(connection.query(&sql).await?.concat())
+    }
+
+    /// Delivers the lines of a batch, and returns the records that the server has refused.
+    pub(super) async fn run(
+        &self,
+        connection: &mut Connection,
+        batch: &Batch<'_>,
+        lines: &[u8],
+    ) -> Result<Vec<Rejected>> {
         let session = escape_literal(&format!("gear {}", batch.writer()));
-        let settings = settings(Scope::Transaction);
-        let sql = format!("{BEGIN}; {settings}; SET LOCAL application_name = {session}");
-        connection.query(&sql).await?;
+        self.begin(connection, &format!("SET LOCAL application_name = {session}")).await?;
         match self.mark(connection, batch).await {
             Ok(true) => {}
-            Ok(false) => return connection.query("ROLLBACK").await.map(drop),
+            Ok(false) => return connection.query("ROLLBACK").await.map(|_| Vec::new()),
             Err(error) if error.is_of_lock() => {
                 // A process that froze in the middle of `COPY` is not idle, so it keeps its locks.
                 let sql = format!(
@@ -92,14 +156,11 @@ impl<'a> Delivery<'a> {
             }
             Err(error) => return Err(error),
         }
-        let written = match &self.rejects {
-            Some(rejects) => self.write_around_rejects(connection, batch.bytes(), rejects).await,
-            None => {
-                let sql = format!("{}; {}; COMMIT", self.prepare, self.write);
-                connection.copy_in(&sql, batch.bytes()).await
-            }
+        let written = async {
+            let rejected = self.write_in_order(connection, lines).await?;
+            connection.query("COMMIT").await.map(|_| rejected)
         };
-        written.map_err(|error| match error.is_of_row() {
+        written.await.map_err(|error| match error.is_of_row() {
             true => error.advise(
                 "the row and those behind it wait in the checkpoint: change the table, or give the \
                  database `.rejects(\"table\")`, and start the job again",
@@ -137,36 +198,55 @@ impl<'a> Delivery<'a> {
         }
     }
 
-    /// Halves the lines until each record that the server refuses is alone, and commits.
-    async fn write_around_rejects(
+    /// Halves lines that the server refuses, and writes the halves in their order. So a unique
+    /// value can pass from one row to another, and only a single record can fail.
+    async fn write_in_order(
         &self,
         connection: &mut Connection,
         lines: &[u8],
-        rejects: &str,
-    ) -> Result<()> {
-        connection.query(&format!("SET CONSTRAINTS ALL IMMEDIATE; {}", self.prepare)).await?;
-        let write = format!("SAVEPOINT part; {}; RELEASE part", self.write);
-        let mut parts = vec![lines];
+    ) -> Result<Vec<Rejected>> {
+        if self.rejects.is_some() {
+            connection.query("SET CONSTRAINTS ALL IMMEDIATE").await?;
+        }
+        let (mut parts, mut rejected, mut next) = (vec![lines], Vec::new(), "SAVEPOINT part");
         while let Some(part) = parts.pop() {
-            let error = match connection.copy_in(&write, part).await {
+            connection.query(next).await?;
+            next = "RELEASE part; SAVEPOINT part";
+            let error = match self.write(connection, part).await {
+                Ok(()) => continue,
                 Err(error) if error.is_of_row() => error,
-                other => {
-                    other?;
-                    continue;
-                }
+                Err(error) => return Err(error),
             };
-            connection.query("ROLLBACK TO part; RELEASE part").await?;
-            if let Some(middle) = self.middle(part) {
-                parts.extend([&part[middle..], &part[..middle]]);
-            } else if let Error::Server { text, .. } = error {
-                let line = String::from_utf8_lossy(&part[..part.len() - 1]);
-                let values = [&self.table.sql, &self.columns, &*line, &text];
-                let values = values.map(escape_literal).join(", ");
-                let sql = format!("INSERT INTO {rejects} (target, columns, line, reason)");
-                connection.query(&format!("{sql} VALUES ({values})")).await?;
+            connection.query("ROLLBACK TO part").await?;
+            match self.middle(part) {
+                Some(middle) => parts.extend([&part[middle..], &part[..middle]]),
+                None => rejected.push(self.reject(connection, part, error).await?),
             }
         }
-        connection.query("COMMIT").await.map(drop)
+        Ok(rejected)
+    }
+
+    /// Puts a record that the server has refused into the table of rejects, or stops.
+    async fn reject(
+        &self,
+        connection: &mut Connection,
+        record: &[u8],
+        error: Error,
+    ) -> Result<Rejected> {
+        let Error::Server { code, constraint, text } = &error else { return Err(error) };
+        // Such a row is right, and only early.
+        if error.is(&["23503"]) && self.keys_between_copies(connection).await?.contains(constraint)
+        {
+            return stop(format_args!("{text}; {BETWEEN_COPIES}, and start the job again"));
+        }
+        let line = String::from_utf8_lossy(&record[..record.len() - 1]);
+        let Some(rejects) = &self.rejects else {
+            return Err(error.advise(format_args!("the row is `{}`", one_line(reason(line)))));
+        };
+        let values = [&self.table.sql, &self.columns, &*line, text].map(escape_literal).join(", ");
+        let sql = format!("INSERT INTO {rejects} (target, columns, line, reason)");
+        connection.query(&format!("{sql} VALUES ({values})")).await?;
+        Ok(Rejected { cause: format!("{code} {constraint}"), reason: text.clone() })
     }
 
     /// Where the record begins that is nearest to the middle; `None` if there is only one.
@@ -178,46 +258,4 @@ impl<'a> Delivery<'a> {
         let inner = ends.flatten().filter(|end| *end < lines.len());
         inner.min_by_key(|end| end.abs_diff(lines.len() / 2))
     }
-}
-
-/// The statements that prepare a temporary table, and that write the last line of each key.
-fn upsert(table: &Table, layout: &Layout) -> Result<(String, String)> {
-    let key = || table.key().iter().map(|column| &column.name);
-    if table.key_len == 0 || !key().all(|name| layout.columns.contains(name)) {
-        return stop("an upsert needs a primary key, and a field for each of its columns");
-    }
-    let (target, columns, keys) = (&table.sql, list("", &layout.columns), list("", key()));
-    let prepare = format!(
-        "CREATE TEMP TABLE gear_rows ON COMMIT DROP AS \
-           SELECT true AS {DELETES}, {columns} FROM {target} WITH NO DATA; \
-         ALTER TABLE pg_temp.gear_rows \
-           ADD {NUMBER} bigint GENERATED ALWAYS AS IDENTITY (CACHE 10000)"
-    );
-    // One statement cannot change a row twice.
-    let last = format!(
-        "(SELECT DISTINCT ON ({keys}) * FROM pg_temp.gear_rows ORDER BY {keys}, {NUMBER} DESC) l"
-    );
-    let copy = match layout.mode {
-        Mode::Apply => format!(
-            "COPY pg_temp.gear_rows ({DELETES}, {columns}) FROM STDIN; \
-             DELETE FROM {target} t USING {last} WHERE l.{DELETES} AND ({}) = ({})",
-            list("t.", key()),
-            list("l.", key())
-        ),
-        _ => format!("COPY pg_temp.gear_rows ({columns}) FROM STDIN"),
-    };
-    let others = || layout.columns.iter().filter(|name| !key().any(|it| it == *name));
-    let action = match others().next() {
-        None => "NOTHING".to_owned(),
-        Some(_) => {
-            format!("UPDATE SET ({}) = ROW({})", list("", others()), list("excluded.", others()))
-        }
-    };
-    let write = format!(
-        "{copy}; INSERT INTO {target} ({columns}) OVERRIDING SYSTEM VALUE \
-           SELECT {columns} FROM {last} WHERE {DELETES} IS NOT TRUE \
-           ON CONFLICT ({keys}) DO {action}; \
-         TRUNCATE pg_temp.gear_rows"
-    );
-    Ok((prepare, write))
 }

@@ -2,28 +2,32 @@
 
 mod delivery;
 mod line;
+mod upsert;
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gear_connectors::internal::avro::Plan;
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::avro::encode;
-use gear_connectors::internal::versioned;
+use gear_connectors::internal::{dropped_columns, versioned};
 use gear_connectors::kit::{self, Batch, Failure, KitSink, Refused, Writer};
 use gear_core::api::Record;
 use gear_core::api::sink::{Sink, SinkConnector};
+use gear_core::tally::{Due, Tally};
+use gear_core::time::Time;
 use serde::{Deserialize, Serialize};
 
 use super::connection::Connection;
 use super::error::{Result, stop};
 use super::table::Table;
 use super::{Change, Database};
-use delivery::Delivery;
+use delivery::{Delivery, Rejected};
 
 const TAG: u8 = b'P';
 const VERSION: u8 = 1;
@@ -51,7 +55,60 @@ struct Layout {
     columns: Vec<String>,
 }
 
+impl Layout {
+    /// Takes out the columns that do not pass, and returns their names and the lines without them.
+    fn retain<'a>(
+        &mut self,
+        is_kept: impl Fn(&str) -> bool,
+        lines: &'a [u8],
+    ) -> (Vec<String>, Cow<'a, [u8]>) {
+        let first = (self.mode == Mode::Apply).then_some(true);
+        let kept: Vec<_> =
+            first.into_iter().chain(self.columns.iter().map(|it| is_kept(it))).collect();
+        let dropped: Vec<_> = self.columns.extract_if(.., |it| !is_kept(it)).collect();
+        if dropped.is_empty() {
+            return (dropped, lines.into());
+        }
+        let mut narrow = Vec::with_capacity(lines.len());
+        for line in lines.split_inclusive(|byte| *byte == b'\n') {
+            let values = line[..line.len() - 1].split(|byte| *byte == b'\t').zip(&kept);
+            let values: Vec<_> = values.filter(|(_, is_kept)| **is_kept).map(|it| it.0).collect();
+            narrow.extend(values.join(&b'\t').into_iter().chain([b'\n']));
+        }
+        (dropped, narrow.into())
+    }
+}
+
+/// What a writer has to tell.
+struct Warnings {
+    /// Each is told once.
+    told: Vec<String>,
+    untold: Vec<String>,
+    rejected: Tally<String>,
+    began: Instant,
+}
+
+impl Warnings {
+    fn add(&mut self, warnings: impl IntoIterator<Item = String>, rejected: Vec<Rejected>) {
+        for warning in warnings {
+            if !self.told.contains(&warning) {
+                self.told.push(warning.clone());
+                self.untold.push(warning);
+            }
+        }
+        rejected.into_iter().for_each(|it| self.rejected.add(it.cause, || it.reason));
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 impl Database {
+    fn targets(&self) -> Vec<String> {
+        lock(&self.targets).clone()
+    }
+
     /// A sink that adds a row to this table for each record. Fields find their columns by name.
     ///
     /// Serde tells the fields of a type only to a reader, so the type also needs `Deserialize`.
@@ -113,7 +170,10 @@ impl Database {
                 _ => Err("its records must be structs, whose fields name the columns".to_owned()),
             }
         });
+        lock(&self.targets).push(table.to_owned());
+        let (told, untold, rejected) = Default::default();
         let writer = TableWriter {
+            warnings: Mutex::new(Warnings { told, untold, rejected, began: Instant::now() }),
             database: self.clone(),
             table: table.to_owned(),
             mode,
@@ -146,6 +206,10 @@ impl Rows {
         })
     }
 
+    fn has(&self, field: &str) -> bool {
+        self.fields.iter().any(|(name, _)| name == field)
+    }
+
     /// Finds what would make the server refuse each row.
     fn check(&self, table: &Table) -> Result<()> {
         for (name, typed) in &self.fields {
@@ -173,8 +237,7 @@ impl Rows {
                 ));
             }
         }
-        let has_field = |name: &str| self.fields.iter().any(|(own, _)| own == name);
-        match table.columns.iter().find(|it| it.is_required && !has_field(&it.name)) {
+        match table.columns.iter().find(|it| it.is_required && !self.has(&it.name)) {
             Some(column) => stop(format_args!(
                 "the column `{}` cannot be null, and no field has its name; add the field, or give \
                  the column a default",
@@ -196,43 +259,47 @@ pub struct TableWriter<In: Record> {
     /// At most one for each task of the process.
     idle: Mutex<Vec<Connection>>,
     has_worked: AtomicBool,
+    warnings: Mutex<Warnings>,
     records: PhantomData<fn(In)>,
 }
 
 impl<In: Record> TableWriter<In> {
-    fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Delivers a batch, or checks that one could be delivered. A failure closes the connection,
     /// which ends its transaction.
     async fn call(&self, layout: &[u8], batch: Option<&Batch<'_>>) -> Result<(), Failure> {
         let called = async {
             let rows = self.rows.as_ref().or_else(stop)?;
-            let layout =
+            let mut layout: Layout =
                 versioned::decode(TAG, VERSION, "a batch's layout", layout).or_else(stop)?;
-            let idle = self.idle().pop();
+            let idle = lock(&self.idle).pop();
             let mut connection = match idle {
                 Some(connection) => connection,
                 None => Connection::open(&self.database, false).await?,
             };
             self.has_worked.store(true, Ordering::Relaxed);
             let table = Table::find(&mut connection, &self.table).await?;
-            if batch.is_none() {
+            if let Some(batch) = batch {
+                // Otherwise rows that were staged for a dropped column would block the job for ever.
+                let is_kept = |name: &str| {
+                    table.column(name).is_some_and(|it| !it.is_generated) || rows.has(name)
+                };
+                let (dropped, lines) = layout.retain(is_kept, batch.bytes());
+                let delivery = Delivery::new(&self.database, &table, &layout)?;
+                let rejected = delivery.run(&mut connection, batch, &lines).await?;
+                lock(&self.warnings).add(dropped_columns(&dropped, &table.sql), rejected);
+            } else {
                 rows.check(&table)?;
+                let delivery = Delivery::new(&self.database, &table, &layout)?;
+                let warnings = delivery.check(&mut connection).await?;
+                lock(&self.warnings).add(warnings, Vec::new());
             }
-            let delivery = Delivery::new(&table, &layout, self.database.rejects.as_deref())?;
-            match batch {
-                Some(batch) => delivery.run(&mut connection, batch).await?,
-                None => delivery.check(&mut connection).await?,
-            }
-            self.idle().push(connection);
+            lock(&self.idle).push(connection);
             Ok(())
         };
         let called: Result<()> = called.await;
         called.map_err(|error| {
             // If the server has started again, the other connections are gone too.
-            self.idle().clear();
+            lock(&self.idle).clear();
             error.failure(self.has_worked.load(Ordering::Relaxed))
         })
     }
@@ -263,6 +330,20 @@ impl<In: Record> Writer for TableWriter<In> {
 
     async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
         self.call(batch.layout(), Some(batch)).await
+    }
+
+    fn take_warnings(&self) -> Vec<String> {
+        let Warnings { untold, rejected, began, .. } = &mut *lock(&self.warnings);
+        let rejects = self.database.rejects.as_deref().unwrap_or_default();
+        while let Some(Due { count, example, .. }) = rejected.take_due(Time::ZERO + began.elapsed())
+        {
+            untold.push(format!(
+                "the table `{}` has refused {} so far, which `{rejects}` has instead: {example}",
+                self.table,
+                if count == 1 { "a row".to_owned() } else { format!("{count} rows of one kind") }
+            ));
+        }
+        std::mem::take(untold)
     }
 }
 

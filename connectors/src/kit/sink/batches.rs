@@ -358,6 +358,8 @@ impl<F: Faults> Batches<F> {
         }
         if is_call {
             self.outage.end();
+            // The driver answers with a line for each warning.
+            String::from_utf8_lossy(&answer).lines().for_each(|line| cx.io.warn(line.to_owned()));
         }
         Ok(Answered::Done)
     }

@@ -17,6 +17,7 @@ use gear_core::api::sink::{
     Answered, ObjectRef, Pending, Sink, SinkConnector, SinkContext, SinkTask, Waiting,
 };
 use gear_core::effect::IoError;
+use gear_core::escape::one_line;
 use gear_core::id::{Epoch, Token};
 
 use super::{Failure, Refused};
@@ -68,6 +69,12 @@ pub trait Writer: Send + Sync + 'static {
     /// Describes what [`Self::encode`] appends, for example by the names of columns. It is saved
     /// with each batch, which a later version of the job may have to deliver.
     fn layout(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    /// Takes what users should know, such as rows that the server has not accepted. It is called
+    /// after each check or delivery that has succeeded. The job shows each text as a warning.
+    fn take_warnings(&self) -> Vec<String> {
         Vec::new()
     }
 }
@@ -311,6 +318,8 @@ impl<W: Writer> Connection for Deliverer<W> {
                 None => self.writer.check().await,
             }
         });
-        called.map(|()| Vec::new()).map_err(|failure| failure.at(&self.name))
+        called.map_err(|failure| failure.at(&self.name))?;
+        let warnings = self.writer.take_warnings().into_iter();
+        Ok(warnings.flat_map(|text| (one_line(text) + "\n").into_bytes()).collect())
     }
 }

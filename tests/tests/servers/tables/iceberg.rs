@@ -38,7 +38,7 @@ fn click(n: u64) -> Click {
 }
 
 /// What pyiceberg prints, as a line of JSON for each row.
-fn python<T: DeserializeOwned>(services: &Services, arguments: &[&str]) -> Vec<T> {
+pub(super) fn python<T: DeserializeOwned>(services: &Services, arguments: &[&str]) -> Vec<T> {
     let mut command = Command::new(gear_tests::root().join("tests/tables/iceberg"));
     command.env("CATALOG_URL", services.catalog_url()).envs(services.s3_variables());
     let output = command.args(arguments).output().unwrap();

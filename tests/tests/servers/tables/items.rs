@@ -25,7 +25,11 @@ impl Deref for Items {
 impl Items {
     /// A database with the copy, and with what these statements make. `PUB` is the publication.
     pub(super) fn new(name: &str, statements: &str) -> Self {
-        let items = Self(Shop::new(Kind::Postgres, TABLES, name));
+        Self::on(Kind::Postgres, name, statements)
+    }
+
+    pub(super) fn on(kind: Kind, name: &str, statements: &str) -> Self {
+        let items = Self(Shop::new(kind, TABLES, name));
         items.run(&format!("CREATE TABLE {COPY} ({COLUMNS}); {statements}"));
         items
     }
@@ -44,6 +48,14 @@ impl Items {
 
     pub(super) fn job(&self, options: &[&str]) -> Running {
         self.room.start(&[&[&*self.url, "items", "--epoch-interval=100ms"], options].concat())
+    }
+
+    /// A job that also appends each change to the table `shop.<database>` of Iceberg.
+    pub(super) fn job_with_lake(&self, catalog: &str, options: &[&str]) -> Running {
+        let own = [&*self.url, "items", "--epoch-interval=100ms", "--lake", catalog];
+        let mut command = self.room.command(&[&own, options].concat());
+        command.envs(self.services.s3_variables()).env("AWS_REGION", "us-east-1");
+        self.room.start_command(command)
     }
 
     /// Waits until the copy has the rows of a query.

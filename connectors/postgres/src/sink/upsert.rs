@@ -1,0 +1,118 @@
+//! The statement that upserts and deletes rows. They travel as one array of texts for each column.
+//!
+//! A temporary table would add rows to the catalog with each batch, and needs a right of its own.
+
+use postgres_protocol::escape::escape_identifier;
+
+use super::{Layout, Mode, REPLACES};
+use crate::copy::{self, Values};
+use crate::error::{Result, stop};
+use crate::table::{Column, Table, list};
+
+/// The id of the type `text`.
+const TEXT: u32 = 25;
+
+pub(super) struct Upsert {
+    pub(super) sql: String,
+    mode: Mode,
+    /// How many values a line has, and the places of those of the key.
+    width: usize,
+    key: Vec<usize>,
+}
+
+impl Upsert {
+    /// Of each key only the last line counts, because one statement cannot change a row twice.
+    /// These lines are written in their order, after the deletes.
+    pub(super) fn new(table: &Table, layout: &Layout) -> Result<Self> {
+        let first = usize::from(layout.mode == Mode::Apply);
+        let place = |column: &Column| layout.columns.iter().position(|it| *it == column.name);
+        let key: Option<Vec<_>> = table.key().iter().map(|it| Some(first + place(it)?)).collect();
+        let Some(key) = key.filter(|key| !key.is_empty()) else {
+            return stop("an upsert needs a primary key, and a field for each of its columns");
+        };
+        let width = first + layout.columns.len();
+        let value = |place: usize| format!("v{place}");
+        let values = |places: &mut dyn Iterator<Item = usize>| {
+            places.map(value).collect::<Vec<_>>().join(", ")
+        };
+        let cast = |(place, name): (usize, &String)| {
+            // If the column is gone, the server says so.
+            let (kind, collation) =
+                table.column(name).map_or(("text", ""), |it| (&*it.cast_sql, &*it.collation_sql));
+            let collate = if collation.is_empty() { "" } else { "COLLATE" };
+            format!("v{place}::{kind} {collate} {collation} AS v{place}")
+        };
+        let casts: Vec<_> = (first..).zip(&layout.columns).map(cast).collect();
+        let arrays: Vec<_> = (1..=width).map(|number| format!("${number}::text[]")).collect();
+        let (target, own_key) = (&table.sql, values(&mut key.iter().copied()));
+        let lines = format!(
+            "SELECT DISTINCT ON ({own_key}) * FROM (SELECT n, {} AS deletes, {} FROM unnest({}) \
+               WITH ORDINALITY u ({}, n)) typed ORDER BY {own_key}, n DESC",
+            if first == 1 { "v0::boolean" } else { "false" },
+            casts.join(", "),
+            arrays.join(", "),
+            values(&mut (0..width))
+        );
+        let names = || table.key().iter().map(|column| &column.name);
+        let (delete, condition) = match layout.mode {
+            Mode::Apply => (
+                format!(
+                    ", gear_deleted AS (DELETE FROM {target} t USING gear_lines l \
+                     WHERE l.deletes AND ({}) = ({}) RETURNING 1)",
+                    list("t.", names()),
+                    key.iter().map(|place| format!("l.v{place}")).collect::<Vec<_>>().join(", ")
+                ),
+                // The count makes the deletes come first, so that they free their unique values.
+                "WHERE NOT deletes AND (SELECT count(*) FROM gear_deleted) >= 0",
+            ),
+            _ => (String::new(), ""),
+        };
+        let is_updated = |name: &&String| {
+            !names().any(|it| it == *name) && table.column(name).is_none_or(|it| !it.is_identity)
+        };
+        let set = |name: &String| format!("{0} = excluded.{0}", escape_identifier(name));
+        let action = match &layout.columns.iter().filter(is_updated).map(set).collect::<Vec<_>>()[..]
+        {
+            [] => "NOTHING".to_owned(),
+            sets => format!("UPDATE SET {}", sets.join(", ")),
+        };
+        let sql = format!(
+            "WITH gear_lines AS ({lines}){delete} INSERT INTO {target} ({}) \
+             OVERRIDING SYSTEM VALUE SELECT {} FROM gear_lines {condition} ORDER BY n \
+             ON CONFLICT ({}) DO {action}",
+            list("", &layout.columns),
+            values(&mut (first..width)),
+            list("", names())
+        );
+        Ok(Self { sql, mode: layout.mode, width, key })
+    }
+
+    /// The parameters for these lines, each an array in PostgreSQL's binary format. `None` if the
+    /// lines are damaged.
+    pub(super) fn arrays(&self, lines: &[u8]) -> Option<Vec<Vec<u8>>> {
+        // One dimension, perhaps with nulls; its length, which is set below; its first index.
+        let header = [1, 1, TEXT, 0, 1].map(u32::to_be_bytes);
+        let (mut arrays, mut count) = (vec![header.concat(); self.width], 0_u32);
+        let mut put = |values: &Values<'_>| {
+            for (array, value) in arrays.iter_mut().zip(values) {
+                array.extend(value.as_ref().map_or(-1, |it| it.len() as i32).to_be_bytes());
+                array.extend_from_slice(value.as_deref().unwrap_or_default().as_bytes());
+            }
+            count += 1;
+        };
+        let mut replaced: Option<Values<'_>> = None;
+        for line in simdutf8::basic::from_utf8(lines).ok()?.split_terminator('\n') {
+            let values =
+                Some(copy::values(line, self.width)).filter(|it| it.len() == self.width)?;
+            // Most updates keep their key, and the server need not sort their old rows.
+            let has_moved = |old: &Values<'_>| self.key.iter().any(|it| old[*it] != values[*it]);
+            replaced.take().filter(has_moved).iter().for_each(&mut put);
+            match self.mode == Mode::Apply && line.as_bytes().starts_with(REPLACES) {
+                true => replaced = Some(values),
+                false => put(&values),
+            }
+        }
+        arrays.iter_mut().for_each(|array| array[12..16].copy_from_slice(&count.to_be_bytes()));
+        Some(arrays)
+    }
+}
