@@ -1,0 +1,324 @@
+//! A random administrator. A seed draws a schedule of writes, migrations and crashes, and one rule
+//! holds: the copy equals the source, or the job has said why not. A schedule without harm must not
+//! stop the job. The servers are real, because a model would share the beliefs of the connector.
+
+use std::collections::BTreeMap;
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use gear_tests::process::{Dice, Running};
+use gear_tests::services::Kind;
+use serde::Deserialize;
+
+use super::iceberg::python;
+use super::items::{COPY, Items};
+
+/// Enough for back-pressure in the snapshot.
+const ROWS: u64 = 3_000;
+/// Rows up to this id are never deleted, so the rows that refer to their copies must stay.
+const LASTING: u64 = 20;
+
+enum Action {
+    Sql(String),
+    Wait(u64),
+    Kill,
+    Crash,
+    /// The server begins a new timeline, as a promoted standby does.
+    Promote,
+    /// The server goes back to a copy of its disk, while the job is stopped.
+    Restore,
+    /// Another program appends to the table of Iceberg, and expires its snapshots.
+    Meddle,
+    /// The catalog carries out the next commit, and its answer is lost.
+    LoseAnswer,
+}
+
+fn harmless(dice: &mut Dice, has_lake: bool) -> Action {
+    let table = ["items", "second"][dice.below(2) as usize];
+    let (id, other) = (LASTING + 1 + dice.below(ROWS - LASTING), ROWS + dice.below(1 << 40));
+    let (one, two) = (1 + dice.below(LASTING / 2), LASTING - dice.below(LASTING / 2));
+    Action::Sql(match dice.below(if has_lake { 34 } else { 28 }) {
+        0..3 => format!("UPDATE {table} SET user_id = user_id + 1 WHERE id % 50 = {}", id % 50),
+        3 => format!("DELETE FROM {table} WHERE id BETWEEN {id} AND {id} + 30"),
+        4 => format!("INSERT INTO {table} SELECT i, i, 0 FROM generate_series({other}, {other} + 99) i"),
+        5 => format!("UPDATE {table} SET id = {other} WHERE id = {id}"),
+        6..9 => format!(
+            "DO $$ DECLARE a text := (SELECT name FROM items WHERE id = {one});
+               b text := (SELECT name FROM items WHERE id = {two}); BEGIN
+               UPDATE items SET name = NULL WHERE id = {one};
+               UPDATE items SET name = a WHERE id = {two};
+               UPDATE items SET name = b WHERE id = {one}; END $$"
+        ),
+        9 => format!("VACUUM FULL {table}"),
+        10..13 => format!("ALTER TABLE {table} ADD c{other} float DEFAULT random()"),
+        13 => format!("ALTER TABLE {table} ALTER user_id TYPE bigint"),
+        14 => format!("ALTER TABLE {table} ALTER user_id SET DEFAULT {id}"),
+        15 => format!("BEGIN; LOCK {COPY}; SELECT pg_sleep(0.4); COMMIT"),
+        16 => "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name ~ '^gear'".into(),
+        17..22 => return Action::Wait(dice.below(600)),
+        22..26 => return Action::Kill,
+        26 => return Action::Crash,
+        27 => return Action::Promote,
+        28..30 => return Action::Meddle,
+        _ => return Action::LoseAnswer,
+    })
+}
+
+/// An action that the job cannot follow, and what the job has to say then.
+fn harmful(dice: &mut Dice) -> (Action, &'static [&'static str]) {
+    let (sql, says): (&str, &[&str]) = match dice.below(8) {
+        0 => (
+            "ALTER TABLE items ADD next bigint; UPDATE items SET next = user_id + 1; BEGIN;
+             ALTER TABLE items DROP user_id; ALTER TABLE items RENAME next TO user_id; COMMIT",
+            &["`user_id`"],
+        ),
+        1 => ("ALTER TABLE items ALTER user_id TYPE bigint USING user_id + 1", &["USING"]),
+        2 => (
+            "BEGIN; ALTER TABLE items RENAME user_id TO x; UPDATE items SET x = x + 1;
+             ALTER TABLE items RENAME x TO user_id; COMMIT",
+            &["`user_id`"],
+        ),
+        3 => ("TRUNCATE second", &["`.ignore_truncate()`"]),
+        4 => (
+            "ALTER PUBLICATION PUB DROP TABLE second; UPDATE second SET user_id = -1;
+             ALTER PUBLICATION PUB ADD TABLE second",
+            &["publication"],
+        ),
+        5 => ("UPDATE items SET user_id = -99 WHERE id % 7 = 0 AND id < 99", &["check constraint"]),
+        _ => return (Action::Restore, &["backup that lacks changes", "has lost rows"]),
+    };
+    (Action::Sql(sql.into()), says)
+}
+
+/// Copies bytes as long as they pass.
+fn pass(mut from: TcpStream, mut to: TcpStream, passes: impl Fn(&[u8]) -> bool + Send + 'static) {
+    thread::spawn(move || {
+        let mut bytes = vec![0; 65_536];
+        while let Ok(len @ 1..) = from.read(&mut bytes)
+            && passes(&bytes[..len])
+            && to.write_all(&bytes[..len]).is_ok()
+        {}
+        let _ = to.shutdown(Shutdown::Both);
+    });
+}
+
+/// Passes connections on to the catalog, and cuts one behind a commit when it is told to.
+fn proxy(catalog: &str, loses: Arc<AtomicBool>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let address = catalog.trim_start_matches("http://").to_owned();
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let server = TcpStream::connect(&address).unwrap();
+            let (loses, is_lost) = (Arc::clone(&loses), Arc::new(AtomicBool::new(false)));
+            let noted = Arc::clone(&is_lost);
+            let request = move |bytes: &[u8]| {
+                if bytes.starts_with(b"POST") && loses.swap(false, Ordering::SeqCst) {
+                    noted.store(true, Ordering::SeqCst);
+                }
+                true
+            };
+            pass(client.try_clone().unwrap(), server.try_clone().unwrap(), request);
+            pass(server, client, move |_| !is_lost.load(Ordering::SeqCst));
+        }
+    });
+    url
+}
+
+struct Run {
+    items: Items,
+    name: String,
+    cost: String,
+    /// The URL of the proxy, if the job has a table of Iceberg.
+    lake: Option<String>,
+    loses: Arc<AtomicBool>,
+    /// What the earlier processes of the job have said.
+    said: String,
+}
+
+impl Run {
+    fn new(seed: u64, has_lake: bool, cost: u64) -> Self {
+        let table = |name| {
+            format!(
+                "CREATE TABLE {name} (id bigint PRIMARY KEY, name text UNIQUE, user_id int);
+                 INSERT INTO {name} SELECT i, i, 0 FROM generate_series(1, {ROWS}) i;
+                 ALTER TABLE {name} REPLICA IDENTITY FULL;"
+            )
+        };
+        let statements = format!(
+            r#"{}{} CREATE PUBLICATION PUB FOR TABLE items, second;
+               ALTER TABLE {COPY} ADD UNIQUE (name), ADD CHECK (user_id > -50);
+               CREATE TABLE "second copy" (LIKE {COPY} INCLUDING ALL);
+               CREATE TABLE child (id bigint REFERENCES {COPY} ON DELETE CASCADE);
+               CREATE TABLE adopted (id bigint);
+               CREATE FUNCTION adopt() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN
+                 INSERT INTO child VALUES (new.id); INSERT INTO adopted VALUES (new.id);
+                 RETURN NULL; END';
+               CREATE TRIGGER adopt AFTER INSERT ON {COPY} FOR EACH ROW
+                 WHEN (new.id <= {LASTING}) EXECUTE FUNCTION adopt();
+               ALTER SYSTEM SET restore_command = 'false'"#,
+            table("items"),
+            table("second")
+        );
+        let (name, loses) = (format!("schedule{seed}"), Arc::default());
+        let items =
+            Items::on(if has_lake { Kind::Tables } else { Kind::Postgres }, &name, &statements);
+        let lake = has_lake.then(|| proxy(items.services.catalog_url(), Arc::clone(&loses)));
+        Self { items, name, cost: format!("--cost={cost}"), lake, loses, said: String::new() }
+    }
+
+    fn start(&self) -> Running {
+        let options = ["--also=second", "--rejects", &self.cost];
+        match &self.lake {
+            Some(url) => self.items.job_with_lake(url, &options),
+            None => self.items.job(&options),
+        }
+    }
+
+    /// Runs a command in the folder of the server while that is down.
+    fn while_down(&self, command: &str) {
+        let services = &self.items.services;
+        services.kill("postgres").unwrap();
+        let mut shell = Command::new("sh");
+        shell.args(["-c", command]).current_dir(services.folder().join("postgres"));
+        assert!(shell.status().unwrap().success());
+        services.start_again("postgres").unwrap();
+        while self.items.sql("SELECT pg_is_in_recovery()") == "t" {}
+    }
+
+    fn carry_out(&mut self, action: &Action, mut job: Running) -> Running {
+        let note = |text: &str| println!("-- {text}");
+        match action {
+            Action::Sql(sql) => {
+                println!("{sql};");
+                self.items.run(sql);
+            }
+            Action::Wait(millis) => {
+                note(&format!("wait for {millis} ms"));
+                thread::sleep(Duration::from_millis(*millis));
+            }
+            // A job that has stopped by itself stays so.
+            Action::Kill if job.has_ended() => {}
+            Action::Kill => {
+                note("kill the job, and start it again");
+                self.said += &job.kill().err;
+                return self.start();
+            }
+            Action::Crash => {
+                note("kill the server");
+                self.while_down("true");
+            }
+            Action::Promote => {
+                note("begin a new timeline");
+                self.while_down("touch data/recovery.signal");
+            }
+            Action::Restore => {
+                note("copy the disk, write, stop the job, restore the copy, and start the job");
+                self.while_down("cp -a data backup");
+                self.items.sql("UPDATE second SET user_id = user_id + 1; VACUUM FULL second");
+                self.items.sql("UPDATE items SET user_id = user_id + 1");
+                assert!(job.wait_until(|| self.is_equal()), "{}", job.err());
+                job.interrupt();
+                self.said += &job.wait().err;
+                self.while_down("rm -r data && mv backup data");
+                self.items.sql("UPDATE items SET user_id = -2 WHERE id = 1");
+                // Once the log is as long as it was, nothing tells that it is another one.
+                job = self.start();
+                job.wait_until(|| self.is_equal());
+            }
+            Action::Meddle => {
+                note("append to the table of Iceberg, and expire its snapshots");
+                python::<()>(&self.items.services, &["meddle", &format!("shop.{}", self.name)]);
+            }
+            Action::LoseAnswer => {
+                note("lose the answer to the next commit");
+                self.loses.store(true, Ordering::SeqCst);
+            }
+        }
+        job
+    }
+
+    fn is_equal(&self) -> bool {
+        let is_copied = |table| {
+            let rows = format!("SELECT id, name, user_id FROM {table}");
+            self.items.difference(&rows, &format!("TABLE \"{table} copy\"")) == "0"
+        };
+        is_copied("items") && is_copied("second")
+    }
+
+    /// True if the changes in Iceberg follow each other, and lead to the rows of the table.
+    fn is_logged(&self) -> bool {
+        #[derive(PartialEq, Deserialize)]
+        struct Item {
+            id: i64,
+            name: Option<String>,
+            user_id: i64,
+        }
+        #[derive(Deserialize)]
+        struct Logged {
+            at: gear_node::prelude::EventTime,
+            before: Option<Item>,
+            after: Option<Item>,
+        }
+        let mut all =
+            python::<Logged>(&self.items.services, &["read", &format!("shop.{}", self.name)]);
+        all.sort_by_key(|it| it.at);
+        let mut rows = BTreeMap::new();
+        for Logged { before, after, .. } in all {
+            if before.as_ref().or(after.as_ref()).and_then(|it| rows.remove(&it.id)) != before {
+                return false;
+            }
+            rows.extend(after.map(|it| (it.id, it)));
+        }
+        let table = self.items.sql("SELECT json_agg(items ORDER BY id) FROM items");
+        rows.into_values().eq(serde_json::from_str::<Vec<Item>>(&table).unwrap())
+    }
+}
+
+/// Prints the schedule while it runs. Its timing does not repeat exactly.
+fn run(seed: u64) {
+    let mut dice = Dice::of(seed);
+    let (has_lake, cost) = (seed % 10 == 3, dice.below(2) * 300);
+    let mut actions: Vec<_> =
+        (0..6 + dice.below(10)).map(|_| harmless(&mut dice, has_lake)).collect();
+    let mut reasons: &[&str] = &[];
+    if dice.below(5) < 2 {
+        let harm;
+        (harm, reasons) = harmful(&mut dice);
+        actions.insert(dice.below(actions.len() as u64) as usize, harm);
+    }
+    println!("\n-- GEAR_TEST_SEED={seed}");
+    let mut run = Run::new(seed, has_lake, cost);
+    let mut job = run.start();
+    let has_begun = || run.items.sql(&format!("SELECT EXISTS (TABLE {COPY})")) == "t";
+    assert!(job.wait_until(has_begun), "{}", job.err());
+    for action in &actions {
+        job = run.carry_out(action, job);
+    }
+    // The copy can be equal by chance, while changes are still on their way.
+    run.items.sql("INSERT INTO items VALUES (1::bigint << 50, 'last', 0)");
+    let is_right = |said: &str| {
+        let said =
+            [&run.said, said, &run.items.sql("SELECT DISTINCT reason FROM refused")].concat();
+        reasons.iter().any(|it| said.contains(it))
+            || run.is_equal() && (!has_lake || run.is_logged())
+    };
+    let said = job.err_file();
+    let holds = job.wait_until(|| is_right(&std::fs::read_to_string(&said).unwrap()));
+    assert!(holds && !(reasons.is_empty() && job.has_ended()), "{}{}", run.said, job.err());
+    assert_eq!(run.items.difference("TABLE child", "TABLE adopted"), "0", "an update has deleted");
+    drop(job);
+    while run.items.sql("SELECT count(*) FROM pg_replication_slots WHERE active") != "0" {}
+    run.items.sql(&format!("\\c postgres\nDROP DATABASE {} WITH (FORCE)", run.name));
+}
+
+#[test]
+fn the_copy_equals_the_source_or_the_job_has_said_why_not() {
+    let count = std::env::var("GEAR_SCHEDULES").map_or(5, |it| it.parse().unwrap());
+    (0..count).for_each(|number| run(Dice::seed() + number));
+}
