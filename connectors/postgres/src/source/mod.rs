@@ -208,13 +208,15 @@ impl<Out: Owned> Reader for Changes<Out> {
                 out.advance(position.clone()).await;
             }
             let watch = server.watch(position.lsn).await?;
-            snapshot::read(&mut server, &mut position, out).await?;
-            let read = stream::read(&mut server, position, watch, out).await;
+            let mut read = snapshot::read(&mut server, &mut position, &watch, out).await;
+            if read.is_ok() {
+                read = stream::read(&mut server, &mut position, None, watch, out).await;
+            }
             // If the watch has failed, that is why the replication has ended.
             server.check_watch().and(read)
         };
-        let Err(error) = read.await;
-        Err(error.failure(self.has_worked.load(Ordering::Relaxed)).of(&self.database))
+        read.await
+            .map_err(|it| it.failure(self.has_worked.load(Ordering::Relaxed)).of(&self.database))
     }
 
     async fn release(&self, _: &str, position: Position) -> Result<(), Failure> {

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use gear_connectors::kit::{Failure, Output};
 use gear_core::api::Owned;
+use tokio::task::AbortHandle;
 
-use super::Changes;
 use super::position::{Lsn, Position, Snapshot};
 use super::publication::Published;
 use super::row::{Mapped, Row};
 use super::server::{Server, WAITS_FOR_WRITERS, literal};
+use super::{Changes, stream};
 use crate::connection::Connection;
 use crate::error::{Error, Result, stop, unexpected};
 use crate::table::{list, number};
@@ -22,6 +23,7 @@ const ROWS_BETWEEN_LOOKS: u32 = 1_024;
 pub(super) async fn read<Out: Owned>(
     server: &mut Server<'_, Out>,
     position: &mut Position,
+    watch: &AbortHandle,
     out: &mut Output<Changes<Out>>,
 ) -> Result<()> {
     let (wanted, known) = (&server.changes.tables, &position.origin.tables);
@@ -37,19 +39,31 @@ pub(super) async fn read<Out: Owned>(
     server.check_timeline().await?;
     for place in places {
         lock(server, &mut connection, place).await?;
+        if let Some(key) = position.key.clone() {
+            let begun =
+                Arc::make_mut(&mut position.origin).tables.last_mut().ok_or_else(unexpected)?;
+            if begun.bounds.pop_if(|last| *last == key).is_some() {
+                begun.cuts.pop();
+            }
+            begun.bounds.push(key);
+            begun.cuts.push(cut);
+            // The rows that were read first catch up with the others. Otherwise two rows could have
+            // the same unique value, which has passed from one to the other meanwhile.
+            match stream::read(server, position, Some(cut), watch.clone(), out).await {
+                // A paused process has the slot. The changes then come behind the snapshot.
+                Err(error) if error.is(&["55006"]) => {}
+                read => read?,
+            }
+        }
         let published @ Published { table, filter, membership, .. } = &server.tables[place];
         let (wanted, sent) = (&wanted[place], published.columns());
         let columns = Mapped::all(&sent, wanted.shape);
         let names: Vec<_> = table.columns.iter().map(|column| column.name.clone()).collect();
         let (key_len, keys) = (table.key_len, list("", &names[..table.key_len]));
         let (tables, mut rest) = (&mut Arc::make_mut(&mut position.origin).tables, String::new());
-        match (position.key.take(), tables.last_mut()) {
-            (Some(key), Some(begun)) => {
-                rest = format!("AND ({keys}) > {}", literal(table.key(), &key));
-                begun.bounds.push(key);
-                begun.cuts.push(cut);
-            }
-            _ => tables.push(Snapshot {
+        match &position.key {
+            Some(key) => rest = format!("AND ({keys}) > {}", literal(table.key(), key)),
+            None => tables.push(Snapshot {
                 name: wanted.name.clone(),
                 oid: table.oid,
                 membership: membership.clone(),

@@ -1,7 +1,6 @@
 //! Reads the changes that the slot has kept, and those that follow.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -127,28 +126,40 @@ struct Decoder {
     open: Option<((Lsn, u64), i64)>,
 }
 
-pub(super) async fn read<Out: Owned>(
+/// Begins to receive the changes behind a place. The task confirms them, until it is dropped.
+async fn start<Out: Owned>(
     server: &mut Server<'_, Out>,
-    mut position: Position,
+    lsn: Lsn,
     watch: AbortHandle,
-    out: &mut Output<Changes<Out>>,
-) -> Result<Infallible> {
+) -> Result<(Incoming, JoinSet<()>)> {
     let (changes, mut connection) = (server.changes, server.replication().await?);
     let sql = format!(
-        "START_REPLICATION SLOT {} LOGICAL {} (proto_version '1', publication_names '{}')",
+        "START_REPLICATION SLOT {} LOGICAL {lsn} (proto_version '1', publication_names '{}')",
         escape_identifier(&changes.slot),
-        position.lsn,
         // These commands know no other escape than this one.
         escape_identifier(&changes.publication).replace('\'', "''")
     );
     let begun = connection.begin_copy(&sql).await;
     // Only now can no other process move the slot.
-    server.check_slot(position.lsn).await?;
+    server.check_slot(lsn).await?;
     begun.map_err(|error| if error.is(&["55006"]) { error.advise(IN_USE) } else { error })?;
-    let Connection { mut incoming, outgoing } = connection;
+    let Connection { incoming, outgoing } = connection;
     // The server must also hear from this process while the job takes no records.
     let mut status = JoinSet::new();
     status.spawn(confirm(outgoing, Arc::clone(&changes.released), watch));
+    Ok((incoming, status))
+}
+
+/// Reads the changes that commit before `until`, or else all that ever come.
+pub(super) async fn read<Out: Owned>(
+    server: &mut Server<'_, Out>,
+    position: &mut Position,
+    until: Option<Lsn>,
+    watch: AbortHandle,
+    out: &mut Output<Changes<Out>>,
+) -> Result<()> {
+    let (mut incoming, _status) = start(server, position.lsn, watch).await?;
+    let changes = server.changes;
     let origin = Arc::clone(&position.origin);
     let (relations, partial, passed) = (BTreeMap::new(), BTreeMap::new(), position.open);
     let mut decoder = Decoder {
@@ -185,6 +196,12 @@ pub(super) async fn read<Out: Owned>(
         drop_what_snapshots_have(server, &decoder.origin, &mut events).await?;
         for event in events {
             match event {
+                Event::Reached(lsn) | Event::Changed(Changed { open: (lsn, _), .. })
+                    if let Some(until) = until.filter(|until| lsn >= *until) =>
+                {
+                    position.lsn = position.lsn.max(until);
+                    return Ok(());
+                }
                 Event::Reached(lsn) if lsn <= position.lsn => {}
                 Event::Reached(lsn) => {
                     position.lsn = lsn;
@@ -192,7 +209,7 @@ pub(super) async fn read<Out: Owned>(
                 }
                 Event::Changed(changed) => {
                     let table = changed.relation.table;
-                    if !changed.push(&changes.tables[table], &mut position, out).await
+                    if !changed.push(&changes.tables[table], position, out).await
                         && !std::mem::replace(&mut has_skipped_delete[table], true)
                     {
                         out.reporter().warn(format_args!(

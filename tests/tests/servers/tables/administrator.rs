@@ -19,7 +19,7 @@ use super::iceberg::python;
 use super::items::{COPY, Items};
 
 /// Enough for back-pressure in the snapshot.
-const ROWS: u64 = 3_000;
+const ROWS: u64 = 6_000;
 /// Rows up to this id are never deleted, so the rows that refer to their copies must stay.
 const LASTING: u64 = 20;
 
@@ -41,7 +41,7 @@ enum Action {
 fn harmless(dice: &mut Dice, has_lake: bool) -> Action {
     let table = ["items", "second"][dice.below(2) as usize];
     let (id, other) = (LASTING + 1 + dice.below(ROWS - LASTING), ROWS + dice.below(1 << 40));
-    let (one, two) = (1 + dice.below(LASTING / 2), LASTING - dice.below(LASTING / 2));
+    let (one, two) = (1 + dice.below(LASTING), id);
     Action::Sql(match dice.below(if has_lake { 34 } else { 28 }) {
         0..3 => format!("UPDATE {table} SET user_id = user_id + 1 WHERE id % 50 = {}", id % 50),
         3 => format!("DELETE FROM {table} WHERE id BETWEEN {id} AND {id} + 30"),
@@ -283,7 +283,7 @@ impl Run {
 /// Prints the schedule while it runs. Its timing does not repeat exactly.
 fn run(seed: u64) {
     let mut dice = Dice::of(seed);
-    let (has_lake, cost) = (seed % 10 == 3, dice.below(2) * 300);
+    let (has_lake, cost) = (seed % 10 == 3, dice.below(3).min(1) * 150);
     let mut actions: Vec<_> =
         (0..6 + dice.below(10)).map(|_| harmless(&mut dice, has_lake)).collect();
     let mut reasons: &[&str] = &[];

@@ -43,6 +43,25 @@ fn a_unique_value_passes_from_row_to_row_without_a_temporary_table() {
 }
 
 #[test]
+fn a_unique_value_passes_to_a_row_that_an_interrupted_snapshot_has_not_read_yet() {
+    let items = Items::published("resumed", "", COLUMNS);
+    items.sql(&format!(
+        "ALTER TABLE {COPY} ADD UNIQUE (name);
+         INSERT INTO items SELECT i, i, i FROM generate_series(4, 6000) i"
+    ));
+    let copied = || items.sql(&format!("SELECT count(*) FROM {COPY}")).parse::<u32>().unwrap();
+    for (id, name) in [(1, "a"), (2, "b")] {
+        let (before, mut job) = (copied(), items.job(&["--cost=2000"]));
+        assert!(job.wait_until(|| copied() > before + 100), "{}", job.err());
+        drop(job);
+        items.sql(&format!(
+            "DELETE FROM items WHERE id = {id}; UPDATE items SET name = '{name}' WHERE id = 5000 + {id}"
+        ));
+    }
+    items.await_equal(&mut items.job(&[]));
+}
+
+#[test]
 fn copies_with_a_foreign_key_between_them_are_told_to_write_as_replicas() {
     let items = Items::new(
         "linked",
