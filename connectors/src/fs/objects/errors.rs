@@ -2,12 +2,13 @@
 
 use crate::errors::with_causes;
 
-/// True if S3 reports a conflict with another request that is just creating or deleting the same
-/// object. Whether the object will exist is then unknown, although the client library reports that
-/// it does.
+/// True if a store reports a conflict with another request, such as one that is just creating or
+/// deleting the same object. Whether the object will exist is then unknown, although the client
+/// library reports that it does. Only Azure answers 409 to say so; the others answer 412.
 #[must_use]
 pub fn is_undecided(error: &dyn std::error::Error) -> bool {
-    describe(error).contains("ConditionalRequestConflict")
+    let text = with_causes(error);
+    text.contains("409 Conflict") && !text.contains("BlobAlreadyExists")
 }
 
 /// True if a server has said that an object is too large for it.
@@ -29,6 +30,8 @@ pub(super) fn kind_of_text(text: &str) -> gear_core::effect::IoErrorKind {
         ("404 Not Found", Other),
         // S3 says so if the bucket is in another region.
         ("redirect without LOCATION", Other),
+        (NO_LENGTH, Other),
+        (NO_RANGE, Other),
     ];
     kinds.into_iter().find(|(says, _)| text.contains(says)).map_or(Unavailable, |(_, kind)| kind)
 }
@@ -56,7 +59,7 @@ fn advice(text: &str) -> &'static str {
 }
 
 /// What errors say, and what the user can do. The first that fits counts.
-const ADVICE: [(&str, &str); 14] = [
+const ADVICE: [(&str, &str); 17] = [
     // With this address, a machine on EC2 begins to get its own access keys.
     (
         "//169.254.169.254/latest/api/token",
@@ -87,9 +90,20 @@ const ADVICE: [(&str, &str); 14] = [
     ("InvalidObjectState", ARCHIVED),
     ("BlobArchived", ARCHIVED),
     ("QuotaExceeded", "; the quota of the store is used up: make room, or raise the quota"),
+    (NO_LENGTH, TRANSCODED),
+    (NO_RANGE, TRANSCODED),
+    (
+        "contained empty path segment",
+        "; Gear cannot list a folder with `//` in the name of an object: rename that object, or \
+         name the folders beside it",
+    ),
     ("403 Forbidden", LOOK_AT_KEYS),
     ("401 Unauthorized", LOOK_AT_KEYS),
 ];
+const NO_LENGTH: &str = "Content-Length Header missing";
+const NO_RANGE: &str = "non-partial response when range requested";
+const TRANSCODED: &str = "; the store does not send the object as it is stored. Google's does so if \
+    the object has `Content-Encoding: gzip`: remove that from its metadata";
 const WRONG_CLOCK: &str = "; the clock of this machine is wrong: set it, best with a time server";
 const ARCHIVED: &str = "; a rule of the store has moved the object to an archive: restore it from \
                         there, and leave Gear's folder out of that rule";
@@ -118,6 +132,26 @@ fn without_page(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_conflict_that_names_the_object_as_existing_is_decided() {
+        let answer = |status: &str, code: &str| {
+            let page = format!("<Error><Code>{code}</Code></Error>");
+            is_undecided(&std::io::Error::other(format!("status code: {status}: {page}")))
+        };
+        assert!(answer("409 Conflict", "OperationAborted"));
+        assert!(answer("409 Conflict", "ConditionalRequestConflict"));
+        assert!(!answer("409 Conflict", "BlobAlreadyExists"));
+        assert!(!answer("412 Precondition Failed", "PreconditionFailed"));
+    }
+
+    #[cfg(feature = "cloud")]
+    #[test]
+    fn an_object_that_the_store_decompresses_is_not_tried_again() {
+        let error = std::io::Error::other("Header: Content-Length Header missing from response");
+        assert!(describe(&error).contains("`Content-Encoding: gzip`"));
+        assert_eq!(kind_of_text(&describe(&error)), gear_core::effect::IoErrorKind::Other);
+    }
 
     #[test]
     fn a_page_that_is_cut_off_is_left_out() {

@@ -5,13 +5,10 @@ use std::{fs, io};
 
 use object_store::aws::AmazonS3ConfigKey as Key;
 
-/// The variables with which a process has keys, or gets them from its platform.
-const OF_KEYS: [&str; 4] = [
-    "AWS_ACCESS_KEY_ID",
-    "AWS_WEB_IDENTITY_TOKEN_FILE",
-    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-];
+/// The variables whose keys count before those of a profile, and those whose keys count behind them.
+const OF_KEYS: [&str; 2] = ["AWS_ACCESS_KEY_ID", "AWS_WEB_IDENTITY_TOKEN_FILE"];
+const OF_CONTAINER: [&str; 2] =
+    ["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"];
 /// The entries of a profile whose keys come from a login or from another program.
 const INDIRECT: [&str; 5] =
     ["role_arn", "sso_session", "sso_start_url", "credential_process", "login_session"];
@@ -41,13 +38,15 @@ pub(super) fn settings(
             Err(error) => return Err(format!("{path} cannot be read: {error}")),
         }
     }
-    if entries.is_empty() && chosen.is_some() && !has(&OF_KEYS) {
+    let has_keys =
+        has(&OF_KEYS) || has(&OF_CONTAINER) && !entries.contains_key("aws_access_key_id");
+    if entries.is_empty() && chosen.is_some() && !has_keys {
         return Err(format!(
             "AWS_PROFILE names `{name}`, but neither ~/.aws/credentials nor ~/.aws/config has it"
         ));
     }
     let mut wanted = Vec::new();
-    if !has(&OF_KEYS) {
+    if !has_keys {
         if let Some(entry) = INDIRECT.iter().find(|entry| entries.contains_key(**entry)) {
             // A node that has the role of its machine may also have such a default profile.
             if chosen.is_none() {
@@ -114,6 +113,7 @@ mod tests {
         assert_eq!(found(&[]).unwrap(), ["A", "a=", "eu-west-1"]);
         assert_eq!(found(&[("AWS_PROFILE", "lake")]).unwrap(), ["L", "mars-1"]);
         assert_eq!(found(&[("AWS_REGION", "here")]).unwrap(), ["A", "a="]);
+        assert_eq!(found(&[(OF_CONTAINER[0], "/role")]).unwrap(), ["A", "a=", "eu-west-1"]);
         // The secret of a profile must not meet the key id of a variable.
         assert_eq!(found(&[("AWS_ACCESS_KEY_ID", "B")]).unwrap(), ["eu-west-1"]);
     }

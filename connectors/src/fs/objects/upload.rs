@@ -26,6 +26,7 @@ pub async fn create(url: &str, bytes: Vec<u8>, timeout: Option<Duration>) -> Res
     match bucket.store.put_opts(&path, bytes.into(), PutMode::Create.into()).await {
         Ok(_) => Ok(true),
         Err(Error::AlreadyExists { source, .. }) if !is_undecided(&*source) => Ok(false),
+        Err(Error::AlreadyExists { .. }) if bucket.store.head(&path).await.is_ok() => Ok(false),
         Err(error) => Err(failed(url, &error)),
     }
 }
