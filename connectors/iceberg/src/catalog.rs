@@ -6,6 +6,7 @@ use gear_connectors::internal::http;
 use gear_connectors::internal::reason;
 use gear_connectors::internal::secret_in;
 use gear_connectors::kit::Failure;
+use reqwest::redirect::{Action, Attempt, Policy};
 use reqwest::{Client, RequestBuilder, StatusCode, Url};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -45,7 +46,8 @@ impl<'a> Session<'a> {
         let name = name.ok_or_else(|| Failure::stop("name the table as `namespace.name`"))?;
         let (url, prefix) = (&*catalog.url, String::new());
         let client =
-            http::client(url, catalog.authority.as_deref(), TIMEOUT).map_err(Failure::stop)?;
+            http::client(url, catalog.authority.as_deref(), TIMEOUT, Policy::custom(follow));
+        let client = client.map_err(Failure::stop)?;
         let mut session = Self { client, url, token: None, prefix, namespace, name, has_worked };
         session.token = match &catalog.login {
             None => None,
@@ -120,7 +122,14 @@ impl<'a> Session<'a> {
         table["name"] = self.name.into();
         let tables = self.below(&["namespaces", &self.namespace.join(LEVELS), "tables"])?;
         if let Answer::NotFound = self.post(tables.clone(), &table).await? {
-            self.post(self.below(&["namespaces"])?, &json!({"namespace": self.namespace})).await?;
+            let url = self.below(&["namespaces"])?;
+            let add = |depth| json!({"namespace": self.namespace[..depth]});
+            // Some catalogs want the parents first, and others forbid creating them.
+            if let Answer::NotFound = self.post(url.clone(), &add(self.namespace.len())).await? {
+                for depth in 1..=self.namespace.len() {
+                    self.post(url.clone(), &add(depth)).await?;
+                }
+            }
             self.post(tables, &table).await?;
         }
         Ok(())
@@ -156,8 +165,11 @@ impl<'a> Session<'a> {
         }
         let error = serde_json::from_slice::<Value>(&body).unwrap_or_default();
         let message = error["error"]["message"].as_str();
-        let said =
-            message.map(|it| format!(" ({})", reason(it.escape_debug()))).unwrap_or_default();
+        // In an answer of OAuth, the error is only a code.
+        let of_login =
+            error["error"].as_str().map(|it| error["error_description"].as_str().unwrap_or(it));
+        let said = message.or(of_login).map(|it| format!(" ({})", reason(it.escape_debug())));
+        let said = said.unwrap_or_default();
         let said = format!("the catalog answers {status}{said}");
         Err(match status {
             // The page of a proxy does not say that the table is gone.
@@ -168,10 +180,27 @@ impl<'a> Session<'a> {
             _ if matches!(status.as_u16(), 401 | 403 | 419) => {
                 self.refusal(format!("{said}; look at `.token_file(..)` and at the token's rights"))
             }
+            StatusCode::BAD_REQUEST if of_login.is_some() => {
+                self.refusal(format!("{said}; look at `.oauth(..)` and at its secret"))
+            }
+            _ if status.is_redirection() => {
+                self.refusal(format!("{said}; give the job the URL to which it redirects"))
+            }
             StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => Failure::again(said),
             _ if status.is_client_error() => Failure::stop(said),
             _ => Failure::again(said),
         })
+    }
+}
+
+/// After other redirects than these, a client repeats a POST as a GET. That loads the table, and
+/// would look like a commit.
+fn follow(attempt: Attempt<'_>) -> Action {
+    match attempt.status() {
+        StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => {
+            Policy::default().redirect(attempt)
+        }
+        _ => attempt.stop(),
     }
 }
 

@@ -76,8 +76,14 @@ pub(crate) async fn append(
                 Merged::of(&table, &format, &present, &format!("{prefix}-{conflicts}")).await?;
         }
         let change = change(&table, &new, bytes, present, merged.as_ref(), batch).await?;
-        if session.commit(&change).await? {
-            return Ok(());
+        match session.commit(&change).await {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
+            // Older catalogs call it a bad request if another branch has taken the sequence number.
+            Err(failure)
+                if failure.is_final()
+                    && session.load().await?.last_sequence_number > table.last_sequence_number => {}
+            Err(failure) => return Err(failure),
         }
         let pause = random() % ((conflicts + 1) * PAUSE_STEP_MILLIS);
         tokio::time::sleep(Duration::from_millis(pause)).await;

@@ -1,5 +1,5 @@
 //! Manifests, which list data files, and the list of a snapshot's manifests, as in format 2 of
-//! Iceberg's specification. Readers find fields by their ids.
+//! Iceberg's specification. Most readers find fields by their ids, but some by their names.
 
 use gear_connectors::internal::avro::{put_bytes, put_long};
 use serde::Deserialize;
@@ -58,8 +58,11 @@ pub(crate) struct Format<'a> {
 }
 
 /// The schema of a manifest's entries.
-fn entry_schema(partitions: &[Partition]) -> Value {
-    let part = |it: &Partition| optional(it.id, &format!("p{}", it.id), it.kind.avro());
+fn entry_schema(partitions: &[Partition], avro: fn(&Partition) -> (String, Value)) -> Value {
+    let part = |it: &Partition| {
+        let (name, kind) = avro(it);
+        optional(it.id, &name, kind)
+    };
     let file = [
         field(134, "content", "int"),
         field(100, "file_path", "string"),
@@ -92,12 +95,19 @@ impl<'a> Format<'a> {
             ("format-version", "2".into()),
             ("content", "data".into()),
         ];
-        Self { partitions, spec: table.default_spec_id, schema: entry_schema(partitions), header }
+        Self {
+            partitions,
+            spec: table.default_spec_id,
+            schema: entry_schema(partitions, Partition::avro),
+            header,
+        }
     }
 
     /// Ends the names of the manifests whose entries are encoded in this way, and of no others.
     pub(crate) fn ending(&self) -> String {
-        let schema = crc32c::crc32c(self.schema.to_string().as_bytes());
+        // Names do not change the encoding. So a merge also gives older entries the present ones.
+        let unnamed = entry_schema(self.partitions, |it| (format!("p{}", it.id), it.kind.avro()));
+        let schema = crc32c::crc32c(unnamed.to_string().as_bytes());
         format!("-gear-{}-{schema:08x}.avro", self.spec)
     }
 

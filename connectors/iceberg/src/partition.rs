@@ -104,7 +104,10 @@ impl Kind {
 #[derive(Debug)]
 pub(crate) struct Partition {
     pub(crate) id: i32,
+    name: String,
     pub(crate) kind: Kind,
+    /// True for a time with a zone.
+    is_utc: bool,
     /// The place of its source among the fields of the type, if the type has it.
     source: Option<usize>,
 }
@@ -121,15 +124,32 @@ impl Partition {
         struct Described {
             source_id: i32,
             field_id: i32,
+            name: String,
             transform: String,
         }
-        let partition = |Described { source_id, field_id, transform }| {
+        let partition = |Described { source_id, field_id, name, transform }| {
             let column = columns.iter().find(|column| column.id == source_id);
             let column = column.ok_or("the sink cannot partition by a field inside a struct")?;
             let source = fields.iter().position(|(name, _)| *name == column.name);
-            Ok(Self { id: field_id, kind: kind(&transform, column)?, source })
+            let is_utc = matches!(&column.kind, Type::Primitive(it) if it == "timestamptz");
+            Ok(Self { id: field_id, name, kind: kind(&transform, column)?, is_utc, source })
         };
         Vec::deserialize(spec).map_err(|it| it.to_string())?.into_iter().map(partition).collect()
+    }
+
+    /// Its name and its type in a manifest. Other characters than those of Avro's names are escaped
+    /// as Iceberg's own library does.
+    pub(crate) fn avro(&self) -> (String, Value) {
+        let escaped = |(place, it): (usize, char)| match it {
+            '0'..='9' if place == 0 => format!("_{it}"),
+            _ if it == '_' || it.is_ascii_alphanumeric() => it.to_string(),
+            _ => format!("_x{:X}", u32::from(it)),
+        };
+        let mut kind = self.kind.avro();
+        if self.kind == Kind::Time {
+            kind["adjust-to-utc"] = self.is_utc.into();
+        }
+        (self.name.chars().enumerate().map(escaped).collect(), kind)
     }
 
     /// The value for a staged row; `None` if the row is damaged.
@@ -179,4 +199,23 @@ pub(crate) fn take<'a>(typed: &Typed, row: &mut &'a [u8]) -> Option<Part<'a>> {
         }
     }
     Some(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_manifest_names_a_partition_as_its_table_does() {
+        let columns = json!([{"id": 1, "name": "at", "required": true, "type": "timestamptz"}]);
+        let spec = json!([
+            {"source-id": 1, "field-id": 1000, "name": "at_day", "transform": "day"},
+            {"source-id": 1, "field-id": 1001, "name": "1st at", "transform": "identity"},
+        ]);
+        let all = Partition::all(&spec, &Vec::deserialize(columns).unwrap(), &[]).unwrap();
+        assert_eq!(all[0].avro(), ("at_day".into(), Kind::Day.avro()));
+        let time =
+            json!({"type": "long", "logicalType": "timestamp-micros", "adjust-to-utc": true});
+        assert_eq!(all[1].avro(), ("_1st_x20at".into(), time));
+    }
 }

@@ -23,11 +23,12 @@ fn table(folder: &std::path::Path) -> Value {
             {"id": 1, "name": "at", "required": true, "type": "timestamptz"},
             {"id": 2, "name": "shop", "required": false, "type": "long"}]}],
         "partition-specs": [{"spec-id": 0, "fields": [
-            {"source-id": 1, "field-id": 1000, "transform": "day"}]}],
+            {"source-id": 1, "field-id": 1000, "name": "at_day", "transform": "day"}]}],
     })
 }
 
-fn serve(table: Value) -> String {
+/// Answers each request by its lines and its body.
+fn listen(mut respond: impl FnMut(&[String], &str) -> (u16, Value) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {
@@ -37,23 +38,26 @@ fn serve(table: Value) -> String {
             let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
             let len = head.iter().find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
             reader.take(len.unwrap_or(0)).read_to_string(&mut body).unwrap();
-            let (status, answer) = match head[0].split(' ').nth(1).unwrap() {
-                "/token" if body.ends_with("client_secret=se%26same&scope=all") => {
-                    (200, json!({"access_token": "se&same"}))
-                }
-                _ if !head.iter().any(|it| it == "authorization: Bearer se&same") => {
-                    (401, json!({}))
-                }
-                "/v1/config?warehouse=lake" => (200, json!({"overrides": {"prefix": "a%7Cb/c"}})),
-                "/v1/a%7Cb/c/namespaces/x%1Fy/tables/z%2F?snapshots=refs" => {
-                    (200, json!({"metadata": table}))
-                }
-                _ => (404, json!({"error": {"message": "unknown"}})),
-            };
-            let _ = write!(stream, "HTTP/1.1 {status} Any\r\nConnection: close\r\n\r\n{answer}");
+            let (status, answer) = respond(&head, &body);
+            let headers = "Connection: close\r\nLocation: /moved";
+            let _ = write!(stream, "HTTP/1.1 {status} Any\r\n{headers}\r\n\r\n{answer}");
         }
     });
     url
+}
+
+fn serve(table: Value) -> String {
+    listen(move |head, body| match head[0].split(' ').nth(1).unwrap() {
+        "/token" if body.ends_with("client_secret=se%26same&scope=all") => {
+            (200, json!({"access_token": "se&same"}))
+        }
+        _ if !head.iter().any(|it| it == "authorization: Bearer se&same") => (401, json!({})),
+        "/v1/config?warehouse=lake" => (200, json!({"overrides": {"prefix": "a%7Cb/c"}})),
+        "/v1/a%7Cb/c/namespaces/x%1Fy/tables/z%2F?snapshots=refs" => {
+            (200, json!({"metadata": table}))
+        }
+        _ => (404, json!({"error": {"message": "unknown"}})),
+    })
 }
 
 /// Why the job would stop at its start.
@@ -77,6 +81,41 @@ fn a_token_comes_from_a_file_or_from_oauth_and_a_wrong_one_is_not_shown() {
         let said = refusal(catalog, "x.y.z/").unwrap();
         assert!(said.contains("401") && !said.contains("wrong-word"), "{said}");
     }
+}
+
+#[test]
+fn a_redirect_is_not_taken_for_a_commit_and_a_rotated_secret_is_waited_for() {
+    let url = listen(|head, _| match head[0].split(' ').collect::<Vec<_>>()[..2] {
+        [_, "/token"] => (400, json!({"error": "invalid_client", "error_description": "too old"})),
+        ["POST", _] => (301, json!({})),
+        _ => (200, json!({})),
+    });
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    let oauth = rest(&url).oauth(&format!("{url}/token"), "id", secret.path(), "all");
+    for (catalog, says) in [(rest(&url), "to which it redirects"), (oauth, "too old")] {
+        let table = catalog.table("a.b");
+        let commit = async { Session::open(&table, true).await?.commit(&json!({})).await };
+        let failure = gear_connectors::internal::call(TIMEOUT, commit).unwrap_err();
+        assert!(!failure.is_final() && failure.to_string().contains(says), "{failure}");
+    }
+}
+
+#[test]
+fn each_level_of_a_namespace_is_created_if_the_catalog_wants_that() {
+    let folder = tempfile::tempdir().unwrap();
+    let (table, mut made) = (table(folder.path()), 0);
+    let url = listen(move |head, body| {
+        let body = serde_json::from_str::<Value>(body).unwrap_or_default();
+        // The table is the third level.
+        let level = body["namespace"].as_array().map_or(3, Vec::len);
+        made += usize::from(head[0].starts_with("POST") && level == made + 1);
+        match made >= level || head[0].contains("/config") {
+            true => (200, json!({"metadata": table})),
+            false => (404, json!({"error": {"message": "unknown"}})),
+        }
+    });
+    let writer = rest(url).table("x.y.z").create().append::<Click>().into_writer().unwrap();
+    gear_connectors::internal::call(TIMEOUT, writer.check()).unwrap();
 }
 
 #[test]

@@ -9,6 +9,7 @@ use gear_connectors::internal::http;
 use gear_connectors::internal::reason;
 use gear_connectors::internal::secret_in;
 use gear_connectors::kit::Failure;
+use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -80,8 +81,26 @@ struct Answer {
     #[serde(rename = "schemaType")]
     kind: Option<String>,
     references: Option<Vec<Reference>>,
+    #[serde(rename = "ruleSet")]
+    rules: Value,
     error_code: Option<u32>,
     message: Option<String>,
+}
+
+impl Answer {
+    /// Confluent's clients run the rules of a schema, such as the encryption of fields. `mode` is
+    /// `READ` or `WRITE`.
+    fn check_rules(&self, mode: &str) -> Result<(), String> {
+        let sets = ["domainRules", "encodingRules"].map(|set| self.rules[set].as_array());
+        let changes_values = |rule: &&Value| {
+            let applies = rule["mode"] == mode || rule["mode"] == "WRITEREAD";
+            applies && rule["kind"] == "TRANSFORM" && rule["disabled"] != true
+        };
+        sets.into_iter().flatten().flatten().find(changes_values).map_or(Ok(()), |rule| {
+            let kind = reason(&rule["type"]);
+            Err(format!("it has a rule of the type {kind}, which Gear cannot apply to the values"))
+        })
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -95,15 +114,16 @@ impl Registry {
         format!("the schema registry at {}", http::shown(&self.url))
     }
 
-    /// The schema with an id.
-    pub(crate) async fn schema(&self, id: SchemaId) -> Result<Found, Trouble> {
+    /// The schema with an id in a topic. A number is unique only in the context of its subject.
+    pub(crate) async fn schema(&self, topic: &str, id: SchemaId) -> Result<Found, Trouble> {
         let kind = match id {
             SchemaId::Number(_) => "ids",
             SchemaId::Guid(_) => "guids",
         };
-        let client = self.client()?;
-        match self.ask(&client, &["schemas", kind, &id.to_string()], None).await? {
-            Some(answer) => self.parse(&client, answer).await,
+        let (client, subject) = (self.client()?, format!("{topic}-value"));
+        let query = (kind == "ids" && !topic.is_empty()).then_some(("subject", &*subject));
+        match self.ask(&client, &["schemas", kind, &id.to_string()], query, None).await? {
+            Some(answer) => self.parse(&client, answer, "READ").await,
             None => Ok(Err(format!("{} does not have it", self.shown()))),
         }
     }
@@ -111,20 +131,29 @@ impl Registry {
     /// The id and the schema of the latest version of a subject, if there is one.
     pub(crate) async fn latest(&self, subject: &str) -> Result<Option<(u32, Found)>, Trouble> {
         let client = self.client()?;
-        let answer = self.ask(&client, &["subjects", subject, "versions", "latest"], None).await?;
+        let answer =
+            self.ask(&client, &["subjects", subject, "versions", "latest"], None, None).await?;
         let Some(answer) = answer else { return Ok(None) };
-        Ok(Some((answer.id.ok_or_else(not_a_registry)?, self.parse(&client, answer).await?)))
+        Ok(Some((
+            answer.id.ok_or_else(not_a_registry)?,
+            self.parse(&client, answer, "WRITE").await?,
+        )))
     }
 
     /// Registers a schema, unless the subject has it already, and returns its id.
     pub(crate) async fn add(&self, subject: &str, schema: &str) -> Result<u32, Trouble> {
         let (path, body) = (["subjects", subject, "versions"], json!({"schema": schema}));
-        let answer = self.ask(&self.client()?, &path, Some(body)).await?;
+        let answer = self.ask(&self.client()?, &path, None, Some(body)).await?;
+        // A new version inherits the rules of its subject.
+        answer.iter().try_for_each(|it| it.check_rules("WRITE")).map_err(Trouble::Refused)?;
         answer.and_then(|answer| answer.id).ok_or_else(not_a_registry)
     }
 
     /// Parses a schema with those that it refers to.
-    async fn parse(&self, client: &Client, answer: Answer) -> Result<Found, Trouble> {
+    async fn parse(&self, client: &Client, answer: Answer, mode: &str) -> Result<Found, Trouble> {
+        if let Err(reason) = answer.check_rules(mode) {
+            return Ok(Err(reason));
+        }
         if let Some(kind) = answer.kind.filter(|kind| kind != "AVRO") {
             return Ok(Err(format!("it is one of {}, not of Avro", reason(kind))));
         }
@@ -135,7 +164,8 @@ impl Registry {
                 continue;
             }
             let path = ["subjects", &reference.subject, "versions", &reference.version.to_string()];
-            let found = self.ask(client, &path, None).await?;
+            // Old records still need a version that was deleted after those that refer to it.
+            let found = self.ask(client, &path, Some(("deleted", "true")), None).await?;
             let Some(found) = found.filter(|_| seen.len() <= REFERENCES_MAX) else {
                 return Ok(Err(format!(
                     "its reference `{}` is missing",
@@ -152,7 +182,8 @@ impl Registry {
 
     /// Requests are rare, so no connection is kept.
     fn client(&self) -> Result<Client, Trouble> {
-        http::client(&self.url, self.authority.as_deref(), TIMEOUT).map_err(Trouble::Refused)
+        let authority = self.authority.as_deref();
+        http::client(&self.url, authority, TIMEOUT, Policy::default()).map_err(Trouble::Refused)
     }
 
     /// Gets a path, or posts a body there. `None` only if the registry itself says that it has no
@@ -161,10 +192,14 @@ impl Registry {
         &self,
         client: &Client,
         path: &[&str],
+        query: Option<(&str, &str)>,
         body: Option<Value>,
     ) -> Result<Option<Answer>, Trouble> {
         let refuse = |reason: &str| Trouble::Refused(reason.to_owned());
-        let url = http::below(&self.url, path).map_err(refuse)?;
+        let mut url = http::below(&self.url, path).map_err(refuse)?;
+        if let Some((name, value)) = query {
+            url.query_pairs_mut().append_pair(name, value);
+        }
         let mut request = match body {
             None => client.get(url),
             Some(body) => {

@@ -73,13 +73,18 @@ impl<'a> Framed<'a> {
     }
 }
 
+/// The place of a topic, and an id in it.
+type Key = (usize, SchemaId);
+
 pub(crate) struct Schemas {
     registry: Registry,
+    /// Those of the source.
+    topics: Vec<String>,
     /// Each with the time until which it counts.
-    known: HashMap<SchemaId, (Found, Time)>,
+    known: HashMap<Key, (Found, Time)>,
     /// That of the last record.
-    present: Option<(SchemaId, Found, Time)>,
-    asking: Option<(SchemaId, Polled<Result<Found, Trouble>>)>,
+    present: Option<(Key, Found, Time)>,
+    asking: Option<(Key, Polled<Result<Found, Trouble>>)>,
     ask_at: Time,
     has_answered: bool,
     outage: Outage,
@@ -91,9 +96,10 @@ pub(crate) struct Schemas {
 }
 
 impl Schemas {
-    pub(crate) fn new(registry: Registry) -> Self {
+    pub(crate) fn new(registry: Registry, topics: &[String]) -> Self {
         Self {
             registry,
+            topics: topics.to_vec(),
             known: HashMap::new(),
             present: None,
             asking: None,
@@ -108,22 +114,26 @@ impl Schemas {
 
     /// True if it is known what becomes of this value. Otherwise the registry is being asked.
     #[inline]
-    pub(crate) fn prepare(&mut self, framed: Framed<'_>, now: Time) -> bool {
-        let is_present = |(id, _, until): &(_, _, Time)| *id == framed.id && now < *until;
-        self.present.as_ref().is_some_and(is_present) || self.change(framed.id, now)
+    pub(crate) fn prepare(&mut self, topic: &str, framed: Framed<'_>, now: Time) -> bool {
+        let is_present = |((place, id), _, until): &(Key, _, Time)| {
+            *id == framed.id && now < *until && self.topics[*place] == topic
+        };
+        self.present.as_ref().is_some_and(is_present) || self.change(topic, framed.id, now)
     }
 
     #[cold]
-    fn change(&mut self, id: SchemaId, now: Time) -> bool {
-        if self.known.get(&id).is_none_or(|(_, until)| *until <= now) {
-            let Some(found) = self.given(id).or_else(|| self.ask(id, now)) else { return false };
+    fn change(&mut self, topic: &str, id: SchemaId, now: Time) -> bool {
+        let key = (self.topics.iter().take_while(|it| *it != topic).count(), id);
+        self.topics.extend((key.0 == self.topics.len()).then(|| topic.to_owned()));
+        if self.known.get(&key).is_none_or(|(_, until)| *until <= now) {
+            let Some(found) = self.given(id).or_else(|| self.ask(key, now)) else { return false };
             if self.known.len() >= KNOWN_MAX {
                 self.known.clear();
             }
             let until = if found.is_ok() { Time::MAX } else { now + MISSING_FOR };
-            self.known.insert(id, (found, until));
+            self.known.insert(key, (found, until));
         }
-        self.present = self.known.get(&id).map(|(found, until)| (id, found.clone(), *until));
+        self.present = self.known.get(&key).map(|(found, until)| (key, found.clone(), *until));
         true
     }
 
@@ -133,14 +143,14 @@ impl Schemas {
     }
 
     /// The answer of the registry, if it has come.
-    fn ask(&mut self, id: SchemaId, now: Time) -> Option<Found> {
+    fn ask(&mut self, key @ (topic, id): Key, now: Time) -> Option<Found> {
         if now < self.ask_at {
             return None;
         }
-        self.asking.take_if(|(asked, _)| *asked != id);
+        self.asking.take_if(|(asked, _)| *asked != key);
         let (_, asking) = self.asking.get_or_insert_with(|| {
-            let registry = self.registry.clone();
-            (id, Polled::new(async move { registry.schema(id).await }))
+            let (registry, topic) = (self.registry.clone(), self.topics[topic].clone());
+            (key, Polled::new(async move { registry.schema(&topic, id).await }))
         });
         let answer = asking.poll()?;
         self.asking = None;
@@ -174,16 +184,19 @@ impl Schemas {
         framed.decode(&self.present.as_ref().expect("its schema was prepared").1)
     }
 
-    /// Decodes what [`Framed::kept`] has returned. Its schema may have been missing then.
+    /// Decodes what [`Framed::kept`] has returned. Its schema may have been missing then. The
+    /// quarantine does not keep the topic, so the first one stands for it.
     pub(crate) fn decode_kept<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, String> {
         let framed = Framed::open(bytes).ok_or_else(|| Error::NotFramed.to_string())?;
         let (id, mut replayed) = (framed.id, self.replayed.borrow_mut());
-        if let Some((found @ Ok(_), _)) = self.known.get(&id) {
+        if let Some((found @ Ok(_), _)) = self.known.get(&(0, id)) {
             return framed.decode(found);
         }
         replayed.take_if(|(last, _, at)| *last != id || at.elapsed() > 5 * REPLAY_PATIENCE);
         let (_, found, _) = replayed.get_or_insert_with(|| {
-            let ask = async { self.registry.schema(id).await.map_err(|it| it.failure(true)) };
+            let topic = self.topics.first().map_or("", String::as_str);
+            let ask =
+                async { self.registry.schema(topic, id).await.map_err(|it| it.failure(true)) };
             let away = |failure: Failure| Err(format!("{}: {failure}", self.registry.shown()));
             let asked =
                 || gear_connectors::internal::call(REPLAY_PATIENCE, ask).unwrap_or_else(away);

@@ -69,7 +69,7 @@ impl<T: Owned + DeserializeOwned, F: Faults> SourceConnector for AvroSource<T, F
     }
 
     fn source(&self) -> AvroReader<T, F> {
-        let schemas = Schemas::new(self.registry.clone());
+        let schemas = Schemas::new(self.registry.clone(), self.messages.topics());
         AvroReader { messages: self.messages.source(), schemas, record: Cell::new(None) }
     }
 
@@ -116,8 +116,9 @@ impl<T: Owned + DeserializeOwned, F: Faults> Source for AvroReader<T, F> {
     fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
         for _ in 0..SKIPPED_PER_TURN {
             let (now, schemas) = (cx.now, &mut self.schemas);
-            let is_ready =
-                |parts: Parts<'_>| framed(&parts).is_none_or(|it| schemas.prepare(it, now));
+            let is_ready = |topic: &str, parts: Parts<'_>| {
+                framed(&parts).is_none_or(|it| schemas.prepare(topic, it, now))
+            };
             match self.messages.advance_if(cx, is_ready)? {
                 Advance::Record => {}
                 other => return self.schemas.refusal.clone().map_or(Ok(other), Err),

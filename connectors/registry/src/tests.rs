@@ -104,10 +104,16 @@ fn value(bytes: &[u8]) -> ModelRecord {
 fn each_record_is_read_with_its_own_schema_and_only_bad_ones_are_put_aside() {
     let references = json!([{"name": "Name", "subject": "a/b", "version": 3}]);
     let answers = Answers::new(Mutex::new(BTreeMap::from([
-        ("/schemas/ids/1", (200, json!({"schema": FIRST}))),
-        ("/schemas/ids/2", (200, json!({"schema": SECOND, "references": references}))),
-        ("/subjects/a%2Fb/versions/3", (200, json!({"schema": NAME}))),
-        ("/schemas/ids/3", (200, json!({"schema": "message A {}", "schemaType": "PROTOBUF"}))),
+        ("/schemas/ids/1?subject=orders-value", (200, json!({"schema": FIRST}))),
+        (
+            "/schemas/ids/2?subject=orders-value",
+            (200, json!({"schema": SECOND, "references": references})),
+        ),
+        ("/subjects/a%2Fb/versions/3?deleted=true", (200, json!({"schema": NAME}))),
+        (
+            "/schemas/ids/3?subject=orders-value",
+            (200, json!({"schema": "message A {}", "schemaType": "PROTOBUF"})),
+        ),
         ("/schemas/guids/00000000-0000-0000-0000-000000000007", (200, json!({"schema": FIRST}))),
     ])));
     let mut headed = value(b"\x06");
@@ -125,15 +131,18 @@ fn each_record_is_read_with_its_own_schema_and_only_bad_ones_are_put_aside() {
         "{found:?}"
     );
 
-    answers.lock().unwrap().insert("/schemas/ids/9", (200, json!({"schema": FIRST})));
+    answers
+        .lock()
+        .unwrap()
+        .insert("/schemas/ids/9?subject=orders-value", (200, json!({"schema": FIRST})));
     assert_eq!(task.reader.decode_again(b"\0\0\0\0\x09\x02"), Some(Ok(Order { id: 1 })));
 }
 
 #[test]
 fn records_wait_for_a_registry_that_is_away_and_are_in_no_position_meanwhile() {
     let answers = Answers::new(Mutex::new(BTreeMap::from([
-        ("/schemas/ids/1", (200, json!({"schema": FIRST}))),
-        ("/schemas/ids/2", (503, json!("busy"))),
+        ("/schemas/ids/1?subject=orders-value", (200, json!({"schema": FIRST}))),
+        ("/schemas/ids/2?subject=orders-value", (503, json!("busy"))),
     ])));
     let records =
         [b"\0\0\0\0\x01\x02", b"\0\0\0\0\x02\x04", b"\0\0\0\0\x01\x06"].map(|it| value(it));
@@ -142,15 +151,39 @@ fn records_wait_for_a_registry_that_is_away_and_are_in_no_position_meanwhile() {
     assert!(found.len() == 2 && found[1].contains("503") && found[1].ends_with("records wait"));
     assert_eq!(task.reader.positions().iter().find_map(kafka::read_up_to).map(|it| it.1), Some(1));
     // A proxy's page is not the registry's word that the schema is missing.
-    answers.lock().unwrap().insert("/schemas/ids/2", (404, json!("no route")));
+    answers.lock().unwrap().insert("/schemas/ids/2?subject=orders-value", (404, json!("no route")));
     assert!(matches!(&task.read()[..], [notice] if notice.ends_with("records wait")));
-    answers.lock().unwrap().insert("/schemas/ids/2", (200, json!({"schema": FIRST})));
+    answers
+        .lock()
+        .unwrap()
+        .insert("/schemas/ids/2?subject=orders-value", (200, json!({"schema": FIRST})));
     assert_eq!(task.read(), ["2", "3"]);
 }
 
 #[test]
+fn values_that_a_rule_encrypts_are_neither_read_nor_written() {
+    let rule = json!({"kind": "TRANSFORM", "type": "ENCRYPT", "mode": "WRITEREAD"});
+    let check = json!({"kind": "CONDITION", "type": "CEL", "mode": "WRITE"});
+    let with = |rule| (200, json!({"id": 1, "schema": FIRST, "ruleSet": {"domainRules": [rule]}}));
+    let registry = serve(&Answers::new(Mutex::new(BTreeMap::from([
+        ("/schemas/ids/1?subject=orders-value", with(&rule)),
+        ("/schemas/ids/2?subject=orders-value", with(&check)),
+        ("/subjects/orders-value/versions/latest", with(&rule)),
+    ]))));
+    let found =
+        Task::new(&registry, [b"\0\0\0\0\x01\x02", b"\0\0\0\0\x02\x04"].map(|it| value(it))).read();
+    assert!(found[0].contains("ENCRYPT") && found[1] == "2", "{found:?}");
+    let latest = async { registry.latest("orders-value").await.map_err(|it| it.failure(false)) };
+    let latest = gear_connectors::internal::call(Duration::from_secs(60), latest).unwrap();
+    assert!(latest.unwrap().1.unwrap_err().contains("ENCRYPT"));
+}
+
+#[test]
 fn a_wrong_password_stops_the_job_and_is_not_shown() {
-    let answers = Answers::new(Mutex::new(BTreeMap::from([("/schemas/ids/1", (401, json!({})))])));
+    let answers = Answers::new(Mutex::new(BTreeMap::from([(
+        "/schemas/ids/1?subject=orders-value",
+        (401, json!({})),
+    )])));
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "sesame\n").unwrap();
     let registry = serve(&answers).password_file("gear", file.path());

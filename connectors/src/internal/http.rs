@@ -4,16 +4,22 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, Response, Url};
 
 use crate::kit::Failure;
 
 /// A client for the server at `url` that trusts the authorities of a PEM file, or else those of the
 /// machine.
-pub fn client(url: &str, authority: Option<&Path>, limit: Duration) -> Result<Client, String> {
+pub fn client(
+    url: &str,
+    authority: Option<&Path>,
+    limit: Duration,
+    redirects: Policy,
+) -> Result<Client, String> {
     // If this fails, another provider of TLS is set already, which works as well.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let mut builder = Client::builder().timeout(limit);
+    let mut builder = Client::builder().timeout(limit).redirect(redirects);
     if let Some(path) = authority {
         let found = fs::read(path).map_err(|error| error.to_string());
         let found =

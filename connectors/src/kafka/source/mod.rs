@@ -157,6 +157,12 @@ pub struct KafkaSource<S: Shape = Whole, F: Faults = NoFaults> {
 }
 
 impl<S: Shape, F: Faults> KafkaSource<S, F> {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn topics(&self) -> &[String] {
+        &self.plan.topics
+    }
+
     /// Where to begin; by default at the first record. If an epoch has a position, the source
     /// continues from there instead.
     #[must_use]

@@ -12,25 +12,31 @@ use crate::kafka::source::position::printed;
 use crate::kafka::source::shape::Shape;
 
 impl<S: Shape, F: Faults> KafkaReader<S, F> {
-    /// Moves to the next record, but waits before one for which `is_ready` is false.
+    /// Moves to the next record, but waits before one for which `is_ready` is false. That also
+    /// gets the topic.
     #[inline]
     #[doc(hidden)]
     pub fn advance_if(
         &mut self,
         cx: &mut SourceContext<'_>,
-        mut is_ready: impl FnMut(Parts<'_>) -> bool,
+        mut is_ready: impl FnMut(&str, Parts<'_>) -> bool,
     ) -> Result<Advance, String> {
         match self.batch.entries().get(self.cursor) {
             Some(entry)
                 if entry.number == self.plain
                     && entry.offset < self.plain_before
-                    && is_ready(self.batch.parts(entry)) =>
+                    && is_ready(self.topic(entry.number), self.batch.parts(entry)) =>
             {
                 self.cursor += 1;
                 Ok(self.given())
             }
             _ => self.without_record(cx, &mut is_ready),
         }
+    }
+
+    #[inline]
+    pub(super) fn topic(&self, partition: u32) -> &str {
+        self.parts.get(partition as usize).map_or("", |part| &part.partition.topic)
     }
 
     /// The record to which the reader has moved.

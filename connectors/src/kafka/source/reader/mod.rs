@@ -167,7 +167,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
     fn without_record(
         &mut self,
         cx: &mut SourceContext<'_>,
-        is_ready: &mut dyn FnMut(Parts<'_>) -> bool,
+        is_ready: &mut dyn FnMut(&str, Parts<'_>) -> bool,
     ) -> Result<Advance, String> {
         let mut events = 0;
         loop {
@@ -182,7 +182,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
                     None => continue,
                 }
             };
-            if !is_ready(self.batch.parts(&entry)) {
+            if !is_ready(self.topic(entry.number), self.batch.parts(&entry)) {
                 return Ok(Advance::Wait(cx.now + POLL));
             }
             self.update_progress(entry.number);
@@ -580,7 +580,7 @@ impl<S: Shape, F: Faults> Source for KafkaReader<S, F> {
 
     #[inline]
     fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
-        self.advance_if(cx, |_| true)
+        self.advance_if(cx, |_, _| true)
     }
 
     fn has_failed_for_good(&self) -> bool {
