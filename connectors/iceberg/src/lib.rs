@@ -191,7 +191,9 @@ impl Table {
             self.columns.iter().try_for_each(|(it, kind)| schema::declare(&mut typed, it, kind))?;
             Ok(typed)
         });
-        let plan = typed.as_ref().map(Typed::plan).unwrap_or_default();
+        let mut plan = typed.as_ref().map(Typed::plan).unwrap_or_default();
+        // One such time makes the whole table unreadable for most programs.
+        plan.has_years_of_sql = true;
         let writer = TableWriter {
             table: self,
             typed,

@@ -164,3 +164,16 @@ fn a_value_that_does_not_fit_its_declared_column_is_refused_with_its_field() {
     }
     assert!(encoded("decimal(39, 2)", "1").unwrap_err().contains("the types are"));
 }
+
+#[test]
+fn an_infinite_time_is_refused_with_its_field() {
+    let writer = rest("http://localhost").table("a.b").append::<Click>().into_writer().unwrap();
+    let encoded = |at| {
+        let click = Click { at, shop: None };
+        gear_connectors::internal::guarded(|| writer.encode(&click, &mut Vec::new()).unwrap())
+    };
+    for at in [EventTime::MIN, EventTime::MAX] {
+        assert!(encoded(at).unwrap_err().contains("`at` is infinite"));
+    }
+    assert_eq!(encoded("9999-12-31T23:59:59Z".parse().unwrap()), Ok(()));
+}

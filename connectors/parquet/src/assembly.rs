@@ -3,11 +3,12 @@
 use std::ops::Range;
 
 use gear_connectors::formats::avro::DEPTH_MAX;
-use gear_connectors::internal::Shape;
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::avro::{Logical, Time, Unit};
 use gear_connectors::internal::avro::{Named, Part, Plan};
 use gear_connectors::internal::avro::{put_bytes, put_long};
+use gear_connectors::internal::{Shape, field_of};
+use gear_core::time::EventTime;
 use parquet::basic::{ConvertedType, LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::schema::types::Type;
 use serde::de::DeserializeOwned;
@@ -51,22 +52,28 @@ impl Assembly {
         let (shape, typed) = (Shape::of::<T>(), Typed::of::<T>().ok());
         let mut builder =
             Builder { plan: Plan::default(), leaves: Vec::new(), next: 0, assumes_utc };
-        let is_wanted = |name: &str| shape.fields().is_empty() || shape.fields().contains(&name);
+        let columns = schema.get_fields();
+        let has_column = |name: &str| columns.iter().any(|it| it.name() == name);
         let (mut fields, mut nodes) = (Vec::new(), Vec::new());
-        for column in schema.get_fields() {
-            if is_wanted(column.name()) {
-                let typed = field_of(typed.as_ref(), column.name());
+        for column in columns {
+            let any = shape.fields().is_empty().then(|| column.name());
+            if let Some(name) = any.or_else(|| field_of(column.name(), shape.fields(), has_column))
+            {
+                let typed = typed_of(typed.as_ref(), name);
                 let (part, node) = builder.field(column, typed, Levels::default())?;
-                fields.push(Named { name: column.name().to_owned(), part });
+                fields.push(Named { name: name.to_owned(), part });
                 nodes.push(node);
             } else {
                 builder.next += leaves_of(column);
             }
         }
         // The innermost folder counts.
-        for (name, text) in path.rsplit('/').skip(1).filter_map(|folder| folder.split_once('=')) {
-            if shape.fields().contains(&name) && fields.iter().all(|field| field.name != name) {
-                let (part, value) = partition(text, field_of(typed.as_ref(), name));
+        let folders = || path.rsplit('/').skip(1).filter_map(|folder| folder.split_once('='));
+        for (folder, text) in folders() {
+            if let Some(name) = field_of(folder, shape.fields(), |it| folders().any(|f| f.0 == it))
+                && fields.iter().all(|field| field.name != name)
+            {
+                let (part, value) = partition(text, typed_of(typed.as_ref(), name), assumes_utc);
                 fields.push(Named { name: name.to_owned(), part: builder.plan.add(part, None) });
                 nodes.push(Node::Constant(value));
             }
@@ -149,13 +156,15 @@ fn content(typed: &Typed) -> &Typed {
     }
 }
 
-fn field_of<'a>(typed: Option<&'a Typed>, name: &str) -> Option<&'a Typed> {
+fn typed_of<'a>(typed: Option<&'a Typed>, name: &str) -> Option<&'a Typed> {
     let Typed::Record(_, fields) = content(typed?) else { return None };
-    fields.iter().find(|(own, _)| own == name).map(|(_, typed)| content(typed))
+    let names: Vec<_> = fields.iter().map(|it| &*it.0).collect();
+    let field = field_of(name, &names, |_| false)?;
+    fields.iter().find(|(own, _)| own == field).map(|(_, typed)| content(typed))
 }
 
 /// The type and the encoding of the value in the name of a folder, for a field with this schema.
-fn partition(escaped: &str, typed: Option<&Typed>) -> (Part, Vec<u8>) {
+fn partition(escaped: &str, typed: Option<&Typed>, assumes_utc: bool) -> (Part, Vec<u8>) {
     let mut parts = escaped.split('%');
     let mut bytes = Vec::from(parts.next().unwrap_or_default());
     for part in parts {
@@ -167,11 +176,30 @@ fn partition(escaped: &str, typed: Option<&Typed>) -> (Part, Vec<u8>) {
     let (text, mut value) = (String::from_utf8_lossy(&bytes), Vec::new());
     let part = match (typed, text.parse::<i64>(), text.parse::<f64>()) {
         _ if escaped == NULL_PARTITION => Part::Null,
-        (Some(Typed::Byte | Typed::Int | Typed::Long | Typed::Unsigned), Ok(integer), _) => {
+        (Some(Typed::Time), ..) if let Some(time) = time_of(&text, assumes_utc) => {
+            put_bytes(time.as_bytes(), &mut value);
+            Part::Text
+        }
+        (
+            Some(Typed::Byte | Typed::Int | Typed::Long | Typed::Unsigned | Typed::Time),
+            Ok(integer),
+            _,
+        ) => {
             put_long(integer, &mut value);
             Part::Long
         }
-        (Some(Typed::Float | Typed::Double), _, Ok(float)) => {
+        (
+            Some(
+                Typed::Float
+                | Typed::Double
+                | Typed::Byte
+                | Typed::Int
+                | Typed::Long
+                | Typed::Unsigned,
+            ),
+            _,
+            Ok(float),
+        ) => {
             value.extend(float.to_le_bytes());
             Part::Double
         }
@@ -185,6 +213,18 @@ fn partition(escaped: &str, typed: Option<&Typed>) -> (Part, Vec<u8>) {
         }
     };
     (part, value)
+}
+
+/// A time with a zone for a date such as `2026-11-20` or `20261120`, or for a time that lacks one.
+fn time_of(text: &str, assumes_utc: bool) -> Option<String> {
+    let time = match (text.get(..4), text.get(4..6), text.get(6..)) {
+        _ if text.contains(':') => assumes_utc.then(|| format!("{text}Z"))?,
+        (Some(year), Some(month), Some(day)) if text.len() == 8 => {
+            format!("{year}-{month}-{day}T00:00:00Z")
+        }
+        _ => format!("{text}T00:00:00Z"),
+    };
+    time.parse::<EventTime>().is_ok().then_some(time)
 }
 
 /// The fields around a value: those that can be absent, the lists among them, and all.
@@ -260,11 +300,19 @@ impl Builder {
             && (is_list || is_map)
         {
             // Older programs leave out the group around an item.
-            let is_item = items.name() == "array" || items.name().ends_with("_tuple");
+            let is_named = items.name() == "array"
+                || items.name().strip_suffix("_tuple") == Some(field.name());
+            // A group whose only field is repeated is an item too, unless the type takes it for a list.
+            let is_item = |only: &Type| {
+                let is_struct = typed.is_none() || typed_of(typed, only.name()).is_some();
+                is_named || is_struct && only.get_basic_info().repetition() == Repetition::REPEATED
+            };
             return match if items.is_group() { items.get_fields() } else { &[] } {
-                [item] if !is_item => self.repeated(levels, Part::Array, |builder, levels| {
-                    builder.field(item, typed, levels)
-                }),
+                [item] if !is_item(item) => {
+                    self.repeated(levels, Part::Array, |builder, levels| {
+                        builder.field(item, typed, levels)
+                    })
+                }
                 [key, value] if is_map && is_text(key) => {
                     self.repeated(levels, Part::Map, |builder, levels| {
                         let (_, key) = builder.leaf(key, None)?;
@@ -276,7 +324,7 @@ impl Builder {
             };
         }
         let fields = field.get_fields().iter().map(|it| {
-            let (part, node) = self.field(it, field_of(typed, it.name()), levels)?;
+            let (part, node) = self.field(it, typed_of(typed, it.name()), levels)?;
             Ok((Named { name: it.name().to_owned(), part }, node))
         });
         let (fields, nodes) = fields.collect::<Result<(Vec<_>, Vec<_>), String>>()?;
@@ -346,13 +394,14 @@ fn meaning(field: &Type) -> (Part, Option<Logical>, Number) {
         (_, Converted::TIME_MICROS) => Time::OfDay(Unit::MICROS),
         (_, Converted::DATE) => Time::Date,
         (_, Converted::DECIMAL) => {
-            let scale = Some(field.get_scale().into());
+            let scale = Some(field.get_scale().max(0).into());
             return (
                 Part::Bytes,
                 Some(Logical::Decimal { scale, precision: None }),
                 Number::Digits,
             );
         }
+        (Some(LogicalType::Float16), _) => return (Part::Float, None, Number::Half),
         (Some(LogicalType::Uuid), _) => return (plain, Some(Logical::Uuid), Number::Plain),
         (_, Converted::INTERVAL) => return (plain, Some(Logical::Duration), Number::Plain),
         (_, Converted::UINT_32) => return (Part::Long, None, Number::Unsigned),

@@ -26,6 +26,8 @@ pub(crate) enum Number {
     Unsigned,
     /// As the bytes of a decimal.
     Digits,
+    /// It is a float of 16 bits.
+    Half,
 }
 
 struct Values<T: DataType>(ColumnReaderImpl<T>, Vec<T::T>);
@@ -123,10 +125,14 @@ impl Column {
         self.level += 1;
     }
 
-    /// The next value, if it has 64 bits.
+    /// The next value, if it is an integer.
     #[inline]
     pub(crate) fn long(&self) -> Option<i64> {
-        if let AnyValues::Long(it) = &self.values { it.1.get(self.value).copied() } else { None }
+        match &self.values {
+            AnyValues::Long(it) => it.1.get(self.value).copied(),
+            AnyValues::Int(it) => it.1.get(self.value).map(|int| (*int).into()),
+            _ => None,
+        }
     }
 
     /// Shows the next value to a type. Bytes count as a text.
@@ -153,7 +159,7 @@ impl Column {
         let at = self.value;
         (self.level, self.value) = (self.level + 1, at + 1);
         let integer = |integer: i64, row: &mut Vec<u8>| match number {
-            Number::Plain => put_long(integer, row),
+            Number::Plain | Number::Half => put_long(integer, row),
             Number::Unsigned => put_long((integer as u32).into(), row),
             Number::Digits => put_bytes(&integer.to_be_bytes(), row),
         };
@@ -165,6 +171,10 @@ impl Column {
             AnyValues::Float(it) => row.extend_from_slice(&it.1.get(at)?.to_le_bytes()),
             AnyValues::Double(it) => row.extend_from_slice(&it.1.get(at)?.to_le_bytes()),
             AnyValues::Bytes(it) => put_bytes(it.1.get(at)?.data(), row),
+            AnyValues::Fixed(it) if number == Number::Half => {
+                let half = half::f16::from_le_bytes(it.1.get(at)?.data().try_into().ok()?);
+                row.extend_from_slice(&half.to_f32().to_le_bytes());
+            }
             AnyValues::Fixed(it) => put_bytes(it.1.get(at)?.data(), row),
         }
         Some(())

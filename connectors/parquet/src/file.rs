@@ -231,7 +231,12 @@ impl Range {
         if let Some(leaf) = assembly.leaves.get(self.columns.len()) {
             let ranges = assembly.leaves.iter().map(|leaf| group.column(*leaf).byte_range().1);
             let bytes = guarded(|| Ok(ranges.fold(0, u64::saturating_add)))?;
-            let (meta, (start, len)) = (group.column(*leaf), group.column(*leaf).byte_range());
+            // Some builds of parquet-mr write 0 for a dictionary that is not there.
+            let meta = group.column(*leaf).clone();
+            let dictionary = meta.dictionary_page_offset().filter(|offset| *offset != 0);
+            let meta =
+                &guarded(|| meta.into_builder().set_dictionary_page_offset(dictionary).build())?;
+            let (start, len) = guarded(|| Ok(meta.byte_range()))?;
             if start.saturating_add(len) > at.len {
                 return Err(damaged("a column is outside the file"));
             } else if bytes > GROUP_BYTES_MAX {
@@ -293,6 +298,10 @@ impl Range {
             return Err(replaced());
         }
         let metadata = guarded(|| ParquetMetaDataReader::decode_metadata(&footer))?;
+        // Spark and pandas give a file without rows other types, or no columns at all.
+        if metadata.row_groups().iter().all(|group| group.num_rows() == 0) {
+            return Err(Pause::End);
+        }
         let schema = metadata.file_metadata().schema();
         let assembly = guarded(|| Ok(Assembly::new::<T>(schema, &self.path, self.assumes_utc)))?;
         let assembly = assembly.map_err(Pause::Refused)?;

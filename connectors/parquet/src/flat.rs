@@ -4,6 +4,7 @@
 
 use gear_connectors::internal::avro::Part;
 use gear_connectors::internal::avro::{Logical, Time};
+use gear_connectors::internal::note_bare_time;
 use gear_core::time::EventTime;
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer, StrDeserializer};
 use serde::de::{
@@ -128,7 +129,12 @@ impl<'de> Deserializer<'de> for Value<'_> {
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NotPlain> {
         match self.time {
             _ if self.is_null => Err(NotPlain),
-            None => self.column.visit(visitor),
+            None => {
+                if EventTime::is_read_by::<V>() {
+                    self.column.long().into_iter().for_each(note_bare_time);
+                }
+                self.column.visit(visitor)
+            }
             Some(time) if EventTime::is_read_by::<V>() => {
                 let time = self.column.long().and_then(|number| time.event_time(number).ok());
                 visitor.visit_i64(time.ok_or(NotPlain)?.0)

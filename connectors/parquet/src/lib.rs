@@ -13,6 +13,7 @@ mod flat;
 mod pages;
 mod reader;
 mod source;
+mod tables;
 #[cfg(test)]
 mod tests;
 #[doc(hidden)]

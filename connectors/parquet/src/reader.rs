@@ -4,9 +4,7 @@ use std::cell::Cell;
 use std::fmt;
 
 use gear_connectors::files::MALFORMED_BYTES_KEPT;
-use gear_connectors::internal::avro;
-use gear_connectors::internal::guarded;
-use gear_connectors::internal::versioned;
+use gear_connectors::internal::{Doubts, avro, guarded, versioned};
 use gear_core::api::Owned;
 use gear_core::api::record::Meta;
 use gear_core::api::source::{
@@ -61,6 +59,9 @@ pub struct ParquetReader<T> {
     /// The bytes of the ranges that are done.
     bytes: u64,
     is_refused: bool,
+    doubts: Doubts,
+    /// True until a record of the present range is decoded.
+    is_first: bool,
 }
 
 impl<T> fmt::Debug for ParquetReader<T> {
@@ -83,7 +84,7 @@ fn record<T: DeserializeOwned>(range: &Range, row: &[u8]) -> Result<T, String> {
 }
 
 impl<T: Owned + DeserializeOwned> ParquetReader<T> {
-    pub(crate) const fn new(assumes_utc: bool) -> Self {
+    pub(crate) fn new(assumes_utc: bool) -> Self {
         Self {
             assumes_utc,
             partitions: Vec::new(),
@@ -98,6 +99,8 @@ impl<T: Owned + DeserializeOwned> ParquetReader<T> {
             record: Cell::new(None),
             bytes: 0,
             is_refused: false,
+            doubts: Doubts::default(),
+            is_first: true,
         }
     }
 
@@ -130,7 +133,7 @@ impl<T: Owned + DeserializeOwned> ParquetReader<T> {
                 return Ok(Some(Advance::Wait(cx.now + POLL)));
             };
             self.leave();
-            (self.number, self.range) = (next, Some(self.begin(next)?));
+            (self.number, self.range, self.is_first) = (next, Some(self.begin(next)?), true);
         }
         (self.unfinished, self.must_choose) = (unfinished, false);
         Ok(None)
@@ -225,6 +228,7 @@ impl<T: Owned + DeserializeOwned> Source for ParquetReader<T> {
             return Ok(advance);
         }
         let (range, position) = self.range.as_mut().expect("a partition has been chosen");
+        self.doubts.begin();
         let decoded = match range.row::<T>(position, &mut self.row, cx.files) {
             Ok(Some(record)) => Ok(record),
             Ok(None) => record(range, &self.row).inspect(|_| range.make_all_rows()),
@@ -232,6 +236,11 @@ impl<T: Owned + DeserializeOwned> Source for ParquetReader<T> {
         };
         Ok(match decoded {
             Ok(record) => {
+                let input = || format!("`{}`", range.path.escape_debug());
+                self.doubts.end(input);
+                if std::mem::take(&mut self.is_first) {
+                    self.doubts.lacks(&range.assembly().plan.lacking::<T>(), input());
+                }
                 self.record.set(Some(record));
                 Advance::Record
             }
@@ -256,6 +265,10 @@ impl<T: Owned + DeserializeOwned> Source for ParquetReader<T> {
             partitions[self.number].position = Some(encode(position));
         }
         partitions
+    }
+
+    fn notice(&mut self) -> Option<String> {
+        self.doubts.take()
     }
 
     fn has_failed_for_good(&self) -> bool {

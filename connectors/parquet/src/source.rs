@@ -26,13 +26,14 @@ pub fn parquet_source<T: Owned + DeserializeOwned>(
     patterns: impl IntoIterator<Item = impl Into<String>>,
 ) -> ParquetSource<T> {
     let patterns = patterns.into_iter().map(Into::into).collect();
-    ParquetSource { patterns, assumes_utc: false, records: PhantomData }
+    ParquetSource { patterns, assumes_utc: false, is_plain: false, records: PhantomData }
 }
 
 /// A source for files of Parquet; made by [`parquet_source`].
 pub struct ParquetSource<T> {
     patterns: Vec<String>,
     assumes_utc: bool,
+    is_plain: bool,
     records: PhantomData<fn() -> T>,
 }
 
@@ -44,10 +45,24 @@ impl<T> ParquetSource<T> {
         self
     }
 
+    /// Reads all files also if they belong to a table of Delta, Iceberg or Hudi. That is right only
+    /// if no row was ever updated or deleted, and no file compacted.
+    #[must_use]
+    pub const fn as_plain_files(mut self) -> Self {
+        self.is_plain = true;
+        self
+    }
+
     /// The files, each once. Some programs leave empty ones.
     fn list(&self, files: &mut dyn Files) -> Result<Vec<FileInfo>, IoError> {
-        let lists = self.patterns.iter().map(|pattern| files.list(pattern));
-        let mut found = lists.collect::<Result<Vec<_>, _>>()?.concat();
+        let mut found = Vec::new();
+        for pattern in &self.patterns {
+            let own = files.list(pattern)?;
+            if !self.is_plain {
+                super::tables::refuse(pattern, &own, files)?;
+            }
+            found.extend(own);
+        }
         leave_out(&self.patterns, &mut found);
         found.sort_by(|one, other| one.path.cmp(&other.path));
         found.dedup_by(|one, other| one.path == other.path);

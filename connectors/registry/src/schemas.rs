@@ -6,8 +6,7 @@ use std::time::Instant;
 
 use gear_connectors::formats::avro::Schema;
 use gear_connectors::formats::{Error, confluent};
-use gear_connectors::internal::Outage;
-use gear_connectors::internal::Polled;
+use gear_connectors::internal::{Doubts, Outage, Polled};
 use gear_connectors::kafka::Headers;
 use gear_connectors::kit::Failure;
 use gear_core::time::{Duration, Time};
@@ -25,6 +24,7 @@ const GUID: u8 = 1;
 const MISSING_FOR: Duration = Duration::from_secs(60);
 /// A task that knows this many schemas forgets them. Most topics have had a few.
 const KNOWN_MAX: usize = 10_000;
+const UNUSED_MAX: usize = 16;
 /// How long a replay waits for a schema. The task does nothing else meanwhile.
 const REPLAY_PATIENCE: Duration = Duration::from_secs(1);
 
@@ -87,6 +87,8 @@ pub(crate) struct Schemas {
     asking: Option<(Key, Polled<Result<Found, Trouble>>)>,
     ask_at: Time,
     has_answered: bool,
+    /// The schemas that no record has been decoded with yet.
+    unused: Vec<Key>,
     outage: Outage,
     /// What the registry has said for the last replayed record, and when.
     replayed: RefCell<Option<(SchemaId, Found, Instant)>>,
@@ -105,6 +107,7 @@ impl Schemas {
             asking: None,
             ask_at: Time::ZERO,
             has_answered: false,
+            unused: Vec::new(),
             outage: Outage::default(),
             replayed: RefCell::new(None),
             notice: None,
@@ -131,6 +134,8 @@ impl Schemas {
                 self.known.clear();
             }
             let until = if found.is_ok() { Time::MAX } else { now + MISSING_FOR };
+            self.unused.truncate(UNUSED_MAX);
+            self.unused.extend(found.is_ok().then_some(key));
             self.known.insert(key, (found, until));
         }
         self.present = self.known.get(&key).map(|(found, until)| (key, found.clone(), *until));
@@ -182,6 +187,18 @@ impl Schemas {
     #[inline]
     pub(crate) fn decode<T: DeserializeOwned>(&self, framed: Framed<'_>) -> Result<T, String> {
         framed.decode(&self.present.as_ref().expect("its schema was prepared").1)
+    }
+
+    /// Call it after a value was decoded. It compares the type with each schema once.
+    #[inline]
+    pub(crate) fn doubt<T: DeserializeOwned>(&mut self, doubts: &mut Doubts) {
+        let Some((key @ (topic, id), Ok(schema), _)) = &self.present else { return };
+        let input = || format!("schema {id} of `{}`", self.topics[*topic]);
+        doubts.end(input);
+        if self.unused.contains(key) {
+            self.unused.retain(|it| it != key);
+            doubts.lacks(&schema.plan().lacking::<T>(), input());
+        }
     }
 
     /// Decodes what [`Framed::kept`] has returned. Its schema may have been missing then. The

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use gear_connectors::faults::{Faults, NoFaults};
 use gear_connectors::files::MALFORMED_BYTES_KEPT;
-use gear_connectors::formats::Error;
-use gear_connectors::internal::{SKIPPED_PER_TURN, guarded};
+use gear_connectors::formats::{Error, debezium};
+use gear_connectors::internal::{Doubts, SKIPPED_PER_TURN, guarded};
 use gear_connectors::kafka::{Headers, KafkaReader, KafkaSource, Parts, Whole};
 use gear_core::api::record::Meta;
 use gear_core::api::source::{
@@ -18,6 +18,7 @@ use gear_core::api::source::{
 use gear_core::api::{Driver, Files, Owned};
 use gear_core::effect::IoError;
 use serde::de::DeserializeOwned;
+use serde::de::value::{self, UnitDeserializer};
 
 use super::Registry;
 use super::schemas::{Framed, Schemas};
@@ -27,9 +28,9 @@ pub trait AvroValues<F: Faults> {
     /// Decodes each value as Avro, with the schema whose id it has. Call it last.
     ///
     /// The type takes fields by name, [as for any schema](gear_connectors::formats::avro::Schema),
-    /// so new versions need no restart. Messages without a value are left out. While the registry
-    /// is away, records wait. One is quarantined only if it does not decode, or if the registry
-    /// says that it has no such schema.
+    /// so new versions need no restart. A message without a value is `None` for an `Option`, and is
+    /// otherwise left out with a warning. While the registry is away, records wait. One is
+    /// quarantined only if it does not decode, or if the registry says that it has no such schema.
     #[must_use]
     fn avro<T: Owned + DeserializeOwned>(self, registry: &Registry) -> AvroSource<T, F>;
 }
@@ -70,7 +71,12 @@ impl<T: Owned + DeserializeOwned, F: Faults> SourceConnector for AvroSource<T, F
 
     fn source(&self) -> AvroReader<T, F> {
         let schemas = Schemas::new(self.registry.clone(), self.messages.topics());
-        AvroReader { messages: self.messages.source(), schemas, record: Cell::new(None) }
+        AvroReader {
+            messages: self.messages.source(),
+            schemas,
+            doubts: Doubts::default(),
+            record: Cell::new(None),
+        }
     }
 
     fn discovers(&self) -> bool {
@@ -82,6 +88,7 @@ impl<T: Owned + DeserializeOwned, F: Faults> SourceConnector for AvroSource<T, F
 pub struct AvroReader<T, F: Faults = NoFaults> {
     messages: KafkaReader<Whole, F>,
     schemas: Schemas,
+    doubts: Doubts,
     /// The current record, until the engine takes it.
     record: Cell<Option<T>>,
 }
@@ -100,8 +107,19 @@ fn framed<'a>(parts: &Parts<'a>) -> Option<Framed<'a>> {
 impl<T: DeserializeOwned, F: Faults> AvroReader<T, F> {
     #[inline]
     fn decode(&self, parts: &Parts<'_>) -> Result<T, String> {
+        if parts.value.is_none() {
+            let deleted = || T::deserialize(UnitDeserializer::<value::Error>::new());
+            return guarded(deleted)?.map_err(|error| error.to_string());
+        }
         let framed = framed(parts).ok_or_else(|| Error::NotFramed.to_string())?;
         guarded(|| self.schemas.decode(framed))?
+    }
+
+    #[cold]
+    fn leave_out_deletion(&mut self) {
+        let text = "a message without a value deletes its key, and such messages are left out; to \
+                    get them as `None`, read the topic with `.avro::<Option<..>>`";
+        self.doubts.once("deletion", || (!debezium::is_change::<T>()).then(|| text.to_owned()));
     }
 }
 
@@ -124,14 +142,22 @@ impl<T: Owned + DeserializeOwned, F: Faults> Source for AvroReader<T, F> {
                 other => return self.schemas.refusal.clone().map_or(Ok(other), Err),
             }
             let (_, parts) = self.messages.current_parts();
-            let Some(value) = parts.value else { continue };
+            self.doubts.begin();
             return Ok(match self.decode(&parts) {
                 Ok(record) => {
+                    if parts.value.is_some() {
+                        self.schemas.doubt::<T>(&mut self.doubts);
+                    }
                     self.record.set(Some(record));
                     Advance::Record
                 }
+                Err(_) if parts.value.is_none() => {
+                    self.leave_out_deletion();
+                    continue;
+                }
                 Err(reason) => {
-                    let kept = framed(&parts).map_or_else(|| value.to_vec(), Framed::kept);
+                    let kept = framed(&parts)
+                        .map_or_else(|| parts.value.unwrap_or_default().to_vec(), Framed::kept);
                     self.messages.malformed(kept, reason)
                 }
             });
@@ -181,7 +207,7 @@ impl<T: Owned + DeserializeOwned, F: Faults> Source for AvroReader<T, F> {
     }
 
     fn notice(&mut self) -> Option<String> {
-        self.schemas.notice.take().or_else(|| self.messages.notice())
+        self.schemas.notice.take().or_else(|| self.messages.notice()).or_else(|| self.doubts.take())
     }
 
     fn figures(&self) -> Vec<ConnectorFigure> {

@@ -53,19 +53,41 @@ fn serve(answers: &Answers) -> Registry {
     registry
 }
 
-struct Task {
-    reader: AvroReader<Order>,
+trait Shown {
+    fn shown(self) -> String;
+}
+
+impl Shown for Order {
+    fn shown(self) -> String {
+        self.id.to_string()
+    }
+}
+
+impl Shown for Option<Noted> {
+    fn shown(self) -> String {
+        self.map_or_else(|| "deleted".into(), |it| it.id.to_string())
+    }
+}
+
+#[derive(Clone, Debug, Deserialize, Record)]
+struct Noted {
+    id: u64,
+    note: Option<String>,
+}
+
+struct Task<T = Order> {
+    reader: AvroReader<T>,
     disk: ModelDisk,
     now: Time,
 }
 
-impl Task {
+impl<T: gear_core::api::Owned + serde::de::DeserializeOwned + Shown> Task<T> {
     fn new(registry: &Registry, records: impl IntoIterator<Item = ModelRecord>) -> Self {
         let (cluster, mut disk) = (ModelCluster::new(), ModelDisk::new(0));
         cluster.create("orders", 1);
         records.into_iter().for_each(|record| _ = cluster.append("orders", 0, record));
         disk.offer_kafka(ModelConsumers::new(cluster, 0));
-        let source = kafka::source("model", ["orders"]).until_end().avro::<Order>(registry);
+        let source = kafka::source("model", ["orders"]).until_end().avro::<T>(registry);
         let names = source.partitions(&mut disk).unwrap();
         let partitions: Vec<_> = names.iter().map(|name| Partition::new(name)).collect();
         let mut reader = source.source();
@@ -80,7 +102,7 @@ impl Task {
         while began.elapsed() < Duration::from_secs(60) {
             let mut cx = SourceContext { now: self.now, wall: WallTime(0), files: &mut self.disk };
             match self.reader.advance(&mut cx) {
-                Ok(Advance::Record) => found.push(self.reader.current().1.id.to_string()),
+                Ok(Advance::Record) => found.push(self.reader.current().1.shown()),
                 Ok(Advance::Malformed { reason, .. }) => found.push(reason),
                 Ok(Advance::End) => return found,
                 Ok(Advance::Wait(until)) => self.now = self.now.max(until),
@@ -122,8 +144,10 @@ fn each_record_is_read_with_its_own_schema_and_only_bad_ones_are_put_aside() {
     let tombstone = ModelRecord { value: None, ..value(b"") };
     let good = [value(b"\0\0\0\0\x01\x02"), value(b"\0\0\0\0\x02x\x04"), tombstone, headed];
     let bad = [&b"\0\0\0\0\x09\x02"[..], b"\0\0\0\0\x03\0", b"{}", b"\0\0\0\0\x01\x01"].map(value);
-    let mut task = Task::new(&serve(&answers), good.into_iter().chain(bad));
-    let found = task.read();
+    let mut task = Task::<Order>::new(&serve(&answers), good.into_iter().chain(bad));
+    let mut found = task.read();
+    assert!(found.pop().is_some_and(|it| it.contains("`.avro::<Option<..>>`")));
+    found.extend(task.read());
     assert_eq!(found[..3], ["1", "2", "3"]);
     let reasons = ["schema 9, but", "PROTOBUF", "Confluent's header", "(id)"];
     assert!(
@@ -139,6 +163,18 @@ fn each_record_is_read_with_its_own_schema_and_only_bad_ones_are_put_aside() {
 }
 
 #[test]
+fn an_option_gets_a_deletion_and_a_field_that_a_schema_lacks_is_told_once() {
+    let row = || value(b"\0\0\0\0\x01\x02");
+    let records = [row(), ModelRecord { value: None, ..row() }, row()];
+    let registry = connect("http://localhost").with_schema(1, FIRST);
+    let mut task = Task::<Option<Noted>>::new(&registry, records);
+    assert!(
+        task.read()[1].starts_with("schema 1 of `orders` has no column for the optional field")
+    );
+    assert_eq!(task.read(), ["deleted", "1"]);
+}
+
+#[test]
 fn records_wait_for_a_registry_that_is_away_and_are_in_no_position_meanwhile() {
     let answers = Answers::new(Mutex::new(BTreeMap::from([
         ("/schemas/ids/1?subject=orders-value", (200, json!({"schema": FIRST}))),
@@ -146,7 +182,7 @@ fn records_wait_for_a_registry_that_is_away_and_are_in_no_position_meanwhile() {
     ])));
     let records =
         [b"\0\0\0\0\x01\x02", b"\0\0\0\0\x02\x04", b"\0\0\0\0\x01\x06"].map(|it| value(it));
-    let mut task = Task::new(&serve(&answers), records);
+    let mut task = Task::<Order>::new(&serve(&answers), records);
     let found = task.read();
     assert!(found.len() == 2 && found[1].contains("503") && found[1].ends_with("records wait"));
     assert_eq!(task.reader.positions().iter().find_map(kafka::read_up_to).map(|it| it.1), Some(1));
@@ -170,8 +206,11 @@ fn values_that_a_rule_encrypts_are_neither_read_nor_written() {
         ("/schemas/ids/2?subject=orders-value", with(&check)),
         ("/subjects/orders-value/versions/latest", with(&rule)),
     ]))));
-    let found =
-        Task::new(&registry, [b"\0\0\0\0\x01\x02", b"\0\0\0\0\x02\x04"].map(|it| value(it))).read();
+    let found = Task::<Order>::new(
+        &registry,
+        [b"\0\0\0\0\x01\x02", b"\0\0\0\0\x02\x04"].map(|it| value(it)),
+    )
+    .read();
     assert!(found[0].contains("ENCRYPT") && found[1] == "2", "{found:?}");
     let latest = async { registry.latest("orders-value").await.map_err(|it| it.failure(false)) };
     let latest = gear_connectors::internal::call(Duration::from_secs(60), latest).unwrap();
@@ -187,7 +226,7 @@ fn a_wrong_password_stops_the_job_and_is_not_shown() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "sesame\n").unwrap();
     let registry = serve(&answers).password_file("gear", file.path());
-    let found = Task::new(&registry, [value(b"\0\0\0\0\x01\x02")]).read().concat();
+    let found = Task::<Order>::new(&registry, [value(b"\0\0\0\0\x01\x02")]).read().concat();
     assert!(found.starts_with("stop:") && found.contains("password_file"), "{found}");
     assert!(!found.contains("sesame"));
 }
@@ -270,4 +309,26 @@ fn an_envelope_of_debezium_has_its_times_in_their_own_units() {
         change,
         Ok(Change::Update { old: None, new: Row { at: EventTime::from_millis(7) } })
     );
+}
+
+#[test]
+fn an_envelope_in_avro_has_decimals_without_a_scale_and_no_placeholders() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    struct Row {
+        rate: String,
+        photo: Vec<u8>,
+    }
+    let schema = Schema::parse(
+        r#"{"type": "record", "name": "Envelope", "fields": [{"name": "op", "type": "string"},
+        {"name": "after", "type": {"type": "record", "name": "Value", "fields": [
+            {"name": "RATE", "type": {"type": "record", "name": "VariableScaleDecimal", "fields": [
+                {"name": "scale", "type": "int"}, {"name": "value", "type": "bytes"}]}},
+            {"name": "PHOTO", "type": "bytes"}]}}]}"#,
+    );
+    let (schema, begin) = (schema.unwrap(), &b"\x02c\x04\x04\x04\xce"[..]);
+    let row = Row { rate: "12.30".into(), photo: vec![b'_'] };
+    assert_eq!(schema.decode(&[begin, b"\x02_"].concat()), Ok(Change::Insert(row)));
+    let unchanged = [begin, b"\x38__debezium_unavailable_value"].concat();
+    let said = schema.decode::<Change<Row>>(&unchanged).unwrap_err().to_string();
+    assert!(said.contains("placeholder"), "{said}");
 }

@@ -41,15 +41,16 @@ pub mod confluent;
 #[cfg(feature = "csv")]
 pub mod csv;
 pub mod debezium;
+pub(crate) mod doubts;
 #[cfg(feature = "json")]
 pub mod json;
-#[cfg(any(feature = "csv", feature = "json"))]
+#[doc(hidden)]
+pub(crate) mod logical;
 pub(crate) mod names;
 #[cfg(feature = "protobuf")]
 pub mod protobuf;
 #[doc(hidden)]
 pub mod refusal;
-#[cfg(any(feature = "csv", feature = "json"))]
 pub(crate) mod shape;
 #[cfg(test)]
 #[cfg(any(feature = "csv", feature = "json"))]

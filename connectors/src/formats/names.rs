@@ -2,10 +2,13 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 
-use serde::de::value::{MapAccessDeserializer, StrDeserializer};
-use serde::de::{DeserializeOwned, DeserializeSeed, MapAccess};
+use serde::de::value::StrDeserializer;
+use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
-use super::shape::{Shape, Stop};
+use super::shape::Stop;
+
+/// How many options and lists may be around the structs on a path.
+const WRAPPERS_MAX: u8 = 32;
 
 /// What may differ between the name of a column and that of a field, beside case and blanks.
 pub(crate) const MARKS: &str = "_-";
@@ -41,19 +44,20 @@ pub(crate) fn field_with_marks<'f>(
     fields.iter().find(|field| **field == column).or_else(alike).copied()
 }
 
+/// The names of the fields of a struct that is at a path in the type; none if there is no struct.
+pub(crate) fn fields_at<T: DeserializeOwned>(path: &[&str]) -> &'static [&'static str] {
+    Probe::of::<T>(path, "", &RandomState::new()).fields
+}
+
 /// The fields of a struct none of whose names passes `is_found`. Each is named once, although it
-/// may have aliases.
+/// may have aliases. The struct is at `path` in the type.
 pub fn fields_without_column<T: DeserializeOwned>(
+    path: &[&str],
     is_found: &dyn Fn(&str) -> bool,
 ) -> Vec<&'static str> {
     let hasher = RandomState::new();
-    let identify = |name: &&'static str| {
-        let mut probe = KeyProbe { name, hasher: &hasher, field: 0 };
-        // This always ends with an error, because the map has no value.
-        let _ = T::deserialize(MapAccessDeserializer::new(&mut probe));
-        (probe.field, *name)
-    };
-    let names: Vec<_> = Shape::of::<T>().fields().iter().map(identify).collect();
+    let identify = |name: &&'static str| (Probe::of::<T>(path, name, &hasher).field, *name);
+    let names: Vec<_> = fields_at::<T>(path).iter().map(identify).collect();
     // Serde lists the names of a field side by side.
     let fields = names.chunk_by(|one, other| one.0 == other.0);
     fields.filter(|names| !names.iter().any(|it| is_found(it.1))).map(|names| names[0].1).collect()
@@ -82,29 +86,97 @@ pub fn dropped_columns(columns: &[String], table: impl std::fmt::Display) -> Opt
     })
 }
 
-/// Finds the field that a name belongs to. Serde derives an enum with a variant for each field, and
-/// makes one of each key.
-struct KeyProbe<'a> {
+/// Goes to a struct in a type, and finds the field that a name belongs to. Serde derives an enum
+/// with a variant for each field, and makes one of each key.
+struct Probe<'a> {
+    path: &'a [&'a str],
     name: &'a str,
     hasher: &'a RandomState,
+    wrappers: u8,
+    fields: &'static [&'static str],
     /// The hash of the variant.
     field: u64,
 }
 
-impl<'de> MapAccess<'de> for KeyProbe<'_> {
+impl<'a> Probe<'a> {
+    fn of<T: DeserializeOwned>(
+        path: &'a [&'a str],
+        name: &'a str,
+        hasher: &'a RandomState,
+    ) -> Self {
+        let mut probe = Self { path, name, hasher, wrappers: 0, fields: &[], field: 0 };
+        // This always ends with an error, because there is no value.
+        let _ = T::deserialize(&mut probe);
+        probe
+    }
+
+    fn enter(&mut self) -> Result<&mut Self, Stop> {
+        self.wrappers = self.wrappers.saturating_add(1);
+        if self.wrappers < WRAPPERS_MAX { Ok(self) } else { Err(Stop) }
+    }
+}
+
+impl<'de> Deserializer<'de> for &mut Probe<'_> {
+    type Error = Stop;
+
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
+        Err(Stop)
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        visitor.visit_some(self.enter()?)
+    }
+
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        visitor.visit_seq(self)
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Stop> {
+        if self.path.is_empty() {
+            self.fields = fields;
+        }
+        visitor.visit_map(self)
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit
+        unit_struct newtype_struct tuple tuple_struct map enum identifier ignored_any
+    }
+}
+
+impl<'de> SeqAccess<'de> for Probe<'_> {
+    type Error = Stop;
+
+    fn next_element_seed<V: DeserializeSeed<'de>>(
+        &mut self,
+        seed: V,
+    ) -> Result<Option<V::Value>, Stop> {
+        seed.deserialize(self.enter()?).map(Some)
+    }
+}
+
+impl<'de> MapAccess<'de> for Probe<'_> {
     type Error = Stop;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(
         &mut self,
         seed: K,
     ) -> Result<Option<K::Value>, Stop> {
+        if let Some(step) = self.path.split_off_first() {
+            return seed.deserialize(StrDeserializer::new(step)).map(Some);
+        }
         let key = seed.deserialize(StrDeserializer::new(self.name))?;
         self.field = self.hasher.hash_one(std::mem::discriminant(&key));
         Err(Stop)
     }
 
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, _: V) -> Result<V::Value, Stop> {
-        Err(Stop)
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Stop> {
+        seed.deserialize(self)
     }
 }
 
@@ -132,7 +204,7 @@ mod tests {
             amount: u8,
             note: Option<serde_json::Value>,
         }
-        let missed = |all: &[&str]| fields_without_column::<Visit>(&|it| all.contains(&it));
+        let missed = |all: &[&str]| fields_without_column::<Visit>(&[], &|it| all.contains(&it));
         assert_eq!(missed(&["id", "cents"]), ["note"]);
         assert_eq!(missed(&["id", "note"]), ["amount"]);
     }

@@ -10,9 +10,9 @@ pub use crate::files::source::typed::{SKIPPED_PER_TURN, guarded};
 pub use crate::files::text::utf8::short_text;
 #[cfg(any(feature = "avro", feature = "csv", feature = "json", feature = "protobuf"))]
 pub use crate::formats::bounds::reason;
-#[cfg(any(feature = "csv", feature = "json"))]
+pub use crate::formats::doubts::{Doubts, note_bare_time};
+pub use crate::formats::logical::{Time, Unit, whole};
 pub use crate::formats::names::{always_empty, dropped_columns, field_of, fields_without_column};
-#[cfg(any(feature = "csv", feature = "json"))]
 pub use crate::formats::shape::Shape;
 pub use crate::fs::{ONCE, io_error};
 pub use crate::kit::failure::{Outage, call};
@@ -24,11 +24,12 @@ pub use crate::runtime::Polled;
 pub mod avro {
     #[cfg(feature = "rows")]
     pub use crate::formats::avro::encode::{encode, put_bytes, put_long, take_bytes, take_long};
-    pub use crate::formats::avro::logical::{Logical, Time, Unit};
+    pub use crate::formats::avro::logical::Logical;
     pub use crate::formats::avro::plan::{Member, Named, Part, Plan};
     #[cfg(feature = "rows")]
     pub use crate::formats::avro::typed::Typed;
     pub use crate::formats::avro::value::decode;
+    pub use crate::formats::logical::{Time, Unit};
 }
 
 #[cfg(feature = "cloud")]

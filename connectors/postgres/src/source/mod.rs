@@ -152,7 +152,7 @@ impl<Out: Owned> Changes<Out> {
             name,
             decode,
             lacking: Typed::lacking::<T>,
-            without_column: fields_without_column::<T>,
+            without_column: |is_found| fields_without_column::<T>(&[], is_found),
             shape: Shape::of::<T>(),
             warned: Mutex::default(),
         });

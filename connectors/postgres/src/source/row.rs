@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
-use gear_connectors::internal::{Shape, reason};
+use gear_connectors::internal::{Shape, reason, whole};
 use gear_core::time::EventTime;
 use serde::de::value::{Error, SeqDeserializer, StrDeserializer};
 use serde::de::{self, DeserializeOwned, Deserializer, Error as _, IntoDeserializer, Visitor};
@@ -12,6 +12,7 @@ use super::columns::{self, Sent};
 
 /// The ids of the types `json` and `jsonb`.
 const JSON: [u32; 2] = [114, 3_802];
+const REAL: u32 = 700;
 /// PostgreSQL's limit for the dimensions of an array.
 const DIMENSIONS_MAX: usize = 6;
 
@@ -92,8 +93,17 @@ impl<'a> Value<'a> {
     #[inline]
     fn integer<T: std::str::FromStr>(self) -> Result<T, Error> {
         let text = self.text()?;
-        let whole = || text.split_once('.').filter(|it| it.1.bytes().all(|digit| digit == b'0'));
-        let number = text.parse().ok().or_else(|| whole()?.0.parse().ok());
+        let plain = || text.split_once('.').filter(|it| it.1.bytes().all(|digit| digit == b'0'));
+        // A large float has an exponent.
+        let float = || {
+            let bits =
+                if self.type_oid == REAL { f32::MANTISSA_DIGITS } else { f64::MANTISSA_DIGITS };
+            whole(text.parse().ok().filter(|_| text.contains("e+"))?, bits)?
+                .to_string()
+                .parse()
+                .ok()
+        };
+        let number = text.parse().ok().or_else(|| plain()?.0.parse().ok()).or_else(float);
         number.ok_or_else(|| self.not(format_args!("an `{}`", std::any::type_name::<T>())))
     }
 

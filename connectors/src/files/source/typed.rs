@@ -22,6 +22,7 @@ use crate::files::MALFORMED_BYTES_KEPT;
 use crate::files::text::error::ReadError;
 use crate::files::text::kind::Encoding;
 use crate::files::text::layout::{Layout, Rest};
+use crate::formats::doubts::Doubts;
 
 /// How many empty lines are skipped before other tasks have their turn.
 pub const SKIPPED_PER_TURN: usize = 10_000;
@@ -167,7 +168,13 @@ impl<T: Owned + DeserializeOwned, F: RecordFormat> SourceConnector for RecordsSo
         let (kept_max, patterns) =
             (MALFORMED_BYTES_KEPT.min(options.line_bytes_max), &self.files.patterns);
         let lines = FilesReader::new(patterns, options);
-        RecordsReader { lines, kept_max, format: self.format.clone(), record: Cell::new(None) }
+        RecordsReader {
+            lines,
+            kept_max,
+            format: self.format.clone(),
+            doubts: Doubts::default(),
+            record: Cell::new(None),
+        }
     }
 
     fn is_typed(&self) -> bool {
@@ -181,6 +188,7 @@ pub struct RecordsReader<T, F> {
     /// The quarantine has the whole line if it is shorter than this.
     kept_max: usize,
     format: F,
+    doubts: Doubts,
     /// The current record, until the engine takes it.
     record: Cell<Option<T>>,
 }
@@ -260,8 +268,10 @@ impl<T: Owned + DeserializeOwned, F: RecordFormat> Source for RecordsReader<T, F
                 Advance::Record => {}
                 other => return Ok(other),
             }
+            self.doubts.begin();
             match decode(&self.lines, &mut self.format) {
                 Ok(record) => {
+                    self.doubts.end(|| format!("`{}`", self.lines.cursor().path));
                     self.record.set(Some(record));
                     return Ok(Advance::Record);
                 }
@@ -325,6 +335,6 @@ impl<T: Owned + DeserializeOwned, F: RecordFormat> Source for RecordsReader<T, F
     }
 
     fn notice(&mut self) -> Option<String> {
-        self.lines.notice()
+        self.lines.notice().or_else(|| self.doubts.take())
     }
 }

@@ -6,15 +6,7 @@ use apache_avro::Schema;
 use serde_json::{Value, json};
 
 use super::reason;
-
-/// Debezium names the units of its times only in the attribute `connect.name`. It counts a
-/// timestamp without a zone as if it were in UTC.
-const OF_DEBEZIUM: [(&str, &str); 4] = [
-    ("io.debezium.time.Date", "date"),
-    ("io.debezium.time.Timestamp", "timestamp-millis"),
-    ("io.debezium.time.MicroTimestamp", "timestamp-micros"),
-    ("io.debezium.time.NanoTimestamp", "timestamp-nanos"),
-];
+use crate::formats::debezium::schema::TIMES;
 
 /// Parses a schema. The result is a record whose fields have the types of `referenced`, each after
 /// those that it needs, and then the type of the schema. That way each name is defined before it is
@@ -66,8 +58,9 @@ impl Document {
             Value::Array(union) => union.iter_mut().for_each(|it| self.scan(it, namespace)),
             Value::Object(object) => {
                 object.remove("default");
+                // Debezium names the units of its times only in this attribute.
                 let meant = object.get("connect.name").and_then(Value::as_str);
-                if let Some((_, logical)) = OF_DEBEZIUM.iter().find(|it| Some(it.0) == meant) {
+                if let Some((_, logical, _)) = TIMES.iter().find(|it| Some(it.0) == meant) {
                     object.entry("logicalType").or_insert_with(|| json!(logical));
                 }
                 let text = |key: &str| object.get(key).and_then(Value::as_str);

@@ -199,7 +199,11 @@ impl<'a> Slot<'a> {
 
     #[inline]
     fn time(self, time: EventTime) -> Done {
+        const YEARS: std::ops::Range<i64> = -62_135_596_800..253_402_300_800;
         let plan = self.plan;
+        if plan.has_years_of_sql && !YEARS.contains(&time.as_seconds()) {
+            return misfit("is infinite or outside the years 1 to 9999; write `None` instead");
+        }
         let it = self.choose(|it, _| plan.logical(it.part).is_some_and(Logical::is_time))?;
         match (it.logical, it.part) {
             (Some(Logical::Time(unit)), _) => it.integer(unit.count(time).or_else(misfit)?.into()),

@@ -1,19 +1,34 @@
 //! A schema, prepared for decoding: its types are in a list, and all references by name are
 //! resolved.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
+use std::sync::OnceLock;
 
 use apache_avro::Schema;
 use apache_avro::schema::{InnerDecimalSchema, Name, UuidSchema};
+use serde::de::DeserializeOwned;
 
 use super::logical::Logical;
 use super::reason;
+use crate::formats::names::{field_of, fields_at, fields_without_column};
+
+/// How deep in a type fields without a column are looked for.
+const LACKING_DEPTH_MAX: usize = 4;
+
+type Fields = &'static [&'static str];
+/// The fields of a struct, and what [`Plan::keys`] returns for them.
+type Keys = (Fields, Vec<Option<&'static str>>);
 
 /// The types of a schema.
 #[derive(Debug, Default)]
 pub struct Plan {
     parts: Vec<(Part, Option<Logical>)>,
     whole: usize,
+    /// For each record: the keys for the first struct that has read it.
+    keys: OnceLock<Box<[OnceLock<Keys>]>>,
+    /// True if only times of the years 1 to 9999 may be written.
+    pub has_years_of_sql: bool,
 }
 
 /// A type. It refers to the types in it by their index in the list.
@@ -68,7 +83,7 @@ impl Plan {
             _ => None,
         };
         let whole = last.ok_or("has no type")?;
-        Ok(Self { parts: builder.parts, whole })
+        Ok(Self { parts: builder.parts, whole, ..Self::default() })
     }
 
     /// Adds a type, and returns its index. The last one is the type of the whole value.
@@ -100,6 +115,57 @@ impl Plan {
     pub const fn whole(&self) -> usize {
         self.whole
     }
+
+    /// The field of a struct that takes each field of a record. Empty if all names are the same.
+    #[inline]
+    pub(super) fn keys(
+        &self,
+        part: usize,
+        all: &[Named],
+        fields: Fields,
+    ) -> Cow<'_, [Option<&'static str>]> {
+        let find = || {
+            let keys: Vec<_> = all.iter().map(|it| field_for(it, all, fields)).collect();
+            let differs =
+                all.iter().zip(&keys).any(|(it, key)| key.is_some_and(|key| key != it.name));
+            if differs { keys } else { Vec::new() }
+        };
+        let known = self.keys.get_or_init(|| self.parts.iter().map(|_| OnceLock::new()).collect());
+        match known.get(part).map(|it| it.get_or_init(|| (fields, find()))) {
+            Some((first, keys)) if std::ptr::eq(*first, fields) || *first == fields => keys.into(),
+            _ => find().into(),
+        }
+    }
+
+    /// The paths of the fields of a type for which the schema has nothing.
+    #[cold]
+    pub fn lacking<T: DeserializeOwned>(&self) -> Vec<String> {
+        let (mut lacking, mut open) = (Vec::new(), vec![(self.whole, Vec::new())]);
+        while let Some((part, path)) = open.pop() {
+            match self.part(part) {
+                Part::Array(items) => open.push((*items, path)),
+                Part::Union(members) if members.len() <= 2 => {
+                    open.extend(members.iter().map(|it| (it.part, path.clone())));
+                }
+                Part::Record(all) if path.len() < LACKING_DEPTH_MAX => {
+                    let fields = fields_at::<T>(&path);
+                    let taken = |it: &Named| Some((field_for(it, all, fields)?, it.part));
+                    let taken: Vec<_> = all.iter().filter_map(taken).collect();
+                    let is_found = |name: &str| taken.iter().any(|it| it.0 == name);
+                    let below = |name| [&path[..], &[name]].concat();
+                    let missed = fields_without_column::<T>(&path, &is_found);
+                    lacking.extend(missed.into_iter().map(|name| below(name).join(".")));
+                    open.extend(taken.iter().map(|(name, part)| (*part, below(name))));
+                }
+                _ => {}
+            }
+        }
+        lacking
+    }
+}
+
+fn field_for(column: &Named, all: &[Named], fields: Fields) -> Option<&'static str> {
+    field_of(&column.name, fields, |name| all.iter().any(|it| it.name == name))
 }
 
 fn undefined(name: &Name) -> String {

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use gear_core::time::EventTime;
 use serde::de::value::{BorrowedStrDeserializer, CowStrDeserializer, SeqDeserializer};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde::forward_to_deserialize_any;
@@ -12,6 +13,7 @@ use serde::forward_to_deserialize_any;
 use super::numbers::{self, Marks, Numbers, advice_for_null};
 use super::row::Row;
 use super::{Style, texts};
+use crate::formats::doubts::note_bare_time;
 use crate::formats::reason;
 use crate::formats::shape::Stop;
 use crate::scan::any_of;
@@ -230,6 +232,9 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
             Numbers::Unknown { is_point_likely: false } => self.plain(text, false)?.0,
             numbers => numbers.plain(text).unwrap_or(Cow::Borrowed("")),
         };
+        if EventTime::is_read_by::<V>() {
+            plain.parse().into_iter().for_each(note_bare_time);
+        }
         if let Ok(value) = text.parse() {
             visitor.visit_bool(value)
         } else if let Ok(number) = plain.parse() {

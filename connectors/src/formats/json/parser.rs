@@ -7,6 +7,7 @@
 use std::ops::Range;
 use std::sync::LazyLock;
 
+use gear_core::time::EventTime;
 use serde::de::value::{BorrowedStrDeserializer, MapAccessDeserializer, StrDeserializer};
 use serde::de::{
     Deserialize, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor,
@@ -16,6 +17,7 @@ use serde_json::Error;
 
 use super::PRIVATE;
 use super::tokens::{Number, Text, Tokens};
+use crate::formats::doubts::note_bare_time;
 
 /// Deeper values are left to serde_json, which has the limit that counts.
 const DEPTH_MAX: u8 = 64;
@@ -144,6 +146,10 @@ fn visit_integer<'de, V: Visitor<'de>>(
     number: &Number<'_>,
     visitor: V,
 ) -> Option<Result<V::Value, Error>> {
+    if EventTime::is_read_by::<V>() {
+        let whole = number.whole?.cast_signed();
+        note_bare_time(if number.text.starts_with('-') { whole.wrapping_neg() } else { whole });
+    }
     if !number.text.starts_with('-') {
         return Some(visitor.visit_u64(number.whole?));
     }
@@ -193,7 +199,12 @@ impl<'de> Deserializer<'de> for &mut Parser<'de> {
         deserialize_str() deserialize_string() deserialize_char() deserialize_identifier()
         => |parser, visitor| parser.read(|parser| {
             Some(match parser.tokens.string(&mut parser.buffer)? {
-                Text::Borrowed(text) => visitor.visit_borrowed_str(text),
+                Text::Borrowed(text) => {
+                    if EventTime::is_read_by::<V>() && text.as_bytes().get(4) != Some(&b'-') {
+                        text.parse().into_iter().for_each(note_bare_time);
+                    }
+                    visitor.visit_borrowed_str(text)
+                }
                 Text::Unescaped(text) => visitor.visit_str(text),
             })
         })

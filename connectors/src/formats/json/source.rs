@@ -1,7 +1,10 @@
 //! Files of JSON as a source of typed records.
 
+use std::collections::BTreeMap;
+
 use gear_core::api::Owned;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 
 use super::parser::Parser;
 use super::{Error, bounded, refused};
@@ -9,7 +12,11 @@ use crate::files::source::typed::{NoRecord, RecordFormat, RecordsSource, guarded
 use crate::files::text::layout::{Layout, Rest};
 use crate::files::text::lines::is_end_mark;
 use crate::files::text::records::{Framing, framing_of_json};
+use crate::formats::names::field_of;
 use crate::formats::shape::Shape;
+
+/// How many values of a file show whether its keys are written as the fields are.
+const SAMPLES: usize = 100;
 
 /// The format of [`source`].
 #[derive(Clone, Copy, Debug)]
@@ -78,10 +85,15 @@ impl RecordFormat for Json {
             None if rest != Rest::Unwritten => Some(Framing::Lines),
             framing => framing,
         };
+        let values = text.trim_ascii_start();
+        let values =
+            serde_json::Deserializer::from_slice(values.strip_prefix(b"[").unwrap_or(values));
+        let mut samples = values.into_iter::<&RawValue>().take(SAMPLES).map_while(Result::ok);
+        let has_other_keys = samples.any(|it| with_own_keys::<T>(it.get()).is_some());
         Ok(framing.map(|framing| Layout {
             framing,
             header: None,
-            plan: Box::new(()),
+            plan: Box::new(has_other_keys),
             is_guess: false,
             notice: None,
             doubt: None,
@@ -89,16 +101,38 @@ impl RecordFormat for Json {
     }
 
     #[inline]
-    fn decode<T: DeserializeOwned>(&mut self, text: &str, _: &Layout) -> Result<T, NoRecord> {
-        value(text).map_err(|reason| {
+    fn decode<T: DeserializeOwned>(&mut self, text: &str, layout: &Layout) -> Result<T, NoRecord> {
+        let plan: &dyn std::any::Any = &*layout.plan;
+        let found = match plan.downcast_ref() {
+            Some(true) => by_any_keys(text),
+            _ => value(text).or_else(|_| by_any_keys(text)),
+        };
+        found.map_err(|reason| {
             let is_blank = text.trim().is_empty() || is_end_mark(text.as_bytes());
             if is_blank { NoRecord::Blank } else { NoRecord::Malformed(reason) }
         })
     }
 
     fn decode_kept<T: DeserializeOwned>(&self, text: &str) -> Result<T, String> {
-        value(text)
+        by_any_keys(text)
     }
+}
+
+/// The same object with the names of the fields for keys that are only alike, if it has such keys.
+fn with_own_keys<T: DeserializeOwned>(text: &str) -> Option<String> {
+    let fields = Some(Shape::of::<T>().fields()).filter(|fields| !fields.is_empty())?;
+    let entries: BTreeMap<String, &RawValue> = serde_json::from_str(text).ok()?;
+    let field = |key: &str| field_of(key, fields, |it| entries.contains_key(it));
+    entries.keys().find(|key| field(key).is_some_and(|field| field != *key))?;
+    let own = entries.iter().map(|(key, value)| (field(key).unwrap_or(key), value));
+    serde_json::to_string(&own.collect::<BTreeMap<_, _>>()).ok()
+}
+
+/// A key whose value does not fit the field, such as `_id` for `id`, is not the field's.
+#[cold]
+fn by_any_keys<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    let Some(own) = with_own_keys::<T>(text) else { return value(text) };
+    value(&own).or_else(|reason| value(text).map_err(|_| reason))
 }
 
 #[inline]

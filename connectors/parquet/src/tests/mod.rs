@@ -1,5 +1,7 @@
 //! Round trips, files of other programs (see `samples/make`), and damaged files.
 
+mod rules;
+
 use std::collections::BTreeMap;
 
 use gear_connectors::internal::SplitMix;
@@ -270,10 +272,10 @@ fn a_type_without_a_schema_is_told_by_its_field() {
 }
 
 const SAMPLES: [&[u8]; 4] = [
-    include_bytes!("samples/pyarrow.parquet"),
-    include_bytes!("samples/delta.parquet"),
-    include_bytes!("samples/spark.parquet"),
-    include_bytes!("samples/duckdb.parquet"),
+    include_bytes!("../samples/pyarrow.parquet"),
+    include_bytes!("../samples/delta.parquet"),
+    include_bytes!("../samples/spark.parquet"),
+    include_bytes!("../samples/duckdb.parquet"),
 ];
 
 #[derive(Clone, Debug, PartialEq, Deserialize, Record)]
@@ -357,5 +359,84 @@ fn a_file_that_is_cut_off_or_lies_is_refused_by_name() {
             let found = read::<Sample>(&file, usize::MAX);
             assert!(found.as_ref().map_or_else(|it| it.contains("a.parquet"), |it| it.len() <= 40));
         }
+    }
+}
+
+#[test]
+fn narrow_floats_empty_files_and_dates_in_folders_are_read() {
+    #[derive(Clone, Debug, PartialEq, Deserialize, Record)]
+    struct Row {
+        half: f64,
+        day: EventTime,
+    }
+    let mut disk = ModelDisk::new(0);
+    for folder in ["day=2026-11-20", "DAY=20261120", "day=2026-11-20 00%3A00%3A00"] {
+        disk.put(&format!("in/{folder}/a"), &include_bytes!("../samples/half.parquet")[..]);
+    }
+    disk.put("in/empty", file::<u8>(&[], None));
+    let row = Row { half: -1.5, day: "2026-11-20T00:00:00Z".parse().unwrap() };
+    assert_eq!(read_from(&parquet_source(["in"]).assume_utc(), &mut disk, 9), Ok(vec![row; 3]));
+}
+
+#[test]
+fn a_flipped_bit_in_a_page_with_a_checksum_is_noticed() {
+    let mut file = include_bytes!("../samples/half.parquet").to_vec();
+    let value = file.windows(2).position(|it| it == half::f16::from_f32(-1.5).to_le_bytes());
+    assert_eq!(read::<f32>(&file, 9), Ok(vec![-1.5]));
+    file[value.unwrap()] ^= 1;
+    assert!(read::<f32>(&file, 9).unwrap_err().contains("damaged"));
+}
+
+#[test]
+fn the_folder_of_a_table_is_not_read_as_plain_files() {
+    for (log, data, pattern) in [
+        ("t/_delta_log/0.json", "t/day=1/a", "t"),
+        ("t/_delta_log/0.json", "t/day=1/a", "t/day=1/*"),
+        ("t/metadata/1-a.metadata.json", "t/data/day=1/a", "t/data"),
+        ("t/.hoodie/hoodie.properties", "t/2026/11/a", "t/"),
+    ] {
+        let mut disk = ModelDisk::new(0);
+        disk.put(log, &b"{}"[..]);
+        disk.put(data, file(&[7_u8], None));
+        let source = || parquet_source::<u8>([pattern]);
+        let said = read_from(&source(), &mut disk, 9).unwrap_err();
+        assert!(said.contains("it is a table of"), "{said}");
+        for source in [source().as_plain_files(), parquet_source([data])] {
+            assert_eq!(read_from(&source, &mut disk, 9), Ok(vec![7]));
+        }
+    }
+}
+
+#[test]
+fn an_offset_of_zero_means_that_a_column_has_no_dictionary() {
+    use ::parquet::file::metadata::{ParquetMetaDataReader, ParquetMetaDataWriter};
+
+    let mut file = include_bytes!("../samples/half.parquet").to_vec();
+    let footer = ParquetMetaDataReader::new().parse_and_finish(&bytes::Bytes::from(file.clone()));
+    let mut footer = footer.unwrap().into_builder();
+    let mut group = footer.take_row_groups().remove(0);
+    let column = group.column(0).clone().into_builder().set_dictionary_page_offset(Some(0));
+    group.columns_mut()[0] = column.build().unwrap();
+    ParquetMetaDataWriter::new(&mut file, &footer.add_row_group(group).build()).finish().unwrap();
+    assert_eq!(read::<f32>(&file, 9), Ok(vec![-1.5]));
+}
+
+#[test]
+fn a_group_in_an_old_list_is_its_item_by_the_rules_of_the_format() {
+    use gear_connectors::internal::avro::Part;
+
+    for (group, field, item) in [
+        ("list", "required int32 n", "int"),
+        ("other_tuple", "required int32 n", "int"),
+        ("a_tuple", "required int32 n", "record"),
+        ("list", "repeated int32 n", "record"),
+    ] {
+        let list = format!("required group a (LIST) {{ repeated group {group} {{ {field}; }} }}");
+        let schema =
+            ::parquet::schema::parser::parse_message_type(&format!("message m {{{list}}}"));
+        let made = assembly::Assembly::new::<serde_json::Value>(&schema.unwrap(), "", false);
+        let plan = made.unwrap().plan;
+        let Part::Array(items) = plan.part(plan.whole()) else { panic!("{plan:?}") };
+        assert_eq!(plan.part(*items).kind(), item, "{list}");
     }
 }

@@ -2,11 +2,18 @@
 //!
 //! [`Change`] decodes from Debezium's envelope in JSON, with or without its schema, and in Avro.
 
+mod envelope;
+mod row;
+pub(crate) mod schema;
+
 use gear_core::api::Record;
 use gear_core::api::conversion::{Conversion, StoredType};
 use gear_core::api::record::Malformed;
-use serde::de::Error as _;
+use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
+
+use super::shape::Shape;
+use envelope::Envelope;
 
 /// A change of a row. It is written as JSON with the keys `insert`, `update` or `delete`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -116,39 +123,11 @@ pub fn decode<'r, T: Deserialize<'r>>(
     }
 }
 
-/// With a schema, the envelope is the `payload` of another object.
-#[derive(Deserialize)]
-#[serde(bound = "T: Deserialize<'de>")]
-struct Envelope<T> {
-    op: Option<char>,
-    before: Option<T>,
-    after: Option<T>,
-    #[serde(default, deserialize_with = "present")]
-    #[expect(clippy::option_option, reason = "a payload of null is a tombstone")]
-    payload: Option<Option<Box<Self>>>,
-}
-
-fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(it: D) -> Result<Option<T>, D::Error> {
-    T::deserialize(it).map(Some)
-}
-
-impl<T> Envelope<T> {
-    fn change(self) -> Result<Change<T>, &'static str> {
-        match (self.op, self.before, self.after, self.payload) {
-            (None, .., Some(Some(payload))) => payload.change(),
-            (Some('c' | 'r'), _, Some(new), _) => Ok(Change::Insert(new)),
-            (Some('u'), old, Some(new), _) => Ok(Change::Update { old, new }),
-            (Some('d'), Some(old), ..) => Ok(Change::Delete(old)),
-            (Some('d'), None, ..) => {
-                Err("a deletion lacks its row; in PostgreSQL, give the table \
-                                          `REPLICA IDENTITY FULL`")
-            }
-            (Some('t'), ..) => {
-                Err("the table was truncated, and no message says which rows it had")
-            }
-            _ => Err("it is not a change of a row in Debezium's envelope, with `op` and `after`"),
-        }
-    }
+/// True if the type is a [`Change`]. Its deletions are messages of their own, before the tombstones.
+#[doc(hidden)]
+#[must_use]
+pub fn is_change<T: DeserializeOwned>() -> bool {
+    Shape::of::<T>().fields() == envelope::FIELDS
 }
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Change<T> {
@@ -266,6 +245,63 @@ mod tests {
         let (mut saved, mut converted) = (&[2, 7, 8, 3, 9][..], Vec::new());
         (0..2).for_each(|_| conversion.apply(&mut saved, &mut converted).unwrap());
         assert_eq!(converted, [2, 7, 1, 8, 1, 3, 9, 1]);
+    }
+
+    #[derive(Debug, Default, PartialEq, Deserialize)]
+    #[serde(default)]
+    struct Customer {
+        born: Option<gear_core::time::EventTime>,
+        days: i32,
+        balance: String,
+        rates: Vec<f64>,
+        photo: Vec<u8>,
+        notes: Vec<String>,
+    }
+
+    const SCHEMA: &str = r#""schema": {"fields": [{"field": "after", "fields": [
+        {"field": "BORN", "type": "int32", "name": "io.debezium.time.Date"},
+        {"field": "days", "type": "int32", "name": "io.debezium.time.Date"},
+        {"field": "balance", "type": "bytes", "name": "org.apache.kafka.connect.data.Decimal",
+         "parameters": {"scale": "2"}},
+        {"field": "rates", "items": {"name": "io.debezium.data.VariableScaleDecimal"}},
+        {"field": "photo", "type": "bytes"}]}]}"#;
+
+    /// The same row through both ways of decoding.
+    fn customer(text: &str) -> Result<Customer, String> {
+        let theirs = serde_json::from_str::<Change<Customer>>(text).ok();
+        let ours = decode(Some(text.as_bytes())).map_err(|error| error.to_string());
+        assert_eq!(ours.as_ref().ok().and_then(Option::as_ref), theirs.as_ref());
+        ours.map(|it| if let Some(Change::Insert(row)) = it { row } else { panic!("{it:?}") })
+    }
+
+    #[test]
+    fn the_units_and_scales_of_a_schema_are_used() {
+        let payload = r#""payload": {"op": "c", "after": {"BORN": 1, "days": 2, "balance": "BM4=",
+            "rates": [{"scale": 1, "value": "/w=="}], "photo": "AP8="}}"#;
+        let born = Some(gear_core::time::EventTime::from_seconds(86_400));
+        let (balance, rates, photo) = ("12.30".into(), vec![-0.1], vec![0, 255]);
+        let expected = Customer { born, days: 2, balance, rates, photo, notes: Vec::new() };
+        assert_eq!(customer(&format!("{{{SCHEMA}, {payload}}}")), Ok(expected));
+        let late =
+            format!(r#"{{"payload": {{"op": "c", "after": {{"balance": "BM4="}}}}, {SCHEMA}}}"#);
+        assert!(customer(&late).unwrap_err().contains("behind its payload"));
+        let both = r#"{"schema": "public", "op": "c", "after": {"Days": 1, "days": 2}}"#;
+        assert_eq!(customer(both).unwrap().days, 2);
+    }
+
+    #[test]
+    fn a_placeholder_is_refused_if_the_job_reads_its_column() {
+        let row = |row: &str| customer(&format!(r#"{{"op": "c", "after": {{{row}}}}}"#));
+        let text = "__debezium_unavailable_value";
+        for value in [
+            format!(r#""balance": "{text}""#),
+            format!(r#""notes": ["{text}"]"#),
+            format!(r#""photo": {}"#, serde_json::json!(text.as_bytes())),
+            r#""balance": "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==""#.into(),
+        ] {
+            assert!(row(&value).unwrap_err().contains("placeholder"), "{value}");
+        }
+        assert!(row(&format!(r#""unread": "{text}", "balance": "see {text}""#)).is_ok());
     }
 
     #[test]

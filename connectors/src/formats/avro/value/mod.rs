@@ -15,9 +15,10 @@ use super::buffered::{self, Offer, Offers};
 use super::logical::{self, Decimal, Logical};
 use super::plan::{Member, Named, Part, Plan};
 use super::{DEPTH_MAX, Error, VALUES_MAX, reason};
+use crate::formats::doubts::note_bare_time;
+use crate::formats::logical::whole;
 
-/// Longest encoded number, in bytes.
-const VARINT_BYTES_MAX: u32 = 10;
+mod primitives;
 
 const HIDDEN_TIME: &str = "is a time whose target serde hides; read it outside of `flatten` and of \
     tagged or untagged enums, or take it as a number";
@@ -108,59 +109,6 @@ impl<'r, 'p> Input<'r, 'p> {
         }
         Ok(Value { input: self, index: part, depth, member: None, is_optional: false })
     }
-
-    fn take(&mut self, len: usize) -> Result<&'r [u8], DecodeError> {
-        let Some((taken, rest)) = self.rest.split_at_checked(len) else {
-            return Err(DecodeError::new("ends too early"));
-        };
-        self.rest = rest;
-        Ok(taken)
-    }
-
-    fn array<const LEN: usize>(&mut self) -> Result<[u8; LEN], DecodeError> {
-        let Some((taken, rest)) = self.rest.split_first_chunk() else {
-            return Err(DecodeError::new("ends too early"));
-        };
-        self.rest = rest;
-        Ok(*taken)
-    }
-
-    fn long(&mut self) -> Result<i64, DecodeError> {
-        let mut zigzag = 0_u64;
-        for place in 0..VARINT_BYTES_MAX {
-            let [byte] = self.array()?;
-            let shift = 7 * place;
-            if shift == 63 && byte > 1 {
-                break;
-            }
-            zigzag |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64));
-            }
-        }
-        Err(DecodeError::new("is not a long"))
-    }
-
-    fn bytes(&mut self) -> Result<&'r [u8], DecodeError> {
-        match usize::try_from(self.long()?) {
-            Ok(len) => self.take(len),
-            Err(_) => Err(DecodeError::new("has a negative length")),
-        }
-    }
-
-    fn text(&mut self) -> Result<&'r str, DecodeError> {
-        std::str::from_utf8(self.bytes()?).map_err(|_| DecodeError::new("is not UTF-8"))
-    }
-
-    /// Reads an index, and returns the element with this index.
-    fn choice<T>(&mut self, of: &'p [T], else_wrong: &str) -> Result<&'p T, DecodeError> {
-        let index = usize::try_from(self.long()?).ok();
-        index.and_then(|index| of.get(index)).ok_or_else(|| DecodeError::new(else_wrong))
-    }
-
-    fn symbol(&mut self, symbols: &'p [String]) -> Result<&'p str, DecodeError> {
-        self.choice(symbols, "is not a symbol of its enum").map(String::as_str)
-    }
 }
 
 /// A value that has not been decoded yet.
@@ -184,6 +132,15 @@ impl<'r, 'p> Value<'_, 'r, 'p> {
     #[inline]
     fn logical(&self) -> Option<Logical> {
         self.input.plan.logical(self.index)
+    }
+
+    /// For a type that takes one value. Debezium writes a decimal without a scale as a record.
+    #[inline]
+    fn meant(&self) -> Option<Logical> {
+        let Part::Record(fields) = self.part() else { return self.logical() };
+        let kinds = fields.iter().map(|it| (&*it.name, self.input.plan.part(it.part).kind()));
+        let is_decimal = kinds.eq([("scale", "int"), ("value", "bytes")]);
+        is_decimal.then_some(Logical::Decimal { scale: None, precision: None })
     }
 
     /// The value in a union, or else the value itself.
@@ -227,11 +184,15 @@ impl<'r, 'p> Value<'_, 'r, 'p> {
             Part::Array(items) => self.seq_of(*items, visitor),
             Part::Map(values) => self.map_of(*values, visitor),
             Part::Union(_) => self.chosen()?.plain(visitor),
-            Part::Record(fields) => self.record(fields, |it: V, of| it.visit_map(of), visitor),
+            Part::Record(fields) => self.record(fields, &[], |it: V, of| it.visit_map(of), visitor),
         }
     }
 
     fn decimal(&mut self, scale: Option<i64>) -> Result<Decimal, DecodeError> {
+        if let Part::Record(_) = self.part() {
+            let scale = self.input.long()?;
+            return Ok(Decimal::new(self.input.bytes()?, scale)?);
+        }
         let bytes = self.bytes()?;
         if let Some(scale) = scale {
             return Ok(Decimal::new(bytes, scale)?);
@@ -289,15 +250,19 @@ impl<'r, 'p> Value<'_, 'r, 'p> {
     #[inline]
     fn integer<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         let mut value = self.chosen()?;
-        let Some(Logical::Decimal { scale, .. }) = value.logical() else {
-            return value.plain(visitor);
+        let (float, bits) = match (value.part(), value.meant()) {
+            (Part::Float, _) => {
+                (f32::from_le_bytes(value.input.array()?).into(), f32::MANTISSA_DIGITS)
+            }
+            (Part::Double, _) => (f64::from_le_bytes(value.input.array()?), f64::MANTISSA_DIGITS),
+            (_, Some(Logical::Decimal { scale, .. })) => {
+                return value.decimal(scale)?.visit_integer(visitor);
+            }
+            _ => return value.plain(visitor),
         };
-        let integer = value.decimal(scale)?.integer()?;
-        // The visitors of narrower integers do not take an `i128`.
-        match (i64::try_from(integer), u64::try_from(integer)) {
-            (Ok(integer), _) => visitor.visit_i64(integer),
-            (_, Ok(integer)) => visitor.visit_u64(integer),
-            _ => visitor.visit_i128(integer),
+        match whole(float, bits) {
+            Some(integer) => visitor.visit_i64(integer),
+            None => visitor.visit_f64(float),
         }
     }
 
@@ -339,11 +304,12 @@ impl<'r, 'p> Value<'_, 'r, 'p> {
     fn record<V: Visitor<'r>>(
         self,
         fields: &'p [Named],
+        keys: &[Option<&'static str>],
         visit: impl FnOnce(V, &mut Fields<'_, 'r, 'p>) -> Result<V::Value, DecodeError>,
         visitor: V,
     ) -> Result<V::Value, DecodeError> {
         let (rest, depth) = (fields.iter(), self.depth + 1);
-        let mut fields = Fields { input: self.input, rest, at: None, depth };
+        let mut fields = Fields { input: self.input, rest, keys, at: None, depth };
         let value = visit(visitor, &mut fields)?;
         match fields.rest.next() {
             None => Ok(value),
@@ -374,8 +340,12 @@ impl<'r> Deserializer<'r> for Value<'_, 'r, '_> {
     fn deserialize_any<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         let value = self.chosen()?;
         match value.logical() {
-            None if EventTime::is_read_by::<V>() && matches!(value.part(), Part::Long) => {
-                micros(value.input.long()?, visitor)
+            None if EventTime::is_read_by::<V>()
+                && matches!(value.part(), Part::Int | Part::Long) =>
+            {
+                let number = value.input.long()?;
+                note_bare_time(number);
+                micros(number, visitor)
             }
             None => value.plain(visitor),
             Some(logical) => value.any(logical, visitor),
@@ -385,7 +355,7 @@ impl<'r> Deserializer<'r> for Value<'_, 'r, '_> {
     #[inline]
     fn deserialize_str<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         let value = self.chosen()?;
-        match value.logical() {
+        match value.meant() {
             None => value.plain(visitor),
             Some(logical) => visitor.visit_string(value.text(logical)?),
         }
@@ -393,7 +363,7 @@ impl<'r> Deserializer<'r> for Value<'_, 'r, '_> {
 
     fn deserialize_f32<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         let mut value = self.chosen()?;
-        match value.logical() {
+        match value.meant() {
             Some(Logical::Decimal { scale, .. }) => {
                 visitor.visit_f32(value.decimal(scale)?.float()?)
             }
@@ -403,7 +373,7 @@ impl<'r> Deserializer<'r> for Value<'_, 'r, '_> {
 
     fn deserialize_f64<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         let mut value = self.chosen()?;
-        match value.logical() {
+        match value.meant() {
             Some(Logical::Decimal { scale, .. }) => {
                 visitor.visit_f64(value.decimal(scale)?.float()?)
             }
@@ -432,7 +402,7 @@ impl<'r> Deserializer<'r> for Value<'_, 'r, '_> {
         let mut chosen = self.chosen()?;
         let bytes = match chosen.part() {
             Part::Record(fields) => {
-                return chosen.record(fields, |it: V, of| it.visit_seq(of), visitor);
+                return chosen.record(fields, &[], |it: V, of| it.visit_seq(of), visitor);
             }
             Part::Fixed(_) | Part::Bytes => chosen.bytes()?,
             _ => return chosen.plain(visitor),
@@ -441,6 +411,19 @@ impl<'r> Deserializer<'r> for Value<'_, 'r, '_> {
         let value = visitor.visit_seq(&mut bytes)?;
         bytes.end()?;
         Ok(value)
+    }
+
+    #[inline]
+    fn deserialize_struct<V: Visitor<'r>>(
+        self,
+        _: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, DecodeError> {
+        let value = self.chosen()?;
+        let Part::Record(all) = value.part() else { return value.plain(visitor) };
+        let keys = value.input.plan.keys(value.index, all, fields);
+        value.record(all, &keys, |it: V, of| it.visit_map(of), visitor)
     }
 
     fn deserialize_enum<V: Visitor<'r>>(
@@ -483,7 +466,6 @@ impl<'r> Deserializer<'r> for Value<'_, 'r, '_> {
     forward! { plain:
         deserialize_bool() deserialize_bytes() deserialize_byte_buf() deserialize_unit()
         deserialize_unit_struct(&'static str) deserialize_map() deserialize_ignored_any()
-        deserialize_struct(&'static str, &'static [&'static str])
     }
 }
 
@@ -572,6 +554,8 @@ impl<'r> MapAccess<'r> for Blocks<'_, 'r, '_> {
 struct Fields<'i, 'r, 'p> {
     input: &'i mut Input<'r, 'p>,
     rest: std::slice::Iter<'p, Named>,
+    /// The names under which the type takes them, if they are others.
+    keys: &'i [Option<&'static str>],
     /// The field whose name was read last; its value comes next.
     at: Option<&'p Named>,
     depth: usize,
@@ -610,7 +594,9 @@ impl<'r> MapAccess<'r> for Fields<'_, 'r, '_> {
         seed: K,
     ) -> Result<Option<K::Value>, DecodeError> {
         self.at = self.rest.next();
-        self.at.map(|field| seed.deserialize(StrDeserializer::new(&field.name))).transpose()
+        let key = self.keys.split_off_first().copied().flatten();
+        let key = self.at.map(|field| StrDeserializer::new(key.unwrap_or(&field.name)));
+        key.map(|key| seed.deserialize(key)).transpose()
     }
 
     fn next_value_seed<V: DeserializeSeed<'r>>(
@@ -661,9 +647,9 @@ impl<'r> VariantAccess<'r> for Value<'_, 'r, '_> {
 
     fn struct_variant<V: Visitor<'r>>(
         self,
-        _: &'static [&'static str],
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, DecodeError> {
-        self.plain(visitor)
+        self.deserialize_struct("", fields, visitor)
     }
 }

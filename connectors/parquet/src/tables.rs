@@ -1,0 +1,55 @@
+//! Notices the folder of a table. Its files also hold the rows that were updated or deleted, and
+//! those of writes that have failed; only its log says which count.
+
+use std::collections::BTreeSet;
+
+use gear_connectors::internal::io_error;
+use gear_core::api::{FileInfo, Files};
+use gear_core::effect::{IoError, IoErrorKind};
+
+/// The formats of tables, and what their folders have.
+const LOGS: [(&str, &str); 3] = [
+    ("Delta", "_delta_log/*.json"),
+    ("Iceberg", "metadata/*.metadata.json"),
+    ("Hudi", ".hoodie/hoodie.properties"),
+];
+/// The most folders that are looked at for one pattern.
+const FOLDERS_MAX: usize = 16;
+
+/// The folder of the table to which a file would belong.
+fn root(path: &str) -> &str {
+    let mut folder = path.rsplit_once('/').map_or(".", |it| it.0);
+    while let Some((above, name)) = folder.rsplit_once('/')
+        && (name.contains('=') || ["data", "metadata"].contains(&name))
+    {
+        folder = above;
+    }
+    folder
+}
+
+/// Refuses the files of a pattern if they are those of a table, unless it names one by itself.
+pub(crate) fn refuse(
+    pattern: &str,
+    found: &[FileInfo],
+    files: &mut dyn Files,
+) -> Result<(), IoError> {
+    if found.iter().all(|file| file.path == pattern) {
+        return Ok(());
+    }
+    let roots: BTreeSet<_> = found.iter().map(|file| root(&file.path)).collect();
+    let own =
+        Some(pattern.trim_end_matches('/')).filter(|it| !roots.contains(it) && !it.contains('*'));
+    for folder in own.into_iter().chain(roots).take(FOLDERS_MAX) {
+        for (format, log) in LOGS {
+            if files.list(&format!("{folder}/{log}")).is_ok_and(|found| !found.is_empty()) {
+                let reason = format!(
+                    "it is a table of {format}, whose files also hold rows that were updated or \
+                     deleted; export the table, or call `.as_plain_files()` of the source if rows \
+                     were only added"
+                );
+                return Err(io_error(folder, reason, IoErrorKind::Other));
+            }
+        }
+    }
+    Ok(())
+}
