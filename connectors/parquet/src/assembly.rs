@@ -302,7 +302,7 @@ impl Builder {
             // Older programs leave out the group around an item.
             let is_named = items.name() == "array"
                 || items.name().strip_suffix("_tuple") == Some(field.name());
-            // A group whose only field is repeated is an item too, unless the type takes it for a list.
+            // So is a group whose only field is repeated, unless the type takes it for a list.
             let is_item = |only: &Type| {
                 let is_struct = typed.is_none() || typed_of(typed, only.name()).is_some();
                 is_named || is_struct && only.get_basic_info().repetition() == Repetition::REPEATED

@@ -90,8 +90,8 @@ impl Database {
     }
 
     /// Lets sinks write as PostgreSQL's own subscribers do, with `session_replication_role` set to
-    /// `replica`. The server then checks no foreign keys, cascades no deletes, and fires no ordinary
-    /// triggers. Copies with foreign keys between them need this, because each sink commits alone.
+    /// `replica`. The server then checks no foreign keys, cascades no deletes, and fires no
+    /// ordinary triggers. Copies with foreign keys between them need this: each sink commits alone.
     #[must_use]
     pub const fn as_replica(mut self) -> Self {
         self.is_replica = true;

@@ -279,7 +279,7 @@ impl<In: Record> TableWriter<In> {
             self.has_worked.store(true, Ordering::Relaxed);
             let table = Table::find(&mut connection, &self.table).await?;
             if let Some(batch) = batch {
-                // Otherwise rows that were staged for a dropped column would block the job for ever.
+                // Otherwise rows with a dropped column would block the job for ever.
                 let is_kept = |name: &str| {
                     table.column(name).is_some_and(|it| !it.is_generated) || rows.has(name)
                 };

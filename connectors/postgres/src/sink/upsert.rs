@@ -71,8 +71,8 @@ impl Upsert {
             !names().any(|it| it == *name) && table.column(name).is_none_or(|it| !it.is_identity)
         };
         let set = |name: &String| format!("{0} = excluded.{0}", escape_identifier(name));
-        let action = match &layout.columns.iter().filter(is_updated).map(set).collect::<Vec<_>>()[..]
-        {
+        let sets: Vec<_> = layout.columns.iter().filter(is_updated).map(set).collect();
+        let action = match &sets[..] {
             [] => "NOTHING".to_owned(),
             sets => format!("UPDATE SET {}", sets.join(", ")),
         };

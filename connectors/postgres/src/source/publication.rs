@@ -186,7 +186,8 @@ impl Published {
         let empty = always_empty(&(wanted.without_column)(&has), format_args!("the table {table}"));
         let kinds = publication.left_out.iter().map(|kind| {
             format!(
-                "the publication `{}` leaves `{kind}` out, so the job gets no such change of {table}",
+                "the publication `{}` leaves `{kind}` out, so the job gets no such change of \
+                 {table}",
                 publication.name
             )
         });

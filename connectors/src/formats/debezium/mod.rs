@@ -123,7 +123,7 @@ pub fn decode<'r, T: Deserialize<'r>>(
     }
 }
 
-/// True if the type is a [`Change`]. Its deletions are messages of their own, before the tombstones.
+/// True if the type is a [`Change`]. Its deletions are messages of their own, not tombstones.
 #[doc(hidden)]
 #[must_use]
 pub fn is_change<T: DeserializeOwned>() -> bool {

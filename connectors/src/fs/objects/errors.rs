@@ -102,8 +102,8 @@ const ADVICE: [(&str, &str); 17] = [
 ];
 const NO_LENGTH: &str = "Content-Length Header missing";
 const NO_RANGE: &str = "non-partial response when range requested";
-const TRANSCODED: &str = "; the store does not send the object as it is stored. Google's does so if \
-    the object has `Content-Encoding: gzip`: remove that from its metadata";
+const TRANSCODED: &str = "; the store does not send the object as it is stored. Google's does so \
+    if the object has `Content-Encoding: gzip`: remove that from its metadata";
 const WRONG_CLOCK: &str = "; the clock of this machine is wrong: set it, best with a time server";
 const ARCHIVED: &str = "; a rule of the store has moved the object to an archive: restore it from \
                         there, and leave Gear's folder out of that rule";

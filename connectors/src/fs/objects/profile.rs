@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use object_store::aws::AmazonS3ConfigKey as Key;
 
-/// The variables whose keys count before those of a profile, and those whose keys count behind them.
+/// The variables whose keys count before those of a profile, and those that count behind them.
 const OF_KEYS: [&str; 2] = ["AWS_ACCESS_KEY_ID", "AWS_WEB_IDENTITY_TOKEN_FILE"];
 const OF_CONTAINER: [&str; 2] =
     ["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"];

@@ -45,7 +45,9 @@ fn harmless(dice: &mut Dice, has_lake: bool) -> Action {
     Action::Sql(match dice.below(if has_lake { 34 } else { 28 }) {
         0..3 => format!("UPDATE {table} SET user_id = user_id + 1 WHERE id % 50 = {}", id % 50),
         3 => format!("DELETE FROM {table} WHERE id BETWEEN {id} AND {id} + 30"),
-        4 => format!("INSERT INTO {table} SELECT i, i, 0 FROM generate_series({other}, {other} + 99) i"),
+        4 => format!(
+            "INSERT INTO {table} SELECT i, i, 0 FROM generate_series({other}, {other} + 99) i"
+        ),
         5 => format!("UPDATE {table} SET id = {other} WHERE id = {id}"),
         6..9 => format!(
             "DO $$ DECLARE a text := (SELECT name FROM items WHERE id = {one});
@@ -59,7 +61,9 @@ fn harmless(dice: &mut Dice, has_lake: bool) -> Action {
         13 => format!("ALTER TABLE {table} ALTER user_id TYPE bigint"),
         14 => format!("ALTER TABLE {table} ALTER user_id SET DEFAULT {id}"),
         15 => format!("BEGIN; LOCK {COPY}; SELECT pg_sleep(0.4); COMMIT"),
-        16 => "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name ~ '^gear'".into(),
+        16 => "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+               WHERE application_name ~ '^gear'"
+            .into(),
         17..22 => return Action::Wait(dice.below(600)),
         22..26 => return Action::Kill,
         26 => return Action::Crash,

@@ -55,7 +55,8 @@ fn a_unique_value_passes_to_a_row_that_an_interrupted_snapshot_has_not_read_yet(
         assert!(job.wait_until(|| copied() > before + 100), "{}", job.err());
         drop(job);
         items.sql(&format!(
-            "DELETE FROM items WHERE id = {id}; UPDATE items SET name = '{name}' WHERE id = 5000 + {id}"
+            "DELETE FROM items WHERE id = {id};
+             UPDATE items SET name = '{name}' WHERE id = 5000 + {id}"
         ));
     }
     items.await_equal(&mut items.job(&[]));

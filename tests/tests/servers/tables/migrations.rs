@@ -97,8 +97,8 @@ fn a_migration_that_changes_values_unseen_stops_the_job_whether_it_runs_or_not()
         ("ALTER TABLE items DROP name", "has lost the column `name`"),
         ("ALTER TABLE items DROP CONSTRAINT items_pkey, ADD PRIMARY KEY (name)", "another primary"),
         (
-            "BEGIN; CREATE TABLE new (LIKE items INCLUDING ALL); ALTER PUBLICATION PUB ADD TABLE new;
-             ALTER TABLE new REPLICA IDENTITY FULL;
+            "BEGIN; CREATE TABLE new (LIKE items INCLUDING ALL);
+             ALTER PUBLICATION PUB ADD TABLE new; ALTER TABLE new REPLICA IDENTITY FULL;
              ALTER TABLE items RENAME TO old; ALTER TABLE new RENAME TO items; COMMIT",
             "another table has got its name",
         ),
