@@ -3,6 +3,7 @@
 //! [`Change`] decodes from Debezium's envelope in JSON, with or without its schema, and in Avro.
 
 mod envelope;
+mod flattened;
 mod row;
 pub(crate) mod schema;
 
@@ -287,6 +288,22 @@ mod tests {
         assert!(customer(&late).unwrap_err().contains("behind its payload"));
         let both = r#"{"schema": "public", "op": "c", "after": {"Days": 1, "days": 2}}"#;
         assert_eq!(customer(both).unwrap().days, 2);
+    }
+
+    #[test]
+    fn a_time_also_gets_its_unit_behind_flatten() {
+        #[derive(Debug, Deserialize)]
+        struct Outer {
+            #[serde(flatten)]
+            inner: Customer,
+        }
+        let payload = r#"{"op": "c", "after": {"born": 2, "days": 3}}"#;
+        let read = |text: &str| serde_json::from_str::<Change<Outer>>(text);
+        let schema = SCHEMA.replace("BORN", "born");
+        let change = read(&format!(r#"{{{schema}, "payload": {payload}}}"#)).unwrap();
+        let Customer { born, days, .. } = change.row().inner;
+        assert_eq!((born.map(|it| it.as_seconds()), days), (Some(2 * 86_400), 3));
+        assert!(read(payload).unwrap_err().to_string().contains("the time 2 has no unit"));
     }
 
     #[test]

@@ -15,6 +15,7 @@ use serde::de::{
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
+use super::flattened::Flattened;
 use super::schema::{Described, Encoded};
 use crate::formats::doubts::has_other_unit;
 use crate::formats::logical::whole;
@@ -94,14 +95,15 @@ impl<X> Watched<'_, X> {
         let number = number.into();
         let next = |at: &usize| PLACEHOLDER.get(*at).is_some_and(|it| i64::from(*it) == number);
         self.cx.matched.set(self.cx.matched.get().filter(next).map(|at| at + 1));
-        match self.wanted == Wanted::Time && has_other_unit(number) {
-            true => Err(E::custom(format_args!(
-                "the time {number} has no unit; send the schema, or set \
-                 `time.precision.mode=isostring` in Debezium"
-            ))),
-            false => Ok(()),
-        }
+        let refusal = (self.wanted == Wanted::Time).then(|| lacks_unit(number)).flatten();
+        refusal.map_or(Ok(()), |why| Err(E::custom(why)))
     }
+}
+
+/// Why a number without a schema is refused as a time, if it is.
+pub(super) fn lacks_unit(number: i64) -> Option<String> {
+    let remedy = "send the schema, or set `time.precision.mode=isostring` in Debezium";
+    has_other_unit(number).then(|| format!("the time {number} has no unit; {remedy}"))
 }
 
 impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for Watched<'_, S> {
@@ -149,6 +151,13 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watched<'_, D> {
         self.inner.deserialize_struct(name, fields, self.cx.watch(self.wanted, visitor))
     }
 
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        match self.wanted == Wanted::Row && is_json::<D::Error>() {
+            true => self.inner.deserialize_map(self.cx.watch(self.wanted, Flattened(visitor))),
+            false => self.inner.deserialize_map(self.cx.watch(self.wanted, visitor)),
+        }
+    }
+
     #[inline]
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
         self.inner.deserialize_ignored_any(visitor)
@@ -165,7 +174,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watched<'_, D> {
     watch! { None;
         deserialize_bool() deserialize_f32() deserialize_f64() deserialize_char() deserialize_str()
         deserialize_string() deserialize_bytes() deserialize_byte_buf() deserialize_option()
-        deserialize_unit() deserialize_seq() deserialize_map() deserialize_identifier()
+        deserialize_unit() deserialize_seq() deserialize_identifier()
         deserialize_unit_struct(name: &'static str) deserialize_newtype_struct(name: &'static str)
         deserialize_tuple(len: usize) deserialize_tuple_struct(name: &'static str, len: usize)
         deserialize_enum(name: &'static str, variants: Fields)

@@ -11,6 +11,7 @@ use serde::de::{self, DeserializeSeed, Error as _, IntoDeserializer, MapAccess, 
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
+use super::flattened;
 use crate::formats::logical::{Decimal, Time, Unit};
 
 /// The names of times, with their logical types of Avro. Debezium counts a timestamp without a zone
@@ -163,6 +164,10 @@ impl<'de> Deserializer<'de> for Encoded<'_> {
         match (self.time(), self.decimal()?) {
             (Some((time, count)), _) if EventTime::is_read_by::<V>() => {
                 visitor.visit_i64(time.event_time(count).map_err(Error::custom)?.0)
+            }
+            (Some((time, count)), _) => {
+                time.event_time(count).into_iter().for_each(|at| flattened::note(count, at));
+                self.plain(visitor)
             }
             (_, Some(decimal)) => visitor.visit_string(decimal.text()),
             _ if self.0.is_array() => self.deserialize_seq(visitor),
