@@ -262,9 +262,9 @@ impl Visitor<'_> for AsWritten {
         Ok(EventTime(number))
     }
 
-    fn visit_u64<E: Error>(self, micros: u64) -> Result<EventTime, E> {
-        let time = i64::try_from(micros).map(EventTime);
-        time.map_err(|_| E::invalid_value(Unexpected::Unsigned(micros), &self))
+    fn visit_u64<E: Error>(self, number: u64) -> Result<EventTime, E> {
+        let too_large = |_| E::invalid_value(Unexpected::Unsigned(number), &Self);
+        self.visit_i64(i64::try_from(number).map_err(too_large)?)
     }
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<EventTime, E> {
