@@ -206,7 +206,7 @@ impl Connection {
 
     /// Runs one statement with parameters in the binary format. It is not named, so it also works
     /// behind PgBouncer.
-    pub(crate) async fn execute(&mut self, sql: &str, parameters: &[Vec<u8>]) -> Result<()> {
+    pub(crate) async fn execute(&mut self, sql: &str, parameters: &[Vec<u8>]) -> Result<Rows> {
         const BINARY: i16 = 1;
         let put = |value: &Vec<u8>, out: &mut BytesMut| {
             out.put_slice(value);
@@ -221,7 +221,7 @@ impl Connection {
             Ok(())
         })
         .await?;
-        self.finish().await.map(drop)
+        self.finish().await
     }
 
     /// Begins `COPY .. TO STDOUT` or a replication. Its data follow as messages of the kind `d`.

@@ -4,7 +4,6 @@
 use std::cmp::Ordering;
 
 use gear_connectors::internal::reason;
-use gear_connectors::internal::versioned::damaged;
 use gear_connectors::kit::Batch;
 use gear_core::escape::one_line;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
@@ -79,8 +78,7 @@ impl<'a> Delivery<'a> {
             let sql = format!("COPY {} ({}) FROM STDIN", self.table.sql, self.columns);
             return connection.copy_in(&sql, lines).await;
         };
-        let arrays = upsert.arrays(lines).map_or_else(|| stop(damaged("a staged row")), Ok)?;
-        connection.execute(&upsert.sql, &arrays).await
+        upsert.run(connection, lines).await
     }
 
     /// Creates the tables that are missing, and tries the statements without a row. Returns
