@@ -41,7 +41,11 @@ pub(crate) fn refuse(
         Some(pattern.trim_end_matches('/')).filter(|it| !roots.contains(it) && !it.contains('*'));
     for folder in own.into_iter().chain(roots).take(FOLDERS_MAX) {
         for (format, log) in LOGS {
-            if files.list(&format!("{folder}/{log}")).is_ok_and(|found| !found.is_empty()) {
+            let has_log = match files.list(&format!("{folder}/{log}")) {
+                Err(error) if error.kind == IoErrorKind::Unavailable => return Err(error),
+                found => found.is_ok_and(|found| !found.is_empty()),
+            };
+            if has_log {
                 let reason = format!(
                     "it is a table of {format}, whose files also hold rows that were updated or \
                      deleted; export the table, or call `.as_plain_files()` of the source if rows \
