@@ -6,10 +6,7 @@ use gear_core::api::Files;
 use gear_core::effect::IoError;
 use parquet::basic::Compression;
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{
-    ParquetMetaData, ParquetMetaDataOptions, ParquetMetaDataReader, ParquetStatisticsPolicy,
-    RowGroupMetaData,
-};
+use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -300,13 +297,7 @@ impl Range {
         if *at.footer.get_or_insert(crc) != crc {
             return Err(replaced());
         }
-        // No statistics are needed, and some programs have fields of their own in their place.
-        let options = ParquetMetaDataOptions::new()
-            .with_column_stats_policy(ParquetStatisticsPolicy::SkipAll)
-            .with_size_stats_policy(ParquetStatisticsPolicy::SkipAll);
-        let metadata = guarded(|| {
-            ParquetMetaDataReader::decode_metadata_with_options(&footer, Some(&options))
-        })?;
+        let metadata = guarded(|| super::footer::decode(footer))?;
         // Spark and pandas give a file without rows other types, or no columns at all.
         if metadata.row_groups().iter().all(|group| group.num_rows() == 0) {
             return Err(Pause::End);

@@ -422,6 +422,24 @@ fn an_offset_of_zero_means_that_a_column_has_no_dictionary() {
 }
 
 #[test]
+fn a_field_of_another_type_in_the_place_of_a_bloom_filter_is_skipped() {
+    use ::parquet::file::metadata::{ParquetMetaDataReader, ParquetMetaDataWriter};
+
+    let mut file = include_bytes!("../samples/half.parquet").to_vec();
+    let footer = ParquetMetaDataReader::new().parse_and_finish(&bytes::Bytes::from(file.clone()));
+    let mut footer = footer.unwrap().into_builder();
+    let mut group = footer.take_row_groups().remove(0);
+    let column = group.column(0).clone().into_builder().set_bloom_filter_length(Some(i32::MIN));
+    group.columns_mut()[0] = column.build().unwrap();
+    ParquetMetaDataWriter::new(&mut file, &footer.add_row_group(group).build()).finish().unwrap();
+    // The integer becomes a list of one struct, as Dremio writes it.
+    let at = file.windows(5).position(|it| it == b"\xff\xff\xff\xff\x0f").unwrap();
+    file[at - 1] += 4;
+    file[at..at + 5].copy_from_slice(b"\x1c\x15\xff\x0f\0");
+    assert_eq!(read::<f32>(&file, 9), Ok(vec![-1.5]));
+}
+
+#[test]
 fn a_group_in_an_old_list_is_its_item_by_the_rules_of_the_format() {
     use gear_connectors::internal::avro::Part;
 
