@@ -201,24 +201,36 @@ impl Schemas {
         }
     }
 
-    /// Decodes what [`Framed::kept`] has returned. Its schema may have been missing then. The
-    /// quarantine does not keep the topic, so the first one stands for it.
+    /// Decodes what [`Framed::kept`] has returned. Its schema may have been missing then.
     pub(crate) fn decode_kept<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, String> {
         let framed = Framed::open(bytes).ok_or_else(|| Error::NotFramed.to_string())?;
         let (id, mut replayed) = (framed.id, self.replayed.borrow_mut());
-        if let Some((found @ Ok(_), _)) = self.known.get(&(0, id)) {
-            return framed.decode(found);
-        }
         replayed.take_if(|(last, _, at)| *last != id || at.elapsed() > 5 * REPLAY_PATIENCE);
-        let (_, found, _) = replayed.get_or_insert_with(|| {
-            let topic = self.topics.first().map_or("", String::as_str);
+        let find = || self.given(id).unwrap_or_else(|| self.of_all_topics(id));
+        framed.decode(&replayed.get_or_insert_with(|| (id, find(), Instant::now())).1)
+    }
+
+    /// The quarantine does not keep the topic of a record. So all topics that have a schema with
+    /// this id must have the same one.
+    fn of_all_topics(&self, id: SchemaId) -> Found {
+        let mut all = Vec::new();
+        for place in 0..self.topics.len().max(1) {
+            let topic = self.topics.get(place).map_or("", String::as_str);
             let ask =
                 async { self.registry.schema(topic, id).await.map_err(|it| it.failure(true)) };
-            let away = |failure: Failure| Err(format!("{}: {failure}", self.registry.shown()));
-            let asked =
-                || gear_connectors::internal::call(REPLAY_PATIENCE, ask).unwrap_or_else(away);
-            (id, self.given(id).unwrap_or_else(asked), Instant::now())
-        });
-        framed.decode(found)
+            all.push(match self.known.get(&(place, id)) {
+                Some((found @ Ok(_), _)) => found.clone(),
+                _ => gear_connectors::internal::call(REPLAY_PATIENCE, ask)
+                    .map_err(|failure: Failure| format!("{}: {failure}", self.registry.shown()))?,
+            });
+        }
+        let mut schemas = all.iter().flatten();
+        let Some(first) = schemas.next() else { return all.swap_remove(0) };
+        match schemas.all(|other| other.plan() == first.plan()) {
+            true => Ok(first.clone()),
+            false => Err("the topics of the source have different schemas with this id, and the \
+                          quarantine does not keep the topic; send the message again"
+                .to_owned()),
+        }
     }
 }

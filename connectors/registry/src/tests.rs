@@ -163,6 +163,22 @@ fn each_record_is_read_with_its_own_schema_and_only_bad_ones_are_put_aside() {
 }
 
 #[test]
+fn a_replay_does_not_guess_between_the_schemas_of_two_topics() {
+    let other = FIRST.replace("long", "float");
+    let registry = serve(&Answers::new(Mutex::new(BTreeMap::from([
+        ("/schemas/ids/1?subject=a-value", (200, json!({"schema": FIRST}))),
+        ("/schemas/ids/1?subject=b-value", (200, json!({"schema": other}))),
+        ("/schemas/ids/2?subject=a-value", (200, json!({"schema": FIRST}))),
+        ("/schemas/ids/2?subject=b-value", (200, json!({"schema": FIRST}))),
+        ("/schemas/ids/3?subject=b-value", (200, json!({"schema": FIRST}))),
+    ]))));
+    let reader = kafka::source("model", ["a", "b"]).avro::<Order>(&registry).source();
+    let replayed = |id: u8| reader.decode_again(&[0, 0, 0, 0, id, 2]).unwrap();
+    assert!(replayed(1).unwrap_err().contains("different schemas"));
+    assert_eq!([replayed(2), replayed(3)], [Ok(Order { id: 1 }), Ok(Order { id: 1 })]);
+}
+
+#[test]
 fn an_option_gets_a_deletion_and_a_field_that_a_schema_lacks_is_told_once() {
     let row = || value(b"\0\0\0\0\x01\x02");
     let records = [row(), ModelRecord { value: None, ..row() }, row()];

@@ -15,7 +15,7 @@ const MICROS_PER_SECOND: i64 = 1_000_000;
 const SECONDS_PER_DAY: i64 = 86_400;
 
 /// A fraction of a second.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unit {
     digits: usize,
     per_second: i64,
@@ -46,7 +46,7 @@ impl Unit {
 }
 
 /// What the number of a time counts.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Time {
     /// Units since 1970 began in UTC.
     Utc(Unit),

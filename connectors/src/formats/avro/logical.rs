@@ -6,7 +6,7 @@ use apache_avro::schema::UuidSchema;
 pub(super) use crate::formats::logical::{Decimal, Time, Unit};
 
 /// A logical type.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Logical {
     /// A number.
     Time(Time),

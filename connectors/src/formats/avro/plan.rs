@@ -31,8 +31,14 @@ pub struct Plan {
     pub has_years_of_sql: bool,
 }
 
+impl PartialEq for Plan {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.parts, self.whole) == (&other.parts, other.whole)
+    }
+}
+
 /// A type. It refers to the types in it by their index in the list.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub enum Part {
     Null,
     Boolean,
@@ -57,14 +63,14 @@ pub enum Part {
 }
 
 /// A field of a record.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct Named {
     pub name: String,
     pub part: usize,
 }
 
 /// A type of a union.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct Member {
     /// Its own name, or the name of its kind.
     pub name: String,
