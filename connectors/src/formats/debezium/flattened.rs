@@ -1,11 +1,12 @@
-//! Times behind `#[serde(flatten)]` in JSON. Serde keeps their numbers before it knows the target,
-//! and an `EventTime` later asks for the unit through the type of the row's errors.
+//! Rows with `#[serde(flatten)]`, whose values serde keeps before it knows their fields. In JSON,
+//! an `EventTime` later asks for its unit through the type of the row's errors.
 
 use std::cell::RefCell;
 use std::fmt;
+use std::marker::PhantomData;
 
 use gear_core::time::EventTime;
-use serde::de::{DeserializeSeed, Error, MapAccess, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, Visitor};
 
 use super::row::lacks_unit;
 
@@ -70,5 +71,30 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Flattened<A> {
         seed: V,
     ) -> Result<V::Value, Self::Error> {
         self.0.next_value_seed(seed).map_err(Error::custom)
+    }
+}
+
+/// A value that serde can keep, but that no field accepts: newtypes within newtypes.
+pub(super) struct Unreadable<E>(u8, PhantomData<E>);
+
+impl<E> Unreadable<E> {
+    pub(super) const fn new() -> Self {
+        Self(16, PhantomData)
+    }
+}
+
+impl<'de, E: Error> Deserializer<'de> for Unreadable<E> {
+    type Error = E;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, E> {
+        match self.0.checked_sub(1) {
+            Some(depth) => visitor.visit_newtype_struct(Self(depth, PhantomData)),
+            None => visitor.visit_unit(),
+        }
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option
+        unit unit_struct newtype_struct seq tuple tuple_struct map struct enum identifier ignored_any
     }
 }

@@ -319,6 +319,18 @@ mod tests {
             assert!(row(&value).unwrap_err().contains("placeholder"), "{value}");
         }
         assert!(row(&format!(r#""unread": "{text}", "balance": "see {text}""#)).is_ok());
+
+        #[derive(Debug, Deserialize)]
+        struct Outer {
+            #[serde(flatten)]
+            _inner: Customer,
+        }
+        let flattened = |column: &str| {
+            let change = format!(r#"{{"op": "c", "after": {{"{column}": "{text}"}}}}"#);
+            serde_json::from_str::<Change<Outer>>(&change).map_err(|it| it.to_string())
+        };
+        assert!(flattened("unread").is_ok());
+        assert!(flattened("balance").unwrap_err().contains("placeholder"));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use serde::de::{
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use super::flattened::Flattened;
+use super::flattened::{Flattened, Unreadable};
 use super::schema::{Described, Encoded};
 use crate::formats::doubts::has_other_unit;
 use crate::formats::logical::whole;
@@ -29,6 +29,9 @@ const OTHER_FORMS: [&[u8]; 3] = [
     br#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#,
     b"b68a35a7-17ad-35b3-af2a-ae46edb4545a",
 ];
+
+const HAS_PLACEHOLDER: &str = "Debezium has sent a placeholder for a large value; use its \
+    `reselect` post processor, or leave the field out";
 
 pub(super) type Fields = &'static [&'static str];
 
@@ -45,6 +48,9 @@ pub(super) struct Context<'a> {
     is_new: bool,
     /// How many bytes of the placeholder the present value has been; `None` if it is another one.
     matched: Cell<Option<usize>>,
+    /// Serde keeps all columns of a row with `flatten`, before it knows which of them are read.
+    keeps_all: Cell<bool>,
+    has_hidden: Cell<bool>,
 }
 
 impl<'a> Context<'a> {
@@ -53,7 +59,8 @@ impl<'a> Context<'a> {
         fields: &'a Cell<Fields>,
         is_new: bool,
     ) -> Self {
-        Self { columns, fields, is_new, matched: Cell::new(None) }
+        let (keeps_all, has_hidden) = (Cell::new(false), Cell::new(false));
+        Self { columns, fields, is_new, matched: Cell::new(None), keeps_all, has_hidden }
     }
 
     pub(super) const fn seed<T>(&self) -> Watched<'_, PhantomData<T>> {
@@ -64,11 +71,17 @@ impl<'a> Context<'a> {
         Watched { inner, wanted, cx: self }
     }
 
+    /// True if the type must get [`Unreadable`] in place of this text.
     #[inline]
-    fn see_text(&self, text: &[u8]) {
-        if text == PLACEHOLDER || OTHER_FORMS.contains(&text) {
+    fn hides(&self, text: &[u8]) -> bool {
+        let is_placeholder = self.is_new && (text == PLACEHOLDER || OTHER_FORMS.contains(&text));
+        if is_placeholder && self.keeps_all.get() {
+            self.has_hidden.set(true);
+            return true;
+        } else if is_placeholder {
             self.matched.set(Some(PLACEHOLDER.len()));
         }
+        false
     }
 }
 
@@ -152,6 +165,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watched<'_, D> {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        self.cx.keeps_all.set(self.cx.keeps_all.get() || self.wanted == Wanted::Row);
         match self.wanted == Wanted::Row && is_json::<D::Error>() {
             true => self.inner.deserialize_map(self.cx.watch(self.wanted, Flattened(visitor))),
             false => self.inner.deserialize_map(self.cx.watch(self.wanted, visitor)),
@@ -211,7 +225,9 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Watched<'_, V> {
     look! {
         visit_str(&str) visit_borrowed_str(&'de str) visit_string(String) visit_bytes(&[u8])
         visit_borrowed_bytes(&'de [u8]) visit_byte_buf(Vec<u8>)
-        => |this, text| this.cx.see_text(text.as_ref())
+        => |this, text| if this.cx.hides(text.as_ref()) {
+            return Unreadable::new().deserialize_any(this.inner);
+        }
     }
 
     fn visit_f64<E: Error>(self, float: f64) -> Result<V::Value, E> {
@@ -248,14 +264,11 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Watched<'_, V> {
             return self.inner.visit_map(map);
         }
         let (key, alike) = Default::default();
-        self.inner.visit_map(Columns {
-            map,
-            cx: self.cx,
-            has_ended: false,
-            key,
-            seen: 0,
-            alike,
-            held: None,
+        let cx = self.cx;
+        let columns = Columns { map, cx, has_ended: false, key, seen: 0, alike, held: None };
+        self.inner.visit_map(columns).map_err(|error| match cx.has_hidden.get() {
+            false => error,
+            true => Error::custom(format_args!("{HAS_PLACEHOLDER} ({error})")),
         })
     }
 
@@ -362,10 +375,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Columns<'_, 'de, A> {
             }
         };
         if cx.is_new && cx.matched.get() == Some(PLACEHOLDER.len()) {
-            return Err(refuse(
-                &"Debezium has sent a placeholder for a large value; use its `reselect` post \
-                  processor, or leave the field out",
-            ));
+            return Err(refuse(&HAS_PLACEHOLDER));
         }
         Ok(value)
     }
