@@ -3,7 +3,8 @@
 //! The slot that keeps the changes exists before the snapshot begins. The snapshot reads each table
 //! in the order of its key, and after a crash it continues behind the last key, as of a later place
 //! in the log. So each range of keys has its *cut*, and a change is dropped if it has committed
-//! before the cut of its key: the snapshot has it.
+//! before the cut of its key: the snapshot has it. Before a snapshot goes on, the source catches up
+//! with the changes of the ranges that it has read, so that all ranges are as of one moment.
 
 mod advice;
 mod catalog;
