@@ -42,6 +42,7 @@ pub mod confluent;
 pub mod csv;
 pub mod debezium;
 pub(crate) mod doubts;
+pub(crate) mod guard;
 #[cfg(feature = "json")]
 pub mod json;
 #[doc(hidden)]

@@ -18,6 +18,20 @@ pub(crate) fn is_alike(one: &str, other: &str, marks: &str) -> bool {
     letters(one, marks).eq(letters(other, marks))
 }
 
+/// False if the first or the last letters show that two names are not alike. It is much quicker
+/// than [`is_alike`].
+#[inline]
+pub(crate) fn may_be_alike(one: &[u8], other: &[u8]) -> bool {
+    let agree = |one: Option<&u8>, other: Option<&u8>| {
+        one.zip(other).is_none_or(|(one, other)| {
+            one | 0x20 == other | 0x20
+                || !one.is_ascii_alphanumeric()
+                || !other.is_ascii_alphanumeric()
+        })
+    };
+    agree(one.first(), other.first()) && agree(one.last(), other.last())
+}
+
 fn letters(name: &str, marks: &str) -> impl Iterator<Item = char> {
     let letters = name.chars().filter(move |c| !c.is_whitespace() && !marks.contains(*c));
     letters.flat_map(char::to_lowercase)
@@ -40,11 +54,13 @@ pub(crate) fn field_with_marks<'f>(
     has_column: impl Fn(&str) -> bool,
     marks: &str,
 ) -> Option<&'f str> {
-    let alike = || fields.iter().find(|it| is_alike(column, it, marks) && !has_column(it));
+    let is_like =
+        |it: &str| may_be_alike(column.as_bytes(), it.as_bytes()) && is_alike(column, it, marks);
+    let alike = || fields.iter().find(|it| is_like(it) && !has_column(it));
     fields.iter().find(|field| **field == column).or_else(alike).copied()
 }
 
-/// The names of the fields of a struct that is at a path in the type; none if there is no struct.
+/// The names of the fields of the struct at this path in the type. Empty for other types.
 pub(crate) fn fields_at<T: DeserializeOwned>(path: &[&str]) -> &'static [&'static str] {
     Probe::of::<T>(path, "", &RandomState::new()).fields
 }
@@ -105,7 +121,7 @@ impl<'a> Probe<'a> {
         hasher: &'a RandomState,
     ) -> Self {
         let mut probe = Self { path, name, hasher, wrappers: 0, fields: &[], field: 0 };
-        // This always ends with an error, because there is no value.
+        // This always ends with an error, because the probe has nothing to decode.
         let _ = T::deserialize(&mut probe);
         probe
     }

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::fmt;
 use std::marker::PhantomData;
-use std::panic::{AssertUnwindSafe, RefUnwindSafe, catch_unwind};
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
 use gear_core::api::source::{
@@ -23,9 +23,8 @@ use crate::files::text::error::ReadError;
 use crate::files::text::kind::Encoding;
 use crate::files::text::layout::{Layout, Rest};
 use crate::formats::doubts::Doubts;
+use crate::formats::guard::{SKIPPED_PER_TURN, guarded};
 
-/// How many empty lines are skipped before other tasks have their turn.
-pub const SKIPPED_PER_TURN: usize = 10_000;
 /// How far into a file a refused record gets the number of its line, and not only its byte. The
 /// file is read again for it, and there can be many such records.
 const NUMBERED_BYTES_MAX: u64 = 4 * 1_024 * 1_024;
@@ -72,16 +71,6 @@ pub(crate) enum NoRecord {
     /// It is quarantined for the first reason. Below a gap, the second one ends the job.
     #[cfg_attr(not(feature = "csv"), expect(dead_code, reason = "JSON has no header"))]
     MaybeHeader(String, String),
-}
-
-/// Runs code of the job's type. A panic there refuses one record, as it does in an operator.
-#[inline]
-pub fn guarded<R>(call: impl FnOnce() -> R) -> Result<R, String> {
-    catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-        format!("the record's type has panicked: {}", text.unwrap_or("there is no message"))
-    })
 }
 
 /// Reads files of the format `F` as records of the type `T`; made by `json::source` and

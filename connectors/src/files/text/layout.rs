@@ -14,10 +14,7 @@ pub(crate) struct Layout {
     /// What is above the header is not a record. `None` for formats that have no rows.
     pub(crate) header: Option<Header>,
     /// What the format needs to decode the records.
-    #[cfg_attr(
-        not(any(feature = "csv", feature = "json")),
-        expect(dead_code, reason = "formats do")
-    )]
+    #[cfg_attr(not(feature = "csv"), expect(dead_code, reason = "only CSV needs one"))]
     pub(crate) plan: Box<dyn Any + Send + Sync + RefUnwindSafe>,
     /// True if the other files of the source may show something else.
     pub(crate) is_guess: bool,

@@ -17,10 +17,10 @@ use super::row::{Dialect, Row};
 use super::source::Csv;
 use super::table::{Columns, Table, list};
 use super::{Style, texts};
-use crate::files::source::typed::guarded;
 use crate::files::text::header::names_in;
 use crate::files::text::layout::{Layout, Rest};
 use crate::files::text::records::{Framing, whole_records};
+use crate::formats::guard::guarded;
 use crate::formats::shape::Shape;
 use crate::formats::{HINT, SEPARATORS, reason};
 

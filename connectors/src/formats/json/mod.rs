@@ -13,6 +13,7 @@ use parser::Parser;
 pub use source::{Json, source};
 use writer::Writer;
 
+mod keys;
 mod parser;
 #[cfg(test)]
 mod parser_tests;

@@ -16,6 +16,7 @@ use serde::forward_to_deserialize_any;
 use serde_json::Error;
 
 use super::PRIVATE;
+use super::keys::{self, Alike};
 use super::tokens::{Number, Text, Tokens};
 use crate::formats::doubts::note_bare_time;
 
@@ -38,13 +39,23 @@ pub(super) struct Parser<'de> {
     /// The places of `.0` behind integers and of quotes around numbers; `None` if they are not
     /// accepted.
     fractions: Option<Vec<Range<usize>>>,
+    takes_alike_keys: bool,
+    pub(super) has_taken_alike_key: bool,
 }
 
 impl<'de> Parser<'de> {
     #[inline]
     pub(super) fn new(text: &'de str) -> Self {
         let (tokens, buffer) = (Tokens::new(text), String::new());
-        Self { tokens, buffer, depth: 0, has_failed: false, fractions: None }
+        Self {
+            tokens,
+            buffer,
+            depth: 0,
+            has_failed: false,
+            fractions: None,
+            takes_alike_keys: false,
+            has_taken_alike_key: false,
+        }
     }
 
     /// Unlike serde_json, accepts `1.0` for an integer. pandas writes all numbers of a column like
@@ -52,6 +63,12 @@ impl<'de> Parser<'de> {
     #[inline]
     pub(super) fn with_fractions(self) -> Self {
         Self { fractions: Some(Vec::new()), ..self }
+    }
+
+    /// Unlike serde_json, gives a field the key that is [like its name](super::keys).
+    #[inline]
+    pub(super) fn with_alike_keys(self) -> Self {
+        Self { takes_alike_keys: true, ..self }
     }
 
     /// The places of the fractions and the quotes that were accepted.
@@ -270,13 +287,16 @@ impl<'de> Deserializer<'de> for &mut Parser<'de> {
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         _: &'static str,
-        _: &'static [&'static str],
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        match self.tokens.peek() {
-            Some(b'[') => self.deserialize_seq(visitor),
-            _ => self.deserialize_map(visitor),
+        if self.tokens.peek() == Some(b'[') {
+            return self.deserialize_seq(visitor);
         }
+        self.nested(*b"{}", |members| {
+            let (begin, alike) = (members.parser.tokens.clone(), Vec::new());
+            visitor.visit_map(Fields { members, fields, begin, has_suspect: false, alike })
+        })
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -361,6 +381,53 @@ impl<'de> MapAccess<'de> for Members<'_, 'de> {
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
         self.parser.tokens.mark(b':').ok_or_else(|| self.parser.give_up())?;
         seed.deserialize(&mut *self.parser)
+    }
+}
+
+/// The entries of an object for a struct. Those whose keys are only like the name of a field come a
+/// second time at the end, because one with the exact name can follow them.
+struct Fields<'p, 'de> {
+    members: Members<'p, 'de>,
+    fields: &'static [&'static str],
+    begin: Tokens<'de>,
+    has_suspect: bool,
+    alike: Vec<Alike<'de>>,
+}
+
+impl<'de> MapAccess<'de> for Fields<'_, 'de> {
+    type Error = Error;
+
+    #[inline(always)]
+    fn next_key_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, Error> {
+        if !self.members.has_next()? {
+            if std::mem::take(&mut self.has_suspect) {
+                let found = keys::alike(self.begin.clone(), self.fields);
+                self.alike = found.ok_or_else(|| self.members.parser.give_up())?;
+                self.members.parser.has_taken_alike_key |= !self.alike.is_empty();
+            }
+            let name = self.alike.last().map(|it| BorrowedStrDeserializer::new(it.field));
+            return name.map(|name| seed.deserialize(name)).transpose();
+        }
+        let parser = &mut *self.members.parser;
+        let from = parser.tokens.peek().map_or(0, |_| parser.tokens.offset());
+        let key = seed.deserialize(Key(parser))?;
+        self.has_suspect = self.has_suspect
+            || parser.takes_alike_keys && keys::is_suspect(parser.tokens.since(from), self.fields);
+        Ok(Some(key))
+    }
+
+    #[inline(always)]
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
+        let tokens = &mut self.members.parser.tokens;
+        let end = self.alike.pop().map(|it| std::mem::replace(tokens, it.value));
+        let value = self.members.next_value_seed(seed);
+        if let Some(end) = end {
+            self.members.parser.tokens = end;
+        }
+        value
     }
 }
 

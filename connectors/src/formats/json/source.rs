@@ -1,22 +1,16 @@
 //! Files of JSON as a source of typed records.
 
-use std::collections::BTreeMap;
-
 use gear_core::api::Owned;
 use serde::de::DeserializeOwned;
-use serde_json::value::RawValue;
 
 use super::parser::Parser;
-use super::{Error, bounded, refused};
-use crate::files::source::typed::{NoRecord, RecordFormat, RecordsSource, guarded};
+use super::{Error, bounded, keys, refused};
+use crate::files::source::typed::{NoRecord, RecordFormat, RecordsSource};
 use crate::files::text::layout::{Layout, Rest};
 use crate::files::text::lines::is_end_mark;
 use crate::files::text::records::{Framing, framing_of_json};
-use crate::formats::names::field_of;
+use crate::formats::guard::guarded;
 use crate::formats::shape::Shape;
-
-/// How many values of a file show whether its keys are written as the fields are.
-const SAMPLES: usize = 100;
 
 /// The format of [`source`].
 #[derive(Clone, Copy, Debug)]
@@ -85,15 +79,10 @@ impl RecordFormat for Json {
             None if rest != Rest::Unwritten => Some(Framing::Lines),
             framing => framing,
         };
-        let values = text.trim_ascii_start();
-        let values =
-            serde_json::Deserializer::from_slice(values.strip_prefix(b"[").unwrap_or(values));
-        let mut samples = values.into_iter::<&RawValue>().take(SAMPLES).map_while(Result::ok);
-        let has_other_keys = samples.any(|it| with_own_keys::<T>(it.get()).is_some());
         Ok(framing.map(|framing| Layout {
             framing,
             header: None,
-            plan: Box::new(has_other_keys),
+            plan: Box::new(()),
             is_guess: false,
             notice: None,
             doubt: None,
@@ -101,45 +90,37 @@ impl RecordFormat for Json {
     }
 
     #[inline]
-    fn decode<T: DeserializeOwned>(&mut self, text: &str, layout: &Layout) -> Result<T, NoRecord> {
-        let plan: &dyn std::any::Any = &*layout.plan;
-        let found = match plan.downcast_ref() {
-            Some(true) => by_any_keys(text),
-            _ => value(text).or_else(|_| by_any_keys(text)),
-        };
-        found.map_err(|reason| {
+    fn decode<T: DeserializeOwned>(&mut self, text: &str, _: &Layout) -> Result<T, NoRecord> {
+        record(text).map_err(|reason| {
             let is_blank = text.trim().is_empty() || is_end_mark(text.as_bytes());
             if is_blank { NoRecord::Blank } else { NoRecord::Malformed(reason) }
         })
     }
 
     fn decode_kept<T: DeserializeOwned>(&self, text: &str) -> Result<T, String> {
-        by_any_keys(text)
+        record(text)
     }
 }
 
-/// The same object with the names of the fields for keys that are only alike, if it has such keys.
-fn with_own_keys<T: DeserializeOwned>(text: &str) -> Option<String> {
-    let fields = Some(Shape::of::<T>().fields()).filter(|fields| !fields.is_empty())?;
-    let entries: BTreeMap<String, &RawValue> = serde_json::from_str(text).ok()?;
-    let field = |key: &str| field_of(key, fields, |it| entries.contains_key(it));
-    entries.keys().find(|key| field(key).is_some_and(|field| field != *key))?;
-    let own = entries.iter().map(|(key, value)| (field(key).unwrap_or(key), value));
-    serde_json::to_string(&own.collect::<BTreeMap<_, _>>()).ok()
+#[inline]
+fn record<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    bounded(text.as_bytes()).map_err(|error| error.to_string())?;
+    let mut parser = Parser::new(text).with_fractions().with_alike_keys();
+    parser.value().map_or_else(|| unusual(text, &parser), Ok)
 }
 
 /// A key whose value does not fit the field, such as `_id` for `id`, is not the field's.
 #[cold]
-fn by_any_keys<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    let Some(own) = with_own_keys::<T>(text) else { return value(text) };
-    value(&own).or_else(|reason| value(text).map_err(|_| reason))
-}
-
-#[inline]
-fn value<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    bounded(text.as_bytes()).map_err(|error| error.to_string())?;
-    let mut parser = Parser::new(text).with_fractions();
-    parser.value().map_or_else(|| by_serde_json(text, &parser), Ok)
+fn unusual<T: DeserializeOwned>(text: &str, parser: &Parser<'_>) -> Result<T, String> {
+    let value = |text: &str| {
+        let mut parser = Parser::new(text).with_fractions();
+        parser.value().map_or_else(|| by_serde_json(text, &parser), Ok)
+    };
+    match keys::renamed(text, Shape::of::<T>().fields()) {
+        Some(renamed) => value(&renamed).or_else(|reason| value(text).map_err(|_| reason)),
+        None if parser.has_taken_alike_key => value(text),
+        None => by_serde_json(text, parser),
+    }
 }
 
 /// Decodes a value that the parser has given up on, without the fractions that it has accepted.

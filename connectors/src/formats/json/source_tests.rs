@@ -67,6 +67,40 @@ fn a_refused_record_is_named_by_its_file_and_line() {
     }
 }
 
+#[test]
+fn a_key_that_is_like_a_field_counts_in_any_value_and_at_any_depth() {
+    #[derive(Clone, Debug, Default, PartialEq, Deserialize, Record)]
+    struct Visit {
+        user_id: Option<u8>,
+        #[serde(rename = "größe")]
+        size: Option<u8>,
+        #[serde(default)]
+        before: Vec<Earlier>,
+        wide: Option<u128>,
+    }
+    #[derive(Clone, Debug, PartialEq, Deserialize, Record)]
+    struct Earlier {
+        user_id: Option<u8>,
+    }
+    let before = vec![Earlier { user_id: Some(5) }];
+    let user = |id| Visit { user_id: Some(id), ..Visit::default() };
+    for (value, visit) in [
+        (r#"{"USER_ID": 1}"#, user(1)),
+        (r#"{"userId" : 1.0, "other": 2, "UserId": 3}"#, user(1)),
+        (r#"{"userId": 1, "user_id": 2}"#, user(2)),
+        (r#"{"_user_id": {"$oid": "5f"}}"#, Visit::default()),
+        (r#"{"GR\u00d6\u00dfE": 4}"#, Visit { size: Some(4), ..Visit::default() }),
+        (r#"{"Before": [{"userId": 5}]}"#, Visit { before, ..Visit::default() }),
+        (r#"{"wide": 6, "userId": 7}"#, Visit { wide: Some(6), ..user(7) }),
+    ] {
+        let (lines, items) = ("{}\n".repeat(200), "{},".repeat(200));
+        for content in [format!("{lines}{value}"), format!("[{items}{value}]")] {
+            let last = read(&source([PATH]), content).unwrap().pop();
+            assert_eq!(last, Some(Ok(visit.clone())), "{value}");
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Record)]
 struct Picky(u8);
 

@@ -9,6 +9,7 @@ const SKIPPED_DEPTH_MAX: u32 = u64::BITS - 1;
 const DIGITS_THAT_FIT: usize = 19;
 
 /// A place in a text.
+#[derive(Clone)]
 pub(super) struct Tokens<'de> {
     text: &'de str,
     at: usize,
@@ -40,6 +41,12 @@ impl<'de> Tokens<'de> {
     #[inline]
     pub(super) const fn offset(&self) -> usize {
         self.at
+    }
+
+    /// What was read since an offset.
+    #[inline]
+    pub(super) fn since(&self, offset: usize) -> &'de [u8] {
+        self.text.as_bytes().get(offset..self.at).unwrap_or_default()
     }
 
     #[inline(always)]
