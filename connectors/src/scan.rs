@@ -53,11 +53,53 @@ pub(crate) fn special_in_json(bytes: &[u8], from: usize) -> usize {
     first(bytes, from, |block| is(block, b'"') | is(block, b'\\') | is_control(block))
 }
 
+/// The place of the first line break from `from` on; the length of `bytes` without one.
+#[inline(always)]
+pub(crate) fn line_end(bytes: &[u8], mut from: usize) -> usize {
+    let is_end = |block: u8x16| block.simd_eq(u8x16::splat(b'\n'));
+    while let Some(blocks) = chunk::<{ 2 * LANES }>(bytes, from) {
+        let ([low, high], _) = blocks.as_chunks() else { break };
+        let bits = |block: &[u8; LANES]| is_end(u8x16::from_array(*block)).to_bitmask();
+        match bits(low) | bits(high) << LANES {
+            0 => from += 2 * LANES,
+            bits => return from + bits.trailing_zeros() as usize,
+        }
+    }
+    first(bytes, from, is_end)
+}
+
+/// The 16 bytes from `at` on, the first one lowest. Zeros stand for those behind the end.
+#[cfg(any(feature = "csv", feature = "json"))]
+#[inline(always)]
+pub(crate) fn block_at(bytes: &[u8], at: usize) -> u128 {
+    if let Some(block) = chunk(bytes, at) {
+        return u128::from_le_bytes(*block);
+    }
+    std::hint::cold_path();
+    match (bytes.last_chunk(), bytes.len().checked_sub(at)) {
+        (_, None | Some(0)) => 0,
+        (Some(last), Some(left)) => u128::from_le_bytes(*last) >> (8 * (LANES - left)),
+        (None, _) => short_block(&bytes[at..]),
+    }
+}
+
+#[cfg(any(feature = "csv", feature = "json"))]
+#[inline(never)]
+fn short_block(rest: &[u8]) -> u128 {
+    u128::from_le_bytes(padded(rest))
+}
+
+/// The `N` bytes from `at` on, if there are that many.
+#[inline(always)]
+fn chunk<const N: usize>(bytes: &[u8], at: usize) -> Option<&[u8; N]> {
+    bytes.get(at..at.wrapping_add(N))?.first_chunk()
+}
+
 /// The place of the first byte from `from` on that `marks` marks.
 #[inline(always)]
 fn first(bytes: &[u8], mut from: usize, marks: impl Fn(u8x16) -> u8x16) -> usize {
     let found = |block: &[u8; LANES]| marks(u8x16::from_array(*block)).to_bitmask();
-    while let Some(block) = bytes.get(from..).and_then(<[u8]>::first_chunk) {
+    while let Some(block) = chunk(bytes, from) {
         match found(block) {
             0 => from += LANES,
             bits => return from + bits.trailing_zeros() as usize,
@@ -95,7 +137,7 @@ mod tests {
     proptest! {
         #[test]
         fn the_first_byte_is_found_at_any_place(
-            bytes in prop::collection::vec(prop_oneof![9 => Just(b'a'), 1 => any::<u8>()], 0..70),
+            bytes in prop::collection::vec(prop_oneof![9 => Just(b'a'), 1 => any::<u8>().prop_map(|it| if it < 64 { b'\n' } else { it })], 0..70),
             wanted: [u8; 3],
             from in 0_usize..72,
         ) {
@@ -104,6 +146,7 @@ mod tests {
             };
             let wanted = [wanted[0], wanted[1], bytes.last().copied().unwrap_or(wanted[2])];
             prop_assert_eq!(any_of(&bytes, from, wanted), first(&|byte| wanted.contains(&byte)));
+            prop_assert_eq!(line_end(&bytes, from), first(&|byte| byte == b'\n'));
             #[cfg(feature = "json")]
             prop_assert_eq!(
                 special_in_json(&bytes, from),

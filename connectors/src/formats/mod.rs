@@ -41,6 +41,8 @@ pub mod confluent;
 #[cfg(feature = "csv")]
 pub mod csv;
 pub mod debezium;
+#[cfg(any(feature = "csv", feature = "json"))]
+mod digits;
 pub(crate) mod doubts;
 pub(crate) mod guard;
 #[cfg(feature = "json")]

@@ -20,14 +20,12 @@ pub(crate) fn is_alike(one: &str, other: &str, marks: &str) -> bool {
 
 /// False if the first or the last letters show that two names are not alike. It is much quicker
 /// than [`is_alike`].
-#[inline]
-pub(crate) fn may_be_alike(one: &[u8], other: &[u8]) -> bool {
-    let agree = |one: Option<&u8>, other: Option<&u8>| {
-        one.zip(other).is_none_or(|(one, other)| {
-            one | 0x20 == other | 0x20
-                || !one.is_ascii_alphanumeric()
-                || !other.is_ascii_alphanumeric()
-        })
+fn may_be_alike(one: &[u8], other: &[u8]) -> bool {
+    let agree = |one: Option<&u8>, other: Option<&u8>| match (one, other) {
+        (Some(one), Some(other)) if one | 0x20 != other | 0x20 => {
+            !one.is_ascii_alphanumeric() || !other.is_ascii_alphanumeric()
+        }
+        _ => true,
     };
     agree(one.first(), other.first()) && agree(one.last(), other.last())
 }

@@ -7,6 +7,7 @@ use gear_core::api::Ref;
 use gear_core::api::record::Record;
 
 use super::utf8::text_of;
+use crate::scan::line_end;
 
 /// The byte with which `copy` of Windows ends a file that it has made of several ones.
 pub(crate) const END_MARK: u8 = 0x1a;
@@ -143,7 +144,7 @@ impl Lines {
         } else {
             let from = self.next;
             let rest = bytes.get(from..).unwrap_or_default();
-            let to = from + memchr::memchr(b'\n', rest).unwrap_or(rest.len());
+            let to = from + line_end(rest, 0);
             let may_have_marks = L::IS_TEXT && matches!(rest.first(), Some(0 | 0xef));
             let from = if may_have_marks { from + marks(&rest[..to - from]) } else { from };
             (from, to, to + 1)

@@ -17,6 +17,7 @@ mod keys;
 mod parser;
 #[cfg(test)]
 mod parser_tests;
+mod plan;
 mod source;
 #[cfg(test)]
 mod source_tests;
@@ -58,7 +59,7 @@ const PRIVATE: &str = "$serde_json";
 pub fn decode<'r, V: Deserialize<'r>>(bytes: &'r (impl AsRef<[u8]> + ?Sized)) -> Result<V, Error> {
     let bytes = bounded(bytes.as_ref())?;
     let text = simdutf8::basic::from_utf8(bytes).ok();
-    text.and_then(|text| Parser::new(text).value()).map_or_else(|| by_serde_json(bytes), Ok)
+    text.and_then(|text| Parser::new(text).value().ok()).map_or_else(|| by_serde_json(bytes), Ok)
 }
 
 /// Decodes a value that the parser has given up on, also behind a byte-order mark, which `cat`

@@ -4,6 +4,8 @@
 //! never explains anything. It gives up on invalid text and on rare types, and the caller then asks
 //! serde_json, whose result or reason counts.
 
+use std::any::type_name;
+use std::marker::PhantomData;
 use std::ops::Range;
 use std::sync::LazyLock;
 
@@ -16,7 +18,7 @@ use serde::forward_to_deserialize_any;
 use serde_json::Error;
 
 use super::PRIVATE;
-use super::keys::{self, Alike};
+use super::plan::{Entry, Object, Plans};
 use super::tokens::{Number, Text, Tokens};
 use crate::formats::doubts::note_bare_time;
 
@@ -31,30 +33,37 @@ static KEEPS_DIGITS: LazyLock<bool> = LazyLock::new(|| {
 /// Gives the tokens of one text to a type.
 pub(super) struct Parser<'de> {
     tokens: Tokens<'de>,
-    /// The last string that had escapes.
-    buffer: String,
+    plans: Box<Plans>,
     depth: u8,
     /// A type may catch an error and go on. Two parsers would then go on at different places.
     has_failed: bool,
-    /// The places of `.0` behind integers and of quotes around numbers; `None` if they are not
-    /// accepted.
-    fractions: Option<Vec<Range<usize>>>,
+    takes_fractions: bool,
     takes_alike_keys: bool,
-    pub(super) has_taken_alike_key: bool,
+    /// Where the last value begins that the type has ignored.
+    ignored_at: usize,
+    taken: Taken,
+}
+
+/// What the parser has accepted, and serde_json would not.
+#[derive(Debug, Default)]
+pub(super) struct Taken {
+    /// The places of `.0` behind integers, and of quotes around numbers.
+    pub(super) fractions: Vec<Range<usize>>,
+    pub(super) has_alike_key: bool,
 }
 
 impl<'de> Parser<'de> {
     #[inline]
     pub(super) fn new(text: &'de str) -> Self {
-        let (tokens, buffer) = (Tokens::new(text), String::new());
         Self {
-            tokens,
-            buffer,
+            tokens: Tokens::new(text),
+            plans: Plans::take(),
             depth: 0,
             has_failed: false,
-            fractions: None,
+            takes_fractions: false,
             takes_alike_keys: false,
-            has_taken_alike_key: false,
+            ignored_at: 0,
+            taken: Taken { fractions: Vec::new(), has_alike_key: false },
         }
     }
 
@@ -62,25 +71,25 @@ impl<'de> Parser<'de> {
     /// this if one of them is missing. Also accepts a number in quotes, as in protobuf's JSON.
     #[inline]
     pub(super) fn with_fractions(self) -> Self {
-        Self { fractions: Some(Vec::new()), ..self }
+        Self { takes_fractions: true, ..self }
     }
 
-    /// Unlike serde_json, gives a field the key that is [like its name](super::keys).
+    /// Unlike serde_json, gives a field the key that is only like its name, such as `userId` for
+    /// `user_id`.
     #[inline]
     pub(super) fn with_alike_keys(self) -> Self {
         Self { takes_alike_keys: true, ..self }
     }
 
-    /// The places of the fractions and the quotes that were accepted.
-    pub(super) fn fractions(&self) -> &[Range<usize>] {
-        self.fractions.as_deref().unwrap_or_default()
-    }
-
-    /// The value of the whole text; `None` if serde_json has to decide.
-    #[inline]
-    pub(super) fn value<V: Deserialize<'de>>(&mut self) -> Option<V> {
-        let value = V::deserialize(&mut *self).ok()?;
-        (!self.has_failed && self.tokens.peek().is_none()).then_some(value)
+    /// The value of the whole text. After an error, serde_json has to decide.
+    #[inline(always)]
+    pub(super) fn value<V: Deserialize<'de>>(mut self) -> Result<V, Taken> {
+        let value = V::deserialize(&mut self);
+        self.plans.put_back();
+        match value {
+            Ok(value) if !self.has_failed && self.tokens.peek().is_none() => Ok(value),
+            _ => Err(self.taken),
+        }
     }
 
     #[cold]
@@ -117,30 +126,43 @@ impl<'de> Parser<'de> {
         })
     }
 
-    /// Takes a number, and also gives the offset behind its digits.
+    /// Takes a number, also one in quotes.
     #[inline(always)]
-    fn digits(&mut self) -> Option<(Number<'de>, usize)> {
+    fn digits(&mut self) -> Option<Number> {
+        match self.tokens.byte()? {
+            b'0'..=b'9' => self.tokens.unsigned(),
+            _ => self.other_digits(),
+        }
+    }
+
+    fn other_digits(&mut self) -> Option<Number> {
         if self.tokens.peek()? != b'"' {
-            return Some((self.tokens.number()?, self.tokens.offset()));
+            return self.tokens.number();
         }
         let begin = self.tokens.offset();
-        self.tokens.word(b"\"")?;
+        self.tokens.word(b"\"").filter(|()| self.takes_fractions)?;
         let (number, end) = (self.tokens.number()?, self.tokens.offset());
         self.tokens.word(b"\"")?;
-        self.fractions.as_mut()?.extend([begin..begin + 1, end..end + 1]);
-        Some((number, end))
+        self.taken.fractions.extend([begin..begin + 1, end..end + 1]);
+        Some(number)
     }
 
     #[inline(always)]
     fn integer<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value, Error> {
         self.read(|parser| {
-            let (number, end) = parser.digits()?;
-            if let Some((first, digits)) = number.rest.split_first() {
-                let is_whole = *first == b'.' && digits.iter().all(|digit| *digit == b'0');
-                parser.fractions.as_mut().filter(|_| is_whole)?.push(end - number.rest.len()..end);
+            let number = parser.digits()?;
+            if number.point < number.place.end {
+                parser.take_fraction(number.point..number.place.end)?;
             }
-            visit_integer(&number, visitor)
+            parser.visit_integer(&number, visitor)
         })
+    }
+
+    /// Accepts what follows the digits of an integer, if it is a point and zeros.
+    fn take_fraction(&mut self, place: Range<usize>) -> Option<()> {
+        let digits = self.tokens.text(place.clone())?.strip_prefix('.')?;
+        let is_whole = digits.bytes().all(|digit| digit == b'0');
+        (is_whole && self.takes_fractions).then(|| self.taken.fractions.push(place))
     }
 
     /// Reads any number. `float` reads one that has a fraction or an exponent.
@@ -148,30 +170,31 @@ impl<'de> Parser<'de> {
     fn number<V: Visitor<'de>>(
         &mut self,
         visitor: V,
-        float: impl FnOnce(&str) -> Option<f64>,
+        float: impl FnOnce(&Number, &Tokens<'_>) -> Option<f64>,
     ) -> Result<V::Value, Error> {
-        self.read(|parser| match parser.digits()?.0 {
-            number if number.rest.is_empty() => visit_integer(&number, visitor),
-            number => Some(visitor.visit_f64(float(number.text).filter(|it| it.is_finite())?)),
+        self.read(|parser| match parser.digits()? {
+            number if number.point == number.place.end => parser.visit_integer(&number, visitor),
+            it => Some(visitor.visit_f64(float(&it, &parser.tokens).filter(|it| it.is_finite())?)),
         })
     }
-}
 
-/// `None` for a number beyond 64 bits, and for `-0`: serde_json takes them for floats.
-#[inline(always)]
-fn visit_integer<'de, V: Visitor<'de>>(
-    number: &Number<'_>,
-    visitor: V,
-) -> Option<Result<V::Value, Error>> {
-    if EventTime::is_read_by::<V>() {
-        let whole = number.whole?.cast_signed();
-        note_bare_time(if number.text.starts_with('-') { whole.wrapping_neg() } else { whole });
+    /// `None` for a number beyond 64 bits, and for `-0`: serde_json takes them for floats.
+    #[inline(always)]
+    fn visit_integer<V: Visitor<'de>>(
+        &self,
+        number: &Number,
+        visitor: V,
+    ) -> Option<Result<V::Value, Error>> {
+        let whole = self.tokens.whole(number)?;
+        if EventTime::is_read_by::<V>() {
+            let whole = whole.cast_signed();
+            note_bare_time(if number.is_negative { whole.wrapping_neg() } else { whole });
+        }
+        if !number.is_negative {
+            return Some(visitor.visit_u64(whole));
+        }
+        Some(visitor.visit_i64(0_i64.checked_sub_unsigned(whole).filter(|value| *value != 0)?))
     }
-    if !number.text.starts_with('-') {
-        return Some(visitor.visit_u64(number.whole?));
-    }
-    let value = 0_i64.checked_sub_unsigned(number.whole?).filter(|value| *value != 0)?;
-    Some(visitor.visit_i64(value))
 }
 
 /// Methods of a deserializer that all do the same.
@@ -215,7 +238,7 @@ impl<'de> Deserializer<'de> for &mut Parser<'de> {
     alike! {
         deserialize_str() deserialize_string() deserialize_char() deserialize_identifier()
         => |parser, visitor| parser.read(|parser| {
-            Some(match parser.tokens.string(&mut parser.buffer)? {
+            Some(match parser.tokens.string(&mut parser.plans.buffer)? {
                 Text::Borrowed(text) => {
                     if EventTime::is_read_by::<V>() && text.as_bytes().get(4) != Some(&b'-') {
                         text.parse().into_iter().for_each(note_bare_time);
@@ -242,19 +265,26 @@ impl<'de> Deserializer<'de> for &mut Parser<'de> {
 
     #[inline]
     fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.number(visitor, |text| text.parse::<f32>().ok().map(f64::from))
+        self.number(visitor, |number, tokens| {
+            tokens.text(number.place.clone())?.parse::<f32>().ok().map(f64::from)
+        })
     }
 
     #[inline]
     fn deserialize_f64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.number(visitor, |text| text.parse().ok())
+        self.number(visitor, |number, tokens| {
+            match number.whole.with_fraction(number.fraction).filter(|_| !number.has_exponent) {
+                Some(float) => Some(if number.is_negative { -float } else { float }),
+                None => tokens.text(number.place.clone())?.parse().ok(),
+            }
+        })
     }
 
     #[inline]
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         self.read(|parser| {
             let value = parser.tokens.peek()? == b't';
-            parser.tokens.word(if value { b"true" } else { b"false" })?;
+            if value { parser.tokens.word(b"true") } else { parser.tokens.word(b"false") }?;
             Some(visitor.visit_bool(value))
         })
     }
@@ -293,9 +323,12 @@ impl<'de> Deserializer<'de> for &mut Parser<'de> {
         if self.tokens.peek() == Some(b'[') {
             return self.deserialize_seq(visitor);
         }
-        self.nested(*b"{}", |members| {
-            let (begin, alike) = (members.parser.tokens.clone(), Vec::new());
-            visitor.visit_map(Fields { members, fields, begin, has_suspect: false, alike })
+        self.nested(*b"{}", |Members { parser, .. }| {
+            let object = &mut parser.plans.begin(type_name::<V>(), fields, parser.takes_alike_keys);
+            let value = visitor.visit_map(Fields { parser, object, is_shown: false });
+            parser.taken.has_alike_key |= object.has_deferred();
+            parser.plans.end(object);
+            value
         })
     }
 
@@ -309,7 +342,7 @@ impl<'de> Deserializer<'de> for &mut Parser<'de> {
             return self.nested(*b"{}", |it| visitor.visit_enum(MapAccessDeserializer::new(it)));
         }
         self.read(|parser| {
-            Some(match parser.tokens.string(&mut parser.buffer)? {
+            Some(match parser.tokens.string(&mut parser.plans.buffer)? {
                 Text::Borrowed(name) => visitor.visit_enum(BorrowedStrDeserializer::new(name)),
                 Text::Unescaped(name) => visitor.visit_enum(StrDeserializer::new(name)),
             })
@@ -318,6 +351,7 @@ impl<'de> Deserializer<'de> for &mut Parser<'de> {
 
     #[inline]
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.ignored_at = self.tokens.offset();
         self.read(|parser| parser.tokens.skip().map(|()| visitor.visit_unit()))
     }
 }
@@ -384,14 +418,11 @@ impl<'de> MapAccess<'de> for Members<'_, 'de> {
     }
 }
 
-/// The entries of an object for a struct. Those whose keys are only like the name of a field come a
-/// second time at the end, because one with the exact name can follow them.
+/// The entries of an object that a struct wants.
 struct Fields<'p, 'de> {
-    members: Members<'p, 'de>,
-    fields: &'static [&'static str],
-    begin: Tokens<'de>,
-    has_suspect: bool,
-    alike: Vec<Alike<'de>>,
+    parser: &'p mut Parser<'de>,
+    object: &'p mut Object,
+    is_shown: bool,
 }
 
 impl<'de> MapAccess<'de> for Fields<'_, 'de> {
@@ -402,32 +433,45 @@ impl<'de> MapAccess<'de> for Fields<'_, 'de> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, Error> {
-        if !self.members.has_next()? {
-            if std::mem::take(&mut self.has_suspect) {
-                let found = keys::alike(self.begin.clone(), self.fields);
-                self.alike = found.ok_or_else(|| self.members.parser.give_up())?;
-                self.members.parser.has_taken_alike_key |= !self.alike.is_empty();
-            }
-            let name = self.alike.last().map(|it| BorrowedStrDeserializer::new(it.field));
-            return name.map(|name| seed.deserialize(name)).transpose();
+        let parser = &mut *self.parser;
+        let entry = parser.plans.next(self.object, &mut parser.tokens);
+        self.is_shown = matches!(entry, Some(Entry::Shown));
+        match entry {
+            Some(Entry::Field(name)) => seed.deserialize(BorrowedStrDeserializer::new(name)),
+            Some(Entry::Shown) => self.show(seed),
+            Some(Entry::End) => return Ok(None),
+            None => Err(parser.give_up()),
         }
-        let parser = &mut *self.members.parser;
-        let from = parser.tokens.peek().map_or(0, |_| parser.tokens.offset());
-        let key = seed.deserialize(Key(parser))?;
-        self.has_suspect = self.has_suspect
-            || parser.takes_alike_keys && keys::is_suspect(parser.tokens.since(from), self.fields);
-        Ok(Some(key))
+        .map(Some)
     }
 
     #[inline(always)]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
-        let tokens = &mut self.members.parser.tokens;
-        let end = self.alike.pop().map(|it| std::mem::replace(tokens, it.value));
-        let value = self.members.next_value_seed(seed);
-        if let Some(end) = end {
-            self.members.parser.tokens = end;
+        let begin = self.parser.tokens.offset();
+        let value = seed.deserialize(&mut *self.parser);
+        if self.is_shown && self.parser.ignored_at == begin {
+            self.parser.plans.ignore(self.object);
         }
         value
+    }
+
+    // Those of the trait would not be inlined without link-time optimization.
+    #[inline(always)]
+    fn next_key<K: Deserialize<'de>>(&mut self) -> Result<Option<K>, Error> {
+        self.next_key_seed(PhantomData)
+    }
+
+    #[inline(always)]
+    fn next_value<V: Deserialize<'de>>(&mut self) -> Result<V, Error> {
+        self.next_value_seed(PhantomData)
+    }
+}
+
+impl<'de> Fields<'_, 'de> {
+    #[cold]
+    fn show<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
+        let key = seed.deserialize(Key(self.parser))?;
+        self.parser.read(|parser| parser.tokens.mark(b':').map(|()| Ok(key)))
     }
 }
 

@@ -21,6 +21,14 @@ struct Fields<T> {
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[expect(dead_code, reason = "the fields are compared as they are printed")]
+struct Strict {
+    a: Option<Value>,
+    b: Option<Value>,
+}
+
+#[derive(Debug, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[expect(dead_code, reason = "the fields are compared as they are printed")]
 enum Tagged {
@@ -50,7 +58,7 @@ impl<'de> Deserialize<'de> for Lenient {
 
 /// True if the parser has accepted the text.
 fn agrees<T: DeserializeOwned + Debug>(text: &str) -> bool {
-    let Some(value) = Parser::new(text).value::<T>() else { return false };
+    let Ok(value) = Parser::new(text).value::<T>() else { return false };
     let expected =
         serde_json::from_str::<T>(text).unwrap_or_else(|error| panic!("{text}: {error}"));
     assert_eq!(format!("{value:?}"), format!("{expected:?}"), "{text}");
@@ -65,6 +73,8 @@ fn agrees_for_all_types(text: &str) {
         )*};
     }
     types!(Value, IgnoredAny, u64, i8, f32, f64, char, (), (u8, String), Tagged, Untagged, Lenient);
+    agrees::<Strict>(text);
+    agrees::<Fields<Strict>>(text);
     agrees::<BTreeMap<String, bool>>(text);
     agrees::<BTreeMap<u8, u8>>(text);
 }
@@ -105,17 +115,18 @@ const RUBBISH: &[&str] = &[
 
 fn values() -> impl Strategy<Value = String> {
     prop::sample::select(SCALARS).prop_map(str::to_owned).prop_recursive(4, 20, 3, |value| {
-        let key = prop::sample::select(["a", "b", "c", "d", "7", "\\u0061"].as_slice());
+        let keys = &["a", "b", "c", "d", "7", "\\u0061", "A", "a key with more than 16 bytes"];
+        let key = prop::sample::select(keys.as_slice());
         let entry = (key, value.clone()).prop_map(|(key, value)| format!("\"{key}\" : {value}"));
         prop_oneof![
             prop::collection::vec(value, 0..3).prop_map(|all| format!("[{}]", all.join(", "))),
-            prop::collection::vec(entry, 0..3).prop_map(|all| format!("{{{} }}", all.join(","))),
+            prop::collection::vec(entry, 0..4).prop_map(|all| format!("{{{} }}", all.join(","))),
         ]
     })
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(3_000))]
+    #![proptest_config(ProptestConfig::with_cases(2_000))]
     #[test]
     fn valid_and_damaged_values_are_read_as_serde_json_does(
         text in values(),
@@ -123,6 +134,8 @@ proptest! {
         removed in 0_usize..2,
         rubbish in prop::sample::select(RUBBISH),
     ) {
+        // The plans learn from the first two, and predict the keys of the damaged text.
+        agrees_for_all_types(&text);
         agrees_for_all_types(&text);
         prop_assert!(agrees::<IgnoredAny>(&text), "{} is valid", text);
         let mut characters: Vec<char> = text.chars().collect();
@@ -138,6 +151,15 @@ fn ordinary_records_need_no_second_parser() {
     assert!(agrees::<Fields<f64>>(r#" {"a": -1.5e3, "b": [1, -2]} "#));
     assert!(agrees::<Vec<Tagged>>(r#"["a", {"b": -1}, {"c": [1, true]}, {"d": {"a": 0.1}}]"#));
     assert!(agrees::<Value>(r#"{"a": [null, true, 1, -1, 0.5, "x"]}"#));
+}
+
+#[test]
+fn keys_that_are_data_do_not_hide_the_fields() {
+    for number in 0..3_000 {
+        let long = "k".repeat(number % 200);
+        let text = format!(r#"{{"{number}":1,"a":{number},"{long}x":2,"x{number}":3,"b":[4]}}"#);
+        assert!(agrees::<Fields<u16>>(&text));
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use gear_core::api::Owned;
 use serde::de::DeserializeOwned;
 
-use super::parser::Parser;
+use super::parser::{Parser, Taken};
 use super::{Error, bounded, keys, refused};
 use crate::files::source::typed::{NoRecord, RecordFormat, RecordsSource};
 use crate::files::text::layout::{Layout, Rest};
@@ -105,29 +105,28 @@ impl RecordFormat for Json {
 #[inline]
 fn record<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     bounded(text.as_bytes()).map_err(|error| error.to_string())?;
-    let mut parser = Parser::new(text).with_fractions().with_alike_keys();
-    parser.value().map_or_else(|| unusual(text, &parser), Ok)
+    let parser = Parser::new(text).with_fractions().with_alike_keys();
+    parser.value().or_else(|taken| unusual(text, &taken))
 }
 
 /// A key whose value does not fit the field, such as `_id` for `id`, is not the field's.
 #[cold]
-fn unusual<T: DeserializeOwned>(text: &str, parser: &Parser<'_>) -> Result<T, String> {
+fn unusual<T: DeserializeOwned>(text: &str, taken: &Taken) -> Result<T, String> {
     let value = |text: &str| {
-        let mut parser = Parser::new(text).with_fractions();
-        parser.value().map_or_else(|| by_serde_json(text, &parser), Ok)
+        Parser::new(text).with_fractions().value().or_else(|taken| by_serde_json(text, &taken))
     };
     match keys::renamed(text, Shape::of::<T>().fields()) {
         Some(renamed) => value(&renamed).or_else(|reason| value(text).map_err(|_| reason)),
-        None if parser.has_taken_alike_key => value(text),
-        None => by_serde_json(text, parser),
+        None if taken.has_alike_key => value(text),
+        None => by_serde_json(text, taken),
     }
 }
 
 /// Decodes a value that the parser has given up on, without the fractions that it has accepted.
 #[cold]
-fn by_serde_json<T: DeserializeOwned>(text: &str, parser: &Parser<'_>) -> Result<T, String> {
+fn by_serde_json<T: DeserializeOwned>(text: &str, taken: &Taken) -> Result<T, String> {
     let mut bytes = text.as_bytes().to_vec();
-    parser.fractions().iter().for_each(|fraction| bytes[fraction.clone()].fill(b' '));
+    taken.fractions.iter().for_each(|fraction| bytes[fraction.clone()].fill(b' '));
     serde_json::from_slice(&bytes).map_err(|error| {
         let column = error.column();
         match refused(error, &bytes, "`.multiline()` of the source") {

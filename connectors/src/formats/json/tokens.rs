@@ -1,15 +1,16 @@
 //! The tokens of a JSON text: marks, strings and numbers. `None` means that the text is not what
 //! was asked for; the place is then unspecified.
 
-use crate::scan::special_in_json;
+use std::ops::Range;
+
+use crate::formats::digits::{DIGITS_THAT_FIT, Digits};
+use crate::scan::{block_at, special_in_json};
 
 /// How deeply a value that is skipped may nest: one bit of a number stands for each level.
 const SKIPPED_DEPTH_MAX: u32 = u64::BITS - 1;
-/// A number of this many digits always fits into a `u64`.
-const DIGITS_THAT_FIT: usize = 19;
 
 /// A place in a text.
-#[derive(Clone)]
+#[derive(Clone, Copy)]
 pub(super) struct Tokens<'de> {
     text: &'de str,
     at: usize,
@@ -23,12 +24,40 @@ pub(super) enum Text<'de, 'b> {
 }
 
 /// A number, as far as the grammar tells.
-pub(super) struct Number<'de> {
-    pub(super) text: &'de str,
-    /// The value of the digits in front of the point, without the sign; `None` if it is too large.
-    pub(super) whole: Option<u64>,
-    /// The fraction and the exponent, such as `.5e3`.
-    pub(super) rest: &'de [u8],
+pub(super) struct Number {
+    /// Where it is, and where its whole digits end.
+    pub(super) place: Range<usize>,
+    pub(super) point: usize,
+    pub(super) is_negative: bool,
+    pub(super) whole: Digits,
+    pub(super) fraction: Digits,
+    pub(super) has_exponent: bool,
+}
+
+/// Bytes that a text is expected to have.
+pub(super) struct Literal {
+    /// The first 16 of them, and a mask for those that there are.
+    head: u128,
+    mask: u128,
+    bytes: Vec<u8>,
+}
+
+impl Literal {
+    /// It matches no text.
+    pub(super) const fn never() -> Self {
+        Self { head: 1, mask: 0, bytes: Vec::new() }
+    }
+
+    /// `bytes` have no zero, and are not empty.
+    pub(super) fn set(&mut self, bytes: &[u8]) {
+        (self.head, self.mask) = (block_at(bytes, 0), u128::MAX >> (128 - 8 * bytes.len().min(16)));
+        bytes.clone_into(&mut self.bytes);
+    }
+
+    #[inline(never)]
+    fn begins(&self, bytes: &[u8], at: usize) -> bool {
+        bytes[at..].starts_with(&self.bytes)
+    }
 }
 
 impl<'de> Tokens<'de> {
@@ -43,14 +72,31 @@ impl<'de> Tokens<'de> {
         self.at
     }
 
-    /// What was read since an offset.
+    /// Goes to an offset that it has had.
     #[inline]
-    pub(super) fn since(&self, offset: usize) -> &'de [u8] {
-        self.text.as_bytes().get(offset..self.at).unwrap_or_default()
+    pub(super) const fn seek(&mut self, offset: usize) {
+        self.at = offset;
+    }
+
+    #[inline]
+    pub(super) fn text(&self, place: Range<usize>) -> Option<&'de str> {
+        self.text.get(place)
+    }
+
+    /// Takes these bytes if they come next.
+    #[inline(always)]
+    pub(super) fn literal(&mut self, literal: &Literal) -> bool {
+        let (bytes, len) = (self.text.as_bytes(), literal.bytes.len());
+        let is_next = block_at(bytes, self.at) & literal.mask == literal.head
+            && (len <= 16 || literal.begins(bytes, self.at));
+        if is_next {
+            self.at += len;
+        }
+        is_next
     }
 
     #[inline(always)]
-    fn byte(&self) -> Option<u8> {
+    pub(super) fn byte(&self) -> Option<u8> {
         self.text.as_bytes().get(self.at).copied()
     }
 
@@ -74,8 +120,8 @@ impl<'de> Tokens<'de> {
 
     /// Takes `null`, `true` or `false`, after [`Self::peek`].
     #[inline]
-    pub(super) fn word(&mut self, word: &[u8]) -> Option<()> {
-        self.text.as_bytes().get(self.at..)?.starts_with(word).then(|| self.at += word.len())
+    pub(super) fn word<const N: usize>(&mut self, word: &[u8; N]) -> Option<()> {
+        (self.text.as_bytes().get(self.at..)?.first_chunk()? == word).then(|| self.at += N)
     }
 
     /// Takes a string. If it has escapes, its content is put into `buffer`.
@@ -100,7 +146,6 @@ impl<'de> Tokens<'de> {
 
     fn unescape(&mut self, beginning: &str, buffer: &mut String) -> Option<()> {
         buffer.clear();
-        buffer.reserve(beginning.len() + self.text.len() - self.at);
         buffer.push_str(beginning);
         while self.byte()? != b'"' {
             buffer.push(self.escape()?);
@@ -143,50 +188,74 @@ impl<'de> Tokens<'de> {
 
     /// Takes a number.
     #[inline(always)]
-    pub(super) fn number(&mut self) -> Option<Number<'de>> {
+    pub(super) fn number(&mut self) -> Option<Number> {
         let is_negative = self.peek()? == b'-';
         let begin = self.at;
         self.at += usize::from(is_negative);
-        let (from, mut whole) = (self.at, 0_u64);
-        while let Some(digit @ b'0'..=b'9') = self.byte() {
-            whole = whole.wrapping_mul(10).wrapping_add(u64::from(digit - b'0'));
-            self.at += 1;
-        }
-        let (bytes, point) = (self.text.as_bytes(), self.at);
-        let whole = match bytes.get(from..point)? {
-            [] | [b'0', _, ..] => return None,
-            digits if digits.len() <= DIGITS_THAT_FIT => Some(whole),
-            _ => self.text.get(from..point)?.parse().ok(),
-        };
+        self.unsigned().map(|it| Number { place: begin..it.place.end, is_negative, ..it })
+    }
+
+    #[inline(always)]
+    pub(super) fn unsigned(&mut self) -> Option<Number> {
+        let (begin, is_negative) = (self.at, false);
+        let has_zero = self.byte() == Some(b'0');
+        let whole = self.digits().filter(|whole| !has_zero || whole.len == 1)?;
+        let (point, mut fraction) = (self.at, Digits::default());
         if self.byte() == Some(b'.') {
             self.at += 1;
-            self.digits()?;
+            fraction = self.digits()?;
         }
-        if matches!(self.byte(), Some(b'e' | b'E')) {
+        let has_exponent = matches!(self.byte(), Some(b'e' | b'E'));
+        if has_exponent {
+            std::hint::cold_path();
             self.at += 1;
             self.at += usize::from(matches!(self.byte(), Some(b'+' | b'-')));
             self.digits()?;
         }
-        let (text, rest) = (self.text.get(begin..self.at)?, bytes.get(point..self.at)?);
-        Some(Number { text, whole, rest })
+        Some(Number { place: begin..self.at, point, is_negative, whole, fraction, has_exponent })
+    }
+
+    /// The value of a number's whole digits, without the sign; `None` if it is too large.
+    #[inline(always)]
+    pub(super) fn whole(&self, number: &Number) -> Option<u64> {
+        match number.whole {
+            Digits { value, len: ..=DIGITS_THAT_FIT } => Some(value),
+            Digits { len, .. } => self.text(number.point - len..number.point)?.parse().ok(),
+        }
     }
 
     #[inline(always)]
-    fn digits(&mut self) -> Option<()> {
-        let from = self.at;
-        while matches!(self.byte(), Some(b'0'..=b'9')) {
-            self.at += 1;
-        }
-        (self.at > from).then_some(())
+    fn digits(&mut self) -> Option<Digits> {
+        let digits = Digits::at(self.text.as_bytes(), self.at);
+        self.at += digits.len;
+        (digits.len > 0).then_some(digits)
     }
 
     /// Checks and skips a value of any kind.
     #[inline(always)]
     pub(super) fn skip(&mut self) -> Option<()> {
+        // The rare kinds work on a copy, so that this one can stay in registers.
+        match self.byte()? {
+            b'"' => {
+                let end = special_in_json(self.text.as_bytes(), self.at + 1);
+                if self.text.as_bytes().get(end) == Some(&b'"') {
+                    self.at = end + 1;
+                    return Some(());
+                }
+            }
+            b'0'..=b'9' => return self.unsigned().map(drop),
+            _ => {}
+        }
+        self.at = self.end_of_value()?;
+        Some(())
+    }
+
+    fn end_of_value(mut self) -> Option<usize> {
         match self.peek()? {
             b'{' | b'[' => self.skip_nested(),
             first => self.skip_scalar(first),
-        }
+        }?;
+        Some(self.at)
     }
 
     #[inline(always)]
@@ -213,6 +282,7 @@ impl<'de> Tokens<'de> {
         }
     }
 
+    #[inline(always)]
     fn skip_nested(&mut self) -> Option<()> {
         // The lowest bit is 1 inside of an object, and 0 inside of an array.
         let (mut objects, mut depth) = (0_u64, 0);
