@@ -120,14 +120,15 @@ impl KeyArena {
 }
 
 /// A key of up to this many bytes is stored in the entry itself.
-const INLINE: usize = 12;
+const INLINE: usize = 15;
 
-/// A key of variable length in an entry: inline up to 12 bytes, otherwise its first 4 bytes and a
-/// place in the arena.
+/// A key of variable length in an entry: inline up to 15 bytes, otherwise its length and its place
+/// in the arena.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredBytes {
-    len: u32,
     inline: [u8; INLINE],
+    /// More than [`INLINE`] for a key in the arena.
+    len: u8,
 }
 
 impl StoredBytes {
@@ -137,29 +138,42 @@ impl StoredBytes {
         if bytes.len() <= INLINE {
             inline[..bytes.len()].copy_from_slice(bytes);
         } else {
-            inline[..4].copy_from_slice(&bytes[..4]);
-            inline[4..].copy_from_slice(&(arena.bytes.len() as u64).to_le_bytes());
+            inline[..8].copy_from_slice(&(arena.bytes.len() as u64).to_le_bytes());
+            inline[8..12].copy_from_slice(&(bytes.len() as u32).to_le_bytes());
             arena.bytes.extend_from_slice(bytes);
         }
-        Self { len: bytes.len() as u32, inline }
+        Self { inline, len: bytes.len().min(INLINE + 1) as u8 }
     }
 
     #[inline(always)]
     fn get<'a>(&'a self, arena: &'a KeyArena) -> &'a [u8] {
-        let len = self.len as usize;
-        if len <= INLINE {
-            &self.inline[..len]
-        } else {
-            let mut place = [0; 8];
-            place.copy_from_slice(&self.inline[4..]);
-            let place = u64::from_le_bytes(place) as usize;
-            &arena.bytes[place..place + len]
+        if let Some(bytes) = self.inline.get(..usize::from(self.len)) {
+            return bytes;
         }
+        let [place @ .., a, b, c, d, _, _, _] = self.inline;
+        let place = u64::from_le_bytes(place) as usize;
+        &arena.bytes[place..place + u32::from_le_bytes([a, b, c, d]) as usize]
     }
 
     #[inline(always)]
     fn matches(&self, bytes: &[u8], arena: &KeyArena) -> bool {
-        self.len as usize == bytes.len() && self.get(arena) == bytes
+        let own = self.get(arena);
+        own.len() == bytes.len() && is_same(own, bytes)
+    }
+}
+
+/// Compares keys of the same length. Two words that overlap cover most of them, and a call
+/// of `memcmp` would take longer.
+#[inline(always)]
+fn is_same(one: &[u8], other: &[u8]) -> bool {
+    #[inline(always)]
+    fn by_ends<const N: usize>(one: &[u8], other: &[u8]) -> bool {
+        one.first_chunk::<N>() == other.first_chunk() && one.last_chunk::<N>() == other.last_chunk()
+    }
+    match other.len() {
+        8..=16 => by_ends::<8>(one, other),
+        4..8 => by_ends::<4>(one, other),
+        _ => one == other,
     }
 }
 
@@ -525,7 +539,9 @@ mod tests {
     #[test]
     fn long_and_short_keys_come_back() {
         let mut arena = KeyArena::default();
-        for key in ["", "short", "twelve bytes", "thirteen byte", "a rather longer key than that"] {
+        for key in
+            ["", "short", "fifteen bytes..", "sixteen bytes...", "a rather longer key than that"]
+        {
             let stored = Ref::<str>::store(&key, &mut arena);
             assert_eq!(Ref::<str>::load(&stored, &arena), key);
             assert!(Ref::<str>::matches(&stored, &key, &arena));

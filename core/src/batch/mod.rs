@@ -161,12 +161,16 @@ impl Batch {
         records: &mut ArrayVec<Taken<T::View<'a>>, N>,
     ) -> Result<(), String> {
         let mut reader = self.reader(offset);
-        while !records.is_full() {
-            let next = reader.next::<T>().map_err(|malformed| malformed.to_string())?;
-            let Some((at, view)) = next else { break };
-            records.push(Taken { at, view, end: self.len() - reader.remaining() });
-        }
-        Ok(())
+        let mut wrong = None;
+        // Without link-time optimization, `push` would be a call that copies each record again.
+        records.extend((records.len()..N).map_while(
+            #[inline(always)]
+            |_| {
+                let (at, view) = reader.next::<T>().map_err(|it| wrong = Some(it)).ok()??;
+                Some(Taken { at, view, end: self.len() - reader.remaining() })
+            },
+        ));
+        wrong.map_or(Ok(()), |malformed| Err(malformed.to_string()))
     }
 
     /// Reads the records from `offset` bytes on.

@@ -162,6 +162,7 @@ impl FromStr for EventTime {
     /// or as databases write it: `2026-11-20 09:00:00.1234567 +01:00`, `2026-11-20 08:00:00 UTC`,
     /// `2026-11-20 09:00:00 Europe/Berlin`, `2026-11-20T09:00[Europe/Berlin]`, `infinity`. For a
     /// time without offset and zone, call `LocalTime::parse`.
+    #[inline]
     fn from_str(text: &str) -> Result<Self, WrongTime> {
         if let Some(time) = usual_time(text.as_bytes()) {
             return Ok(time);
@@ -173,17 +174,15 @@ impl FromStr for EventTime {
 /// Reads the form that nearly all programs write, `2026-11-20T08:00:00.123Z` or with an offset such
 /// as `+01:00`, several times as fast as jiff. `None` leaves the text to jiff, which also says what
 /// is wrong with it.
-#[inline]
+#[inline(always)]
 fn usual_time(text: &[u8]) -> Option<EventTime> {
     let digit = |byte: u8| byte.is_ascii_digit().then(|| i64::from(byte - b'0'));
     let two = |tens: u8, ones: u8| Some(10 * digit(tens)? + digit(ones)?);
-    let ([c, d, y, z, b'-', m, n, b'-', e, f, b'T' | b' '], rest) = text.split_first_chunk()?
-    else {
-        return None;
-    };
-    let (year, month, day) = (100 * two(*c, *d)? + two(*y, *z)?, two(*m, *n)?, two(*e, *f)?);
-    let ([h, i, b':', m, n, b':', s, t], rest) = rest.split_first_chunk()? else { return None };
-    let (hour, minute, second) = (two(*h, *i)?, two(*m, *n)?, two(*s, *t)?);
+    let (head, rest) =
+        text.split_first_chunk::<19>().filter(|it| matches!(it.0[10], b'T' | b' '))?;
+    let [century, _, year, _, _, month, ..] = pairs(head.first_chunk()?, *b"9999-99-")?;
+    let [hour, _, _, minute, _, _, second, _] = pairs(head.last_chunk()?, *b"99:99:99")?;
+    let (year, day) = (100 * century + year, two(head[8], head[9])?);
     let (fraction, offset) = match rest {
         [fraction @ .., b'Z'] => (fraction, 0),
         [fraction @ .., sign @ (b'+' | b'-'), h, i, b':', m @ b'0'..=b'5', n] => {
@@ -206,21 +205,44 @@ fn usual_time(text: &[u8]) -> Option<EventTime> {
     is_usual.then_some(EventTime(days(year, month, day)? * DAY + seconds * SECOND + micros))
 }
 
+/// For each byte, the number of two digits that begins there. `None` unless the bytes have a digit
+/// where the pattern has `9`, and equal the pattern elsewhere.
+#[inline(always)]
+fn pairs(bytes: &[u8; 8], pattern: [u8; 8]) -> Option<[i64; 8]> {
+    let (mut least, mut room) = (pattern, [0x7f; 8]);
+    let mut at = 0;
+    while at < pattern.len() {
+        if pattern[at] == b'9' {
+            (least[at], room[at]) = (b'0', 0x7f - 9);
+        }
+        at += 1;
+    }
+    let word = u64::from_le_bytes(*bytes) ^ u64::from_le_bytes(least);
+    if (word.wrapping_add(u64::from_le_bytes(room)) | word) & 0x8080_8080_8080_8080 != 0 {
+        return None;
+    }
+    let [a, b, c, d, e, f, g, h] = (10 * word + (word >> 8)).to_le_bytes();
+    Some([a.into(), b.into(), c.into(), d.into(), e.into(), f.into(), g.into(), h.into()])
+}
+
 /// The days from 1970 to a date of the common era; `None` if there is no such date.
-#[inline]
+#[inline(always)]
 fn days(year: i64, month: i64, day: i64) -> Option<i64> {
     const BEFORE: [i64; 13] = [0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334, 365];
-    let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+    // Divisions without a sign are quicker.
+    let year = year as u32;
+    let is_leap = year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
     let after = |months: i64| {
         Some(BEFORE.get(usize::try_from(months).ok()?)? + i64::from(is_leap && months >= 2))
     };
     let in_year = after(month - 1)? + day - 1;
-    let years = year - 1;
-    let before_year = 365 * years + years / 4 - years / 100 + years / 400 - 719_162;
+    let years = year.checked_sub(1)?;
+    let before_year = i64::from(365 * years + years / 4 - years / 100 + years / 400) - 719_162;
     (day >= 1 && in_year < after(month)?).then_some(before_year + in_year)
 }
 
 impl<'de> Deserialize<'de> for EventTime {
+    #[inline]
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {
             deserializer.deserialize_any(AsWritten)

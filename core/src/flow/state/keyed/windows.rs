@@ -2,8 +2,6 @@
 //! is a *pane*. All panes of a window end together, so they are visited by window, and not woken
 //! one by one, unless the state is in layers.
 
-use arrayvec::ArrayVec;
-
 use super::undo::Undo;
 use super::{Handle, IS_LIVE, Keyed, handle};
 use crate::api::key::Key;
@@ -23,8 +21,6 @@ pub(crate) type PerWindow<K, V, M> = Keyed<Panes<K, V>, M>;
 
 /// The look-up of a record's pane.
 struct Probe<V> {
-    /// Which of the records it is.
-    number: usize,
     window: WindowId,
     hash: u64,
     key: V,
@@ -44,28 +40,32 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
         empty: impl Fn() -> Option<V>,
     ) -> [Option<Handle>; AHEAD] {
         self.undo.begin_ahead();
-        let mut probes = ArrayVec::<_, AHEAD>::new();
-        for (number, record) in records.iter().enumerate() {
+        let mut probes = [const { None }; AHEAD];
+        for (record, probe) in records.iter().zip(&mut probes) {
             let Some((bounds, key)) = key_of(record) else { continue };
             let hash = K::hash(&key, 0);
             if bounds.end > self.clocks.of(hash) {
                 let window = self.storage.open_window(bounds.start);
                 self.storage.request(window, hash);
-                probes.push(Probe { number, window, hash, key });
+                *probe = Some(Probe { window, hash, key });
             }
         }
-        probes.iter().for_each(|probe| self.storage.request_pane(probe.window, probe.hash));
+        let probes = &probes[..records.len()];
+        for probe in probes.iter().filter_map(Option::as_ref) {
+            self.storage.request_pane(probe.window, probe.hash);
+        }
         let mut panes = [None; AHEAD];
-        for Probe { number, window, hash, key } in &probes {
+        for (number, probe) in probes.iter().enumerate() {
+            let Some(Probe { window, hash, key }) = probe else { continue };
             let Some(value) = empty() else {
-                panes[*number] = self.storage.find(*window, *hash, key).map(handle);
+                panes[number] = self.storage.find(*window, *hash, key).map(handle);
                 continue;
             };
             let (id, is_new) = self.storage.find_or_insert_with(*window, *hash, key, || value);
             if is_new {
-                self.undo.inserted_ahead(id, records[*number].end);
+                self.undo.inserted_ahead(id, records[number].end);
             }
-            panes[*number] = Some(handle(id));
+            panes[number] = Some(handle(id));
         }
         panes
     }
