@@ -271,6 +271,10 @@ fn family(ty: &Type, lifetime: &Ident) -> Result<TokenStream> {
         }
         Type::Paren(it) => return family(&it.elem, lifetime),
         Type::Group(it) => return family(&it.elem, lifetime),
+        Type::Path(it) if let Some(value) = value_of_option(&it.path) => {
+            let value = family(value, lifetime)?;
+            return Ok(quote!(__Optional<#value>));
+        }
         Type::Path(it) => {
             let nested = it.path.segments.iter().any(|segment| match &segment.arguments {
                 syn::PathArguments::AngleBracketed(arguments) => arguments.args.iter().any(|it| {
@@ -287,9 +291,17 @@ fn family(ty: &Type, lifetime: &Ident) -> Result<TokenStream> {
     }
     let message = format!(
         "a view borrows as `&'{lifetime} str`, `&'{lifetime} [u8]`, a record with the lifetime, or \
-         a tuple of these: use an owned type here, as `String` or `Vec<u8>`"
+         a tuple or an `Option` of these: use an owned type here, as `String` or `Vec<u8>`"
     );
     Err(Error::new_spanned(ty, message))
+}
+
+/// `T`, if the path is `Option<T>`.
+fn value_of_option(path: &Path) -> Option<&Type> {
+    let last = path.segments.last().filter(|it| it.ident == "Option")?;
+    let syn::PathArguments::AngleBracketed(arguments) = &last.arguments else { return None };
+    let syn::GenericArgument::Type(value) = arguments.args.first()? else { return None };
+    Some(value)
 }
 
 /// True if the tokens name the lifetime.

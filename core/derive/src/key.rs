@@ -36,7 +36,7 @@ pub(crate) fn expand(input: &Input) -> Result<TokenStream> {
     Ok(quote! {
         const _: () = {
             #[allow(unused_imports)]
-            use #api::Ref as __Ref;
+            use #api::{Ref as __Ref, derived::Optional as __Optional};
 
             #[automatically_derived]
             #[allow(unused_variables, clippy::unused_unit)]

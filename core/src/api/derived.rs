@@ -55,8 +55,10 @@
 //! A borrowed field in a place where a record cannot borrow:
 //! ```compile_fail
 //! #[derive(Clone, Debug, gear_core::api::Record)]
-//! struct Event<'a>(Option<&'a str>);
+//! struct Event<'a>(Vec<&'a str>);
 //! ```
 
 pub use alloc::string::String;
 pub use alloc::vec::Vec;
+
+pub use super::record::Optional;

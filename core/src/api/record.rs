@@ -410,39 +410,54 @@ impl<T: Owned> Record for Vec<T> {
     }
 }
 
-impl<T: Owned> Record for Option<T> {
-    type View<'a> = Self;
+/// The record type of a field such as `Option<&'a str>`. `derive(Record)` names it.
+#[doc(hidden)]
+pub struct Optional<T>(PhantomData<fn() -> T>);
 
-    fn encode(view: &Self, out: &mut Vec<u8>) {
-        out.push(u8::from(view.is_some()));
-        if let Some(value) = view {
-            T::encode(value, out);
+/// Both have the same name and encoding.
+macro_rules! option {
+    ($(impl<T: $bound:ident> $type:ty, viewed as $view:ty;)*) => {$(
+        impl<T: $bound> Record for $type {
+            type View<'a> = $view;
+
+            #[inline]
+            fn encode(view: &Self::View<'_>, out: &mut Vec<u8>) {
+                out.push(u8::from(view.is_some()));
+                if let Some(value) = view {
+                    T::encode(value, out);
+                }
+            }
+
+            #[inline]
+            fn decode<'a>(input: &mut &'a [u8]) -> Result<Self::View<'a>, Malformed> {
+                bool::decode(input)?.then(|| T::decode(input)).transpose()
+            }
+
+            fn bytes_on_heap(view: &Self::View<'_>) -> usize {
+                view.as_ref().map_or(0, |value| T::bytes_on_heap(value))
+            }
+
+            fn type_name(out: &mut String) {
+                T::type_name(out);
+                out.push('?');
+            }
+
+            fn type_fields(out: &mut String) {
+                T::type_fields(out);
+                out.push('?');
+            }
+
+            fn stored_type(stored: &mut StoredType<'_>) -> Option<Conversion> {
+                let value = T::stored_type(stored)?;
+                stored.take("?")?;
+                Some(value.optional(skip::<Self>))
+            }
         }
-    }
-
-    fn decode(input: &mut &[u8]) -> Result<Self, Malformed> {
-        bool::decode(input)?.then(|| T::decode(input)).transpose()
-    }
-
-    fn bytes_on_heap(view: &Self) -> usize {
-        view.as_ref().map_or(0, |value| T::bytes_on_heap(value))
-    }
-
-    fn type_name(out: &mut String) {
-        T::type_name(out);
-        out.push('?');
-    }
-
-    fn type_fields(out: &mut String) {
-        T::type_fields(out);
-        out.push('?');
-    }
-
-    fn stored_type(stored: &mut StoredType<'_>) -> Option<Conversion> {
-        let value = T::stored_type(stored)?;
-        stored.take("?")?;
-        Some(value.optional(skip::<Self>))
-    }
+    )*};
+}
+option! {
+    impl<T: Owned> Option<T>, viewed as Self;
+    impl<T: Record> Optional<T>, viewed as Option<T::View<'a>>;
 }
 
 macro_rules! tuple {
