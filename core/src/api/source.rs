@@ -364,6 +364,30 @@ pub trait Source: Send + 'static {
     /// its last epoch when it is restarted.
     fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String>;
 
+    /// Moves to the next record as [`Self::advance`] does, and gives it to `take`. The engine calls
+    /// this for nearly all records. Implement it if the source has to decode a record to know that
+    /// it is one: it then need not keep the record for [`Self::current`].
+    ///
+    /// # Errors
+    /// As [`Self::advance`].
+    #[inline(always)]
+    fn advance_with(
+        &mut self,
+        cx: &mut SourceContext<'_>,
+        mut take: impl FnMut(Meta, <Self::Out as Record>::View<'_>),
+    ) -> Result<Advance, String>
+    where
+        Self: Sized,
+    {
+        match self.advance(cx)? {
+            Advance::Record => {}
+            other => return Ok(other),
+        }
+        let (meta, view) = self.current();
+        take(meta, view);
+        Ok(Advance::Record)
+    }
+
     /// Asked after [`Self::open`] or [`Self::advance`] has failed. Return true if each further try
     /// fails too, for example because the records at a position are gone: the app then fails at
     /// once. Otherwise a cluster tries again, for minutes.
@@ -383,6 +407,15 @@ pub trait Source: Send + 'static {
     ) -> Option<Result<<Self::Out as Record>::View<'a>, String>> {
         let _ = bytes;
         None
+    }
+
+    /// As [`Self::decode_again`], for a record that can also borrow from the source. The engine
+    /// calls this one.
+    fn decode_again_borrowed<'a>(
+        &'a mut self,
+        bytes: &'a [u8],
+    ) -> Option<Result<<Self::Out as Record>::View<'a>, String>> {
+        self.decode_again(bytes)
     }
 
     /// Every partition of the task, with its position behind the current record. A partition with

@@ -15,7 +15,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::api::record::{Meta, type_name};
+use crate::api::record::{Meta, Record, type_name};
 use crate::api::source::{
     Advance, ConnectorFigure, Partition, Source, SourceConnector, SourceContext, TimeOrder,
 };
@@ -121,50 +121,69 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         let mut context = SourceContext { now: cx.now, wall: cx.wall, files: cx.files };
         let (mut partition, now) = (u32::MAX, cx.now);
         self.next.outputs().begin_slice(context.files.records_per_turn());
-        let has_claims = self.claims.is_some();
-        while self.next.outputs().in_slice() {
-            // Each branch looks at its own result: a common one would be copied for each record.
-            if has_claims {
-                match self.advance_within_claims(&mut context)? {
-                    Advance::Record => {}
-                    other => return self.without_record(other, now),
-                }
-            } else {
-                match self.source.advance(&mut context)? {
-                    Advance::Record => {}
-                    other => return self.without_record(other, now),
-                }
-            }
-            self.records += 1;
-            let (meta, view) = self.source.current();
-            if meta.partition != partition {
-                partition = meta.partition;
-                self.places.enter(partition, self.records - 1);
-                self.pacer.touch(partition);
-                self.next.outputs().stir();
-                if let Some(clocks) = self.next.clocks() {
-                    clocks.on_batch(partition, now);
-                }
-            }
-            self.next.outputs().begin_record();
-            self.pushing = true;
-            self.next.push(meta, view);
-            self.pushing = false;
-            if let Some(clocks) = self.next.clocks()
-                && clocks.wants_number()
-            {
-                clocks.number(self.places.number(self.records));
+        let Self { source, next, places, pacer, records, pushing, claims, .. } = self;
+        while next.outputs().in_slice() {
+            let advance = Self::advance(
+                source,
+                claims,
+                &mut context,
+                #[inline(always)]
+                |meta, view| {
+                    *records += 1;
+                    if meta.partition != partition {
+                        partition = meta.partition;
+                        places.enter(partition, *records - 1);
+                        pacer.touch(partition);
+                        next.outputs().stir();
+                        if let Some(clocks) = next.clocks() {
+                            clocks.on_batch(partition, now);
+                        }
+                    }
+                    next.outputs().begin_record();
+                    *pushing = true;
+                    next.push(meta, view);
+                    *pushing = false;
+                    if let Some(clocks) = next.clocks()
+                        && clocks.wants_number()
+                    {
+                        clocks.number(places.number(*records));
+                    }
+                },
+            );
+            match advance? {
+                Advance::Record => {}
+                other => return self.without_record(other, now),
             }
         }
         Ok(None)
     }
 
-    #[inline(never)]
-    fn advance_within_claims(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
-        match &mut self.claims {
-            Some(claims) => claims.advance(&mut self.source, cx),
-            None => self.source.advance(cx),
+    #[inline(always)]
+    fn advance(
+        source: &mut S,
+        claims: &mut Option<ReadClaims>,
+        cx: &mut SourceContext<'_>,
+        take: impl FnMut(Meta, <S::Out as Record>::View<'_>),
+    ) -> Result<Advance, String> {
+        match claims {
+            Some(claims) => Self::advance_within(claims, source, cx, take),
+            None => source.advance_with(cx, take),
         }
+    }
+
+    #[inline(never)]
+    fn advance_within(
+        claims: &mut ReadClaims,
+        source: &mut S,
+        cx: &mut SourceContext<'_>,
+        take: impl FnOnce(Meta, <S::Out as Record>::View<'_>),
+    ) -> Result<Advance, String> {
+        let advance = claims.advance(source, cx)?;
+        if matches!(advance, Advance::Record) {
+            let (meta, view) = source.current();
+            take(meta, view);
+        }
+        Ok(advance)
     }
 
     #[cold]
@@ -528,7 +547,7 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
     ) -> Result<ReplayOutcome, String> {
         // Only bytes that a source could not read have a position.
         if *self.name == *entry.operator && !entry.position.is_empty() {
-            let Some(decoded) = self.source.decode_again(&entry.bytes) else {
+            let Some(decoded) = self.source.decode_again_borrowed(&entry.bytes) else {
                 return Ok(ReplayOutcome::Unread);
             };
             self.next.outputs().begin_record();
