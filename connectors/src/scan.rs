@@ -53,6 +53,17 @@ pub(crate) fn special_in_json(bytes: &[u8], from: usize) -> usize {
     first(bytes, from, |block| is(block, b'"') | is(block, b'\\') | is_control(block))
 }
 
+/// A bit for each place of a byte in a block.
+#[inline(always)]
+pub(crate) fn places(block: &[u8; 64], byte: u8) -> u64 {
+    let mut bits = 0;
+    for number in 0..4 {
+        let lanes = u8x16::from_array(block.as_chunks().0[number]);
+        bits |= u64::from(lanes.simd_eq(u8x16::splat(byte)).to_bitmask()) << (LANES * number);
+    }
+    bits
+}
+
 /// The place of the first line break from `from` on; the length of `bytes` without one.
 #[inline(always)]
 pub(crate) fn line_end(bytes: &[u8], mut from: usize) -> usize {
@@ -91,7 +102,7 @@ fn short_block(rest: &[u8]) -> u128 {
 
 /// The `N` bytes from `at` on, if there are that many.
 #[inline(always)]
-fn chunk<const N: usize>(bytes: &[u8], at: usize) -> Option<&[u8; N]> {
+pub(crate) fn chunk<const N: usize>(bytes: &[u8], at: usize) -> Option<&[u8; N]> {
     bytes.get(at..at.wrapping_add(N))?.first_chunk()
 }
 

@@ -37,6 +37,7 @@ pub mod access_log;
 pub mod avro;
 #[cfg(any(feature = "avro", feature = "csv", feature = "json", feature = "protobuf"))]
 pub(crate) mod bounds;
+pub(crate) mod cells;
 pub mod confluent;
 #[cfg(feature = "csv")]
 pub mod csv;
@@ -47,6 +48,7 @@ pub(crate) mod doubts;
 pub(crate) mod guard;
 #[cfg(feature = "json")]
 pub mod json;
+pub(crate) mod lending;
 #[doc(hidden)]
 pub(crate) mod logical;
 pub(crate) mod names;
@@ -63,6 +65,7 @@ mod tests;
 use bounds::bounded;
 #[cfg(any(feature = "avro", feature = "csv", feature = "json", feature = "protobuf"))]
 pub(crate) use bounds::reason;
+pub use lending::Decodable;
 
 /// Longest record that is decoded, in bytes: four times the default limit of a Kafka broker. The
 /// decoded value may take a dozen times as much memory or more.

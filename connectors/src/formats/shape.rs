@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use serde::de::{DeserializeOwned, Deserializer, Error, Visitor};
+use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use serde::forward_to_deserialize_any;
 
 /// How a type takes the fields of a record.
@@ -23,7 +23,7 @@ pub enum Shape {
 impl Shape {
     /// The shape of a type.
     #[inline]
-    pub fn of<V: DeserializeOwned>() -> Self {
+    pub fn of<'de, V: Deserialize<'de>>() -> Self {
         let mut shape = Self::Other;
         // This always ends with an error, because there is nothing to decode.
         let _ = V::deserialize(&mut shape);

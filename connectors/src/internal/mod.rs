@@ -9,8 +9,10 @@ pub use crate::files::sink::own_folders::leave_out;
 pub use crate::files::text::utf8::short_text;
 #[cfg(any(feature = "avro", feature = "csv", feature = "json", feature = "protobuf"))]
 pub use crate::formats::bounds::reason;
+pub use crate::formats::cells::{Cell, Selection, Unusual, Value};
 pub use crate::formats::doubts::{Doubts, note_bare_time};
 pub use crate::formats::guard::{SKIPPED_PER_TURN, guarded};
+pub use crate::formats::lending::{Arena, Kept, Lender};
 pub use crate::formats::logical::{Time, Unit, whole};
 pub use crate::formats::names::{always_empty, dropped_columns, field_of, fields_without_column};
 pub use crate::formats::shape::Shape;

@@ -1,6 +1,5 @@
 //! A source of typed records: a source of lines, and a format that decodes them.
 
-use std::cell::Cell;
 use std::fmt;
 use std::marker::PhantomData;
 use std::panic::RefUnwindSafe;
@@ -9,12 +8,12 @@ use std::sync::Arc;
 use gear_core::api::source::{
     Advance, Probed, ReadOrder, Samples, Source, SourceConnector, SourceContext, TimeOrder,
 };
-use gear_core::api::{FileInfo, Files, Owned};
+use gear_core::api::{FileInfo, Files};
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
 use gear_core::message::Partition;
 use gear_core::time::WallTime;
-use serde::de::DeserializeOwned;
+use serde::Deserialize;
 
 use super::connector::FilesSource;
 use super::reader::FilesReader;
@@ -24,6 +23,7 @@ use crate::files::text::kind::Encoding;
 use crate::files::text::layout::{Layout, Rest};
 use crate::formats::doubts::Doubts;
 use crate::formats::guard::{SKIPPED_PER_TURN, guarded};
+use crate::formats::lending::{Arena, Decodable, Kept, Lender};
 
 /// How far into a file a refused record gets the number of its line, and not only its byte. The
 /// file is read again for it, and there can be many such records.
@@ -44,7 +44,7 @@ pub(crate) trait RecordFormat: Clone + Send + Sync + RefUnwindSafe + 'static {
     const HAS_HEADER: bool;
 
     /// See [`crate::files::text::layout::Detect`].
-    fn detect<T: DeserializeOwned>(
+    fn detect<T: Decodable>(
         &self,
         text: &[u8],
         rest: Rest,
@@ -52,10 +52,19 @@ pub(crate) trait RecordFormat: Clone + Send + Sync + RefUnwindSafe + 'static {
     ) -> Result<Option<Layout>, String>;
 
     /// Decodes a record of a file with this layout.
-    fn decode<T: DeserializeOwned>(&mut self, text: &str, layout: &Layout) -> Result<T, NoRecord>;
+    fn decode<'de, V: Deserialize<'de>>(
+        &mut self,
+        text: &'de str,
+        layout: &Layout,
+        lender: Lender<'de>,
+    ) -> Result<V, NoRecord>;
 
     /// Decodes what the quarantine has of a record: see [`RecordsReader::kept`].
-    fn decode_kept<T: DeserializeOwned>(&self, text: &str) -> Result<T, String>;
+    fn decode_kept<'de, T: Decodable>(
+        &self,
+        text: &'de str,
+        lender: Lender<'de>,
+    ) -> Result<T::View<'de>, String>;
 }
 
 /// Why a piece of a file does not become a record.
@@ -129,7 +138,7 @@ impl<T, F> fmt::Debug for RecordsSource<T, F> {
     }
 }
 
-impl<T: Owned + DeserializeOwned, F: RecordFormat> SourceConnector for RecordsSource<T, F> {
+impl<T: Decodable, F: RecordFormat> SourceConnector for RecordsSource<T, F> {
     type Source = RecordsReader<T, F>;
 
     forward! { files:
@@ -162,7 +171,9 @@ impl<T: Owned + DeserializeOwned, F: RecordFormat> SourceConnector for RecordsSo
             kept_max,
             format: self.format.clone(),
             doubts: Doubts::default(),
-            record: Cell::new(None),
+            arena: Arena::default(),
+            record: Kept::default(),
+            records: PhantomData,
         }
     }
 
@@ -178,8 +189,9 @@ pub struct RecordsReader<T, F> {
     kept_max: usize,
     format: F,
     doubts: Doubts,
-    /// The current record, until the engine takes it.
-    record: Cell<Option<T>>,
+    arena: Arena,
+    record: Kept,
+    records: PhantomData<fn() -> T>,
 }
 
 impl<T, F> fmt::Debug for RecordsReader<T, F> {
@@ -189,22 +201,26 @@ impl<T, F> fmt::Debug for RecordsReader<T, F> {
 }
 
 /// Decodes the current line of a reader.
-#[inline]
-fn decode<T: DeserializeOwned>(
-    lines: &FilesReader,
+#[inline(always)]
+fn decode<'de, V: Deserialize<'de>>(
+    lines: &'de FilesReader,
     format: &mut impl RecordFormat,
-) -> Result<T, NoRecord> {
+    arena: &'de Arena,
+) -> Result<V, NoRecord> {
     let layout =
         lines.cursor().layout.as_deref().expect("a file has its layout before it has a line");
-    guarded(|| format.decode(lines.current().1, layout)).map_err(NoRecord::Malformed)?
+    guarded(|| format.decode(lines.current().1, layout, arena.lender()))
+        .map_err(NoRecord::Malformed)?
 }
 
 /// Gives the lines that are records as samples.
-fn sampler<T: Owned + DeserializeOwned>(
+fn sampler<T: Decodable>(
     format: &mut impl RecordFormat,
     samples: &mut dyn Samples<T>,
 ) -> impl FnMut(u32, Meta, &FilesReader) -> bool {
-    |place, meta, lines| decode(lines, format).map_or(true, |it| samples.take(place, meta, it))
+    |place, meta, lines| {
+        decode(lines, format, &Arena::default()).map_or(true, |it| samples.take(place, meta, it))
+    }
 }
 
 impl<T, F> RecordsReader<T, F> {
@@ -241,53 +257,82 @@ impl<T, F> RecordsReader<T, F> {
         }
         Ok(Some(self.lines.parts().malformed(at, self.kept(), reason)))
     }
+
+    fn decode_kept<'a>(
+        &self,
+        bytes: &'a [u8],
+        lender: Lender<'a>,
+    ) -> Option<Result<T::View<'a>, String>>
+    where
+        T: Decodable,
+        F: RecordFormat,
+    {
+        // The beginning of a long line could be taken for a whole row.
+        let text = str::from_utf8(bytes).ok().filter(|_| bytes.len() < self.kept_max)?;
+        Some(guarded(|| self.format.decode_kept::<T>(text, lender)).flatten())
+    }
 }
 
-impl<T: Owned + DeserializeOwned, F: RecordFormat> Source for RecordsReader<T, F> {
+impl<T: Decodable, F: RecordFormat> Source for RecordsReader<T, F> {
     type Out = T;
 
     fn open(&mut self, partitions: &[Partition], cx: &mut SourceContext<'_>) -> Result<(), String> {
         self.lines.open(partitions, cx)
     }
 
-    #[inline]
     fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
+        let mut kept = std::mem::take(&mut self.record);
+        kept.clear();
+        let advance = self.advance_with(cx, |_, record| kept.set::<T>(&record));
+        self.record = kept;
+        advance
+    }
+
+    #[inline(always)]
+    fn advance_with(
+        &mut self,
+        cx: &mut SourceContext<'_>,
+        mut take: impl FnMut(Meta, T::View<'_>),
+    ) -> Result<Advance, String> {
+        self.record.clear();
         for _ in 0..SKIPPED_PER_TURN {
             match self.lines.advance(cx)? {
                 Advance::Record => {}
                 other => return Ok(other),
             }
+            self.arena.clear();
             self.doubts.begin();
-            match decode(&self.lines, &mut self.format) {
+            let why = match decode(&self.lines, &mut self.format, &self.arena) {
                 Ok(record) => {
                     self.doubts.end(|| format!("`{}`", self.lines.cursor().path));
-                    self.record.set(Some(record));
+                    take(self.lines.meta(), record);
                     return Ok(Advance::Record);
                 }
-                Err(why) => {
-                    if let Some(advance) = self.refuse(why, cx)? {
-                        return Ok(advance);
-                    }
-                }
+                Err(why) => why,
+            };
+            if let Some(advance) = self.refuse(why, cx)? {
+                return Ok(advance);
             }
         }
         Ok(Advance::Wait(cx.now))
     }
 
-    #[inline]
-    fn current(&self) -> (Meta, T) {
-        // The engine asks a second time only after a panic, so the record is not cloned for that.
-        let record = self.record.take().unwrap_or_else(|| {
-            decode(&self.lines, &mut self.format.clone()).expect("the line was decoded before")
-        });
-        (self.lines.meta(), record)
+    fn current(&self) -> (Meta, T::View<'_>) {
+        let again = || decode(&self.lines, &mut self.format.clone(), &self.arena).ok();
+        let record = self.record.get::<T>().or_else(again);
+        (self.lines.meta(), record.expect("the line was decoded before"))
     }
 
-    fn decode_again(&self, bytes: &[u8]) -> Option<Result<T, String>> {
-        // The beginning of a long line could be taken for a whole row.
-        let is_whole = bytes.len() < self.kept_max;
-        let text = str::from_utf8(bytes).ok().filter(|_| is_whole)?;
-        Some(guarded(|| self.format.decode_kept(text)).flatten())
+    fn decode_again<'a>(&self, bytes: &'a [u8]) -> Option<Result<T::View<'a>, String>> {
+        self.decode_kept(bytes, Lender::LEAKING)
+    }
+
+    fn decode_again_borrowed<'a>(
+        &'a mut self,
+        bytes: &'a [u8],
+    ) -> Option<Result<T::View<'a>, String>> {
+        self.arena.clear();
+        self.decode_kept(bytes, self.arena.lender())
     }
 
     fn probe(

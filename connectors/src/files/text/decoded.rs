@@ -14,6 +14,7 @@ use super::layout::Rest;
 use super::lines::read_into;
 use super::preallocated::read_written;
 use super::records::{Cutter, Framing, Step};
+use super::rows::usual_rows;
 use crate::files::{CHUNK_BYTES, MALFORMED_BYTES_KEPT, PASSED_PER_TURN};
 
 /// The fewest bytes that are asked for.
@@ -301,7 +302,7 @@ impl Coded {
         buffer: &mut Vec<u8>,
     ) -> Result<Option<Piece>, String> {
         let last = self.window.as_ref().map_or(u64::MAX, |window| window.end);
-        while self.skip_text() {
+        while self.take_usual_rows(from, last) {
             let at = self.at + self.searched as u64;
             let end = match self.step(at)? {
                 Step::Inside => continue,
@@ -360,10 +361,24 @@ impl Coded {
         Ok(self.finished.then_some(Piece::Nothing))
     }
 
-    /// Skips what cannot end a record. True if the cutter has something to look at then.
+    /// Takes the usual rows that end after `from` and begin before `last`, and then skips what
+    /// cannot end a record. True if the cutter has something to look at then.
     #[inline]
-    fn skip_text(&mut self) -> bool {
+    fn take_usual_rows(&mut self, from: u64, last: u64) -> bool {
         let counts_fields = self.counts_fields();
+        if let Some(dialect) = self.cutter.as_ref().and_then(Cutter::before_usual_rows)
+            && !counts_fields
+        {
+            let (at, records, breaks) = (self.at, &mut self.records, &mut self.breaks);
+            let (searched, lines) = usual_rows(&self.text, self.searched, dialect, |begin, end| {
+                let is_own = at + (begin as u64) < last;
+                if is_own && at + end as u64 > from {
+                    records.push((begin, end));
+                }
+                is_own
+            });
+            (self.searched, *breaks) = (searched, *breaks + lines);
+        }
         if let Some(cutter) = &mut self.cutter {
             self.searched += cutter.skip(&self.text[self.searched..], counts_fields);
         }

@@ -13,6 +13,7 @@ pub(crate) mod lines;
 pub(super) mod options;
 pub(super) mod preallocated;
 pub(crate) mod records;
+pub(crate) mod rows;
 pub(crate) mod stream;
 #[cfg(test)]
 pub(super) mod tests;

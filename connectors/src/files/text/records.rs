@@ -125,6 +125,17 @@ impl Cutter {
         matches!(self, Self::Csv(Csv { state: Row::Start, .. }))
     }
 
+    /// The dialect, if [`super::rows`] can find the rows that follow.
+    #[inline]
+    pub(crate) const fn before_usual_rows(&self) -> Option<Dialect> {
+        match self {
+            Self::Csv(Csv { state: Row::Start, dialect, .. }) if !dialect.is_trimmed => {
+                Some(*dialect)
+            }
+            _ => None,
+        }
+    }
+
     /// True if two cutters of rows find the same rows from here on.
     pub(crate) fn agrees(&self, other: &Self) -> bool {
         matches!((self, other), (Self::Csv(one), Self::Csv(other)) if one.state == other.state)

@@ -6,8 +6,9 @@
 
 use std::cmp::Reverse;
 use std::ops::Range;
+use std::sync::OnceLock;
 
-use serde::de::DeserializeOwned;
+use serde::Deserialize as _;
 
 use super::dialect::Plan;
 use super::fields::{Cause, RowFields};
@@ -21,6 +22,7 @@ use crate::files::text::header::names_in;
 use crate::files::text::layout::{Layout, Rest};
 use crate::files::text::records::{Framing, whole_records};
 use crate::formats::guard::guarded;
+use crate::formats::lending::{Arena, Decodable};
 use crate::formats::shape::Shape;
 use crate::formats::{HINT, SEPARATORS, reason};
 
@@ -38,17 +40,18 @@ struct Trial {
 }
 
 /// Gives a row to the type `T`.
-fn trial<T: DeserializeOwned>(table: Table<'_>, bytes: &[u8]) -> Trial {
+fn trial<T: Decodable>(table: Table<'_>, bytes: &[u8]) -> Trial {
     let mut row = Row::default();
-    let Ok(names) = table.checked(bytes, &mut row, Shape::of::<T>()) else {
+    let Ok(names) = table.checked(bytes, &mut row, Shape::of::<T::View<'_>>()) else {
         return Trial::default();
     };
     if row.iter().any(|text| text.trim().len() < text.len()) {
         row = row.trimmed();
     }
-    let mut fields = RowFields::new(&row, names, table.style);
+    let arena = Arena::default();
+    let mut fields = RowFields::new(&row, names, table.style, arena.lender());
     fields.is_trial = true;
-    let cause = guarded(|| T::deserialize(&mut fields).err().map(|error| error.cause));
+    let cause = guarded(|| T::View::deserialize(&mut fields).err().map(|error| error.cause));
     let fits = cause == Ok(None) && fields.has_taken_all();
     Trial { fits, has_wrong_columns: cause == Ok(Some(Cause::Columns)), marks: fields.marks }
 }
@@ -95,9 +98,9 @@ pub(super) struct Sample<'s> {
 }
 
 impl<'s> Sample<'s> {
-    pub(super) fn new<T: DeserializeOwned>(options: &'s Csv, text: &'s [u8], rest: Rest) -> Self {
-        let readings = readings(options, text, rest, Shape::of::<T>());
-        Self { options, text, rest, shape: Shape::of::<T>(), trial: trial::<T>, readings }
+    pub(super) fn new<T: Decodable>(options: &'s Csv, text: &'s [u8], rest: Rest) -> Self {
+        let readings = readings(options, text, rest, Shape::of::<T::View<'_>>());
+        Self { options, text, rest, shape: Shape::of::<T::View<'_>>(), trial: trial::<T>, readings }
     }
 
     /// The layout of the file; `None` if more text is needed. What the file does not show by itself
@@ -343,6 +346,7 @@ impl<'s> Sample<'s> {
             table_at: 0,
             has_records_above: false,
             fields_max,
+            usual: OnceLock::new(),
         };
         // `sort` moves a header below other rows. A title has few values.
         let is_record = |(place, row): &&(Range<usize>, Row)| {

@@ -1,15 +1,19 @@
 //! How the rows of one file are decoded, and the rows that show that this was a wrong guess.
 
-use serde::de::DeserializeOwned;
+use std::sync::OnceLock;
+
+use serde::Deserialize;
 
 use super::Style;
 use super::names;
 use super::row::{Dialect, Row};
 use super::table::{Columns, Table, Wrong, doubtful_quotes, list};
+use super::usual::Usual;
 use crate::files::source::typed::NoRecord;
 use crate::files::text::header::Header;
 use crate::files::text::layout::Layout;
 use crate::files::text::records::Framing;
+use crate::formats::lending::Lender;
 use crate::formats::{Error, reason};
 
 const ABOVE: &str = "rows above the header fit the type, as after `sort`, so they are read as \
@@ -28,6 +32,8 @@ pub(super) struct Plan {
     pub(super) has_records_above: bool,
     /// The most fields of a row without names. Further ones would shift values in silence.
     pub(super) fields_max: usize,
+    /// Known when the type has accepted a row.
+    pub(super) usual: OnceLock<Option<Usual>>,
 }
 
 impl Plan {
@@ -44,30 +50,31 @@ impl Plan {
 
     /// Decodes a row. `row` is a buffer.
     #[inline]
-    pub(super) fn decode<T: DeserializeOwned>(
+    pub(super) fn decode<'de, T: Deserialize<'de>>(
         &self,
         text: &str,
         row: &mut Row,
+        lender: Lender<'de>,
     ) -> Result<T, Wrong> {
-        let value = self.table().decode(text, row)?;
+        let value = self.table().decode(text, row, lender)?;
         if row.len() > self.fields_max {
             let what = format!("the row has {} fields, not {}", row.len(), self.fields_max);
             return Err(Error::Whole(what).into());
         }
         // Only files with these delimiters are commonly written without quotes.
         let may_lack_quotes = matches!(self.style.dialect.delimiter, b'\t' | b'|');
-        if may_lack_quotes && !row.in_quotes().is_empty() && self.has_swallowed::<T>(text) {
+        if may_lack_quotes && !row.in_quotes().is_empty() && self.has_swallowed::<T>(text, lender) {
             return Err(doubtful_quotes("each line of a quoted field is a whole row", &self.style));
         }
         Ok(value)
     }
 
     /// True if a row has several lines, and each would be a record if quotes were text.
-    fn has_swallowed<T: DeserializeOwned>(&self, text: &str) -> bool {
+    fn has_swallowed<'de, T: Deserialize<'de>>(&self, text: &str, lender: Lender<'de>) -> bool {
         self.style.guesses_quotes && text.contains('\n') && !text.contains("\"\"") && {
             let dialect = Dialect { quote: None, ..self.style.dialect };
             let table = Table { style: &Style { dialect, ..self.style.clone() }, ..self.table() };
-            text.lines().all(|line| table.decode::<T>(line, &mut Row::default()).is_ok())
+            text.lines().all(|line| table.decode::<T>(line, &mut Row::default(), lender).is_ok())
         }
     }
 

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use gear_core::time::EventTime;
-use serde::de::value::{BorrowedStrDeserializer, CowStrDeserializer, SeqDeserializer};
+use serde::de::value::{CowStrDeserializer, SeqDeserializer, StrDeserializer};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde::forward_to_deserialize_any;
 
@@ -14,12 +14,14 @@ use super::numbers::{self, Marks, Numbers, advice_for_null};
 use super::row::Row;
 use super::{Style, texts};
 use crate::formats::doubts::note_bare_time;
+use crate::formats::lending::Lender;
 use crate::formats::reason;
 use crate::formats::shape::Stop;
 use crate::scan::any_of;
 
 /// The fields that a type has not taken yet.
-pub(super) struct RowFields<'r> {
+pub(super) struct RowFields<'r, 'de> {
+    lender: Lender<'de>,
     row: &'r Row,
     columns: Option<&'r Row>,
     style: &'r Style,
@@ -79,11 +81,17 @@ impl Error for Refused {
     }
 }
 
-impl<'r> RowFields<'r> {
+impl<'r, 'de> RowFields<'r, 'de> {
     /// Without the names of the columns, a struct takes the fields in their order.
     #[inline]
-    pub(super) fn new(row: &'r Row, columns: Option<&'r Row>, style: &'r Style) -> Self {
+    pub(super) fn new(
+        row: &'r Row,
+        columns: Option<&'r Row>,
+        style: &'r Style,
+        lender: Lender<'de>,
+    ) -> Self {
         Self {
+            lender,
             row,
             columns,
             style,
@@ -182,7 +190,7 @@ impl<'r> RowFields<'r> {
 macro_rules! integers {
     ($($deserialize:ident $visit:ident $integer:ty),* $(,)?) => {$(
         #[inline]
-        fn $deserialize<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
+        fn $deserialize<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
             visitor.$visit(self.number(true, |text| match text.strip_prefix("0x") {
                 Some(digits) => <$integer>::from_str_radix(digits, 16),
                 None => text.parse::<$integer>(),
@@ -191,7 +199,7 @@ macro_rules! integers {
     )*};
 }
 
-impl<'r> Deserializer<'r> for &mut RowFields<'r> {
+impl<'de> Deserializer<'de> for &mut RowFields<'_, 'de> {
     type Error = Refused;
 
     integers! {
@@ -207,26 +215,26 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
         deserialize_u128 visit_u128 u128,
     }
 
-    fn deserialize_f32<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
         visitor.visit_f32(self.number(false, str::parse::<f32>)?)
     }
 
     #[inline]
-    fn deserialize_f64<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_f64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
         visitor.visit_f64(self.number(false, str::parse::<f64>)?)
     }
 
     /// For a type that takes what there is, such as one of several kinds of values.
     #[inline]
-    fn deserialize_any<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
         let text = self.take()?;
         let unguarded = texts::unguarded(text, self.style);
         if unguarded.len() < text.len() {
-            return visitor.visit_str(&unguarded);
+            return visitor.visit_borrowed_str(self.lender.text(&unguarded));
         }
         // A time would otherwise be tried as five kinds of numbers.
         if any_of(text.as_bytes(), 0, [b':'; 3]) < text.len() {
-            return visitor.visit_str(text);
+            return visitor.visit_borrowed_str(self.lender.text(text));
         }
         let plain = match self.style.numbers {
             Numbers::Unknown { is_point_likely: false } => self.plain(text, false)?.0,
@@ -248,24 +256,18 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
         } else if let Ok(number) = plain.parse() {
             visitor.visit_f64(number)
         } else {
-            visitor.visit_str(text)
+            visitor.visit_borrowed_str(self.lender.text(text))
         }
     }
 
-    fn deserialize_bool<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
         let text = self.take()?;
-        // Spreadsheets write capital letters, and databases single ones or digits.
-        let is_any = |words: [&str; 3]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
-        let value = match text.parse::<bool>() {
-            Ok(value) => value,
-            Err(_) if is_any(["true", "t", "1"]) => true,
-            Err(_) if is_any(["false", "f", "0"]) => false,
-            Err(error) => return Err(self.wrong(error, advice_for_null(text))),
-        };
+        let value = texts::boolean(text).map_or_else(|| text.parse(), Ok);
+        let value = value.map_err(|error| self.wrong(error, advice_for_null(text)))?;
         visitor.visit_bool(value)
     }
 
-    fn deserialize_char<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_char<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
         let text = self.take_text()?;
         let mut characters = text.chars();
         match (characters.next(), characters.next()) {
@@ -275,31 +277,25 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
     }
 
     #[inline]
-    fn deserialize_str<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        match self.take_text()? {
-            Cow::Borrowed(text) => visitor.visit_borrowed_str(text),
-            Cow::Owned(text) => visitor.visit_string(text),
-        }
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
+        visitor.visit_borrowed_str(self.lender.text(&self.take_text()?))
     }
 
     #[inline]
-    fn deserialize_string<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
         visitor.visit_str(&self.take_text()?)
     }
 
-    fn deserialize_bytes<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
-        match self.take_text()? {
-            Cow::Borrowed(text) => visitor.visit_borrowed_bytes(text.as_bytes()),
-            Cow::Owned(text) => visitor.visit_byte_buf(text.into_bytes()),
-        }
+    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
+        visitor.visit_borrowed_bytes(self.lender.bytes(self.take_text()?.as_bytes()))
     }
 
-    fn deserialize_byte_buf<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
         visitor.visit_byte_buf(self.take_text()?.as_bytes().to_vec())
     }
 
     #[inline]
-    fn deserialize_option<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
         let Some(text) = self.row.get(self.taken) else { return visitor.visit_none() };
         if !texts::is_null(text, self.style) || self.is_quoted_text() {
             return visitor.visit_some(self);
@@ -308,11 +304,11 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
         visitor.visit_none()
     }
 
-    fn deserialize_unit<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
         self.deserialize_unit_struct("", visitor)
     }
 
-    fn deserialize_unit_struct<V: Visitor<'r>>(
+    fn deserialize_unit_struct<V: Visitor<'de>>(
         self,
         name: &'static str,
         visitor: V,
@@ -321,7 +317,7 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
         visitor.visit_unit()
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'r>>(
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
         self,
         _: &'static str,
         visitor: V,
@@ -329,12 +325,12 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_seq<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
         self.has_list = true;
         visitor.visit_seq(self)
     }
 
-    fn deserialize_tuple<V: Visitor<'r>>(
+    fn deserialize_tuple<V: Visitor<'de>>(
         self,
         len: usize,
         visitor: V,
@@ -346,7 +342,7 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
         visitor.visit_seq(self)
     }
 
-    fn deserialize_tuple_struct<V: Visitor<'r>>(
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
         self,
         _: &'static str,
         len: usize,
@@ -356,12 +352,12 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
     }
 
     #[inline]
-    fn deserialize_map<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
         if self.columns.is_some() { visitor.visit_map(self) } else { visitor.visit_seq(self) }
     }
 
     #[inline]
-    fn deserialize_struct<V: Visitor<'r>>(
+    fn deserialize_struct<V: Visitor<'de>>(
         self,
         _: &'static str,
         _: &'static [&'static str],
@@ -370,7 +366,7 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
         self.deserialize_map(visitor)
     }
 
-    fn deserialize_enum<V: Visitor<'r>>(
+    fn deserialize_enum<V: Visitor<'de>>(
         self,
         _: &'static str,
         _: &'static [&'static str],
@@ -380,13 +376,13 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
         visitor.visit_enum(CowStrDeserializer::new(self.take_text()?))
     }
 
-    fn deserialize_identifier<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
         self.deserialize_str(visitor)
     }
 
     /// Skips the field of a column that the type does not have.
     #[inline]
-    fn deserialize_ignored_any<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
         if self.has_taken_all() {
             self.take()?;
         }
@@ -395,10 +391,10 @@ impl<'r> Deserializer<'r> for &mut RowFields<'r> {
     }
 }
 
-impl<'r> SeqAccess<'r> for &mut RowFields<'r> {
+impl<'de> SeqAccess<'de> for &mut RowFields<'_, 'de> {
     type Error = Refused;
 
-    fn next_element_seed<S: DeserializeSeed<'r>>(
+    fn next_element_seed<S: DeserializeSeed<'de>>(
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, Refused> {
@@ -414,18 +410,18 @@ impl<'r> SeqAccess<'r> for &mut RowFields<'r> {
 /// Gives a list no elements, and refuses every other type.
 struct EmptyList;
 
-impl<'r> Deserializer<'r> for EmptyList {
+impl<'de> Deserializer<'de> for EmptyList {
     type Error = Stop;
 
-    fn deserialize_any<V: Visitor<'r>>(self, _: V) -> Result<V::Value, Stop> {
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
         Err(Stop)
     }
 
-    fn deserialize_seq<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, Stop> {
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
         visitor.visit_seq(SeqDeserializer::<_, Stop>::new(std::iter::empty::<()>()))
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'r>>(
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
         self,
         _: &'static str,
         visitor: V,
@@ -434,17 +430,16 @@ impl<'r> Deserializer<'r> for EmptyList {
     }
 
     forward_to_deserialize_any! {
-        <V: Visitor<'r>>
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option
         unit unit_struct tuple tuple_struct map struct enum identifier ignored_any
     }
 }
 
-impl<'r> MapAccess<'r> for &mut RowFields<'r> {
+impl<'de> MapAccess<'de> for &mut RowFields<'_, 'de> {
     type Error = Refused;
 
     #[inline]
-    fn next_key_seed<K: DeserializeSeed<'r>>(
+    fn next_key_seed<K: DeserializeSeed<'de>>(
         &mut self,
         seed: K,
     ) -> Result<Option<K::Value>, Refused> {
@@ -452,11 +447,11 @@ impl<'r> MapAccess<'r> for &mut RowFields<'r> {
             return Ok(None);
         };
         self.named += 1;
-        seed.deserialize(BorrowedStrDeserializer::<Refused>::new(name)).map(Some)
+        seed.deserialize(StrDeserializer::<Refused>::new(name)).map(Some)
     }
 
     #[inline]
-    fn next_value_seed<S: DeserializeSeed<'r>>(&mut self, seed: S) -> Result<S::Value, Refused> {
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Refused> {
         seed.deserialize(&mut **self)
     }
 }

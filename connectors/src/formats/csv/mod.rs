@@ -10,6 +10,7 @@ use gear_core::api::Record;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::lending::Arena;
 use super::shape::Shape;
 use super::{Error, HINT, bounded};
 use crate::files::text::lines::file_of;
@@ -38,6 +39,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod texts;
+mod usual;
 mod writer;
 
 /// How many fields a row may have; real tables have fewer.
@@ -105,6 +107,7 @@ struct Style {
 #[derive(Default)]
 struct Memory {
     row: Row,
+    arena: Arena,
     /// The last header.
     header: Option<Header>,
     open_text: OpenText,
@@ -304,7 +307,9 @@ impl Rows {
             } else {
                 (self.style.columns.as_deref(), bytes)
             };
-            let value = Table { style: &self.style, columns }.decode(bytes, &mut memory.row);
+            memory.arena.clear();
+            let table = Table { style: &self.style, columns };
+            let value = table.decode(bytes, &mut memory.row, memory.arena.lender());
             let text = &mut memory.open_text;
             // A message is a whole row, whatever is wrong with the one before it.
             let file = || file_of(row.as_ref());

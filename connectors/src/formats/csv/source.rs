@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use gear_core::api::Owned;
-use serde::de::DeserializeOwned;
+use serde::Deserialize;
 
 use super::Style;
 use super::detect::Sample;
@@ -12,8 +11,10 @@ use super::fields::Cause;
 use super::numbers::Numbers;
 use super::row::Row;
 use super::table::Columns;
+use super::usual::Usual;
 use crate::files::source::typed::{NoRecord, RecordFormat, RecordsSource};
 use crate::files::text::layout::{Layout, Rest};
+use crate::formats::lending::{Decodable, Lender};
 use crate::formats::shape::Shape;
 
 /// The format of [`source`].
@@ -24,7 +25,14 @@ pub struct Csv {
     pub(super) delimiter: Option<u8>,
     pub(super) has_header: Option<bool>,
     row: Row,
+    /// Where the fields of a usual row start.
+    starts: Vec<u32>,
+    /// How many rows in a row were unusual. After many, few are tried.
+    misses: u32,
 }
+
+/// So a file whose rows are all unusual is not decoded twice.
+const TRIED_AFTER_MISSES: u32 = 16;
 
 /// Reads files of CSV as records of the type `T`. Each pattern is a file, a folder, a glob or a
 /// pipe, as for [`files::source`](crate::files::source).
@@ -54,11 +62,12 @@ pub struct Csv {
 ///     .filter("large", |sale| sale.price > 100.0)
 ///     .sink("out", files::sink::<Sale>("out", csv::rows().lines::<Sale>()));
 /// ```
-pub fn source<T: Owned + DeserializeOwned>(
+pub fn source<T: Decodable>(
     patterns: impl IntoIterator<Item = impl Into<String>>,
 ) -> RecordsSource<T, Csv> {
     let style = Style { is_source: true, guesses_quotes: true, ..Style::default() };
-    let format = Csv { style, delimiter: None, has_header: None, row: Row::default() };
+    let (row, starts) = Default::default();
+    let format = Csv { style, delimiter: None, has_header: None, row, starts, misses: 0 };
     RecordsSource::new(patterns.into_iter().map(Into::into).collect(), format)
 }
 
@@ -153,7 +162,7 @@ impl<T> RecordsSource<T, Csv> {
 impl RecordFormat for Csv {
     const HAS_HEADER: bool = true;
 
-    fn detect<T: DeserializeOwned>(
+    fn detect<T: Decodable>(
         &self,
         text: &[u8],
         rest: Rest,
@@ -162,27 +171,60 @@ impl RecordFormat for Csv {
         Sample::new::<T>(self, text, rest).layout(first_files)
     }
 
-    #[inline]
-    fn decode<T: DeserializeOwned>(&mut self, text: &str, layout: &Layout) -> Result<T, NoRecord> {
+    #[inline(always)]
+    fn decode<'de, V: Deserialize<'de>>(
+        &mut self,
+        text: &'de str,
+        layout: &Layout,
+        lender: Lender<'de>,
+    ) -> Result<V, NoRecord> {
         let plan = Plan::of(layout);
-        plan.decode(text, &mut self.row).map_err(|wrong| match wrong.cause {
+        if (self.misses < TRIED_AFTER_MISSES || self.misses.is_multiple_of(TRIED_AFTER_MISSES))
+            && let Some(Some(usual)) = plan.usual.get()
+            && let Some(record) = usual.decode(text, &plan.style, &mut self.starts, lender)
+        {
+            self.misses = 0;
+            return Ok(record);
+        }
+        self.decode_fully(text, plan, lender)
+    }
+
+    fn decode_kept<'de, T: Decodable>(
+        &self,
+        text: &'de str,
+        lender: Lender<'de>,
+    ) -> Result<T::View<'de>, String> {
+        let (plan, row) = Sample::new::<T>(self, text.as_bytes(), Rest::Nothing).last_row()?;
+        plan.decode(&text[row], &mut Row::default(), lender).map_err(|it| it.error.to_string())
+    }
+}
+
+impl Csv {
+    #[inline(never)]
+    fn decode_fully<'de, V: Deserialize<'de>>(
+        &mut self,
+        text: &str,
+        plan: &Plan,
+        lender: Lender<'de>,
+    ) -> Result<V, NoRecord> {
+        self.misses = self.misses.wrapping_add(1);
+        let record = plan.decode(text, &mut self.row, lender);
+        if record.is_ok() {
+            plan.usual.get_or_init(|| Usual::new(plan, Shape::of::<V>(), self.row.len()));
+        }
+        record.map_err(|wrong| match wrong.cause {
             Cause::NoValues => NoRecord::Blank,
             _ if text.trim().is_empty() => NoRecord::Blank,
             Cause::Ambiguous => NoRecord::WholeFile(wrong.error.to_string()),
             // Other types may need other columns in each row.
-            Cause::Columns if matches!(Shape::of::<T>(), Shape::Struct(_)) => {
+            Cause::Columns if matches!(Shape::of::<V>(), Shape::Struct(_)) => {
                 NoRecord::WholeFile(format!(
                     "{}; if the column has another name, write `#[serde(rename = \"...\")]` above \
                      the field, and if some files lack it, take an `Option`",
                     wrong.error
                 ))
             }
-            _ => plan.refuse(&self.row, Shape::of::<T>().fields(), wrong.error.to_string()),
+            _ => plan.refuse(&self.row, Shape::of::<V>().fields(), wrong.error.to_string()),
         })
-    }
-
-    fn decode_kept<T: DeserializeOwned>(&self, text: &str) -> Result<T, String> {
-        let (plan, row) = Sample::new::<T>(self, text.as_bytes(), Rest::Nothing).last_row()?;
-        plan.decode(&text[row], &mut Row::default()).map_err(|wrong| wrong.error.to_string())
     }
 }

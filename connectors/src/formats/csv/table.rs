@@ -1,12 +1,13 @@
 //! Decodes one row, given how rows are written and what their columns are called.
 
-use serde::de::DeserializeOwned;
+use serde::Deserialize;
 
 use super::fields::{Cause, Refused, RowFields};
 use super::names;
 use super::quotes::{before_text, without_spaces};
 use super::row::{NoRow, Row, Split, Written};
 use super::{FIELDS_MAX, Style, texts};
+use crate::formats::lending::Lender;
 use crate::formats::shape::Shape;
 use crate::formats::{Error, OTHER_ENCODING, SEPARATORS, bounded, reason};
 
@@ -80,15 +81,16 @@ pub(super) struct Table<'t> {
 impl<'t> Table<'t> {
     /// Decodes `bytes`. `row` is a buffer, and has their fields afterwards.
     #[inline]
-    pub(super) fn decode<V: DeserializeOwned>(
+    pub(super) fn decode<'de, V: Deserialize<'de>>(
         self,
         bytes: &(impl Written + ?Sized),
         row: &mut Row,
+        lender: Lender<'de>,
     ) -> Result<V, Wrong> {
         let names = self.checked(bytes, row, Shape::of::<V>())?;
-        let mut fields = RowFields::new(row, names, self.style);
+        let mut fields = RowFields::new(row, names, self.style, lender);
         fields.has_plain_header = self.columns.is_some_and(|columns| columns.is_plain);
-        V::deserialize(&mut fields).or_else(|error| self.decode_trimmed(row, names, error))
+        V::deserialize(&mut fields).or_else(|error| self.decode_trimmed(row, names, error, lender))
     }
 
     fn written(self) -> Option<&'t Row> {
@@ -178,16 +180,17 @@ impl<'t> Table<'t> {
     /// Tries again as if no field had quotes, and then without the spaces around the fields that
     /// could not be decoded.
     #[cold]
-    fn decode_trimmed<V: DeserializeOwned>(
+    fn decode_trimmed<'de, V: Deserialize<'de>>(
         self,
         row: &mut Row,
         names: Option<&Row>,
         mut error: Refused,
+        lender: Lender<'de>,
     ) -> Result<V, Wrong> {
         // Some programs write `""` for a missing number.
         if !row.in_quotes().is_empty() {
             row.forget_quotes();
-            match V::deserialize(&mut RowFields::new(row, names, self.style)) {
+            match V::deserialize(&mut RowFields::new(row, names, self.style, lender)) {
                 Ok(value) => return Ok(value),
                 Err(next) => error = next,
             }
@@ -203,7 +206,7 @@ impl<'t> Table<'t> {
             let Some(wrong) = wrong else { return Err(refused(error, self.written())) };
             let fields = row.iter().enumerate();
             *row = fields.map(|(at, text)| if at == wrong { text.trim() } else { text }).collect();
-            match V::deserialize(&mut RowFields::new(row, names, self.style)) {
+            match V::deserialize(&mut RowFields::new(row, names, self.style, lender)) {
                 Ok(value) => return Ok(value),
                 Err(next) => error = next,
             }

@@ -19,6 +19,17 @@ pub(super) fn is_null(text: &str, style: &Style) -> bool {
     text.is_empty() || style.nulls.iter().any(|null| null == text.trim())
 }
 
+/// Spreadsheets write capital letters, and databases single ones or digits.
+#[inline]
+pub(super) fn boolean(text: &str) -> Option<bool> {
+    let is_any = |words: [&str; 3]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
+    if is_any(["true", "t", "1"]) {
+        Some(true)
+    } else {
+        is_any(["false", "f", "0"]).then_some(false)
+    }
+}
+
 /// True if a reader would get another text without quotes. The first column is 0.
 #[inline]
 pub(super) fn needs_quotes(text: &str, column: usize, style: &Style) -> bool {

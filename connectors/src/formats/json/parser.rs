@@ -21,6 +21,7 @@ use super::PRIVATE;
 use super::plan::{Entry, Object, Plans};
 use super::tokens::{Number, Text, Tokens};
 use crate::formats::doubts::note_bare_time;
+use crate::formats::lending::Lender;
 
 /// Deeper values are left to serde_json, which has the limit that counts.
 const DEPTH_MAX: u8 = 64;
@@ -38,6 +39,7 @@ pub(super) struct Parser<'de> {
     /// A type may catch an error and go on. Two parsers would then go on at different places.
     has_failed: bool,
     takes_fractions: bool,
+    lender: Option<Lender<'de>>,
     takes_alike_keys: bool,
     /// Where the last value begins that the type has ignored.
     ignored_at: usize,
@@ -50,6 +52,7 @@ pub(super) struct Taken {
     /// The places of `.0` behind integers, and of quotes around numbers.
     pub(super) fractions: Vec<Range<usize>>,
     pub(super) has_alike_key: bool,
+    pub(super) has_lent: bool,
 }
 
 impl<'de> Parser<'de> {
@@ -61,9 +64,10 @@ impl<'de> Parser<'de> {
             depth: 0,
             has_failed: false,
             takes_fractions: false,
+            lender: None,
             takes_alike_keys: false,
             ignored_at: 0,
-            taken: Taken { fractions: Vec::new(), has_alike_key: false },
+            taken: Taken { fractions: Vec::new(), has_alike_key: false, has_lent: false },
         }
     }
 
@@ -72,6 +76,12 @@ impl<'de> Parser<'de> {
     #[inline]
     pub(super) fn with_fractions(self) -> Self {
         Self { takes_fractions: true, ..self }
+    }
+
+    /// Unlike serde_json, can give a text with escapes to a field that borrows it.
+    #[inline]
+    pub(super) fn lending(self, lender: Lender<'de>) -> Self {
+        Self { lender: Some(lender), ..self }
     }
 
     /// Unlike serde_json, gives a field the key that is only like its name, such as `userId` for
@@ -124,6 +134,29 @@ impl<'de> Parser<'de> {
             parser.depth -= 1;
             parser.tokens.mark(end).map(|()| value)
         })
+    }
+
+    #[inline(always)]
+    fn text<V: Visitor<'de>>(
+        &mut self,
+        lender: Option<Lender<'de>>,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        let text = match (self.tokens.string(&mut self.plans.buffer), lender) {
+            (Some(Text::Borrowed(text)), _) => text,
+            (Some(Text::Unescaped(text)), Some(lender)) => {
+                self.taken.has_lent = true;
+                lender.text(text)
+            }
+            (Some(Text::Unescaped(text)), None) => {
+                return visitor.visit_str::<Error>(text).map_err(|_| self.give_up());
+            }
+            (None, _) => return Err(self.give_up()),
+        };
+        if EventTime::is_read_by::<V>() && text.as_bytes().get(4) != Some(&b'-') {
+            text.parse().into_iter().for_each(note_bare_time);
+        }
+        visitor.visit_borrowed_str::<Error>(text).map_err(|_| self.give_up())
     }
 
     /// Takes a number, also one in quotes.
@@ -235,19 +268,10 @@ impl<'de> Deserializer<'de> for &mut Parser<'de> {
         => |parser, _visitor| Err(parser.give_up())
     }
 
+    alike! { deserialize_str() => |parser, visitor| parser.text(parser.lender, visitor) }
     alike! {
-        deserialize_str() deserialize_string() deserialize_char() deserialize_identifier()
-        => |parser, visitor| parser.read(|parser| {
-            Some(match parser.tokens.string(&mut parser.plans.buffer)? {
-                Text::Borrowed(text) => {
-                    if EventTime::is_read_by::<V>() && text.as_bytes().get(4) != Some(&b'-') {
-                        text.parse().into_iter().for_each(note_bare_time);
-                    }
-                    visitor.visit_borrowed_str(text)
-                }
-                Text::Unescaped(text) => visitor.visit_str(text),
-            })
-        })
+        deserialize_string() deserialize_char() deserialize_identifier()
+        => |parser, visitor| parser.text(None, visitor)
     }
 
     alike! {

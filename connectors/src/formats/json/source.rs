@@ -1,7 +1,6 @@
 //! Files of JSON as a source of typed records.
 
-use gear_core::api::Owned;
-use serde::de::DeserializeOwned;
+use serde::Deserialize;
 
 use super::parser::{Parser, Taken};
 use super::{Error, bounded, keys, refused};
@@ -10,6 +9,7 @@ use crate::files::text::layout::{Layout, Rest};
 use crate::files::text::lines::is_end_mark;
 use crate::files::text::records::{Framing, framing_of_json};
 use crate::formats::guard::guarded;
+use crate::formats::lending::{Arena, Decodable, Lender};
 use crate::formats::shape::Shape;
 
 /// The format of [`source`].
@@ -41,7 +41,7 @@ pub struct Json {
 ///     .filter("home", |click| click.page == "/")
 ///     .sink("out", files::json::<Click>("out"));
 /// ```
-pub fn source<T: Owned + DeserializeOwned>(
+pub fn source<T: Decodable>(
     patterns: impl IntoIterator<Item = impl Into<String>>,
 ) -> RecordsSource<T, Json> {
     RecordsSource::new(patterns.into_iter().map(Into::into).collect(), Json { is_multiline: false })
@@ -60,17 +60,22 @@ impl<T> RecordsSource<T, Json> {
 impl RecordFormat for Json {
     const HAS_HEADER: bool = false;
 
-    fn detect<T: DeserializeOwned>(
+    fn detect<T: Decodable>(
         &self,
         text: &[u8],
         rest: Rest,
         _: &[Layout],
     ) -> Result<Option<Layout>, String> {
         // Only the type shows whether an array is a record, or stands around records.
-        let takes_arrays = matches!(Shape::of::<T>(), Shape::Tuple | Shape::List);
+        let takes_arrays = matches!(Shape::of::<T::View<'_>>(), Shape::Tuple | Shape::List);
         let mut lines = text.trim_ascii_start().split(|byte| *byte == b'\n');
         let first = lines.next().filter(|_| takes_arrays);
-        let is_record = |line| matches!(guarded(|| super::decode::<T>(line)), Ok(Ok(_)));
+        let is_record = |line| {
+            let (text, arena) = (str::from_utf8(line).unwrap_or_default(), Arena::default());
+            let borrows =
+                || Parser::new(text).lending(arena.lender()).value::<T::View<'_>>().is_ok();
+            guarded(|| super::decode::<T::View<'_>>(line).is_ok() || borrows()) == Ok(true)
+        };
         let framing = match framing_of_json(text) {
             _ if self.is_multiline => Some(Framing::Json),
             _ if takes_arrays && rest == Rest::Unwritten && lines.next().is_none() => None,
@@ -89,51 +94,92 @@ impl RecordFormat for Json {
         }))
     }
 
-    #[inline]
-    fn decode<T: DeserializeOwned>(&mut self, text: &str, _: &Layout) -> Result<T, NoRecord> {
-        record(text).map_err(|reason| {
+    #[inline(always)]
+    fn decode<'de, V: Deserialize<'de>>(
+        &mut self,
+        text: &'de str,
+        _: &Layout,
+        lender: Lender<'de>,
+    ) -> Result<V, NoRecord> {
+        record(text, lender).map_err(|reason| {
             let is_blank = text.trim().is_empty() || is_end_mark(text.as_bytes());
             if is_blank { NoRecord::Blank } else { NoRecord::Malformed(reason) }
         })
     }
 
-    fn decode_kept<T: DeserializeOwned>(&self, text: &str) -> Result<T, String> {
-        record(text)
+    fn decode_kept<'de, T: Decodable>(
+        &self,
+        text: &'de str,
+        lender: Lender<'de>,
+    ) -> Result<T::View<'de>, String> {
+        record(text, lender)
     }
 }
 
-#[inline]
-fn record<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+/// Decodes a value by the rules of typed sources.
+#[inline(always)]
+pub(crate) fn record<'de, V: Deserialize<'de>>(
+    text: &'de str,
+    lender: Lender<'de>,
+) -> Result<V, String> {
     bounded(text.as_bytes()).map_err(|error| error.to_string())?;
-    let parser = Parser::new(text).with_fractions().with_alike_keys();
-    parser.value().or_else(|taken| unusual(text, &taken))
+    let parser = Parser::new(text).with_fractions().lending(lender).with_alike_keys();
+    parser.value().or_else(|taken| unusual(text, &taken, lender))
 }
 
 /// A key whose value does not fit the field, such as `_id` for `id`, is not the field's.
 #[cold]
-fn unusual<T: DeserializeOwned>(text: &str, taken: &Taken) -> Result<T, String> {
-    let value = |text: &str| {
-        Parser::new(text).with_fractions().value().or_else(|taken| by_serde_json(text, &taken))
+fn unusual<'de, V: Deserialize<'de>>(
+    text: &'de str,
+    taken: &Taken,
+    lender: Lender<'de>,
+) -> Result<V, String> {
+    let value = |text| {
+        let value = Parser::new(text).with_fractions().lending(lender).value();
+        value.or_else(|taken| by_serde_json(text, &taken, lender))
     };
-    match keys::renamed(text, Shape::of::<T>().fields()) {
-        Some(renamed) => value(&renamed).or_else(|reason| value(text).map_err(|_| reason)),
+    match keys::renamed(text, Shape::of::<V>().fields()) {
+        Some(own) => value(lender.text(&own)).or_else(|reason| value(text).map_err(|_| reason)),
         None if taken.has_alike_key => value(text),
-        None => by_serde_json(text, taken),
+        None => by_serde_json(text, taken, lender),
     }
 }
 
 /// Decodes a value that the parser has given up on, without the fractions that it has accepted.
 #[cold]
-fn by_serde_json<T: DeserializeOwned>(text: &str, taken: &Taken) -> Result<T, String> {
-    let mut bytes = text.as_bytes().to_vec();
-    taken.fractions.iter().for_each(|fraction| bytes[fraction.clone()].fill(b' '));
-    serde_json::from_slice(&bytes).map_err(|error| {
+fn by_serde_json<'de, V: Deserialize<'de>>(
+    text: &'de str,
+    taken: &Taken,
+    lender: Lender<'de>,
+) -> Result<V, String> {
+    let mut bytes = text.as_bytes();
+    if !taken.fractions.is_empty() {
+        let copy = lender.bytes(bytes);
+        taken.fractions.iter().for_each(|place| copy[place.clone()].fill(b' '));
+        bytes = copy;
+    }
+    serde_json::from_slice(bytes).map_err(|mut error| {
+        // serde_json cannot lend a text, so it stops there, and not at what is really wrong.
+        if taken.has_lent && error.to_string().contains("expected a borrowed string") {
+            let other = serde_json::from_slice::<V>(without_escapes(lender.bytes(bytes)));
+            error = other.err().unwrap_or(error);
+        }
         let column = error.column();
-        match refused(error, &bytes, "`.multiline()` of the source") {
+        match refused(error, bytes, "`.multiline()` of the source") {
             // The reason begins with the line in the file.
             Error::At { what, .. } if !text.contains('\n') => format!("column {column}: {what}"),
             Error::At { place, what } => format!("{place} of this value: {what}"),
             error => error.to_string(),
         }
     })
+}
+
+/// Overwrites each backslash, and the byte behind it.
+fn without_escapes(bytes: &mut [u8]) -> &[u8] {
+    for at in 1..bytes.len() {
+        if bytes[at - 1] == b'\\' {
+            bytes[at - 1..=at].fill(b'_');
+        }
+    }
+    bytes
 }

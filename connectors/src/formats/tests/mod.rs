@@ -9,6 +9,10 @@ use gear_core::time::{Time, WallTime, seconds};
 
 use crate::model::ModelDisk;
 
+#[cfg(all(feature = "csv", feature = "json"))]
+mod borrowed;
+#[cfg(feature = "csv")]
+mod csv_cells;
 #[cfg(feature = "csv")]
 mod csv_files;
 #[cfg(feature = "csv")]
