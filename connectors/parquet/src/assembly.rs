@@ -7,14 +7,14 @@ use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::avro::{Logical, Time, Unit};
 use gear_connectors::internal::avro::{Named, Part, Plan};
 use gear_connectors::internal::avro::{put_bytes, put_long};
-use gear_connectors::internal::{Shape, field_of};
+use gear_connectors::internal::{Selection, Shape, field_of};
 use gear_core::time::EventTime;
 use parquet::basic::{ConvertedType, LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::schema::types::Type;
-use serde::de::DeserializeOwned;
+use serde::Deserialize;
 
 use super::columns::{Column, Number};
-use super::flat;
+use super::flat::{Origin, Plain, Row};
 
 /// The largest row, in bytes. With a dictionary, a few bytes can stand for any number.
 const ROW_BYTES_MAX: usize = 64 * 1_024 * 1_024;
@@ -36,15 +36,17 @@ pub(crate) struct Assembly {
     pub(crate) plan: Plan,
     /// The indexes of the file's columns that they need.
     pub(crate) leaves: Vec<usize>,
-    /// Those columns, if all are plain.
-    pub(crate) flat: Option<flat::Fields>,
-    root: Node,
+    /// Set if the type is a struct.
+    pub(crate) selection: Option<Selection<Origin>>,
+    /// The plain columns, which the quick way leaves where they are.
+    pub(crate) plain: Vec<usize>,
+    fields: Vec<(Node, Origin)>,
 }
 
 impl Assembly {
     /// For the type `T`, and the file at `path` with this schema. The error says why the type does
     /// not fit.
-    pub(crate) fn new<T: DeserializeOwned>(
+    pub(crate) fn new<T: Deserialize<'static>>(
         schema: &Type,
         path: &str,
         assumes_utc: bool,
@@ -86,34 +88,83 @@ impl Assembly {
                 names.join(", ").escape_debug()
             ));
         }
-        let plain = |(field, node): (&Named, &Node)| {
-            let (is_optional, node, part) = match (node, builder.plan.part(field.part)) {
-                (Node::Optional { inner, .. }, Part::Union(all)) => (true, &**inner, all[1].part),
-                _ => (false, node, field.part),
-            };
-            let Node::Leaf { number: Number::Plain, column } = node else { return None };
-            let meant = (builder.plan.part(part), builder.plan.logical(part));
-            flat::Field::new((&field.name, *column), is_optional, meant)
-        };
-        let is_struct = !shape.fields().is_empty();
-        let flat =
-            fields.iter().zip(&nodes).map(plain).collect::<Option<_>>().filter(|_| is_struct);
-        let flat = flat.map(|fields| flat::Fields::new(fields, shape.fields()));
+        let (mut origins, mut plain) = (Vec::new(), Vec::new());
+        for (field, node) in fields.iter().zip(&nodes) {
+            let typed = typed_of(typed.as_ref(), &field.name);
+            let found = node.plain(&builder.plan, field.part, typed);
+            let converted =
+                Origin::Converted { value: origins.len() - plain.len(), part: field.part };
+            origins.push(found.map_or(converted, Origin::Plain));
+            plain.extend(found.map(|it| it.column));
+        }
+        let named = fields.iter().map(|field| &field.name).zip(origins.iter().copied());
+        let selection = Some(shape.fields()).filter(|names| !names.is_empty());
+        let selection = selection.map(|names| Selection::by_names(names, named));
         // A type that is one value takes the only column, which the plan has got last.
         if fields.len() != 1 || !matches!(shape, Shape::Other) {
             builder.plan.add(Part::Record(fields), None);
         }
-        Ok(Self { plan: builder.plan, leaves: builder.leaves, flat, root: Node::Fields(nodes) })
+        let fields = nodes.into_iter().zip(origins).collect();
+        Ok(Self { plan: builder.plan, leaves: builder.leaves, selection, plain, fields })
     }
 
-    /// Appends the next row. `None` if the columns do not fit together, or if it is too large.
+    /// Converts the next row, or else only its values that are not plain, and notes where these
+    /// start. `None` if the columns do not fit together, or if the row is too large.
     #[inline]
-    pub(crate) fn row(&self, columns: &mut [Column], row: &mut Vec<u8>) -> Option<()> {
-        self.root.put(columns, row)
+    pub(crate) fn convert(
+        &self,
+        is_whole: bool,
+        columns: &mut [Column],
+        row: &mut Vec<u8>,
+        starts: &mut Vec<usize>,
+    ) -> Option<()> {
+        if !is_whole && self.plain.len() == self.fields.len() {
+            return Some(());
+        }
+        row.clear();
+        starts.clear();
+        for (node, origin) in &self.fields {
+            if is_whole || matches!(origin, Origin::Converted { .. }) {
+                starts.push(row.len());
+                node.put(columns, row)?;
+            }
+        }
+        starts.push(row.len());
+        Some(())
+    }
+
+    /// The whole of a row that was converted in part.
+    pub(crate) fn complete(&self, row: &Row<'_>) -> Option<Vec<u8>> {
+        let mut whole = Vec::new();
+        for (_, origin) in &self.fields {
+            match *origin {
+                Origin::Converted { value, .. } => whole.extend(row.converted(value)?),
+                Origin::Plain(Plain { column, is_optional, number, .. }) => {
+                    let column = &row.columns[column];
+                    let has_value = !is_optional || column.definition()? != 0;
+                    if is_optional {
+                        put_long(has_value.into(), &mut whole);
+                    }
+                    if has_value {
+                        column.copy(number, &mut whole)?;
+                    }
+                }
+            }
+        }
+        Some(whole)
     }
 }
 
 impl Node {
+    fn plain(&self, plan: &Plan, part: usize, typed: Option<&Typed>) -> Option<Plain> {
+        let (is_optional, node, part) = match (self, plan.part(part)) {
+            (Self::Optional { inner, .. }, Part::Union(all)) => (true, &**inner, all[1].part),
+            _ => (false, self, part),
+        };
+        let Self::Leaf { column, number } = *node else { return None };
+        Plain::new(column, is_optional, number, plan.part(part), plan.logical(part), typed)
+    }
+
     fn put(&self, all: &mut [Column], row: &mut Vec<u8>) -> Option<()> {
         match self {
             Self::Leaf { column, number } => all[*column].put(*number, row)?,

@@ -5,17 +5,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use gear_connectors::internal::avro::{put_bytes, put_long};
-use gear_connectors::internal::short_text;
+use gear_connectors::internal::{Unusual, short_text};
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader};
 use parquet::data_type::{
     BoolType, ByteArrayType, DataType, DoubleType, FixedLenByteArrayType, FloatType, Int32Type,
-    Int64Type, Int96Type,
+    Int64Type, Int96, Int96Type,
 };
 use parquet::errors::Result;
 use parquet::file::metadata::ColumnChunkMetaData;
 use serde::de::Visitor;
 
-use super::flat::NotPlain;
 use super::pages::{Pages, wrong};
 
 /// How a number is put into a row.
@@ -131,33 +130,60 @@ impl Column {
         match &self.values {
             AnyValues::Long(it) => it.1.get(self.value).copied(),
             AnyValues::Int(it) => it.1.get(self.value).map(|int| (*int).into()),
+            AnyValues::Int96(it) => it.1.get(self.value).map(Int96::to_micros),
             _ => None,
         }
     }
 
+    /// The next value, if it is a float, and the bits of its mantissa.
+    #[inline]
+    pub(crate) fn float(&self) -> Option<(f64, u32)> {
+        match &self.values {
+            AnyValues::Double(it) => Some((*it.1.get(self.value)?, f64::MANTISSA_DIGITS)),
+            AnyValues::Float(it) => Some(((*it.1.get(self.value)?).into(), f32::MANTISSA_DIGITS)),
+            _ => None,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn boolean(&self) -> Option<bool> {
+        let AnyValues::Boolean(it) = &self.values else { return None };
+        it.1.get(self.value).copied()
+    }
+
+    /// The next value, if it is bytes in UTF-8.
+    #[inline]
+    pub(crate) fn text(&self) -> Option<&str> {
+        let AnyValues::Bytes(it) = &self.values else { return None };
+        short_text(it.1.get(self.value)?.data())
+    }
+
     /// Shows the next value to a type. Bytes count as a text.
-    #[inline(always)]
-    pub(crate) fn visit<'de, V: Visitor<'de>>(&self, visitor: V) -> Result<V::Value, NotPlain> {
+    pub(crate) fn visit<'de, V: Visitor<'de>>(&'de self, visitor: V) -> Result<V::Value, Unusual> {
         let at = self.value;
         match &self.values {
-            AnyValues::Boolean(it) => visitor.visit_bool(*it.1.get(at).ok_or(NotPlain)?),
-            AnyValues::Int(it) => visitor.visit_i32(*it.1.get(at).ok_or(NotPlain)?),
-            AnyValues::Long(it) => visitor.visit_i64(*it.1.get(at).ok_or(NotPlain)?),
-            AnyValues::Float(it) => visitor.visit_f32(*it.1.get(at).ok_or(NotPlain)?),
-            AnyValues::Double(it) => visitor.visit_f64(*it.1.get(at).ok_or(NotPlain)?),
-            AnyValues::Bytes(it) => {
-                let text = it.1.get(at).and_then(|bytes| short_text(bytes.data()));
-                visitor.visit_str(text.ok_or(NotPlain)?)
-            }
-            AnyValues::Int96(_) | AnyValues::Fixed(_) => Err(NotPlain),
+            AnyValues::Boolean(it) => visitor.visit_bool(*it.1.get(at).ok_or(Unusual)?),
+            AnyValues::Int(it) => visitor.visit_i32(*it.1.get(at).ok_or(Unusual)?),
+            AnyValues::Long(it) => visitor.visit_i64(*it.1.get(at).ok_or(Unusual)?),
+            AnyValues::Float(it) => visitor.visit_f32(*it.1.get(at).ok_or(Unusual)?),
+            AnyValues::Double(it) => visitor.visit_f64(*it.1.get(at).ok_or(Unusual)?),
+            AnyValues::Bytes(_) => visitor.visit_borrowed_str(self.text().ok_or(Unusual)?),
+            AnyValues::Int96(_) | AnyValues::Fixed(_) => Err(Unusual),
         }
     }
 
     /// Moves the next value to a row. `None` if the levels promise more values than there are.
     #[inline]
     pub(crate) fn put(&mut self, number: Number, row: &mut Vec<u8>) -> Option<()> {
+        self.copy(number, row)?;
+        (self.level, self.value) = (self.level + 1, self.value + 1);
+        Some(())
+    }
+
+    /// As [`Self::put`], but the column stays where it is.
+    #[inline]
+    pub(crate) fn copy(&self, number: Number, row: &mut Vec<u8>) -> Option<()> {
         let at = self.value;
-        (self.level, self.value) = (self.level + 1, at + 1);
         let integer = |integer: i64, row: &mut Vec<u8>| match number {
             Number::Plain | Number::Half => put_long(integer, row),
             Number::Unsigned => put_long((integer as u32).into(), row),

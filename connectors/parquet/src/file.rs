@@ -1,17 +1,20 @@
 //! Reads the rows of a range of a file. A row group belongs to the range that has its first byte.
 
+use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use gear_connectors::formats::Error;
+use gear_connectors::internal::{self, Lender, avro};
 use gear_core::api::Files;
 use gear_core::effect::IoError;
 use parquet::basic::Compression;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::assembly::Assembly;
 use super::columns::Column;
+use super::flat::Row;
 
 /// The largest size of a range. Those of a file have the same size. It is part of the meaning of
 /// saved positions.
@@ -56,7 +59,7 @@ impl From<IoError> for Pause {
 }
 
 fn damaged(what: impl std::fmt::Display) -> Pause {
-    let what = gear_connectors::internal::reason(what);
+    let what = internal::reason(what);
     Pause::Refused(format!("it is damaged, or is not Parquet: {}", what.escape_debug()))
 }
 
@@ -128,8 +131,13 @@ pub(crate) struct Range {
     /// The rows of that group which were decoded, and the number of the next one that is made.
     decoded: u64,
     next: u64,
-    /// True if the last row was taken from the columns, which still stand at it.
-    is_peeked: bool,
+    /// The converted values of the present row, and where they start.
+    row: Vec<u8>,
+    starts: Vec<usize>,
+    /// True if its plain columns were not converted, and still stand at it.
+    is_in_columns: bool,
+    /// True if the type has accepted a row only as a whole, as it will further ones.
+    needs_whole_rows: Cell<bool>,
 }
 
 impl Range {
@@ -147,7 +155,10 @@ impl Range {
             columns,
             decoded,
             next,
-            is_peeked: false,
+            row: Vec::new(),
+            starts: Vec::new(),
+            is_in_columns: false,
+            needs_whole_rows: Cell::new(false),
         }
     }
 
@@ -156,58 +167,100 @@ impl Range {
     }
 
     /// How rows are made; known after the first one.
+    #[inline]
     pub(crate) fn assembly(&self) -> &Assembly {
         &self.opened.as_ref().expect("a row has been made").assembly
     }
 
-    /// The last record, if it was taken from the columns.
     #[inline(always)]
-    pub(crate) fn peeked<T: DeserializeOwned>(&self) -> Option<T> {
-        let fields = self.opened.as_ref()?.assembly.flat.as_ref().filter(|_| self.is_peeked)?;
-        catch_unwind(AssertUnwindSafe(|| fields.peek(&self.columns))).ok()?
+    fn parts<'r>(&'r self, lender: Lender<'r>) -> Row<'r> {
+        let Self { columns, row, starts, .. } = self;
+        Row { plan: &self.assembly().plan, columns, converted: row, starts, lender }
     }
 
-    /// The type has decoded a row that it did not take from the columns, as it will further ones.
-    pub(crate) fn make_all_rows(&mut self) {
-        self.opened.iter_mut().for_each(|it| it.assembly.flat = None);
+    /// The record of the present row, or why the type does not accept it.
+    #[inline(always)]
+    pub(crate) fn record<'r, V: Deserialize<'r>>(
+        &'r self,
+        lender: Lender<'r>,
+    ) -> Result<V, String> {
+        if let Some(record) = self.record_by_cells(lender) {
+            return Ok(record);
+        }
+        self.whole_record(lender).inspect(|_| self.needs_whole_rows.set(true))
     }
 
-    /// Returns the record at a position, or else makes its row. Moves the position behind it.
-    #[inline]
-    pub(crate) fn row<T: DeserializeOwned>(
+    #[inline(always)]
+    pub(crate) fn record_by_cells<'r, V: Deserialize<'r>>(
+        &'r self,
+        lender: Lender<'r>,
+    ) -> Option<V> {
+        let selection = self.assembly().selection.as_ref().filter(|_| self.is_in_columns)?;
+        catch_unwind(AssertUnwindSafe(|| self.parts(lender).decode(selection))).unwrap_or(None)
+    }
+
+    /// Decodes the whole row as Avro.
+    #[inline(never)]
+    pub(crate) fn whole_record<'r, V: Deserialize<'r>>(
+        &'r self,
+        lender: Lender<'r>,
+    ) -> Result<V, String> {
+        let row = self.whole_row(lender);
+        let decoded = internal::guarded(|| avro::decode_row(&self.assembly().plan, row, lender))?;
+        decoded.map_err(|error| match error {
+            // The byte in a row means nothing to the user.
+            Error::At { place, what } => match place.split_once('(') {
+                Some((_, field)) => format!("the column `{}`: {what}", field.trim_end_matches(')')),
+                None => what,
+            },
+            error => error.to_string(),
+        })
+    }
+
+    pub(crate) fn whole_row<'r>(&'r self, lender: Lender<'r>) -> &'r [u8] {
+        match self.is_in_columns {
+            true => {
+                lender.bytes(&self.assembly().complete(&self.parts(lender)).unwrap_or_default())
+            }
+            false => &self.row,
+        }
+    }
+
+    /// Moves to the row at a position, and the position behind it.
+    #[inline(always)]
+    pub(crate) fn advance<T: Deserialize<'static>>(
         &mut self,
         at: &mut Position,
-        row: &mut Vec<u8>,
         files: &mut dyn Files,
-    ) -> Result<Option<T>, Pause> {
-        if std::mem::take(&mut self.is_peeked) {
-            self.columns.iter_mut().for_each(Column::pass);
-        }
+    ) -> Result<(), Pause> {
         loop {
+            if let Some(opened) = self.opened.as_ref().filter(|_| self.is_in_columns) {
+                for column in &opened.assembly.plain {
+                    self.columns[*column].pass();
+                }
+                self.is_in_columns = false;
+            }
             if self.next == self.decoded {
                 self.decode::<T>(at, files)?;
             }
             self.next += 1;
-            self.is_peeked = self.next > at.rows;
-            let record = self.peeked();
-            if record.is_none() {
-                self.is_peeked = false;
-                row.clear();
-                let Self { opened, columns, .. } = self;
-                let made = opened.as_ref().and_then(|it| it.assembly.row(columns, row));
-                let wrong = || damaged("its columns do not fit together, or a row is too large");
-                made.ok_or_else(wrong)?;
+            let Self { opened, columns, row, starts, .. } = self;
+            let assembly = &opened.as_ref().expect("rows have been decoded").assembly;
+            let is_whole = assembly.selection.is_none() || self.needs_whole_rows.get();
+            if assembly.convert(is_whole, columns, row, starts).is_none() {
+                return Err(damaged("its columns do not fit together, or a row is too large"));
             }
+            self.is_in_columns = !is_whole;
             if self.next > at.rows {
                 at.rows = self.next;
-                return Ok(record);
+                return Ok(());
             }
         }
     }
 
     /// Decodes the next rows.
     #[cold]
-    fn decode<T: DeserializeOwned>(
+    fn decode<T: Deserialize<'static>>(
         &mut self,
         at: &mut Position,
         files: &mut dyn Files,
@@ -263,7 +316,7 @@ impl Range {
         Ok(())
     }
 
-    fn open<T: DeserializeOwned>(
+    fn open<T: Deserialize<'static>>(
         &mut self,
         at: &mut Position,
         files: &mut dyn Files,

@@ -1,155 +1,175 @@
-//! The quick way for the usual file, whose columns are plain numbers, texts and times: the type
-//! takes each value from its column. It offers only what a row of Avro would offer first. If the
-//! type wants anything else, the row is made and decoded, which also says what is wrong.
+//! The quick way from the columns to a struct. It takes a plain number, text or time from its
+//! column. Any other value, such as a decimal or a list, is converted to Avro by itself.
 
-use gear_connectors::internal::avro::Part;
-use gear_connectors::internal::avro::{Logical, Time};
-use gear_connectors::internal::note_bare_time;
+use gear_connectors::internal::avro::{self, Logical, Part, Plan, Time, Typed};
+use gear_connectors::internal::{Cell, Lender, Selection, Unusual, Value, note_bare_time, whole};
 use gear_core::time::EventTime;
-use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer, StrDeserializer};
-use serde::de::{
-    self, DeserializeOwned, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor,
-};
+use serde::de::{Deserialize, DeserializeSeed, Visitor};
 
-use super::columns::Column;
+use super::columns::{Column, Number};
 
-/// A column that is not nested.
-pub(crate) struct Field {
-    name: String,
+/// A column that is not nested, and needs no conversion.
+#[derive(Clone, Copy)]
+pub(crate) struct Plain {
     /// Its place among the columns that are read.
-    column: usize,
-    is_optional: bool,
-    time: Option<Time>,
+    pub(crate) column: usize,
+    pub(crate) is_optional: bool,
+    pub(crate) number: Number,
+    kind: Kind,
 }
 
-impl Field {
-    /// `None` if its values need a conversion.
+#[derive(Clone, Copy)]
+enum Kind {
+    Signed,
+    Unsigned,
+    /// A Boolean, a float or a text.
+    Other,
+    Time(Time),
+}
+
+impl Plain {
+    /// `None` if the field needs a conversion. `typed` is the type of the field.
     pub(crate) fn new(
-        (name, column): (&str, usize),
+        column: usize,
         is_optional: bool,
-        meant: (&Part, Option<Logical>),
+        number: Number,
+        part: &Part,
+        logical: Option<Logical>,
+        typed: Option<&Typed>,
     ) -> Option<Self> {
-        let time = match meant {
-            (Part::Long, Some(Logical::Time(time))) => Some(time),
-            (Part::Boolean | Part::Int | Part::Long | Part::Float | Part::Double, None)
-            | (Part::Text, None) => None,
+        let kind = match (part, logical) {
+            _ if matches!(number, Number::Digits | Number::Half) => return None,
+            (Part::Int | Part::Long, Some(Logical::Time(time))) if typed == Some(&Typed::Time) => {
+                Kind::Time(time)
+            }
+            (Part::Int | Part::Long, None) => Kind::Signed,
+            (Part::Unsigned, None) => Kind::Unsigned,
+            (Part::Boolean | Part::Float | Part::Double | Part::Text, None) => Kind::Other,
             _ => return None,
         };
-        Some(Self { name: name.to_owned(), column, is_optional, time })
+        Some(Self { column, is_optional, number, kind })
     }
 }
 
-/// The columns of a struct.
-pub(crate) struct Fields {
-    fields: Vec<Field>,
-    /// They are in the order of the type, which needs no names then.
-    is_in_order: bool,
+/// Where a field gets its value.
+#[derive(Clone, Copy)]
+pub(crate) enum Origin {
+    Plain(Plain),
+    /// The place among the converted values of a row, and the part of the plan.
+    Converted {
+        value: usize,
+        part: usize,
+    },
 }
 
-impl Fields {
-    /// `names` are those that the type knows, aliases included. If a field and its alias both have
-    /// a column, the type leaves a value over, and [`Self::peek`] fails.
-    pub(crate) fn new(mut fields: Vec<Field>, names: &[&str]) -> Self {
-        fields.sort_by_key(|field| names.iter().position(|name| *name == field.name));
-        let is_in_order = fields.iter().map(|field| &field.name).eq(names);
-        Self { fields, is_in_order }
-    }
+/// The present row: the columns that stand at it, and the converted values back to back.
+pub(crate) struct Row<'r> {
+    pub(crate) plan: &'r Plan,
+    pub(crate) columns: &'r [Column],
+    pub(crate) converted: &'r [u8],
+    /// Where each converted value starts, and where the last one ends.
+    pub(crate) starts: &'r [usize],
+    pub(crate) lender: Lender<'r>,
+}
 
-    /// Decodes the next row, and leaves the columns where they are.
+impl<'r> Row<'r> {
+    /// `None` if the whole row has to be converted and decoded, which also says what is wrong.
     #[inline(always)]
-    pub(crate) fn peek<T: DeserializeOwned>(&self, columns: &[Column]) -> Option<T> {
-        let mut row = Row { fields: &self.fields, columns };
-        let record = if self.is_in_order {
-            T::deserialize(SeqAccessDeserializer::new(&mut row))
-        } else {
-            T::deserialize(MapAccessDeserializer::new(&mut row))
-        };
-        record.ok().filter(|_| row.fields.is_empty())
+    pub(crate) fn decode<V: Deserialize<'r>>(&self, selection: &Selection<Origin>) -> Option<V> {
+        selection.decode(
+            #[inline(always)]
+            |origin| Some(Field { row: self, origin }),
+        )
+    }
+
+    pub(crate) fn converted(&self, value: usize) -> Option<&'r [u8]> {
+        self.converted.get(*self.starts.get(value)?..*self.starts.get(value + 1)?)
     }
 }
 
-#[derive(Debug, thiserror::Error)]
-#[error("the row has to be made")]
-pub(crate) struct NotPlain;
+struct Field<'f, 'r> {
+    row: &'f Row<'r>,
+    origin: &'f Origin,
+}
 
-impl de::Error for NotPlain {
-    fn custom<T>(_: T) -> Self {
-        Self
+impl<'r> Field<'_, 'r> {
+    /// The column, if it has a value in this row.
+    #[inline(always)]
+    fn column(&self) -> Option<(&'r Column, &Plain)> {
+        let Origin::Plain(plain) = self.origin else { return None };
+        let column = self.row.columns.get(plain.column)?;
+        (!plain.is_optional || column.definition()? != 0).then_some((column, plain))
     }
 }
 
-/// The values that are left.
-struct Row<'a> {
-    fields: &'a [Field],
-    columns: &'a [Column],
-}
+impl<'r> Cell<'r> for Field<'_, 'r> {
+    #[inline(always)]
+    fn is_null(&self) -> Option<bool> {
+        Some(self.column().is_none())
+    }
 
-impl<'de> MapAccess<'de> for Row<'_> {
-    type Error = NotPlain;
+    #[inline(always)]
+    fn integer(&self) -> Option<i128> {
+        let (column, plain) = self.column()?;
+        Some(match plain.kind {
+            Kind::Signed if plain.number == Number::Unsigned => (column.long()? as u32).into(),
+            Kind::Signed => column.long()?.into(),
+            Kind::Unsigned => column.long()?.cast_unsigned().into(),
+            // pandas writes integers as floats if a column has gaps.
+            Kind::Other => column.float().and_then(|(float, bits)| whole(float, bits))?.into(),
+            Kind::Time(_) => return None,
+        })
+    }
 
     #[inline]
-    fn next_key_seed<K: DeserializeSeed<'de>>(
-        &mut self,
-        seed: K,
-    ) -> Result<Option<K::Value>, NotPlain> {
-        self.fields.first().map(|it| seed.deserialize(StrDeserializer::new(&it.name))).transpose()
+    fn single(&self) -> Option<f32> {
+        self.column()?.0.float().map(|it| it.0 as f32).or_else(|| Some(self.integer()? as f32))
+    }
+
+    #[inline]
+    fn double(&self) -> Option<f64> {
+        self.column()?.0.float().map(|it| it.0).or_else(|| Some(self.integer()? as f64))
+    }
+
+    #[inline]
+    fn boolean(&self) -> Option<bool> {
+        self.column()?.0.boolean()
     }
 
     #[inline(always)]
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, NotPlain> {
-        let field = self.fields.split_off_first().ok_or(NotPlain)?;
-        let column = self.columns.get(field.column).ok_or(NotPlain)?;
-        let is_null = field.is_optional && column.definition().ok_or(NotPlain)? == 0;
-        seed.deserialize(Value { time: field.time, column, is_null })
+    fn text(&self) -> Option<&'r str> {
+        self.column()?.0.text()
     }
-}
-
-impl<'de> SeqAccess<'de> for Row<'_> {
-    type Error = NotPlain;
 
     #[inline(always)]
-    fn next_element_seed<V: DeserializeSeed<'de>>(
-        &mut self,
-        seed: V,
-    ) -> Result<Option<V::Value>, NotPlain> {
-        self.next_value_seed(seed).map(Some)
-    }
-}
-
-struct Value<'a> {
-    time: Option<Time>,
-    column: &'a Column,
-    is_null: bool,
-}
-
-impl<'de> Deserializer<'de> for Value<'_> {
-    type Error = NotPlain;
-
-    #[inline(always)]
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NotPlain> {
-        match self.time {
-            _ if self.is_null => Err(NotPlain),
-            None => {
-                if EventTime::is_read_by::<V>() {
-                    self.column.long().into_iter().for_each(note_bare_time);
-                }
-                self.column.visit(visitor)
+    fn time(&self) -> Option<EventTime> {
+        let (column, plain) = self.column()?;
+        match plain.kind {
+            Kind::Time(time) => time.event_time(column.long()?).ok(),
+            Kind::Other => column.text()?.parse().ok(),
+            Kind::Signed | Kind::Unsigned => {
+                let micros = i64::try_from(self.integer()?).ok()?;
+                note_bare_time(micros);
+                Some(EventTime(micros))
             }
-            Some(time) if EventTime::is_read_by::<V>() => {
-                let time = self.column.long().and_then(|number| time.event_time(number).ok());
-                visitor.visit_i64(time.ok_or(NotPlain)?.0)
-            }
-            Some(_) => Err(NotPlain),
         }
     }
 
-    #[inline]
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NotPlain> {
-        if self.is_null { visitor.visit_none() } else { visitor.visit_some(self) }
+    fn any<V: Visitor<'r>>(&self, visitor: V) -> Result<V::Value, Unusual> {
+        let (column, plain) = self.column().ok_or(Unusual)?;
+        match (plain.kind, plain.number) {
+            (Kind::Signed | Kind::Other, Number::Plain) => column.visit(visitor),
+            _ => Err(Unusual),
+        }
     }
 
-    serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit
-        unit_struct newtype_struct seq tuple tuple_struct map struct enum identifier ignored_any
+    #[inline(always)]
+    fn give<S: DeserializeSeed<'r>>(self, field: S) -> Result<S::Value, Unusual> {
+        let Origin::Converted { value, part } = *self.origin else {
+            return field.deserialize(Value(&self));
+        };
+        let Row { plan, lender, .. } = *self.row;
+        let bytes = self.row.converted(value).ok_or(Unusual)?;
+        avro::decode_field(plan, part, bytes, lender, field).ok_or(Unusual)
     }
 }

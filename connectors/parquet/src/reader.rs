@@ -1,18 +1,17 @@
 //! Reads the ranges of files that one task has: one after the other, or as the engine orders them.
 
-use std::cell::Cell;
 use std::fmt;
+use std::marker::PhantomData;
 
 use gear_connectors::files::MALFORMED_BYTES_KEPT;
-use gear_connectors::internal::{Doubts, avro, guarded, versioned};
-use gear_core::api::Owned;
+use gear_connectors::formats::Decodable;
+use gear_connectors::internal::{Arena, Doubts, Kept, versioned};
 use gear_core::api::record::Meta;
 use gear_core::api::source::{
     Advance, Partition, Probed, ReadOrder, Samples, Source, SourceContext,
 };
 use gear_core::effect::IoErrorKind;
 use gear_core::time::{Duration, EventTime};
-use serde::de::DeserializeOwned;
 
 use super::file::{Pause, Position, Range};
 
@@ -53,9 +52,9 @@ pub struct ParquetReader<T> {
     must_choose: bool,
     /// The scan that is under way.
     scanned: Option<(u32, Range, Position)>,
-    row: Vec<u8>,
-    /// The current record, until the engine takes it.
-    record: Cell<Option<T>>,
+    arena: Arena,
+    record: Kept,
+    records: PhantomData<fn() -> T>,
     /// The bytes of the ranges that are done.
     bytes: u64,
     is_refused: bool,
@@ -70,20 +69,7 @@ impl<T> fmt::Debug for ParquetReader<T> {
     }
 }
 
-#[inline]
-fn record<T: DeserializeOwned>(range: &Range, row: &[u8]) -> Result<T, String> {
-    let decoded = guarded(|| avro::decode(&range.assembly().plan, row, false))?;
-    decoded.map_err(|error| match error {
-        // The byte in a row means nothing to the user.
-        gear_connectors::formats::Error::At { place, what } => match place.split_once('(') {
-            Some((_, field)) => format!("the column `{}`: {what}", field.trim_end_matches(')')),
-            None => what,
-        },
-        error => error.to_string(),
-    })
-}
-
-impl<T: Owned + DeserializeOwned> ParquetReader<T> {
+impl<T: Decodable> ParquetReader<T> {
     pub(crate) fn new(assumes_utc: bool) -> Self {
         Self {
             assumes_utc,
@@ -95,13 +81,19 @@ impl<T: Owned + DeserializeOwned> ParquetReader<T> {
             pauses_others: false,
             must_choose: true,
             scanned: None,
-            row: Vec::new(),
-            record: Cell::new(None),
+            arena: Arena::default(),
+            record: Kept::default(),
+            records: PhantomData,
             bytes: 0,
             is_refused: false,
             doubts: Doubts::default(),
             is_first: true,
         }
+    }
+
+    #[inline]
+    const fn meta(&self) -> Meta {
+        Meta { at: EventTime::MIN, partition: self.number as u32 }
     }
 
     /// A partition, from where the task has left it.
@@ -164,8 +156,11 @@ impl<T: Owned + DeserializeOwned> ParquetReader<T> {
     #[cold]
     fn malformed(&self, reason: &str) -> Advance {
         let (range, Position { group, rows, .. }) = self.range.as_ref().expect("it has a row");
-        let json = record::<serde_json::Value>(range, &self.row);
-        let mut bytes = json.map_or_else(|_| self.row.clone(), |json| json.to_string().into());
+        let lender = self.arena.lender();
+        let mut bytes = match range.whole_record::<serde_json::Value>(lender) {
+            Ok(json) => json.to_string().into(),
+            Err(_) => range.whole_row(lender).to_vec(),
+        };
         bytes.truncate(MALFORMED_BYTES_KEPT);
         let position = format!("row {rows} of row group {}", group + 1);
         let reason = format!("{position} of `{}`: {reason}", range.path);
@@ -173,7 +168,7 @@ impl<T: Owned + DeserializeOwned> ParquetReader<T> {
     }
 }
 
-impl<T: Owned + DeserializeOwned> Source for ParquetReader<T> {
+impl<T: Decodable> Source for ParquetReader<T> {
     type Out = T;
 
     fn open(&mut self, partitions: &[Partition], _: &mut SourceContext<'_>) -> Result<(), String> {
@@ -194,10 +189,11 @@ impl<T: Owned + DeserializeOwned> Source for ParquetReader<T> {
                 Err(_) => return Probed::Unknown,
             },
         };
-        let (mut row, mut at) = (Vec::new(), cx.now);
+        let (mut arena, mut at) = (Arena::default(), cx.now);
         for _ in 0..SCANNED_ROWS {
-            let found = match range.row::<T>(&mut position, &mut row, cx.files) {
-                Ok(found) => found.or_else(|| record(&range, &row).ok()),
+            arena.clear();
+            let found = match range.advance::<T::View<'static>>(&mut position, cx.files) {
+                Ok(()) => range.record(arena.lender()).ok(),
                 Err(Pause::Busy) => break,
                 Err(Pause::End) => return Probed::Done,
                 Err(Pause::Io(error)) if error.kind == IoErrorKind::Unavailable => {
@@ -220,43 +216,50 @@ impl<T: Owned + DeserializeOwned> Source for ParquetReader<T> {
         true
     }
 
-    #[inline]
     fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
+        let mut kept = std::mem::take(&mut self.record);
+        let advance = self.advance_with(cx, |_, record| kept.set::<T>(&record));
+        self.record = kept;
+        advance
+    }
+
+    #[inline(always)]
+    fn advance_with(
+        &mut self,
+        cx: &mut SourceContext<'_>,
+        mut take: impl FnMut(Meta, T::View<'_>),
+    ) -> Result<Advance, String> {
         if self.must_choose
             && let Some(advance) = self.choose(cx)?
         {
             return Ok(advance);
         }
+        let meta = self.meta();
         let (range, position) = self.range.as_mut().expect("a partition has been chosen");
+        if let Err(pause) = range.advance::<T::View<'static>>(position, cx.files) {
+            return self.without_row(pause, cx);
+        }
+        self.record.clear();
+        self.arena.clear();
         self.doubts.begin();
-        let decoded = match range.row::<T>(position, &mut self.row, cx.files) {
-            Ok(Some(record)) => Ok(record),
-            Ok(None) => record(range, &self.row).inspect(|_| range.make_all_rows()),
-            Err(pause) => return self.without_row(pause, cx),
-        };
-        Ok(match decoded {
+        let reason = match range.record(self.arena.lender()) {
             Ok(record) => {
                 let input = || format!("`{}`", range.path.escape_debug());
                 self.doubts.end(input);
                 if std::mem::take(&mut self.is_first) {
-                    self.doubts.lacks(&range.assembly().plan.lacking::<T>(), input());
+                    self.doubts.lacks(&range.assembly().plan.lacking::<T::View<'_>>(), input());
                 }
-                self.record.set(Some(record));
-                Advance::Record
+                take(meta, record);
+                return Ok(Advance::Record);
             }
-            Err(reason) => self.malformed(&reason),
-        })
+            Err(reason) => reason,
+        };
+        Ok(self.malformed(&reason))
     }
 
-    #[inline]
-    fn current(&self) -> (Meta, T) {
-        // The engine asks a second time only after a panic, so the record is not cloned for that.
-        let record = self.record.take().unwrap_or_else(|| {
-            let (range, _) = self.range.as_ref().expect("it has a row");
-            let again = range.peeked().or_else(|| record(range, &self.row).ok());
-            again.expect("the row was decoded before")
-        });
-        (Meta { at: EventTime::MIN, partition: self.number as u32 }, record)
+    fn current(&self) -> (Meta, T::View<'_>) {
+        let again = || self.range.as_ref()?.0.record(self.arena.lender()).ok();
+        (self.meta(), self.record.get::<T>().or_else(again).expect("the row was decoded before"))
     }
 
     fn positions(&self) -> Vec<Partition> {

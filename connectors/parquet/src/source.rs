@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 
+use gear_connectors::formats::Decodable;
 use gear_connectors::internal::leave_out;
 use gear_core::api::source::{Partition, SourceConnector, TimeOrder, begins_at};
-use gear_core::api::{FileInfo, Files, Owned};
+use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::WallTime;
-use serde::de::DeserializeOwned;
 
 use super::file::{Position, RANGE_BYTES};
 use super::reader::{ParquetReader, decode, encode};
@@ -22,7 +22,7 @@ use super::reader::{ParquetReader, decode, encode};
 /// and UUIDs are converted [as for Avro](gear_connectors::formats::avro::Schema). A row that the
 /// type does not accept is quarantined. A file that is damaged, or lacks a column without a
 /// default, ends the job.
-pub fn parquet_source<T: Owned + DeserializeOwned>(
+pub fn parquet_source<T: Decodable>(
     patterns: impl IntoIterator<Item = impl Into<String>>,
 ) -> ParquetSource<T> {
     let patterns = patterns.into_iter().map(Into::into).collect();
@@ -85,7 +85,7 @@ impl<T> fmt::Debug for ParquetSource<T> {
     }
 }
 
-impl<T: Owned + DeserializeOwned> SourceConnector for ParquetSource<T> {
+impl<T: Decodable> SourceConnector for ParquetSource<T> {
     type Source = ParquetReader<T>;
 
     fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {

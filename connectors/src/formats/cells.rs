@@ -90,9 +90,9 @@ impl<C> Selection<C> {
 
     /// Decodes a row whose cells this function finds. `None` if the full decoder has to decide.
     #[inline(always)]
-    pub fn decode<'de, V: Deserialize<'de>, X: Cell<'de>>(
-        &self,
-        cell: impl Fn(&C) -> Option<X>,
+    pub fn decode<'s, 'de, V: Deserialize<'de>, X: Cell<'de>>(
+        &'s self,
+        cell: impl Fn(&'s C) -> Option<X>,
     ) -> Option<V> {
         let row = &mut Row { left: &self.columns, names: self.names.as_deref(), cell };
         V::deserialize(&mut *row).ok().filter(|_| row.left.is_empty())
@@ -105,7 +105,7 @@ struct Row<'s, C, F> {
     cell: F,
 }
 
-impl<'de, C, X: Cell<'de>, F: Fn(&C) -> Option<X>> Deserializer<'de> for &mut Row<'_, C, F> {
+impl<'s, 'de, C, X: Cell<'de>, F: Fn(&'s C) -> Option<X>> Deserializer<'de> for &mut Row<'s, C, F> {
     type Error = Unusual;
 
     #[inline(always)]
@@ -121,7 +121,7 @@ impl<'de, C, X: Cell<'de>, F: Fn(&C) -> Option<X>> Deserializer<'de> for &mut Ro
 }
 
 // Without link-time optimization, the traits' own methods without a seed would not be inlined.
-impl<'de, C, X: Cell<'de>, F: Fn(&C) -> Option<X>> MapAccess<'de> for &mut Row<'_, C, F> {
+impl<'s, 'de, C, X: Cell<'de>, F: Fn(&'s C) -> Option<X>> MapAccess<'de> for &mut Row<'s, C, F> {
     type Error = Unusual;
 
     #[inline(always)]
@@ -144,7 +144,7 @@ impl<'de, C, X: Cell<'de>, F: Fn(&C) -> Option<X>> MapAccess<'de> for &mut Row<'
     }
 }
 
-impl<'de, C, X: Cell<'de>, F: Fn(&C) -> Option<X>> SeqAccess<'de> for &mut Row<'_, C, F> {
+impl<'s, 'de, C, X: Cell<'de>, F: Fn(&'s C) -> Option<X>> SeqAccess<'de> for &mut Row<'s, C, F> {
     type Error = Unusual;
 
     #[inline(always)]

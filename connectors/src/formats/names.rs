@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher as _, RandomState};
 
 use serde::de::value::StrDeserializer;
-use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use super::shape::Stop;
 
@@ -59,13 +59,13 @@ pub(crate) fn field_with_marks<'f>(
 }
 
 /// The names of the fields of the struct at this path in the type. Empty for other types.
-pub(crate) fn fields_at<T: DeserializeOwned>(path: &[&str]) -> &'static [&'static str] {
+pub(crate) fn fields_at<'de, T: Deserialize<'de>>(path: &[&str]) -> &'static [&'static str] {
     Probe::of::<T>(path, "", &RandomState::new()).fields
 }
 
 /// The fields of a struct none of whose names passes `is_found`. Each is named once, although it
 /// may have aliases. The struct is at `path` in the type.
-pub fn fields_without_column<T: DeserializeOwned>(
+pub fn fields_without_column<'de, T: Deserialize<'de>>(
     path: &[&str],
     is_found: &dyn Fn(&str) -> bool,
 ) -> Vec<&'static str> {
@@ -113,7 +113,7 @@ struct Probe<'a> {
 }
 
 impl<'a> Probe<'a> {
-    fn of<T: DeserializeOwned>(
+    fn of<'de, T: Deserialize<'de>>(
         path: &'a [&'a str],
         name: &'a str,
         hasher: &'a RandomState,

@@ -30,7 +30,7 @@ pub mod avro {
     pub use crate::formats::avro::plan::{Member, Named, Part, Plan};
     #[cfg(feature = "rows")]
     pub use crate::formats::avro::typed::Typed;
-    pub use crate::formats::avro::value::decode;
+    pub use crate::formats::avro::value::{decode, decode_field, decode_row};
     pub use crate::formats::logical::{Time, Unit};
 }
 

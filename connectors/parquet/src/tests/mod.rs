@@ -1,5 +1,6 @@
 //! Round trips, files of other programs (see `samples/make`), and damaged files.
 
+mod cells;
 mod rules;
 
 use std::collections::BTreeMap;

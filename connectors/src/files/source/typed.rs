@@ -282,7 +282,6 @@ impl<T: Decodable, F: RecordFormat> Source for RecordsReader<T, F> {
 
     fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
         let mut kept = std::mem::take(&mut self.record);
-        kept.clear();
         let advance = self.advance_with(cx, |_, record| kept.set::<T>(&record));
         self.record = kept;
         advance

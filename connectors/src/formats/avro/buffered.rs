@@ -105,6 +105,13 @@ pub(super) fn decode<V, E>(pass: impl Fn(&mut Offers) -> Result<V, E>) -> Result
     if numbers.is_empty() { decoded } else { with_times(decoded, &numbers, &offers, &run) }
 }
 
+/// As [`decode`], but `None` if that would need further passes.
+#[inline]
+pub(super) fn decode_once<V>(pass: impl FnOnce(&mut Offers) -> Option<V>) -> Option<V> {
+    let mut offers = Offers::default();
+    answering(Vec::new(), || pass(&mut offers)).0.filter(|_| offers.open.is_empty())
+}
+
 /// The result of a pass, and the numbers that event times have asked for.
 type Passed<V, E> = (Result<V, E>, Vec<i64>);
 

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 use apache_avro::Schema;
 use apache_avro::schema::{InnerDecimalSchema, Name, UuidSchema};
-use serde::de::DeserializeOwned;
+use serde::Deserialize;
 
 use super::logical::Logical;
 use super::reason;
@@ -145,7 +145,7 @@ impl Plan {
 
     /// The paths of the fields of a type for which the schema has nothing.
     #[cold]
-    pub fn lacking<T: DeserializeOwned>(&self) -> Vec<String> {
+    pub fn lacking<'de, T: Deserialize<'de>>(&self) -> Vec<String> {
         let (mut lacking, mut open) = (Vec::new(), vec![(self.whole, Vec::new())]);
         while let Some((part, path)) = open.pop() {
             match self.part(part) {

@@ -16,6 +16,7 @@ use super::logical::{self, Decimal, Logical};
 use super::plan::{Member, Named, Part, Plan};
 use super::{DEPTH_MAX, Error, VALUES_MAX, reason};
 use crate::formats::doubts::note_bare_time;
+use crate::formats::lending::Lender;
 use crate::formats::logical::whole;
 
 mod primitives;
@@ -29,8 +30,42 @@ pub fn decode<'r, V: Deserialize<'r>>(
     bytes: &'r [u8],
     is_bare: bool,
 ) -> Result<V, Error> {
+    decode_with(plan, bytes, is_bare, None)
+}
+
+/// Decodes a row of a source, which lends the texts that it makes of times, decimals and UUIDs.
+pub fn decode_row<'r, V: Deserialize<'r>>(
+    plan: &Plan,
+    bytes: &'r [u8],
+    lender: Lender<'r>,
+) -> Result<V, Error> {
+    decode_with(plan, bytes, false, Some(lender))
+}
+
+/// Gives a field the value of one part of the plan. `None` if the whole row has to be decoded.
+pub fn decode_field<'r, S: DeserializeSeed<'r>>(
+    plan: &Plan,
+    part: usize,
+    bytes: &'r [u8],
+    lender: Lender<'r>,
+    field: S,
+) -> Option<S::Value> {
+    buffered::decode_once(|offers| {
+        let lender = Some(lender);
+        let mut input = Input { plan, offers, rest: bytes, is_bare: false, values: 0, lender };
+        let value = input.value(part, 1).and_then(|value| field.deserialize(value));
+        value.ok().filter(|_| input.rest.is_empty())
+    })
+}
+
+fn decode_with<'r, V: Deserialize<'r>>(
+    plan: &Plan,
+    bytes: &'r [u8],
+    is_bare: bool,
+    lender: Option<Lender<'r>>,
+) -> Result<V, Error> {
     buffered::decode(|offers| {
-        let mut input = Input { plan, offers, rest: bytes, is_bare, values: 0 };
+        let mut input = Input { plan, offers, rest: bytes, is_bare, values: 0, lender };
         let decoded = input.value(plan.whole(), 0).and_then(V::deserialize);
         let decoded = decoded.and_then(|value| match input.rest {
             [] => Ok(value),
@@ -95,6 +130,7 @@ struct Input<'r, 'p> {
     /// True if all of the input is one value of the type `bytes`, without a length.
     is_bare: bool,
     values: usize,
+    lender: Option<Lender<'r>>,
 }
 
 impl<'r, 'p> Input<'r, 'p> {
@@ -355,9 +391,10 @@ impl<'r> Deserializer<'r> for Value<'_, 'r, '_> {
     #[inline]
     fn deserialize_str<V: Visitor<'r>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         let value = self.chosen()?;
-        match value.meant() {
-            None => value.plain(visitor),
-            Some(logical) => visitor.visit_string(value.text(logical)?),
+        match (value.meant(), value.input.lender) {
+            (None, _) => value.plain(visitor),
+            (Some(logical), None) => visitor.visit_string(value.text(logical)?),
+            (Some(logical), Some(it)) => visitor.visit_borrowed_str(it.text(&value.text(logical)?)),
         }
     }
 

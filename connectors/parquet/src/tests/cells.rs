@@ -1,0 +1,116 @@
+//! The quick way over cells gives what the whole row gives.
+
+use std::fmt::Debug;
+
+use gear_connectors::formats::Decodable;
+use gear_connectors::internal::Arena;
+use gear_connectors::model::ModelDisk;
+use gear_core::api::Record;
+use gear_core::time::EventTime;
+use proptest::prelude::*;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::file;
+use crate::file::{Pause, Position, Range};
+
+const PATH: &str = "in/shop=7/a.parquet";
+
+/// Calls `check` at each row.
+fn each_row<T: Deserialize<'static>>(file: &[u8], mut check: impl FnMut(&Range)) {
+    let disk = &mut ModelDisk::new(0);
+    disk.put(PATH, file);
+    let mut range = Range::new(PATH.to_owned(), 0, true);
+    let at = &mut Position { len: file.len() as u64, ..Position::default() };
+    loop {
+        match range.advance::<T>(at, disk) {
+            Ok(()) => check(&range),
+            Err(Pause::Busy) => {}
+            Err(_) => return,
+        }
+    }
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+struct Row<T> {
+    value: T,
+    other: Option<u8>,
+}
+
+fn agrees<T: DeserializeOwned + Debug>(file: &[u8]) {
+    each_row::<Row<T>>(file, |range| {
+        let arena = Arena::default();
+        if let Some(quickly) = range.record_by_cells::<Row<T>>(arena.lender()) {
+            let wholly = range.whole_record::<Row<T>>(arena.lender()).unwrap();
+            assert_eq!(format!("{quickly:?}"), format!("{wholly:?}"));
+        }
+    });
+}
+
+fn agrees_for_all_types<S: Serialize + DeserializeOwned>(values: Vec<S>) {
+    let rows: Vec<_> = values.into_iter().map(|value| Row { value, other: Some(1) }).collect();
+    let file = file(&rows, None);
+    macro_rules! types {
+        ($($type:ty),*) => {$(agrees::<$type>(&file); agrees::<Option<$type>>(&file);)*};
+    }
+    types!(u8, i64, u64, f32, f64, bool, char, String, EventTime, Vec<u8>, serde_json::Value);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(16))]
+    #[test]
+    fn any_column_gives_any_type_the_same_value(
+        numbers in prop::collection::vec((any::<i64>(), 0..64_u32), 1..8),
+        texts in prop::collection::vec(prop::option::of("|a|é|7|2026-11-20T08:00:00Z"), 1..8),
+    ) {
+        let numbers = || numbers.iter().map(|(number, shift)| number >> shift);
+        agrees_for_all_types(numbers().collect());
+        agrees_for_all_types(numbers().map(|it| it as u64).collect());
+        agrees_for_all_types(numbers().map(|it| (it % 3 != 0).then_some(it as i32)).collect());
+        agrees_for_all_types(numbers().map(|it| it as f64 / 2.0).collect());
+        agrees_for_all_types(numbers().map(|it| it as f32).collect());
+        agrees_for_all_types(numbers().map(|it| it % 2 == 0).collect());
+        agrees_for_all_types(numbers().map(EventTime).collect());
+        agrees_for_all_types(numbers().map(|it| vec![it as i16; 2]).collect());
+        agrees_for_all_types(texts);
+    }
+}
+
+#[test]
+fn the_columns_of_other_programs_take_the_quick_way_and_lend_their_texts() {
+    #[derive(Clone, Debug, PartialEq, Deserialize, Record)]
+    struct Sample<'a> {
+        shop: u8,
+        id: u32,
+        big: u64,
+        name: Option<&'a str>,
+        at: EventTime,
+        local: i64,
+        date: &'a str,
+        price: f64,
+        sizes: Vec<Vec<i8>>,
+    }
+    fn is_decodable<T: Decodable>() {}
+    is_decodable::<Sample<'_>>();
+    for file in [
+        &include_bytes!("../samples/pyarrow.parquet")[..],
+        include_bytes!("../samples/delta.parquet"),
+        include_bytes!("../samples/spark.parquet"),
+        include_bytes!("../samples/duckdb.parquet"),
+    ] {
+        let mut id = 0;
+        each_row::<Sample<'_>>(file, |range| {
+            let arena = Arena::default();
+            let sample: Sample<'_> = range.record_by_cells(arena.lender()).unwrap();
+            let name = Some(format!("näme {id}")).filter(|_| id % 3 != 0);
+            assert_eq!((sample.name, sample.date), (name.as_deref(), "1969-12-31"));
+            assert_eq!(
+                (sample.shop, sample.id, sample.big),
+                (7, 4_000_000_000 + id, !u64::from(id))
+            );
+            assert_eq!(range.whole_record(arena.lender()), Ok(sample));
+            id += 1;
+        });
+        assert_eq!(id, 40);
+    }
+}
