@@ -63,6 +63,19 @@ pub(crate) fn fields_at<'de, T: Deserialize<'de>>(path: &[&str]) -> &'static [&'
     Probe::of::<T>(path, "", &RandomState::new()).fields
 }
 
+/// True for the name of a visitor that serde has derived. It ignores each key that it does not
+/// list, or none. One that a person has written may need such a key in some records only.
+#[cfg(any(feature = "csv", feature = "json"))]
+pub(crate) fn is_derived(visitor: &str) -> bool {
+    visitor.contains("::__Visitor")
+}
+
+/// The name of the visitor of a struct.
+#[cfg(feature = "csv")]
+pub(crate) fn visitor_of<'de, T: Deserialize<'de>>() -> &'static str {
+    Probe::of::<T>(&[], "", &RandomState::new()).visitor
+}
+
 /// The fields of a struct none of whose names passes `is_found`. Each is named once, although it
 /// may have aliases. The struct is at `path` in the type.
 pub fn fields_without_column<'de, T: Deserialize<'de>>(
@@ -108,6 +121,8 @@ struct Probe<'a> {
     hasher: &'a RandomState,
     wrappers: u8,
     fields: &'static [&'static str],
+    #[cfg_attr(not(feature = "csv"), expect(dead_code, reason = "only CSV asks"))]
+    visitor: &'static str,
     /// The hash of the variant.
     field: u64,
 }
@@ -118,7 +133,7 @@ impl<'a> Probe<'a> {
         name: &'a str,
         hasher: &'a RandomState,
     ) -> Self {
-        let mut probe = Self { path, name, hasher, wrappers: 0, fields: &[], field: 0 };
+        let mut probe = Self { path, name, hasher, wrappers: 0, fields: &[], visitor: "", field: 0 };
         // This always ends with an error, because the probe has nothing to decode.
         let _ = T::deserialize(&mut probe);
         probe
@@ -152,7 +167,7 @@ impl<'de> Deserializer<'de> for &mut Probe<'_> {
         visitor: V,
     ) -> Result<V::Value, Stop> {
         if self.path.is_empty() {
-            self.fields = fields;
+            (self.fields, self.visitor) = (fields, std::any::type_name::<V>());
         }
         visitor.visit_map(self)
     }

@@ -15,6 +15,7 @@ use super::usual::Usual;
 use crate::files::source::typed::{NoRecord, RecordFormat, RecordsSource};
 use crate::files::text::layout::{Layout, Rest};
 use crate::formats::lending::{Decodable, Lender};
+use crate::formats::names::visitor_of;
 use crate::formats::shape::Shape;
 
 /// The format of [`source`].
@@ -210,7 +211,7 @@ impl Csv {
         self.misses = self.misses.wrapping_add(1);
         let record = plan.decode(text, &mut self.row, lender);
         if record.is_ok() {
-            plan.usual.get_or_init(|| Usual::new(plan, Shape::of::<V>(), self.row.len()));
+            plan.usual.get_or_init(|| Usual::new(plan, Shape::of::<V>(), visitor_of::<V>(), self.row.len()));
         }
         record.map_err(|wrong| match wrong.cause {
             Cause::NoValues => NoRecord::Blank,

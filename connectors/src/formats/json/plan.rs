@@ -10,7 +10,7 @@ use std::cell::Cell;
 use hashbrown::HashTable;
 
 use super::tokens::{Literal, Text, Tokens};
-use crate::formats::names::field_of;
+use crate::formats::names::{field_of, is_derived};
 use crate::random::mix;
 use crate::scan::block_at;
 
@@ -51,6 +51,7 @@ struct Struct {
     /// keys that are not learnt.
     begin: usize,
     learnt: usize,
+    is_derived: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -160,15 +161,15 @@ impl Plans {
     ) -> Object {
         let identity = (visitor.as_ptr().addr(), fields.as_ptr().addr());
         let known = self.structs.iter().position(|it| it.identity == identity);
-        let plan = known.unwrap_or_else(|| self.add(identity));
+        let plan = known.unwrap_or_else(|| self.add(identity, visitor));
         let (last, outer) = (self.structs[plan].begin, self.deferred.len());
         Object { plan, fields, takes_alike_keys, last, seen: 0, outer, is_plain: true, end: None }
     }
 
     #[cold]
-    fn add(&mut self, identity: (usize, usize)) -> usize {
+    fn add(&mut self, identity: (usize, usize), visitor: &str) -> usize {
         let plan = self.structs.len();
-        self.structs.push(Struct { identity, begin: self.keys.len(), learnt: 0 });
+        self.structs.push(Struct { identity, begin: self.keys.len(), learnt: 0, is_derived: is_derived(visitor) });
         self.keys.extend([(); 2].map(|()| Key::new(plan, "", Role::Shown(None))));
         plan
     }
@@ -310,7 +311,7 @@ impl Plans {
     /// The struct has skipped the value of the key that it was shown.
     pub(super) fn ignore(&mut self, object: &Object) {
         let role = &mut self.keys[object.last].role;
-        if let Role::Shown(alike) = *role {
+        if let Role::Shown(alike) = *role && self.structs[object.plan].is_derived {
             *role = Role::Ignored(alike);
         }
     }

@@ -17,6 +17,8 @@ mod csv_cells;
 mod csv_files;
 #[cfg(feature = "csv")]
 mod csv_rows;
+#[cfg(all(feature = "csv", feature = "json"))]
+mod hand_written;
 #[cfg(feature = "json")]
 mod json_lines;
 
