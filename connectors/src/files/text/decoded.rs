@@ -391,7 +391,13 @@ impl Coded {
         buffer.extend_from_slice(&self.text[len..]);
         std::mem::swap(buffer, &mut self.text);
         buffer.truncate(len);
-        self.given = memchr::memchr_iter(b'\n', buffer).count() as u64;
+        let count = |text: &[u8]| memchr::memchr_iter(b'\n', text).count() as u64;
+        // A cutter has counted them, and perhaps some more.
+        self.given = match self.cutter {
+            Some(_) => self.breaks - self.lines - count(&self.text[..self.searched - len]),
+            None => count(buffer),
+        };
+        debug_assert_eq!(self.given, count(buffer), "the cutter sees each line break once");
         self.at += len as u64;
         self.searched = self.searched.saturating_sub(len);
     }
