@@ -42,3 +42,15 @@ mod zipf;
 pub use format::Format;
 #[doc(hidden)]
 pub use fs::objects;
+
+/// Passes these methods of a trait on to a field.
+#[cfg(any(feature = "csv", feature = "json"))]
+macro_rules! forward {
+    ($field:ident: $(fn $name:ident(&self $(, $argument:ident: $type:ty)*) $(-> $out:ty)?;)*) => {
+        $(fn $name(&self $(, $argument: $type)*) $(-> $out)? {
+            self.$field.$name($($argument),*)
+        })*
+    };
+}
+#[cfg(any(feature = "csv", feature = "json"))]
+use forward;

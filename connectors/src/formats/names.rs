@@ -133,7 +133,8 @@ impl<'a> Probe<'a> {
         name: &'a str,
         hasher: &'a RandomState,
     ) -> Self {
-        let mut probe = Self { path, name, hasher, wrappers: 0, fields: &[], visitor: "", field: 0 };
+        let mut probe =
+            Self { path, name, hasher, wrappers: 0, fields: &[], visitor: "", field: 0 };
         // This always ends with an error, because the probe has nothing to decode.
         let _ = T::deserialize(&mut probe);
         probe

@@ -42,6 +42,8 @@ pub use source::{
     Bytes, DISCOVER_EVERY_DEFAULT, FETCHED_AHEAD_KIB, KafkaReader, KafkaSource, Shape, Start, Text,
     WhenGone, Whole, read_up_to, source,
 };
+#[cfg(feature = "json")]
+pub use source::{JsonReader, JsonSource};
 
 /// The drivers of the source and of the sink; none in a build without the feature `kafka`.
 pub(crate) fn drivers() -> [Option<Arc<dyn Driver>>; 2] {

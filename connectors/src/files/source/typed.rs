@@ -24,19 +24,11 @@ use crate::files::text::layout::{Layout, Rest};
 use crate::formats::doubts::Doubts;
 use crate::formats::guard::{SKIPPED_PER_TURN, guarded};
 use crate::formats::lending::{Arena, Decodable, Kept, Lender};
+use crate::forward;
 
 /// How far into a file a refused record gets the number of its line, and not only its byte. The
 /// file is read again for it, and there can be many such records.
 const NUMBERED_BYTES_MAX: u64 = 4 * 1_024 * 1_024;
-
-/// Passes these methods of a trait on to a field.
-macro_rules! forward {
-    ($field:ident: $(fn $name:ident(&self $(, $argument:ident: $type:ty)*) $(-> $out:ty)?;)*) => {
-        $(fn $name(&self $(, $argument: $type)*) $(-> $out)? {
-            self.$field.$name($($argument),*)
-        })*
-    };
-}
 
 /// A format of files, with the options of the job. Each task has a copy.
 pub(crate) trait RecordFormat: Clone + Send + Sync + RefUnwindSafe + 'static {

@@ -211,7 +211,9 @@ impl Csv {
         self.misses = self.misses.wrapping_add(1);
         let record = plan.decode(text, &mut self.row, lender);
         if record.is_ok() {
-            plan.usual.get_or_init(|| Usual::new(plan, Shape::of::<V>(), visitor_of::<V>(), self.row.len()));
+            plan.usual.get_or_init(|| {
+                Usual::new(plan, Shape::of::<V>(), visitor_of::<V>(), self.row.len())
+            });
         }
         record.map_err(|wrong| match wrong.cause {
             Cause::NoValues => NoRecord::Blank,

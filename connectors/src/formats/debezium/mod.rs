@@ -10,7 +10,7 @@ pub(crate) mod schema;
 use gear_core::api::Record;
 use gear_core::api::conversion::{Conversion, StoredType};
 use gear_core::api::record::Malformed;
-use serde::de::{DeserializeOwned, Error as _};
+use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::shape::Shape;
@@ -127,7 +127,7 @@ pub fn decode<'r, T: Deserialize<'r>>(
 /// True if the type is a [`Change`]. Its deletions are messages of their own, not tombstones.
 #[doc(hidden)]
 #[must_use]
-pub fn is_change<T: DeserializeOwned>() -> bool {
+pub fn is_change<'de, T: Deserialize<'de>>() -> bool {
     Shape::of::<T>().fields() == envelope::FIELDS
 }
 

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{Error, OTHER_ENCODING, bounded, confluent, reason};
 use crate::formats::refusal::refuse;
 use parser::Parser;
+pub(crate) use source::record;
 pub use source::{Json, source};
 use writer::Writer;
 

@@ -169,7 +169,12 @@ impl Plans {
     #[cold]
     fn add(&mut self, identity: (usize, usize), visitor: &str) -> usize {
         let plan = self.structs.len();
-        self.structs.push(Struct { identity, begin: self.keys.len(), learnt: 0, is_derived: is_derived(visitor) });
+        self.structs.push(Struct {
+            identity,
+            begin: self.keys.len(),
+            learnt: 0,
+            is_derived: is_derived(visitor),
+        });
         self.keys.extend([(); 2].map(|()| Key::new(plan, "", Role::Shown(None))));
         plan
     }
@@ -311,7 +316,9 @@ impl Plans {
     /// The struct has skipped the value of the key that it was shown.
     pub(super) fn ignore(&mut self, object: &Object) {
         let role = &mut self.keys[object.last].role;
-        if let Role::Shown(alike) = *role && self.structs[object.plan].is_derived {
+        if let Role::Shown(alike) = *role
+            && self.structs[object.plan].is_derived
+        {
             *role = Role::Ignored(alike);
         }
     }

@@ -2,6 +2,8 @@
 
 mod decide;
 mod held;
+#[cfg(feature = "json")]
+mod json;
 mod part;
 mod position;
 mod reader;
@@ -20,6 +22,8 @@ use gear_core::api::{Files, SourceConnector};
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::{Duration, EventTime, WallTime};
 
+#[cfg(feature = "json")]
+pub use json::{JsonReader, JsonSource};
 pub(crate) use position::parse_printed;
 pub use position::read_up_to;
 pub use reader::KafkaReader;
