@@ -476,7 +476,10 @@ impl IoPerformer {
                 return Err(damaged(path, reason));
             }
         }
-        file.write_all_at(bytes, offset).map_err(|error| failed(path, &error))
+        file.write_all_at(bytes, offset).map_err(|error| failed(path, &error))?;
+        #[cfg(target_os = "linux")]
+        start_write_back(file, offset..offset + bytes.len() as u64);
+        Ok(())
     }
 
     fn sync(&mut self, path: &str) -> Result<(), IoError> {
@@ -567,6 +570,19 @@ fn sync_parent(path: &str) -> Result<(), IoError> {
     let folder = parent(path);
     let result = File::open(folder).and_then(|folder| folder.sync_all());
     result.map_err(|error| failed(&folder.to_string_lossy(), &error))
+}
+
+/// Lets the disk write each full piece of a file while the job goes on, so that the sync at the end
+/// of an epoch has little left to do. Linux takes this advice for dirty pages as
+/// `sync_file_range`, and keeps them in its cache.
+#[cfg(target_os = "linux")]
+fn start_write_back(file: &File, written: std::ops::Range<u64>) {
+    const PIECE_BYTES: u64 = 4 * 1_024 * 1_024;
+    let [from, to] = [written.start, written.end].map(|at| at - at % PIECE_BYTES);
+    if let Some(len) = std::num::NonZero::new(to - from) {
+        // The sync reports what goes wrong.
+        let _ = rustix::fs::fadvise(file, from, Some(len), rustix::fs::Advice::DontNeed);
+    }
 }
 
 fn copy_prefix(from: &str, to: &str, len: u64, crc: u32) -> Result<(), IoError> {
