@@ -10,6 +10,8 @@ use gear_core::time::EventTime;
 use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
+use super::lending::visit_text;
+
 /// The full decoder has to decide.
 #[derive(Debug, thiserror::Error)]
 #[error("the row is unusual")]
@@ -203,7 +205,12 @@ impl<'de, X: Cell<'de>> Deserializer<'de> for Value<'_, X> {
         deserialize_i128: integer => visit_i128, deserialize_u128: integer => visit_u128,
         deserialize_f32: single => visit_f32, deserialize_f64: double => visit_f64,
         deserialize_bool: boolean => visit_bool, deserialize_char: text => visit_borrowed_str,
-        deserialize_str: text => visit_borrowed_str, deserialize_string: text => visit_borrowed_str,
+        deserialize_str: text => visit_borrowed_str,
+    }
+
+    #[inline(always)]
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unusual> {
+        visit_text(self.0.text().ok_or(Unusual)?, visitor)
     }
 
     #[inline(always)]

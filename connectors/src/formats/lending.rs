@@ -1,10 +1,13 @@
 //! What typed sources need for records that borrow their texts.
 
+use std::any::type_name;
 use std::cell::Cell;
 
 use bumpalo::Bump;
 use gear_core::api::Record;
+use gear_core::api::record::owned_text;
 use serde::Deserialize;
+use serde::de::{Error, Visitor};
 
 /// A record type that a typed source can decode. Derive `Record` and `serde::Deserialize` for it.
 /// It may have a lifetime, and fields such as `&'a str`.
@@ -20,6 +23,18 @@ impl<T: for<'a> DecodableFor<'a>> Decodable for T {}
 pub trait DecodableFor<'a>: Record<View<'a>: Deserialize<'a>> {}
 
 impl<'a, T: Record<View<'a>: Deserialize<'a>>> DecodableFor<'a> for T {}
+
+/// Gives a text of the input to a visitor. One that makes a `String` gets a quick copy.
+#[inline(always)]
+pub(crate) fn visit_text<'de, V: Visitor<'de>, E: Error>(
+    text: &'de str,
+    visitor: V,
+) -> Result<V::Value, E> {
+    if type_name::<V::Value>() == type_name::<String>() {
+        return visitor.visit_string(owned_text(text));
+    }
+    visitor.visit_borrowed_str(text)
+}
 
 /// Holds the texts of one record that are not a piece of the input, such as those with escapes.
 #[derive(Debug, Default)]

@@ -8,6 +8,7 @@ use core::marker::PhantomData;
 
 use crate::api::conversion::{Conversion, StoredType, skip};
 use crate::api::text::text_of;
+pub use crate::api::text::{append, owned_text};
 use crate::time::{EventTime, WallTime};
 
 /// A type whose values flow between operators. Derive it: `#[derive(Clone, Debug, Record)]`.
@@ -185,7 +186,7 @@ macro_rules! number {
 
             #[inline(always)]
             fn encode(view: &Self, out: &mut Vec<u8>) {
-                out.extend_from_slice(&view.to_le_bytes());
+                append(&view.to_le_bytes(), out);
             }
 
             #[inline(always)]
@@ -310,7 +311,7 @@ impl Record for Ref<[u8]> {
     #[inline(always)]
     fn encode(view: &&[u8], out: &mut Vec<u8>) {
         put_len(view.len(), out);
-        out.extend_from_slice(view);
+        append(view, out);
     }
 
     #[inline(always)]
@@ -353,7 +354,7 @@ impl Record for String {
 
     #[inline]
     fn decode(input: &mut &[u8]) -> Result<Self, Malformed> {
-        Ref::<str>::decode(input).map(Self::from)
+        Ref::<str>::decode(input).map(owned_text)
     }
 
     #[inline]

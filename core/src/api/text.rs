@@ -1,11 +1,79 @@
-//! Checks that the bytes of a record's field are text.
+//! Checks and copies the short texts of records.
+//!
+//! A job is built without link-time optimization unless its author asks for it. The standard
+//! library then needs two or three calls for each of these steps, which take longer than the work.
+#![expect(unsafe_code, reason = "stable Rust has no safe way to leave these calls out")]
+
+use alloc::alloc::{Layout, alloc, handle_alloc_error};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// Does what `Vec::extend_from_slice` does.
+#[doc(hidden)]
+#[inline(always)]
+pub fn append(bytes: &[u8], out: &mut Vec<u8>) {
+    if out.capacity() - out.len() < bytes.len() {
+        core::hint::cold_path();
+        out.reserve(bytes.len());
+    }
+    let len = out.len();
+    // SAFETY: the vector has room for the bytes, and they are written before they count. They are
+    // not its own, because it is borrowed mutably.
+    unsafe {
+        copy(bytes, out.as_mut_ptr().add(len));
+        out.set_len(len + bytes.len());
+    }
+}
+
+/// Does what `String::from` does.
+#[doc(hidden)]
+#[inline(always)]
+#[must_use]
+pub fn owned_text(text: &str) -> String {
+    if text.is_empty() {
+        return String::new();
+    }
+    let layout = Layout::for_value(text);
+    // SAFETY: the layout is not empty, and is that of a `String` with this capacity. The new memory
+    // is filled with the bytes of a text.
+    unsafe {
+        let bytes = alloc(layout);
+        if bytes.is_null() {
+            handle_alloc_error(layout);
+        }
+        copy(text.as_bytes(), bytes);
+        String::from_raw_parts(bytes, text.len(), text.len())
+    }
+}
+
+/// Copies a short text as two words that may overlap.
+///
+/// # Safety
+/// `to` has room for the bytes, and does not overlap with them.
+#[inline(always)]
+unsafe fn copy(bytes: &[u8], to: *mut u8) {
+    let (from, len) = (bytes.as_ptr(), bytes.len());
+    // SAFETY: a word is not longer than the bytes, so each copy is within them and their room.
+    unsafe {
+        match len {
+            8..=16 => {
+                to.copy_from_nonoverlapping(from, 8);
+                to.add(len - 8).copy_from_nonoverlapping(from.add(len - 8), 8);
+            }
+            17..=32 => {
+                to.copy_from_nonoverlapping(from, 16);
+                to.add(len - 16).copy_from_nonoverlapping(from.add(len - 16), 16);
+            }
+            _ => to.copy_from_nonoverlapping(from, len),
+        }
+    }
+}
 
 /// The text in these bytes; `None` if they are not UTF-8.
 ///
 /// Most texts in records are short and ASCII. The call of `str::from_utf8` takes several times as
 /// long for them as this check, which is inlined.
 #[inline(always)]
-#[expect(unsafe_code, reason = "stable Rust has no safe way from ASCII to `str`")]
 pub(crate) fn text_of(bytes: &[u8]) -> Option<&str> {
     if is_ascii(bytes) {
         // SAFETY: ASCII is UTF-8.
@@ -33,6 +101,20 @@ fn is_ascii(bytes: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn texts_of_each_length_are_copied() {
+        let letters: String = ('0'..='z').collect();
+        let (mut out, mut expected) = (Vec::new(), Vec::new());
+        for text in (0..letters.len()).map(|len| &letters[..len]) {
+            let mut copy = owned_text(text);
+            copy.push('é');
+            assert_eq!(copy.strip_suffix('é'), Some(text));
+            append(text.as_bytes(), &mut out);
+            expected.extend_from_slice(text.as_bytes());
+            assert_eq!(out, expected);
+        }
+    }
 
     #[test]
     fn a_wrong_byte_is_found_at_any_place() {

@@ -37,7 +37,7 @@ impl Batch {
     #[inline(always)]
     pub fn push<T: Record>(&mut self, at: EventTime, view: &T::View<'_>) {
         if self.timed {
-            self.bytes.extend_from_slice(&at.0.to_le_bytes());
+            EventTime::encode(&at, &mut self.bytes);
         }
         T::encode(view, &mut self.bytes);
         self.count += 1;

@@ -93,7 +93,8 @@ impl Usual {
                 && *byte != delimiter
                 && Some(*byte) != quote
         };
-        if row.len() >= DECODED_BYTES_MAX || *row.first()? == 0xef || !row.iter().any(is_value) {
+        let has_value = is_value(row.first()?) || row[0] != 0xef && row.iter().any(is_value);
+        if row.len() >= DECODED_BYTES_MAX || !has_value {
             return None;
         }
         if starts.len() < self.width + 64 + 8 {

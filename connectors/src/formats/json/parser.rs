@@ -21,7 +21,7 @@ use super::PRIVATE;
 use super::plan::{Entry, Object, Plans};
 use super::tokens::{Number, Text, Tokens};
 use crate::formats::doubts::note_bare_time;
-use crate::formats::lending::Lender;
+use crate::formats::lending::{Lender, visit_text};
 
 /// Deeper values are left to serde_json, which has the limit that counts.
 const DEPTH_MAX: u8 = 64;
@@ -156,7 +156,7 @@ impl<'de> Parser<'de> {
         if EventTime::is_read_by::<V>() && text.as_bytes().get(4) != Some(&b'-') {
             text.parse().into_iter().for_each(note_bare_time);
         }
-        visitor.visit_borrowed_str::<Error>(text).map_err(|_| self.give_up())
+        visit_text::<V, Error>(text, visitor).map_err(|_| self.give_up())
     }
 
     /// Takes a number, also one in quotes.

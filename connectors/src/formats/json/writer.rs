@@ -5,6 +5,7 @@
 
 use std::fmt::Display;
 
+use gear_core::api::record::append;
 use serde::ser::{
     Error as _, Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant,
     SerializeTuple, SerializeTupleStruct, SerializeTupleVariant, Serializer,
@@ -126,7 +127,7 @@ impl<'o> Serializer for Writer<'o> {
             return serde_json::to_writer(self.0, text);
         }
         self.0.push(b'"');
-        self.0.extend_from_slice(text.as_bytes());
+        append(text.as_bytes(), self.0);
         self.0.push(b'"');
         Ok(())
     }
@@ -245,8 +246,8 @@ impl Members<'_> {
             return serde_json::to_writer(&mut *self.out, name).map(|()| self.out.push(b':'));
         }
         self.out.push(b'"');
-        self.out.extend_from_slice(name.as_bytes());
-        self.out.extend_from_slice(b"\":");
+        append(name.as_bytes(), self.out);
+        append(b"\":", self.out);
         Ok(())
     }
 
@@ -267,7 +268,7 @@ impl Members<'_> {
 
     #[inline(always)]
     fn finish(self) -> Result<(), Error> {
-        self.out.extend_from_slice(self.end);
+        append(self.end, self.out);
         Ok(())
     }
 }

@@ -117,6 +117,7 @@ where
         self.next.outputs()
     }
 
+    #[inline(always)]
     fn clocks(&mut self) -> Option<&mut PartitionClocks> {
         self.next.clocks()
     }

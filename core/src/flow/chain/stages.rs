@@ -32,6 +32,7 @@ macro_rules! pass {
             self.next.outputs()
         }
 
+        #[inline(always)]
         fn clocks(&mut self) -> Option<&mut PartitionClocks> {
             self.next.clocks()
         }
@@ -130,6 +131,7 @@ impl<T: Record, S: Tag<T>, P: Push<S::Out>> Push<T> for Tagging<T, S, P> {
         self.next.outputs()
     }
 
+    #[inline(always)]
     fn clocks(&mut self) -> Option<&mut PartitionClocks> {
         self.next.clocks()
     }
@@ -490,6 +492,7 @@ impl<T: Record, P: Push<T>> Push<T> for Watermarked<T, P> {
         self.next.outputs()
     }
 
+    #[inline(always)]
     fn clocks(&mut self) -> Option<&mut PartitionClocks> {
         Some(&mut self.clocks)
     }

@@ -182,6 +182,7 @@ impl<T: Record, R: Route<T>> Push<T> for Emit<T, R> {
         &mut self.outputs
     }
 
+    #[inline(always)]
     fn clocks(&mut self) -> Option<&mut PartitionClocks> {
         None
     }
@@ -231,6 +232,7 @@ impl<T: Record, F: FnMut(&T::View<'_>) -> usize + Send> Push<T> for Split<T, F> 
         &mut self.outputs
     }
 
+    #[inline(always)]
     fn clocks(&mut self) -> Option<&mut PartitionClocks> {
         None
     }

@@ -20,7 +20,8 @@ const LOOK_UP_PAGES: &[&str] = &["docs/operate/troubleshooting.md", "docs/refere
 /// A counting allocator is an unsafe trait, a thread's processor time is a call of libc, the
 /// processor's hints are instructions, memory that processes share has to be mapped, only in C does
 /// librdkafka take records by their topic's handle and give many at once, a text that has been
-/// checked need not be checked again, and io_uring uses memory after its call has returned.
+/// checked need not be checked again, a short one is copied without calls, and io_uring uses memory
+/// after its call has returned.
 const UNSAFE_FILES: &[&str] = &[
     "connectors/src/files/text/utf8.rs",
     "connectors/src/kafka/driver/fetched.rs",
