@@ -271,8 +271,7 @@ pub enum Rare {
     PauseDeadline,
     /// How long the new tasks may take for their first epoch.
     ScaleDeadline,
-    /// From how many bytes on a task treats its state as a large one, and how soon it merges its
-    /// changes.
+    /// How soon a task merges the changes of its state.
     LargeState,
     /// How long a master waits before it reads a disk again that has failed.
     DiskPause,

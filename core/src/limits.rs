@@ -239,17 +239,17 @@ pub const EPOCH_INTERVAL_DEFAULT: Duration = Duration::from_secs(1);
 pub const LAST_EPOCH_WAIT: Duration = Duration::from_secs(5);
 /// Committed epochs whose objects are kept: the last, and one more to fall back to.
 pub const EPOCHS_RETAINED: usize = 2;
-/// After this many objects, a task writes a full snapshot, or merges the last ones if its state is
-/// large.
+/// After this many objects, a task merges the last ones, or writes a full snapshot if much of its
+/// state has changed.
 pub const SNAPSHOT_CHAIN_MAX: usize = 12;
 /// The same for a large state that changes little. To write it as a whole takes much longer than to
 /// read a few more small objects after a restart.
 pub const SNAPSHOT_CHAIN_LARGE_MAX: usize = 60;
-/// From this many bytes on, it takes long to write the state of a task as a whole. While that is
-/// being stored, later snapshots build on it.
+/// The size from which earlier versions merged the objects of a state.
+#[deprecated(note = "states of all sizes are stored in the same way")]
 pub const SNAPSHOT_LARGE_BYTES: u64 = 32 * 1_024 * 1_024;
-/// The last objects of a large state are merged when there are too many, so that it need not be
-/// written as a whole. The task keeps their contents, up to this many bytes together.
+/// The last objects of a state are merged when there are too many, so that it need not be written
+/// as a whole. The task keeps their contents, up to this many bytes together.
 pub const SNAPSHOT_MERGED_BYTES: usize = 8 * 1_024 * 1_024;
 /// A chain can be longer by this many objects while a new version of the job prepares, at the last
 /// epoch before a stop, and at the first one after a start. A full snapshot would make the pause of

@@ -380,8 +380,8 @@ pub enum ErrorKind {
 pub struct EpochStart {
     /// The epoch.
     pub epoch: Epoch,
-    /// The last committed epoch. A snapshot contains what has changed since then, or since the
-    /// epoch before if the state is large.
+    /// The last committed epoch. A snapshot contains what has changed since the epoch before, or
+    /// since this one if the task has not stored its state for that.
     pub base: Option<Epoch>,
     /// True if sources read nothing after the barrier of this epoch, because the app stops, or
     /// because tasks are replaced.

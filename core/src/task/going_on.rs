@@ -67,6 +67,12 @@ impl<F: Faults> Task<F> {
         self.snapshots.put_off_full(now + SUCCESSOR_PATIENCE);
     }
 
+    /// The next snapshot is a full one. Its size tells a test how much state the task holds.
+    #[doc(hidden)]
+    pub fn forget_snapshots(&mut self) {
+        self.snapshots.forget_chains();
+    }
+
     /// Gives a task that pauses its number in another version of the app.
     pub(crate) fn renumber(&mut self, task: TaskId) {
         self.info.task = task;

@@ -75,6 +75,30 @@ fn change(rig: &mut Rig, epoch: u64) -> usize {
     end_epoch(rig, epoch)
 }
 
+/// Changes the state of each key, and ends the epoch.
+fn change_all(rig: &mut Rig, epoch: u64) -> usize {
+    rig.batch(0, &(0..KEYS).map(|number| (0, number + KEYS)).collect::<Vec<_>>());
+    end_epoch(rig, epoch)
+}
+
+#[test]
+fn a_small_state_is_stored_as_a_whole_only_after_much_of_it_has_changed() {
+    let mut rig = with_state();
+    let whole = rig.snapshots[&1].chain.clone();
+    let last = 5 * SNAPSHOT_CHAIN_MAX as u64;
+    for epoch in 2..=last {
+        assert!(change(&mut rig, epoch) <= SNAPSHOT_CHAIN_MAX);
+        assert_eq!(rig.snapshots[&epoch].chain[..1], whole, "epoch {epoch}");
+    }
+    let mut next = sums().start("s", 1, restore(last, &[&rig]));
+    next.batch::<u64>(0, &[(0, 2), (0, last), (0, last + 1)]);
+    next.end();
+    let sums: Vec<(u64, u64)> = next.records(0).into_iter().map(|(_, sum)| sum).collect();
+    assert_eq!(sums, [(2, 6), (last, 3 * last), (last + 1, 2 * last + 2)]);
+    let mut later = (last + 1..).take(SNAPSHOT_CHAIN_MAX);
+    assert!(later.any(|epoch| change_all(&mut rig, epoch) == 1));
+}
+
 /// Each number below this one has a mebibyte of state.
 const LARGE: u64 = 40;
 /// A number whose state is small.
@@ -327,15 +351,15 @@ fn no_full_snapshot_is_written_between_two_versions_of_a_job() {
     let mut rig = with_state();
     let longest = SNAPSHOT_CHAIN_MAX as u64;
     for epoch in 2..=longest {
-        assert_eq!(change(&mut rig, epoch), epoch as usize);
+        assert_eq!(change_all(&mut rig, epoch), epoch as usize);
     }
     let start = EpochStart { epoch: Epoch(longest + 1), base: Some(Epoch(longest)), stop: true };
     rig.item(0, Item::Barrier(Barrier { start, records: 0, born: WallTime(0) }));
     rig.settle();
     assert_eq!(rig.snapshots[&(longest + 1)].chain.len(), SNAPSHOT_CHAIN_MAX);
     let mut next = sums().start("s", 1, restore(longest + 1, &[&rig]));
-    assert_eq!(change(&mut next, longest + 2), SNAPSHOT_CHAIN_MAX + 1);
-    assert_eq!(change(&mut next, longest + 3), 1, "now there is time");
+    assert_eq!(change_all(&mut next, longest + 2), SNAPSHOT_CHAIN_MAX + 1);
+    assert_eq!(change_all(&mut next, longest + 3), 1, "now there is time");
 }
 
 #[test]
@@ -343,12 +367,12 @@ fn no_full_snapshot_is_written_while_the_next_version_of_a_job_reads_the_state()
     let mut rig = with_state();
     let longest = SNAPSHOT_CHAIN_MAX as u64;
     for epoch in 2..=longest {
-        change(&mut rig, epoch);
+        change_all(&mut rig, epoch);
     }
     rig.task.expect_successor(rig.now);
-    assert_eq!(change(&mut rig, longest + 1), SNAPSHOT_CHAIN_MAX + 1);
+    assert_eq!(change_all(&mut rig, longest + 1), SNAPSHOT_CHAIN_MAX + 1);
     rig.now = rig.now + SUCCESSOR_PATIENCE;
-    assert_eq!(change(&mut rig, longest + 2), 1, "that version was given up");
+    assert_eq!(change_all(&mut rig, longest + 2), 1, "that version was given up");
 }
 
 #[test]

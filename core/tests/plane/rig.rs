@@ -382,7 +382,11 @@ impl Rig {
         self.item(channel, Item::Watermark(EventTime(at)));
     }
 
+    /// Without a base, the snapshot is a full one if those before it have been written.
     pub(crate) fn barrier(&mut self, channel: u32, epoch: u64, base: Option<u64>) {
+        if base.is_none() {
+            self.task.forget_snapshots();
+        }
         let records = std::mem::take(&mut self.sent[channel as usize]);
         let start = EpochStart { epoch: Epoch(epoch), base: base.map(Epoch), stop: false };
         self.item(channel, Item::Barrier(Barrier { start, records, born: WallTime(0) }));

@@ -169,7 +169,7 @@ pub const PLACES: &[(host::Rare, &str)] = &[
     (host::Rare::ExitReportWait, "the leader took another time than usual for lost executors"),
     (host::Rare::PauseDeadline, "tasks had little time to pause for others"),
     (host::Rare::ScaleDeadline, "new tasks had little time for their first epoch"),
-    (host::Rare::LargeState, "a task treated a small state as a large one"),
+    (host::Rare::LargeState, "a task merged the changes of its state soon"),
     (host::Rare::DiskPause, "a master soon tried its disk again"),
     (host::Rare::ChannelMemory, "the channels within a process shared little memory"),
     (host::Rare::Pressure, "little state was enough for sources to wait for each other"),

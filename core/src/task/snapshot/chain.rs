@@ -10,20 +10,18 @@ use crate::flow::state::{LastObjects, Snapshot};
 use crate::id::Epoch;
 use crate::limits::{
     SNAPSHOT_CHAIN_BYTES, SNAPSHOT_CHAIN_LARGE_MAX, SNAPSHOT_CHAIN_MAX, SNAPSHOT_CHAIN_SPARE,
-    SNAPSHOT_LARGE_BYTES, SNAPSHOT_MERGED_BYTES,
+    SNAPSHOT_MERGED_BYTES,
 };
 use crate::request::Blob;
 
-/// A large state is written as a whole if its changes have more than this percentage of its size.
+/// A state is written as a whole if its changes have more than this percentage of its size.
 const CHANGED_PERCENT: u64 = 50;
 
 /// What decides when a task merges objects, and when it writes its whole state.
 #[derive(Clone, Copy)]
 struct Limits {
-    /// After this many objects, the next snapshot is a full one, unless the state is large.
+    /// After this many objects, the last ones are merged, or the next snapshot is a full one.
     usual: usize,
-    /// A state is large if its objects have this many bytes together.
-    large: u64,
     /// As [`CHANGED_PERCENT`].
     changed: u64,
 }
@@ -52,7 +50,7 @@ pub(super) struct Growing {
 /// The chains to which later snapshots can add.
 pub(super) struct Chains {
     epochs: BTreeMap<Epoch, Chain>,
-    /// Those of the last snapshot, if the state is large.
+    /// Those of the last snapshot, if they may be merged.
     last: LastObjects,
     limits: Limits,
     /// A seeded bug.
@@ -62,16 +60,14 @@ pub(super) struct Chains {
 impl Chains {
     pub(super) fn new<F: Faults>() -> Self {
         let usual = F::choose(Rare::SnapshotChain, SNAPSHOT_CHAIN_MAX, &[1, 2]);
-        let usual = Limits { usual, large: SNAPSHOT_LARGE_BYTES, changed: CHANGED_PERCENT };
-        // In a simulator, states become larger than this, and smaller again.
-        let crosses = Limits { large: 1_000, ..usual };
-        // There, a single change has about as many bytes as the whole state. With the usual limits
-        // it would never be merged.
-        let merges = Limits { usual: 3, large: 1, changed: 100_000 };
+        let usual = Limits { usual, changed: CHANGED_PERCENT };
+        // In a simulator, a single change has about as many bytes as the whole state. With the
+        // usual limits it would seldom be merged.
+        let merges = Limits { usual: 3, changed: 100_000 };
         Self {
             epochs: BTreeMap::new(),
             last: LastObjects::default(),
-            limits: F::choose(Rare::LargeState, usual, &[crosses, merges]),
+            limits: F::choose(Rare::LargeState, usual, &[merges]),
             forgets_merged: F::has(Fault::ForgetMergedChanges),
         }
     }
@@ -79,7 +75,7 @@ impl Chains {
     /// The task continues from this epoch with operators that have read these objects. `last` has
     /// the contents of the last ones.
     pub(super) fn read_ahead(&mut self, epoch: Epoch, chain: Chain, last: LastObjects) {
-        if bytes(&chain.objects) >= self.limits.large {
+        if self.changes_little(&chain.objects, 0) {
             self.last = last;
         }
         self.epochs.insert(epoch, chain);
@@ -96,7 +92,7 @@ impl Chains {
         let chain = self.epochs.entry(epoch).or_default();
         chain.objects.push(object);
         chain.meta = meta;
-        keep(&mut self.last, &chain.objects, self.limits.large, content);
+        keep(&mut self.last, &chain.objects, self.limits.changed, content);
     }
 
     /// The next snapshot has to be a full one.
@@ -117,9 +113,9 @@ impl Chains {
         let objects = &mut growing.chain.objects;
         let len = object.bytes.len() as u64;
         objects.push(ObjectRef { name: name.into(), len, crc: object.crc });
-        let content = Blob::from(object.bytes);
-        keep(&mut self.last, objects, self.limits.large, || content.clone());
-        content
+        // A copy, because the buffer may have the size of a full snapshot, and is used again.
+        keep(&mut self.last, objects, self.limits.changed, || object.bytes.clone().into());
+        object.bytes.into()
     }
 
     /// The object, or one that also has what the last ones of the chain have. These are taken out.
@@ -187,26 +183,23 @@ impl Chains {
     /// The epoch on which the next snapshot can build, and its chain.
     ///
     /// The epochs behind a full snapshot start while it is being stored. If they built on the last
-    /// committed epoch, each of them would need a full snapshot, too. So a large state has one
-    /// chain, and each snapshot adds to the one before. `ALGORITHM.md` of the checkpoints says why
-    /// this is right also if the epoch before is given up.
+    /// committed epoch, each of them would need a full snapshot, too. So each snapshot adds to the
+    /// one before. `ALGORITHM.md` of the checkpoints says why this is right also if the epoch
+    /// before is given up.
     fn base(&self, previous: Epoch, committed: Option<Epoch>) -> Option<(Epoch, &Chain)> {
-        let last = self.epochs.get(&previous);
-        if let Some(chain) = last.filter(|chain| bytes(&chain.objects) >= self.limits.large) {
-            return Some((previous, chain));
-        }
-        let committed = committed?;
-        self.epochs.get(&committed).map(|chain| (committed, chain))
+        let mut epochs = [previous].into_iter().chain(committed);
+        epochs.find_map(|epoch| Some((epoch, self.epochs.get(&epoch)?)))
     }
 }
 
-/// Keeps the content of the last of these objects, if they hold a large state.
-fn keep(last: &mut LastObjects, objects: &[ObjectRef], large: u64, content: impl FnOnce() -> Blob) {
-    match objects {
-        [_, .., object] if bytes(objects) >= large => {
+/// Keeps the content of the last of these objects, if the changes have at most this percentage of
+/// the size of the full snapshot.
+fn keep(last: &mut LastObjects, chain: &[ObjectRef], percent: u64, content: impl FnOnce() -> Blob) {
+    match chain {
+        [_, .., object] if changes_little(chain, 0, percent) => {
             last.push(&object.name, object.len as usize, content);
         }
-        // The only object has the whole state, or the state is small.
+        // The only object has the whole state, or a full snapshot will follow.
         _ => last.clear(),
     }
 }
@@ -299,18 +292,17 @@ mod tests {
     }
 
     #[test]
-    fn only_a_large_state_builds_on_an_epoch_that_has_not_committed() {
-        let base = |len, previous, committed| {
+    fn a_snapshot_builds_on_the_one_before_although_that_has_not_committed() {
+        let base = |previous, committed| {
             let mut chains = Chains::new::<NoFaults>();
             for epoch in [1, 3] {
-                chains.insert(Epoch(epoch), Chain { objects: [object(len)].into(), meta: 0 });
+                chains.insert(Epoch(epoch), Chain { objects: [object(1)].into(), meta: 0 });
             }
             chains.next(Epoch(previous), Some(Epoch(committed)), false, 0).base
         };
-        assert_eq!(base(SNAPSHOT_LARGE_BYTES, 3, 1), Some(Epoch(3)));
-        assert_eq!(base(SNAPSHOT_LARGE_BYTES - 1, 3, 1), Some(Epoch(1)));
+        assert_eq!(base(3, 1), Some(Epoch(3)));
         // The task has passed the barrier of epoch 4 without storing its state.
-        assert_eq!(base(SNAPSHOT_LARGE_BYTES, 4, 1), Some(Epoch(1)));
-        assert_eq!(base(SNAPSHOT_LARGE_BYTES, 4, 4), None);
+        assert_eq!(base(4, 1), Some(Epoch(1)));
+        assert_eq!(base(4, 4), None);
     }
 }
