@@ -79,7 +79,32 @@ const LEVELS: [Level; 3] = [
 ];
 
 pub(crate) fn rows() -> Vec<Row> {
-    LEVELS.into_iter().flat_map(of_level).collect()
+    let intervals = [
+        ("guarantee exactly-once, until output is seen, p50, epochs of 10 ms", 10),
+        ("guarantee exactly-once, until output is seen, p50, epochs of 2 ms", 2),
+    ];
+    LEVELS.into_iter().flat_map(of_level).chain(intervals.map(of_interval)).collect()
+}
+
+fn of_interval((name, interval): (&'static str, u64)) -> Row {
+    let interval = Duration::from_millis(interval);
+    let half = move || millis(&seen(GuaranteeOption::ExactlyOnce, interval), 0.5);
+    Row::beside(name, "ms", Target::AtMost(50.0), "write and fsync of a small file", move || {
+        (Box::new(half), Box::new(synced))
+    })
+}
+
+/// The median of the milliseconds in which a small file is written and synced.
+fn synced() -> f64 {
+    let folder = jobs::temporary();
+    let mut found = Histogram::<u64>::new(3).unwrap();
+    for number in 0..200 {
+        let began = nanos();
+        let mut file = File::create(folder.path().join(number.to_string())).unwrap();
+        file.write_all(&[0; 200]).and_then(|()| file.sync_all()).unwrap();
+        found.record(nanos() - began).unwrap();
+    }
+    millis(&found, 0.5)
 }
 
 fn of_level(level: Level) -> [Row; 4] {
@@ -99,7 +124,7 @@ fn of_level(level: Level) -> [Row; 4] {
         }),
         Row::alone(half, "ms", at_most(seen_in.0), move || {
             Box::new(move || {
-                let found = seen(guarantee);
+                let found = seen(guarantee, EPOCHS);
                 let value = millis(&found, 0.5);
                 own.borrow_mut().push_back(found);
                 value
@@ -108,7 +133,7 @@ fn of_level(level: Level) -> [Row; 4] {
         Row::alone(slowest, "ms", at_most(seen_in.1), move || {
             Box::new(move || {
                 let found = shared.borrow_mut().pop_front();
-                millis(&found.unwrap_or_else(|| seen(guarantee)), 0.99)
+                millis(&found.unwrap_or_else(|| seen(guarantee, EPOCHS)), 0.99)
             })
         }),
         Row::alone(recovery, "ms", at_most(back_in), move || {
@@ -143,8 +168,9 @@ fn throughput(guarantee: GuaranteeOption) -> f64 {
     (RECORDS - FIRST) as f64 / (last - first) as f64 * 1e3
 }
 
-/// How long it takes from when a record is made until its output can be seen.
-fn seen(guarantee: GuaranteeOption) -> Histogram<u64> {
+/// How long it takes from when a record is made until its output can be seen. The job has state, so
+/// an epoch stores a snapshot before its record.
+fn seen(guarantee: GuaranteeOption, interval: Duration) -> Histogram<u64> {
     let (collected, sink) = collect::sink::<(u64, u64)>();
     let sink = Cell::new(Some(sink));
     let has_ended = AtomicBool::new(false);
@@ -164,9 +190,14 @@ fn seen(guarantee: GuaranteeOption) -> Histogram<u64> {
                 sleep(LOOK);
             }
         });
-        jobs::run(How::on_threads(2).epochs(EPOCHS).guarantee(guarantee), |app| {
+        jobs::run(How::on_threads(2).epochs(interval).guarantee(guarantee), |app| {
             let timed = generate::source().count(TIMED).rate(RATE);
             app.source("timed", timed.map(|number, _| (number, nanos())))
+                .key_by(|(number, _): &(u64, u64)| number % 1_000)
+                .scan("count", 0_u64, |count: &mut u64, timed: (u64, u64)| {
+                    *count += 1;
+                    Some(timed)
+                })
                 .sink("seen", sink.take().unwrap());
         });
         has_ended.store(true, Ordering::Release);

@@ -8,9 +8,11 @@
 
 mod held;
 mod sinks;
+mod spacing;
 #[cfg(test)]
 mod tests;
 
+use alloc::collections::btree_map::Entry;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
@@ -22,9 +24,12 @@ use crate::message::{EpochStart, TaskSnapshot};
 use crate::time::{Duration, Time};
 
 use sinks::Sinks;
+use spacing::Spacing;
 
 /// An epoch older than this many intervals is reported to the user.
 const AGE_INTERVALS: u32 = 10;
+/// But not a younger one than this. With a short interval, each slow sync would be reported.
+const AGE_MIN: Duration = Duration::from_secs(1);
 
 /// Collects the epochs of one run of an app.
 #[derive(Clone, Debug)]
@@ -52,6 +57,7 @@ pub struct Coordinator {
     committed: Epoch,
     /// When the next epoch is due; none if no clock starts epochs.
     due: Option<Time>,
+    spacing: Spacing,
     running: bool,
     /// True while no epoch starts by itself.
     held: bool,
@@ -91,6 +97,8 @@ struct Flight {
     start: EpochStart,
     at: Time,
     snapshots: BTreeMap<TaskId, TaskSnapshot>,
+    /// When the last of them arrived.
+    reported_at: Time,
     /// All tasks before this one have reported or ended, so that each report needs no search from
     /// the first task on.
     complete_before: TaskId,
@@ -186,6 +194,7 @@ impl Coordinator {
             started: config.recovered,
             committed: config.recovered,
             due: None,
+            spacing: Spacing::default(),
             running: false,
             held: false,
             stop_asked: false,
@@ -239,6 +248,7 @@ impl Coordinator {
     /// it.
     pub fn start_epoch_now(&mut self, now: Time, out: &mut Vec<Step>) {
         self.due = Some(now);
+        self.spacing.waive();
         self.advance(now, out);
     }
 
@@ -419,7 +429,10 @@ impl Coordinator {
         else {
             return;
         };
-        flight.snapshots.entry(task).or_insert(snapshot);
+        if let Entry::Vacant(entry) = flight.snapshots.entry(task) {
+            entry.insert(snapshot);
+            flight.reported_at = now;
+        }
         self.advance(now, out);
     }
 
@@ -473,6 +486,7 @@ impl Coordinator {
         let epoch = flight.start.epoch;
         assert!(epoch > self.committed, "epochs are committed in order");
         self.committed = epoch;
+        self.spacing.committed(epoch, flight.reported_at);
         out.push(Step::Committed(epoch));
         let finished = self.is_final(epoch);
         if finished || flight.start.stop {
@@ -485,6 +499,7 @@ impl Coordinator {
     /// Does everything that can be done now. A second call changes nothing.
     fn advance(&mut self, now: Time, out: &mut Vec<Step>) {
         self.check();
+        self.spacing.visible(self.visible(), now);
         if let Some(ending) = self.ending {
             let is_visible = self.sinks.lowest().is_none_or(|epoch| epoch >= self.committed);
             let is_over = self.running && is_visible;
@@ -531,7 +546,8 @@ impl Coordinator {
     /// long does not wait, because its user wants it to stop.
     fn next_due(&self) -> Option<Time> {
         if !self.stop_asked {
-            return self.due;
+            let paced = self.flights.back().map(|newest| newest.at + self.spacing.distance());
+            return self.due.map(|due| due.max(paced.unwrap_or(due)));
         }
         let oldest = self.flights.front();
         Some(oldest.map_or(Time::ZERO, |oldest| oldest.at + self.last_wait))
@@ -542,9 +558,14 @@ impl Coordinator {
         let base = (self.committed > Epoch(0)).then_some(self.committed);
         let start = EpochStart { epoch, base, stop };
         self.started = epoch;
-        let snapshots = BTreeMap::new();
-        let complete_before = TaskId::default();
-        self.flights.push_back(Flight { start, at: now, snapshots, complete_before, aged: false });
+        self.flights.push_back(Flight {
+            start,
+            at: now,
+            snapshots: BTreeMap::new(),
+            reported_at: now,
+            complete_before: TaskId::default(),
+            aged: false,
+        });
         start
     }
 
@@ -613,7 +634,7 @@ impl Coordinator {
     fn age_deadline(&self) -> Option<Time> {
         let interval = self.interval?;
         let oldest = self.flights.front().filter(|flight| !flight.aged)?;
-        Some(oldest.at + interval.saturating_mul(AGE_INTERVALS))
+        Some(oldest.at + interval.saturating_mul(AGE_INTERVALS).max(AGE_MIN))
     }
 
     fn check(&self) {

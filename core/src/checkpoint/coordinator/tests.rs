@@ -209,3 +209,83 @@ fn the_tasks_that_have_not_reported_are_counted() {
         assert_eq!((coordinator.missing(), listed.len()), (missing, missing));
     }
 }
+
+/// Runs epochs whose snapshots and appends take these numbers of milliseconds. Returns the mean
+/// time from a record to the commit of its epoch, once the first epochs have shown these times.
+fn mean_latency(interval: u64, snapshot: u64, append: impl Fn(u64) -> u64) -> f64 {
+    let at = |millisecond| Time::ZERO + Duration::from_millis(millisecond);
+    let mut coordinator = running();
+    coordinator.interval = Some(Duration::from_millis(interval));
+    coordinator.due = Some(at(0));
+    let (mut open, mut appended_at) = (VecDeque::<(Epoch, u64)>::new(), None);
+    let (mut records, mut waited, mut covered) = (0, 0, 0);
+    for now in 0..10_000 {
+        let mut steps = Vec::new();
+        if appended_at == Some(now) {
+            coordinator.handle_appended(at(now), &mut steps);
+            let (epoch, began) = open.pop_front().expect("it was open");
+            coordinator.handle_sink_committed(at(now), SINK, epoch, &mut steps);
+            for record in (covered..began).filter(|record| *record >= 5_000) {
+                (records, waited) = (records + 1, waited + now - record);
+            }
+            covered = began;
+        }
+        for (epoch, _) in open.iter().filter(|(_, began)| began + snapshot == now) {
+            for task in [SOURCE, SINK] {
+                let part = TaskSnapshot::default();
+                coordinator.handle_snapshot(at(now), task, *epoch, part, &mut steps);
+            }
+        }
+        coordinator.handle_timeout(at(now), &mut steps);
+        open.extend(started(&steps).into_iter().map(|epoch| (epoch, now)));
+        if steps.iter().any(|step| matches!(step, Step::Append(_))) {
+            appended_at = Some(now + append(now));
+        }
+    }
+    waited as f64 / f64::from(records)
+}
+
+#[test]
+fn a_shorter_interval_never_delays_results() {
+    for (snapshot, append) in [(10, 10), (2, 20), (30, 10)] {
+        let means = [80, 40, 20, 10, 5, 1].map(|it| mean_latency(it, snapshot, |_| append));
+        assert!(means.is_sorted_by(|long, short| *short <= long + 0.1), "{means:?}");
+        // Half of the time between two epochs, and no time in a queue.
+        assert!(means[5] <= (append / 2 + snapshot + append + 1) as f64, "{means:?}");
+    }
+}
+
+#[test]
+fn epochs_do_not_stay_in_a_queue_after_a_slow_append() {
+    let calm = mean_latency(1, 10, |_| 10);
+    let after = mean_latency(1, 10, |now| if (200..215).contains(&now) { 100 } else { 10 });
+    assert!(after <= calm + 0.1, "{after} instead of {calm}");
+}
+
+#[test]
+fn slow_snapshots_overlap() {
+    // With one epoch at a time, a record would wait 50 ms for its epoch to start.
+    assert!(mean_latency(30, 100, |_| 2) <= 118.0);
+}
+
+#[test]
+fn a_short_interval_does_not_make_a_young_epoch_an_old_one() {
+    let mut coordinator = running();
+    coordinator.interval = Some(Duration::from_millis(2));
+    coordinator.limit_open(1);
+    coordinator.handle_timeout(at(1), &mut Vec::new());
+    assert_eq!(coordinator.next_timeout(), Some((at(2), Cause::Age)));
+}
+
+#[test]
+fn the_time_of_the_sinks_counts_for_the_pace() {
+    let mut coordinator = running();
+    coordinator.handle_timeout(at(1), &mut Vec::new());
+    snapshot(&mut coordinator, SOURCE, 1);
+    snapshot(&mut coordinator, SINK, 1);
+    let mut steps = Vec::new();
+    coordinator.handle_appended(at(2), &mut steps);
+    coordinator.handle_sink_committed(at(4), SINK, Epoch(1), &mut steps);
+    assert_eq!(started(&steps), [Epoch(2)]);
+    assert_eq!(coordinator.next_timeout(), Some((at(2 + 3 * 3), Cause::Interval)));
+}
