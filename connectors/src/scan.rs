@@ -148,7 +148,10 @@ mod tests {
     proptest! {
         #[test]
         fn the_first_byte_is_found_at_any_place(
-            bytes in prop::collection::vec(prop_oneof![9 => Just(b'a'), 1 => any::<u8>().prop_map(|it| if it < 64 { b'\n' } else { it })], 0..70),
+            bytes in prop::collection::vec(
+                prop_oneof![27 => Just(b'a'), 1 => Just(b'\n'), 3 => any::<u8>()],
+                0..70,
+            ),
             wanted: [u8; 3],
             from in 0_usize..72,
         ) {

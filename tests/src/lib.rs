@@ -97,6 +97,8 @@ pub mod pages {
     #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/connectors/avro.md")]
     pub struct Avro;
+    #[doc = include_str!("../../docs/connectors/borrowing.md")]
+    pub struct Borrowing;
     #[doc = include_str!("../../docs/guide/testing.md")]
     pub struct Testing;
     #[doc = include_str!("../../docs/start/coming-from.md")]

@@ -7,6 +7,10 @@ use gear_connectors::internal::Arena;
 use gear_connectors::model::ModelDisk;
 use gear_core::api::Record;
 use gear_core::time::EventTime;
+use parquet::data_type::ByteArrayType;
+use parquet::file::properties::WriterProperties;
+use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::parser::parse_message_type;
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -113,4 +117,25 @@ fn the_columns_of_other_programs_take_the_quick_way_and_lend_their_texts() {
         });
         assert_eq!(id, 40);
     }
+}
+
+#[test]
+fn texts_are_lent_after_their_dictionary_has_become_too_large() {
+    let text = |number: usize| format!("text {number}");
+    let schema = parse_message_type("message row { required binary value (STRING); }").unwrap();
+    let small = WriterProperties::builder().set_dictionary_page_size_limit(100).build();
+    let mut file = SerializedFileWriter::new(Vec::new(), schema.into(), small.into()).unwrap();
+    let mut group = file.next_row_group().unwrap();
+    let mut column = group.next_column().unwrap().unwrap();
+    let texts: Vec<_> = (0..3_000).map(|number| text(number).into_bytes().into()).collect();
+    column.typed::<ByteArrayType>().write_batch(&texts, None, None).unwrap();
+    column.close().and_then(|()| group.close()).unwrap();
+    let mut count = 0;
+    each_row::<Row<&str>>(&file.into_inner().unwrap(), |range| {
+        let arena = Arena::default();
+        let row: Row<&str> = range.record_by_cells(arena.lender()).unwrap();
+        assert_eq!(row.value, text(count));
+        count += 1;
+    });
+    assert_eq!(count, 3_000);
 }

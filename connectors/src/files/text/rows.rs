@@ -106,7 +106,8 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(2_000))]
         #[test]
         fn the_rows_are_the_first_ones_of_the_cutter(
-            text in "(a|a long text|,|,\"b,\"\"\r\",|\n|\r\n){0,60}[\"\\\\\u{1a}\u{feff}]?(a|,|\"|\n){70}",
+            text in "(a|a long text|,|,\"b,\"\"\r\",|\n|\r\n){0,60}\
+                [\"\\\\\u{1a}\u{feff}]?(a|,|\"|\n){70}",
             escape in prop::option::of(Just(b'\\')),
         ) {
             let (text, dialect) = (text.as_bytes(), Dialect { escape, ..Dialect::of(b',') });

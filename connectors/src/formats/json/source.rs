@@ -23,7 +23,8 @@ pub struct Json {
 ///
 /// The first value of a file shows how it is written: one value on each line, values over several
 /// lines, or an array around all values. Tasks share a large file of the first kind. Empty lines
-/// are left out, a field of an integer type accepts `1.0`, and a number may be in quotes.
+/// are left out, a field of an integer type accepts `1.0`, and a number may be in quotes. The
+/// type may borrow its texts, as `&str`.
 ///
 /// ```
 /// use gear_connectors::files;

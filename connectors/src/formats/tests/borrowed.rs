@@ -5,6 +5,8 @@ use gear_core::api::source::{Advance, Source, SourceConnector};
 use serde::Deserialize;
 
 use super::{PATH, cx, disk, opened};
+use crate::files::CHUNK_BYTES;
+use crate::formats::lending::Arena;
 use crate::formats::{csv, json};
 
 #[derive(Clone, Debug, Deserialize, Record)]
@@ -64,4 +66,50 @@ fn texts_of_csv_are_lent_with_or_without_quotes() {
     let content =
         "page,User Id,note\n/,1,\n\"\"\"é\"\"\",2,\"a\nb\"\n/\"a, 3,\"\"\"\"\n\"\"\"\",300,\n";
     check(printed(&csv::source::<Click<'_>>([PATH]), content), "too large");
+}
+
+#[test]
+fn escapes_are_also_lent_to_untagged_enums_and_to_functions_of_the_job() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(untagged)]
+    enum Id<'a> {
+        Number(u64),
+        Name(&'a str),
+    }
+    #[derive(Debug, PartialEq, Deserialize)]
+    struct Image<'a> {
+        #[serde(borrow)]
+        id: Id<'a>,
+        #[serde(deserialize_with = "subtype")]
+        kind: &'a str,
+    }
+    fn subtype<'de, D: serde::Deserializer<'de>>(from: D) -> Result<&'de str, D::Error> {
+        <&str>::deserialize(from).map(|text| text.split_once('/').map_or(text, |it| it.1))
+    }
+    let arena = Arena::default();
+    let image = json::record(r#"{"kind": "application\/json", "id": "a\n"}"#, arena.lender());
+    assert_eq!(image, Ok(Image { id: Id::Name("a\n"), kind: "json" }));
+}
+
+#[test]
+fn the_keys_may_have_another_order_in_each_line() {
+    let orders = [[0, 1, 2], [0, 1, 2], [2, 1, 0], [1, 2, 0], [0, 2, 1], [0, 1, 2]];
+    let members = [r#""user_id":1"#, r#""page":"a""#, r#""note":"b""#];
+    let lines = orders.map(|order| format!("{{{}}}\n", order.map(|at| members[at]).join(",")));
+    let found = printed(&json::source::<Click<'_>>([PATH]), &lines.concat());
+    assert_eq!(found, ["1 a Some(\"b\")"; 6]);
+}
+
+#[test]
+fn a_line_break_in_quotes_stays_whole_at_the_end_of_a_read() {
+    let source = csv::source::<Click<'_>>([PATH]);
+    for end in CHUNK_BYTES - 2..=CHUNK_BYTES + 1 {
+        let mut content = "user_id,page,note\r\n".to_owned();
+        let row = format!("1,{},\r\n", "x".repeat(1_000));
+        content += &row.repeat(CHUNK_BYTES / row.len() - 1);
+        let page = "y".repeat(end - content.len() - "2,,\"a\r".len());
+        content += &format!("2,{page},\"a\r\nb\"\r\n3,a\"b,\r\n");
+        let expected = [format!("2 {page} Some(\"a\\r\\nb\")"), "3 a\"b None".to_owned()];
+        assert!(printed(&source, &content).ends_with(&expected), "at byte {end}");
+    }
 }
