@@ -5,6 +5,7 @@ Prints `took SECONDS PROCESSOR_SECONDS` for the query, without the start of Pyth
 
 import sys
 import time
+from pathlib import Path
 
 import duckdb
 
@@ -43,6 +44,7 @@ def query(job: str, shape: str) -> str:
     views = {
         "json": f"read_ndjson($files, columns = {VIEW})",
         "csv": f"read_csv($files, columns = {columns}, {CSV_OPTIONS})",
+        "parquet": "read_parquet($files)",
     }[job]
     return f"""
         copy (
@@ -51,8 +53,23 @@ def query(job: str, shape: str) -> str:
         ) to $output (format csv, header false, quote '', per_thread_output)"""
 
 
+def convert(shape: str, folder: Path, output: Path) -> None:
+    """Writes each file of JSON as Parquet, with its rows in their order."""
+    output.mkdir(exist_ok=True)
+    columns = WHOLE[shape] | VIEW
+    database = duckdb.connect(config=SETTINGS | {"preserve_insertion_order": True})
+    for path in folder.iterdir():
+        database.execute(
+            f"copy (from read_ndjson($file, columns = {columns})) to $output (format parquet)",
+            {"file": str(path), "output": str(output / f"{path.stem}.parquet")},
+        )
+
+
 def main() -> None:
     job, shape, folder, output = sys.argv[1:]
+    if job == "convert":
+        convert(shape, Path(folder), Path(output))
+        return
     database = duckdb.connect(config=SETTINGS)
     began, worked = time.perf_counter(), time.process_time()
     database.execute(query(job, shape), {"files": f"{folder}/*", "output": output})

@@ -44,9 +44,17 @@ class Views:
         # Otherwise the disk would be busy during the first measurement.
         os.sync()
 
+    def convert(self) -> None:
+        """Lets DuckDB write each file of JSON as Parquet, unless it has done so."""
+        if not self.files("parquet").exists():
+            new = self.folder / "new"
+            output_of([*programs.duckdb(), "convert", self.shape, self.files("json"), new])
+            new.rename(self.files("parquet"))
+            os.sync()
+
     def files(self, job: str) -> Path:
         """The folder that a job reads."""
-        return self.folder / ("csv" if job == "csv" else "json")
+        return self.folder / (job if job in ("csv", "parquet") else "json")
 
     def about(self, job: str) -> str:
         """The input of a job, in words."""
@@ -62,7 +70,7 @@ class Views:
 
     def check(self, job: str, answer: Path) -> None:
         """Raises `Failure` unless the folder has the right answer of the job."""
-        job = "filter" if job == "lake" else job
+        job = {"lake": "filter", "parquet": "json"}.get(job, job)
         right = (self.folder / ("filter" if job == "filter" else "counts")).read_text().strip()
         found = output_of([programs.plain(), "digest", self.shape, job, answer]).strip()
         if found != right:

@@ -31,10 +31,23 @@ def plain() -> Path:
 
 
 @cache
-def gear(package: Path = HERE / "job", name: str = "everyday-job") -> Path:
+def gear(package: Path, name: str, *options: str) -> Path:
     """A job of Gear, with the versions of the libraries that Gear is tested with."""
     shutil.copy(PEERS / "../../Cargo.lock", package)
-    return built(package, name, "--bin", name)
+    return built(package, name, "--bin", name, *options)
+
+
+@cache
+def everyday(has_servers: bool) -> Path:
+    """The everyday jobs, with the profile that `gear-node new` writes."""
+    manifest = (PEERS / "../../node/src/cluster/cli/new/template/Cargo.toml.in").read_text()
+    profile, name = CACHE / "profile.toml", "everyday-job"
+    CACHE.mkdir(parents=True, exist_ok=True)
+    profile.write_text(manifest[manifest.index("[profile.release]") :])
+    features = "servers" if has_servers else ""
+    program = gear(HERE / "job", name, "--config", str(profile), "--features", features)
+    # The build with the other features has the same name.
+    return Path(shutil.copy(program, CACHE / f"{name}{features}"))
 
 
 @cache
