@@ -121,7 +121,6 @@ struct Probe<'a> {
     hasher: &'a RandomState,
     wrappers: u8,
     fields: &'static [&'static str],
-    #[cfg_attr(not(feature = "csv"), expect(dead_code, reason = "only CSV asks"))]
     visitor: &'static str,
     /// The hash of the variant.
     field: u64,
