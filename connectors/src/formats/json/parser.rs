@@ -1,8 +1,9 @@
 //! Decodes ordinary JSON in one pass, and leaves everything else to serde_json.
 //!
 //! Invariant: if [`Parser::value`] gives a value, serde_json gives the same one. So the parser
-//! never explains anything. It gives up on invalid text and on rare types, and the caller then asks
-//! serde_json, whose result or reason counts.
+//! never explains anything. It gives up on invalid text, and the caller then asks serde_json, whose
+//! result or reason counts. A value of a rare type goes to serde_json by itself, so the other
+//! fields of its record keep the rules of this parser.
 
 use std::any::type_name;
 use std::marker::PhantomData;
@@ -16,6 +17,7 @@ use serde::de::{
 };
 use serde::forward_to_deserialize_any;
 use serde_json::Error;
+use serde_json::de::SliceRead;
 
 use super::PRIVATE;
 use super::plan::{Entry, Object, Plans};
@@ -120,6 +122,23 @@ impl<'de> Parser<'de> {
         }
     }
 
+    /// Lets serde_json read the next value, without this many bytes at each of its ends.
+    #[cold]
+    fn delegate<T>(
+        &mut self,
+        margin: usize,
+        read: impl FnOnce(&mut serde_json::Deserializer<SliceRead<'de>>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.read(|parser| {
+            let begin = parser.tokens.peek().map(|_| parser.tokens.offset())?;
+            parser.tokens.skip()?;
+            let text = parser.tokens.text(begin + margin..parser.tokens.offset() - margin);
+            let text = text.filter(|text| text.trim_ascii() == *text)?;
+            let other = &mut serde_json::Deserializer::from_slice(text.as_bytes());
+            Some(read(other).and_then(|value| other.end().map(|()| value)))
+        })
+    }
+
     /// Reads an array or an object between these brackets.
     #[inline(always)]
     fn nested<T>(
@@ -187,7 +206,7 @@ impl<'de> Parser<'de> {
             if number.point < number.place.end {
                 parser.take_fraction(number.point..number.place.end)?;
             }
-            parser.visit_integer(&number, visitor)
+            Some(visit_integer(parser.magnitude(&number)?, number.is_negative, visitor))
         })
     }
 
@@ -198,36 +217,42 @@ impl<'de> Parser<'de> {
         (is_whole && self.takes_fractions).then(|| self.taken.fractions.push(place))
     }
 
-    /// Reads any number. `float` reads one that has a fraction or an exponent.
+    /// Reads any number. `float` reads one that is not an integer of 64 bits.
     #[inline(always)]
     fn number<V: Visitor<'de>>(
         &mut self,
         visitor: V,
         float: impl FnOnce(&Number, &Tokens<'_>) -> Option<f64>,
     ) -> Result<V::Value, Error> {
-        self.read(|parser| match parser.digits()? {
-            number if number.point == number.place.end => parser.visit_integer(&number, visitor),
-            it => Some(visitor.visit_f64(float(&it, &parser.tokens).filter(|it| it.is_finite())?)),
+        self.read(|parser| {
+            let number = parser.digits()?;
+            if number.point == number.place.end
+                && let Some(magnitude) = parser.magnitude(&number)
+            {
+                return Some(visit_integer(magnitude, number.is_negative, visitor));
+            }
+            Some(visitor.visit_f64(float(&number, &parser.tokens).filter(|it| it.is_finite())?))
         })
     }
 
     /// `None` for a number beyond 64 bits, and for `-0`: serde_json takes them for floats.
     #[inline(always)]
-    fn visit_integer<V: Visitor<'de>>(
-        &self,
-        number: &Number,
-        visitor: V,
-    ) -> Option<Result<V::Value, Error>> {
-        let whole = self.tokens.whole(number)?;
-        if EventTime::is_read_by::<V>() {
-            let whole = whole.cast_signed();
-            note_bare_time(if number.is_negative { whole.wrapping_neg() } else { whole });
-        }
-        if !number.is_negative {
-            return Some(visitor.visit_u64(whole));
-        }
-        Some(visitor.visit_i64(0_i64.checked_sub_unsigned(whole).filter(|value| *value != 0)?))
+    fn magnitude(&self, number: &Number) -> Option<u64> {
+        self.tokens.whole(number).filter(|it| !number.is_negative || (1..=1 << 63).contains(it))
     }
+}
+
+#[inline(always)]
+fn visit_integer<'de, V: Visitor<'de>>(
+    magnitude: u64,
+    is_negative: bool,
+    visitor: V,
+) -> Result<V::Value, Error> {
+    let signed = if is_negative { magnitude.wrapping_neg() } else { magnitude }.cast_signed();
+    if EventTime::is_read_by::<V>() {
+        note_bare_time(signed);
+    }
+    if is_negative { visitor.visit_i64(signed) } else { visitor.visit_u64(magnitude) }
 }
 
 /// Methods of a deserializer that all do the same.
@@ -252,7 +277,7 @@ impl<'de> Deserializer<'de> for &mut Parser<'de> {
             Some(b'[') => self.deserialize_seq(visitor),
             Some(b'n') => self.deserialize_unit(visitor),
             Some(b't' | b'f') => self.deserialize_bool(visitor),
-            _ if *KEEPS_DIGITS => Err(self.give_up()),
+            _ if *KEEPS_DIGITS => self.delegate(0, |it| it.deserialize_any(visitor)),
             _ => self.deserialize_f64(visitor),
         }
     }
@@ -263,9 +288,11 @@ impl<'de> Deserializer<'de> for &mut Parser<'de> {
         => |parser, visitor| parser.integer(visitor)
     }
 
+    alike! { deserialize_i128() => |parser, to| parser.delegate(0, |it| it.deserialize_i128(to)) }
+    alike! { deserialize_u128() => |parser, to| parser.delegate(0, |it| it.deserialize_u128(to)) }
     alike! {
-        deserialize_i128() deserialize_u128() deserialize_bytes() deserialize_byte_buf()
-        => |parser, _visitor| Err(parser.give_up())
+        deserialize_bytes() deserialize_byte_buf()
+        => |parser, visitor| parser.delegate(0, |it| it.deserialize_bytes(visitor))
     }
 
     alike! { deserialize_str() => |parser, visitor| parser.text(parser.lender, visitor) }
@@ -327,9 +354,10 @@ impl<'de> Deserializer<'de> for &mut Parser<'de> {
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.read(|parser| {
-            (!name.starts_with(PRIVATE)).then(|| visitor.visit_newtype_struct(parser))
-        })
+        if name.starts_with(PRIVATE) {
+            return self.delegate(0, |it| it.deserialize_newtype_struct(name, visitor));
+        }
+        self.read(|parser| Some(visitor.visit_newtype_struct(parser)))
     }
 
     #[inline]
@@ -499,8 +527,22 @@ impl<'de> Fields<'_, 'de> {
     }
 }
 
-/// The key of an entry, if its type takes text.
+/// The key of an entry.
 struct Key<'p, 'de>(&'p mut Parser<'de>);
+
+impl<'p, 'de> Key<'p, 'de> {
+    /// The parser, if a string comes next.
+    fn quoted(self) -> Result<&'p mut Parser<'de>, Error> {
+        if self.0.tokens.peek() == Some(b'"') { Ok(self.0) } else { Err(self.0.give_up()) }
+    }
+}
+
+/// Methods of a key that read what is between its quotes.
+macro_rules! unquoted {
+    ($($method:ident)*) => {$(
+        alike! { $method() => |key, visitor| key.quoted()?.delegate(1, |it| it.$method(visitor)) }
+    )*};
+}
 
 impl<'de> Deserializer<'de> for Key<'_, 'de> {
     type Error = Error;
@@ -514,12 +556,30 @@ impl<'de> Deserializer<'de> for Key<'_, 'de> {
         char str string identifier ignored_any unit unit_struct seq tuple tuple_struct map struct
     }
 
+    unquoted! {
+        deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
+        deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
+        deserialize_f32 deserialize_f64 deserialize_bool
+    }
+
+    alike! { deserialize_option() => |key, visitor| visitor.visit_some(key) }
     alike! {
-        deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
-        deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128()
-        deserialize_f32() deserialize_f64() deserialize_bool() deserialize_option()
-        deserialize_bytes() deserialize_byte_buf() deserialize_newtype_struct(&'static str)
+        deserialize_bytes() deserialize_byte_buf()
+        => |key, visitor| key.quoted()?.deserialize_bytes(visitor)
+    }
+    alike! {
         deserialize_enum(&'static str, &'static [&'static str])
-        => |key, _visitor| Err(key.0.give_up())
+        => |key, visitor| key.quoted()?.deserialize_enum("", &[], visitor)
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        match name.starts_with(PRIVATE) {
+            true => self.quoted()?.deserialize_newtype_struct(name, visitor),
+            false => visitor.visit_newtype_struct(self),
+        }
     }
 }

@@ -46,6 +46,14 @@ enum Untagged {
     Other(Fields<f64>),
 }
 
+#[derive(Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+enum Letter {
+    A,
+}
+
+#[derive(Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+struct Id(i64);
+
 /// Takes a wrong value for no value, as some jobs do.
 #[derive(Debug)]
 struct Lenient(#[expect(dead_code, reason = "it is compared as it is printed")] Option<u8>);
@@ -73,6 +81,9 @@ fn agrees_for_all_types(text: &str) {
         )*};
     }
     types!(Value, IgnoredAny, u64, i8, f32, f64, char, (), (u8, String), Tagged, Untagged, Lenient);
+    types!(i128, u128, Box<RawValue>, std::ffi::CString);
+    agrees::<BTreeMap<Option<Letter>, Value>>(text);
+    agrees::<BTreeMap<Id, Value>>(text);
     agrees::<Strict>(text);
     agrees::<Fields<Strict>>(text);
     agrees::<BTreeMap<String, bool>>(text);

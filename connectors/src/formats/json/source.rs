@@ -161,9 +161,10 @@ fn by_serde_json<'de, V: Deserialize<'de>>(
     }
     serde_json::from_slice(bytes).map_err(|mut error| {
         // serde_json cannot lend a text, so it stops there, and not at what is really wrong.
-        if taken.has_lent && error.to_string().contains("expected a borrowed string") {
+        if taken.has_lent && error.is_data() {
             let other = serde_json::from_slice::<V>(without_escapes(lender.bytes(bytes)));
-            error = other.err().unwrap_or(error);
+            let place = |error: &serde_json::Error| (error.line(), error.column());
+            error = other.err().filter(|it| place(it) > place(&error)).unwrap_or(error);
         }
         let column = error.column();
         match refused(error, bytes, "`.multiline()` of the source") {

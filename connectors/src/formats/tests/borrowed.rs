@@ -1,5 +1,8 @@
 //! Records that borrow their texts are those that own them.
 
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
 use gear_core::api::Record;
 use gear_core::api::source::{Advance, Source, SourceConnector};
 use serde::Deserialize;
@@ -89,6 +92,26 @@ fn escapes_are_also_lent_to_untagged_enums_and_to_functions_of_the_job() {
     let arena = Arena::default();
     let image = json::record(r#"{"kind": "application\/json", "id": "a\n"}"#, arena.lender());
     assert_eq!(image, Ok(Image { id: Id::Name("a\n"), kind: "json" }));
+}
+
+#[test]
+fn a_field_of_a_rare_type_leaves_the_rules_of_the_other_fields() {
+    fn check<T: for<'de> Deserialize<'de> + Debug>(rare: &str) {
+        let (text, arena) = (format!(r#"[{rare}, "a\n", 2.0, "3"]"#), Arena::default());
+        let found = json::record::<(T, &str, u8, u8)>(&text, arena.lender()).unwrap();
+        let expected = (serde_json::from_str::<T>(rare).unwrap(), "a\n", 2, 3);
+        assert_eq!(format!("{found:?}"), format!("{expected:?}"));
+    }
+    #[derive(Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+    enum Size {
+        Small,
+    }
+    check::<u128>("18446744073709551616");
+    check::<[f64; 2]>("[-0, 18446744073709551616]");
+    check::<std::ffi::CString>(r#""bytes\n""#);
+    check::<Box<serde_json::value::RawValue>>("[1, {}]");
+    check::<BTreeMap<i32, BTreeMap<bool, u8>>>(r#"{"-1": {"true": 1}}"#);
+    check::<BTreeMap<Size, u8>>(r#"{"Small": 1}"#);
 }
 
 #[test]
