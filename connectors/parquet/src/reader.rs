@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 
 use gear_connectors::files::MALFORMED_BYTES_KEPT;
 use gear_connectors::formats::Decodable;
-use gear_connectors::internal::{Arena, Doubts, Kept, versioned};
+use gear_connectors::internal::{Arena, Doubts, versioned};
 use gear_core::api::record::Meta;
 use gear_core::api::source::{
     Advance, Partition, Probed, ReadOrder, Samples, Source, SourceContext,
@@ -53,7 +53,6 @@ pub struct ParquetReader<T> {
     /// The scan that is under way.
     scanned: Option<(u32, Range, Position)>,
     arena: Arena,
-    record: Kept,
     records: PhantomData<fn() -> T>,
     /// The bytes of the ranges that are done.
     bytes: u64,
@@ -82,7 +81,6 @@ impl<T: Decodable> ParquetReader<T> {
             must_choose: true,
             scanned: None,
             arena: Arena::default(),
-            record: Kept::default(),
             records: PhantomData,
             bytes: 0,
             is_refused: false,
@@ -217,10 +215,7 @@ impl<T: Decodable> Source for ParquetReader<T> {
     }
 
     fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
-        let mut kept = std::mem::take(&mut self.record);
-        let advance = self.advance_with(cx, |_, record| kept.set::<T>(&record));
-        self.record = kept;
-        advance
+        Arena::advance(self, cx, |reader| &mut reader.arena)
     }
 
     #[inline(always)]
@@ -239,7 +234,6 @@ impl<T: Decodable> Source for ParquetReader<T> {
         if let Err(pause) = range.advance::<T::View<'static>>(position, cx.files) {
             return self.without_row(pause, cx);
         }
-        self.record.clear();
         self.arena.clear();
         self.doubts.begin();
         let reason = match range.record(self.arena.lender()) {
@@ -259,7 +253,7 @@ impl<T: Decodable> Source for ParquetReader<T> {
 
     fn current(&self) -> (Meta, T::View<'_>) {
         let again = || self.range.as_ref()?.0.record(self.arena.lender()).ok();
-        (self.meta(), self.record.get::<T>().or_else(again).expect("the row was decoded before"))
+        (self.meta(), self.arena.current::<T>(again))
     }
 
     fn positions(&self) -> Vec<Partition> {

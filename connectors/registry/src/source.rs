@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use gear_connectors::faults::{Faults, NoFaults};
 use gear_connectors::files::MALFORMED_BYTES_KEPT;
-use gear_connectors::formats::{Error, debezium};
-use gear_connectors::internal::{Doubts, SKIPPED_PER_TURN, guarded};
+use gear_connectors::formats::Error;
+use gear_connectors::internal::{Doubts, SKIPPED_PER_TURN, guarded, tombstone};
 use gear_connectors::kafka::{Headers, KafkaReader, KafkaSource, Parts, Whole};
 use gear_core::api::record::Meta;
 use gear_core::api::source::{
@@ -18,7 +18,6 @@ use gear_core::api::source::{
 use gear_core::api::{Driver, Files, Owned};
 use gear_core::effect::IoError;
 use serde::de::DeserializeOwned;
-use serde::de::value::{self, UnitDeserializer};
 
 use super::Registry;
 use super::schemas::{Framed, Schemas};
@@ -82,6 +81,10 @@ impl<T: Owned + DeserializeOwned, F: Faults> SourceConnector for AvroSource<T, F
     fn discovers(&self) -> bool {
         self.messages.discovers()
     }
+
+    fn is_typed(&self) -> bool {
+        true
+    }
 }
 
 /// Reads the partitions of an [`AvroSource`] that one task has.
@@ -108,18 +111,10 @@ impl<T: DeserializeOwned, F: Faults> AvroReader<T, F> {
     #[inline]
     fn decode(&self, parts: &Parts<'_>) -> Result<T, String> {
         if parts.value.is_none() {
-            let deleted = || T::deserialize(UnitDeserializer::<value::Error>::new());
-            return guarded(deleted)?.map_err(|error| error.to_string());
+            return guarded(tombstone::decode)?;
         }
         let framed = framed(parts).ok_or_else(|| Error::NotFramed.to_string())?;
         guarded(|| self.schemas.decode(framed))?
-    }
-
-    #[cold]
-    fn leave_out_deletion(&mut self) {
-        let text = "a message without a value deletes its key, and such messages are left out; to \
-                    get them as `None`, read the topic with `.avro::<Option<..>>`";
-        self.doubts.once("deletion", || (!debezium::is_change::<T>()).then(|| text.to_owned()));
     }
 }
 
@@ -152,7 +147,7 @@ impl<T: Owned + DeserializeOwned, F: Faults> Source for AvroReader<T, F> {
                     Advance::Record
                 }
                 Err(_) if parts.value.is_none() => {
-                    self.leave_out_deletion();
+                    tombstone::leave_out::<T>("avro", &mut self.doubts);
                     continue;
                 }
                 Err(reason) => {

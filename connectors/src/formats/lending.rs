@@ -6,6 +6,7 @@ use std::cell::Cell;
 use bumpalo::Bump;
 use gear_core::api::Record;
 use gear_core::api::record::owned_text;
+use gear_core::api::source::{Advance, Source, SourceContext};
 use serde::Deserialize;
 use serde::de::{Error, Visitor};
 
@@ -36,17 +37,22 @@ pub(crate) fn visit_text<'de, V: Visitor<'de>, E: Error>(
     visitor.visit_borrowed_str(text)
 }
 
-/// Holds the texts of one record that are not a piece of the input, such as those with escapes.
+/// Holds what the current record of a source needs besides the input.
 #[derive(Debug, Default)]
 pub struct Arena {
+    /// The texts that are not a piece of the input, such as those with escapes.
     texts: Bump,
     is_used: Cell<bool>,
+    /// The record between `advance` and `current`. It is encoded, because a source cannot hold what
+    /// borrows from it.
+    record: Vec<u8>,
 }
 
 impl Arena {
-    /// Forgets the texts of the last record.
+    /// Forgets the last record.
     #[inline(always)]
     pub fn clear(&mut self) {
+        self.record.clear();
         if self.is_used.take() {
             self.texts.reset();
         }
@@ -56,6 +62,32 @@ impl Arena {
     #[inline(always)]
     pub const fn lender(&self) -> Lender<'_> {
         Lender(Some(self))
+    }
+
+    /// Implements `Source::advance` by `Source::advance_with`, and keeps the record.
+    ///
+    /// # Errors
+    /// Those of the source.
+    pub fn advance<S: Source>(
+        source: &mut S,
+        cx: &mut SourceContext<'_>,
+        arena: fn(&mut S) -> &mut Self,
+    ) -> Result<Advance, String> {
+        let mut kept = std::mem::take(&mut arena(source).record);
+        kept.clear();
+        let advance = source.advance_with(cx, |_, record| S::Out::encode(&record, &mut kept));
+        arena(source).record = kept;
+        advance
+    }
+
+    /// The current record. `again` decodes one that went straight to the engine.
+    #[inline]
+    pub fn current<'a, T: Record>(
+        &'a self,
+        again: impl FnOnce() -> Option<T::View<'a>>,
+    ) -> T::View<'a> {
+        let kept = (!self.record.is_empty()).then(|| T::decode(&mut &self.record[..]).ok());
+        kept.flatten().or_else(again).expect("the record was decoded before")
     }
 }
 
@@ -80,32 +112,5 @@ impl<'de> Lender<'de> {
 
     fn used(self) -> Option<&'de Bump> {
         self.0.inspect(|arena| arena.is_used.set(true)).map(|arena| &arena.texts)
-    }
-}
-
-/// The current record of a source, between `advance` and `current`. It is encoded, because a source
-/// cannot hold what borrows from it.
-#[derive(Debug, Default)]
-pub struct Kept(Vec<u8>);
-
-impl Kept {
-    /// Forgets the record.
-    #[inline(always)]
-    pub fn clear(&mut self) {
-        self.0.clear();
-    }
-
-    /// Keeps a record, in place of the last one.
-    #[inline]
-    pub fn set<T: Record>(&mut self, record: &T::View<'_>) {
-        self.0.clear();
-        T::encode(record, &mut self.0);
-    }
-
-    /// `None` if the record went straight to the engine.
-    #[inline]
-    #[must_use]
-    pub fn get<T: Record>(&self) -> Option<T::View<'_>> {
-        (!self.0.is_empty()).then(|| T::decode(&mut &self.0[..]).ok()).flatten()
     }
 }

@@ -3,6 +3,8 @@
 
 #[cfg(feature = "http")]
 pub mod http;
+#[cfg(feature = "json")]
+pub mod tombstone;
 
 pub use crate::files::sink::batched::Compression;
 pub use crate::files::sink::own_folders::leave_out;
@@ -12,7 +14,7 @@ pub use crate::formats::bounds::reason;
 pub use crate::formats::cells::{Cell, Selection, Unusual, Value};
 pub use crate::formats::doubts::{Doubts, note_bare_time};
 pub use crate::formats::guard::{SKIPPED_PER_TURN, guarded};
-pub use crate::formats::lending::{Arena, Kept, Lender};
+pub use crate::formats::lending::{Arena, Lender};
 pub use crate::formats::logical::{Time, Unit, whole};
 pub use crate::formats::names::{always_empty, dropped_columns, field_of, fields_without_column};
 pub use crate::formats::shape::Shape;

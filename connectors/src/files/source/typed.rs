@@ -23,7 +23,7 @@ use crate::files::text::kind::Encoding;
 use crate::files::text::layout::{Layout, Rest};
 use crate::formats::doubts::Doubts;
 use crate::formats::guard::{SKIPPED_PER_TURN, guarded};
-use crate::formats::lending::{Arena, Decodable, Kept, Lender};
+use crate::formats::lending::{Arena, Decodable, Lender};
 use crate::forward;
 
 /// How far into a file a refused record gets the number of its line, and not only its byte. The
@@ -164,7 +164,6 @@ impl<T: Decodable, F: RecordFormat> SourceConnector for RecordsSource<T, F> {
             format: self.format.clone(),
             doubts: Doubts::default(),
             arena: Arena::default(),
-            record: Kept::default(),
             records: PhantomData,
         }
     }
@@ -182,7 +181,6 @@ pub struct RecordsReader<T, F> {
     format: F,
     doubts: Doubts,
     arena: Arena,
-    record: Kept,
     records: PhantomData<fn() -> T>,
 }
 
@@ -273,10 +271,7 @@ impl<T: Decodable, F: RecordFormat> Source for RecordsReader<T, F> {
     }
 
     fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
-        let mut kept = std::mem::take(&mut self.record);
-        let advance = self.advance_with(cx, |_, record| kept.set::<T>(&record));
-        self.record = kept;
-        advance
+        Arena::advance(self, cx, |reader| &mut reader.arena)
     }
 
     #[inline(always)]
@@ -285,7 +280,6 @@ impl<T: Decodable, F: RecordFormat> Source for RecordsReader<T, F> {
         cx: &mut SourceContext<'_>,
         mut take: impl FnMut(Meta, T::View<'_>),
     ) -> Result<Advance, String> {
-        self.record.clear();
         for _ in 0..SKIPPED_PER_TURN {
             match self.lines.advance(cx)? {
                 Advance::Record => {}
@@ -310,8 +304,7 @@ impl<T: Decodable, F: RecordFormat> Source for RecordsReader<T, F> {
 
     fn current(&self) -> (Meta, T::View<'_>) {
         let again = || decode(&self.lines, &mut self.format.clone(), &self.arena).ok();
-        let record = self.record.get::<T>().or_else(again);
-        (self.lines.meta(), record.expect("the line was decoded before"))
+        (self.lines.meta(), self.arena.current::<T>(again))
     }
 
     fn decode_again<'a>(&self, bytes: &'a [u8]) -> Option<Result<T::View<'a>, String>> {

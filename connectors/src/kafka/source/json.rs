@@ -11,19 +11,16 @@ use gear_core::api::source::{
 use gear_core::api::{Driver, Files};
 use gear_core::effect::IoError;
 use serde::Deserialize;
-use serde::de::value::{self, UnitDeserializer};
 
 use super::{KafkaReader, KafkaSource, Whole};
 use crate::faults::{Faults, NoFaults};
 use crate::files::MALFORMED_BYTES_KEPT;
 use crate::formats::doubts::Doubts;
 use crate::formats::guard::{SKIPPED_PER_TURN, guarded};
-use crate::formats::lending::{Arena, Decodable, Kept, Lender};
-use crate::formats::{debezium, json};
+use crate::formats::json;
+use crate::formats::lending::{Arena, Decodable, Lender};
 use crate::forward;
-
-const DELETION: &str = "a message without a value deletes its key, and such messages are left \
-    out; to get them as `None`, read the topic with `.json::<Option<..>>`";
+use crate::internal::tombstone;
 
 impl<F: Faults> KafkaSource<Whole, F> {
     /// Decodes each value as JSON, by the rules of [`json::source`]. Call it last.
@@ -59,8 +56,8 @@ impl<T: Decodable, F: Faults> SourceConnector for JsonSource<T, F> {
     }
 
     fn source(&self) -> JsonReader<T, F> {
-        let (doubts, arena, record, records) = Default::default();
-        JsonReader { messages: self.messages.source(), doubts, arena, record, records }
+        let (doubts, arena, records) = Default::default();
+        JsonReader { messages: self.messages.source(), doubts, arena, records }
     }
 
     fn is_typed(&self) -> bool {
@@ -73,7 +70,6 @@ pub struct JsonReader<T, F: Faults = NoFaults> {
     messages: KafkaReader<Whole, F>,
     doubts: Doubts,
     arena: Arena,
-    record: Kept,
     records: PhantomData<fn() -> T>,
 }
 
@@ -89,10 +85,7 @@ fn decode<'de, V: Deserialize<'de>>(
     lender: Lender<'de>,
 ) -> Result<V, String> {
     guarded(|| {
-        let Some(bytes) = value else {
-            let deleted = V::deserialize(UnitDeserializer::<value::Error>::new());
-            return deleted.map_err(|error| error.to_string());
-        };
+        let Some(bytes) = value else { return tombstone::decode() };
         match simdutf8::basic::from_utf8(bytes) {
             Ok(text) => json::record(text.strip_prefix('\u{feff}').unwrap_or(text), lender),
             Err(_) => json::decode(bytes).map_err(|error| error.to_string()),
@@ -108,10 +101,7 @@ impl<T: Decodable, F: Faults> Source for JsonReader<T, F> {
     }
 
     fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
-        let mut kept = std::mem::take(&mut self.record);
-        let advance = self.advance_with(cx, |_, record| kept.set::<T>(&record));
-        self.record = kept;
-        advance
+        Arena::advance(self, cx, |reader| &mut reader.arena)
     }
 
     #[inline]
@@ -120,7 +110,6 @@ impl<T: Decodable, F: Faults> Source for JsonReader<T, F> {
         cx: &mut SourceContext<'_>,
         mut take: impl FnMut(Meta, T::View<'_>),
     ) -> Result<Advance, String> {
-        self.record.clear();
         for _ in 0..SKIPPED_PER_TURN {
             match self.messages.advance_if(cx, |_, _| true)? {
                 Advance::Record => {}
@@ -138,9 +127,7 @@ impl<T: Decodable, F: Faults> Source for JsonReader<T, F> {
                 (Err(reason), Some(bytes)) => {
                     return Ok(self.messages.malformed(bytes.to_vec(), reason));
                 }
-                (Err(_), None) => self.doubts.once("deletion", || {
-                    (!debezium::is_change::<T::View<'_>>()).then(|| DELETION.to_owned())
-                }),
+                (Err(_), None) => tombstone::leave_out::<T::View<'_>>("json", &mut self.doubts),
             }
         }
         Ok(Advance::Wait(cx.now))
@@ -149,7 +136,7 @@ impl<T: Decodable, F: Faults> Source for JsonReader<T, F> {
     fn current(&self) -> (Meta, T::View<'_>) {
         let (meta, parts) = self.messages.current_parts();
         let again = || decode(parts.value, self.arena.lender()).ok();
-        (meta, self.record.get::<T>().or_else(again).expect("the value was decoded before"))
+        (meta, self.arena.current::<T>(again))
     }
 
     fn decode_again<'a>(&self, bytes: &'a [u8]) -> Option<Result<T::View<'a>, String>> {
@@ -236,7 +223,8 @@ mod tests {
         let bad = [&b"{}"[..], b"", b"\0\0\0\0\x07{}", b"{\"page_name\": \"\xff\"}"];
         let values: Vec<_> = good.into_iter().chain(bad).map(Some).chain([None, None]).collect();
         let found = read::<Click<'_>>(&values);
-        let expected = ["\"/\"", "\"é\"", "missing field", "EOF", "(schema 7)", "UTF-8", DELETION];
+        let expected =
+            ["\"/\"", "\"é\"", "missing field", "EOF", "(schema 7)", "UTF-8", "`.json::<Option"];
         assert_eq!(found.len(), expected.len(), "{found:?}");
         assert!(found.iter().zip(expected).all(|(found, it)| found.contains(it)), "{found:?}");
         assert_eq!(read::<Option<u8>>(&[Some(b"1"), None]), ["Some(1)", "None"]);

@@ -8,10 +8,11 @@ use std::os::unix::fs::FileExt as _;
 use std::time::{Duration, Instant};
 
 use gear_connectors::kafka::{Start, WhenGone};
-use gear_core::api::SourceConnector as _;
-use gear_core::api::source::ReadOrder;
+use gear_connectors::os::OsFiles;
+use gear_core::api::source::{Advance, Partition, ReadOrder, SourceContext};
+use gear_core::api::{Record, Source as _, SourceConnector as _};
 use gear_core::effect::IoErrorKind;
-use gear_core::time::EventTime;
+use gear_core::time::{EventTime, Time, WallTime};
 use gear_tests::services::lease;
 use gear_tests::watchdog::watch;
 
@@ -41,6 +42,37 @@ fn all_that_is_there_is_read_with_its_keys_headers_and_timestamps() {
     assert_eq!(last.headers, [("a".into(), Some("1".into())), ("b".into(), None)]);
     assert_eq!((last.at, last.value.as_deref()), (EventTime::from_millis(77_777), None));
     assert_eq!(task.records.len(), 301);
+}
+
+#[test]
+fn values_in_json_are_lent_to_a_struct_and_a_bad_one_is_refused() {
+    #[derive(Clone, Debug, serde::Deserialize, Record)]
+    struct Click<'a> {
+        page: &'a str,
+    }
+    let services = lease(TEST_MAX);
+    let (topic, writer) = (fresh_topic(&services, 1, &[]), Writer::new(&services));
+    writer.send_whole(&topic);
+    for value in [r#"{"page": "/"}"#, "{}", r#"{"page": "\u00e9"}"#] {
+        writer.send(&topic, 0, value, 1_000);
+    }
+    let source = source(&services, &topic).until_end().json::<Click<'_>>();
+    let (mut files, mut reader, began) = (OsFiles::default(), source.source(), Instant::now());
+    let partitions = [Partition::new(&source.partitions(&mut files).unwrap()[0])];
+    let cx = &mut SourceContext { now: Time::ZERO, wall: WallTime(0), files: &mut files };
+    reader.open(&partitions, cx).unwrap();
+    let mut found = Vec::new();
+    loop {
+        cx.now = Time::ZERO + began.elapsed();
+        match reader.advance_with(cx, |_, click| found.push(click.page.to_owned())).unwrap() {
+            Advance::Malformed { reason, .. } => found.push(reason),
+            Advance::Wait(until) => std::thread::sleep(until.since(cx.now)),
+            Advance::End => break,
+            _ => {}
+        }
+    }
+    assert_eq!(found, ["/", "column 2: missing field `page`", "é"]);
+    assert!(std::iter::from_fn(|| reader.notice()).any(|it| it.contains("without a value")));
 }
 
 #[test]
@@ -346,7 +378,7 @@ fn a_topic_that_is_made_anew_while_it_is_read_is_noticed() {
 #[test]
 fn what_is_not_there_is_said_within_the_time_that_is_named() {
     let services = lease(TEST_MAX);
-    let mut files = gear_connectors::os::OsFiles::default();
+    let mut files = OsFiles::default();
     let began = Instant::now();
     let error = source(&services, "nowhere").partitions(&mut files).unwrap_err();
     assert_eq!(error.kind, IoErrorKind::NotFound);
