@@ -7,7 +7,7 @@ use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::avro::{Logical, Time, Unit};
 use gear_connectors::internal::avro::{Named, Part, Plan};
 use gear_connectors::internal::avro::{put_bytes, put_long};
-use gear_connectors::internal::{Selection, Shape, field_of};
+use gear_connectors::internal::{Selection, Shape, field_of, has_derived_visitor};
 use gear_core::time::EventTime;
 use parquet::basic::{ConvertedType, LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::schema::types::Type;
@@ -98,7 +98,8 @@ impl Assembly {
             plain.extend(found.map(|it| it.column));
         }
         let named = fields.iter().map(|field| &field.name).zip(origins.iter().copied());
-        let selection = Some(shape.fields()).filter(|names| !names.is_empty());
+        let selection =
+            Some(shape.fields()).filter(|it| !it.is_empty() && has_derived_visitor::<T>());
         let selection = selection.map(|names| Selection::by_names(names, named));
         // A type that is one value takes the only column, which the plan has got last.
         if fields.len() != 1 || !matches!(shape, Shape::Other) {

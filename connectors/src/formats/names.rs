@@ -70,10 +70,12 @@ pub(crate) fn is_derived(visitor: &str) -> bool {
     visitor.contains("::__Visitor")
 }
 
-/// The name of the visitor of a struct.
-#[cfg(feature = "csv")]
-pub(crate) fn visitor_of<'de, T: Deserialize<'de>>() -> &'static str {
-    Probe::of::<T>(&[], "", &RandomState::new()).visitor
+/// True for a struct whose visitor serde has derived. Only then is it known that the struct takes a
+/// sequence in the order of its names.
+#[cfg(any(feature = "csv", feature = "json"))]
+#[must_use]
+pub fn has_derived_visitor<'de, T: Deserialize<'de>>() -> bool {
+    is_derived(Probe::of::<T>(&[], "", &RandomState::new()).visitor)
 }
 
 /// The fields of a struct none of whose names passes `is_found`. Each is named once, although it

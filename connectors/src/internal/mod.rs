@@ -16,6 +16,8 @@ pub use crate::formats::doubts::{Doubts, note_bare_time};
 pub use crate::formats::guard::{SKIPPED_PER_TURN, guarded};
 pub use crate::formats::lending::{Arena, Lender};
 pub use crate::formats::logical::{Time, Unit, whole};
+#[cfg(feature = "json")]
+pub use crate::formats::names::has_derived_visitor;
 pub use crate::formats::names::{always_empty, dropped_columns, field_of, fields_without_column};
 pub use crate::formats::shape::Shape;
 pub use crate::fs::{ONCE, io_error};

@@ -12,7 +12,7 @@ use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
 use proptest::prelude::*;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
 use super::file;
@@ -138,4 +138,40 @@ fn texts_are_lent_after_their_dictionary_has_become_too_large() {
         count += 1;
     });
     assert_eq!(count, 3_000);
+}
+
+#[test]
+fn a_decoder_that_a_person_has_written_gets_its_columns_by_name() {
+    /// As in GeoJSON, a sequence has the longitude first.
+    #[derive(Clone, Debug, Default, PartialEq, Serialize, Record)]
+    struct Point {
+        lat: u8,
+        lon: u8,
+    }
+    impl<'de> Deserialize<'de> for Point {
+        fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            from.deserialize_struct("Point", &["lat", "lon"], Self::default())
+        }
+    }
+    impl<'de> Visitor<'de> for Point {
+        type Value = Self;
+
+        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            f.write_str("a point")
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self, A::Error> {
+            let mut next = || seq.next_element().map(Option::unwrap);
+            Ok(Self { lon: next()?, lat: next()? })
+        }
+
+        fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+            while let Some((key, value)) = map.next_entry::<String, u8>()? {
+                *(if key == "lat" { &mut self.lat } else { &mut self.lon }) = value;
+            }
+            Ok(self)
+        }
+    }
+    let points = vec![Point { lat: 52, lon: 13 }];
+    assert_eq!(super::read::<Point>(&file(&points, None), 9), Ok(points));
 }

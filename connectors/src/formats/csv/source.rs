@@ -15,7 +15,7 @@ use super::usual::Usual;
 use crate::files::source::typed::{NoRecord, RecordFormat, RecordsSource};
 use crate::files::text::layout::{Layout, Rest};
 use crate::formats::lending::{Decodable, Lender};
-use crate::formats::names::visitor_of;
+use crate::formats::names::has_derived_visitor;
 use crate::formats::shape::Shape;
 
 /// The format of [`source`].
@@ -212,7 +212,7 @@ impl Csv {
         let record = plan.decode(text, &mut self.row, lender);
         if record.is_ok() {
             plan.usual.get_or_init(|| {
-                Usual::new(plan, Shape::of::<V>(), visitor_of::<V>(), self.row.len())
+                Usual::new(plan, Shape::of::<V>(), has_derived_visitor::<V>(), self.row.len())
             });
         }
         record.map_err(|wrong| match wrong.cause {

@@ -17,7 +17,6 @@ use crate::formats::cells::{Cell, Selection, Unusual};
 use crate::formats::digits::{DIGITS_THAT_FIT, Digits};
 use crate::formats::doubts::note_bare_time;
 use crate::formats::lending::Lender;
-use crate::formats::names::is_derived;
 use crate::formats::shape::Shape;
 use crate::scan::{any_of, chunk, places};
 
@@ -34,14 +33,14 @@ pub(super) struct Usual {
 
 impl Usual {
     /// `None` if the file or the type always needs the full decoder.
-    pub(super) fn new(plan: &Plan, shape: Shape, visitor: &str, width: usize) -> Option<Self> {
+    pub(super) fn new(plan: &Plan, shape: Shape, is_derived: bool, width: usize) -> Option<Self> {
         let (style, columns) = (&plan.style, plan.columns.as_ref());
         let Dialect { delimiter, quote, is_trimmed, .. } = style.dialect;
         let is_mark = |byte: u8| byte.is_ascii() && !byte.is_ascii_alphanumeric();
         let is_plain = is_mark(delimiter) && quote.is_none_or(|it| is_mark(it) && it != delimiter);
         let selection = match (shape, columns) {
             _ if is_trimmed || style.escapes_formulas || !is_plain => return None,
-            (Shape::Struct(_), _) if !is_derived(visitor) => return None,
+            (Shape::Struct(_), _) if !is_derived => return None,
             (Shape::Struct(fields), Some(columns)) => {
                 Selection::by_names(fields, columns.names.as_ref().ok()?.iter().zip(0..))
             }
