@@ -3,7 +3,8 @@
 use gear_core::api::DeadLetter;
 use gear_core::api::files::Files;
 use gear_core::api::source::{
-    Advance, IDLE, IDLE_PARTITIONS, SILENT_SINCE, Source, SourceConnector, SourceContext,
+    Advance, IDLE, IDLE_PARTITIONS, Probed, SILENT_SINCE, Samples, Source, SourceConnector,
+    SourceContext, TimeOrder,
 };
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, Settings};
@@ -191,6 +192,65 @@ fn the_partition_that_holds_event_time_back_is_named_with_its_last_record() {
     // It was read an hour after the time of its first record.
     assert_eq!(silent.value, (BEGIN + 3_600) as u64);
     assert_eq!((&*idle.name, idle.value), (IDLE_PARTITIONS, 0));
+}
+
+#[test]
+fn a_partition_that_is_still_being_probed_is_not_silent() {
+    struct Slow;
+    impl SourceConnector for Slow {
+        type Source = Self;
+
+        fn partitions(&self, _: &mut dyn Files) -> Result<Vec<String>, IoError> {
+            Ok(vec!["events".to_owned()])
+        }
+
+        fn source(&self) -> Self {
+            Self
+        }
+
+        fn time_order(&self) -> TimeOrder {
+            TimeOrder::Sorted
+        }
+    }
+    impl Source for Slow {
+        type Out = i64;
+
+        fn open(&mut self, _: &[Partition], _: &mut SourceContext<'_>) -> Result<(), String> {
+            Ok(())
+        }
+
+        fn probe(
+            &mut self,
+            _: u32,
+            _: &mut dyn Samples<i64>,
+            cx: &mut SourceContext<'_>,
+        ) -> Probed {
+            Probed::Later(cx.now + seconds(1))
+        }
+
+        fn is_unread(&self, _: u32) -> bool {
+            true
+        }
+
+        fn advance(&mut self, _: &mut SourceContext<'_>) -> Result<Advance, String> {
+            unreachable!("the probe never ends")
+        }
+
+        fn current(&self) -> (Meta, i64) {
+            unreachable!("the probe never ends")
+        }
+
+        fn positions(&self) -> Vec<Partition> {
+            vec![Partition::new("events")]
+        }
+    }
+    let mut app = App::new("plane", (), Settings::default());
+    app.source("source", Slow).watermarks(Watermarks::monotonic()).sink("out", drain());
+    let mut rig = start(app, None);
+    (rig.now, rig.wall) = (Time::ZERO + seconds(40), rig.wall + seconds(40));
+    rig.settle();
+    let silent = &rig.task.connector_figures()[0];
+    assert_eq!((&*silent.name, silent.value), (SILENT_SINCE, (BEGIN + 3_640) as u64));
 }
 
 #[test]

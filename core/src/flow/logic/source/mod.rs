@@ -54,6 +54,8 @@ pub(crate) struct SourceLogic<S, P> {
     watermark_records: u64,
     /// What the clock on the wall showed at [`Time::ZERO`].
     wall_at_zero: WallTime,
+    /// When the task last ran.
+    ran_at: Time,
     idle: bool,
     /// When the last turn was, if the source had more to read then, and how long the pause after it
     /// has to be to count. The partitions were not silent in this pause.
@@ -100,6 +102,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             watermark_at: Time::ZERO,
             watermark_records: 0,
             wall_at_zero: WallTime(0),
+            ran_at: Time::ZERO,
             idle: false,
             busy: None,
             discovers: connector.discovers(),
@@ -239,6 +242,11 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         }
     }
 
+    fn note_time(&mut self, cx: &Cx<'_>) {
+        self.ran_at = cx.now;
+        self.wall_at_zero = WallTime(cx.wall.0.saturating_sub(micros(cx.now)));
+    }
+
     /// Reads several slices.
     fn turn(&mut self, cx: &mut Cx<'_>) -> Result<Polled, String> {
         if let Some(until) = cx.files.pauses_until() {
@@ -246,7 +254,6 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             self.busy = Some((cx.now, Duration::ZERO));
             return Ok(Polled::Wait(until));
         }
-        self.wall_at_zero = WallTime(cx.wall.0.saturating_sub(micros(cx.now)));
         if let Some(clocks) = self.next.clocks() {
             clocks.tick(cx.now, cx.wall);
         }
@@ -392,6 +399,7 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
     }
 
     fn start(&mut self, assignment: &Assignment, cx: &mut Cx<'_>) -> Result<(), String> {
+        self.note_time(cx);
         self.records = assignment.records;
         if self.holds_epochs() && assignment.partitions.iter().any(|it| it.position.is_some()) {
             self.feeding = Feeding::Changes;
@@ -466,6 +474,7 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
         if !self.pacer.is_sorted() {
             return None;
         }
+        self.note_time(cx);
         // The partitions are not silent meanwhile.
         self.busy.get_or_insert((cx.now, Duration::ZERO));
         if let Some(until) = cx.files.pauses_until() {
@@ -499,6 +508,7 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
     }
 
     fn poll(&mut self, cx: &mut Cx<'_>) -> Result<Polled, String> {
+        self.note_time(cx);
         if let Some((since, least)) = self.busy.take()
             && cx.now.since(since) > least
             && let Some(clocks) = self.next.clocks()

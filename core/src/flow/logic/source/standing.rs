@@ -66,7 +66,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                 figures.push(figure(WAITS_FOR_END, self.partition_name(partition), 1));
             }
             // A partition that the source has not reached yet is not silent.
-            let since = if self.source.is_unread(partition) { self.watermark_at } else { since };
+            let since = if self.source.is_unread(partition) { self.ran_at } else { since };
             figures.push(figure(SILENT_SINCE, self.partition_name(partition), self.second(since)));
         }
         figures.push(figure(IDLE_PARTITIONS, String::new(), idle));
