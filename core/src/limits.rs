@@ -61,7 +61,7 @@ pub(crate) const CHANNEL_RECORDS_MIN: u64 = 2;
 /// The same for all channels to a reader together, if their senders have further readers. A sender
 /// stops at its first full channel, and the other readers live on what waits for them meanwhile.
 pub(crate) const READER_RECORDS_MIN: u64 = 16;
-/// The windows of a sender with more readers than this grow faster.
+/// A sender with more readers than this fills each window with fewer batches.
 pub(crate) const FEW_READERS_MAX: usize = 4;
 /// A window shrinks to what its sender has used within one or two of these periods.
 pub(crate) const CHANNEL_USE_PERIOD: Duration = Duration::from_secs(1);

@@ -26,7 +26,7 @@ use crate::flow::outputs::DelayBounds;
 use crate::id::{ChannelId, ExecutorId, TaskId};
 use crate::limits::{
     CHANNEL_IN_FLIGHT_TARGET, CHANNEL_RECORDS_MIN, CHANNEL_TARGETS_MAX, CHANNEL_WINDOW_BYTES,
-    CHANNELS_PER_STEP, FEW_READERS_MAX, READER_RECORDS_MIN, WAITING_MEMORY_PARTS,
+    CHANNELS_PER_STEP, READER_RECORDS_MIN, WAITING_MEMORY_PARTS,
 };
 
 impl<F: Faults> Executor<F> {
@@ -119,7 +119,7 @@ fn delay_bounds(graph: &Graph, channel: ChannelId, is_remote: bool) -> DelayBoun
     DelayBounds {
         floor: shared.div_ceil(u64::from(senders)).max(CHANNEL_RECORDS_MIN),
         target: CHANNEL_IN_FLIGHT_TARGET * targets.min(CHANNEL_TARGETS_MAX),
-        is_one_of_many: readers > FEW_READERS_MAX,
+        readers,
         is_remote,
     }
 }

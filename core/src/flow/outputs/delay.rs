@@ -24,16 +24,17 @@
 
 use alloc::collections::VecDeque;
 
-use crate::limits::{CHANNEL_ROUND_TRIP_MAX, CHANNEL_USE_PERIOD};
+use crate::limits::{CHANNEL_ROUND_TRIP_MAX, CHANNEL_USE_PERIOD, FEW_READERS_MAX};
 use crate::time::{Duration, Time};
 
 /// A window holds at least this many batches, if it has as many records.
 const BATCHES: u64 = 4;
 /// The same for one of many channels, whose sender has others to fill meanwhile.
 const BATCHES_OF_MANY: u64 = 2;
-/// A batch that is processed at once lets one of many windows grow by this many times its records.
-/// Each small batch wakes a thread, and thousands of channels have to open.
-const GROWTH_OF_MANY: u64 = 64;
+/// A batch that is processed at once lets a window grow by its records times the sender's readers,
+/// up to this many. Each small batch wakes a thread, and thousands of channels may have to open.
+/// But all readers in front of a slow one look fast at first, so fewer channels grow more slowly.
+const GROWTH_MAX: u64 = 64;
 
 /// What a channel's window has to achieve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,8 +43,8 @@ pub(crate) struct DelayBounds {
     pub(crate) floor: u64,
     /// The time that records should wait at their reader.
     pub(crate) target: Duration,
-    /// True if the sender has many channels, each of which has to grow by itself.
-    pub(crate) is_one_of_many: bool,
+    /// The sender's channels on this edge, each of which has to grow by itself.
+    pub(crate) readers: usize,
     /// True if the reader is in another process, so that the round trip is added to the target.
     pub(crate) is_remote: bool,
 }
@@ -113,7 +114,7 @@ impl DelayWindow {
     /// The most records of a batch. A barrier waits for two batches besides the window: the one
     /// that has filled it, and the one that is still open.
     pub(super) fn batch_records(&self) -> u32 {
-        let batches = if self.bounds.is_one_of_many { BATCHES_OF_MANY } else { BATCHES };
+        let batches = if self.bounds.readers > FEW_READERS_MAX { BATCHES_OF_MANY } else { BATCHES };
         u32::try_from(self.records / batches).unwrap_or(u32::MAX).max(1)
     }
 
@@ -193,8 +194,8 @@ impl DelayWindow {
         self.round_trip = self.round_trip.min(delay);
         let target = self.target();
         // A fast reader has one batch at a time, and the next one must be able to be larger.
-        let opens = self.bounds.is_one_of_many && now >= self.congested_until;
-        let growth = if opens { GROWTH_OF_MANY } else { BATCHES };
+        let most = if now >= self.congested_until { GROWTH_MAX } else { BATCHES };
+        let growth = (self.bounds.readers as u64).clamp(BATCHES, most);
         let mut estimate = 2 * (done.in_flight + 1) + growth * done.records;
         if (4 + growth as u32) * delay > target {
             let fits = self.fits(done.in_flight, delay);
@@ -222,7 +223,7 @@ mod tests {
 
     const TARGET: Duration = Duration::from_millis(100);
     const LOCAL: DelayBounds =
-        DelayBounds { floor: 2, target: TARGET, is_one_of_many: false, is_remote: false };
+        DelayBounds { floor: 2, target: TARGET, readers: 1, is_remote: false };
     /// What the credit allows.
     const RECORDS_MAX: u64 = 16_000;
 
@@ -289,8 +290,8 @@ mod tests {
 
     #[test]
     fn batches_grow_although_the_reader_is_done_with_each_before_the_next() {
-        for (is_one_of_many, batches) in [(false, 17), (true, 2)] {
-            let mut window = DelayWindow::new(DelayBounds { is_one_of_many, ..LOCAL });
+        for (readers, batches) in [(1, 17), (6, 6), (64, 2)] {
+            let mut window = DelayWindow::new(DelayBounds { readers, ..LOCAL });
             for _ in 0..batches {
                 let records = u64::from(window.batch_records());
                 window.sent(Time::ZERO, records, records);
@@ -302,7 +303,7 @@ mod tests {
 
     #[test]
     fn one_quick_batch_does_not_open_a_window_of_many_after_a_late_one() {
-        let mut window = DelayWindow::new(DelayBounds { is_one_of_many: true, ..LOCAL });
+        let mut window = DelayWindow::new(DelayBounds { readers: 64, ..LOCAL });
         window.sent(Time::ZERO, 80, 80);
         let mut now = Time::ZERO + 2 * TARGET;
         window.processed(now, 80);

@@ -123,12 +123,8 @@ mod tests {
         let channels = vec![ChannelId { edge: 0, from: 0, to: 0 }];
         let edge = OutputEdge { partitioner: Partitioner::Forward, channels };
         let mut outputs = Outputs::new(vec![(false, vec![edge])]);
-        let bounds = DelayBounds {
-            floor: 2,
-            target: CHANNEL_IN_FLIGHT_TARGET,
-            is_one_of_many: false,
-            is_remote: true,
-        };
+        let bounds =
+            DelayBounds { floor: 2, target: CHANNEL_IN_FLIGHT_TARGET, readers: 1, is_remote: true };
         outputs.bound_delays(|_, _| Some(bounds));
         assert_eq!(sent_at_once(&mut outputs).len(), 2, "a record in each");
         assert_eq!(outputs.least_credit(), Some(0));
