@@ -10,7 +10,7 @@ mod steps;
 
 use gear_node::prelude::*;
 
-use records::{Flat, View};
+use records::{Flat, Nested, View};
 
 const KEYS: u64 = 1_000_000;
 
@@ -19,6 +19,8 @@ enum Job {
     Keyed,
     Json,
     Csv,
+    #[cfg(feature = "parquet")]
+    Parquet,
     Filter,
 }
 
@@ -29,10 +31,12 @@ struct Options {
     input: String,
     /// The folder to write
     output: String,
+    /// `flat` or `nested`
+    shape: Option<String>,
 }
 
 fn job(app: &mut App<Options>) -> Result<()> {
-    let Options { job, input, output } = app.options().clone();
+    let Options { job, input, output, shape } = app.options().clone();
     match job {
         Job::Keyed => {
             let key = |number: u64| (number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) % KEYS;
@@ -49,6 +53,14 @@ fn job(app: &mut App<Options>) -> Result<()> {
         Job::Csv => {
             let views = app.source("views", csv::source::<View>([input]));
             write_lines!(per_minute!(views, key_by_str(|view| &view.page)), output);
+        }
+        #[cfg(feature = "parquet")]
+        Job::Parquet => {
+            let views = app.source("views", files::parquet_source::<View>([input]).assume_utc());
+            write_lines!(per_minute!(views, key_by_str(|view| &view.page)), output);
+        }
+        Job::Filter if shape.as_deref() == Some("nested") => {
+            filter!(app.source("views", json::source::<Nested>([input])), output);
         }
         Job::Filter => filter!(app.source("views", json::source::<Flat>([input])), output),
     }

@@ -37,15 +37,20 @@ def gear(package: Path, name: str, *options: str) -> Path:
     return built(package, name, "--bin", name, *options)
 
 
+def profile() -> str:
+    """The profiles that `gear-node new` writes."""
+    manifest = (PEERS / "../../node/src/cluster/cli/new/template/Cargo.toml.in").read_text()
+    return manifest[manifest.index("[profile.release]") :]
+
+
 @cache
 def everyday(has_servers: bool) -> Path:
     """The everyday jobs, with the profile that `gear-node new` writes."""
-    manifest = (PEERS / "../../node/src/cluster/cli/new/template/Cargo.toml.in").read_text()
-    profile, name = CACHE / "profile.toml", "everyday-job"
+    config, name = CACHE / "profile.toml", "everyday-job"
     CACHE.mkdir(parents=True, exist_ok=True)
-    profile.write_text(manifest[manifest.index("[profile.release]") :])
+    config.write_text(profile())
     features = "servers" if has_servers else ""
-    program = gear(HERE / "job", name, "--config", str(profile), "--features", features)
+    program = gear(HERE / "job", name, "--config", str(config), "--features", features)
     # The build with the other features has the same name.
     return Path(shutil.copy(program, CACHE / f"{name}{features}"))
 
