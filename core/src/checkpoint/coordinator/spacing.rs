@@ -9,7 +9,7 @@ use crate::time::{Duration, Time};
 
 /// The distance is at most this many times the last commit, so one outage is soon forgotten.
 const COMMITS_MAX: u32 = 3;
-/// A commit that takes longer is an outage, and says nothing about the pace.
+/// The distance is capped here, because a longer commit is an outage.
 const DISTANCE_MAX: Duration = Duration::from_secs(10);
 /// With each commit, the distance shrinks by at most this part of itself.
 const DECAY_PARTS: u32 = 32;
