@@ -130,4 +130,10 @@ pub mod pages {
     pub struct YourOwn;
     #[doc = include_str!("../../docs/connectors/without-the-kit.md")]
     pub struct WithoutTheKit;
+    #[doc = include_str!("../../docs/guide/event-time.md")]
+    pub struct EventTime;
+    #[doc = include_str!("../../docs/guide/reading-times.md")]
+    pub struct ReadingTimes;
+    #[doc = include_str!("../../docs/guide/backfill.md")]
+    pub struct Backfill;
 }

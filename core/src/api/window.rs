@@ -87,6 +87,23 @@ pub const NEXT_RESULT: &str = "next_result_timestamp_seconds";
 ///
 /// Each result has the whole value, and replaces the one before. To add up the results of windows,
 /// take only [`Firing::Last`]: each window of a key has exactly one.
+///
+/// The job warns if an aggregate gets all results, also if the windows only have corrections.
+///
+/// # Sessions
+/// A session gets new bounds with its records, and can merge with another session. So its result
+/// replaces all earlier results of the key whose windows overlap with its own. For a table with a
+/// row for each session, delete these rows first.
+///
+/// Do not add up sessions with `.allowed_lateness(..)`. A late record can reopen a closed session,
+/// which has already emitted its `Last` result. All records that follow are then only in `Late`
+/// results, even if they are not late themselves.
+///
+/// # After a restart
+/// What has been emitted is a part of the state. So no early result is missing or repeated in the
+/// output of a job that runs exactly once. Values that `.early_every` would have emitted while the
+/// job was down are emitted once, when it starts. The early results depend on when the records
+/// arrive, so they may differ between two runs. The last result does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 pub enum Firing {
     /// One before the window is over.

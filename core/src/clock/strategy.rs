@@ -12,6 +12,66 @@ use crate::time::{Duration, EventTime};
 /// others of its partition moves the watermark only if more records agree, or if the partition has
 /// nothing else to say and the machine's clock agrees. [`Self::jump_max`] says how far that is. It
 /// applies to [`Self::monotonic`] and [`Self::bounded`].
+///
+/// # The watermark of a task
+/// The watermark of a task, which Gear also calls its *clock*, is the lowest watermark of all
+/// partitions from which it can get records. In Flink, this is the current watermark of an
+/// operator. The watermark of windows and timers never goes back, not even after a crash. A busy
+/// source sends its watermark every 20 ms. If more than 64 tasks read it by key, it first reads 64
+/// records for each of them, so windows can close up to a second later. When all sources have
+/// ended, all windows emit their results.
+///
+/// So a record that is earlier than the watermark of its own partition may still be on time, if
+/// another partition or the other input of a join is behind. Whether it is can differ from run to
+/// run.
+///
+/// Both sides of a `union` need watermarks, because a source without them holds the watermark back
+/// until it ends. The job warns about that. If that source is unbounded, a job with a window
+/// downstream does not start; a time to live never expires, and timers do not fire. Both sides of a
+/// join need watermarks, except for a table in files.
+///
+/// # Watermark alignment
+/// Nothing waits while there is enough memory. There is *pressure* when windows, joins,
+/// `.in_order(..)` and operators with event-time timers hold a quarter of an executor's budget.
+/// There is also pressure when they hold a sixteenth, and half of the budget is used. The records
+/// in their queues count as state already.
+///
+/// Under pressure, all source tasks upstream of that state compare their watermarks, also across
+/// processes. Together they may be ahead of the lowest by a sixteenth of the budget. This is
+/// counted in bytes and not in time, so there is no drift to configure, and a gap of years costs
+/// nothing. A task that has used up its share pauses the partitions that are ahead.
+///
+/// - Files in time order or in any order, and Kafka, pause each partition by itself.
+/// - A connector of your own pauses the task as a whole, unless it implements
+///   [`Source::set_order`](crate::api::Source::set_order). So does a job that runs at most once.
+/// - A pipe or a socket waits only for a partition that has records to read.
+/// - Files with neither order, sources in processing time, and a table in files without watermarks
+///   never wait. The others wait for them.
+/// - An endless source without watermarks, and an idle or ended partition, take no part.
+///
+/// The partition with the lowest watermark never waits. Epochs commit while partitions are paused,
+/// and a paused partition does not become idle.
+///
+/// **If the lowest partition has nothing to read,** the others continue until half of the budget is
+/// used. So a sparse live stream does not delay a job that fits into its memory. Then they wait,
+/// and after five seconds the job names the partition in a warning. With `.idle_after(..)`, they
+/// continue without it.
+///
+/// Alignment has these limits:
+///
+/// - Under pressure, one task reads at a time if its partition is much larger than its share, and
+///   no other one overlaps it. The operators downstream still use all cores. More `--memory` lets
+///   more tasks read.
+/// - Joins and sessions keep their memory for later records, so their pressure seldom ends before
+///   the job does.
+/// - An operator of your own keeps the keys that it has cleared until the next epoch commits. So
+///   its memory grows with the keys of one epoch, though not with the length of the input.
+/// - A record that breaks its bound is sometimes saved by a slower partition, which holds the
+///   watermark back. If its own partition waits for that one, the record is late.
+/// - The functions before `.timed` can turn one small record into much state. Gear counts the bytes
+///   that a source sends, and 128 more for each record.
+/// - An executor or an app master of a build before protocol 12 makes no source wait. While an app
+///   has no app master, paused partitions stay paused.
 #[derive(Clone, Debug)]
 pub struct Watermarks {
     pub(super) strategy: Strategy,
@@ -79,6 +139,8 @@ impl fmt::Debug for Custom {
 
 impl Watermarks {
     /// No watermarks: event time does not advance before the stream ends.
+    ///
+    /// If the input is unbounded, a window emits no final result, and the job warns about that.
     #[must_use]
     pub fn none() -> Self {
         Self::default()
@@ -107,6 +169,14 @@ impl Watermarks {
     /// state and quarantine. Records that are read again after a crash get a new time: nothing of
     /// their first one is left.
     ///
+    /// - A window emits its result at most a tenth of a second after its end, and no record is
+    ///   late.
+    /// - The watermark never goes back, not even after a restart on a machine whose clock lags. If
+    ///   a machine's clock is set back, event time advances at half its pace until that clock has
+    ///   caught up.
+    /// - Records that a source reads at once have the same time. So in a join as of a time, a
+    ///   record can get a row that was read just after it.
+    ///
     /// ```
     /// # use gear_core::api::{SinkConnector, Sink, SourceConnector, Source, Window};
     /// # use gear_core::clock::Watermarks;
@@ -131,12 +201,32 @@ impl Watermarks {
     }
 
     /// Uses `generator`. Each partition gets a clone of it.
+    ///
+    /// The generator gets every record, also one that [`Self::jump_max`] would leave out.
     #[must_use]
     pub fn custom(generator: impl WatermarkGenerator + Clone) -> Self {
         Self::from(Strategy::Custom(Custom(Box::new(generator))))
     }
 
     /// A partition that has had no record for this time does not hold back the others' clock.
+    ///
+    /// Time in which the job could not read because of back-pressure does not count as silence.
+    /// Records that do not reach the watermarks do not end a silence: those that a filter before
+    /// `.timed` drops, or that `.parse` refuses.
+    ///
+    /// - Without `.idle_after`, even a partition that has never had a record holds the watermark
+    ///   back.
+    /// - A partition with unread records is not silent. So a Kafka partition does not become idle
+    ///   while the job is lagging, while an open transaction hides records, or before a broker has
+    ///   reported the partition's end offset. The source gets that offset every two seconds, so
+    ///   choose a longer `span`.
+    /// - When an idle partition gets records again, it counts for the watermark again. These
+    ///   records can be late, because the watermark has advanced.
+    /// - When a job resumes, after a failure or as a new version, records may have arrived in the
+    ///   meantime. So a partition that was idle holds the watermark back again until the source has
+    ///   looked for them, which usually takes two seconds.
+    /// - If all partitions are idle, the watermark does not advance. The last windows emit their
+    ///   results when a record with a later time arrives, or when the input ends.
     #[must_use]
     pub fn idle_after(mut self, silence: Duration) -> Self {
         self.idle_after = Some(silence);
@@ -158,6 +248,25 @@ impl Watermarks {
     /// A record that is ahead of all others of its partition by more than this does not move the
     /// watermark by itself. The default is half an hour, or the lateness of [`Self::bounded`] if
     /// that is longer.
+    ///
+    /// The same holds for a record that is more than a minute ahead of the machine's clock, while
+    /// the others are not. The watermark follows such a record when one of these is true:
+    ///
+    /// - There are 100 such records, as in a file with a gap of days, or in test data from 2030.
+    ///   Each record with an ordinary time that comes in between reduces their number by one. So if
+    ///   more than half of a partition's records have a wrong time, the watermark follows them.
+    /// - It is not later than the machine's clock, and the partition has been silent for 2 seconds,
+    ///   or its latest event time has not changed for 10 seconds. An example is a device that was
+    ///   silent for a week.
+    /// - The partition has ended.
+    ///
+    /// The first records of a partition have no others to compare with. So its watermark begins
+    /// when there are 100 of them, or when the source has read all available records. If they are
+    /// all later than the machine's clock, three records and 2 seconds without another one are
+    /// enough. The records that the watermark does not follow yet are saved with the position of
+    /// the source, so a restart changes nothing.
+    ///
+    /// A partition that gets only such records becomes idle like a silent one.
     #[must_use]
     pub fn jump_max(mut self, span: Duration) -> Self {
         self.jump_max = Some(span);

@@ -75,6 +75,11 @@ where
     /// So `.late()` has pairs of a key and a number of late records. A correction follows each such
     /// pair, and `.early_records(..)` counts pairs. The key function runs in an operator of its
     /// own, `NAME.keys`.
+    ///
+    /// If the key function panics, the record is quarantined there. The metric of late records
+    /// still counts records. An update with `--only` that changes the windows has to name the
+    /// operator before them, too. Nothing is buffered outside the batches, so it needs no memory of
+    /// its own beyond 64 KiB for each task.
     pub fn combined_count(
         self,
         name: &str,

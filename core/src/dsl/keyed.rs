@@ -448,6 +448,13 @@ where
     A::Value: Owned,
 {
     /// Emits the value after each record, instead of once at the end of the input.
+    ///
+    /// Each value has the event time of its record, and replaces the previous one with the same
+    /// key. So add such values up with `.total(..)`, which takes the previous value back. In
+    /// another aggregate the earlier ones would count, too, and with `.top(..)` they would be among
+    /// the highest. The job warns if an aggregate or `.top(..)` directly follows such values, or
+    /// follows `.join_foreign(..)`. A second aggregate is correct if it keeps only the newest value
+    /// of each key.
     #[must_use]
     pub fn updates(mut self) -> Self {
         self.flow.when = EmitWhen::Update;

@@ -20,6 +20,17 @@ use crate::time::Duration;
 ///
 /// A session goes from its first record to a gap after its last one. It is over when the clock has
 /// reached that time.
+///
+/// Records that are exactly a gap apart belong to two sessions. A record is late if the watermark
+/// has reached the end of the session that it would begin, or if it is less than `gap` away from a
+/// session that is over. So the sessions of a key never overlap.
+///
+/// **State.** A value for each open session. When a session is over, its bounds stay for another
+/// `gap`.
+///
+/// **Cost.** The work for a record hardly depends on the other sessions of its key, in any order of
+/// arrival. If `fold` collects records, its second function can get a short session first and a
+/// long one second: add the shorter to the longer.
 #[derive(Clone, Copy, Debug)]
 pub struct Session {
     gap: Duration,
@@ -35,6 +46,8 @@ impl Session {
 
     /// How long after its end a session still accepts records. For each of them, the session emits
     /// its new value, with its new bounds.
+    ///
+    /// If its new end is still to come, it emits the value then.
     #[must_use]
     pub const fn allowed_lateness(mut self, lateness: Duration) -> Self {
         self.lateness = lateness;
@@ -43,6 +56,14 @@ impl Session {
 }
 
 /// Count windows: each has a number of records of a key, whatever their times are.
+///
+/// The `Window` of a result goes from the time of its earliest record to that of its latest one.
+/// The stream needs no event time. Which records are in a window depends on the order in which they
+/// arrive.
+///
+/// A window stays open while the watermark passes its records. So an early result, or one at the
+/// end of the input, has the event time of the last watermark if that is later than its records. It
+/// is then not late for the next operator.
 #[derive(Clone, Copy, Debug)]
 pub struct Records(u64);
 

@@ -115,6 +115,9 @@ impl Tumbling {
 
     /// Lets the windows begin later by this time: `Tumbling::of(hours(24)).offset(hours(6))` are
     /// days that begin at 06:00 UTC.
+    ///
+    /// Hours are the same in most time zones. Where they begin at half past, as in India, write
+    /// `Tumbling::of(hours(1)).offset(minutes(30))`.
     #[must_use]
     pub fn offset(self, offset: Duration) -> TimeWindows {
         TimeWindows::moved(self.0, offset)
@@ -191,6 +194,23 @@ impl From<Sliding> for TimeWindows {
 }
 
 /// A keyed stream, grouped into windows.
+///
+/// The event time of a result is one microsecond before `window.end`, so the results can go into
+/// another window. A `Window` can be a key, too: `.key_by(|(_, window, _)| *window)` brings the
+/// results of one window together.
+///
+/// **Cost.** `count`, `fold` and `reduce` update the value with each record, and do not keep the
+/// records. `gather` keeps them, and `distinct_count` keeps the different values. A sliding window
+/// has `size / slide` values for each key. `count` updates only one value for most records, if
+/// `size` is a multiple of `slide` and there are no early results. All other operators update
+/// `size / slide` values for each record. If these are many, combine the records in tumbling
+/// windows of the length `slide` first, and their results in the sliding ones.
+///
+/// Each open window has a hash table of its own, so a task pauses while one with millions of keys
+/// grows.
+///
+/// A record of sliding windows is late only if all its windows are over. Otherwise it counts in
+/// those that are open.
 pub struct WindowedStream<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> {
     pub(crate) keyed: KeyedStream<K, T, C, KF>,
     pub(crate) spans: Spans,
@@ -242,6 +262,9 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> WindowedStream<K, T, 
 
     /// Keeps the `most` records of each key and window with the highest ranks. Emits them when the
     /// window is over, the highest one first; records of one rank are in the order of their bytes.
+    ///
+    /// The rank `R` of `.top` is a type with an order, such as an integer or a tuple. For a float,
+    /// return `(it * 100.0) as i64`. To get the lowest records, return `std::cmp::Reverse(it)`.
     pub fn top<R, F>(
         self,
         name: &str,

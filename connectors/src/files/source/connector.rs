@@ -95,6 +95,35 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     /// unread. So a backfill of any length needs little memory. Before it reads, the source looks
     /// at a few records of each partition. One that is clearly not in order holds the watermark
     /// back until it has been read. Other records that break the bound are late, as in any stream.
+    ///
+    /// # Probes
+    /// Before a source in time order reads, it *probes* each file, and each part of a large file.
+    /// It takes 32 records from the beginning, and 8 from each of about four further places. These
+    /// records go through the operators up to `.timed`, and no further. Nothing is emitted, counted
+    /// or quarantined, and `.inspect` is not called. The other functions before `.timed` run twice
+    /// for these records.
+    ///
+    /// - If they keep the bound, the watermark of the file begins at its first time, less the
+    ///   bound. So an unread file of next month does not hold back today's windows.
+    /// - If they break the bound, the file counts as in any order. The job warns once.
+    /// - If a filter drops all of them, or they cannot be read, the file holds the watermark back
+    ///   until it has had records.
+    ///
+    /// Each task then reads the partition with the lowest watermark. If files overlap in time, it
+    /// switches between them. The changes of a table are read by name instead.
+    ///
+    /// Probes are samples. A record elsewhere that breaks the bound can be late, as in any stream.
+    /// A job in one process then names `.in_any_order()` at its end. Of a file that is compressed,
+    /// is not UTF-8, or has JSON over several lines or in an array, only the beginning is probed.
+    /// After a restart, the partitions that the job had not begun are probed again.
+    ///
+    /// # Files that overlap in time
+    /// - A task reads files that overlap in time in pieces of 16 to 256 KiB, and at least a few
+    ///   hundred records of each. So the memory that a job needs grows with the number of such
+    ///   files, and a hundred can exceed a small budget. The job then goes on more slowly.
+    /// - A task decompresses up to 1,024 gzip files at once, or 32 zstd or bzip2 files. That takes
+    ///   about 128 MiB beside the budget. If more overlap, it reads some to their end ahead of
+    ///   their time, and warns once.
     #[must_use]
     pub const fn in_time_order(mut self) -> Self {
         self.order = TimeOrder::Sorted;
@@ -104,6 +133,10 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     /// Says that the records of a file are in any order, as if it is sorted by key. Each file holds
     /// the watermark back until it has been read, so none of its records is late. If memory gets
     /// short, the job reads the files twice: first to find out when each one begins.
+    ///
+    /// Each file then holds the watermark only at that time, and the earliest is read first. The
+    /// job needs memory for those that overlap in time. Pipes are not scanned. A followed file
+    /// holds the watermark back until it has been read to its present end.
     #[must_use]
     pub const fn in_any_order(mut self) -> Self {
         self.order = TimeOrder::Unsorted;
