@@ -136,4 +136,6 @@ pub mod pages {
     pub struct ReadingTimes;
     #[doc = include_str!("../../docs/guide/backfill.md")]
     pub struct Backfill;
+    #[doc = include_str!("../../docs/guide/state.md")]
+    pub struct State;
 }

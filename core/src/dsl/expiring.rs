@@ -27,6 +27,31 @@ use crate::time::Duration;
 /// The first record of a key begins a value at once. A record that does not continue that value
 /// waits until it is known whether it begins another one. A record for a value that has expired is
 /// late: it is counted, and `.late()` has it.
+///
+/// By the machine's clock, nothing expires while a job reads the records of a month in a minute,
+/// and `distinct` passes each key once. So if `.event_time(..)` is used without watermarks, the job
+/// warns about it.
+///
+/// # Records out of order
+/// Take a time to live of 10 s, and a key with a record at 20. This happens to a record at:
+///
+/// - 12 or 28: It is added at once.
+/// - 36: It waits. A record at 28 would connect both to one value. Otherwise it begins the next
+///   value, when the watermark has reached 30 and the first has expired.
+/// - 5: It waits for a record that connects it, such as 12, or until its own value expires at 15.
+///   `distinct`, `scan`, `top` and `.updates()` hold their watermark back meanwhile, so their
+///   results are not late. If the watermark has passed 5 already, the record is late.
+/// - 25, after the value has expired: It is late. It changes nothing, is counted, and goes to
+///   `.late()`.
+///
+/// Records that wait take memory: `count` without `.updates()` keeps only numbers, `distinct` one
+/// record for each `span`, and the others all of them. A first record also waits if it is ahead of
+/// the machine's clock and its stream is not. Within a value, records are not sorted: use
+/// `.in_order(..)` for that.
+///
+/// After its value has expired at 30, the key stays until 40, to recognize late records. Then Gear
+/// cannot tell it from a new key. So if a record at 25 arrives when the watermark is at 45, it
+/// begins a new value, and the job warns. With [`Self::strict`], it is late instead.
 pub struct ExpiringStream<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> {
     pub(crate) keyed: KeyedStream<K, T, C, KF>,
     pub(crate) after: Duration,

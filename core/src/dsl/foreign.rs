@@ -79,6 +79,10 @@ impl<P: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, P>> KeyedStream<P, T, C, 
     /// late only if the join has a newer one of its key, or if its time to live is over. Then it
     /// changes nothing, and goes to `.late()`.
     ///
+    /// **Cost.** Two exchanges for a left record, and one for each result: the operator
+    /// `NAME.results` keeps two times for each left key, so that the result of an older record
+    /// never wins. A right record that changes emits all left records that name it.
+    ///
     /// ```
     /// # use gear_core::api::{SinkConnector, Sink, SourceConnector, Source};
     /// # use gear_core::clock::Watermarks;
@@ -172,6 +176,10 @@ where
     /// The join keeps only the time of a deletion, so that an older row which comes afterwards is
     /// late. It forgets that time after 24 hours of event time, or after [`Self::time_to_live`].
     /// The job warns about a row that may have brought a deleted key back after these 24 hours.
+    ///
+    /// If an order names another customer, its results can overtake each other. The one with the
+    /// latest event time is the newest one. For a sink that keeps the last one to arrive, put
+    /// `.key_by(|(order, _)| *order).in_order(name)` before it.
     pub fn with_deletions(
         self,
         left: impl Fn(&T) -> bool + Send + Sync + 'static,

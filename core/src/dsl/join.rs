@@ -78,6 +78,12 @@ impl Within {
 /// A right stream from files that end needs no watermarks. It is read to its end before the first
 /// result. Records without event time are earlier than all left ones, so [`Self::within`] needs
 /// one.
+///
+/// # Warnings
+/// If results have missed a row, the job says
+/// `a row of the table came too late for results that were already out`. Each task gives it for its
+/// first such row, its tenth, its hundredth, and so on. With thousands of keys, or after a restart,
+/// it can also count rows that no result has missed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AsOf {
     within: Option<Duration>,
@@ -243,6 +249,12 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
     /// the task's clock is late: it joins nothing, and goes to `.late()`. In windows, a record is
     /// late when its window is over, and all results have the last time of their window. [`AsOf`]
     /// says when a right record is late there.
+    ///
+    /// Windows of a join take no `.allowed_lateness(..)`; use a larger watermark delay instead. The
+    /// join keeps each record until no partner can follow any more. That time is the event time of
+    /// a result without a partner. To find the partners of a record, Gear reads the records of its
+    /// key in the time in which partners can be, and in up to an eighth of this time before and
+    /// after it.
     ///
     /// ```
     /// # use gear_core::api::{SinkConnector, Sink, SourceConnector, Source};
@@ -462,6 +474,10 @@ where
     /// The join keeps only the time of the deletion, so that an older row which comes afterwards is
     /// late. It forgets that time after 24 hours of event time, or after [`AsOf::within`]. The
     /// job warns about a row that may have brought a deleted key back after these 24 hours.
+    ///
+    /// The join does not know that key any more, so it counts each row of an unknown key that is
+    /// older than a forgotten deletion. After a restart, it counts each one that was 24 hours
+    /// behind the watermark by then.
     #[must_use]
     pub fn with_deletions<F>(mut self, deletes: F) -> Self
     where

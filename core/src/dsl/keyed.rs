@@ -36,6 +36,68 @@ use crate::time::Duration;
 type Exchange<T, C> = Box<dyn FnOnce(Stream<T, C>) -> (Shared, Upstream, Draft)>;
 
 /// A stream whose records belong to keys. The next call is an operator with state for each key.
+///
+/// # Checkpoints
+/// With each *epoch*, which is a checkpoint, the task writes the entries that have changed to the
+/// checkpoint store, and continues to process records meanwhile. So checkpoints are incremental.
+/// New output waits while a full checkpoint with all entries is stored. So a task writes one when
+/// much of its state has changed or is gone, but at most in every twelfth epoch. It also writes one
+/// after scaling, after its state was converted, and at its end.
+///
+/// An epoch writes the whole of each entry that has changed. So a `Vec` in `fold` with a million
+/// elements is written each second if it gets one more each second. These lists are checkpointed
+/// incrementally, so an epoch writes only their new elements: a `ListState`, the keys of a
+/// `MapState`, and the records that `gather`, a join or `in_order` keeps.
+///
+/// # Costs
+/// - `count` keeps a number for each key. `reduce` keeps a record, and copies it for each access.
+///   `fold` changes its value in place. `.updates()` also copies the value for each record.
+/// - `scan`, `.updates_every(..)` and `.time_to_live(..)` keep the encoded value. They decode and
+///   encode it for each record.
+/// - `distinct`, `distinct_count`, `in_order`, `gather` and a join as of a time take constant time
+///   for a record. That of another join grows with the number of records that are near in time.
+///
+/// A value of `fold` or `reduce` can own further memory, such as the text of a `String` or the
+/// elements of a `Vec`. Gear measures this memory when the key is new, and with each epoch. Leave
+/// room for its growth in between.
+///
+/// # State larger than memory
+/// A new key rarely needs a read. Windows of time, joins within a time or a window, and `in_order`
+/// load only what a key has near the time of the record. So one key can have a longer history than
+/// fits, and its records can come in any order.
+///
+/// The keys of `distinct` with a time to live expire without a read, as with Flink's compaction
+/// filter. They leave the files with the next merge of all layers, which begins about once for each
+/// time to live if the state does not grow.
+///
+/// The keyed state of all tasks of a thread or an executor takes about 60 % of its `--memory`, less
+/// what their queues hold. The rest is for buffers and the allocator. The program itself takes
+/// about 14 MiB more, which matters for a small budget.
+///
+/// Tumbling, sliding and calendar windows stay in memory as long as they fit, because they are
+/// several times as fast there. When they no longer do, their task takes no records until it has
+/// written them to files, which can take seconds.
+///
+/// Each entry has 11 bytes beside its key and value, and 24 more if it waits for a time. With a
+/// time to live or in a `Process`, each state and each timer is an entry with its own copy of the
+/// key, so keep keys short. Old values stay until files are merged. Replaced files stay until no
+/// kept epoch names them.
+///
+/// - **Timers keep their order for each key, but not between keys** that are not in memory. All
+///   that are due by event time still run before the watermark goes on. Those of the wall clock
+///   take turns with the records of other keys, so they are late if more come due than the disk can
+///   load.
+/// - **A task writes and evicts a whole key group at a time.** With far fewer than the usual 1,024,
+///   or with few keys, it pauses for longer.
+/// - **Except in `distinct`, a key is read once more when it expires**, twice if that is by event
+///   time, and when its window ends. `count` and `gather` read the old value like any other
+///   aggregate.
+/// - **Some starts read and write all state first:** after its type has changed, and after a
+///   failure of a job that runs at most once with count windows, outer joins or a time to live. A
+///   start from a savepoint copies it.
+/// - **Reads get longer and more frequent** once a task's files have about 30 times its memory,
+///   because it keeps less of their indexes and Bloom filters. Each file still costs some memory.
+///   If that uses up the budget, the job stops and asks for more.
 pub struct KeyedStream<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> {
     pub(crate) stream: Stream<T, C>,
     pub(crate) key: KF,

@@ -37,6 +37,12 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
     /// The part of each key is kept under the name `NAME.rows`: until it is `None`, or as long as
     /// [`Self::time_to_live`] says.
     ///
+    /// The job warns if results can overtake each other, as after `.rebalance()`. A session changes
+    /// its bounds, so its window is not a key of its results. Add up only those that are
+    /// `Firing::Last`. Otherwise the job warns. If event time decides, the time of that deletion
+    /// stays for 24 hours, as in [a join](crate::dsl::JoinedStream::with_deletions), or forever in
+    /// a stream without watermarks.
+    ///
     /// ```
     /// # use gear_core::api::{SinkConnector, Sink, SourceConnector, Source};
     /// # use gear_core::dsl::App;

@@ -338,6 +338,15 @@ pub(crate) trait KeyedStates {
 /// and outputs.
 ///
 /// The methods whose cost depends on the size of the state say so.
+///
+/// # Costs
+/// - A `ValueState` is an entry with the encoded value. `get` decodes it, and `set` encodes it.
+/// - A `ListState` is one entry with all elements. `append` takes constant time. `list` decodes all
+///   elements, and `set_list` encodes them.
+/// - A `MapState` has an entry for each key of the map, and one with the list of its keys.
+///   `map_get`, `map_set` and `map_remove` do not depend on the size of the map; `map_keys` and
+///   `clear_map` decode all keys.
+/// - A timer is an entry. Its time is logarithmic in the number of the task's timers.
 pub struct ProcessContext<'a, O: Record, S: Record> {
     /// The event time of the record or timer.
     pub at: EventTime,
