@@ -138,4 +138,10 @@ pub mod pages {
     pub struct Backfill;
     #[doc = include_str!("../../docs/guide/state.md")]
     pub struct State;
+    #[doc = include_str!("../../docs/guide/records.md")]
+    pub struct Records;
+    #[doc = include_str!("../../docs/guide/splitting.md")]
+    pub struct Splitting;
+    #[doc = include_str!("../../docs/guide/simulation.md")]
+    pub struct Simulation;
 }

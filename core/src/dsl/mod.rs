@@ -30,6 +30,51 @@
 //! instead. These records belong to the job, so there is nothing to replay. You can still replay a
 //! record that was quarantined before its operator got dead letters. If the operator refuses it
 //! again, it goes to that stream.
+//!
+//! What a sink refuses is always quarantined.
+//!
+//! # What the quarantine keeps
+//! For a file, `position` is its path and the byte offset. A record without event time has the
+//! lowest possible `event_time_us`.
+//!
+//! - `fields`: a record that is not text, as JSON: `{"user":"anna","amount":5}`. It is missing if
+//!   the record was cut, if you wrote the encoding of its type by hand, or if an earlier release
+//!   has quarantined a type of your own.
+//! - `bytes`: the record as text: its content, or its fields. Without either, its encoding.
+//! - `hex`: all bytes that were kept: the encoded record, or what the source could not read.
+//!
+//! Each task warns when it quarantines the first record of a kind. It repeats that with the count
+//! while more come: after 10 seconds, and then at intervals that double up to an hour. When a line
+//! of your code panics for the first time, a further warning names this line.
+//!
+//! The limit of 100,000 records for a task counts from its start, and includes replayed and deleted
+//! ones. `gear-node quarantine ID --drop` also deletes records that cannot be replayed. With
+//! `--group`, it leaves those of a task that has ended, or that the job no longer has, if the task
+//! quarantined records with other errors in the same epoch.
+//!
+//! # What a panic repeats
+//! A record that makes an operator panic is retried once, with a guard around each operator, to
+//! find the one that panics. Other records run without these guards, at no cost. Only the input of
+//! the operator that panics is quarantined: if `flat_map` made three words of a line and the next
+//! operator panics at one, the other two continue downstream.
+//!
+//! - For an operator without state, Gear undoes what the record has emitted. It calls this operator
+//!   twice, and those before it in the same processor, back to the last one with state.
+//! - For a key, `fold`, `reduce` or a `Process`, it undoes the change of state, timers and what was
+//!   emitted. It calls only this operator twice, and the function of `fold` also for earlier
+//!   records of the same batch.
+//! - For `Operator::on_record`, it undoes what was emitted, but **not** the changes of `self`. It
+//!   calls only this operator twice.
+//! - For the function of a sink, it undoes the bytes that were written, and calls only this
+//!   function twice.
+//! - For `Process::on_event_timer` and `on_wall_timer`, it undoes state, timers and what was
+//!   emitted. The timer is dropped.
+//!
+//! So a function with side effects of its own can see a record twice. The function of `key_by` is
+//! called several times for each record in any case.
+//!
+//! A panic in one of the other methods of `Operator` ends the task, since no record caused it. A
+//! program that is built with `panic = "abort"` is refused at its start.
 
 mod app;
 mod ask;

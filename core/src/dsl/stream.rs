@@ -567,6 +567,8 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
 
     /// Sends each record to the task of its key. The following operator has state for each key. `f`
     /// returns the key as an owned value, for example an integer.
+    ///
+    /// The function runs twice for a record: before and after the exchange.
     pub fn key_by<K, F>(self, f: F) -> KeyedStream<K, T, C, OwnedKey<F>>
     where
         K: Key + Owned,
@@ -589,6 +591,9 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
     /// Like [`Self::key_by`], for a key that is a text in the record:
     /// `key_by_str(|click| &click.page)`. The key is copied only when it is new, and results have
     /// it as a `&str`.
+    ///
+    /// A job can change from a `String` key to this and keep its state. `join_foreign`, and
+    /// `distinct_count` directly after the key, need a key that owns its data.
     pub fn key_by_str<F>(self, f: F) -> KeyedStream<Ref<str>, T, C, BorrowedKey<F>>
     where
         F: for<'r> Fn(&'r T::View<'_>) -> &'r str + Clone + Send + Sync + 'static,

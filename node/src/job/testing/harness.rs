@@ -34,6 +34,9 @@ const EXECUTOR: ExecutorId = ExecutorId(0);
 /// A job that is run by hand; see the [module](super).
 ///
 /// A method that runs the job panics if the job fails, unless its name begins with `try_`.
+///
+/// If a source always has another record at once, such as a `generate::source()` that is unbounded,
+/// `run` panics after 10 million rounds.
 pub struct Harness {
     describe: Box<dyn Fn(u32) -> Result<Job>>,
     options: RuntimeOptions,
