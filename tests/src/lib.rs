@@ -144,4 +144,12 @@ pub mod pages {
     pub struct Splitting;
     #[doc = include_str!("../../docs/guide/simulation.md")]
     pub struct Simulation;
+    #[doc = include_str!("../../docs/connectors/writing-files.md")]
+    pub struct WritingFiles;
+    #[doc = include_str!("../../docs/connectors/files.md")]
+    pub struct Files;
+    #[doc = include_str!("../../docs/connectors/following-logs.md")]
+    pub struct FollowingLogs;
+    #[doc = include_str!("../../docs/connectors/json.md")]
+    pub struct Json;
 }

@@ -85,6 +85,58 @@ pub const ROLL_AFTER_DEFAULT: std::time::Duration = std::time::Duration::from_se
 /// Each pattern is a file, a folder (with everything below it), a glob, or a pipe, such as `-` for
 /// standard input. Names that begin with `.` or `_` are skipped unless the pattern names them.
 /// Files that are compressed with gzip, zstd or bzip2 are read too, and so is UTF-16.
+///
+/// # Which files are read
+/// A folder is read recursively, and so is `logs/**`. These are skipped, unless the pattern names
+/// them:
+///
+/// - Names that begin with `.` or `_`, or end with `._COPYING_`: markers, checksums and unfinished
+///   files of other programs.
+/// - `$RECYCLE.BIN` and `System Volume Information`: removed files, and data of Windows.
+/// - `lost+found`, if this user may not read it: only an administrator may.
+/// - State folders of jobs: a job may run in the folder of its input.
+/// - What the job itself writes, also to the folder that it follows. `in/part-*` names such files.
+/// - A second name of a file, such as a link, or `./x` beside `x`. So each line counts once.
+///
+/// `logs/_SUCCESS`, `logs/_S*` and `logs/.staged` name hidden files explicitly, so they are read.
+/// Links to folders are not followed if you name the folder above them. A pattern such as `logs/**`
+/// follows them, but not in cycles.
+///
+/// A copy such as `app.log.1.gz` beside `app.log.1` is read too, and a warning names both.
+///
+/// An empty file or folder is not an error. A path that does not exist is an error, and so is a
+/// pattern that matches nothing; with `.follow()` the source waits for a file instead.
+///
+/// File names have to be UTF-8. The source refuses a folder that contains any other name. A pattern
+/// skips such a file, and a warning names it.
+///
+/// A pattern can match 1,000,000 files. On a cluster, an executor can have about 600,000, because
+/// their names and positions (about 100 bytes a file) travel in one message of at most 64 MiB. For
+/// more files, give the app more `--executors`.
+///
+/// # Content
+/// The first bytes of a file decide how it is read. Its name only counts for `.snappy`, `.lz4` and
+/// `.deflate` of Hadoop, which have no magic number.
+///
+/// - UTF-8: The file is split into partitions. A byte-order mark is dropped.
+/// - UTF-16 with a byte-order mark, or beginning with Latin letters: converted to UTF-8, by one
+///   task.
+/// - gzip, zstd, bzip2: decompressed, by one task; zeros behind the end are ignored. zstd may have
+///   a window of 128 MiB (`--long=27`).
+/// - Latin-1, Windows-1252, other UTF-16: converted if the source names it, as
+///   `.encoding(files::Encoding::Windows1252)` does; by one task.
+/// - Other encodings: Lines are quarantined. Convert the files with `iconv`.
+/// - xz, lz4, snappy, tar, ZIP, office documents, PDF, Parquet, Avro and other data formats: The
+///   job ends, and the error names the file and its kind. A source with `.follow()` skips such
+///   files in a folder, and also images, programs and systemd's journals.
+///
+/// A quarantined line's reason names its file and line number. `files::bytes_source` accepts any
+/// bytes.
+///
+/// A line ends before `\n`. A `\r` before it is kept. A file with `\r` alone is one line, and the
+/// source says so. Zero bytes before a line of text are dropped: a program that keeps writing to a
+/// truncated file leaves them there. So are the leftovers of concatenated files: a byte-order mark
+/// from `cat`, and a last line 0x1A from `copy` of Windows.
 pub fn source<P: Into<String>>(patterns: impl IntoIterator<Item = P>) -> FilesSource<str> {
     FilesSource::new(patterns.into_iter().map(Into::into).collect())
 }

@@ -5,6 +5,15 @@
 //! of its own. A type that derives `Record` and serde's (or prost's) traits can be decoded and
 //! encoded:
 //!
+//!
+//! # Limits
+//! - A record that is decoded has at most 4 MiB.
+//! - JSON nests up to 128 levels deep, Protocol Buffers 100, and Avro 64.
+//! - A row of CSV has at most 4,096 fields, and a record of Avro 1,000,000 values.
+//! - A reason is cut to 160 bytes, because the message of a library can quote the whole record.
+//!
+//! A record beyond a limit is refused like any other that does not decode. Sinks do not check these
+//! limits, which other readers may not have.
 #![cfg_attr(feature = "json", doc = "```")]
 #![cfg_attr(not(feature = "json"), doc = "```ignore")]
 //! use gear_connectors::files;

@@ -82,6 +82,107 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     /// `app-1.log`, `app.log-20240102.gz`) belong to their log: they are read too if the patterns
     /// stand for them, and never again after a rotation. What is appended to a file after the next
     /// one has a line is not read.
+    ///
+    /// A line waits for its line break: if a file has ended without one for a minute, a warning
+    /// names it, up to ten files. Some programs make a file longer before they write the text, as
+    /// Windows does when it copies to a share. Until the text comes, the file ends with zero bytes,
+    /// and the source waits before them.
+    ///
+    /// # Rotation
+    /// When a job first starts, it records each log's first file. So a rotation may also come
+    /// before the job has read anything.
+    ///
+    /// - If a longer copy replaces the log, as with `rsync`, the source resumes after the last line
+    ///   that it has read. If the beginning or the last megabyte before that differs, it reads the
+    ///   new file from its beginning. It does the same if the log gets another inode, as on some
+    ///   file systems, and has the same length and time as before.
+    /// - A copy is recognised by its first 1,024 bytes and the 64 that were read last, which fails
+    ///   if all lines look alike and have no timestamp, or if a header has just changed.
+    /// - If a log begins with all lines of the file before it, the source waits 5 s to see whether
+    ///   it is truncated, and then reads it from its beginning.
+    /// - If a name is a link to a log in another folder, rotated files are looked for in the folder
+    ///   of the name, so the last lines before a rotation can be missing if a task follows more
+    ///   than 64 files, or a process more than 512.
+    /// - If the source has `.json()`, `.csv(..)` or an encoding other than UTF-8, rotate by
+    ///   renaming. The source notices that such a log was truncated only if it is shorter than what
+    ///   was read. It reads a longer copy that replaces the log from its beginning.
+    /// - If old files have their numbers before the extension, as in `app.1.log` or `app-1.log`
+    ///   (Logback, Log4j 2, log4net, spdlog), rotate by renaming. A copy with such a name is read
+    ///   again, so a log that is copied and truncated needs names such as `app.log.1`. If rotations
+    ///   compress the old files at once, use a pattern that matches them, such as `logs/*.log`.
+    ///   With `logs/app.log`, lines that were written while the job was down or lagging are missing
+    ///   then, unless the names have dates.
+    /// - If the file that is written has a number too, as in `app.0.log` (`java.util.logging` with
+    ///   `%g`), name only that file: `logs/app.0.log` or `logs/*.0.log`. Several programs often
+    ///   write to `app.0.log`, `app.1.log` and so on, and their names look like those of rotated
+    ///   files. So with `logs/*.log`, an old file is read again under its next name. A warning says
+    ///   so.
+    /// - If the file that is written has the highest number, as in `app.log.2` beside `app.log`
+    ///   (`winston-daily-rotate-file` with `maxSize`), let the program put the number before the
+    ///   extension: this one has the option `extension`. The source treats `app.log.2` as an old
+    ///   file if it is there when the job first starts, so lines that are written to it later can
+    ///   be missing.
+    /// - If logs are on a file system that does not record when a file was created, such as NFS
+    ///   before Linux 6.17, a new file can be mistaken for a removed one whose inode it reuses, or
+    ///   for an old file of a log that is rotated in the same second.
+    /// - If files are restored from a backup, they have other identities. Then a rotated file
+    ///   without its log is read again.
+    ///
+    /// # Which files are rotated ones
+    /// These names can be old files of `app.log`, even if compressed. If a log has old files of
+    /// several kinds, only the first kind counts. Those that are there when the job first starts
+    /// are read as follows:
+    ///
+    /// - `app.log.1`, and names with a date at their end, such as `app.log-20240102`: before
+    ///   `app.log`, the oldest first, if the patterns match them.
+    /// - Names with a date before the extension, such as `app-2024-01-02.log` or
+    ///   `app.2024-01-02.1.log`: like any other file. Compressed ones are skipped with a warning.
+    /// - Names with up to three digits before the extension: `app.1.log`, `app-1.log`, `app_1.log`,
+    ///   `app1.log`: the same.
+    ///
+    /// What later rotations add is read once, in its order, by the task that reads the log. The
+    /// highest number can be the oldest or the newest file. The source decides by what it has
+    /// already read, or else by the files' times.
+    ///
+    /// - Other programs can also write to files such as `app.1.log`. So the source follows such a
+    ///   file as a separate log, unless the task that reads `app.log` reads it as an old file. If
+    ///   it cannot tell, it reads the file too, and a warning names it: some lines may come twice.
+    ///   If a rotation renames and compresses a file that the source follows separately before its
+    ///   first line has been read, the file is not read.
+    /// - Names such as `app.1.log` need some care, and names such as `app.log.1` do not. The first
+    ///   rotation that the source sees shows it what the old files of a log are called, so keep
+    ///   that old file for two seconds. If it was removed earlier, for example while the job did
+    ///   not run, lines can be missing or come twice. This happens if the log is rotated again
+    ///   within two seconds after the start of the job, or after the first line of the new file.
+    /// - A rotated file that is found while `app.log` is missing is read separately.
+    /// - Some programs and editors keep one old file, such as `app.log.old`, `app-prev.log`,
+    ///   `app.log.bak` or `app.log~`. The source reads the one that is there when the job first
+    ///   starts. Each later one was `app.log` before, so it is not read again.
+    /// - A file that appears later with the name of an older rotation, such as `app.log.7` beside
+    ///   `app.log.1`, is a new file.
+    /// - The first file such as `app.log.1` that appears while a program writes to `app.log` counts
+    ///   as a copy of that log, and is not read again. Do not give such a name to other data.
+    /// - Other compressed files, and files that are not text, are skipped with a warning.
+    /// - If this user may not read a file in a folder, a warning names it, and the source reads it
+    ///   as soon as that changes.
+    ///
+    /// # Many files
+    /// The task that finds a new file reads it. The job's next start redistributes all files among
+    /// the tasks.
+    ///
+    /// If memory is short, the idle time of a local file counts from its last write. So a backfill
+    /// of daily files does not wait for each of them. For the last ones, which fit into memory, it
+    /// waits the idle time.
+    ///
+    /// - Folders and patterns are listed each second, and less often if they have more than 10,000
+    ///   files. Beyond 1,000,000 files, the source finds no new one, and says so.
+    /// - A file without new lines is polled once a second, and less often if a task has more than
+    ///   5,000 files, or if a server responds slowly.
+    /// - Of the files that have been quiet for ten minutes, the task that looks for new files keeps
+    ///   100,000. Of the others it remembers how far it has read them, and resumes if they grow.
+    /// - A file that has been missing for ten minutes is forgotten, and read from its beginning if
+    ///   it returns. If all files are missing at once, as before a disk is mounted, the source
+    ///   waits for them and forgets nothing.
     #[must_use]
     pub const fn follow(mut self) -> Self {
         self.follow = true;
@@ -176,6 +277,20 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     /// Reads JSON values instead of lines: a value may have several lines, and the elements of an
     /// array around all of them are records of their own. One task reads each file. Files that have
     /// one value on each line are read faster without this option.
+    ///
+    /// A damaged value on a single line is emitted unchanged, so the decoder refuses it. One on
+    /// several lines ends the job with the file and the line. An array that is not closed causes a
+    /// warning.
+    ///
+    /// The beginning of an array tells a row from a list of records. Each of these files has two
+    /// records:
+    ///
+    /// - `[{"id": 1}, {"id": 2}]`, and `[[1, 2], [3, 4]]`: an array that begins with an object or
+    ///   an array is a list.
+    /// - `[1, 2]` in the first line, and `[3, 4]` in the next: an array that begins with a number
+    ///   or a text in the same line is a row.
+    /// - `[`, `1,`, `2` and `]`, each in its own line: if a line break follows `[`, the array is a
+    ///   list.
     #[must_use]
     pub const fn json(mut self) -> Self {
         self.text.framing = Framing::Json;
@@ -184,6 +299,9 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
 
     /// Reads rows of CSV instead of lines: quoted fields may have line breaks. One task reads each
     /// file. The fields are separated by `delimiter`, such as `b','`. Empty rows are skipped.
+    ///
+    /// A row may end with `\r` alone. A quote that is never closed ends the job with the file and
+    /// the line.
     #[must_use]
     pub const fn csv(mut self, delimiter: u8) -> Self {
         self.text.framing = Framing::Csv(Dialect::of(delimiter));

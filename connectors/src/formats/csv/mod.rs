@@ -193,6 +193,10 @@ impl Rows {
     /// A field in quotes is a text, so `""` is `Some("")` and not `None`. Gear, PostgreSQL and
     /// Spark write rows like this, while Python may write `""` for `None`. Without this option,
     /// only a file shows which it is: by a header and a row that have no needless quotes.
+    ///
+    /// `None` is an empty field, and so is a field that serde skips, except at the end of a row
+    /// without names. `Some("")` is written as `""`, and a text of `.null_values(..)` in quotes
+    /// too. With `.quote(None)`, such a record is quarantined.
     #[must_use]
     pub fn quoted_texts(self) -> Self {
         Self::new(Style { has_quoted_texts: true, ..self.style })
@@ -279,6 +283,16 @@ impl Rows {
     /// Quarantines a record whose structure these rows could not decode again: a variant with a
     /// value, a list that is not the last field, or fields that do not fit [`Self::columns`].
     /// Otherwise its values are written in their order. [`sink()`] is always strict.
+    ///
+    /// With or without this, a record is quarantined if it has
+    ///
+    /// - a text with the delimiter or a line break, and the rows have `.quote(None)`;
+    /// - a map, `#[serde(flatten)]`, a variant with several values, or bytes that are not UTF-8;
+    /// - only blank fields, or the names of the header, in a file. Readers skip such rows, so add a
+    ///   field, such as an id.
+    ///
+    /// If the columns have names, strict rows also refuse a field with several values, such as a
+    /// nested struct.
     #[must_use]
     pub fn strict(self) -> Self {
         Self::new(Style { is_strict: true, ..self.style })
@@ -286,6 +300,17 @@ impl Rows {
 
     /// Decodes a row. Spaces around a field belong to it if it is text; around a number they do not
     /// matter.
+    ///
+    /// - Without names, a struct takes the fields in their order, and ignores further ones. So a
+    ///   comma in a text without quotes shifts the values. With `.columns(..)` such a row is
+    ///   refused. So is a row that has only names of the struct's fields.
+    /// - pandas writes the names `0,1,2` above columns without names. Below such a header, rows
+    ///   with the same numbers are values, in any order.
+    /// - A source of lines cuts a quoted text with line breaks into pieces, unless it has
+    ///   `.csv(b',')`. So after a line with an open quote, `.decode` refuses lines until the quote
+    ///   is closed, for at most 1 MiB, or 64 KiB of valid rows in a row. This needs the lines as
+    ///   the source emits them, and misses a text that has begun in another partition or before a
+    ///   restart. `csv::source` has no such limits.
     ///
     /// # Errors
     /// The message has the number and the name of the field. The row may have an unclosed quote,

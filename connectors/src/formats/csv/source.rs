@@ -63,6 +63,29 @@ const TRIED_AFTER_MISSES: u32 = 16;
 ///     .filter("large", |sale| sale.price > 100.0)
 ///     .sink("out", files::sink::<Sale>("out", csv::rows().lines::<Sale>()));
 /// ```
+///
+/// # What it detects
+/// The source looks at the first 100 rows of each file, within its first 64 KiB. It finds:
+///
+/// - The header: It is the first row that names fields of the struct. What is above it is skipped
+///   as a title. But valid records are read, with a warning.
+/// - That there is no header: No row names the fields, some field is not text, and the first row
+///   decodes in their order. Names that are numbers, such as years, need `.header()`.
+/// - The delimiter: It is the one of `,`, `;`, tab and `|` with which the header names the fields,
+///   or the one that `sep=;` names.
+/// - The decimal mark: Some number is unambiguous: `2,5` or `1,234.5`. Without such a number,
+///   `1.234` has a decimal point unless the delimiter is `;`.
+/// - Spaces after delimiters: The header has one after each.
+/// - A delimiter after each row: Each row ends with it, and the header or the type has one column
+///   less than such a row.
+///
+/// A source has one dialect. A file without a header continues the table of another one, as the
+/// parts do that `split` makes. A file that does not show its decimal mark has that of the others,
+/// unless the delimiter is a comma. For both, the source looks at its first 16 files. It warns if
+/// none of these has a column for an optional field.
+///
+/// Blank rows such as `;;;` are skipped, and so is the header where `cat` has repeated it. An
+/// integer may be written as `1.0`, and a boolean as `t`, `f`, `1` or `0`.
 pub fn source<T: Decodable>(
     patterns: impl IntoIterator<Item = impl Into<String>>,
 ) -> RecordsSource<T, Csv> {
