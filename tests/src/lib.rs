@@ -152,4 +152,6 @@ pub mod pages {
     pub struct FollowingLogs;
     #[doc = include_str!("../../docs/connectors/json.md")]
     pub struct Json;
+    #[doc = include_str!("../../docs/connectors/hdfs.md")]
+    pub struct Hdfs;
 }

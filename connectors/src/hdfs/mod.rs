@@ -38,6 +38,13 @@ pub use crate::fs::hdfs::{
 /// Each pattern is a file, a folder (with everything below it, except names that begin with `.` or
 /// `_`, which Hadoop hides) or a glob in the syntax of Hadoop's shell. A file that is still being
 /// written is rejected, unless it is followed; a followed file may only grow.
+///
+/// Parts have 128 MiB; in time order 32 MiB, and more above 512 GiB of input. In time order, a task
+/// switches between files that overlap in time. It keeps 16 of them open. With more, it opens a
+/// file for each 256 KiB, which is slow: give the job a higher parallelism.
+///
+/// A followed file may only grow. HDFS does not tell if a longer file has replaced it, so the
+/// source does not notice that. The source sees a followed file up to its last complete block.
 pub fn source<P: Into<String>>(patterns: impl IntoIterator<Item = P>) -> FilesSource<str> {
     crate::files::source(patterns).split_bytes_default(SPLIT_BYTES_DEFAULT)
 }
@@ -51,6 +58,35 @@ pub fn bytes_source<P: Into<String>>(patterns: impl IntoIterator<Item = P>) -> F
 /// in which it was closed has committed.
 ///
 /// `format` appends the bytes of a record, including the line break.
+///
+/// With `.folder_by`, a task keeps its files open in 16 folders from one epoch to the next. If its
+/// records choose more, it closes the files of the other folders at each epoch, and each of these
+/// folders can get a file every second. With long lines or epochs it can get several in an epoch,
+/// whose names have three more numbers after the epoch. HDFS also needs some time for each file, so
+/// an epoch with hundreds of folders takes longer. For fewer files, let all records of a folder
+/// come to one task.
+///
+/// When a data node dies, the files that were being written through it cannot be continued, and the
+/// task of the sink fails. It restarts from its last epoch and first copies what the file had at
+/// that epoch, at most `roll_bytes`, to a new file. On a cluster this happens automatically. A job
+/// in one process ends with an error, and copies the file when you start it again.
+///
+/// If you give the sink another folder, the job continues there, also on another HDFS. The old HDFS
+/// has to stay reachable until an epoch has committed, unless you had stopped the job.
+///
+/// After a crash, each task removes what it had written to `.staged` after its last epoch, as soon
+/// as it has committed the next one. These files stay there if the task had no file in `.staged` at
+/// its last epoch, or if its process ends again before the next one.
+///
+/// # The folder
+/// - **Permissions.** If the folder does not exist, it gets the permissions of the folder above it.
+///   If another user has to move files away, create it before the job starts, with the permissions
+///   that this needs. Folders that records choose get the permissions that the umask leaves.
+/// - **Number of files.** HDFS allows 1,048,576 in a folder, if the name node has no other limit.
+///   At the default age, 16 tasks write as many in a week. The name node also keeps each file in
+///   memory. Move files away in time, or choose a longer `.roll_after`.
+/// - **Space quota.** Each open file needs room for a whole block with all its replicas, usually
+///   384 MiB, however short the file is. With `.folder_by`, a task can have 32 open files.
 pub fn sink<T: Record>(
     folder: impl Into<String>,
     format: impl for<'a> Fn(T::View<'a>, &mut Vec<u8>) + Send + Sync + 'static,

@@ -6,6 +6,17 @@
 //! connector against its real server.
 //!
 //! The functions run with a tokio runtime, so most client libraries work as they are.
+//!
+//! # Limits
+//! - Output is written twice: to the checkpoint store, and to the server.
+//! - Batches of one task arrive in order. After scaling, the records of a key keep their order only
+//!   without `.batch_after`.
+//! - An app that starts from the savepoint of a running one repeats the batch that was open then.
+//!   So does `--fall-back` with the output of the last epoch.
+//! - A job that was killed does not start without a sink that has undelivered output. Stop it in
+//!   order first.
+//! - A task stops taking records when more than four batches and 64 MiB wait, or the output of
+//!   2,000 epochs.
 
 mod check;
 pub(crate) mod failure;

@@ -118,6 +118,43 @@ impl Database {
 }
 
 /// The tables that a source reads; made by [`Database::changes`].
+///
+/// # Tables that are refused
+/// The job stops at its start in these cases:
+///
+/// - The primary key is missing or `DEFERRABLE`: no key is unique between two changes.
+/// - The table or a partition is unlogged or foreign: PostgreSQL sends none of its changes.
+/// - A table `INHERITS` from it, and the job does not read that one too: its rows are sent under
+///   its own name.
+/// - A field's column is generated, or is not in the publication's list: it is not sent, so even an
+///   `Option` would always be empty.
+///
+/// If the job has read the table before, it only warns. It also warns about an optional field
+/// without any column, and about a publication that leaves out a kind of change.
+///
+/// # Changes of the schema
+/// PostgreSQL sends no DDL. So the source saves what the catalog says about its tables, and
+/// compares that at each start and every two seconds. It also notices what happened while the job
+/// was stopped.
+///
+/// - A column is added, or the job's type gets a field: the job goes on. Values in older rows cause
+///   no changes, so the source warns unless they are all null.
+/// - A column that the job reads gets a wider integer, a longer `varchar` or `numeric`, or `text`:
+///   the job goes on. If that rewrites the table, it warns: `USING` could have computed other
+///   values.
+/// - Such a column is dropped, renamed, replaced by another one, made narrower, or converted with
+///   `USING`; a label of its enum is renamed; the primary key gets other columns: the job stops,
+///   unless it has `.ignore_schema_changes()`. Then it warns. A later start needs no such call.
+/// - A table was taken out of the publication and added again, or gets another row filter or list
+///   of columns: the same, because changes may be missing.
+/// - One partition of a table is truncated, attached, detached or dropped: PostgreSQL sends no
+///   changes for that. The job warns; delete or insert the rows instead.
+/// - A new partition lacks `REPLICA IDENTITY FULL`, which it does not inherit: the source warns,
+///   and prints the statement. The first update or delete there stops the job.
+///
+/// A disk image that is restored without a recovery keeps its timeline. The job notices it only
+/// while the server's log is shorter than it was, so start the job before the application, or give
+/// it new state.
 pub struct Changes<Out> {
     database: Database,
     publication: String,

@@ -144,6 +144,12 @@ pub fn sink_with<T: Record>(
 }
 
 /// What to do if the job cannot know whether some output is already in the topic.
+///
+/// The brokers delete the offset of a group that has been idle for 7 days
+/// (`offsets.retention.minutes`). A running sink writes its offset at least every six hours. If a
+/// job was stopped for longer than 7 days while output was waiting, the sink cannot know whether
+/// this output is in the topic. The same is true if another job has written the offset in the
+/// meantime, or if the topic was deleted: the brokers then delete its offsets, too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Unsure {
     /// The job stops with an error.
@@ -160,6 +166,24 @@ pub enum Unsure {
 /// The sink quarantines a record that the topic's settings exclude when it is written. So this
 /// happens only if the settings have changed since then, if the cluster does not show them, or if
 /// the output has waited until it was older than the topic allows.
+///
+/// It also happens if the clocks of the job and of the brokers differ by more than 10 seconds. With
+/// `.clamp_timestamps()` they may differ by 5 minutes, but at most by half of what the topic's
+/// setting allows.
+///
+/// The sink reads these settings when it starts, and then every minute. They refuse:
+///
+/// - `max.message.bytes`: larger records.
+/// - Its number of partitions: records for a partition that does not exist.
+/// - `cleanup.policy` with `compact`: records without a key.
+/// - `message.timestamp.after.max.ms`: records whose timestamp is further in the future. That is
+///   since Kafka 4.0 by default more than an hour. The result of a window has the time at which the
+///   window ends, so the first results of a daily window can be refused.
+/// - `message.timestamp.before.max.ms`: records whose timestamp is further in the past.
+///
+/// To read them, the sink needs the operation `DescribeConfigs`. Without it, the sink says so in a
+/// warning, quarantines only records above 1,000,000 bytes, and the job stops at a record that the
+/// topic refuses. If the topic accepts larger records, set `message.max.bytes` of the sink.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WhenRefused {
     /// The job stops with an error that names the settings that can be the reason. Nothing is lost:
@@ -188,6 +212,33 @@ struct Choices {
 /// task has the transactional id `gear.<app>.<sink>.<task>.<start>`, where `start` says when the
 /// job first started; the job's state has the id. With each transaction the task commits an offset
 /// of the consumer group with the same name.
+///
+/// A restarted job continues under its id, and two jobs of one program do not disturb each other.
+///
+/// - **Savepoints.** An app that starts from a savepoint gets ids of its own. If the app that made
+///   the savepoint has not written the savepoint's last output yet, the new app waits for it for 10
+///   s and then writes that output itself.
+/// - **Switching to at-least-once.** A sink that gets `.at_least_once()` in a new version of the
+///   job first writes, in transactions, the output that the previous version left pending. For that
+///   it still needs the permissions for transactions.
+/// - **Another cluster.** A job that has written to one cluster refuses to start with brokers of
+///   another one. The addresses may change, with `JobMain::connection_option`.
+/// - **Slow brokers.** Brokers abort a transaction after `transaction.timeout.ms` (60 s). If they
+///   have not accepted an epoch's output after half of that time, the sink commits what they have
+///   and continues in another transaction. The same happens after a transaction was lost. Each
+///   record still appears once and in order.
+/// - **Unresponsive brokers.** Output waits. The job continues to read until the output of a task
+///   no longer fits into `memory_bytes`. A job that produces more than the brokers accept is
+///   back-pressured to their rate.
+///
+/// If its topic is unknown, the job fails after 5 s at its start, and later after 30 s.
+///
+/// # Permissions
+/// Brokers grant ids and groups by a prefix. The prefix can be as long as `gear.APP.SINK.`, with
+/// the names of the job and of its sink. A rule for one whole id, such as `gear.app.sink.0`, does
+/// not match: the ids end with the time of the first start. Only state that an earlier version of
+/// Gear has written keeps such a short id. Brokers older than Kafka 2.8 also require
+/// `IdempotentWrite` for the cluster from `.at_least_once()`.
 pub struct KafkaSink<T: Record, F: Faults = NoFaults> {
     settings: ClientSettings,
     topic: String,
@@ -270,6 +321,8 @@ impl<T: Record, F: Faults> KafkaSink<T, F> {
     /// While the output of a committed epoch is being sent, a task accepts records as long as all
     /// waiting output fits into this limit. Above the limit it accepts half as much as it has sent,
     /// so the job slows down to the speed of the brokers.
+    ///
+    /// The default is 64 MiB.
     #[must_use]
     pub const fn memory_bytes(mut self, bytes: usize) -> Self {
         self.choices.memory = bytes;
@@ -278,6 +331,8 @@ impl<T: Record, F: Faults> KafkaSink<T, F> {
 
     /// Size of a segment in bytes: the output that is one object in the checkpoint store, and that
     /// is sent as a unit. With little `--memory` it is smaller.
+    ///
+    /// The default is 4 MiB less 64 KiB.
     #[must_use]
     pub const fn segment_bytes(mut self, bytes: usize) -> Self {
         self.choices.segment = bytes;

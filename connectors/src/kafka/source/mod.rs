@@ -70,6 +70,8 @@ const OWN: [(&str, &str); 8] = [
 ];
 
 /// Where a source begins to read a partition for which no epoch has a position.
+///
+/// With a time, all later records of a partition are read, whatever their timestamps are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Start {
     /// At the first record.
@@ -107,6 +109,17 @@ impl From<SystemTime> for Start {
 
 /// What the source does if the record at its position no longer exists, because retention has
 /// removed it or the topic was deleted and created again.
+///
+/// This happens in four cases:
+///
+/// - retention removed records that the job had not read;
+/// - the topic was deleted and created again;
+/// - a broker lost records that it had acknowledged;
+/// - the brokers belong to another cluster.
+///
+/// The source notices each of them, also if the new topic has more records than the old one. It
+/// compares the last record that it had read, and the ids of the cluster and of the topic. Topics
+/// have ids since Kafka 2.8. `--fresh` starts the job over, without its state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WhenGone {
     /// The job fails with an error that lists the choices.
@@ -155,6 +168,33 @@ pub(super) struct Plan {
 }
 
 /// A source of Kafka records; made by [`source`].
+///
+/// Batches may be compressed with gzip, snappy, lz4 or zstd. The source checks the checksum of each
+/// batch. At a damaged batch the job stops and names the partition and the offset; it never skips
+/// one. If another broker has an undamaged copy, make that broker the partition's leader and start
+/// the job again.
+///
+/// If the job runs short of memory, it pauses the partitions that are far ahead in event time. A
+/// task holds up to 32 MiB of their records, in addition to its memory budget, and stops fetching a
+/// partition that has its share of that. While it does not fetch a partition, the lag of this
+/// partition does not grow in the metrics.
+///
+/// # Waiting
+/// If a topic is unknown, the job fails after 5 s at its start, and later after 10 s. It also fails
+/// after 10 s if a topic has fewer partitions or records than the job has read. If only some of the
+/// brokers are down, a source reads the partitions that the others lead. If a permission is
+/// revoked, it pauses all of its topics.
+///
+/// A source that reads only committed records also waits at a transaction that another producer has
+/// not ended, and reads the other partitions meanwhile. The records after it are still to come, so
+/// the watermark waits for them. Brokers abort a transaction after its timeout. If one hangs for 15
+/// minutes, the job warns and names the partition: `kafka-transactions.sh` of Kafka finds and
+/// aborts such a transaction. An open transaction can also hide records that the job has read
+/// before, when it read uncommitted ones. After 10 s the source says so, and waits for the end of
+/// the transaction.
+///
+/// The metric of the lag counts the records after an open transaction, too. A task that reads more
+/// than 900 partitions shows the sum for each topic instead.
 pub struct KafkaSource<S: Shape = Whole, F: Faults = NoFaults> {
     plan: Plan,
     kind: PhantomData<fn() -> (S, F)>,

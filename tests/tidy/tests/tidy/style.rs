@@ -12,6 +12,9 @@ const COLUMNS_MAX: usize = 100;
 const README_LINES_MAX: usize = 120;
 /// Words of a page without its blocks of code. A longer page has more than one topic.
 const PAGE_WORDS_MAX: usize = 1_800;
+/// The same for the pages that teach by example. Rare cases belong into the API documentation.
+const LESSON_WORDS_MAX: usize = 800;
+const LESSONS: &[&str] = &["docs/connectors", "docs/guide"];
 /// Pages, and folders of pages, in which readers look for one row, and do not read the others.
 const LOOK_UP_PAGES: &[&str] = &["docs/operate/troubleshooting.md", "docs/reference"];
 
@@ -356,9 +359,11 @@ fn documents_are_about_one_topic() {
             .filter(|word| word.contains(char::is_alphanumeric))
             .count();
         let is_read = !LOOK_UP_PAGES.iter().any(|it| file.starts_with(it));
-        if file.starts_with("docs") && is_read && words > PAGE_WORDS_MAX {
+        let is_lesson = LESSONS.iter().any(|it| file.starts_with(it));
+        let most = if is_lesson { LESSON_WORDS_MAX } else { PAGE_WORDS_MAX };
+        if file.starts_with("docs") && is_read && words > most {
             let place = file.display();
-            breaches.push(format!("{place}: {words} words of {PAGE_WORDS_MAX}: split the page"));
+            breaches.push(format!("{place}: {words} words of {most}: split the page"));
         }
     }
     assert_none(&breaches);
