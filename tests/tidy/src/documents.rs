@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
+use std::path::Path;
 
 use crate::root;
 
@@ -176,6 +177,12 @@ pub fn listed(readme: &str) -> Vec<String> {
     paths
 }
 
+/// True for a page of the manual, and for one in the folder `docs` of a package.
+#[must_use]
+pub fn is_page(file: &Path) -> bool {
+    file.iter().any(|part| part == "docs") && file.extension().is_some_and(|it| it == "md")
+}
+
 /// `README.md`, the pages in `docs/` that it lists, and those that each folder's `README.md` lists.
 ///
 /// # Errors
@@ -194,7 +201,7 @@ pub fn pages() -> Result<Vec<Page>, String> {
     // Those without a link still have to be right.
     for file in crate::repository_files() {
         let path = file.to_string_lossy().into_owned();
-        if path.starts_with("docs/") && path.ends_with(".md") && !paths.contains(&path) {
+        if is_page(&file) && !paths.contains(&path) {
             paths.push(path);
         }
     }

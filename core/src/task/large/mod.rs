@@ -1,7 +1,7 @@
 //! A task whose keyed state is large: it keeps the state in [layers](crate::flow::state::layers) in
 //! the checkpoint store, and only the keys that are in use in memory.
 //!
-//! `docs/internals/large-state.md` has the rules that keep the results exact.
+//! `core/docs/large-state.md` has the rules that keep the results exact.
 
 mod import;
 mod limits;

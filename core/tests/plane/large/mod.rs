@@ -475,7 +475,7 @@ fn the_bytes_of_layers_change_only_with_their_version() {
     assert_eq!(
         (LAYERS_VERSION, digests),
         (5, [2_813_109_012, 1_377_950_791, 2_770_048_586, 2_420_036_497, 3_447_742_622]),
-        "see docs/internals/formats.md"
+        "see core/docs/formats.md"
     );
 }
 

@@ -143,9 +143,7 @@ const NEVER_IN_CORE: &[&str] = &[
 
 fn house(package: &str) -> &'static House {
     HOUSES.iter().find(|house| house.package == package).unwrap_or_else(|| {
-        panic!(
-            "`{package}` is new: say in HOUSES what it may know, and in docs/internals/code.md why"
-        )
+        panic!("`{package}` is new: say in HOUSES what it may know, and in core/docs/code.md why")
     })
 }
 
@@ -216,7 +214,7 @@ fn operators_know_no_places_in_memory() {
         for name in code.flat_map(|line| line.split(|it: char| !it.is_alphanumeric())) {
             assert!(
                 !PLACES.contains(&name),
-                "{} names `{name}`: use the keyed store, as docs/internals/state.md describes",
+                "{} names `{name}`: use the keyed store, as core/docs/state.md describes",
                 file.display()
             );
         }

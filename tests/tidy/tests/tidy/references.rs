@@ -266,7 +266,14 @@ fn plain(path: &Path) -> PathBuf {
 fn every_page_is_in_the_readme_of_its_folder() {
     let pages = documents::pages().unwrap_or_else(|error| panic!("{error}"));
     let mut breaches = Vec::new();
+    let architecture = page("docs/architecture.md");
     for page in &pages[1..] {
+        if !page.path.starts_with("docs/") {
+            if !architecture.text.contains(&format!("(../{})", page.path)) {
+                breaches.push(format!("{} has no link to {}", architecture.path, page.path));
+            }
+            continue;
+        }
         let (folder, name) = page.path.rsplit_once('/').expect("a page is in a folder");
         // The main README lists those of the folders, and the pages beside the folders.
         let is_top = folder == "docs" || name == "README.md";

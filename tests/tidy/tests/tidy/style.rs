@@ -361,7 +361,7 @@ fn documents_are_about_one_topic() {
         let is_read = !LOOK_UP_PAGES.iter().any(|it| file.starts_with(it));
         let is_lesson = LESSONS.iter().any(|it| file.starts_with(it));
         let most = if is_lesson { LESSON_WORDS_MAX } else { PAGE_WORDS_MAX };
-        if file.starts_with("docs") && is_read && words > most {
+        if gear_tidy::documents::is_page(&file) && is_read && words > most {
             let place = file.display();
             breaches.push(format!("{place}: {words} words of {most}: split the page"));
         }
@@ -371,7 +371,7 @@ fn documents_are_about_one_topic() {
 
 #[test]
 fn the_map_shows_every_room() {
-    const MAP: &str = "docs/internals/code.md";
+    const MAP: &str = "core/docs/code.md";
     let map = fs::read_to_string(gear_tidy::root().join(MAP)).expect("there is a map");
     let metadata = gear_tidy::metadata();
     let mut breaches = Vec::new();

@@ -3,7 +3,7 @@
 //! A *layer* has the changes of some time, sorted by the hashes of their keys. It consists of
 //! *parts*, each for a range of hashes. The newest entry of a key counts. Everything here works on
 //! bytes and does no I/O: it plans reads, and takes their answers.
-//! `docs/internals/large-state.md` has the rules.
+//! `core/docs/large-state.md` has the rules.
 
 mod budget;
 mod entry;
