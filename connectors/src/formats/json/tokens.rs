@@ -4,10 +4,23 @@
 use std::ops::Range;
 
 use crate::formats::digits::{DIGITS_THAT_FIT, Digits};
-use crate::scan::{block_at, special_in_json};
+use crate::scan::{block_at, chunk, special_in_json};
 
 /// How deeply a value that is skipped may nest: one bit of a number stands for each level.
 const SKIPPED_DEPTH_MAX: u32 = u64::BITS - 1;
+
+/// The value of each hexadecimal digit, and -1 for other bytes. A branch for letters is often
+/// mispredicted.
+static HEX: [i8; 256] = {
+    let (mut values, mut byte) = ([-1; 256], 0);
+    while byte < 128 {
+        if let Some(value) = (byte as u8 as char).to_digit(16) {
+            values[byte] = value as i8;
+        }
+        byte += 1;
+    }
+    values
+};
 
 /// A place in a text.
 #[derive(Clone, Copy)]
@@ -119,7 +132,7 @@ impl<'de> Tokens<'de> {
     }
 
     /// Takes `null`, `true` or `false`, after [`Self::peek`].
-    #[inline]
+    #[inline(always)]
     pub(super) fn word<const N: usize>(&mut self, word: &[u8; N]) -> Option<()> {
         (self.text.as_bytes().get(self.at..)?.first_chunk()? == word).then(|| self.at += N)
     }
@@ -156,6 +169,7 @@ impl<'de> Tokens<'de> {
     }
 
     /// Takes an escape, such as `\n` or `\u00e9`.
+    #[inline(always)]
     fn escape(&mut self) -> Option<char> {
         let character = match self.text.as_bytes().get(self.at..self.at + 2)? {
             br"\u" => return self.code_point(),
@@ -171,6 +185,7 @@ impl<'de> Tokens<'de> {
         Some(character)
     }
 
+    #[inline(always)]
     fn code_point(&mut self) -> Option<char> {
         let first = self.code_unit()?;
         match char::from_u32(u32::from(first)) {
@@ -179,11 +194,12 @@ impl<'de> Tokens<'de> {
         }
     }
 
+    #[inline(always)]
     fn code_unit(&mut self) -> Option<u16> {
-        let digits = self.text.as_bytes().get(self.at..self.at + 6)?.strip_prefix(br"\u")?;
+        let [b'\\', b'u', a, b, c, d] = *chunk(self.text.as_bytes(), self.at)? else { return None };
         self.at += 6;
-        let value = |digit: &u8| char::from(*digit).to_digit(16);
-        digits.iter().try_fold(0, |unit, digit| Some((unit << 4) | value(digit)? as u16))
+        let value = |digit: u8| i32::from(HEX[usize::from(digit)]);
+        u16::try_from(value(a) << 12 | value(b) << 8 | value(c) << 4 | value(d)).ok()
     }
 
     /// Takes a number.
@@ -236,26 +252,22 @@ impl<'de> Tokens<'de> {
     pub(super) fn skip(&mut self) -> Option<()> {
         // The rare kinds work on a copy, so that this one can stay in registers.
         match self.byte()? {
-            b'"' => {
-                let end = special_in_json(self.text.as_bytes(), self.at + 1);
-                if self.text.as_bytes().get(end) == Some(&b'"') {
-                    self.at = end + 1;
-                    return Some(());
-                }
-            }
+            b'"' => return self.skip_string(),
+            b'n' => return self.word(b"null"),
             b'0'..=b'9' => return self.unsigned().map(drop),
             _ => {}
         }
-        self.at = self.end_of_value()?;
+        self.at = Self::end_of_value(self.text, self.at)?;
         Some(())
     }
 
-    fn end_of_value(mut self) -> Option<usize> {
-        match self.peek()? {
-            b'{' | b'[' => self.skip_nested(),
-            first => self.skip_scalar(first),
+    fn end_of_value(text: &'de str, at: usize) -> Option<usize> {
+        let mut tokens = Self { text, at };
+        match tokens.peek()? {
+            b'{' | b'[' => tokens.skip_nested(),
+            first => tokens.skip_scalar(first),
         }?;
-        Some(self.at)
+        Some(tokens.at)
     }
 
     #[inline(always)]
@@ -278,7 +290,11 @@ impl<'de> Tokens<'de> {
                 self.at += 1;
                 return Some(());
             }
-            self.escape()?;
+            // Like serde_json, it does not ask that surrogates are in pairs.
+            match chunk(self.text.as_bytes(), self.at)? {
+                [b'\\', b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't'] => self.at += 2,
+                _ => _ = self.code_unit()?,
+            }
         }
     }
 
