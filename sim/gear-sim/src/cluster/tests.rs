@@ -314,7 +314,8 @@ fn bytes_come_in_order_and_disks_keep_what_they_have_answered() {
 
 #[test]
 fn a_seed_of_the_world_means_one_trace() {
-    for seed in 0..20 {
+    let is_full = std::env::var("GEAR_TEST_SIZE").is_ok_and(|size| size == "full");
+    for seed in 0..if is_full { 20 } else { 4 } {
         let (one, two) = (run(seed, true).0, run(seed, true).0);
         for (number, (left, right)) in one.trace.iter().zip(&two.trace).enumerate() {
             assert_eq!(left, right, "seed {seed}, line {number}");

@@ -98,12 +98,17 @@ fn play(setup: Setup, hasty: bool, print: bool) -> Outcome {
 #[test]
 fn numbers_arrive_in_order_whatever_happens() {
     let mut fired: BTreeMap<&str, u64> = BTreeMap::new();
-    for seed in 0..SEEDS {
+    let is_full = std::env::var("GEAR_TEST_SIZE").is_ok_and(|size| size == "full");
+    for seed in 0..if is_full { SEEDS } else { SEEDS / 4 } {
         let outcome = play(setup(seed, [1, 3, 3, 5][seed as usize % 4], faults()), false, false);
         assert!(outcome.violations.is_empty(), "seed {seed}: {:?}", outcome.violations);
         for (what, count) in outcome.fired.iter().chain(&outcome.rare) {
             *fired.entry(what).or_default() += count;
         }
+    }
+    // Only all seeds together reach each kind of fault.
+    if !is_full {
+        return;
     }
     let gone = [FaultKind::WipeDisk, FaultKind::SwapDisks, FaultKind::RotDisk];
     // Toy processes have no leaders and app masters, take no commands, write no files, commit no
