@@ -223,8 +223,9 @@ mod tests {
         let bad = [&b"{}"[..], b"", b"\0\0\0\0\x07{}", b"{\"page_name\": \"\xff\"}"];
         let values: Vec<_> = good.into_iter().chain(bad).map(Some).chain([None, None]).collect();
         let found = read::<Click<'_>>(&values);
-        let expected =
-            ["\"/\"", "\"é\"", "missing field", "EOF", "(schema 7)", "UTF-8", "`.json::<Option"];
+        let deletion = "a message without a value deletes its key, and such messages are left \
+            out; to get them as `None`, read the topic with `.json::<Option<..>>`";
+        let expected = ["\"/\"", "\"é\"", "missing field", "EOF", "(schema 7)", "UTF-8", deletion];
         assert_eq!(found.len(), expected.len(), "{found:?}");
         assert!(found.iter().zip(expected).all(|(found, it)| found.contains(it)), "{found:?}");
         assert_eq!(read::<Option<u8>>(&[Some(b"1"), None]), ["Some(1)", "None"]);
