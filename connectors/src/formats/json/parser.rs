@@ -210,6 +210,15 @@ impl<'de> Parser<'de> {
         })
     }
 
+    /// Takes an integer of 128 bits.
+    fn wide<N: std::str::FromStr>(&mut self) -> Option<N> {
+        let Number { place, point, .. } = self.digits()?;
+        if point < place.end {
+            self.take_fraction(point..place.end)?;
+        }
+        self.tokens.text(place.start..point)?.parse().ok()
+    }
+
     /// Accepts what follows the digits of an integer, if it is a point and zeros.
     fn take_fraction(&mut self, place: Range<usize>) -> Option<()> {
         let digits = self.tokens.text(place.clone())?.strip_prefix('.')?;
@@ -288,11 +297,16 @@ impl<'de> Deserializer<'de> for &mut Parser<'de> {
         => |parser, visitor| parser.integer(visitor)
     }
 
-    alike! { deserialize_i128() => |parser, to| parser.delegate(0, |it| it.deserialize_i128(to)) }
-    alike! { deserialize_u128() => |parser, to| parser.delegate(0, |it| it.deserialize_u128(to)) }
-    alike! {
-        deserialize_bytes() deserialize_byte_buf()
-        => |parser, visitor| parser.delegate(0, |it| it.deserialize_bytes(visitor))
+    alike! { deserialize_i128() => |parser, to| parser.read(|it| Some(to.visit_i128(it.wide()?))) }
+    alike! { deserialize_u128() => |parser, to| parser.read(|it| Some(to.visit_u128(it.wide()?))) }
+    alike! { deserialize_byte_buf() => |from, to| from.delegate(0, |it| it.deserialize_bytes(to)) }
+
+    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if self.lender.is_some() && self.tokens.peek() == Some(b'"') {
+            let text = <&str>::deserialize(&mut *self)?;
+            return self.read(|_| Some(visitor.visit_borrowed_bytes(text.as_bytes())));
+        }
+        self.deserialize_byte_buf(visitor)
     }
 
     alike! { deserialize_str() => |parser, visitor| parser.text(parser.lender, visitor) }

@@ -115,6 +115,16 @@ fn a_field_of_a_rare_type_leaves_the_rules_of_the_other_fields() {
 }
 
 #[test]
+fn wide_integers_and_bytes_have_the_rules_of_integers_and_texts() {
+    let arena = Arena::default();
+    let found = json::record(r#"["18446744073709551616", -2.0, "a\n"]"#, arena.lender());
+    assert_eq!(found, Ok((1_u128 << 64, -2_i128, &b"a\n"[..])));
+    for text in ["2.5", "-1", "2e3", "340282366920938463463374607431768211456"] {
+        assert!(json::record::<u128>(text, arena.lender()).is_err(), "{text}");
+    }
+}
+
+#[test]
 fn the_keys_may_have_another_order_in_each_line() {
     let orders = [[0, 1, 2], [0, 1, 2], [2, 1, 0], [1, 2, 0], [0, 2, 1], [0, 1, 2]];
     let members = [r#""user_id":1"#, r#""page":"a""#, r#""note":"b""#];
