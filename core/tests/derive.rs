@@ -104,6 +104,20 @@ fn visit() -> Visit {
 }
 
 #[test]
+fn a_reused_record_keeps_nothing_of_the_one_before() {
+    let short = Visit { r#type: String::new(), pages: vec![(3, Some("a".into()))], ..visit() };
+    let long = Visit { r#type: "é".repeat(99), pages: vec![(4, None); 5], ..visit() };
+    let mut reused = (visit(), Everything);
+    for next in [short.clone(), long, visit(), short].map(|it| (it, Everything)) {
+        let mut rest = &bytes_of::<(Visit, Everything)>(&next)[..];
+        Visit::decode_into(&mut reused.0, &mut rest).expect("it was encoded");
+        Everything::decode_into(&mut reused.1, &mut rest).expect("it was encoded");
+        assert_eq!((&reused, rest.len()), (&next, 0));
+    }
+    assert!(reused.0.r#type.capacity() >= 198);
+}
+
+#[test]
 fn structs_come_back() {
     assert_owned(UserId(u64::MAX));
     assert_owned(Everything);

@@ -173,5 +173,6 @@ pub fn json<T: Record>(folder: impl Into<String>) -> FilesSink<T>
 where
     for<'a> T::View<'a>: serde::Serialize,
 {
-    sink::<T>(folder, crate::formats::json::lines::<T>()).suffix(".json")
+    let format = Format::<T>::by_ref(|view, out| crate::formats::json::encode_line(view, out));
+    FilesSink::new(folder.into(), format).suffix(".json")
 }

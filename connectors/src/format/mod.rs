@@ -14,7 +14,13 @@ use crate::scan::any_of;
 #[cfg(test)]
 mod tests;
 
-type Call<T> = dyn for<'a> Fn(<T as Record>::View<'a>, &mut Vec<u8>) + Send + Sync;
+type ByValue<T> = dyn for<'a> Fn(<T as Record>::View<'a>, &mut Vec<u8>) + Send + Sync;
+type ByRef<T> = dyn for<'a> Fn(&<T as Record>::View<'a>, &mut Vec<u8>) + Send + Sync;
+
+enum Call<T: Record> {
+    ByValue(Box<ByValue<T>>),
+    ByRef(Box<ByRef<T>>),
+}
 
 /// Appends the bytes of a record to a buffer, including the line break.
 pub struct Format<T: Record> {
@@ -37,7 +43,14 @@ enum Check {
 impl<T: Record> Format<T> {
     /// A format defined by a closure.
     pub fn new(call: impl for<'a> Fn(T::View<'a>, &mut Vec<u8>) + Send + Sync + 'static) -> Self {
-        Self { call: Arc::new(call), header: None, check: Check::Nothing }
+        Self { call: Arc::new(Call::ByValue(Box::new(call))), header: None, check: Check::Nothing }
+    }
+
+    /// The same for a closure that leaves the record to the engine, which reuses its allocations.
+    pub(crate) fn by_ref(
+        call: impl for<'a> Fn(&T::View<'a>, &mut Vec<u8>) + Send + Sync + 'static,
+    ) -> Self {
+        Self { call: Arc::new(Call::ByRef(Box::new(call))), header: None, check: Check::Nothing }
     }
 
     /// One line per record, formatted by `Display`.
@@ -49,7 +62,7 @@ impl<T: Record> Format<T> {
     where
         for<'a> T::View<'a>: Display,
     {
-        let format = Self::new(|view, out: &mut Vec<u8>| {
+        let format = Self::by_ref(|view, out: &mut Vec<u8>| {
             // Writing to a `Vec` cannot fail; only the record's own `Display` could return an
             // error.
             let _ = writeln!(out, "{view}");
@@ -85,7 +98,30 @@ impl<T: Record> Format<T> {
     #[inline]
     pub(crate) fn write(&self, view: T::View<'_>, out: &mut Vec<u8>, io: &mut IoQueue) {
         let begin = out.len();
-        (self.call)(view, out);
+        match &*self.call {
+            Call::ByValue(call) => call(view, out),
+            Call::ByRef(call) => call(&view, out),
+        }
+        self.check_line(begin, out, io);
+    }
+
+    /// As [`Self::write`]. False if the format needs the record itself.
+    #[inline]
+    pub(crate) fn write_ref(
+        &self,
+        view: &T::View<'_>,
+        out: &mut Vec<u8>,
+        io: &mut IoQueue,
+    ) -> bool {
+        let Call::ByRef(call) = &*self.call else { return false };
+        let begin = out.len();
+        call(view, out);
+        self.check_line(begin, out, io);
+        true
+    }
+
+    #[inline]
+    fn check_line(&self, begin: usize, out: &mut Vec<u8>, io: &mut IoQueue) {
         if matches!(self.check, Check::Nothing) {
             return;
         }

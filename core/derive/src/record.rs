@@ -16,7 +16,7 @@ pub(crate) fn expand(input: &Input) -> TokenStream {
         Body::Enum(variants) => bodies_of_enum(input, variants),
     };
     let elided = input.with_lifetime(&quote!('_));
-    let versions = versions(input);
+    let (decode_into, versions) = (decode_into(input), versions(input));
     quote! {
         const _: () = {
             #[allow(unused_imports)]
@@ -50,10 +50,29 @@ pub(crate) fn expand(input: &Input) -> TokenStream {
                     out.push_str(#stable_name);
                 }
 
+                #decode_into
                 #versions
             }
         };
     }
+}
+
+/// For a struct with fields, the function that overwrites each of them.
+fn decode_into(input: &Input) -> Option<TokenStream> {
+    let Body::Struct(fields) = &input.body else { return None };
+    let (api, view) = (&input.attribute.api, input.with_lifetime(&quote!('view)));
+    let members = fields.iter().map(|field| &field.member);
+    let families = fields.iter().map(|field| &field.family);
+    (!fields.is_empty()).then_some(quote! {
+        #[inline]
+        fn decode_into<'view>(
+            view: &mut #view,
+            input: &mut &'view [u8],
+        ) -> ::core::result::Result<(), #api::Malformed> {
+            #(<#families as #api::Record>::decode_into(&mut view.#members, input)?;)*
+            ::core::result::Result::Ok(())
+        }
+    })
 }
 
 /// The functions that compare the type with a stored one.

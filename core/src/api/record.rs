@@ -7,8 +7,8 @@ use core::fmt::{Debug, Write as _};
 use core::marker::PhantomData;
 
 use crate::api::conversion::{Conversion, StoredType, skip};
-use crate::api::text::text_of;
 pub use crate::api::text::{append, owned_text};
+use crate::api::text::{overwrite, text_of};
 use crate::time::{EventTime, WallTime};
 
 /// A type whose values flow between operators. Derive it: `#[derive(Clone, Debug, Record)]`.
@@ -37,6 +37,17 @@ pub trait Record: 'static {
     /// # Errors
     /// [`Malformed`] if `input` does not begin with a whole record; `input` is then unspecified.
     fn decode<'a>(input: &mut &'a [u8]) -> Result<Self::View<'a>, Malformed>;
+
+    /// As [`Self::decode`], but reuses what an earlier record has allocated.
+    ///
+    /// # Errors
+    /// As [`Self::decode`]; `view` is then unspecified.
+    #[doc(hidden)]
+    #[inline(always)]
+    fn decode_into<'a>(view: &mut Self::View<'a>, input: &mut &'a [u8]) -> Result<(), Malformed> {
+        *view = Self::decode(input)?;
+        Ok(())
+    }
 
     /// Bytes that the value holds on the heap, for the memory budget of state.
     #[inline(always)]
@@ -358,6 +369,12 @@ impl Record for String {
     }
 
     #[inline]
+    fn decode_into(view: &mut Self, input: &mut &[u8]) -> Result<(), Malformed> {
+        overwrite(view, Ref::<str>::decode(input)?);
+        Ok(())
+    }
+
+    #[inline]
     fn bytes_on_heap(view: &Self) -> usize {
         view.capacity()
     }
@@ -380,6 +397,19 @@ impl<T: Owned> Record for Vec<T> {
         // because a decoder never trusts a length.
         let len = take_len(input, "list")?;
         (0..len).map(|_| T::decode(input)).collect()
+    }
+
+    #[inline]
+    fn decode_into(view: &mut Self, input: &mut &[u8]) -> Result<(), Malformed> {
+        let len = take_len(input, "list")?;
+        view.truncate(len);
+        for element in view.iter_mut() {
+            T::decode_into(element, input)?;
+        }
+        for _ in view.len()..len {
+            view.push(T::decode(input)?);
+        }
+        Ok(())
     }
 
     fn bytes_on_heap(view: &Self) -> usize {

@@ -223,6 +223,14 @@ pub trait Sink: Send + 'static {
         self.write(meta, view, cx)
     }
 
+    /// Writes a record without taking it, so that the next one can reuse its allocations. False if
+    /// the sink needs the record itself, which [`Self::write_with_files`] then gets.
+    #[doc(hidden)]
+    #[inline(always)]
+    fn write_ref(&mut self, _: &<Self::In as Record>::View<'_>, _: &mut SinkContext<'_>) -> bool {
+        false
+    }
+
     /// Called when the task has nothing else to do: send the output that you have collected.
     fn idle(&mut self, cx: &mut SinkContext<'_>) {
         let _ = cx;

@@ -46,6 +46,14 @@ pub fn owned_text(text: &str) -> String {
     }
 }
 
+/// Does what `str::clone_into` does.
+#[inline(always)]
+pub(crate) fn overwrite(target: &mut String, text: &str) {
+    target.clear();
+    // SAFETY: it gets all bytes of a text, or none.
+    append(text.as_bytes(), unsafe { target.as_mut_vec() });
+}
+
 /// Copies a short text as two words that may overlap.
 ///
 /// # Safety
@@ -56,6 +64,10 @@ unsafe fn copy(bytes: &[u8], to: *mut u8) {
     // SAFETY: a word is not longer than the bytes, so each copy is within them and their room.
     unsafe {
         match len {
+            4..=7 => {
+                to.copy_from_nonoverlapping(from, 4);
+                to.add(len - 4).copy_from_nonoverlapping(from.add(len - 4), 4);
+            }
             8..=16 => {
                 to.copy_from_nonoverlapping(from, 8);
                 to.add(len - 8).copy_from_nonoverlapping(from.add(len - 8), 8);

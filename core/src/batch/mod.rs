@@ -213,11 +213,30 @@ impl<'a> Reader<'a> {
     #[inline(always)]
     #[expect(clippy::should_implement_trait, reason = "generic in the record type")]
     pub fn next<T: Record>(&mut self) -> Result<Option<(EventTime, T::View<'a>)>, Malformed> {
+        let Some(at) = self.next_time()? else { return Ok(None) };
+        Ok(Some((at, T::decode(&mut self.rest)?)))
+    }
+
+    /// As [`Self::next`], but puts the record into `view`, and reuses one that is there.
+    #[inline(always)]
+    pub(crate) fn next_into<T: Record>(
+        &mut self,
+        view: &mut Option<T::View<'a>>,
+    ) -> Result<Option<EventTime>, Malformed> {
+        let Some(at) = self.next_time()? else { return Ok(None) };
+        match view {
+            Some(view) => T::decode_into(view, &mut self.rest)?,
+            None => *view = Some(T::decode(&mut self.rest)?),
+        }
+        Ok(Some(at))
+    }
+
+    #[inline(always)]
+    fn next_time(&mut self) -> Result<Option<EventTime>, Malformed> {
         if self.rest.is_empty() {
             return Ok(None);
         }
-        let at = if self.timed { EventTime(i64::decode(&mut self.rest)?) } else { EventTime::MIN };
-        Ok(Some((at, T::decode(&mut self.rest)?)))
+        Ok(Some(if self.timed { EventTime(i64::decode(&mut self.rest)?) } else { EventTime::MIN }))
     }
 
     /// Bytes not yet read.

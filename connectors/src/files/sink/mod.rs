@@ -354,13 +354,13 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
             batched.write(view, cx, &mut NoFiles);
             return Ok(());
         }
-        self.buffer.truncate(self.buffered);
-        self.format.write(view, &mut self.buffer, cx.io);
-        self.buffered = self.buffer.len();
-        if self.buffered >= WRITE_BYTES {
-            self.flush(cx);
-        }
+        self.append(cx, |format, out, io| format.write(view, out, io));
         Ok(())
+    }
+
+    #[inline]
+    fn write_ref(&mut self, view: &T::View<'_>, cx: &mut SinkContext<'_>) -> bool {
+        self.batched.is_none() && self.append(cx, |format, out, io| format.write_ref(view, out, io))
     }
 
     fn idle(&mut self, cx: &mut SinkContext<'_>) {
@@ -613,6 +613,22 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
             // The next barrier sets the epoch.
             self.adopted.push(Closed { epoch: Epoch(0), staged, visible, len, crc });
         }
+    }
+
+    /// Lets `write` append a record to the buffer.
+    #[inline(always)]
+    fn append<R>(
+        &mut self,
+        cx: &mut SinkContext<'_>,
+        write: impl FnOnce(&Format<T>, &mut Vec<u8>, &mut IoQueue) -> R,
+    ) -> R {
+        self.buffer.truncate(self.buffered);
+        let result = write(&self.format, &mut self.buffer, cx.io);
+        self.buffered = self.buffer.len();
+        if self.buffered >= WRITE_BYTES {
+            self.flush(cx);
+        }
+        result
     }
 
     /// Requests a write of the buffered bytes.

@@ -35,8 +35,8 @@ where
     let line = Arc::new(OnceLock::new());
     let style = rows.strict().style;
     let headed = Headed { style, head: OnceLock::new(), line: Arc::clone(&line) };
-    let format = Format::<T>::new(move |view, out: &mut Vec<u8>| {
-        or_panic(out, |out| headed.write(&view, out));
+    let format = Format::<T>::by_ref(move |view, out: &mut Vec<u8>| {
+        or_panic(out, |out| headed.write(view, out));
     });
     FilesSink::new(folder.into(), format.with_shared_header(line)).suffix(".csv")
 }

@@ -154,10 +154,12 @@ pub fn lines<T: Record>() -> impl for<'a> Fn(T::View<'a>, &mut Vec<u8>) + Clone 
 where
     for<'a> T::View<'a>: Serialize,
 {
-    |view, out: &mut Vec<u8>| {
-        encode(view, out);
-        out.push(b'\n');
-    }
+    |view, out: &mut Vec<u8>| encode_line(&view, out)
+}
+
+pub(crate) fn encode_line(value: &impl Serialize, out: &mut Vec<u8>) {
+    encode(value, out);
+    out.push(b'\n');
 }
 
 #[cfg(test)]

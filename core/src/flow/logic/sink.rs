@@ -55,12 +55,16 @@ impl<S: Sink> SinkLogic<S> {
     fn slice(&mut self, work: &mut Work, cx: &mut Cx<'_>) -> Result<(), String> {
         let mut context = SinkContext { now: cx.now, wall: cx.wall, io: cx.io };
         let mut reader = work.batch.reader(work.cursor);
+        let mut record = None;
         for _ in 0..self.outputs.slice_records() {
-            match reader.next::<S::In>() {
-                Ok(Some((at, view))) => {
+            match reader.next_into::<S::In>(&mut record) {
+                Ok(Some(at)) => {
                     self.outputs.begin_record();
                     let meta = Meta { at, partition: work.channel };
-                    self.sink.write_with_files(meta, view, &mut context, cx.files)?;
+                    if let Some(view) = record.take_if(|it| !self.sink.write_ref(it, &mut context))
+                    {
+                        self.sink.write_with_files(meta, view, &mut context, cx.files)?;
+                    }
                     if let Some(reason) = context.io.take_refused() {
                         let (_, view, _) = work.batch.record_at::<S::In>(work.cursor)?;
                         self.outputs.quarantine::<S::In>(&self.name, meta, &view, reason);
