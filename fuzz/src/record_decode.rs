@@ -1,6 +1,7 @@
 //! Decodes bytes from outside as records, without a panic. Decoded records must survive encoding
 //! and decoding.
 
+use gear_core::api::derived::serde_as_json;
 use gear_core::api::key::KeyArena;
 use gear_core::api::{Key, Record, Ref};
 use gear_core::time::EventTime;
@@ -32,6 +33,7 @@ enum Borrowed<'a> {
 
 /// Decodes the bytes as records of several types.
 pub fn run(bytes: &[u8]) {
+    drop(serde_as_json(bytes));
     records::<()>(bytes);
     records::<bool>(bytes);
     records::<usize>(bytes);

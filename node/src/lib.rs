@@ -99,8 +99,8 @@ pub mod prelude {
     pub use gear_connectors::{blackhole, collect, generate, kit, socket, stdin, stdout};
     pub use gear_core::api::{
         Calendar, DeadLetter, Either, Firing, Key, ListState, MapState, Operator, OperatorContext,
-        Owned, Process, ProcessContext, Record, Ref, StateScope, States, TableProcess, ValueState,
-        Window,
+        Owned, Process, ProcessContext, Record, Ref, Serde, StateScope, States, TableProcess,
+        ValueState, Window,
     };
     pub use gear_core::clock::Watermarks;
     #[doc(inline)]

@@ -72,7 +72,7 @@ impl Input {
         let fields = |fields: &Fields| {
             let members = fields.members().zip(fields);
             members
-                .map(|(member, field)| parse_field(member, &field.ty, &lifetime))
+                .map(|(member, field)| parse_field(member, field, &lifetime))
                 .collect::<Result<Vec<_>>>()
         };
         let body = match &input.data {
@@ -156,6 +156,8 @@ impl Attribute {
                     was = Some(meta.value()?.parse::<Type>()?);
                 } else if meta.path.is_ident("crate") {
                     path = Some(meta.value()?.parse::<LitStr>()?.parse::<Path>()?);
+                } else if meta.path.is_ident("serde") {
+                    return Err(meta.error("write `#[record(serde)]` above a field, not the type"));
                 } else {
                     let message = "unknown attribute: use `name`, `version`, `was` or `crate`";
                     return Err(meta.error(message));
@@ -244,8 +246,16 @@ fn lifetime(generics: &Generics, derived: &str) -> Result<Option<Ident>> {
     Ok(lifetimes.pop().map(|it| it.ident))
 }
 
-fn parse_field(member: Member, ty: &Type, lifetime: &Option<Ident>) -> Result<Field> {
+fn parse_field(member: Member, field: &syn::Field, lifetime: &Option<Ident>) -> Result<Field> {
+    let mut attributes = field.attrs.iter().filter(|it| it.path().is_ident("record"));
+    let by_serde = attributes.any(|it| it.parse_args::<Ident>().is_ok_and(|it| it == "serde"));
+    let ty = &field.ty;
     let family = match lifetime {
+        Some(lifetime) if by_serde && mentions(ty.to_token_stream(), lifetime) => {
+            let message = "a field with `#[record(serde)]` cannot borrow: use an owned type here";
+            return Err(Error::new_spanned(ty, message));
+        }
+        _ if by_serde => quote_spanned!(ty.span()=> __SerdeField<#ty>),
         Some(lifetime) => family(ty, lifetime)?,
         None => ty.to_token_stream(),
     };

@@ -36,7 +36,7 @@ pub(crate) fn expand(input: &Input) -> Result<TokenStream> {
     Ok(quote! {
         const _: () = {
             #[allow(unused_imports)]
-            use #api::{Ref as __Ref, derived::Optional as __Optional};
+            use #api::{Ref as __Ref, derived::{Optional as __Optional, SerdeField as __SerdeField}};
 
             #[automatically_derived]
             #[allow(unused_variables, clippy::unused_unit)]

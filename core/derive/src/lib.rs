@@ -37,6 +37,9 @@ use crate::input::Input;
 /// written. Keep that version under another name, here `OrderV1`, and implement `From` for it.
 /// Without this, a state can only be read by a type with the same name, version and fields.
 ///
+/// `#[record(serde)]` above a field stores it through serde. So it can have a type of another
+/// crate, such as `Uuid` or `Option<serde_json::Value>`. The type `Serde` has the rules.
+///
 /// `#[record(crate = "path::to::core")]` sets the path of the core, if it is neither the dependency
 /// `gear-core` nor inside the dependency `gear-node`.
 #[proc_macro_derive(Record, attributes(record))]

@@ -20,7 +20,7 @@ pub(crate) fn expand(input: &Input) -> TokenStream {
     quote! {
         const _: () = {
             #[allow(unused_imports)]
-            use #api::{Ref as __Ref, derived::Optional as __Optional};
+            use #api::{Ref as __Ref, derived::{Optional as __Optional, SerdeField as __SerdeField}};
 
             #[automatically_derived]
             impl #api::Record for #family

@@ -40,6 +40,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
+use crate::api::by_serde::SERDE_TYPE;
 use crate::api::record::{Malformed, Record, put_len, take_len, type_name};
 use crate::api::state::State;
 
@@ -103,6 +104,9 @@ pub(crate) struct KnownType {
     pub(crate) name: String,
     /// As [`Record::type_fields`] writes them; the same as the name if it has none.
     pub(crate) fields: String,
+    /// Some if the type can change unnoticed, because serde encodes a part of it. Values that stay
+    /// encoded are then decoded once when they are restored.
+    pub(crate) check: Option<Skip>,
     compare: Compare,
 }
 
@@ -111,7 +115,13 @@ impl KnownType {
     pub(crate) fn new<T: Record>(compare: Compare) -> Self {
         let mut fields = String::new();
         T::type_fields(&mut fields);
-        Self { name: type_name::<T>(), fields, compare }
+        let name = type_name::<T>();
+        let check = match fields.contains(SERDE_TYPE).then(|| compare(&mut StoredType::new(&name)))
+        {
+            Some(Some(Conversion::Same(skip))) => Some(skip),
+            _ => None,
+        };
+        Self { name, fields, check, compare }
     }
 
     /// How to read values that were saved under this type name. None if their type cannot be read,

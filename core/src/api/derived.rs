@@ -61,4 +61,5 @@
 pub use alloc::string::String;
 pub use alloc::vec::Vec;
 
+pub use super::by_serde::{SERDE_TYPE, SerdeField, serde_as_json};
 pub use super::record::Optional;

@@ -18,6 +18,7 @@ use crate::time::{EventTime, WallTime};
     message = "`{Self}` has no stable hash, so it cannot be the key of a state",
     label = "not a key",
     note = "derive `Record` and `Key` for it, or take an integer, a string or bytes as the key",
+    note = "for a type of another crate, such as a `Uuid`, take `.as_u128()` or `.to_string()`",
     note = "for text that lies in the record, call `key_by_ref(|it| it.name.as_str())`, or clone \
             it in `key_by`"
 )]

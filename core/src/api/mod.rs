@@ -2,6 +2,7 @@
 //!
 //! Every type that these traits mention is here, in a submodule, or in [`time`](crate::time).
 
+mod by_serde;
 mod collections;
 pub mod conversion;
 pub mod dead_letter;
@@ -21,6 +22,7 @@ pub mod table;
 mod text;
 pub mod window;
 
+pub use by_serde::Serde;
 pub use dead_letter::DeadLetter;
 pub use driver::{Connection, Driver};
 pub use either::Either;

@@ -19,8 +19,10 @@ use crate::time::{EventTime, WallTime};
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a record: streams and state cannot hold it",
     label = "not a record",
-    note = "derive `Record` for it; a field that borrows is `&'a str` or `&'a [u8]` in a struct \
-            with that lifetime",
+    note = "for a type of another crate that has serde, write `#[record(serde)]` above the field, \
+            or wrap the value with `Serde::new(..)`",
+    note = "for a type of your own, derive `Record`; a field that borrows is `&'a str` or \
+            `&'a [u8]` in a struct with that lifetime",
     note = "for text, return a `String`; a stream of `&str` has the record type `Ref<str>`, as in \
             `.try_map::<Ref<str>, _, _>(..)`",
     note = "for a map or a set, take `BTreeMap` or `BTreeSet`: their order is the same in each run"

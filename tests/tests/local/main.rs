@@ -12,6 +12,7 @@ mod metrics;
 mod nexmark_queries;
 mod options;
 mod order;
+mod other_crates;
 mod own_driver;
 mod pictures;
 mod prints;

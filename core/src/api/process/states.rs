@@ -6,9 +6,9 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 
-use super::{Lifetime, ListState, MapState, ValueState};
-use crate::api::conversion::{Compare, Conversion, KnownType, StoredType};
-use crate::api::record::{Owned, Record};
+use super::{Lifetime, ListState, MAP_KEYS, MAP_REMOVED, MapState, ValueState};
+use crate::api::conversion::{Compare, Conversion, KnownType, Skip, StoredType};
+use crate::api::record::{Malformed, Owned, Record, encoded};
 
 /// The states that an operator declares.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +30,8 @@ struct DeclaredType {
     /// Value, list, map or removed.
     kind: &'static str,
     values: KnownType,
+    /// Checks a key of a map.
+    keys: Option<Skip>,
 }
 
 impl States {
@@ -40,7 +42,7 @@ impl States {
         );
         let values = KnownType::new::<T>(compare);
         self.declared.push((name.to_string(), [kind, " ", &values.name].concat()));
-        self.types.push(DeclaredType { kind, values });
+        self.types.push(DeclaredType { kind, values, keys: None });
         (self.declared.len() - 1) as u16
     }
 
@@ -57,6 +59,7 @@ impl States {
     /// A map for each key.
     pub fn map<K: Owned, V: Owned>(&mut self, name: &str) -> MapState<K, V> {
         let id = self.declare::<(K, V)>(name, "map", values_of_map::<K, V>);
+        self.types[usize::from(id)].keys = Some(skip_same_key::<K>);
         MapState { id, types: PhantomData }
     }
 
@@ -94,6 +97,24 @@ impl States {
         }
     }
 
+    /// Decodes a restored field of a state, if its type needs a [`KnownType::check`].
+    pub(crate) fn check_field(
+        &self,
+        state: u16,
+        field: &[u8],
+        mut bytes: &[u8],
+    ) -> Result<(), Malformed> {
+        let check = self.types.get(usize::from(state)).and_then(|it| match field {
+            MAP_KEYS => it.values.check.and(it.keys),
+            MAP_REMOVED => None,
+            _ => it.values.check,
+        });
+        while let Some(check) = check.filter(|_| !bytes.is_empty()) {
+            check(&mut bytes)?;
+        }
+        Ok(())
+    }
+
     /// True if the type of a state has fields. Most types have none, and earlier releases did not
     /// save them.
     pub(crate) fn has_fields(&self) -> bool {
@@ -121,7 +142,7 @@ impl States {
             let Some(conversion) = state.conversion(was, saved) else {
                 let with = |fields: &str| [" with the fields ", fields].concat();
                 let saved = saved.map(with).unwrap_or_default();
-                let DeclaredType { kind, values: KnownType { name: is, fields, .. } } = state;
+                let DeclaredType { kind, values: KnownType { name: is, fields, .. }, .. } = state;
                 return Err(format!(
                     "{operator}: state {name} was saved as {was}{saved}, and is now declared as \
                      {kind} {is}{}; declare it as it was, or keep the earlier type under another \
@@ -171,3 +192,9 @@ fn values_of_map<K: Owned, V: Owned>(stored: &mut StoredType<'_>) -> Option<Conv
     Some(values)
 }
 
+/// Takes a key of a map. With another encoding than the saved one, it would not find its value.
+fn skip_same_key<K: Owned>(input: &mut &[u8]) -> Result<(), Malformed> {
+    let before = *input;
+    let is_same = encoded::<K>(&K::decode(input)?) == before[..before.len() - input.len()];
+    is_same.then_some(()).ok_or(Malformed::new("key of a map, as the program writes it"))
+}

@@ -44,6 +44,7 @@ pub(crate) use merge::LastObjects;
 pub(crate) use merge::merge;
 pub(crate) use periods::{Periods, hashes_of_key};
 pub(crate) use residents::{Needed, Residents};
+pub(crate) use restore::undecodable;
 pub use snapshot::{
     HEADER as SNAPSHOT_HEADER, SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE, Section, Snapshot,
     SnapshotError, SnapshotReader, SnapshotWriter, has_newest_format,

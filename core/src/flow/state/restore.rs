@@ -17,6 +17,27 @@ use crate::id::Epoch;
 /// count cannot take all memory.
 const RESERVED_MAX: usize = 1 << 16;
 
+const VALUE: &str = "a value is malformed";
+
+/// Why a section cannot be restored.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RestoreError {
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
+    /// The value at this byte does not decode.
+    #[error("{}", undecodable(*.1))]
+    Value(usize, Malformed),
+}
+
+/// The message for a stored value that does not decode, although its checksum is right.
+pub(crate) fn undecodable(Malformed { expected }: Malformed) -> String {
+    alloc::format!(
+        "a saved value cannot be read as {expected}: if this type or its crate has changed, go \
+         back to the earlier one, or give new fields `#[serde(default)]`; the saved state is \
+         unchanged"
+    )
+}
+
 impl<K: Key, V: State> Table<K, V> {
     /// Applies a section of a snapshot: the key groups that belong to this task. If the snapshot
     /// has no such section, nothing changes. Values of an earlier version of the type are
@@ -36,7 +57,10 @@ impl<K: Key, V: State> Table<K, V> {
         reader: &SnapshotReader<'_>,
         section: &str,
     ) -> Result<(), SnapshotError> {
-        self.restore_with(reader, section, |_, value| Ok(value))
+        self.restore_with(reader, section, |_, value| Ok(value)).map_err(|error| match error {
+            RestoreError::Snapshot(error) => error,
+            RestoreError::Value(at, _) => SnapshotError::Malformed { at, what: VALUE },
+        })
     }
 
     /// As [`Self::restore`], with a function that changes each value before it is stored.
@@ -45,7 +69,7 @@ impl<K: Key, V: State> Table<K, V> {
         reader: &SnapshotReader<'_>,
         section: &str,
         change: impl Fn(&K::View<'_>, V) -> Result<V, Malformed>,
-    ) -> Result<(), SnapshotError> {
+    ) -> Result<(), RestoreError> {
         assert!(
             self.epochs.open == 1 && self.scan.is_none(),
             "a table is restored before it is used"
@@ -67,17 +91,21 @@ impl<K: Key, V: State> Table<K, V> {
             let mut input = &reader.bytes()[place.clone()];
             self.measured(at, |group| group.reserve((entries as usize).min(RESERVED_MAX)));
             for _ in 0..entries {
-                let malformed = |rest: &[u8], what| SnapshotError::Malformed {
-                    at: place.end - rest.len(),
-                    what,
-                };
-                let before = input;
-                self.apply(at, &mut input, |key, input| change(key, conversion.load(input)?))
-                    .map_err(|what| malformed(before, what))?;
+                let (begin, mut unread) = (place.end - input.len(), None);
+                let applied = self.apply(at, &mut input, |key, input| {
+                    let value = conversion.load(input).and_then(|value| change(key, value));
+                    value.inspect_err(|malformed| unread = Some(*malformed))
+                });
+                applied.map_err(|what| match unread {
+                    Some(malformed) => RestoreError::Value(begin, malformed),
+                    None => SnapshotError::Malformed { at: begin, what }.into(),
+                })?;
             }
             if !input.is_empty() {
                 let at = place.end - input.len();
-                return Err(SnapshotError::Malformed { at, what: "a run has bytes left over" });
+                return Err(
+                    SnapshotError::Malformed { at, what: "a run has bytes left over" }.into()
+                );
             }
         }
         Ok(())
@@ -156,7 +184,6 @@ impl<K: Key, V: State> Table<K, V> {
         load: impl FnOnce(&K::View<'_>, &mut &[u8]) -> Result<V, Malformed>,
     ) -> Result<(), &'static str> {
         const KEY: &str = "a key is malformed";
-        const VALUE: &str = "a value is malformed";
         let (&flag, rest) = input.split_first().ok_or(KEY)?;
         *input = rest;
         let key = K::decode(input).map_err(|_| KEY)?;

@@ -161,6 +161,12 @@ pub(crate) trait Format<K: Key, V>: Send {
     fn convert(&self, _: &K::View<'_>, value: V, _: &[Conversion]) -> Result<V, Malformed> {
         Ok(value)
     }
+
+    /// Decodes the records that a restored value holds as bytes, if their type can have changed
+    /// unnoticed. Later, a failure would count as a panic of the job, and drop a record or a timer.
+    fn check(&self, _: &K::View<'_>, _: &V) -> Result<(), Malformed> {
+        Ok(())
+    }
 }
 
 /// What the meta data of an object says about its entries.
@@ -197,7 +203,7 @@ pub(crate) fn restore<K: Key, V: State>(
     if object.section(section).is_none() {
         return Err(OTHER_KIND.into());
     }
-    table.restore(object, section).map_err(|error| error.to_string())?;
+    table.restore_with(object, section, |_, value| Ok(value)).map_err(|error| error.to_string())?;
     table.restored(epoch);
     Ok(())
 }

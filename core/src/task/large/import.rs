@@ -10,8 +10,8 @@ use alloc::vec::Vec;
 use super::super::error::TaskError;
 use super::reading::unreadable;
 use super::{Context, Layered, Next};
-use crate::flow::state::SnapshotReader;
 use crate::flow::state::layers::{Covers, Layers};
+use crate::flow::state::{SnapshotReader, undecodable};
 
 /// Layers from which entries are imported.
 pub(super) struct Source {
@@ -63,9 +63,7 @@ impl Layered {
                     let entries = answer.entries().map_err(|reason| unreadable(&reason))?;
                     let types = SnapshotReader::open(&source.types)
                         .map_err(|it| unreadable(&it.to_string()))?;
-                    cx.cache()
-                        .load(&entries, Some(&types))
-                        .map_err(|it| unreadable(&it.to_string()))?;
+                    cx.cache().load(&entries, Some(&types)).map_err(undecodable)?;
                     cx.logic.mend();
                     source.next = last.checked_add(1);
                 }

@@ -3,7 +3,6 @@
 //! One load is under way at a time, and no key is evicted meanwhile. So what it brings for a key
 //! that is not present is still that key's state.
 
-use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use super::super::error::TaskError;
@@ -11,6 +10,7 @@ use super::reading::unreadable;
 use super::{Context, Layered, Moment, Next};
 use crate::fault::Fault;
 use crate::flow::state::layers::{Answer, Covers, Read};
+use crate::flow::state::undecodable;
 use crate::time::EventTime;
 
 /// A key of this many bytes takes as long to load as hundreds of usual ones.
@@ -143,7 +143,7 @@ impl Layered {
                 entries.iter().for_each(|entry| residents.add(entry.hash, false));
             }
         }
-        cache.load(&entries, None).map_err(|malformed| unreadable(&malformed.to_string()))?;
+        cache.load(&entries, None).map_err(undecodable)?;
         // The layers may have a value several times, so their bytes alone would say too much.
         let keys = entries.chunk_by(|one, next| one.hash == next.hash);
         let stored = keys.map(|of_key| of_key.iter().map(|entry| entry.bytes.len()).sum()).max();

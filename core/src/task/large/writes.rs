@@ -15,6 +15,7 @@ use crate::flow::state::layers::{
     ByClock, Covers, Entry, LayerId, Layers, PartWriter, Unsorted, WALL,
 };
 use crate::flow::state::lazy_expiry::History;
+use crate::flow::state::undecodable;
 use crate::id::Epoch;
 
 /// Each merge takes the layers that have come since the one before began. The second can last for
@@ -257,7 +258,7 @@ impl Layered {
                 let fold = |entries: &[Entry<'_>], out: &mut _| cache.fold(entries, out);
                 let lengths = limits.lengths_of_merge(merge.bytes);
                 let taken = merge.take(&entries, last, drops_tombstones, &fold, lengths);
-                taken.map_err(|malformed| unreadable(&malformed.to_string()))?;
+                taken.map_err(undecodable)?;
                 let name = || cx.uploads.name(cx.next_epoch(), cx.snapshots);
                 if let Some(part) = merge.complete_part(&mut self.layers, lengths, name) {
                     cx.uploads.put_part(part, cx.snapshots.token());

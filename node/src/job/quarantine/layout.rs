@@ -4,6 +4,7 @@
 //! as `{user:str,pages:[u32],kind:<View{}|Buy{0:f64?}>}`.
 
 use gear_connectors::kafka::Message;
+use gear_core::api::derived::{SERDE_TYPE, serde_as_json};
 use gear_core::api::record::take_len;
 use gear_core::api::{Firing, Record, Ref, Window};
 use gear_core::time::{EventTime, WallTime};
@@ -103,6 +104,7 @@ fn read_named(name: &str, input: &mut &[u8]) -> Option<String> {
             let Window { start, end, .. } = decode::<Window>(input)?;
             object([("start", plain(start.to_string())), ("end", plain(end.to_string()))])
         }
+        SERDE_TYPE => serde_as_json(decode::<Ref<[u8]>>(input)?),
         "kafka.Message" => kafka_message(&decode::<Message<'static>>(input)?),
         _ => None,
     }

@@ -417,6 +417,14 @@ impl<K: Key> Format<StateKey<K>, Blob> for States {
         Ok(Loaded { conversions, lacks_fields, has_gap })
     }
 
+    fn check(
+        &self,
+        ((state, field), _): &<StateKey<K> as Record>::View<'_>,
+        value: &Blob,
+    ) -> Result<(), Malformed> {
+        self.check_field(*state, field, value.bytes.as_slice())
+    }
+
     /// There is a conversion for each state that the object has.
     fn convert(
         &self,

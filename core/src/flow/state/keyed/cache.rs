@@ -233,6 +233,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
                 Some((whole, records)) if records.is_empty() => whole.load(input),
                 Some((whole, records)) => self.format.convert(&key, whole.load(input)?, records),
             })?;
+            self.format.check(&key, &value)?;
             let wakes = (last.wakes[EVENT].map(EventTime), last.wakes[WALL].map(WallTime));
             wakes.0.inspect(|at| self.format.set_wake(&mut value, *at));
             let hash = if self.residents.has_periods() { S::Key::hash(&key, 0) } else { last.hash };

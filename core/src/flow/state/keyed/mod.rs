@@ -399,7 +399,9 @@ impl<S: Storage, M, T: Key> Snapshotted for Keyed<S, M, T> {
             table.end_chain();
         }
         let restored = table.restore_with(object, section, |key, value| {
-            if converts { self.format.convert(key, value, &conversions) } else { Ok(value) }
+            let value =
+                if converts { self.format.convert(key, value, &conversions)? } else { value };
+            self.format.check(key, &value).map(|()| value)
         });
         restored.map_err(|error| error.to_string())?;
         table.restored(epoch);

@@ -345,6 +345,11 @@ impl<K: Key, V: RowValue<K>> Format<K, Row<V>> for Shape {
     ) -> Result<Row<V>, Malformed> {
         conversions.iter().try_fold(row.value, |value, it| value.convert(key, it)).map(Row::new)
     }
+
+    fn check(&self, key: &K::View<'_>, row: &Row<V>) -> Result<(), Malformed> {
+        let Some(check) = self.records.as_ref().and_then(|it| it.check) else { return Ok(()) };
+        row.value.clone().convert(key, &Conversion::Same(check)).map(drop)
+    }
 }
 
 #[cfg(test)]

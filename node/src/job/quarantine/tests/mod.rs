@@ -67,6 +67,14 @@ fn the_check_of_a_folder_changes_no_file() {
 }
 
 #[test]
+fn a_type_of_another_crate_is_shown_as_json() {
+    use gear_core::api::Serde;
+    let value = serde_json::json!({ "a\"": [1, -2.5, null, true] });
+    let shown = shown::<(u8, Serde<serde_json::Value>)>(&(7, Serde::new(value)));
+    assert_eq!(shown, r#"[7,{"a\"":[1,-2.5,null,true]}]"#);
+}
+
+#[test]
 fn a_derived_record_is_shown_by_its_fields() {
     let kinds = r#"["Look",{"Buy":{"price":"NaN"}},{"Move":[-1,"é"]}]"#;
     let expected =
