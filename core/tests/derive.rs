@@ -1,7 +1,7 @@
 //! Types with derived `Record` and `Key`, as an author writes them.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
 
 use gear_core::api::conversion::StoredType;
@@ -115,6 +115,21 @@ fn a_reused_record_keeps_nothing_of_the_one_before() {
         assert_eq!((&reused, rest.len()), (&next, 0));
     }
     assert!(reused.0.r#type.capacity() >= 198);
+}
+
+#[test]
+fn arrays_and_queues_are_stored_as_lists() {
+    assert_owned([7_u32; 60]);
+    assert_owned::<[u8; 0]>([]);
+    let mut queue = VecDeque::from([1_u8, 2]);
+    queue.push_front(0);
+    assert_eq!(bytes_of::<VecDeque<u8>>(&queue), [3, 0, 1, 2]);
+    assert_owned(queue);
+    assert_eq!([type_name::<VecDeque<u8>>(), type_name::<[u8; 2]>()], ["[u8]", "[u8]2"]);
+    assert!(<[u8; 3]>::stored_type(&mut StoredType::new("[u8]2")).is_none());
+    for mut other_length in [&[1, 9][..], &[3, 9, 9, 9]] {
+        assert_eq!(<[u8; 2]>::decode(&mut other_length), Err(Malformed::new("array")));
+    }
 }
 
 #[test]

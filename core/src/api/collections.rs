@@ -1,10 +1,12 @@
-//! Sorted maps, sets, and values in reverse order as records. Maps and sets are stored as lists, so
-//! that a job can turn a list into one of them and keep its state.
+//! Collections, and values in reverse order, as records. All collections are stored as lists, so
+//! that a job can turn a list into a map, a set or a queue and keep its state.
 
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
+
+use arrayvec::ArrayVec;
 
 use crate::api::conversion::{Conversion, StoredType, skip};
 use crate::api::record::{Malformed, Owned, Record, put_len, take_len};
@@ -54,40 +56,72 @@ impl<K: Owned + Ord, V: Owned> Record for BTreeMap<K, V> {
     }
 }
 
-impl<T: Owned + Ord> Record for BTreeSet<T> {
-    type View<'a> = Self;
+/// The functions that collections of `T` share. `$slots` gives the elements that one has room for
+/// on the heap.
+macro_rules! like_a_list {
+    ($slots:expr $(, $len:ident)?) => {
+        type View<'a> = Self;
 
-    fn encode(view: &Self, out: &mut Vec<u8>) {
-        put_len(view.len(), out);
-        view.iter().for_each(|element| T::encode(element, out));
-    }
+        fn encode(view: &Self, out: &mut Vec<u8>) {
+            put_len(view.len(), out);
+            view.iter().for_each(|element| T::encode(element, out));
+        }
+
+        fn bytes_on_heap(view: &Self) -> usize {
+            let own = $slots(view) * size_of::<T>();
+            if !core::mem::needs_drop::<T>() {
+                return own;
+            }
+            own + view.iter().map(|element| T::bytes_on_heap(element)).sum::<usize>()
+        }
+
+        fn type_name(out: &mut String) {
+            Vec::<T>::type_name(out);
+            $(out.push_str(&$len.to_string());)?
+        }
+
+        fn type_fields(out: &mut String) {
+            Vec::<T>::type_fields(out);
+            $(out.push_str(&$len.to_string());)?
+        }
+
+        fn stored_type(stored: &mut StoredType<'_>) -> Option<Conversion> {
+            stored.take("[")?;
+            let element = T::stored_type(stored)?;
+            stored.take("]")?;
+            $(stored.take(&$len.to_string())?;)?
+            Some(element.list(skip::<Self>))
+        }
+    };
+}
+
+impl<T: Owned + Ord> Record for BTreeSet<T> {
+    like_a_list!(Self::len);
 
     fn decode(input: &mut &[u8]) -> Result<Self, Malformed> {
         let len = take_len(input, "set")?;
         (0..len).map(|_| T::decode(input)).collect()
     }
+}
 
-    fn bytes_on_heap(view: &Self) -> usize {
-        let own = view.len() * size_of::<T>();
-        if !core::mem::needs_drop::<T>() {
-            return own;
+impl<T: Owned> Record for VecDeque<T> {
+    like_a_list!(Self::capacity);
+
+    fn decode(input: &mut &[u8]) -> Result<Self, Malformed> {
+        Vec::decode(input).map(Self::from)
+    }
+}
+
+/// Its name has its length, as in `[u8]4`, so that a saved array of another length is refused.
+impl<T: Owned, const N: usize> Record for [T; N] {
+    like_a_list!(|_| 0, N);
+
+    fn decode(input: &mut &[u8]) -> Result<Self, Malformed> {
+        let (mut elements, wrong) = (ArrayVec::new(), Malformed::new("array"));
+        for _ in 0..take_len(input, "array")? {
+            elements.try_push(T::decode(input)?).map_err(|_| wrong)?;
         }
-        own + view.iter().map(|element| T::bytes_on_heap(element)).sum::<usize>()
-    }
-
-    fn type_name(out: &mut String) {
-        Vec::<T>::type_name(out);
-    }
-
-    fn type_fields(out: &mut String) {
-        Vec::<T>::type_fields(out);
-    }
-
-    fn stored_type(stored: &mut StoredType<'_>) -> Option<Conversion> {
-        stored.take("[")?;
-        let element = T::stored_type(stored)?;
-        stored.take("]")?;
-        Some(element.list(skip::<Self>))
+        elements.into_inner().map_err(|_| wrong)
     }
 }
 

@@ -199,7 +199,10 @@ impl<'a> Parser<'a> {
         } else if self.take("Reverse(") {
             self.layout().filter(|_| self.take(")"))?
         } else if self.take("[") {
-            Layout::List(Box::new(self.layout().filter(|_| self.take("]"))?))
+            let element = self.layout().filter(|_| self.take("]"))?;
+            // The length of an array, which its encoding has too.
+            self.rest = self.rest.trim_start_matches(|it: char| it.is_ascii_digit());
+            Layout::List(Box::new(element))
         } else if self.take("{") {
             Layout::Struct(self.fields()?)
         } else if self.take("<") {

@@ -70,8 +70,13 @@ fn the_check_of_a_folder_changes_no_file() {
 fn a_type_of_another_crate_is_shown_as_json() {
     use gear_core::api::Serde;
     let value = serde_json::json!({ "a\"": [1, -2.5, null, true] });
-    let shown = shown::<(u8, Serde<serde_json::Value>)>(&(7, Serde::new(value)));
+    let shown = shown::<(u8, Serde<Value>)>(&(7, Serde::new(value)));
     assert_eq!(shown, r#"[7,{"a\"":[1,-2.5,null,true]}]"#);
+}
+
+#[test]
+fn an_array_is_shown_as_a_list() {
+    assert_eq!(shown::<Option<[[u8; 2]; 1]>>(&Some([[3, 4]])), "[[3,4]]");
 }
 
 #[test]
