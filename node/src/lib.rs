@@ -109,7 +109,9 @@ pub mod prelude {
         AsOf, Days, Flow, GraphBuilder, LocalTime, Months, Records, Session, Sliding, Stream,
         TimeWindows, Tumbling, Weeks, Within,
     };
-    pub use gear_core::time::{Duration, EventTime, WallTime, hours, millis, minutes, seconds};
+    pub use gear_core::time::{
+        Duration, EventTime, WallTime, days, hours, millis, minutes, seconds,
+    };
 
     pub use crate::connectors::files;
     /// Needs the feature `iceberg`.

@@ -291,6 +291,8 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
     /// Do not call it directly behind [`Stream::updates`]: the earlier counts of a product would be
     /// among the highest, too. The job warns about that.
     ///
+    /// In a tie for the last place, the record that came first keeps it.
+    ///
     /// The highest ranks are kept for ever, unless [`Self::time_to_live`] comes before.
     pub fn top<R, F>(
         self,

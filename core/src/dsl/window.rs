@@ -261,7 +261,11 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> WindowedStream<K, T, 
     }
 
     /// Keeps the `most` records of each key and window with the highest ranks. Emits them when the
-    /// window is over, the highest one first; records of one rank are in the order of their bytes.
+    /// window is over, the highest one first.
+    ///
+    /// A tie never makes the list longer, as with `ROW_NUMBER()` in SQL. The encoded bytes of the
+    /// records break it, so each run has the same result. To break it yourself, return a tuple such
+    /// as `(count, Reverse(name))`.
     ///
     /// The rank `R` of `.top` is a type with an order, such as an integer or a tuple. For a float,
     /// return `(it * 100.0) as i64`. To get the lowest records, return `std::cmp::Reverse(it)`.
@@ -291,5 +295,24 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> WindowedStream<K, T, 
         F: Fn(T, T) -> T + Clone + Send + Sync + 'static,
     {
         self.keyed.windowed(name, self.spans, Reduce { f })
+    }
+}
+
+/// No type has this trait. It gives the compiler a message for `.window` without a key.
+#[diagnostic::on_unimplemented(
+    message = "a window needs a key: call `.key_by(..)` before `.window(..)`",
+    label = "this stream has no key",
+    note = "for one window over all records, as with `windowAll` in Flink, write `.key_by(|_| ())`"
+)]
+pub trait WindowWithoutKey {
+    /// It stays unknown, which keeps the calls behind the window from causing further errors.
+    type Grouped;
+}
+
+impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
+    // With `&mut self`, the compiler prefers a method `window` that a job has added with a trait.
+    #[doc(hidden)]
+    pub fn window<W: WindowWithoutKey>(&mut self, _: W) -> W::Grouped {
+        unreachable!("no type has this trait")
     }
 }

@@ -202,7 +202,8 @@ fn usual_time(text: &[u8]) -> Option<EventTime> {
     };
     let is_usual = (1..9_999).contains(&year) && hour < 24 && minute < 60 && second < 60;
     let seconds = 60 * (60 * hour + minute - offset) + second;
-    is_usual.then_some(EventTime(days(year, month, day)? * DAY + seconds * SECOND + micros))
+    is_usual
+        .then_some(EventTime(days_since_1970(year, month, day)? * DAY + seconds * SECOND + micros))
 }
 
 /// For each byte, the number of two digits that begins there. `None` unless the bytes have a digit
@@ -227,7 +228,7 @@ fn pairs(bytes: &[u8; 8], pattern: [u8; 8]) -> Option<[i64; 8]> {
 
 /// The days from 1970 to a date of the common era; `None` if there is no such date.
 #[inline(always)]
-fn days(year: i64, month: i64, day: i64) -> Option<i64> {
+fn days_since_1970(year: i64, month: i64, day: i64) -> Option<i64> {
     const BEFORE: [i64; 13] = [0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334, 365];
     // Divisions without a sign are quicker.
     let year = year as u32;
@@ -420,6 +421,13 @@ pub const fn minutes(n: u64) -> Duration {
 #[must_use]
 pub const fn hours(n: u64) -> Duration {
     Duration::from_secs(n * 3_600)
+}
+
+/// `n` times 24 hours. For windows that are the days of a time zone, see
+/// [`Days`](crate::dsl::Days).
+#[must_use]
+pub const fn days(n: u64) -> Duration {
+    hours(n * 24)
 }
 
 #[cfg(test)]
