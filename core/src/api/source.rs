@@ -499,6 +499,8 @@ pub const UNSORTED_PARTITIONS: &str = "unsorted_partitions";
 /// The metric of a source's task whose watermark waits for the end of a pipe, because the records
 /// are in any order. It belongs to this partition, and its value is 1.
 pub(crate) const WAITS_FOR_END: &str = "waits_for_end";
+/// The metric of a source's task whose event time is that of the machine's clock. Its value is 1.
+pub(crate) const FOLLOWS_CLOCK: &str = "follows_clock";
 /// The metric of any task that is idle, because all of its partitions or inputs are. Its value is
 /// 1; other tasks do not have it.
 pub const IDLE: &str = "idle";

@@ -12,7 +12,9 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use super::TaskFigures;
-use crate::api::source::{IDLE_PARTITIONS, SILENT_SINCE, UNSORTED_PARTITIONS, WAITS_FOR_END};
+use crate::api::source::{
+    FOLLOWS_CLOCK, IDLE_PARTITIONS, SILENT_SINCE, UNSORTED_PARTITIONS, WAITS_FOR_END,
+};
 use crate::api::window::{NEXT_RESULT, WINDOW_END, WINDOW_KEYS};
 use crate::dag::graph::upstream;
 use crate::dag::{Edge, TABLE_INPUT};
@@ -29,6 +31,8 @@ pub enum HeldBy {
     NoWatermarks,
     /// The partition has not had a record of this time.
     Partition,
+    /// The source has the time of the machine's clock.
+    Clock,
     /// All partitions of the source are idle.
     Idle,
     /// The source has read records that are not processed yet.
@@ -117,6 +121,7 @@ impl fmt::Display for HeldWindow {
                      one, add .idle_after(...) to the watermarks of {source}"
                 )
             }
+            HeldBy::Clock => write!(f, "the clock of the machine on which {source} runs"),
             HeldBy::Idle => write!(
                 f,
                 "a later record, because all partitions of {source} are idle: {result_comes} \
@@ -158,18 +163,22 @@ pub fn held_windows(edges: &[Edge], tasks: &BTreeMap<TaskId, TaskFigures>) -> Ve
         // The end is only known to the second. A source without credit has more to send.
         let has_read = source.watermark >= end + SECOND || source.credit_bytes == Some(0);
         let by = match rank(source).0 {
-            HeldBy::Partition | HeldBy::Idle if has_read => HeldBy::Processing,
+            HeldBy::Partition | HeldBy::Clock | HeldBy::Idle if has_read => HeldBy::Processing,
             by => by,
         };
         let silent = figure(source, SILENT_SINCE);
         let since = silent.filter(|_| figure(source, WAITS_FOR_END).is_none());
         let of = &tasks[&task];
+        let same_window = tasks.iter().filter(|(id, it)| {
+            id.processor == task.processor && figure(it, WINDOW_END) == figure(of, WINDOW_END)
+        });
+        let keys = same_window.filter_map(|(_, it)| figure(it, WINDOW_KEYS)).map(|(_, keys)| keys);
         Some(HeldWindow {
             processor: of.uid.clone(),
             task,
             is_window: figure(of, WINDOW_END).is_some(),
             end,
-            keys: figure(of, WINDOW_KEYS).map(|(_, keys)| keys),
+            keys: keys.reduce(u64::saturating_add),
             by,
             source: source.uid.clone(),
             partition: silent.map(|(partition, _)| String::from(partition)),
@@ -198,10 +207,19 @@ pub fn late_from_sorted<'a>(
 fn rank(source: &TaskFigures) -> (HeldBy, EventTime, u64) {
     let (by, since) = match figure(source, SILENT_SINCE) {
         Some((_, since)) => (HeldBy::Partition, since),
+        None if source.follows_clock() => (HeldBy::Clock, 0),
         None if figure(source, IDLE_PARTITIONS).is_some() => (HeldBy::Idle, 0),
         None => (HeldBy::NoWatermarks, 0),
     };
     (by, source.watermark, since)
+}
+
+impl TaskFigures {
+    /// True for a source whose event time is that of the machine's clock.
+    #[must_use]
+    pub fn follows_clock(&self) -> bool {
+        figure(self, FOLLOWS_CLOCK).is_some()
+    }
 }
 
 /// A metric of a task: what it is about, and its value.
@@ -269,6 +287,7 @@ mod tests {
             (task(2, 0), figures("merge", 50, &[])),
             (task(3, 0), figures("minutes", 50, &[(WINDOW_END, "", 120), (WINDOW_KEYS, "", 3)])),
             (task(3, 1), figures("minutes", 50, &[(WINDOW_END, "", 60), (WINDOW_KEYS, "", 7)])),
+            (task(3, 2), figures("minutes", 50, &[(WINDOW_END, "", 60), (WINDOW_KEYS, "", 5)])),
             (task(4, 0), source("other", 1, "other#0", 5)),
         ]);
         let second = |seconds: i64| seconds * 1_000_000;
@@ -277,7 +296,7 @@ mod tests {
             task: task(3, 1),
             is_window: true,
             end: EventTime(second(60)),
-            keys: Some(7),
+            keys: Some(12),
             by: HeldBy::Partition,
             source: "clicks".to_string(),
             partition: Some("clicks#1".to_string()),
@@ -343,6 +362,11 @@ mod tests {
         let blocked = TaskFigures { credit_bytes: Some(0), ..clicks(50) };
         check(blocked, views(55), ("clicks", HeldBy::Processing, false));
         check(clicks(70), views(61), ("views", HeldBy::Processing, false));
+        let by_clock = [(FOLLOWS_CLOCK, "", 1), (IDLE_PARTITIONS, "", 0)];
+        let clock = |uid, at| TaskFigures { is_source: true, ..figures(uid, at, &by_clock) };
+        check(clock("clicks", 55), clock("views", 56), ("clicks", HeldBy::Clock, false));
+        check(clock("clicks", 65), clock("views", 66), ("clicks", HeldBy::Processing, false));
+        check(clock("clicks", 55), views(50), ("views", HeldBy::Partition, true));
         let untimed = TaskFigures { is_source: true, ..figures("views", 50, &[]) };
         check(clicks(50), untimed, ("views", HeldBy::NoWatermarks, false));
     }

@@ -23,11 +23,14 @@ const HELD = {
   partition: "a later record of ",
   idle: "a later record of any partition of ",
   processing: "records that are being processed, of ",
+  clock: "the clock of ",
   no_watermarks: "the end of ",
 };
 
 /** The processor that holds event time back. @param {ClockHolder} clock */
 const holder = ({ source, partition, processor }) => (partition && source) || processor;
+/** @param {ClockHolder} clock */
+const followsClock = ({ source, partition }) => Boolean(source) && !partition;
 
 export class Time {
   constructor() {
@@ -140,7 +143,7 @@ export class Time {
     if (!view) return h("p", { class: "quiet" }, "Event time is known only while the app runs.");
     this.reported = view.at;
     const clock = view.min_clock;
-    this.holds = clock ? holder(clock) : "";
+    this.holds = clock && !followsClock(clock) ? holder(clock) : "";
     if (watch.isLive) this.poll ??= new Poll(`${watch.path}/why`, EVERY_MS);
     const why = this.poll?.answer;
     return [
@@ -180,6 +183,9 @@ export class Time {
       : named(task, 60);
     if (time === null) return h("p", null, "Event time begins with the first record of ", of, ".");
     const since = ` holds it: its last record came ${seconds(since_seconds)} ago.`;
+    const byTask = followsClock(clock)
+      ? ["Records get the time at which ", of, " reads them."]
+      : ["A task of ", of, " holds it."];
     const are = idle === 1 ? "is" : "are";
     return h(
       "p",
@@ -188,7 +194,7 @@ export class Time {
       `, ${seconds(this.behind(time))} behind the clock. `,
       partition
         ? ["Partition ", h("strong", null, named(partition, 60)), " of ", of, since]
-        : ["A task of ", of, " holds it."],
+        : byTask,
       idle ? ` ${several(idle, "idle partition")} ${are} ignored.` : null,
     );
   }

@@ -398,6 +398,11 @@ impl PartitionClocks {
         !matches!(self.watermarks.strategy, Strategy::None)
     }
 
+    /// True if event time is that of the machine's clock.
+    pub(crate) const fn follows_clock(&self) -> bool {
+        self.arrival.is_some()
+    }
+
     /// How many partitions are idle.
     #[must_use]
     pub fn idle(&self) -> usize {

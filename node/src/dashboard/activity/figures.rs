@@ -111,7 +111,7 @@ pub struct ClockHolder {
     /// The source that reads the partition with the lowest watermark. This and the next two are
     /// null if the job has no watermarks, or was built with an earlier version of Gear.
     pub source: Option<String>,
-    /// This partition.
+    /// This partition; null if the source follows the machine's clock.
     pub partition: Option<String>,
     /// How many seconds ago the last record of this partition came.
     pub since_seconds: Option<u64>,
@@ -218,25 +218,36 @@ pub(crate) fn current_tasks(
     })
 }
 
+/// Tasks report at different moments. One that is only this far behind the sources keeps up with
+/// them, and holds nothing back.
+const REPORTS_APART: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// The lowest watermark of an app, and what holds it back.
 pub(super) fn clock_holder(of: &AppFigures, now: SystemTime) -> Option<ClockHolder> {
-    let (time, task) = of.min_clock?;
+    let (time, lowest_task) = of.min_clock?;
+    let sources = || current_tasks(of).filter(|(_, _, it)| it.is_source && !it.ended);
+    let active = sources().filter(|(_, _, it)| !it.is_idle());
+    let slowest = active.min_by_key(|(_, task, it)| (it.watermark, *task));
+    let cause = slowest.filter(|(_, _, it)| it.watermark <= time + REPORTS_APART);
+    let task = cause.map_or(lowest_task, |(_, task, _)| task);
+    let by_clock = cause.filter(|(_, _, it)| it.follows_clock());
     let processor = of.processors.iter().find(|it| it.id == task.processor);
     let mut holder = ClockHolder {
         task: task.to_string(),
         processor: processor.map(|it| it.uid.clone()).unwrap_or_default(),
         event_time_us: moment(time),
+        source: by_clock.map(|(_, _, it)| it.uid.clone()),
         ..ClockHolder::default()
     };
     let mut lowest = (EventTime::MAX, u64::MAX);
-    for (_, _, source) in current_tasks(of).filter(|(_, _, it)| it.is_source && !it.ended) {
+    for (_, _, source) in sources() {
         for figure in &source.connector {
             if figure.name == IDLE_PARTITIONS {
                 holder.idle_partitions += figure.value;
             }
             // Of several partitions without a watermark, the one that has been silent longest.
             let rank = (source.watermark, figure.value);
-            if figure.name == SILENT_SINCE && rank < lowest {
+            if figure.name == SILENT_SINCE && rank < lowest && by_clock.is_none() {
                 lowest = rank;
                 holder.source = Some(source.uid.clone());
                 holder.partition = Some(figure.of.clone());
@@ -398,6 +409,12 @@ mod tests {
         };
         assert_eq!(clock_holder(&of, now), Some(expected));
         assert_eq!(current_tasks(&of).count(), 3);
+        let sink = TaskId { processor: ProcessorId(1), index: 0 };
+        for (behind, named) in [(1, "p0[1]"), (3, "p1[0]")] {
+            let min_clock = Some((EventTime::from_seconds(-behind), sink));
+            let holder = clock_holder(&AppFigures { min_clock, ..of.clone() }, now);
+            assert_eq!(holder.expect("there is one").task, named);
+        }
     }
 
     #[test]

@@ -40,7 +40,8 @@ pub struct OpenWindow {
     /// How many keys have a value in it; null for sessions.
     pub keys: Option<u64>,
     /// What it waits for: a later record of the `partition`, or of any if all are `idle`; the
-    /// `processing` of records that were read; or the end of a source that has `no_watermarks`.
+    /// `processing` of records that were read; the `clock` of the machine; or the end of a source
+    /// that has `no_watermarks`.
     pub held_by: String,
     /// The source that holds event time back.
     pub source: String,
@@ -56,6 +57,7 @@ impl From<&HeldWindow> for OpenWindow {
         let held_by = match of.by {
             HeldBy::NoWatermarks => "no_watermarks",
             HeldBy::Partition => "partition",
+            HeldBy::Clock => "clock",
             HeldBy::Idle => "idle",
             HeldBy::Processing => "processing",
         };

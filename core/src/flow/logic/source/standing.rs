@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use super::pacer::Patience;
 use super::{SourceLogic, micros};
 use crate::api::source::{
-    ConnectorFigure, IDLE_PARTITIONS, PAUSED_PARTITIONS, SILENT_SINCE, Source, UNSORTED_PARTITIONS,
-    WAITS_FOR_END, WAITS_SINCE,
+    ConnectorFigure, FOLLOWS_CLOCK, IDLE_PARTITIONS, PAUSED_PARTITIONS, SILENT_SINCE, Source,
+    UNSORTED_PARTITIONS, WAITS_FOR_END, WAITS_SINCE,
 };
 use crate::flow::chain::push::Push;
 use crate::pace::Standing;
@@ -61,6 +61,9 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             clocks.is_unsorted(partition) && !self.rewinds && self.source.is_read_once(partition)
         });
         let mut figures = Vec::new();
+        if clocks.follows_clock() {
+            figures.push(figure(FOLLOWS_CLOCK, String::new(), 1));
+        }
         if let Some((partition, since)) = holder {
             if waits_for_end {
                 figures.push(figure(WAITS_FOR_END, self.partition_name(partition), 1));
