@@ -76,6 +76,8 @@ pub mod random;
 pub mod request;
 pub mod scheduler;
 #[doc(hidden)]
+pub mod tail;
+#[doc(hidden)]
 pub mod tally;
 #[doc(hidden)]
 pub mod task;

@@ -18,6 +18,7 @@ use crate::id::{AppTerm, Attempt, ChannelId, Epoch, ExecutorId, QuarantineGroup,
 use crate::metrics::ProcessFigures;
 use crate::pace::{PaceOrder, PaceReport};
 use crate::request::{IoError, Place, StoreReply};
+use crate::tail::TailRecord;
 use crate::time::{EventTime, WallTime};
 
 /// An input of a machine.
@@ -320,6 +321,25 @@ pub enum Message {
     /// A link makes it from their `Credit`. An executor knows this since version 13 of the
     /// protocol.
     Receipts(Vec<Receipt>),
+    /// App master to executor: send the last records of a sink. An executor knows this since
+    /// version 14 of the protocol.
+    AskTail {
+        /// The app master's term.
+        term: AppTerm,
+        /// The number of the request.
+        id: u64,
+        /// The sink's name.
+        sink: String,
+    },
+    /// Executor to app master: the answer to `AskTail`.
+    Tail {
+        /// The term that asked.
+        term: AppTerm,
+        /// The number of the request.
+        id: u64,
+        /// The newest first.
+        records: Vec<TailRecord>,
+    },
     /// Executor to executor: an item of a channel. Between processes it is sent as a frame.
     ///
     /// It must stay the last one: serde counts it when it writes a message, but not when it reads

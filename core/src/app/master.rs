@@ -22,6 +22,7 @@ use super::replays::Replays;
 use super::savepoints::Savepoints;
 use super::scale::{ENDS, Scaling};
 use super::spread::Spreading;
+use super::tails::Tails;
 use super::takeover::subject;
 use super::tasks::Tasks;
 use super::{epochs, notices};
@@ -61,6 +62,7 @@ pub struct AppMaster<F: Faults = NoFaults> {
     pub(super) spreading: Spreading,
     pub(super) inheritance: Inheritance,
     pub(super) paces: Paces,
+    pub(super) tails: Tails,
     pub(super) last_warning: notices::LastWarning,
     pub(super) started: bool,
     pub(super) stop_asked: bool,
@@ -202,6 +204,7 @@ impl<F: Faults> AppMaster<F> {
             spreading: Spreading::default(),
             inheritance: Inheritance::default(),
             paces: Paces::default(),
+            tails: Tails::default(),
             last_warning: notices::LastWarning::default(),
             started: false,
             stop_asked: false,
@@ -364,6 +367,9 @@ impl<F: Faults> AppMaster<F> {
         let message = match message {
             Message::Inherited { term, knows, tasks } if term == own => {
                 return self.inheritance.add(executor, knows, tasks);
+            }
+            Message::Tail { term, id, records } if term == own => {
+                return self.tails.add(id, executor, records);
             }
             Message::Progress(report) => {
                 self.paces.add_report(&self.plan, executor, report, out);

@@ -29,6 +29,7 @@ mod savepoints;
 mod scale;
 mod spread;
 mod status;
+mod tails;
 mod takeover;
 mod tasks;
 #[cfg(test)]

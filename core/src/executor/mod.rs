@@ -36,6 +36,7 @@ use crate::message::{Deployment, EpochStart, Input, Item, Message, Receipt};
 use crate::metrics::own::OwnMetrics;
 use crate::metrics::{Figures, TaskFigures};
 use crate::request::{Level, Notice, Place};
+use crate::tail::{self, TailRecord};
 use crate::task::error::TaskError;
 use crate::task::{Task, TaskOptions, World};
 use crate::time::Time;
@@ -359,6 +360,10 @@ impl<F: Faults> Executor<F> {
             Message::Successor { .. } => {
                 self.tasks.iter_mut().for_each(|there| there.task.expect_successor(world.now));
             }
+            Message::AskTail { term, id, sink } => {
+                let message = Message::Tail { term, id, records: self.tail(&sink, world) };
+                fx.push(Effect::Send { to: Place::AppMaster, message });
+            }
             Message::Pace { order, .. } => self.follow_pace(order),
             Message::Shutdown { .. } => self.stopped = true,
             Message::Item { channel, attempt, item } => self.item(channel, attempt, item, fx),
@@ -378,6 +383,17 @@ impl<F: Faults> Executor<F> {
             }
             _ => {}
         }
+    }
+
+    /// The last records of a sink's tasks.
+    fn tail(&self, sink: &str, world: &mut World<'_>) -> Vec<TailRecord> {
+        let mut records = Vec::new();
+        for there in self.tasks.iter().filter(|it| it.task.info().uid == sink) {
+            there.begin_call(world);
+            tail::merge(&mut records, there.task.tail(world.guard));
+        }
+        world.guard.turn_of(None);
+        records
     }
 
     /// This attempt of a task, if it runs here.
@@ -600,6 +616,7 @@ fn term_of(message: &Message) -> Option<AppTerm> {
         | Message::Replay { term, .. }
         | Message::ReplayGroup { term, .. }
         | Message::Successor { term }
+        | Message::AskTail { term, .. }
         | Message::Pace { term, .. }
         | Message::TakeOver { term }
         | Message::Shutdown { term } => Some(*term),
@@ -615,6 +632,7 @@ fn term_of(message: &Message) -> Option<AppTerm> {
         | Message::PeerLost { .. }
         | Message::Pulses { .. }
         | Message::Figures(_)
+        | Message::Tail { .. }
         | Message::Progress(_)
         | Message::Complaints(_)
         | Message::Credit { .. }

@@ -30,6 +30,7 @@ use crate::link::{Link, LinkEvent};
 use crate::message::{Input, Message};
 use crate::pace::PACE_SINCE;
 use crate::request::{Level, Notice, Place};
+use crate::tail::TAIL_SINCE;
 use crate::task::World;
 use crate::time::Time;
 
@@ -41,6 +42,9 @@ const TROUBLE_CHARS_MAX: usize = 1_000;
 const GROUPS_UNKNOWN: &str = "some executors of the app are not connected, or run an earlier \
     version of Gear, which can only replay or delete all records of the quarantine together: try \
     again, or restart the app";
+/// The same for the last records of a sink.
+const TAIL_UNKNOWN: &str = "some executors of the app are not connected, or run an earlier \
+    version of Gear, which cannot show the records of a sink: try again, or restart the app";
 
 /// What an app master needs to know at its start.
 #[derive(Clone, Debug)]
@@ -190,7 +194,14 @@ impl<F: Faults> AppProcess<F> {
             {
                 Answer::Refused { reason: GROUPS_UNKNOWN.into() }
             }
+            Command::Tail { .. } if !self.links.all_know(TAIL_SINCE, &self.sockets) => {
+                Answer::Refused { reason: TAIL_UNKNOWN.into() }
+            }
             // The app master answers these when it has carried them out.
+            Command::Tail { sink } => match master.ask_tail(now, id, &sink, fx) {
+                Ok(()) => return,
+                Err(reason) => Answer::Refused { reason },
+            },
             Command::Savepoint { name } => return master.make_savepoint(now, id, name, fx),
             Command::Replay => return master.take_out(now, id, (Replay, None), fx),
             Command::Drop => return master.take_out(now, id, (Drop, None), fx),
@@ -426,6 +437,9 @@ impl<F: Faults> AppProcess<F> {
         }
         for (id, result) in self.app_master.scaled() {
             answer(id, result.map(|epoch| Answer::Scaled { epoch }));
+        }
+        for (id, result) in self.app_master.take_tails(now) {
+            answer(id, result.map(Answer::Tail));
         }
         self.check_outcome(out);
         if !self.exits && self.reports.next_timeout() <= now {

@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +11,7 @@ use super::figures::{AppFigures, ProcessFigures};
 use crate::app::QuarantineResult;
 use crate::control::{Address, Reply, Request};
 use crate::id::{Epoch, NodeId, RequestId};
+use crate::tail::TailRecord;
 use crate::task::QuarantineGroup;
 
 /// A command to a process.
@@ -63,6 +65,12 @@ pub enum Command {
         /// The nodes, and where they listen.
         voters: BTreeMap<NodeId, Address>,
     },
+    /// For an app master: show the last records of a sink. An app master knows this since version
+    /// 14 of the protocol.
+    Tail {
+        /// The sink's name.
+        sink: String,
+    },
 }
 
 impl Command {
@@ -103,4 +111,6 @@ pub enum Answer {
     },
     /// The process will do it.
     Done,
+    /// The last records of a sink, the newest first.
+    Tail(Vec<TailRecord>),
 }

@@ -33,7 +33,8 @@ use crate::id::AppTerm;
 /// [wait for each other](crate::pace). With version 13, readers send
 /// [receipts](crate::message::Message::Receipts), processes [complain](crate::control::Complaint)
 /// about what they cannot reach, masters answer
-/// [`Request::Health`](crate::control::Request::Health), and tasks read state in layers.
+/// [`Request::Health`](crate::control::Request::Health), and tasks read state in layers. With
+/// version 14, sinks show their [last records](crate::tail).
 ///
 /// [`Request::CallOff`]: crate::control::Request::CallOff
 /// [`Request::Forget`]: crate::control::Request::Forget
@@ -44,7 +45,7 @@ use crate::id::AppTerm;
 /// [`Command::ReplayGroup`]: crate::host::command::Command::ReplayGroup
 /// [`ControlMessage::Successor`]: crate::control::ControlMessage::Successor
 /// [`ControlMessage::TroubledReport`]: crate::control::ControlMessage::TroubledReport
-pub const VERSIONS: Versions = Versions { lowest: 2, highest: 13 };
+pub const VERSIONS: Versions = Versions { lowest: 2, highest: 14 };
 
 /// A range of protocol versions, including both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -9,9 +9,11 @@ use crate::api::sink::IoQueue;
 use crate::api::source::IDLE;
 use crate::effect::Effect;
 use crate::fault::Faults;
+use crate::flow::chain::push::{Guard, guarded};
 use crate::flow::outputs::dead_letters::DeadLetters;
 use crate::metrics::{BUSY, Figures};
 use crate::request::{Level, Notice};
+use crate::tail::TailRecord;
 use crate::time::Duration;
 
 /// Most metrics of its connector that a task reports: enough for the partitions of a topic, and few
@@ -58,6 +60,11 @@ impl<F: Faults> Task<F> {
     /// The queue of its I/O, if it is a sink.
     pub(crate) fn sink_io(&mut self) -> Option<&mut IoQueue> {
         self.is_sink.then_some(&mut self.io)
+    }
+
+    /// The last records of a sink; none if the job's `Debug` panics.
+    pub(crate) fn tail(&self, guard: &mut dyn Guard) -> Vec<TailRecord> {
+        guarded(guard, || self.logic.tail(self.id().index)).unwrap_or_default()
     }
 
     /// The dead letters of the task since it started, by operator.

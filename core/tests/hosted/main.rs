@@ -371,6 +371,39 @@ fn executors_of_this_version_take_groups_out_of_the_quarantine() {
     finish(&mut machine, app);
 }
 
+#[test]
+fn a_sink_shows_its_last_records_while_executors_are_held_up() {
+    let mut machine = Machine::new(2, NUMBERS);
+    let app = submit(&mut machine, spec());
+    runs_since(&mut machine, app, 2);
+    let master = app_master(&mut machine, app);
+    let tail = |machine: &mut Machine, sink: &str| match machine
+        .command(master, Command::Tail { sink: sink.into() })
+    {
+        Answer::Tail(records) => Ok(records.len()),
+        Answer::Refused { reason } => Err(reason),
+        answer => panic!("{answer:?}"),
+    };
+    assert_eq!(tail(&mut machine, "counts"), Ok(20));
+    for other in ["count", "nothing"] {
+        assert!(tail(&mut machine, other).is_err_and(|it| it.contains("has no sink")));
+    }
+    let executors =
+        machine.children().into_iter().filter(|it| matches!(it.1.role, Role::Executor(_)));
+    let answers = executors.map(|(_, process)| {
+        let (_, executor) = machine.child(process).expect("it runs");
+        machine.hold(
+            executor,
+            Duration::from_secs(6),
+            Some(TaskId { processor: ProcessorId(0), index: 0 }),
+        );
+        tail(&mut machine, "counts").map_err(|it| it.contains("is busy or lost"))
+    });
+    assert_eq!(answers.collect::<Vec<_>>(), [Ok(20), Err(true)]);
+    finish(&mut machine, app);
+    assert_eq!(visible(&machine.files), expected(NUMBERS), "each exactly once");
+}
+
 /// Replaces a running app by a new version: the whole app, or only what counts by key. Then the
 /// executors of the old version go on.
 fn update(machine: &mut Machine, old: AppId, in_part: bool) -> AppId {

@@ -3,6 +3,7 @@
 pub(crate) mod activity;
 mod bundle;
 pub(crate) mod connections;
+pub(crate) mod output;
 pub(crate) mod pages;
 pub(crate) mod prometheus;
 pub(crate) mod query;

@@ -110,6 +110,7 @@ const FILES: &[File] = files! {
     "pages/nodes.js"
     "pages/now.js"
     "pages/open.js"
+    "pages/output.js"
     "pages/panel.js"
     "pages/processes.js"
     "pages/quarantine.js"

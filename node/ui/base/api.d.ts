@@ -345,6 +345,13 @@ export type OpenWindow = {
   source: string;
   task: string;
 };
+export type OutputRecord = {
+  cut: boolean;
+  event_time_us: number | null;
+  received_us: number;
+  task: number;
+  text: string;
+};
 export type OwnMetric = {
   kind: string;
   labels: Record<string, string>;
@@ -507,6 +514,9 @@ export type Severity = "error" | "warning";
 export type ShunnedNode = {
   node: string;
   reason: string;
+};
+export type SinkOutput = {
+  records: OutputRecord[];
 };
 export type Spec = {
   app_master: ResourcesInfo;

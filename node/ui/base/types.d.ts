@@ -37,6 +37,7 @@ export type {
   Reach,
   SavepointInfo,
   SavepointTaken,
+  SinkOutput,
   Submitted,
   Uploaded,
   Voter,

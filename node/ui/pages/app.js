@@ -17,6 +17,7 @@ import { History } from "./history.js";
 import { Logs } from "./logs.js";
 import { Metrics } from "./metrics.js";
 import { fact } from "./now.js";
+import { Output } from "./output.js";
 import { Processes } from "./processes.js";
 import { Quarantine } from "./quarantine.js";
 import { State } from "./state.js";
@@ -44,6 +45,7 @@ import { Watch } from "./watch.js";
  */
 const TABS = [
   { id: "graph", title: "Graph", make: () => new GraphTab() },
+  { id: "output", title: "Output", make: () => new Output(), asks: true },
   { id: "tasks", title: "Tasks", make: () => new Tasks() },
   { id: "epochs", title: "Epochs", make: () => new Epochs() },
   { id: "time", title: "Event time", make: () => new Time() },

@@ -36,6 +36,13 @@ fn any_node_shows_the_state_of_the_last_epoch_or_of_a_savepoint() {
     let saved = count(&["--savepoint", "first"]);
     assert!(saved.ends_with("value: 1\n"), "{saved}");
 
+    // One of the two nodes has to ask the other one.
+    for at in [cluster.serves(0), at] {
+        let output = rest::get(at, &format!("/api/v1/apps/{app}/output?sink=11"));
+        let records = output.expect("it answers")["records"].clone();
+        assert!(records[0]["text"].is_string(), "{records}");
+    }
+
     run(&["stop", &app]);
     let all = run(&["state", &app, "count", "--all"]);
     let bob = r#"{"key":"bob","state":"value","value":1,"epoch":"#;

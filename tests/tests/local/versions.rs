@@ -8,17 +8,20 @@ use gear_core::link::handshake::VERSIONS;
 use gear_tests::{repository_files, root};
 
 /// The version, and the digest of the definitions that belong to it.
-const DIGESTED: (u16, u64) = (13, 0x838e_68a1_653b_6b84);
+const DIGESTED: (u16, u64) = (14, 0x266d_7547_4c66_ad52);
 
 /// The version of the last release, and its constants that say since when a peer knows something.
-const RELEASED: (u16, [&str; 9]) = (
-    12,
+const RELEASED: (u16, [&str; 12]) = (
+    13,
     [
         "GROUPS",
+        "HEALTH",
+        "LAYERS_VERSION",
         "LEAVE",
         "ORIGIN",
         "PACE",
         "PROGRESS",
+        "RECEIPTS",
         "SCALE",
         "SNAPSHOT_VERSION",
         "SUCCESSOR",

@@ -23,6 +23,7 @@ use crate::flow::state::{Cache, SnapshotReader, SnapshotWriter};
 use crate::id::{Attempt, Epoch, TaskId, Token};
 use crate::pace::{Limit, Standing};
 use crate::request::IoError;
+use crate::tail::TailRecord;
 use crate::time::{EventTime, Time, WallTime};
 
 /// What an operator can use while it runs.
@@ -276,6 +277,11 @@ pub trait Logic: Send {
     /// A processing-time timer is due.
     fn on_timer(&mut self, _cx: &mut Cx<'_>) -> Result<(), String> {
         Ok(())
+    }
+
+    /// The last records that a sink has got, the newest first. `task` is the task's index.
+    fn tail(&self, _task: u32) -> Vec<TailRecord> {
+        Vec::new()
     }
 
     /// All inputs are empty: send partly filled buffers now.

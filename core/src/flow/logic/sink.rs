@@ -13,6 +13,7 @@ use crate::flow::outputs::Outputs;
 use crate::id::{Epoch, Token};
 use crate::limits::SINK_BYTES_OUTSTANDING_MAX;
 use crate::request::IoError;
+use crate::tail::{Tail, TailRecord};
 
 /// A sink's outstanding writes may take this fraction of its memory, and at least this many bytes.
 const OUTSTANDING_PARTS: usize = 4;
@@ -25,6 +26,7 @@ pub(crate) struct SinkLogic<S> {
     /// Creates the sink that takes the place of this one if the job runs at most once.
     at_most_once: Box<dyn Fn() -> S + Send>,
     outputs: Outputs,
+    tail: Tail,
 }
 
 impl<S: Sink> SinkLogic<S> {
@@ -39,7 +41,7 @@ impl<S: Sink> SinkLogic<S> {
     {
         let (sink, connector) = (connector.sink(&task), Arc::clone(connector));
         let at_most_once = Box::new(move || connector.sink_at_most_once(&task));
-        Self { name, sink, at_most_once, outputs }
+        Self { name, sink, at_most_once, outputs, tail: Tail::default() }
     }
 
     fn context<'c>(cx: &'c mut Cx<'_>) -> SinkContext<'c> {
@@ -50,6 +52,12 @@ impl<S: Sink> SinkLogic<S> {
         let part = cx.io.memory().map_or(usize::MAX, |bytes| bytes / OUTSTANDING_PARTS);
         let most = part.clamp(OUTSTANDING_BYTES_MIN, SINK_BYTES_OUTSTANDING_MAX);
         self.sink.has_room() && cx.io.bytes_outstanding() <= most
+    }
+
+    fn keep_if_done(&mut self, work: &mut Work, cx: &Cx<'_>) {
+        if work.is_done() {
+            self.tail.keep(&mut work.batch, cx.wall);
+        }
     }
 
     fn slice(&mut self, work: &mut Work, cx: &mut Cx<'_>) -> Result<(), String> {
@@ -104,6 +112,7 @@ impl<S: Sink> Logic for SinkLogic<S> {
         while !work.is_done() && self.takes(cx) && self.outputs.has_room() {
             self.slice(work, cx)?;
         }
+        self.keep_if_done(work, cx);
         Ok(())
     }
 
@@ -129,7 +138,9 @@ impl<S: Sink> Logic for SinkLogic<S> {
             }
             Err(panic) => self.outputs.quarantine::<S::In>(&self.name, meta, &view, panic),
         }
+        drop(view);
         work.cursor = behind;
+        self.keep_if_done(work, cx);
         Ok(())
     }
 
@@ -143,6 +154,10 @@ impl<S: Sink> Logic for SinkLogic<S> {
             return Ok(ReplayOutcome::Missing);
         }
         run_alone::<S::In, _>(self, entry, guard, cx, |_, _| true)
+    }
+
+    fn tail(&self, task: u32) -> Vec<TailRecord> {
+        self.tail.records::<S::In>(task)
     }
 
     fn idle(&mut self, cx: &mut Cx<'_>) {

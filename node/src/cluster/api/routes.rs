@@ -13,7 +13,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::apps::{activity, dates, jobs};
-use super::apps::{binaries, forgotten, logs, quarantine, savepoints, state, submit};
+use super::apps::{binaries, forgotten, logs, output, quarantine, savepoints, state, submit};
 use super::changes::{part, preview, rollback, versions};
 use super::http::errors::{Code, Problem};
 use super::http::{auth, serve, staleness, ui};
@@ -88,6 +88,7 @@ fn operator() -> Endpoints {
         .routes(routes!(preview::rollback))
         .routes(routes!(preview::scale))
         .routes(routes!(quarantine::records))
+        .routes(routes!(output::latest))
         .routes(routes!(state::key))
         .routes(routes!(state::all))
         .routes(routes!(cluster::drain))

@@ -53,7 +53,7 @@ fn seconds(time: Duration) -> f64 {
 }
 
 /// An event time in microseconds since 1970; none before the first event and after the last.
-fn moment(time: EventTime) -> Option<i64> {
+pub(super) fn moment(time: EventTime) -> Option<i64> {
     (time != EventTime::MIN && time != EventTime::MAX).then_some(time.0)
 }
 

@@ -59,11 +59,12 @@ const DEFECTS: &[&str] = &["panic", "unreachable", "assert", "assert_eq", "asser
 ///
 /// An error of Kafka has its name there. A text that is compared with saved state has to stay as it
 /// is, and so has the one that identifies a job's options. And the conformance suite speaks to
-/// authors of drivers. The position of a user's reader has no other text.
+/// authors of drivers. The position of a user's reader has no other text, and neither has a record.
 const DEBUG_FILES: &[&str] = &[
     "connectors/src/kafka/driver/producer/mod.rs",
     "connectors/src/kit/source/task.rs",
     "core/src/flow/operators/window/spans.rs",
+    "core/src/tail.rs",
     "net/src/conformance.rs",
     "node/src/job/command.rs",
 ];

@@ -8,6 +8,7 @@ pub(super) mod forgotten;
 pub(super) mod jobs;
 mod locality;
 pub(super) mod logs;
+pub(super) mod output;
 pub(super) mod quarantine;
 pub(super) mod savepoints;
 pub(super) mod state;

@@ -71,6 +71,7 @@ const ENDPOINTS: &[(&str, &str, Option<Role>)] = &[
     ("DELETE", "/api/v1/apps/{app}/state", Some(Role::Operator)),
     ("GET", "/api/v1/apps/{app}/quarantine", Some(Role::Viewer)),
     ("GET", "/api/v1/apps/{app}/quarantine/records", Some(Role::Operator)),
+    ("GET", "/api/v1/apps/{app}/output", Some(Role::Operator)),
     ("GET", "/api/v1/apps/{app}/state/{operator}", Some(Role::Operator)),
     ("GET", "/api/v1/apps/{app}/state/{operator}/all", Some(Role::Operator)),
     ("POST", "/api/v1/apps/{app}/quarantine/replay", Some(Role::Operator)),

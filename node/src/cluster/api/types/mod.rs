@@ -44,6 +44,7 @@ pub use crate::dashboard::activity::{
     QuarantineReplayed, QuarantineSummary, QuarantinedObject, RegionInfo, RegionView, Rescaled,
     TaskInfo,
 };
+pub use crate::dashboard::output::{OutputRecord, SinkOutput};
 pub use crate::dashboard::state::{KeyState, StateEntry, state_of_object};
 
 /// The number of a node as text, as the REST API writes it.

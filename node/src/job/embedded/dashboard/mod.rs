@@ -23,6 +23,7 @@ use gear_core::dsl::Job;
 use gear_core::effect::Effect;
 use gear_core::host::figures::{AppFigures, ProcessFigures};
 use gear_core::id::{AppId, ExecutorId};
+use gear_core::tail::TailRecord;
 use gear_core::task::QuarantineGroup;
 use gear_core::time::Time;
 use object_store::ObjectStore;
@@ -70,12 +71,22 @@ struct ServedJob {
     stops: AtomicBool,
 }
 
-/// A request about the quarantine, and where to send the result.
-struct QueuedRequest {
-    request: QuarantineRequest,
-    /// The only records that are meant; none if all are.
-    group: Option<QuarantineGroup>,
-    reply: oneshot::Sender<Result<QuarantineResult, String>>,
+/// Where to send the result of a request.
+type Reply<T> = oneshot::Sender<Result<T, String>>;
+
+/// A request to the app master.
+enum QueuedRequest {
+    /// About all quarantined records, or those of one group.
+    Quarantine(QuarantineRequest, Option<QuarantineGroup>, Reply<QuarantineResult>),
+    /// For the last records of the sink with this name.
+    Tail(String, Reply<Vec<TailRecord>>),
+}
+
+fn reply<T>(to: Option<Reply<T>>, result: Result<T, String>) {
+    if let Some(to) = to {
+        // This fails if the page has gone.
+        let _ = to.send(result);
+    }
 }
 
 fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -230,14 +241,16 @@ pub(super) struct Reporter<'a> {
     next_look: Time,
     next_report: Time,
     /// Where to send the results of requests, by their number.
-    replies: BTreeMap<u64, oneshot::Sender<Result<QuarantineResult, String>>>,
+    replies: BTreeMap<u64, Reply<QuarantineResult>>,
+    tails: BTreeMap<u64, Reply<Vec<TailRecord>>>,
     requests: u64,
 }
 
 impl<'a> Reporter<'a> {
-    pub(super) const fn new(to: &'a Dashboard) -> Self {
+    pub(super) fn new(to: &'a Dashboard) -> Self {
         let (next_look, next_report) = (Time::ZERO, Time::ZERO);
-        Self { to, next_look, next_report, replies: BTreeMap::new(), requests: 0 }
+        let (replies, tails) = (BTreeMap::new(), BTreeMap::new());
+        Self { to, next_look, next_report, replies, tails, requests: 0 }
     }
 
     /// Gives the app master the requests of users, and tells the dashboard what the app does.
@@ -251,26 +264,42 @@ impl<'a> Reporter<'a> {
         if now >= self.next_look {
             self.next_look = now + TICK;
             let asked = std::mem::take(&mut *lock(&self.to.shared.asked));
-            for QueuedRequest { request, group, reply } in asked {
-                self.requests += 1;
-                let id = self.requests;
-                self.replies.insert(id, reply);
+            asked.into_iter().for_each(|request| self.pass_on(now, request, master, fx));
+        }
+        // These cannot wait: the epoch that completes a request can be the last one of the app.
+        for (id, _, result) in master.quarantine_replies() {
+            reply(self.replies.remove(&id), result);
+        }
+        for (id, result) in master.take_tails(now) {
+            reply(self.tails.remove(&id), result);
+        }
+        if now >= self.next_report {
+            self.next_report = now + REPORT_INTERVAL;
+            self.report(now, master, shown);
+        }
+    }
+
+    fn pass_on(
+        &mut self,
+        now: Time,
+        request: QueuedRequest,
+        master: &mut AppMaster,
+        fx: &mut Vec<Effect>,
+    ) {
+        self.requests += 1;
+        let id = self.requests;
+        match request {
+            QueuedRequest::Quarantine(request, group, to) => {
+                self.replies.insert(id, to);
                 match group {
                     Some(group) => master.leave_quarantine_group(now, id, request, group, fx),
                     None => master.leave_quarantine(now, id, request, fx),
                 }
             }
-        }
-        // These cannot wait: the epoch that completes a request can be the last one of the app.
-        for (number, _, result) in master.quarantine_replies() {
-            if let Some(reply) = self.replies.remove(&number) {
-                // This fails if the page has gone.
-                let _ = reply.send(result);
-            }
-        }
-        if now >= self.next_report {
-            self.next_report = now + REPORT_INTERVAL;
-            self.report(now, master, shown);
+            QueuedRequest::Tail(sink, to) => match master.ask_tail(now, id, &sink, fx) {
+                Ok(()) => drop(self.tails.insert(id, to)),
+                Err(reason) => reply(Some(to), Err(reason)),
+            },
         }
     }
 

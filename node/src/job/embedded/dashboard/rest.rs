@@ -8,8 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
-use gear_core::app::{QuarantineRequest, QuarantineResult};
-use gear_core::task::QuarantineGroup;
+use gear_core::app::QuarantineRequest;
 use serde::Serialize;
 use serde_json::json;
 use tokio::io::AsyncWrite;
@@ -17,11 +16,12 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use super::http::{Chunks, Request, Response};
-use super::{APP, QueuedRequest, ServedJob, lock};
+use super::{APP, QueuedRequest, Reply, ServedJob, lock};
 use crate::dashboard::activity::quarantine::{all_lines, group_of, objects};
 use crate::dashboard::activity::{
     AppSummary, QuarantineDropped, QuarantineReplayed, QuarantineSummary,
 };
+use crate::dashboard::output::SinkOutput;
 use crate::dashboard::pages::{File, INDEX, POLICY};
 use crate::dashboard::prometheus;
 use crate::dashboard::query::{AppQuery, Unanswered};
@@ -171,6 +171,11 @@ impl Server {
         }
         match (&*request.method, what) {
             ("GET", "dag") => whole(graph),
+            ("GET", "output") => {
+                let missing = || BAD_REQUEST.because("the request needs the parameter `sink`");
+                let sink = request.parameter("sink").ok_or_else(missing)?;
+                whole(&SinkOutput::from(self.ask(|reply| QueuedRequest::Tail(sink, reply)).await?))
+            }
             ("GET", "quarantine") => match QuarantineSummary::read(&**store, true).await {
                 Ok(summary) => whole(&summary),
                 Err(error) => Err(INTERNAL.because(error)),
@@ -225,25 +230,18 @@ impl Server {
             Some((id, what)) => (Some(group_of(id).ok_or_else(|| unknown(request))?), what),
             None => (None, what),
         };
+        let ask = |kind| self.ask(move |reply| QueuedRequest::Quarantine(kind, group, reply));
         match what {
-            "replay" => {
-                whole(&QuarantineReplayed::from(self.ask(QuarantineRequest::Replay, group).await?))
-            }
-            "drop" => {
-                whole(&QuarantineDropped::from(self.ask(QuarantineRequest::Drop, group).await?))
-            }
+            "replay" => whole(&QuarantineReplayed::from(ask(QuarantineRequest::Replay).await?)),
+            "drop" => whole(&QuarantineDropped::from(ask(QuarantineRequest::Drop).await?)),
             _ => Err(unknown(request)),
         }
     }
 
-    /// Lets the app master carry out a request about the quarantine.
-    async fn ask(
-        &self,
-        request: QuarantineRequest,
-        group: Option<QuarantineGroup>,
-    ) -> Result<QuarantineResult, Response> {
+    /// Lets the app master carry out a request.
+    async fn ask<T>(&self, request: impl FnOnce(Reply<T>) -> QueuedRequest) -> Result<T, Response> {
         let (reply, answer) = oneshot::channel();
-        lock(&self.shared.asked).push(QueuedRequest { request, group, reply });
+        lock(&self.shared.asked).push(request(reply));
         match answer.await {
             Ok(result) => result.map_err(|reason| REFUSED.because(reason)),
             Err(_) => Err(REFUSED.because("the job has ended")),
