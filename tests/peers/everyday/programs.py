@@ -39,7 +39,7 @@ def gear(package: Path, name: str, *options: str) -> Path:
 
 def profile() -> str:
     """The profiles that `gear-node new` writes."""
-    manifest = (PEERS / "../../node/src/cluster/cli/new/template/Cargo.toml.in").read_text()
+    manifest = (PEERS / "../../node/new/src/template/Cargo.toml.in").read_text()
     return manifest[manifest.index("[profile.release]") :]
 
 

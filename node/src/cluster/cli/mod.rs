@@ -9,7 +9,6 @@ mod connection;
 mod doctor;
 mod incidents;
 mod lines;
-mod new;
 mod nodes;
 mod output;
 mod savepoints;
@@ -55,7 +54,7 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Create the package of a job, with sample data and tests
-    New(new::New),
+    New(gear_new::New),
     /// Start a node
     ///
     /// Every option can be given on the command line, in the environment (GEAR_NODE_ and its name)
@@ -280,7 +279,11 @@ pub async fn run(cli: Cli, to: &mut dyn Write) -> Result<(), CliError> {
         Command::Undrain(it) => it.run(nodes::undrain, to).await,
         Command::Forget(it) => it.run(nodes::forget, to).await,
         Command::Top(it) => it.run(top::run, to).await,
-        Command::New(it) => new::run(&it, to),
+        Command::New(it) => match it.create() {
+            Ok(next_steps) => Ok(to.write_all(next_steps.as_bytes())?),
+            Err(gear_new::NewError::Usage(why)) => Err(CliError::Usage(why)),
+            Err(error) => Err(CliError::Failed(error.to_string())),
+        },
         Command::Setup(it) => setup::run(&it, to),
         Command::Cert(it) => cert::run(it, to),
         Command::Token(it) => token::run(it, to),

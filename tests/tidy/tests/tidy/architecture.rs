@@ -16,6 +16,7 @@ const HOUSES: &[House] = &[
     House { package: "gear-core", folder: "core", may_know: &["gear-derive"] },
     House { package: "gear-core-tests", folder: "core/tests", may_know: &["gear-core"] },
     House { package: "gear-derive", folder: "core/derive", may_know: &[] },
+    House { package: "gear-new", folder: "node/new", may_know: &[] },
     House { package: "gear-net", folder: "net", may_know: &["gear-core"] },
     House { package: "gear-connectors", folder: "connectors", may_know: &["gear-core"] },
     House {
@@ -46,6 +47,7 @@ const HOUSES: &[House] = &[
             "gear-net",
             "gear-connectors",
             "gear-iceberg",
+            "gear-new",
             "gear-parquet",
             "gear-postgres",
             "gear-registry",

@@ -33,8 +33,9 @@ impl Origin {
         let program = std::env::current_exe().unwrap_or_default();
         let noted = program.parent().map(|bin| bin.with_file_name(".crates.toml"));
         let noted = noted.and_then(|it| fs::read_to_string(it).ok()).unwrap_or_default();
-        let built = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        Self::installed(&noted).or_else(|| Self::clone_at(&built)).ok_or_else(|| {
+        let built = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let package = if program.ends_with("gear-new") { "gear-new" } else { "gear-node" };
+        Self::installed(&noted, package).or_else(|| Self::clone_at(&built)).ok_or_else(|| {
             "the clone from which this program was built is not on this machine: name a clone or \
              the git URL of Gear with --gear"
                 .to_owned()
@@ -48,10 +49,15 @@ impl Origin {
 
     /// Cargo's list has keys such as `gear-node 0.1.0 (git+URL?branch=main#COMMIT)`. None for a
     /// program from a folder.
-    fn installed(list: &str) -> Option<Self> {
+    fn installed(list: &str, package_name: &str) -> Option<Self> {
         let list: Table = list.parse().ok()?;
         let source = list.get("v1")?.as_table()?.keys().find_map(|package| {
-            package.strip_prefix("gear-node ")?.split_once(" (")?.1.strip_suffix(')')
+            package
+                .strip_prefix(package_name)?
+                .strip_prefix(' ')?
+                .split_once(" (")?
+                .1
+                .strip_suffix(')')
         })?;
         match source.split_once('+')? {
             ("git", source) => {
@@ -94,7 +100,7 @@ mod tests {
         let installed = |source: &str| {
             let other = "\"gear-nodes 1.0.0 (git+https://other#1)\" = [\"gear-nodes\"]";
             let list = format!("[v1]\n{other}\n\"gear-node 0.1.0 ({source})\" = [\"gear-node\"]");
-            Origin::installed(&list).map(|it| it.dependency("node"))
+            Origin::installed(&list, "gear-node").map(|it| it.dependency("node"))
         };
         assert_eq!(
             installed("git+ssh://git@example.org/gear?branch=main#ab12").as_deref(),
@@ -102,7 +108,7 @@ mod tests {
         );
         assert_eq!(installed("registry+https://index").as_deref(), Some(r#"version = "0.1.0""#));
         assert_eq!(installed("path+file:///src/gear/node"), None);
-        assert_eq!(Origin::installed("not a list"), None);
+        assert_eq!(Origin::installed("not a list", "gear-node"), None);
     }
 
     #[test]

@@ -1,18 +1,18 @@
-//! `gear-node new`: the package of a job that runs, with sample data and tests.
+//! Creates the package of a job that runs, with sample data and tests. The programs `gear-new` and
+//! `gear-node new` call this.
 
 mod connectors;
 mod origin;
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::{fmt, fs};
 
 use clap::Args;
 
 use self::connectors::{JobOption, Sink, Source};
 use self::origin::Origin;
-use super::{CliError, CliResult};
 
 /// Cargo refuses these names, or they would clash with a dependency of the job.
 const TAKEN: &str =
@@ -22,7 +22,8 @@ const NAME_BYTES_MAX: usize = 63;
 
 /// Creates a job.
 #[derive(Args, Debug)]
-pub(super) struct New {
+#[non_exhaustive]
+pub struct New {
     /// Folder of the new package. Its last part is the name of the job
     #[arg(value_name = "NAME")]
     folder: PathBuf,
@@ -41,31 +42,54 @@ pub(super) struct New {
     gear: Option<String>,
 }
 
-pub(super) fn run(what: &New, to: &mut dyn Write) -> CliResult {
-    let folder = &what.folder;
-    let name = name_of(folder).map_err(CliError::Usage)?;
-    let origin = match &what.gear {
-        Some(gear) => Origin::named(gear),
-        None => Origin::of_this_program(),
-    };
-    let origin = origin.map_err(CliError::Usage)?;
-    let shown = folder.display();
-    if fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some()) {
-        return Err(CliError::Failed(format!("{shown} is not empty: choose another name")));
+/// Why a job was not created.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum NewError {
+    /// The arguments are not valid.
+    Usage(String),
+    /// The folder is in use, or cannot be written.
+    Folder(String),
+}
+
+impl fmt::Display for NewError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Usage(text) | Self::Folder(text)) = self;
+        f.write_str(text)
     }
-    for (path, content) in files(name, what, &origin) {
-        let path = folder.join(path);
-        write_new(&path, &content).map_err(|error| {
-            CliError::Failed(format!("{} cannot be written: {error}", path.display()))
-        })?;
+}
+
+impl std::error::Error for NewError {}
+
+impl New {
+    /// Writes the package, and returns lines that tell the user what to do next.
+    ///
+    /// # Errors
+    /// [`NewError`], for the user.
+    pub fn create(&self) -> Result<String, NewError> {
+        let folder = &self.folder;
+        let name = name_of(folder).map_err(NewError::Usage)?;
+        let origin = match &self.gear {
+            Some(gear) => Origin::named(gear),
+            None => Origin::of_this_program(),
+        };
+        let origin = origin.map_err(NewError::Usage)?;
+        let shown = folder.to_string_lossy().replace(char::is_control, "\u{fffd}");
+        if fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some()) {
+            return Err(NewError::Folder(format!("{shown} is not empty: choose another name")));
+        }
+        for (path, content) in files(name, self, &origin) {
+            write_new(&folder.join(path), &content).map_err(|error| {
+                NewError::Folder(format!("{shown}/{path} cannot be written: {error}"))
+            })?;
+        }
+        let mut steps = format!("created the job `{name}` in {shown}. In that folder:\n");
+        for step in [self.from.part().first, self.to.part().first].into_iter().flatten() {
+            steps.extend(["  first ", step, "\n"]);
+        }
+        steps += "  cargo run --release    runs it; the first build takes some minutes\n";
+        Ok(steps + "  cargo test             tests it, also on a simulated cluster that fails\n")
     }
-    writeln!(to, "created the job `{name}` in {shown}. In that folder:")?;
-    for step in [what.from.part().first, what.to.part().first].into_iter().flatten() {
-        writeln!(to, "  first {step}")?;
-    }
-    writeln!(to, "  cargo run --release    runs it; the first build takes some minutes")?;
-    writeln!(to, "  cargo test             tests it, also on a simulated cluster that fails")?;
-    Ok(())
 }
 
 fn write_new(path: &Path, content: &[u8]) -> io::Result<()> {
@@ -153,14 +177,14 @@ mod tests {
 
     use super::*;
 
-    fn new(folder: PathBuf, from: Source, to: Sink) -> CliResult {
-        run(&New { folder, from, to, gear: None }, &mut Vec::new())
+    fn new(folder: PathBuf, from: Source, to: Sink) -> Result<String, NewError> {
+        New { folder, from, to, gear: None }.create()
     }
 
     #[test]
     fn each_pair_of_connectors_has_its_features_and_each_option_once() {
         let parent = TempDir::new().expect("there is room");
-        let own: toml::Table = include_str!("../../../../Cargo.toml").parse().expect("it is TOML");
+        let own: toml::Table = include_str!("../../Cargo.toml").parse().expect("it is TOML");
         let pairs = Source::value_variants()
             .iter()
             .flat_map(|from| Sink::value_variants().iter().map(move |to| (*from, *to)));
