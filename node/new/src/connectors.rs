@@ -44,6 +44,8 @@ pub(super) enum Sink {
     Postgres,
     /// A table of Iceberg
     Iceberg,
+    /// Lines of JSON on standard output
+    Stdout,
 }
 
 /// What a connector adds to the package.
@@ -178,7 +180,7 @@ let clicks = app
 impl Sink {
     /// True if its format has a type for times. The others get them as text.
     pub(super) const fn has_times(self) -> bool {
-        !matches!(self, Self::Json | Self::Csv | Self::Hdfs | Self::Kafka)
+        !matches!(self, Self::Json | Self::Csv | Self::Hdfs | Self::Kafka | Self::Stdout)
     }
 
     pub(super) const fn part(self) -> Part {
@@ -186,6 +188,11 @@ impl Sink {
         let topic = Some("create the topic `counts`");
         match self {
             Self::Json => JSON_SINK,
+            Self::Stdout => Part {
+                code: "let sink = stdout::sink::<Count>(json::lines::<Count>());",
+                options: &[],
+                ..JSON_SINK
+            },
             Self::Csv => Part {
                 code: "let sink = csv::sink::<Count>(options.out, csv::rows());",
                 features: &["csv"],
