@@ -7,6 +7,7 @@ mod apps;
 mod cert;
 mod connection;
 mod doctor;
+mod help;
 mod incidents;
 mod lines;
 mod nodes;
@@ -46,6 +47,7 @@ const EXIT_CODES: &str = "Exit codes: 0 done, 1 refused or failed, 2 wrong comma
 /// Creates jobs, runs the nodes of a Gear cluster, and manages the cluster.
 #[derive(Debug, Parser)]
 #[command(name = "gear-node", version = VERSION.as_str(), after_help = EXIT_CODES)]
+#[command(help_template = help::template())]
 pub struct Cli {
     #[command(subcommand)]
     command: Command,
