@@ -71,6 +71,56 @@ fn a_job_shows_what_it_does_until_somebody_stops_it() {
     assert_eq!(ended.code, Some(130), "{ended:?}");
 }
 
+/// The demo makes clicks on 50 products, at the time of the clock. One in 20 is a purchase of 100
+/// to 5,099 cents, and the first bad one is number 1,000.
+#[test]
+fn the_pages_of_the_demo_show_what_its_generator_makes() {
+    let room = Room::new(env!("CARGO_BIN_EXE_job_demo"));
+    let (mut job, dashboard) = Dashboard::start(&room, &["--parallelism", "2", "--rate", "4000"]);
+    let mut when = |what: &str, is_so: &dyn Fn(&Value) -> bool| {
+        let mut answer = Value::Null;
+        let has_come = job.wait_until(|| {
+            answer = dashboard.ask("GET", what);
+            is_so(&answer)
+        });
+        assert!(has_come, "{what}: {answer}: {}", job.err());
+        answer
+    };
+    when("why", &|why| {
+        let windows = || why["windows"].as_array().into_iter().flatten();
+        assert!(windows().all(|it| it["held_by"] != "idle" && it["keys"].as_u64() <= Some(50)));
+        windows().any(|it| it["keys"] == 50 && it["held_by"] == "clock")
+    });
+    let view = when("view", &|it| it["min_clock"]["source"] == "clicks");
+    let clock = &view["min_clock"];
+    assert!(clock["processor"] == "clicks" && clock["idle_partitions"] == 0, "{clock}");
+    assert!(view["processors"].as_array().unwrap().iter().all(|it| it["late"] == 0), "{view}");
+    let is_rate = |rate: f64| (3_600.0..4_400.0).contains(&rate);
+    when("view", &|it| it["records_per_second"].as_f64().is_some_and(is_rate));
+    let bad = when("quarantine", &|it| it["records"].as_u64() > Some(0));
+    assert!(bad["records"] == 1 && bad["groups"][0]["operator"] == "check", "{bad}");
+    let metrics = when("metrics", &|it| it["series"][0]["value"].as_f64() > Some(1_500.0));
+    let mean = metrics["series"][0]["mean"].as_f64().unwrap();
+    assert!((2_400.0..2_800.0).contains(&mean), "{metrics}");
+
+    let shown = ["sales", "screen"].map(|sink| {
+        let output = when(&format!("output?sink={sink}"), &|it| it["records"][0].is_object());
+        let records = output["records"].as_array().unwrap().iter();
+        records.map(|it| it["text"].as_str().unwrap().replace('"', "")).collect::<Vec<_>>()
+    });
+    assert_eq!(dashboard.ask("GET", "output?sink=revenue"), Value::Null);
+    job.interrupt();
+    let (printed, [sales, screen]) = (job.wait().out, shown);
+    let files = fs::read_dir(room.path("out/demo/sales")).unwrap();
+    let written: String = files.filter_map(|it| fs::read_to_string(it.ok()?.path()).ok()).collect();
+    assert!(sales.iter().all(|it| written.lines().any(|line| line == it)), "{sales:?}: {written}");
+    assert!(printed.contains(&screen[0]), "{screen:?}: {printed}");
+    let (window, _) = screen[0].split_once(' ').unwrap();
+    let sums = written.lines().filter_map(|it| it.strip_prefix(window)?.rsplit(' ').next());
+    let best = sums.map(|cents| cents.parse::<u64>().unwrap()).max().unwrap();
+    assert!(screen[0].contains(&format!(" ${}", best / 100)), "{screen:?}: {written}");
+}
+
 #[test]
 fn a_job_serves_its_metrics_to_prometheus_and_to_its_pages() {
     let room = Room::new(HOSTILE);
