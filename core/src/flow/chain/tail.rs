@@ -163,6 +163,9 @@ impl<T: Record, R: Route<T>> Push<T> for Emit<T, R> {
     }
 
     fn push_guarded(&mut self, meta: Meta, view: T::View<'_>, guard: &mut dyn Guard) {
+        if self.outputs.refuse_unencodable::<T>(&self.name, meta, &view, guard) {
+            return;
+        }
         let lanes = self.outputs.lanes(0);
         match guarded(guard, || self.route.lane(&view, lanes)) {
             Ok(lane) => self.outputs.push::<T>(0, lane, meta, &view),
@@ -210,6 +213,9 @@ impl<T: Record, F: FnMut(&T::View<'_>) -> usize + Send> Push<T> for Split<T, F> 
     }
 
     fn push_guarded(&mut self, meta: Meta, view: T::View<'_>, guard: &mut dyn Guard) {
+        if self.outputs.refuse_unencodable::<T>(&self.name, meta, &view, guard) {
+            return;
+        }
         let error = match guarded(guard, || (self.f)(&view)) {
             Ok(port) if port < self.ports => {
                 return self.outputs.push::<T>(port, 0, meta, &view);

@@ -2,13 +2,14 @@
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::fmt::Debug;
 
 use super::Outputs;
 use super::dead_letters::DeadLetters;
 use crate::api::dead_letter::DeadLetter;
 use crate::api::operator::Quarantine;
 use crate::api::record::{Meta, Record, Ref, encoded, type_name};
-use crate::flow::chain::push::Quarantined;
+use crate::flow::chain::push::{Guard, Quarantined, guarded};
 use crate::flow::logic::CHANNEL;
 use crate::limits::QUARANTINED_BYTES_MAX;
 use crate::request::shortened;
@@ -74,6 +75,24 @@ impl Outputs {
     ) {
         let bytes = encoded::<T>(view);
         self.quarantine_encoded(operator, meta, type_name::<T>(), T::type_fields, bytes, error);
+    }
+
+    /// Quarantines a record whose encoding panics, as a text. True if it has done so.
+    #[cold]
+    pub(crate) fn refuse_unencodable<T: Record>(
+        &mut self,
+        operator: &str,
+        meta: Meta,
+        view: &T::View<'_>,
+        guard: &mut dyn Guard,
+    ) -> bool {
+        let Err(panic) = guarded(guard, || encoded::<T>(view)) else { return false };
+        self.quarantine_text(operator, meta, view, panic);
+        true
+    }
+
+    fn quarantine_text(&mut self, operator: &str, meta: Meta, record: &dyn Debug, error: String) {
+        self.quarantine::<String>(operator, meta, &alloc::format!("{record:?}"), error);
     }
 
     /// Quarantines bytes that could not be read as a record.

@@ -448,8 +448,8 @@ fn spawn(
             });
             if std::panic::catch_unwind(task).is_err() {
                 let reason = format!(
-                    "executor {number} panicked outside of a job's operator; this is a defect of \
-                     Gear: please report it"
+                    "executor {number} panicked outside of a job's operator; unless a type of the \
+                     job could not be serialized, this is a defect of Gear: please report it"
                 );
                 let task = TaskId::default();
                 let attempt = gear_core::id::Attempt::default();

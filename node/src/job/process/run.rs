@@ -73,8 +73,9 @@ pub(crate) fn run(name: &str, parse: &Parse<'_>) -> ExitCode {
     let living = AssertUnwindSafe(|| run_role(name, *launch, parse, &services, &mut worker));
     let mut reason = match catch_unwind(living) {
         Ok(Ok(reason) | Err(reason)) => reason,
-        Err(_) => "it panicked outside of a job's operator; this is a defect of Gear: please \
-                   report it, with the process's log"
+        Err(_) => "it panicked outside of a job's operator; unless a type of the job could not \
+                   be serialized, this is a defect of Gear: please report it, with the \
+                   process's log"
             .into(),
     };
     for_cluster(&mut reason);

@@ -64,6 +64,7 @@ const DEBUG_FILES: &[&str] = &[
     "connectors/src/kafka/driver/producer/mod.rs",
     "connectors/src/kit/source/task.rs",
     "core/src/flow/operators/window/spans.rs",
+    "core/src/flow/outputs/refused.rs",
     "core/src/tail.rs",
     "net/src/conformance.rs",
     "node/src/job/command.rs",
