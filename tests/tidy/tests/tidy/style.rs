@@ -16,7 +16,8 @@ const PAGE_WORDS_MAX: usize = 1_800;
 const LESSON_WORDS_MAX: usize = 800;
 const LESSONS: &[&str] = &["docs/connectors", "docs/guide"];
 /// Pages, and folders of pages, in which readers look for one row, and do not read the others.
-const LOOK_UP_PAGES: &[&str] = &["docs/operate/troubleshooting.md", "docs/reference"];
+const LOOK_UP_PAGES: &[&str] =
+    &["docs/benchmarks", "docs/operate/troubleshooting.md", "docs/reference"];
 
 /// The files in which `unsafe` may stand, each of which says above every use why it is sound.
 ///
