@@ -6,42 +6,26 @@
  */
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
 
 import { browser } from "./browser.js";
+import { startJob } from "./job.js";
 import { PROGRAMS } from "./nodes.js";
 
-const ARGUMENTS = ["--readings", "100000000", "--rate", "1000", "--dashboard"];
+const ARGUMENTS = ["--readings", "100000000", "--rate", "1000"];
 /** Time for each step, on a busy machine. */
 const STEP_MS = 60_000;
 
 test("the page of a real job", { skip: !PROGRAMS && "GEAR_PROGRAMS is not set" }, async () => {
   const chromium = await browser();
-  const folder = mkdtempSync(join(tmpdir(), "gear-job-"));
-  const job = spawn(`${PROGRAMS}/examples/late_events`, ARGUMENTS, {
-    cwd: folder,
-    stdio: ["ignore", "ignore", "pipe"],
-  });
-  const exit = new Promise((done) => job.once("exit", done));
-  let said = "";
-  job.stderr.on("data", (part) => {
-    said += part;
-  });
+  const job = startJob("late_events", ARGUMENTS);
   try {
-    while (!/#token=\w+\n/.test(said)) {
-      assert.equal(job.exitCode, null, said);
-      await new Promise((done) => setTimeout(done, 20));
-    }
     const page = await chromium.newPage();
     page.setDefaultTimeout(STEP_MS);
     /** @type {string[]} */
     const errors = [];
     page.on("pageerror", (error) => errors.push(String(error)));
-    await page.goto(/dashboard: (\S+)/.exec(said)?.[1] ?? "");
+    await page.goto(await job.address());
 
     // The source reads some 1,000 records a second, and the page says so.
     await page.getByRole("button", { name: /^sensors source .* running$/ }).waitFor();
@@ -51,12 +35,10 @@ test("the page of a real job", { skip: !PROGRAMS && "GEAR_PROGRAMS is not set" }
     await page.getByRole("button", { name: "Stop", exact: true }).click();
     await page.locator("dialog").getByRole("button", { name: "Stop" }).click();
     await page.getByText("\u25a0 stopped").first().waitFor();
-    assert.equal(await exit, 130, said);
+    assert.equal(await job.exit, 130, job.said());
     assert.deepEqual(errors, []);
   } finally {
     await chromium.close();
-    job.kill("SIGKILL");
-    await exit;
-    rmSync(folder, { recursive: true, force: true });
+    await job.end();
   }
 });

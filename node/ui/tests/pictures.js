@@ -1,5 +1,6 @@
 /**
- * Takes the pictures of the README, from a made cluster: `node/ui/tests/start pictures.js`
+ * Takes the pictures of the README, from the example `demo`:
+ * `GEAR_PROGRAMS=target/debug node/ui/tests/start pictures.js`
  *
  * If `pngquant` is installed, it makes the files smaller.
  */
@@ -9,21 +10,26 @@ import { statSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 import { browser } from "./browser.js";
+import { startJob } from "./job.js";
 import { pause } from "./nodes.js";
-import { serve } from "./server.js";
 
 const FOLDER = fileURLToPath(new URL("../../../docs/images", import.meta.url));
 /** Has room for the main figures in one row, and for the whole charts. */
-const VIEW = { width: 1320, height: 714 };
+const VIEW = { width: 1320, height: 732 };
 /** Time for a few reports, from which the page knows its rates. */
 const SETTLE_MS = 4500;
 
-const mock = await serve();
+/** Time in which the demo fills the charts. */
+const HISTORY_MS = 120_000;
+
+const job = startJob("demo", []);
+const address = await job.address();
+await pause(HISTORY_MS);
 const chromium = await browser();
 for (const colorScheme of /** @type {const} */ (["light", "dark"])) {
   const context = await chromium.newContext({ colorScheme, viewport: VIEW });
   const page = await context.newPage();
-  await page.goto(`${mock.url}#/apps/12`);
+  await page.goto(address);
   await page.getByRole("slider", { name: "Queues" }).waitFor();
   await pause(SETTLE_MS);
   const path = `${FOLDER}/dashboard-${colorScheme}.png`;
@@ -33,4 +39,4 @@ for (const colorScheme of /** @type {const} */ (["light", "dark"])) {
   process.stdout.write(`${path}: ${Math.ceil(statSync(path).size / 1000)} KB\n`);
 }
 await chromium.close();
-mock.close();
+await job.end();
