@@ -8,6 +8,8 @@ mod disk;
 pub mod gossip;
 mod logs;
 pub mod metrics;
+#[cfg(test)]
+mod reference_tests;
 pub mod security;
 pub mod server;
 pub(crate) mod supervisor;

@@ -10,7 +10,6 @@ mod fuzz_corpus;
 mod harness;
 mod metrics;
 mod nexmark_queries;
-mod options;
 mod order;
 mod other_crates;
 mod own_driver;

@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use gear_core::api::ConnectorFigure;
 use gear_core::app::Stage;
 use gear_core::control::{Address, Peer, ProcessId, Role};
 use gear_core::host::figures::{
@@ -13,6 +14,7 @@ use gear_core::time::EventTime;
 
 use super::*;
 use crate::cluster::api::types::{AppState, Halt, HaltCause};
+use crate::cluster::reference_tests::{assert_generated, codes, table};
 
 fn executor() -> ProcessFigures {
     // Two took up to 100 us, one up to 250 us, and one more than a minute.
@@ -205,6 +207,39 @@ fn a_query_chooses_and_adds_up() {
     assert_eq!(summed[0].samples[0].labels, [("processor".into(), "split".into())].into());
     let other = query(MetricsQuery { app: Some(2), ..MetricsQuery::default() });
     assert!(other.is_empty(), "{other:?}");
+}
+
+/// The test `tidy` fails if this scrape lacks a metric of the source.
+#[test]
+fn the_reference_page_has_the_metrics_of_a_scrape() {
+    let (metrics, mut scrape, mut figures) = (Metrics::new(NodeId(1)), scrape(), executor());
+    let (id, task) = figures.tasks.iter_mut().next().expect("it has one");
+    let figure = |name: &str| ConnectorFigure { name: name.into(), of: String::new(), value: 1 };
+    task.connector = [gear_core::metrics::BUSY, "own refused", "lag_records"].map(figure).into();
+    scrape.processes[1].app =
+        Some(AppFigures { min_clock: Some((EventTime(1), *id)), ..app() }.into());
+    scrape.processes[0].figures = Some(figures.into());
+    metrics.answered("/", 200);
+    let mut families = metrics.families(&scrape, SystemTime::now());
+    for (part, beginnings) in [
+        ("leader", "master_replicated workers app_state app_condition app_restarts"),
+        ("masters", "master"),
+        ("apps", "app"),
+        ("tasks", "task connector"),
+        ("processes", "process link"),
+        ("node", ""),
+    ] {
+        let own = families.extract_if(.., |family| {
+            let name = family.name().strip_prefix("gear_").unwrap_or_default();
+            beginnings.split(' ').any(|it| name.starts_with(it))
+        });
+        let rows = own.map(|it| {
+            let labels = it.get_metric()[0].get_label().iter().map(|label| label.name());
+            let kind = format!("{:?}", it.get_field_type()).to_lowercase();
+            [codes([it.name()]), kind, codes(labels), it.help().into()]
+        });
+        assert_generated("metrics.md", part, &table(["Metric", "Type", "Labels", "Meaning"], rows));
+    }
 }
 
 #[test]

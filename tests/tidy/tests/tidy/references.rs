@@ -120,36 +120,6 @@ fn every_metric_stands_on_its_page() {
     assert_none(&missing.chain(unknown).collect::<Vec<_>>());
 }
 
-/// A cell of a table without the targets of its links.
-fn unlinked(cell: &str) -> String {
-    let mut parts = cell.split("](");
-    let first = parts.next().unwrap_or_default().to_owned();
-    let behind = parts.map(|part| part.split_once(')').map_or("", |it| it.1));
-    behind.fold(first, |text, part| text + part).replace('[', "")
-}
-
-/// REST and Prometheus take the descriptions from one table. The page says the same, and may add
-/// something.
-#[test]
-fn the_metrics_of_tasks_are_described_as_in_the_program() {
-    const PAGE: &str = "docs/reference/metrics.md";
-    let page = page(PAGE);
-    let strings = strings_below(&["node/src/dashboard/activity/tasks.rs"]);
-    let descriptions: Vec<String> =
-        strings.iter().filter(|it| it.contains(' ')).map(|it| it.to_lowercase()).collect();
-    let mut breaches = Vec::new();
-    for row in rows(&page) {
-        let metric = row.cells.get("Metric").and_then(|it| codes(it).next()).unwrap_or_default();
-        let meaning = row.cells.get("Meaning").map(|it| unlinked(it).to_lowercase());
-        let is_told = |meaning: &String| descriptions.iter().any(|it| meaning.starts_with(it));
-        if strings.contains(metric) && !meaning.as_ref().is_some_and(is_told) {
-            let place = format!("{PAGE}:{}", row.line);
-            breaches.push(format!("{place}: the program describes `{metric}` otherwise"));
-        }
-    }
-    assert_none(&breaches);
-}
-
 #[test]
 fn every_metric_that_a_page_names_exists() {
     let known = metrics();

@@ -14,6 +14,7 @@ use tower::ServiceExt as _;
 use super::super::routes::{openapi, router};
 use super::double::{Double, api};
 use super::request;
+use crate::cluster::reference_tests::{assert_generated, codes, table};
 use crate::cluster::security::{Access, ClusterKey, NodeToken, Role, TokenFile};
 
 /// Every endpoint, and the lowest role that may use it; none if no token is needed.
@@ -116,6 +117,22 @@ fn the_document_has_every_endpoint_and_no_other() {
             }
         }
     }
+}
+
+#[test]
+fn the_reference_page_has_the_endpoints_of_the_document() {
+    let document = serde_json::to_value(openapi()).expect("plain data");
+    let mut endpoints = ENDPOINTS.to_vec();
+    endpoints.sort_by_key(|(method, path, _)| (*path, *method));
+    let rows = endpoints.into_iter().map(|(method, path, role)| {
+        let endpoint = &document["paths"][path][method.to_lowercase()];
+        let parameters = endpoint["parameters"].as_array().into_iter().flatten();
+        let query =
+            parameters.filter(|it| it["in"] == "query").filter_map(|it| it["name"].as_str());
+        let summary = endpoint["summary"].as_str().expect("it has one");
+        [format!("`{method} {path}`"), codes(query), codes(role), summary.into()]
+    });
+    assert_generated("rest.md", "routes", &table(["Route", "Query", "Role", "What it does"], rows));
 }
 
 /// A broken reference would make the document unusable for programs.
