@@ -2,7 +2,7 @@
 //! has got wrong for its users.
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt::Debug;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -106,6 +106,14 @@ fn the_encoding_never_changes_and_damage_is_refused() {
     }
     let endless = [&[0x80, 0x80, 0x04][..], &[0xfa; 1 << 16]].concat();
     assert!(read::<Value>(&endless).unwrap_err().contains("nested too deeply"));
+}
+
+#[test]
+fn hash_tables_are_sorted_and_lists_keep_their_order() {
+    assert_eq!(bytes(HashSet::<u8>::from_iter(0..99)), bytes(Vec::from_iter(0..99)));
+    let pairs = || (0..99).zip(1..);
+    assert_eq!(bytes(HashMap::<u8, u8>::from_iter(pairs())), bytes(BTreeMap::from_iter(pairs())));
+    comes_back(vec![HashSet::from([2]), HashSet::from([1])]);
 }
 
 #[test]

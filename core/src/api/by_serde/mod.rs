@@ -89,8 +89,8 @@ mod tag {
 /// In a stream, the record is quarantined as the text of its `Debug`. In the state of an aggregate,
 /// it stops the job before its epoch commits.
 ///
-/// The memory of a value is estimated from its output. A `HashMap` has another order in each run,
-/// and Gear compares values by their bytes: do not use one as the key of a `MapState`.
+/// The memory of a value is estimated from its output. A `HashMap` or a `HashSet` is stored
+/// sorted, but a loop of your own over it still has another order in each run.
 ///
 /// # If the type changes
 /// Fields and variants are stored with their names. Gear does not know the type, so serde decides:

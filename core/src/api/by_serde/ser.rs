@@ -2,6 +2,7 @@
 
 use alloc::format;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use serde::ser::{
     Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant, SerializeTuple,
@@ -16,6 +17,9 @@ const ALLOCATION_BYTES: usize = 40;
 /// That of a map, such as the first node of a B-tree, and of the room that it leaves for an entry.
 const MAP_BYTES: usize = 256;
 const ENTRY_BYTES: usize = 32;
+/// The members of these are sorted, so that equal values have equal bytes, and a simulation can be
+/// repeated. Only their names tell them from the maps whose order means something.
+const HASH_TABLES: [&str; 2] = ["::HashMap", "::HashSet"];
 
 type Done = Result<(), Error>;
 
@@ -56,6 +60,34 @@ impl<'o> Encoder<'o> {
     fn record<T: Record>(&mut self, view: T::View<'_>) -> Done {
         T::encode(&view, self.out);
         Ok(())
+    }
+
+    /// Writes the members of a list or a map, and its end.
+    fn members<I: IntoIterator>(
+        &mut self,
+        all: I,
+        mut write: impl FnMut(&mut Self, I::Item) -> Done,
+    ) -> Done {
+        let name = core::any::type_name::<I>().split('<').next().unwrap_or_default();
+        let is_hashed = HASH_TABLES.iter().any(|it| name.ends_with(it));
+        let (begin, mut places) = (self.out.len(), Vec::new());
+        for member in all {
+            let from = self.out.len() - begin;
+            write(self, member)?;
+            if is_hashed {
+                places.push(from..self.out.len() - begin);
+            }
+        }
+        if places.len() > 1 {
+            self.sort_members(begin, places);
+        }
+        self.record::<u8>(tag::END)
+    }
+
+    fn sort_members(&mut self, begin: usize, mut places: Vec<Range<usize>>) {
+        let bytes = self.out.drain(begin..).collect::<Vec<_>>();
+        places.sort_unstable_by_key(|place| &bytes[place.clone()]);
+        places.into_iter().for_each(|place| self.out.extend_from_slice(&bytes[place]));
     }
 
     /// The name of a field or a variant, which takes no memory.
@@ -170,6 +202,17 @@ impl Serializer for &mut Encoder<'_> {
     {
         self.tag(tag::MAP, 0).name(name).value(value)?;
         self.record::<u8>(tag::END)
+    }
+
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, all: I) -> Done {
+        self.serialize_seq(None)?.members(all, |to, element| to.value(&element))
+    }
+
+    fn collect_map<K: Serialize, V: Serialize, I: IntoIterator<Item = (K, V)>>(
+        self,
+        all: I,
+    ) -> Done {
+        self.serialize_map(None)?.members(all, |mut to, (key, it)| to.serialize_entry(&key, &it))
     }
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Self, Error> {
