@@ -356,6 +356,12 @@ const FAULTLESS_MAX: u64 = 20;
 
 /// The message of a failed check.
 fn failure(seed: u64, wanted: &Wanted, report: &Report) -> String {
+    if report.violations.is_empty() {
+        return format!(
+            "seed {seed} gives another run each time: do not let the job depend on the machine's \
+             clock, on chance, on a static variable, or on the order of a HashMap"
+        );
+    }
     let replay = Replay { seed, wanted: wanted.clone() };
     format!(
         "seed {seed}:\n  {}\nsmallest run that fails: {}\nto run it again and write every step to \

@@ -35,6 +35,12 @@ fn the_model_does_not_guess_when_records_are_read() {
     assert_refused(job, "these are their event times: set the expected output with .expect_lines");
 }
 
+#[test]
+fn a_failure_that_does_not_come_again_says_so() {
+    let message = super::failure(3, &Wanted::default(), &super::Report::default());
+    assert!(message.starts_with("seed 3 gives another run each time"), "{message}");
+}
+
 /// Checks a job, which must fail with a message that contains `says`.
 fn assert_refused(job: impl Fn(&mut App) -> Result<(), String> + Sync, says: &str) {
     let cluster = Cluster::new(job).faults(Faults::none()).file("in/lines.txt", "one\ntwo\n");
