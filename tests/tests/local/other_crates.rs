@@ -142,6 +142,24 @@ fn a_record_whose_result_cannot_be_serialized_is_quarantined() {
     assert!(refused.error.contains("nested more than 256 levels"), "{refused:?}");
 }
 
+#[test]
+fn a_refused_record_that_cannot_be_serialized_is_quarantined_with_its_reason() {
+    let input = Input::<u64>::new();
+    let from = input.clone();
+    let mut test = Harness::new(move |app| {
+        app.source("levels", testing::input(&from))
+            .map("nest", |levels| Serde::new(nested(levels as usize)))
+            .map("number", |value| value.as_u64().expect("it is a number"))
+            .sink("out", testing::output(&Output::new()));
+        Ok(())
+    })
+    .unwrap();
+    input.push(257, EventTime::MIN);
+    test.epoch();
+    let [refused] = &test.quarantined()[..] else { panic!() };
+    assert!(refused.error.contains("it is a number"), "{refused:?}");
+}
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct First {
     count: u8,

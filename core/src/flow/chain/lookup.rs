@@ -101,7 +101,9 @@ where
         let mut all = Vec::new();
         match guarded(guard, || self.f.call(view.clone(), &self.table.rows, |out| all.push(out))) {
             Ok(()) => all.into_iter().for_each(|out| self.next.push_guarded(meta, out, guard)),
-            Err(panic) => self.next.outputs().quarantine::<T>(&self.name, meta, &view, panic),
+            Err(panic) => {
+                self.next.outputs().quarantine_guarded::<T>(&self.name, meta, &view, panic, guard)
+            }
         }
     }
 

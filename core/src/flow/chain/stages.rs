@@ -58,7 +58,9 @@ impl<T: Record, U: Owned, F: FnMut(T::View<'_>) -> U + Send, P: Push<U>> Push<T>
     fn push_guarded(&mut self, meta: Meta, view: T::View<'_>, guard: &mut dyn Guard) {
         match guarded(guard, || (self.f)(view.clone())) {
             Ok(out) => self.next.push_guarded(meta, out, guard),
-            Err(panic) => self.next.outputs().quarantine::<T>(&self.name, meta, &view, panic),
+            Err(panic) => {
+                self.next.outputs().quarantine_guarded::<T>(&self.name, meta, &view, panic, guard)
+            }
         }
     }
 
@@ -169,7 +171,7 @@ where
             Ok(Err(error)) => error.to_string(),
             Err(panic) => panic,
         };
-        self.next.outputs().quarantine::<T>(&self.name, meta, &view, error);
+        self.next.outputs().quarantine_guarded::<T>(&self.name, meta, &view, error, guard);
     }
 
     fn probe(&mut self, meta: Meta, view: T::View<'_>, times: &mut dyn FnMut(EventTime)) {
@@ -203,7 +205,9 @@ impl<T: Record, F: FnMut(&T::View<'_>) -> bool + Send, P: Push<T>> Push<T> for F
         match guarded(guard, || (self.f)(&view)) {
             Ok(true) => self.next.push_guarded(meta, view, guard),
             Ok(false) => {}
-            Err(panic) => self.next.outputs().quarantine::<T>(&self.name, meta, &view, panic),
+            Err(panic) => {
+                self.next.outputs().quarantine_guarded::<T>(&self.name, meta, &view, panic, guard)
+            }
         }
     }
 
@@ -238,7 +242,9 @@ impl<T: Record, U: Owned, F: FnMut(T::View<'_>) -> Option<U> + Send, P: Push<U>>
         match guarded(guard, || (self.f)(view.clone())) {
             Ok(Some(out)) => self.next.push_guarded(meta, out, guard),
             Ok(None) => {}
-            Err(panic) => self.next.outputs().quarantine::<T>(&self.name, meta, &view, panic),
+            Err(panic) => {
+                self.next.outputs().quarantine_guarded::<T>(&self.name, meta, &view, panic, guard)
+            }
         }
     }
 
@@ -388,7 +394,7 @@ where
             emitter.finish();
         });
         if let Err(panic) = emitted {
-            self.next.outputs().quarantine::<T>(&self.name, meta, &view, panic);
+            self.next.outputs().quarantine_guarded::<T>(&self.name, meta, &view, panic, guard);
             return;
         }
         let mut reader = kept.batch.reader(0);
@@ -427,7 +433,9 @@ impl<T: Record, F: FnMut(&T::View<'_>) -> EventTime + Send, P: Push<T>> Push<T>
     fn push_guarded(&mut self, meta: Meta, view: T::View<'_>, guard: &mut dyn Guard) {
         match guarded(guard, || (self.f)(&view)) {
             Ok(at) => self.next.push_guarded(Meta { at, ..meta }, view, guard),
-            Err(panic) => self.next.outputs().quarantine::<T>(&self.name, meta, &view, panic),
+            Err(panic) => {
+                self.next.outputs().quarantine_guarded::<T>(&self.name, meta, &view, panic, guard)
+            }
         }
     }
 
@@ -468,7 +476,10 @@ impl<T: Record, P: Push<T>> Push<T> for Watermarked<T, P> {
             return self.next.push_guarded(meta, view, guard);
         }
         if let Some(reason) = self.clocks.refusal(meta.partition, meta.at) {
-            return self.next.outputs().quarantine::<T>(&self.name, meta, &view, reason);
+            return self
+                .next
+                .outputs()
+                .quarantine_guarded::<T>(&self.name, meta, &view, reason, guard);
         }
         self.next.push_guarded(meta, view, guard);
         self.clocks.on_record(meta.partition, meta.at);

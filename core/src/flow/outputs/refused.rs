@@ -77,6 +77,23 @@ impl Outputs {
         self.quarantine_encoded(operator, meta, type_name::<T>(), T::type_fields, bytes, error);
     }
 
+    /// Quarantines a record outside of a guard. An operator has made it, so it may be impossible
+    /// to encode.
+    #[cold]
+    pub(crate) fn quarantine_guarded<T: Record>(
+        &mut self,
+        operator: &str,
+        meta: Meta,
+        view: &T::View<'_>,
+        error: String,
+        guard: &mut dyn Guard,
+    ) {
+        let Ok(bytes) = guarded(guard, || encoded::<T>(view)) else {
+            return self.quarantine_text(operator, meta, view, error);
+        };
+        self.quarantine_encoded(operator, meta, type_name::<T>(), T::type_fields, bytes, error);
+    }
+
     /// Quarantines a record whose encoding panics, as a text. True if it has done so.
     #[cold]
     pub(crate) fn refuse_unencodable<T: Record>(
