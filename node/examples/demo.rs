@@ -69,10 +69,7 @@ fn job(app: &mut App<Options>) -> Result<()> {
 /// An error quarantines the click, and the job goes on.
 fn check(click: &Click) -> std::result::Result<Click, String> {
     if click.product >= PRODUCTS {
-        return Err(format!(
-            "there is no product {}; the demo does this on purpose",
-            click.product
-        ));
+        return Err(format!("product {} is unknown; the demo does this on purpose", click.product));
     }
     if let Some(cents) = click.cents {
         histogram("purchase_cents").observe(cents);

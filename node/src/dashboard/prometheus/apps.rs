@@ -24,7 +24,7 @@ pub(crate) fn collect(all: &mut Families, figures: &AppFigures, now: SystemTime)
     let help = "Epochs that have started and are not committed yet";
     all.gauge("gear_app_epochs_in_flight", help, app, in_flight);
     let age = figures.open.as_ref().map_or(0.0, |open| open.age.as_secs_f64());
-    let help = "Age of the oldest epoch that is not committed yet; 0 if there is none";
+    let help = "Age of the oldest epoch that is not committed yet; 0 if all are committed";
     all.gauge("gear_app_epoch_age_seconds", help, app, age);
     if let Some(last) = figures.epochs.last() {
         let help = "Time from the start of the last committed epoch to its commit";
