@@ -193,6 +193,7 @@ fn usual_time(text: &[u8]) -> Option<EventTime> {
     };
     let micros = match fraction {
         [] => 0,
+        [b'.', tenths, b, c] => 100_000 * digit(*tenths)? + 1_000 * two(*b, *c)?,
         [b'.', digits @ ..] if (1..=6).contains(&digits.len()) => {
             let value =
                 digits.iter().try_fold(0, |value, byte| Some(10 * value + digit(*byte)?))?;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::marker::PhantomData;
-use std::panic::RefUnwindSafe;
+use std::panic::{AssertUnwindSafe, RefUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use gear_core::api::source::{
@@ -22,7 +22,7 @@ use crate::files::text::error::ReadError;
 use crate::files::text::kind::Encoding;
 use crate::files::text::layout::{Layout, Rest};
 use crate::formats::doubts::Doubts;
-use crate::formats::guard::{SKIPPED_PER_TURN, guarded};
+use crate::formats::guard::{SKIPPED_PER_TURN, guarded, panic_reason};
 use crate::formats::lending::{Arena, Decodable, Lender};
 use crate::forward;
 
@@ -43,13 +43,15 @@ pub(crate) trait RecordFormat: Clone + Send + Sync + RefUnwindSafe + 'static {
         first_files: &[Layout],
     ) -> Result<Option<Layout>, String>;
 
-    /// Decodes a record of a file with this layout.
+    /// Decodes a record of a file with this layout, and gives it to `take`. As a result, it would
+    /// be copied from one enum to the next, and each copy would stall store forwarding.
     fn decode<'de, V: Deserialize<'de>>(
         &mut self,
         text: &'de str,
         layout: &Layout,
         lender: Lender<'de>,
-    ) -> Result<V, NoRecord>;
+        take: impl FnOnce(V),
+    ) -> Result<(), NoRecord>;
 
     /// Decodes what the quarantine has of a record: see [`RecordsReader::kept`].
     fn decode_kept<'de, T: Decodable>(
@@ -190,17 +192,48 @@ impl<T, F> fmt::Debug for RecordsReader<T, F> {
     }
 }
 
-/// Decodes the current line of a reader.
+/// Decodes the current line of a reader, and gives the record to `take`. A panic of the record's
+/// type refuses the line. A panic of `take` is left to the task, which finds its operator.
 #[inline(always)]
+fn decode_with<'de, V: Deserialize<'de>>(
+    lines: &'de FilesReader,
+    format: &mut impl RecordFormat,
+    arena: &'de Arena,
+    take: impl FnOnce(V),
+) -> Result<(), NoRecord> {
+    let layout =
+        lines.cursor().layout.as_deref().expect("a file has its layout before it has a line");
+    let mut is_decoded = false;
+    let outcome = catch_unwind(AssertUnwindSafe(
+        #[inline(always)]
+        || {
+            format.decode(
+                lines.current().1,
+                layout,
+                arena.lender(),
+                #[inline(always)]
+                |record| {
+                    is_decoded = true;
+                    take(record);
+                },
+            )
+        },
+    ));
+    match outcome {
+        Ok(outcome) => outcome,
+        Err(panic) if is_decoded => resume_unwind(panic),
+        Err(panic) => Err(NoRecord::Malformed(panic_reason(&*panic))),
+    }
+}
+
+/// The record in the current line of a reader.
 fn decode<'de, V: Deserialize<'de>>(
     lines: &'de FilesReader,
     format: &mut impl RecordFormat,
     arena: &'de Arena,
-) -> Result<V, NoRecord> {
-    let layout =
-        lines.cursor().layout.as_deref().expect("a file has its layout before it has a line");
-    guarded(|| format.decode(lines.current().1, layout, arena.lender()))
-        .map_err(NoRecord::Malformed)?
+) -> Option<V> {
+    let mut decoded = None;
+    decode_with(lines, format, arena, |record| decoded = Some(record)).ok().and(decoded)
 }
 
 /// Gives the lines that are records as samples.
@@ -209,7 +242,7 @@ fn sampler<T: Decodable>(
     samples: &mut dyn Samples<T>,
 ) -> impl FnMut(u32, Meta, &FilesReader) -> bool {
     |place, meta, lines| {
-        decode(lines, format, &Arena::default()).map_or(true, |it| samples.take(place, meta, it))
+        decode(lines, format, &Arena::default()).is_none_or(|it| samples.take(place, meta, it))
     }
 }
 
@@ -287,14 +320,17 @@ impl<T: Decodable, F: RecordFormat> Source for RecordsReader<T, F> {
             }
             self.arena.clear();
             self.doubts.begin();
-            let why = match decode(&self.lines, &mut self.format, &self.arena) {
-                Ok(record) => {
+            let decoded = decode_with(
+                &self.lines,
+                &mut self.format,
+                &self.arena,
+                #[inline(always)]
+                |record| {
                     self.doubts.end(|| format!("`{}`", self.lines.cursor().path));
                     take(self.lines.meta(), record);
-                    return Ok(Advance::Record);
-                }
-                Err(why) => why,
-            };
+                },
+            );
+            let Err(why) = decoded else { return Ok(Advance::Record) };
             if let Some(advance) = self.refuse(why, cx)? {
                 return Ok(advance);
             }
@@ -303,7 +339,7 @@ impl<T: Decodable, F: RecordFormat> Source for RecordsReader<T, F> {
     }
 
     fn current(&self) -> (Meta, T::View<'_>) {
-        let again = || decode(&self.lines, &mut self.format.clone(), &self.arena).ok();
+        let again = || decode(&self.lines, &mut self.format.clone(), &self.arena);
         (self.lines.meta(), self.arena.current::<T>(again))
     }
 

@@ -201,16 +201,21 @@ impl RecordFormat for Csv {
         text: &'de str,
         layout: &Layout,
         lender: Lender<'de>,
-    ) -> Result<V, NoRecord> {
+        take: impl FnOnce(V),
+    ) -> Result<(), NoRecord> {
         let plan = Plan::of(layout);
-        if (self.misses < TRIED_AFTER_MISSES || self.misses.is_multiple_of(TRIED_AFTER_MISSES))
+        let record = if (self.misses < TRIED_AFTER_MISSES
+            || self.misses.is_multiple_of(TRIED_AFTER_MISSES))
             && let Some(Some(usual)) = plan.usual.get()
             && let Some(record) = usual.decode(text, &plan.style, &mut self.starts, lender)
         {
             self.misses = 0;
-            return Ok(record);
-        }
-        self.decode_fully(text, plan, lender)
+            record
+        } else {
+            self.decode_fully(text, plan, lender)?
+        };
+        take(record);
+        Ok(())
     }
 
     fn decode_kept<'de, T: Decodable>(

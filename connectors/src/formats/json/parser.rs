@@ -97,10 +97,19 @@ impl<'de> Parser<'de> {
     #[inline(always)]
     pub(super) fn value<V: Deserialize<'de>>(mut self) -> Result<V, Taken> {
         let value = V::deserialize(&mut self);
+        self.finish(value.is_ok())?;
+        value.map_err(|_| Taken::default())
+    }
+
+    /// Ends after a type has read its value, or has failed. After an error, serde_json has to
+    /// decide.
+    #[inline(always)]
+    pub(super) fn finish(mut self, has_value: bool) -> Result<(), Taken> {
         self.plans.put_back();
-        match value {
-            Ok(value) if !self.has_failed && self.tokens.peek().is_none() => Ok(value),
-            _ => Err(self.taken),
+        if has_value && !self.has_failed && self.tokens.peek().is_none() {
+            Ok(())
+        } else {
+            Err(self.taken)
         }
     }
 

@@ -6,6 +6,7 @@
 //! A plan only saves time: no result depends on the objects that came before.
 
 use std::cell::Cell;
+use std::num::NonZeroUsize;
 
 use hashbrown::HashTable;
 
@@ -139,7 +140,7 @@ impl Plans {
     /// Takes the plans of this thread. A type that decodes JSON in its own decoder gets new ones.
     #[inline]
     pub(super) fn take() -> Box<Self> {
-        PLANS.try_with(Cell::take).ok().flatten().unwrap_or_default()
+        PLANS.try_with(|plans| plans.replace(None)).ok().flatten().unwrap_or_default()
     }
 
     #[inline]
@@ -189,9 +190,10 @@ impl Plans {
                     return Some(Entry::Field(field.name));
                 }
                 Role::Ignored(None) if tokens.literal(&last.literal) => {
-                    let (key, end) = self.skip_predicted(last.next, *tokens)?;
+                    let (text, at) = (tokens.whole_text(), tokens.offset());
+                    let (key, end) = self.skip_predicted(last.next, text, at)?;
                     object.last = key;
-                    tokens.seek(end);
+                    tokens.seek(end.get());
                 }
                 _ if tokens.byte() == Some(b'}') && object.is_plain => return Some(Entry::End),
                 _ => break,
@@ -201,13 +203,21 @@ impl Plans {
     }
 
     /// Skips the value of an ignored key, and the ignored entries that follow as predicted. Returns
-    /// the last of their keys, and the offset behind its value.
-    fn skip_predicted(&self, mut key: usize, mut tokens: Tokens<'_>) -> Option<(usize, usize)> {
+    /// the last of their keys, and the offset behind its value. With these types, the arguments and
+    /// the result fit into registers.
+    fn skip_predicted(
+        &self,
+        mut key: usize,
+        text: &str,
+        at: usize,
+    ) -> Option<(usize, NonZeroUsize)> {
+        let mut tokens = Tokens::new(text);
+        tokens.seek(at);
         loop {
             tokens.skip()?;
             let last = self.keys.get(key)?;
             if !matches!(last.next_role, Role::Ignored(None)) || !tokens.literal(&last.literal) {
-                return Some((key, tokens.offset()));
+                return Some((key, NonZeroUsize::new(tokens.offset())?));
             }
             key = last.next;
         }

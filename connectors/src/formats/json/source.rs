@@ -101,8 +101,9 @@ impl RecordFormat for Json {
         text: &'de str,
         _: &Layout,
         lender: Lender<'de>,
-    ) -> Result<V, NoRecord> {
-        record(text, lender).map_err(|reason| {
+        take: impl FnOnce(V),
+    ) -> Result<(), NoRecord> {
+        with_record(text, lender, take).map_err(|reason| {
             let is_blank = text.trim().is_empty() || is_end_mark(text.as_bytes());
             if is_blank { NoRecord::Blank } else { NoRecord::Malformed(reason) }
         })
@@ -123,9 +124,26 @@ pub(crate) fn record<'de, V: Deserialize<'de>>(
     text: &'de str,
     lender: Lender<'de>,
 ) -> Result<V, String> {
+    with_record(text, lender, |record| record)
+}
+
+/// Gives the result of [`record`] to `take`, from where its type has written it.
+#[inline(always)]
+fn with_record<'de, V: Deserialize<'de>, R>(
+    text: &'de str,
+    lender: Lender<'de>,
+    take: impl FnOnce(V) -> R,
+) -> Result<R, String> {
     bounded(text.as_bytes()).map_err(|error| error.to_string())?;
-    let parser = Parser::new(text).with_fractions().lending(lender).with_alike_keys();
-    parser.value().or_else(|taken| unusual(text, &taken, lender))
+    let mut parser = Parser::new(text).with_fractions().lending(lender).with_alike_keys();
+    let mut value = V::deserialize(&mut parser);
+    if let Err(taken) = parser.finish(value.is_ok()) {
+        value = Ok(unusual(text, &taken, lender)?);
+    }
+    match value {
+        Ok(record) => Ok(take(record)),
+        Err(error) => Err(error.to_string()),
+    }
 }
 
 /// A key whose value does not fit the field, such as `_id` for `id`, is not the field's.

@@ -92,6 +92,11 @@ impl<'de> Tokens<'de> {
     }
 
     #[inline]
+    pub(super) const fn whole_text(&self) -> &'de str {
+        self.text
+    }
+
+    #[inline]
     pub(super) fn text(&self, place: Range<usize>) -> Option<&'de str> {
         self.text.get(place)
     }
