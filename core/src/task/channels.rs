@@ -24,20 +24,20 @@ pub(crate) struct Taken {
 impl<F: Faults> Task<F> {
     /// The number of its inputs, or of its output channels if these are more.
     pub(crate) fn most_channels(&self) -> usize {
-        self.inputs.len().max(self.outgoing.len())
+        self.gate.channels.len().max(self.outgoing.len())
     }
 
     pub(crate) const fn taken(&self) -> Taken {
-        Taken { bytes: self.bytes_in, waiting: self.queued.items }
+        Taken { bytes: self.gate.bytes_in, waiting: self.gate.queued.items }
     }
 
     /// The work of the step that followed `before`, in bytes of records. A step counts as a full
     /// batch if it has taken no item, or while a snapshot is written.
     pub(crate) fn cost_of_step(&self, before: Taken) -> usize {
-        if self.queued.items == before.waiting || self.snapshots.is_writing() {
+        if self.gate.queued.items == before.waiting || self.snapshots.is_writing() {
             return BATCH_BYTES;
         }
-        ITEM_COST + (self.bytes_in - before.bytes) as usize
+        ITEM_COST + (self.gate.bytes_in - before.bytes) as usize
     }
 
     /// The next item to send, with the slot of its channel.
@@ -93,6 +93,6 @@ impl<F: Faults> Task<F> {
 
     /// Credit to return to the senders of this task's inputs.
     pub fn take_credit(&mut self) -> Option<(ChannelId, u64, Vec<u8>)> {
-        self.credits.pop()
+        self.gate.credits.pop()
     }
 }

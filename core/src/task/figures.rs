@@ -51,7 +51,7 @@ impl<F: Faults> Task<F> {
             + self.table_bytes()
             + self.snapshots.allocated()
             + self.large.allocated()
-            + self.queued.bytes
+            + self.gate.queued.bytes
             + self.logic.outputs().allocated()
             + self.io.bytes_outstanding()
             + self.logic.waiting().allocated
@@ -78,12 +78,12 @@ impl<F: Faults> Task<F> {
         let (epoch, snapshot, snapshot_bytes) = self.snapshots.reported();
         let waiting = self.logic.waiting();
         Figures {
-            records_in: if self.is_source { records_read } else { self.records_in },
+            records_in: if self.is_source { records_read } else { self.gate.records_in },
             records_this_run: records_read.saturating_sub(self.records_before),
-            bytes_in: if self.is_source { bytes_read } else { self.bytes_in },
+            bytes_in: if self.is_source { bytes_read } else { self.gate.bytes_in },
             records_out: self.logic.outputs().sent(),
             bytes_out: self.logic.outputs().sent_bytes(),
-            queue_bytes: self.queued.bytes as u64,
+            queue_bytes: self.gate.queued.bytes as u64,
             credit_bytes: self.logic.outputs().least_credit(),
             blocked: self.blocked.until(self.now),
             epoch,

@@ -5,7 +5,6 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::input::{Input, Queued};
 use super::{Phase, Task};
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
@@ -29,7 +28,7 @@ impl<F: Faults> Task<F> {
     /// epoch. Then it holds exactly what the epoch's record says.
     pub(crate) fn pauses_at(&mut self, epoch: Epoch) -> bool {
         let has_rested = !self.has_read_on
-            && self.queued.items == 0
+            && self.gate.queued.items == 0
             && self.replays.is_idle()
             && self.logic.outputs().is_quiet();
         self.phase == Phase::Running
@@ -98,7 +97,7 @@ impl<F: Faults> Task<F> {
             self.read_from(inputs);
         }
         // The senders begin again with full credit.
-        self.credits.clear();
+        self.gate.credits.clear();
         self.stopped = F::has(Fault::StayPaused);
         self.waits_until = None;
         self.phase = Phase::Ready;
@@ -113,10 +112,8 @@ impl<F: Faults> Task<F> {
     /// and the readers of this task do not hear its earlier watermark.
     fn read_from(&mut self, inputs: Vec<(ChannelId, u32)>) {
         self.clock = self.clock.begun_again(inputs.len());
-        self.inputs = inputs.into_iter().map(|(id, port)| Input::new(id, port)).collect();
-        self.queued = Queued::default();
-        self.served = 0;
-        self.alignment.restart(self.inputs.len());
+        self.gate.connect(inputs);
+        self.alignment.restart(self.gate.channels.len());
         (self.idle_sent, self.forward_idle) = (false, false);
         self.logic.outputs().forget_clock();
     }

@@ -1,32 +1,89 @@
-//! An input channel of a task.
+//! The input gate of a task: its channels with their queues, and the credit for their senders.
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
+use alloc::vec::Vec;
 
+use crate::batch::Batch;
 use crate::id::ChannelId;
 use crate::limits::WAITING_ROOM_BYTES;
 use crate::message::{Barrier, Item};
 
+/// All input channels of a task. It serves them round-robin.
+#[derive(Debug, Default)]
+pub(super) struct InputGate {
+    pub(super) channels: Vec<Input>,
+    pub(super) queued: Queued,
+    /// The channel from which the last item was taken.
+    served: usize,
+    /// Credit for the senders, each with the buffer of its batch.
+    pub(super) credits: Vec<(ChannelId, u64, Vec<u8>)>,
+    /// What the task has taken since it started.
+    pub(super) records_in: u64,
+    pub(super) bytes_in: u64,
+}
+
+impl InputGate {
+    /// Replaces the channels by these, each with its port.
+    pub(super) fn connect(&mut self, channels: Vec<(ChannelId, u32)>) {
+        let input = |(id, port)| Input { id, port, queue: VecDeque::new(), records: 0 };
+        self.channels = channels.into_iter().map(input).collect();
+        (self.queued, self.served) = (Queued::default(), 0);
+    }
+
+    pub(super) fn push(&mut self, channel: usize, mut item: Item) {
+        self.queued.add(&mut item);
+        self.channels[channel].queue.push_back(item);
+    }
+
+    pub(super) fn pop(&mut self, channel: usize) -> Option<Item> {
+        self.channels[channel].queue.pop_front().inspect(|item| self.queued.remove(item))
+    }
+
+    /// Chooses a channel whose first item `may_pass`. The search begins `skipped` channels behind
+    /// the one that was chosen last.
+    pub(super) fn next_channel(
+        &mut self,
+        skipped: usize,
+        may_pass: impl Fn(usize, &Item) -> bool,
+    ) -> Option<usize> {
+        let count = if self.queued.items > 0 { self.channels.len() } else { 0 };
+        let mut order = (skipped..skipped + count).map(|step| (self.served + step) % count);
+        let front = |channel: usize| self.channels[channel].queue.front();
+        self.served = order.find(|it| front(*it).is_some_and(|item| may_pass(*it, item)))?;
+        Some(self.served)
+    }
+
+    /// True if a barrier waits in a queue.
+    pub(super) fn has_barrier(&self) -> bool {
+        self.channels.iter().flat_map(|it| &it.queue).any(|item| matches!(item, Item::Barrier(_)))
+    }
+
+    pub(super) fn count_batch(&mut self, channel: usize, batch: &Batch) {
+        self.channels[channel].records += u64::from(batch.count());
+        self.records_in += u64::from(batch.count());
+        self.bytes_in += batch.len() as u64;
+    }
+
+    /// Gives credit for a batch that has been processed, and had this many bytes.
+    pub(super) fn return_credit(&mut self, channel: usize, bytes: u64, batch: Batch) {
+        let mut buffer = batch.into_buffer();
+        buffer.clear();
+        self.credits.push((self.channels[channel].id, bytes, buffer));
+    }
+}
+
 /// The items that wait on a channel.
 #[derive(Debug)]
 pub(crate) struct Input {
-    pub(crate) id: ChannelId,
+    id: ChannelId,
     pub(crate) port: u32,
     pub(crate) queue: VecDeque<Item>,
     /// Records since the last barrier.
-    pub(crate) records: u64,
+    records: u64,
 }
 
 impl Input {
-    pub(crate) const fn new(id: ChannelId, port: u32) -> Self {
-        Self { id, port, queue: VecDeque::new(), records: 0 }
-    }
-
-    /// True if a barrier waits in its queue.
-    pub(crate) fn has_barrier(&self) -> bool {
-        self.queue.iter().any(|item| matches!(item, Item::Barrier(_)))
-    }
-
     /// Compares the number of records that came over the channel in the epoch with the number that
     /// was sent.
     pub(crate) fn audit(&mut self, uid: &str, barrier: Barrier) -> Result<(), String> {

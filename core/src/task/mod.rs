@@ -31,7 +31,6 @@ use alloc::vec::Vec;
 use core::marker::PhantomData;
 
 use crate::api::sink::{IoQueue, ObjectRef};
-use crate::batch::Batch;
 use crate::clock::InputClock;
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults, NoFaults, Rare};
@@ -48,7 +47,7 @@ use alignment::Alignment;
 use blocked::Blocked;
 use drain::Drained;
 use error::TaskError;
-use input::{Input, Queued};
+use input::InputGate;
 use large::Large;
 use pace::Pace;
 pub use quarantine::{
@@ -102,12 +101,9 @@ pub struct Task<F: Faults = NoFaults> {
     logic: Box<dyn Logic>,
     is_source: bool,
     is_sink: bool,
-    inputs: Vec<Input>,
-    queued: Queued,
+    gate: InputGate,
     /// The output channels, by slot.
     outgoing: Vec<ChannelId>,
-    /// The input from which the last item was taken.
-    served: usize,
     alignment: Alignment,
     work: Option<Work>,
     clock: InputClock,
@@ -133,12 +129,9 @@ pub struct Task<F: Faults = NoFaults> {
     has_read_on: bool,
     waits_until: Option<Time>,
     pace: Pace,
-    credits: Vec<(ChannelId, u64, Vec<u8>)>,
     idle_sent: bool,
     /// True if it has to say that it is idle, after the output of the logic was emitted.
     forward_idle: bool,
-    records_in: u64,
-    bytes_in: u64,
     latency: Latency,
     /// How long there was no room for its output, and since when there is none.
     blocked: Blocked,
@@ -179,9 +172,11 @@ impl<F: Faults> Task<F> {
     pub fn new(mut parts: TaskParts, deployment: TaskDeployment, epoch: Epoch) -> Self {
         let outgoing = parts.logic.outputs().channels().collect();
         let channels = parts.inputs.len();
+        let mut gate = InputGate::default();
+        gate.connect(parts.inputs);
         let output = ["output/", &*parts.store_prefix].concat();
         Self {
-            is_source: parts.inputs.is_empty(),
+            is_source: channels == 0,
             is_sink: parts.is_sink,
             snapshots: Snapshots::new::<F>(
                 parts.store_prefix,
@@ -196,10 +191,8 @@ impl<F: Faults> Task<F> {
             info: parts.info,
             options: parts.options,
             logic: parts.logic,
-            inputs: parts.inputs.into_iter().map(|(id, port)| Input::new(id, port)).collect(),
-            queued: Queued::default(),
+            gate,
             outgoing,
-            served: 0,
             alignment: Alignment::new(channels, parts.options.align),
             work: None,
             clock: InputClock::new(channels),
@@ -229,11 +222,8 @@ impl<F: Faults> Task<F> {
             has_read_on: false,
             waits_until: None,
             pace: Pace::default(),
-            credits: Vec::new(),
             idle_sent: false,
             forward_idle: false,
-            records_in: 0,
-            bytes_in: 0,
             latency: Latency::default(),
             blocked: Blocked::default(),
             steps: None,
@@ -278,9 +268,8 @@ impl<F: Faults> Task<F> {
     }
 
     /// Takes an item from a channel.
-    pub fn receive(&mut self, input: usize, mut item: Item) {
-        self.queued.add(&mut item);
-        self.inputs[input].queue.push_back(item);
+    pub fn receive(&mut self, input: usize, item: Item) {
+        self.gate.push(input, item);
     }
 
     /// True if nothing more will come from this task, except for the commit of its sink.
@@ -474,10 +463,9 @@ impl<F: Faults> Task<F> {
             let Some(input) = self.next_input() else {
                 return self.nothing_waits(world, fx);
             };
-            let Some(item) = self.inputs[input].queue.pop_front() else {
+            let Some(item) = self.gate.pop(input) else {
                 return Ok(Turn::Waits(None));
             };
-            self.queued.remove(&item);
             let clock = self.clock.current();
             self.take(input, item, world)?;
             if self.clock.current() > clock {
@@ -494,44 +482,30 @@ impl<F: Faults> Task<F> {
             if self.work.as_ref().is_some_and(Work::is_done)
                 && let Some(work) = self.work.take()
             {
-                self.consumed(work.channel as usize, bytes, work.batch);
+                self.gate.return_credit(work.channel as usize, bytes, work.batch);
             }
         }
         Ok(Turn::Busy)
     }
 
-    fn consumed(&mut self, input: usize, bytes: u64, batch: Batch) {
-        let mut buffer = batch.into_buffer();
-        buffer.clear();
-        self.credits.push((self.inputs[input].id, bytes, buffer));
-    }
-
     /// The next input that has an item and is not blocked.
     fn next_input(&mut self) -> Option<usize> {
-        let count = if self.takes_input() { self.inputs.len() } else { 0 };
-        let first = F::choose(Rare::NextInput, 1, &[0; 7]);
-        if self.queued.items == 0 {
-            return None;
-        }
-        let next =
-            (first..first + count).map(|step| (self.served + step) % count).find(|&input| {
-                // It would have to complete the cut of the last one at once, and the thread would
-                // wait.
-                let waits =
-                    |item: &Item| matches!(item, Item::Barrier(_)) && self.large.holds_barriers();
-                self.inputs[input].queue.front().is_some_and(|item| !waits(item))
-                    && !self.alignment.is_blocked(input)
-            })?;
-        self.served = next;
-        Some(next)
+        let takes_input = self.takes_input();
+        let skipped = F::choose(Rare::NextInput, 1, &[0; 7]);
+        let may_pass = |input, item: &Item| {
+            // The barrier would have to complete the cut of the last one at once, and the thread
+            // would wait.
+            let waits = matches!(item, Item::Barrier(_)) && self.large.holds_barriers();
+            !waits && !self.alignment.is_blocked(input)
+        };
+        takes_input.then(|| self.gate.next_channel(skipped, may_pass))?
     }
 
     /// False while its operator waits for a service. Records in front of a barrier have more room,
     /// so that the epoch does not wait.
     fn takes_input(&self) -> bool {
         let held = self.logic.held_bytes();
-        let has_barrier =
-            || self.alignment.last_open().is_some() || self.inputs.iter().any(Input::has_barrier);
+        let has_barrier = || self.alignment.last_open().is_some() || self.gate.has_barrier();
         held == 0
             || held < F::choose(Rare::AskedBytes, ASKED_BYTES_MAX, &[1])
             || held < ASKED_BYTES_BEFORE_BARRIER_MAX && has_barrier()
@@ -572,11 +546,8 @@ impl<F: Faults> Task<F> {
                 let advanced = self.clock.active(input);
                 self.wake();
                 self.advanced(advanced, world)?;
-                let count = u64::from(batch.count());
-                self.inputs[input].records += count;
-                self.records_in += count;
-                self.bytes_in += batch.len() as u64;
-                let port = self.inputs[input].port;
+                self.gate.count_batch(input, &batch);
+                let port = self.gate.channels[input].port;
                 self.work = Some(Work { batch, cursor: 0, port, channel: input as u32 });
                 Ok(())
             }
@@ -591,7 +562,7 @@ impl<F: Faults> Task<F> {
                 self.advanced(advanced, world)
             }
             Item::Barrier(barrier) => {
-                self.inputs[input].audit(&self.info.uid, barrier)?;
+                self.gate.channels[input].audit(&self.info.uid, barrier)?;
                 self.latency.observe(barrier.born, world.wall);
                 self.alignment.barrier(input, barrier.start, barrier.born);
                 self.try_align(world)

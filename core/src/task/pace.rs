@@ -96,12 +96,12 @@ impl<F: Faults> Task<F> {
     /// records that fill the queues can become more state than a small budget holds, and no source
     /// can take them back.
     pub(crate) fn waiting_state(&self) -> usize {
-        let queued = self.queued.records * STATE_BYTES_PER_RECORD as usize;
+        let queued = self.gate.queued.records * STATE_BYTES_PER_RECORD as usize;
         if self.logic.waits_for_clock() { self.logic.state_bytes() + queued } else { 0 }
     }
 
     /// Bytes that it has taken from its inputs since it started.
     pub(crate) const fn bytes_in(&self) -> u64 {
-        self.bytes_in
+        self.gate.bytes_in
     }
 }

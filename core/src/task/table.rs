@@ -20,13 +20,13 @@ impl<F: Faults> Task<F> {
         if self.logic.table().is_none_or(|table| table.status().is_complete) {
             return Ok(None);
         }
-        let input = self.inputs.iter().position(|input| input.port == TABLE_INPUT);
+        let input = self.gate.channels.iter().position(|input| input.port == TABLE_INPUT);
         let input = input.expect("invariant: an operator with a table has an input for it");
         let is_row = |item: &mut Item| matches!(item, Item::Batch(_) | Item::Watermark(_));
-        if let Some(item) = self.inputs[input].queue.pop_front_if(is_row) {
-            self.queued.remove(&item);
+        if let Some(item) = self.gate.channels[input].queue.pop_front_if(is_row) {
+            self.gate.queued.remove(&item);
             self.take(input, item, world)?;
-        } else if self.inputs[input].queue.is_empty() {
+        } else if self.gate.channels[input].queue.is_empty() {
             return Ok(Some(Turn::Waits(None)));
         } else if let Some(table) = self.logic.table() {
             table.status().is_complete = true;
@@ -44,7 +44,7 @@ impl<F: Faults> Task<F> {
         item: Item,
         world: &mut World<'_>,
     ) -> Result<Option<Item>, TaskError> {
-        if self.inputs[input].port != TABLE_INPUT || self.logic.table().is_none() {
+        if self.gate.channels[input].port != TABLE_INPUT || self.logic.table().is_none() {
             return Ok(Some(item));
         }
         let mut batch = match item {
@@ -59,25 +59,23 @@ impl<F: Faults> Task<F> {
             let applied = logic.table().map_or(Ok(()), |table| table.apply(batch.bytes()));
             applied.map_err(|malformed| malformed.to_string())
         })?;
-        self.inputs[input].records += u64::from(batch.count());
-        self.records_in += u64::from(batch.count());
-        self.bytes_in += batch.len() as u64;
-        self.consumed(input, batch.len() as u64, batch);
+        self.gate.count_batch(input, &batch);
+        self.gate.return_credit(input, batch.len() as u64, batch);
         Ok(None)
     }
 
     /// The seeded bug: a later batch of the epoch comes first, as it could from another sender.
     fn overtake(&mut self, input: usize, batch: Batch) -> Batch {
-        let waiting = self.inputs[input].queue.iter_mut();
+        let waiting = self.gate.channels[input].queue.iter_mut();
         let mut of_epoch = waiting.take_while(|item| !matches!(item, Item::Barrier(_)));
         let Some(place) = of_epoch.find(|item| matches!(item, Item::Batch(_))) else {
             return batch;
         };
-        self.queued.remove(place);
+        self.gate.queued.remove(place);
         let Item::Batch(later) = core::mem::replace(place, Item::Batch(batch)) else {
             unreachable!("a batch was found")
         };
-        self.queued.add(place);
+        self.gate.queued.add(place);
         later
     }
 
