@@ -16,7 +16,7 @@ use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Epoch, Token};
 use gear_core::message::Pending;
 
-use super::{FilesSink, FilesWriter, complete};
+use super::{FilesSink, FilesWriter, Protocol, complete};
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::files::sink::account::{Account, Closed, Divided, Names, Open};
 use crate::files::sink::admission::Admission;
@@ -90,7 +90,7 @@ impl<T: Record, F: Faults> SinkConnector for FoldersSink<T, F> {
 
     fn sink(&self, task: &SinkTask) -> FoldersWriter<T, F> {
         let mut root = self.files.sink(task);
-        if let Some(batched) = &mut root.batched {
+        if let Protocol::WriteAhead(batched) = &mut root.protocol {
             batched.divide(Arc::clone(&self.choose));
         }
         FoldersWriter {
@@ -215,7 +215,7 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
                  from their readers: choose another one with .prefix(...)"
             ));
         }
-        if self.root.batched.is_some() {
+        if self.root.protocol.write_ahead_log().is_some() {
             return self.root.check(pending, restored, files);
         }
         let accounts = pending.iter().map(|pending| Ok(Divided::decode(&pending.bytes)?.root));
@@ -224,7 +224,7 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
     }
 
     fn open(&mut self, pending: &[Pending], cx: &mut SinkContext<'_>) -> Result<(), String> {
-        if self.root.batched.is_some() {
+        if self.root.protocol.write_ahead_log().is_some() {
             return self.root.open(pending, cx);
         }
         let mut roots = Vec::new();
@@ -270,7 +270,7 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
         cx: &mut SinkContext<'_>,
         files: &mut dyn Files,
     ) -> Result<(), String> {
-        if let Some(batched) = &mut self.root.batched {
+        if let Protocol::WriteAhead(batched) = &mut self.root.protocol {
             batched.write(view, cx, files);
             return Ok(());
         }
@@ -318,7 +318,7 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
         last: bool,
         cx: &mut SinkContext<'_>,
     ) -> Result<Vec<u8>, String> {
-        if self.root.batched.is_some() {
+        if self.root.protocol.write_ahead_log().is_some() {
             return self.root.prepare(epoch, last, cx);
         }
         self.root.keep_folder(last);

@@ -200,16 +200,20 @@ impl<T: Record, F: Faults> SinkConnector for FilesSink<T, F> {
         let new =
             FilesWriter::new(self.names.clone(), self.format.clone(), task.index, task.attempt);
         let roll_after = self.roll_after.unwrap_or(ROLL_AFTER_DEFAULT);
-        let batched = self.is_batched().then(|| Box::new(Batched::new(self, task)));
-        FilesWriter { roll_bytes: self.roll_bytes, roll_after, batched, ..new }
+        let protocol = match self.is_batched() {
+            true => Protocol::WriteAhead(Box::new(Batched::new(self, task))),
+            false => Protocol::Rename,
+        };
+        FilesWriter { roll_bytes: self.roll_bytes, roll_after, protocol, ..new }
     }
 
     /// On a file system with leases, only the epochs close files, and others see an open one as
     /// empty. So output appears there as in any other job.
     fn sink_at_most_once(&self, task: &SinkTask) -> FilesWriter<T, F> {
-        let waits = capabilities(&self.names.folder).has_leases || self.is_batched();
-        let direct = (!waits).then(Direct::default);
-        FilesWriter { direct, ..self.sink(task) }
+        if capabilities(&self.names.folder).has_leases || self.is_batched() {
+            return self.sink(task);
+        }
+        FilesWriter { protocol: Protocol::Direct(Direct::default()), ..self.sink(task) }
     }
 
     fn transactional(&self) -> bool {
@@ -249,6 +253,27 @@ impl<T: Record, F: Faults> SinkConnector for FilesSink<T, F> {
     }
 }
 
+/// How the output of a task becomes visible.
+enum Protocol<T: Record, F> {
+    /// Two-phase commit: a staged file is synced at each barrier, and renamed after a commit.
+    Rename,
+    /// A write-ahead log in the checkpoint store, of which whole files are made after a commit.
+    WriteAhead(Box<Batched<T, F>>),
+    /// At most once: files are visible while they grow. What an earlier run has staged is still
+    /// renamed.
+    Direct(Direct),
+}
+
+impl<T: Record, F> Protocol<T, F> {
+    #[inline]
+    fn write_ahead_log(&self) -> Option<&Batched<T, F>> {
+        match self {
+            Self::WriteAhead(batched) => Some(batched),
+            Self::Rename | Self::Direct(_) => None,
+        }
+    }
+}
+
 /// Writes the files of one task.
 pub struct FilesWriter<T: Record, F: Faults = NoFaults> {
     names: Names,
@@ -281,10 +306,7 @@ pub struct FilesWriter<T: Record, F: Faults = NoFaults> {
     unsynced: bool,
     /// Keeps other jobs from writing to the folder.
     claim: Option<Arc<Claim>>,
-    /// Takes the output if the job runs at most once.
-    direct: Option<Direct>,
-    /// Takes the output if files are written whole.
-    batched: Option<Box<Batched<T, F>>>,
+    protocol: Protocol<T, F>,
     /// Formatted records that are not written yet. Bytes after `buffered` belong to a record whose
     /// format panicked.
     buffer: Vec<u8>,
@@ -311,11 +333,10 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
         restored: Epoch,
         files: &mut dyn Files,
     ) -> Result<bool, String> {
-        if self.batched.is_some() {
-            return self.check_batched(pending, restored, files);
-        }
-        if let Some(direct) = &mut self.direct {
-            direct.committed = restored;
+        match &mut self.protocol {
+            Protocol::Rename => {}
+            Protocol::WriteAhead(_) => return self.check_batched(pending, restored, files),
+            Protocol::Direct(direct) => direct.committed = restored,
         }
         let accounts = pending.iter().map(|pending| Account::decode(&pending.bytes));
         let accounts: Vec<Account> = accounts.collect::<Result<_, _>>()?;
@@ -323,7 +344,7 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
     }
 
     fn open(&mut self, pending: &[Pending], cx: &mut SinkContext<'_>) -> Result<(), String> {
-        if let Some(batched) = &mut self.batched {
+        if let Protocol::WriteAhead(batched) = &mut self.protocol {
             return batched.batches.open(pending, cx);
         }
         let accounts = pending
@@ -336,11 +357,11 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
     }
 
     fn is_open(&self) -> bool {
-        self.batched.as_ref().is_none_or(|it| it.batches.is_open())
+        self.protocol.write_ahead_log().is_none_or(|it| it.batches.is_open())
     }
 
     fn has_room(&self) -> bool {
-        self.batched.as_ref().is_none_or(|it| it.batches.has_room())
+        self.protocol.write_ahead_log().is_none_or(|it| it.batches.has_room())
     }
 
     #[inline]
@@ -350,7 +371,7 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
         view: T::View<'_>,
         cx: &mut SinkContext<'_>,
     ) -> Result<(), String> {
-        if let Some(batched) = &mut self.batched {
+        if let Protocol::WriteAhead(batched) = &mut self.protocol {
             batched.write(view, cx, &mut NoFiles);
             return Ok(());
         }
@@ -360,12 +381,13 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
 
     #[inline]
     fn write_ref(&mut self, view: &T::View<'_>, cx: &mut SinkContext<'_>) -> bool {
-        self.batched.is_none() && self.append(cx, |format, out, io| format.write_ref(view, out, io))
+        self.protocol.write_ahead_log().is_none()
+            && self.append(cx, |format, out, io| format.write_ref(view, out, io))
     }
 
     fn idle(&mut self, cx: &mut SinkContext<'_>) {
         // The names of the files need an epoch: see `Direct::committed`. The first one comes soon.
-        if self.direct.as_ref().is_some_and(|direct| direct.committed > Epoch(0)) {
+        if matches!(&self.protocol, Protocol::Direct(direct) if direct.committed > Epoch(0)) {
             self.flush(cx);
         }
     }
@@ -377,14 +399,14 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
         cx: &mut SinkContext<'_>,
     ) -> Result<Vec<u8>, String> {
         self.keep_folder(last);
-        match &mut self.batched {
-            Some(batched) => batched.prepare(epoch, last, cx),
-            None => self.settle(epoch, last, cx)?.encode(),
+        match &mut self.protocol {
+            Protocol::WriteAhead(batched) => batched.prepare(epoch, last, cx),
+            _ => self.settle(epoch, last, cx)?.encode(),
         }
     }
 
     fn objects(&self) -> Vec<ObjectRef> {
-        self.batched.as_ref().map(|it| it.batches.objects()).unwrap_or_default()
+        self.protocol.write_ahead_log().map(|it| it.batches.objects()).unwrap_or_default()
     }
 
     fn answered(
@@ -393,23 +415,24 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
         result: Result<Vec<u8>, IoError>,
         cx: &mut SinkContext<'_>,
     ) -> Result<Answered, String> {
-        match &mut self.batched {
-            Some(batched) => batched.batches.answered(token, result, cx),
-            None => result.map(|_| Answered::Done).map_err(|error| describe(&error)),
+        match &mut self.protocol {
+            Protocol::WriteAhead(batched) => batched.batches.answered(token, result, cx),
+            _ => result.map(|_| Answered::Done).map_err(|error| describe(&error)),
         }
     }
 
     fn waiting(&self) -> Waiting {
-        self.batched.as_ref().map(|it| it.batches.waiting()).unwrap_or_default()
+        self.protocol.write_ahead_log().map(|it| it.batches.waiting()).unwrap_or_default()
     }
 
     fn commit(&mut self, epoch: Epoch, cx: &mut SinkContext<'_>) -> Result<(), String> {
-        if let Some(batched) = &mut self.batched {
-            batched.batches.commit(epoch, cx);
-        }
-        if let Some(direct) = &mut self.direct {
-            direct.committed = epoch;
-            self.idle(cx);
+        match &mut self.protocol {
+            Protocol::Rename => {}
+            Protocol::WriteAhead(batched) => batched.batches.commit(epoch, cx),
+            Protocol::Direct(direct) => {
+                direct.committed = epoch;
+                self.idle(cx);
+            }
         }
         self.closed.retain(|file| {
             if file.epoch > epoch {
@@ -450,8 +473,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
             superseded: Vec::new(),
             unsynced: false,
             claim: None,
-            direct: None,
-            batched: None,
+            protocol: Protocol::Rename,
             buffer: Vec::new(),
             buffered: 0,
             faults: PhantomData,
@@ -548,7 +570,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         let wall = cx.wall;
         let is_complete =
             |len: u64, since: WallTime| last || len >= roll_bytes || age(since, wall) >= roll_after;
-        if let Some(direct) = &mut self.direct {
+        if let Protocol::Direct(direct) = &mut self.protocol {
             direct.barrier(is_complete, cx);
         }
         self.barrier = Some(cx.wall);
@@ -641,10 +663,14 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         // The last record may exceed the limit slightly; the spare capacity avoids a reallocation.
         let empty = Vec::with_capacity(self.buffer.capacity().min(2 * WRITE_BYTES));
         let mut bytes = std::mem::replace(&mut self.buffer, empty);
-        if !self.direct.as_ref().map_or(self.open.is_some(), Direct::has_file) {
+        let has_file = match &self.protocol {
+            Protocol::Direct(direct) => direct.has_file(),
+            _ => self.open.is_some(),
+        };
+        if !has_file {
             bytes.splice(..0, self.format.header().iter().copied());
         }
-        if let Some(direct) = &mut self.direct {
+        if let Protocol::Direct(direct) = &mut self.protocol {
             return direct.write(&self.names, self.index, self.generation, self.attempt, bytes, cx);
         }
         if self.open.is_none() {

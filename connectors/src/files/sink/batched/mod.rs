@@ -152,7 +152,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         restored: Epoch,
         files: &mut dyn Files,
     ) -> Result<bool, String> {
-        let layout = &self.batched.as_ref().expect("its files are written whole").layout;
+        let layout = &self.protocol.write_ahead_log().expect("its files are written whole").layout;
         if let Some(Err(reason)) = &layout.packing.schema {
             return Err(reason.clone());
         }
