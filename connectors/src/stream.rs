@@ -1,28 +1,25 @@
-//! Reads the lines of a stream that cannot be read again: a thread reads, and the source takes the
-//! lines from a queue.
+//! Reads the lines of standard input or of a connection, as the file source reads a pipe: [`Once`]
+//! has the thread and its queue, and [`Coded`] decompresses the bytes and finds the lines.
 
 use std::io::{self, Read};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
-use std::thread;
 use std::time::Duration;
 
-use gear_core::api::Ref;
+use gear_core::api::files::NoFiles;
 use gear_core::api::source::{Advance, Source, SourceContext};
+use gear_core::api::{FileInfo, Files, Ref};
+use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::flow::chain::push::Meta;
 use gear_core::message::Partition;
 use gear_core::time::EventTime;
 
-use crate::files::Line;
-use crate::files::text::lines::{Lines, NextLine, is_end_mark, read_into};
-use crate::files::text::stream::Text;
-use crate::files::{LINE_BYTES_MAX_DEFAULT, MALFORMED_BYTES_KEPT};
+use crate::files::text::decoded::{Coded, Piece};
+use crate::files::text::error::CodedError;
+use crate::files::text::lines::{Lines, NextLine, is_end_mark};
+use crate::files::{LINE_BYTES_MAX_DEFAULT, Line, MALFORMED_BYTES_KEPT};
+use crate::fs::io_error;
+use crate::fs::local::once::Once;
 
-/// Bytes per read.
-const BLOCK_BYTES: usize = 64 * 1_024;
-/// Size of the queue. When it is full, the thread waits. It holds 512 KiB, or 8 lines of the
-/// maximum length if lines are that long.
-const QUEUE_BLOCKS: usize = 8;
 /// Polling interval for an empty queue: shorter than people notice, and long enough that an idle
 /// job uses almost no processor time.
 const POLL: Duration = Duration::from_millis(5);
@@ -30,23 +27,34 @@ const POLL: Duration = Duration::from_millis(5);
 /// Opens the stream. It may block, because the reading thread calls it.
 pub(crate) type Open = Arc<dyn Fn() -> io::Result<Box<dyn Read + Send>> + Send + Sync>;
 
-/// What the thread puts into the queue, with its offset in the stream.
-#[derive(Debug)]
-enum Block {
-    Lines(Vec<u8>, u64),
-    TooLong(Vec<u8>, u64),
-    Failed(String),
+/// A pipe as the only file that there is.
+impl Files for Once {
+    fn list(&mut self, pattern: &str) -> Result<Vec<FileInfo>, IoError> {
+        NoFiles.list(pattern)
+    }
+
+    fn stat(&mut self, path: &str) -> Result<FileInfo, IoError> {
+        NoFiles.stat(path)
+    }
+
+    fn read_at(&mut self, path: &str, _: u64, buffer: &mut [u8]) -> Result<usize, IoError> {
+        self.read(buffer).map_err(|error| match error.kind() {
+            io::ErrorKind::WouldBlock => io_error(path, "", IoErrorKind::Unavailable),
+            _ => io_error(path, error.to_string(), IoErrorKind::Other),
+        })
+    }
 }
 
 /// Reads the lines of standard input or of a connection, as `Ref<str>`.
 pub struct LineStream {
     what: String,
     open: Open,
-    blocks: Option<Receiver<Block>>,
+    pipe: Option<Once>,
+    text: Coded,
     partitions: Vec<Partition>,
     lines: Lines,
+    /// The offset of `lines` in the text.
     base: u64,
-    read: u64,
 }
 
 impl std::fmt::Debug for LineStream {
@@ -61,11 +69,11 @@ impl LineStream {
         Self {
             what,
             open,
-            blocks: None,
+            pipe: None,
+            text: Coded::of_stream(),
             partitions: Vec::new(),
             lines: Lines::default(),
             base: 0,
-            read: 0,
         }
     }
 
@@ -87,35 +95,41 @@ impl LineStream {
                           `files::source([\"-\"])` with `.encoding(..)`";
             return Ok(self.malformed(at, line, reason.to_owned()));
         }
-        self.read += self.lines.consumed() as u64;
-        let buffer = self.lines.take();
-        self.lines.put::<str>(buffer, 0);
-        let Some(blocks) = &self.blocks else { return Ok(Advance::End) };
-        match blocks.try_recv() {
-            Ok(Block::Lines(bytes, base)) => {
-                self.base = base;
-                self.lines.put::<str>(bytes, u64::MAX);
-                self.advance(cx)
-            }
-            Ok(Block::TooLong(bytes, at)) => {
-                self.read += bytes.len() as u64;
+        let Some(pipe) = &mut self.pipe else { return Ok(Advance::End) };
+        let mut buffer = self.lines.take();
+        let piece = self.text.fill(&self.what, 0, false, LINE_BYTES_MAX_DEFAULT, &mut buffer, pipe);
+        if is_end_mark(&buffer) {
+            buffer.clear();
+        }
+        self.base = self.text.offset() - buffer.len() as u64;
+        self.lines.put::<str>(buffer, u64::MAX);
+        match piece {
+            Ok(Piece::Lines) => self.advance(cx),
+            Ok(Piece::Later) => Ok(Advance::Wait(cx.now)),
+            Ok(Piece::TooLong(at, bytes)) => {
                 let reason = format!(
                     "the line is longer than {LINE_BYTES_MAX_DEFAULT} bytes; to read longer lines \
                      from standard input, use `files::source([\"-\"])` with `.line_bytes_max(..)`"
                 );
                 Ok(self.malformed(at, bytes, reason))
             }
-            Ok(Block::Failed(reason)) => {
-                self.blocks = None;
+            Err(CodedError::Io(error)) if error.kind == IoErrorKind::Unavailable => {
+                Ok(Advance::Wait(cx.now + POLL))
+            }
+            Err(
+                CodedError::Io(IoError { reason, .. })
+                | CodedError::Refused(reason)
+                | CodedError::Damaged(reason),
+            ) => {
+                self.pipe = None;
                 Err(format!(
                     "{}: {reason}; this input cannot be read twice, so the lines since the last \
                      epoch are lost: start the job again to go on with the lines that follow",
                     self.what
                 ))
             }
-            Err(TryRecvError::Empty) => Ok(Advance::Wait(cx.now + POLL)),
-            Err(TryRecvError::Disconnected) => {
-                self.blocks = None;
+            Ok(Piece::Nothing) => {
+                self.pipe = None;
                 self.partitions.iter_mut().for_each(|partition| partition.done = true);
                 Ok(Advance::PartitionEnd(0))
             }
@@ -131,19 +145,10 @@ impl Source for LineStream {
         if partitions.iter().all(|partition| partition.done) {
             return Ok(());
         }
-        let (sender, receiver) = sync_channel(QUEUE_BLOCKS);
-        self.blocks = Some(receiver);
         let open = Arc::clone(&self.open);
-        let thread = thread::Builder::new().name(format!("read {}", self.what));
-        let spawned = thread.spawn(move || {
-            let result = open().and_then(|stream| pump(Text::new(stream), &sender));
-            if let Err(error) = result {
-                // Sending fails only if the source no longer exists.
-                let _ = sender.send(Block::Failed(error.to_string()));
-            }
-        });
         let failed = |error| format!("{}: cannot start a thread to read it: {error}", self.what);
-        spawned.map(drop).map_err(failed)
+        self.pipe = Some(Once::start(&self.what, move || open()).map_err(failed)?);
+        Ok(())
     }
 
     #[inline]
@@ -164,56 +169,7 @@ impl Source for LineStream {
     }
 
     fn bytes_read(&self) -> u64 {
-        self.read + self.lines.consumed() as u64
-    }
-}
-
-/// Reads to the end of the stream and puts whole lines into the queue.
-fn pump(mut stream: impl Read, blocks: &SyncSender<Block>) -> io::Result<()> {
-    let mut buffer = Vec::new();
-    let mut at = 0;
-    // True while the rest of a line that is too long is skipped; its beginning has been reported.
-    let mut passing = false;
-    loop {
-        let read = match read_into(&mut buffer, BLOCK_BYTES, |room| stream.read(room)) {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            other => other?,
-        };
-        if read == 0 && is_end_mark(&buffer) {
-            buffer.clear();
-        }
-        if passing {
-            let newline = memchr::memchr(b'\n', &buffer);
-            let passed = newline.map_or(buffer.len(), |newline| newline + 1);
-            at += passed as u64;
-            buffer.drain(..passed);
-            passing = newline.is_none() && read > 0;
-        }
-        let whole = match memchr::memrchr(b'\n', &buffer) {
-            _ if read == 0 => buffer.len(),
-            Some(newline) => newline + 1,
-            None if buffer.len() > LINE_BYTES_MAX_DEFAULT => {
-                passing = true;
-                let start = at;
-                at += buffer.len() as u64;
-                if blocks.send(Block::TooLong(std::mem::take(&mut buffer), start)).is_err() {
-                    return Ok(());
-                }
-                continue;
-            }
-            None => 0,
-        };
-        if whole > 0 {
-            let rest = buffer.split_off(whole);
-            let block = Block::Lines(std::mem::replace(&mut buffer, rest), at);
-            at += whole as u64;
-            if blocks.send(block).is_err() {
-                return Ok(());
-            }
-        }
-        if read == 0 {
-            return Ok(());
-        }
+        self.base + self.lines.consumed() as u64
     }
 }
 
@@ -235,7 +191,7 @@ pub(crate) mod tests {
             match source.advance(&mut cx)? {
                 Advance::Record => lines.push(source.current().1.to_owned()),
                 Advance::Malformed { position, .. } => malformed.push(position),
-                Advance::Wait(_) => thread::yield_now(),
+                Advance::Wait(_) => std::thread::yield_now(),
                 Advance::NewPartition(_) | Advance::PartitionEnd(_) => {}
                 Advance::End => return Ok((lines, malformed)),
             }
@@ -245,7 +201,7 @@ pub(crate) mod tests {
     #[test]
     fn lines_of_a_stream() {
         let mut text = b"one\n\ntwo\r\n\xff\n".to_vec();
-        text.extend(vec![b'x'; LINE_BYTES_MAX_DEFAULT + 3 * BLOCK_BYTES]);
+        text.extend(vec![b'x'; LINE_BYTES_MAX_DEFAULT + 3 * 64 * 1_024]);
         text.extend(b"\nlast");
         let long = text.len() as u64;
         let open: Open = Arc::new(move || Ok(Box::new(io::Cursor::new(text.clone()))));

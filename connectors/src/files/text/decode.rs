@@ -86,12 +86,6 @@ impl Decoder {
         self.input.is_empty() && self.expanded.is_empty()
     }
 
-    /// True if all further bytes are text as they are.
-    pub(super) const fn is_needless(&self) -> bool {
-        let is_plain = matches!((&self.expander, self.encoding), (Expander::None, Encoding::Utf8));
-        is_plain && self.begun && self.is_drained()
-    }
-
     /// Frees the unused room of its buffers.
     pub(crate) fn shrink(&mut self) {
         self.input.shrink_to_fit();

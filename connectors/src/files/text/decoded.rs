@@ -55,6 +55,8 @@ pub(crate) struct Coded {
     uneven: Option<Uneven>,
     /// Set if the partition has only some rows of a file that needs no decoding.
     window: Option<Window>,
+    /// True if no pattern has named the input, so advice about files does not fit.
+    is_stream: bool,
 }
 
 /// The rows of a file of CSV that one partition has.
@@ -93,6 +95,11 @@ pub(crate) enum Piece {
 impl Coded {
     pub(crate) fn new(encoding: Encoding, framing: Framing) -> Self {
         Self { decoder: Decoder::new(encoding), cutter: Cutter::new(framing), ..Self::default() }
+    }
+
+    /// The lines of standard input or of a connection.
+    pub(crate) fn of_stream() -> Self {
+        Self { is_stream: true, ..Self::new(Encoding::Utf8, Framing::Lines) }
     }
 
     /// Reads only the rows that begin in this range of the text, which begins `mark` bytes into the
@@ -529,8 +536,8 @@ impl Coded {
         }
         // A followed file may go on in the middle of a character, so it is never decoded to an end.
         let (before, is_whole) = (self.text.len(), self.ended && !is_followed);
-        self.finished =
-            !decoder.decode(is_whole, &mut self.text).map_err(CodedError::with_advice)?;
+        let advised = |error: CodedError| if self.is_stream { error } else { error.with_advice() };
+        self.finished = !decoder.decode(is_whole, &mut self.text).map_err(advised)?;
         Ok(!self.ended || self.text.len() > before)
     }
 }

@@ -3,9 +3,9 @@
 pub(super) mod access;
 pub(super) mod cursor;
 pub(super) mod decode;
-pub(super) mod decoded;
+pub(crate) mod decoded;
 pub(super) mod entry;
-pub(super) mod error;
+pub(crate) mod error;
 pub(crate) mod header;
 pub(super) mod kind;
 pub(crate) mod layout;
@@ -14,7 +14,6 @@ pub(super) mod options;
 pub(super) mod preallocated;
 pub(crate) mod records;
 pub(crate) mod rows;
-pub(crate) mod stream;
 #[cfg(test)]
 pub(super) mod tests;
 pub(crate) mod utf8;

@@ -54,7 +54,7 @@ pub(crate) fn is_stdin(path: &str) -> bool {
 
 /// A pipe that is being read.
 #[derive(Debug)]
-pub(super) struct Once {
+pub(crate) struct Once {
     blocks: Receiver<io::Result<Vec<u8>>>,
     block: Vec<u8>,
     /// How much of `block` has been given.
@@ -63,15 +63,21 @@ pub(super) struct Once {
 
 impl Once {
     pub(super) fn open(path: &str) -> io::Result<Self> {
+        let own = path.to_owned();
+        Self::start(path, move || match is_stdin(&own) {
+            true => Ok(Box::new(io::stdin())),
+            false => Ok(Box::new(File::open(&own)?)),
+        })
+    }
+
+    /// Starts the thread. It calls `open`, so that may block.
+    pub(crate) fn start(
+        name: &str,
+        open: impl FnOnce() -> io::Result<Box<dyn Read + Send>> + Send + 'static,
+    ) -> io::Result<Self> {
         let (sender, blocks) = sync_channel(QUEUE_BLOCKS);
-        let path = path.to_owned();
-        thread::Builder::new().name(format!("read {path}")).spawn(move || {
-            let opened: io::Result<Box<dyn Read>> = if is_stdin(&path) {
-                Ok(Box::new(io::stdin()))
-            } else {
-                File::open(&path).map(|file| Box::new(file) as Box<dyn Read>)
-            };
-            let result = opened.and_then(|mut stream| {
+        thread::Builder::new().name(format!("read {name}")).spawn(move || {
+            let result = open().and_then(|mut stream| {
                 loop {
                     let mut block = vec![0; BLOCK_BYTES];
                     let read = match stream.read(&mut block) {
@@ -93,7 +99,7 @@ impl Once {
     }
 
     /// The next bytes; 0 at the end, and `WouldBlock` if there are none yet.
-    pub(super) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+    pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.given == self.block.len() {
             // Emptied first: if there are no bytes yet, the old ones must not be given again.
             (self.block, self.given) = (Vec::new(), 0);
