@@ -31,6 +31,7 @@ mod random;
 mod runtime;
 mod scan;
 pub mod schemes;
+mod segment;
 pub mod services;
 pub mod socket;
 pub mod stdin;

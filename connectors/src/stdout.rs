@@ -8,12 +8,13 @@ use gear_core::api::Record;
 use gear_core::api::sink::{
     Answered, Request, Sink, SinkConnector, SinkContext, SinkTask, describe,
 };
-use gear_core::effect::{Blob, IoError, IoRequest};
+use gear_core::effect::{IoError, IoRequest};
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Epoch, Token};
 use gear_core::message::{ObjectRef, Pending};
 
 use crate::format::Format;
+use crate::segment::Segment;
 use crate::versioned;
 
 /// Limit for the output that waits in an epoch's record, which is read and written as a whole. The
@@ -179,7 +180,7 @@ impl<T: Record> Printer<T> {
     fn store(&mut self, cx: &mut SinkContext<'_>) {
         let bytes = self.take();
         self.stored += bytes.len();
-        let (object, _) = cx.io.keep(Blob::from(bytes));
+        let Segment { object, .. } = Segment::store(bytes.into(), cx.io);
         // The next barrier sets the epoch.
         self.waiting.push((Epoch(u64::MAX), Piece::Stored(object)));
     }

@@ -3,45 +3,12 @@
 
 use std::collections::VecDeque;
 
-use gear_core::effect::Blob;
-use gear_core::id::Token;
 use gear_core::message::ObjectRef;
 use gear_core::time::Time;
 
 use super::account::{Account, AccountWriter, IdAccount};
 use super::mark::{Mark, SinkProgress};
-
-/// A unit of output that is sent and fetched as a whole.
-#[derive(Clone, Debug)]
-pub(super) struct Segment {
-    pub(super) object: ObjectRef,
-    /// Its content, if it is in memory.
-    pub(super) bytes: Option<Blob>,
-    /// The request that stores it, until that has succeeded.
-    pub(super) keeping: Option<Token>,
-    /// True if `bytes` has no records any more that the topic refuses.
-    pub(super) is_sifted: bool,
-}
-
-impl Segment {
-    /// A segment that is stored in this object.
-    pub(super) const fn stored(object: ObjectRef) -> Self {
-        Self { object, bytes: None, keeping: None, is_sifted: false }
-    }
-
-    /// Releases the content if it is already in the checkpoint store, from which it can be fetched
-    /// again.
-    fn spill(&mut self) -> usize {
-        if self.keeping.is_some() {
-            return 0;
-        }
-        self.bytes.take().map_or(0, |bytes| bytes.len())
-    }
-
-    fn allocated(&self) -> usize {
-        self.bytes.as_ref().map_or(0, |bytes| bytes.len())
-    }
-}
+use crate::segment::Segment;
 
 /// The output of a task in one epoch.
 #[derive(Clone, Debug)]
@@ -127,14 +94,10 @@ impl Id {
         let mut id = Self::new(of.name, of.topic, of.lineage, now);
         (id.fresh, id.known) = (false, epoch);
         for (epoch, count) in of.outputs {
-            let segments: Vec<_> = objects.take(count as usize).map(Segment::stored).collect();
-            if segments.len() != count as usize {
-                return Err(
-                    "output that the saved state of a Kafka sink refers to is missing; restore \
-                     the checkpoint store, or start over with --fresh"
-                        .to_owned(),
-                );
-            }
+            let segments = Segment::restore(&mut *objects, count).ok_or(
+                "output that the saved state of a Kafka sink refers to is missing; restore the \
+                 checkpoint store, or start over with --fresh",
+            )?;
             id.outputs.push_back(Output { epoch, segments, since: Some(now) });
         }
         Ok(id)
@@ -282,11 +245,4 @@ pub(super) fn spill<'a>(
         }
         left -= segment.spill();
     }
-}
-
-/// The total size of segments, and how many bytes of them are in memory.
-pub(super) fn sizes<'a>(segments: impl Iterator<Item = &'a Segment>) -> (u64, usize) {
-    segments.fold((0, 0), |(bytes, allocated), segment| {
-        (bytes + segment.object.len, allocated + segment.allocated())
-    })
 }

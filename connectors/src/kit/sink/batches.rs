@@ -17,10 +17,11 @@ use gear_core::time::{Duration, Time, WallTime};
 
 use super::account::{Account, SavedBatch, WHAT};
 use super::batch::{BatchId, Command};
-use super::staged::{Delivery, Segment, Staged};
+use super::staged::{Delivery, Staged};
 use crate::faults::{BatchFault, Faults};
 use crate::kit::Outage;
 use crate::random::mix;
+use crate::segment::Segment;
 use crate::versioned;
 
 /// The size, in bytes, of a segment: the records that are stored, sent and fetched together.
@@ -156,11 +157,8 @@ impl<F: Faults> Batches<F> {
         }
         let mut objects = pending.objects.iter().skip(forgotten as usize).cloned();
         for SavedBatch { id, layout: own, segments: count } in batches {
-            let stored = |object| Segment { object, bytes: None, keeping: None };
-            let segments: Vec<_> = objects.by_ref().take(count as usize).map(stored).collect();
-            if segments.len() != count as usize {
-                return Err(versioned::damaged(WHAT));
-            }
+            let segments =
+                Segment::restore(&mut objects, count).ok_or_else(|| versioned::damaged(WHAT))?;
             // A batch that was open stays apart: this start may encode records in another way.
             let layout = Some(own.unwrap_or_else(|| layout.clone()));
             if id.is_some() || !F::has_batch_fault(BatchFault::DropOpenBatch) {
@@ -231,7 +229,7 @@ impl<F: Faults> Batches<F> {
                 }
                 _ => self.buffer.clone(),
             };
-            self.open.keep(segment.into(), io);
+            self.open.segments.push(Segment::store(segment.into(), io));
         }
     }
 
@@ -377,10 +375,10 @@ impl<F: Faults> Batches<F> {
     fn kept(&mut self, token: Token, memory: usize) {
         let is_short = self.segments_allocated() > MEMORY_BYTES.min(memory);
         let batches = self.queue.iter_mut().chain([&mut self.open]);
-        let mut segments = batches.flat_map(|batch| &mut batch.segments);
-        if let Some(segment) = segments.rfind(|segment| segment.keeping == Some(token)) {
-            segment.keeping = None;
-            segment.bytes.take_if(|_| is_short);
+        let mut segments = batches.flat_map(|batch| &mut batch.segments).rev();
+        let stored = segments.find_map(|segment| segment.note_stored(token).then_some(segment));
+        if let Some(segment) = stored.filter(|_| is_short) {
+            segment.spill();
         }
     }
 

@@ -1,21 +1,12 @@
 //! The records of a batch on their way: to the checkpoint store, and from there to the driver.
 
-use gear_core::api::sink::{IoQueue, ObjectRef, Request};
+use gear_core::api::sink::Request;
 use gear_core::effect::Blob;
 use gear_core::id::Token;
 use gear_core::time::Time;
 
 use super::batch::{BatchId, Command};
-
-/// A part of a batch that is one object in the checkpoint store.
-#[derive(Debug)]
-pub(super) struct Segment {
-    pub(super) object: ObjectRef,
-    /// Its content, if it is in memory too.
-    pub(super) bytes: Option<Blob>,
-    /// The request that stores it, until that has succeeded.
-    pub(super) keeping: Option<Token>,
-}
+use crate::segment::{Segment, sizes};
 
 /// A batch that has not been delivered.
 #[derive(Debug, Default)]
@@ -30,18 +21,12 @@ pub(super) struct Staged {
 }
 
 impl Staged {
-    /// Appends records, and has them stored.
-    pub(super) fn keep(&mut self, bytes: Blob, io: &mut IoQueue) {
-        let (object, token) = io.keep(bytes.clone());
-        self.segments.push(Segment { object, bytes: Some(bytes), keeping: Some(token) });
-    }
-
     pub(super) fn bytes(&self) -> u64 {
-        self.segments.iter().map(|segment| segment.object.len).sum()
+        sizes(self.segments.iter()).0
     }
 
     pub(super) fn allocated(&self) -> usize {
-        self.segments.iter().flat_map(|segment| &segment.bytes).map(|bytes| bytes.len()).sum()
+        sizes(self.segments.iter()).1
     }
 }
 

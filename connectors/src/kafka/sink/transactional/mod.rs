@@ -41,9 +41,10 @@ use super::Choices;
 use super::account::{Account, AccountWriter};
 use super::client::{BACKOFF_MAX, Client, call, unexpected_reply};
 use super::command::{Command, Reply, Session, decode};
-use super::output::{Id, Output, Segment, sizes, spill};
+use super::output::{Id, Output, spill};
 use crate::faults::{Fault, Faults};
 use crate::kit::sink::batches::segment_bytes;
+use crate::segment::{Segment, sizes};
 
 /// The mark is written again after this time even if there is no output, because brokers delete the
 /// offsets of idle groups: by default after seven days, before Kafka 2.0 after one.
@@ -284,9 +285,7 @@ impl<T: Record, F: Faults> Transactional<T, F> {
     /// Makes a segment of the buffered records, and stores it.
     fn cut(&mut self, cx: &mut SinkContext<'_>) {
         if let Some(bytes) = self.client.cut() {
-            let (object, token) = cx.io.keep(bytes.clone());
-            let (bytes, keeping) = (Some(bytes), Some(token));
-            self.segments.push(Segment { bytes, keeping, ..Segment::stored(object) });
+            self.segments.push(Segment::store(bytes, cx.io));
             self.update_backpressure();
         }
     }
@@ -313,7 +312,7 @@ impl<T: Record, F: Faults> Transactional<T, F> {
     fn on_stored(&mut self, token: Token, cx: &SinkContext<'_>) -> Answered {
         let segments = self.ids.iter_mut().flat_map(Id::segments_mut).chain(&mut self.segments);
         for segment in segments {
-            segment.keeping.take_if(|keeping| *keeping == token);
+            segment.note_stored(token);
         }
         self.spill(cx);
         Answered::Done
