@@ -16,7 +16,8 @@ use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Epoch, Token};
 use gear_core::message::Pending;
 
-use super::{FilesSink, FilesWriter, Protocol, complete};
+use super::FilesSink;
+use super::writer::{FilesWriter, Protocol, complete};
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::files::sink::account::{Account, Closed, Divided, Names, Open};
 use crate::files::sink::admission::Admission;
