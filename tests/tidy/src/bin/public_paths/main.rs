@@ -1,8 +1,8 @@
 //! Lists the public paths of Gear's libraries.
 //!
-//! `cargo run -p gear-tidy` rewrites `present.txt`, which leaves hidden modules out. With the
-//! folder of a checkout as its argument, it prints the list for a release, which has them. The
-//! tests demand that `present.txt` is up to date, and that every path in `released/` still exists.
+//! `cargo run -p gear-tidy` rewrites `present.txt`. With the folder of a checkout as its argument,
+//! it prints the list for a release. Both leave hidden modules out, as `cargo doc` does. The tests
+//! demand that `present.txt` is up to date, and that every path in `released/` still exists.
 //!
 //! A line of a list has the path of a module, type or trait, and the names in it. `name?` needs a
 //! feature. What has several paths gets one line, under the shortest. A type that users get from a
@@ -55,7 +55,7 @@ fn paths_of(checkout: &Path) -> Paths {
 
 fn main() -> io::Result<()> {
     if let Some(checkout) = env::args_os().nth(1).map(PathBuf::from) {
-        let list = paths_of(&checkout).list(Extent::All);
+        let list = paths_of(&checkout).list(Extent::Visible);
         return io::Write::write_all(&mut io::stdout(), list.as_bytes());
     }
     fs::write(lists().join("present.txt"), paths_of(root()).list(Extent::Visible))

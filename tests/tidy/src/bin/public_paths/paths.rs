@@ -41,7 +41,7 @@ struct Scope {
 /// Which paths a list has.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Extent {
-    /// Everything that a program can name, as a release promises it.
+    /// Everything that a program can name.
     All,
     /// What users are offered: nothing that only a hidden module leads to.
     Visible,

@@ -67,7 +67,7 @@ fn a_list_has_what_other_packages_can_reach() {
 }
 
 #[test]
-fn what_only_a_hidden_module_leads_to_is_listed_only_for_a_release() {
+fn what_only_a_hidden_module_leads_to_is_not_offered() {
     let text = "
         #[doc(hidden)]
         pub mod engine { pub struct Inner(pub u8); pub struct Offered(pub u8); }
