@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::flow::state::layers::Outside;
+use gear_core::flow::state::lsm::Outside;
 
 /// A hostile index can make each read cover a single hash.
 const READS_MAX: usize = 1_000;

@@ -14,7 +14,7 @@ use super::record::{EpochRecord, object_name};
 use super::requests::{Patience, Requests};
 use crate::api::sink::ObjectRef;
 use crate::effect::Effect;
-pub use crate::flow::state::layers::is_part;
+pub use crate::flow::state::lsm::is_part;
 use crate::id::{AppTerm, Attempt, Epoch, LogNumber, Token};
 use crate::limits::EPOCHS_RETAINED;
 use crate::message::TaskSnapshot;

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::mem::take;
 
 use crate::flow::state::entries::{Entry, Stored};
-use crate::flow::state::layers::{Found, Outside};
+use crate::flow::state::lsm::{Found, Outside};
 use crate::flow::state::{SnapshotReader, hashes_of_key};
 use crate::request::Ranges;
 

@@ -21,7 +21,7 @@ use crate::checkpoint::savepoint;
 use crate::fault::{Fault, Faults, NoFaults};
 use crate::flow::state::entries::{ChainObject, entries};
 pub use crate::flow::state::entries::{Entry, Lengths, Stored};
-use crate::flow::state::layers::{is_layered, is_part};
+use crate::flow::state::lsm::{is_layered, is_part};
 use crate::id::Epoch;
 use crate::request::{StoreReply, StoreRequest};
 

@@ -11,7 +11,7 @@ use crate::api::sink::{Answered, ObjectRef, ObjectRequest};
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
 use crate::flow::logic::TaskInfo;
-use crate::flow::state::layers::{Head, is_layered};
+use crate::flow::state::lsm::{Head, is_layered};
 use crate::flow::state::{SnapshotError, SnapshotReader};
 use crate::id::{Epoch, Token};
 use crate::message::Message;

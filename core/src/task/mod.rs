@@ -12,7 +12,7 @@ pub(crate) mod error;
 mod figures;
 mod going_on;
 mod input;
-mod large;
+mod lsm;
 mod pace;
 mod quarantine;
 mod reads;
@@ -48,7 +48,7 @@ use blocked::Blocked;
 use drain::Drained;
 use error::TaskError;
 use input::InputGate;
-use large::Large;
+use lsm::Large;
 use pace::Pace;
 pub use quarantine::{
     QuarantineGroup, QuarantinePolicy, decode as decode_quarantine,

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::store::Fetch;
 use crate::api::sink::ObjectRef;
 use crate::effect::Effect;
-use crate::flow::state::layers::is_part;
+use crate::flow::state::lsm::is_part;
 use crate::id::Token;
 use crate::limits::{RESTORE_BYTES_AHEAD_MAX, RESTORE_OBJECTS_MAX};
 use crate::request::StoreReply;

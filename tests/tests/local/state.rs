@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::Command;
 
-use gear_core::flow::state::layers;
+use gear_core::flow::state::lsm;
 use gear_tests::process::{Ended, Room, Running};
 use serde_json::Value;
 
@@ -86,7 +86,7 @@ fn state_that_is_larger_than_memory_is_shown_in_the_same_way() {
     let (room, _job) = running(users, tasks, memory);
     let is_part = |path: &PathBuf| {
         let name = path.strip_prefix(room.path(FOLDER)).expect("it is below the folder");
-        name.to_str().is_some_and(|name| name.starts_with("state/own-") && layers::is_part(name))
+        name.to_str().is_some_and(|name| name.starts_with("state/own-") && lsm::is_part(name))
     };
     assert!(objects(&room).iter().any(is_part), "the state is not in layers");
     check_all(&room, users);

@@ -7,9 +7,9 @@
 //! write, so that a snapshot finds what has changed since an earlier one. The first write to an
 //! entry after a barrier keeps the old value until the snapshot's scan has written it.
 //!
-//! A large state is kept in [`layers`] instead, of which the tables hold the keys that are in use.
+//! A large state is kept in an [LSM tree](lsm) instead, of which the tables hold the keys that are
+//! in use.
 
-mod cache;
 pub(super) mod clocks;
 mod copies;
 pub mod entries;
@@ -19,13 +19,10 @@ pub(super) mod growth;
 mod holds;
 mod index;
 mod keyed;
-pub mod layers;
-pub(crate) mod lazy_expiry;
+pub mod lsm;
 mod merge;
 mod newest;
 mod panes;
-mod periods;
-mod residents;
 mod restore;
 pub(super) mod saved;
 mod scan;
@@ -35,15 +32,15 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use cache::Cache;
 pub(crate) use keyed::{
     Handle, Keep, Lookup, PerKey, PerWindow, Row, RowValue, Rows, Shape, Slides,
 };
+pub(crate) use lsm::cache::Cache;
+pub(crate) use lsm::periods::{Periods, hashes_of_key};
+pub(crate) use lsm::residents::{Needed, Residents};
 pub(crate) use merge::LastObjects;
 #[cfg(test)]
 pub(crate) use merge::merge;
-pub(crate) use periods::{Periods, hashes_of_key};
-pub(crate) use residents::{Needed, Residents};
 pub(crate) use restore::undecodable;
 pub use snapshot::{
     HEADER as SNAPSHOT_HEADER, SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE, Section, Snapshot,
@@ -51,3 +48,11 @@ pub use snapshot::{
 };
 pub(crate) use table::AHEAD;
 pub use table::{Cursor, EntryId, Table};
+
+/// The names that [`lsm`] had in the release 137cd92b.
+#[deprecated(note = "use `lsm`")]
+pub mod layers {
+    pub use super::lsm::{
+        Found, LAYERS_VERSION, LAYERS_VERSION_SINCE, Outside, is_layered, is_part,
+    };
+}

@@ -26,7 +26,7 @@ use core::ops::Range;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::group::Change;
-use super::layers::LAYERS_VERSION;
+use super::lsm::LAYERS_VERSION;
 use crate::api::key::{Key, KeyArena};
 use crate::api::record::{Malformed, Record, take, type_name};
 use crate::api::state::State;

@@ -9,7 +9,7 @@ use gear_core::api::window::WINDOW_END;
 use gear_core::api::{Either, Owned, Record, Window};
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, Settings, Stream, Tumbling, Within};
-use gear_core::flow::state::layers::{LAYERS_VERSION, is_layered, is_part};
+use gear_core::flow::state::lsm::{LAYERS_VERSION, is_layered, is_part};
 use gear_core::host::{Fault, Faults, Rare};
 use gear_core::limits::KEY_GROUPS_DEFAULT;
 use gear_core::time::{Duration, WallTime};

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use gear_core::control::Address;
 use gear_core::effect::{IoRequest, StoreRequest};
-use gear_core::flow::state::layers::is_part;
+use gear_core::flow::state::lsm::is_part;
 use gear_core::host::process::{ProcessEffect, ProcessInput};
 use gear_core::id::{AppId, TaskId, Token};
 use gear_core::time::{Duration, Time};

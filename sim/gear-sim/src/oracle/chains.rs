@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::checkpoint::TaskKey;
-use gear_core::flow::state::layers::is_part;
+use gear_core::flow::state::lsm::is_part;
 use gear_core::id::Epoch;
 use gear_core::message::ObjectRef;
 

@@ -10,7 +10,7 @@ use gear_core::compat::{DROP_STATE, JobArguments, Reason, ReasonKind, Remedy};
 use gear_core::control::{AppSpec, AppStatus};
 use gear_core::dag::PartError;
 use gear_core::dag::scale::find;
-use gear_core::flow::state::layers::{LAYERS_VERSION, LAYERS_VERSION_SINCE, is_part};
+use gear_core::flow::state::lsm::{LAYERS_VERSION, LAYERS_VERSION_SINCE, is_part};
 use gear_core::flow::state::{SNAPSHOT_HEADER, SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE};
 use object_store::{GetOptions, ObjectStore};
 

@@ -23,7 +23,7 @@ pub(crate) use self::waiting::Keeps;
 use self::waiting::{Bucket, Waiting};
 use crate::api::process::{Lifetime, ProcessContext, States, Timer, ValueState};
 use crate::api::record::{Owned, Record};
-use crate::flow::state::lazy_expiry::coarse;
+use crate::flow::state::lsm::lazy_expiry::coarse;
 use crate::time::{Duration, EventTime, WallTime, hours, micros, minutes};
 
 /// A record that is further ahead of the machine's clock probably has a wrong time.

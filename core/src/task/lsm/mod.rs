@@ -1,4 +1,4 @@
-//! A task whose keyed state is large: it keeps the state in [layers](crate::flow::state::layers) in
+//! A task whose keyed state is large: it keeps the state in [layers](crate::flow::state::lsm) in
 //! the checkpoint store, and only the keys that are in use in memory.
 //!
 //! `core/docs/large-state.md` has the rules that keep the results exact.
@@ -32,7 +32,7 @@ use super::snapshot::Snapshots;
 use crate::fault::{Fault, Faults};
 use crate::flow::logic::Logic;
 use crate::flow::state::Cache;
-use crate::flow::state::layers::{ByClock, Layers, Merge};
+use crate::flow::state::lsm::{ByClock, Layers, Merge};
 use crate::id::Epoch;
 use crate::time::{Time, WallTime};
 

@@ -14,7 +14,7 @@ use super::{Context, Layered, Moment, Next};
 use crate::api::ConnectorFigure;
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
-use crate::flow::state::layers::Layers;
+use crate::flow::state::lsm::Layers;
 use crate::id::{Epoch, Token};
 use crate::message::EpochStart;
 use crate::metrics::{STATE_LAYERS, STATE_LOADS, STATE_STORED_BYTES, STATE_WAITED};

@@ -1,7 +1,7 @@
 //! The sizes by which a task with a large state decides. They follow from its share of the memory.
 
 use crate::fault::{Faults, Rare};
-use crate::flow::state::layers::{Budget, Lengths, Merging, Size};
+use crate::flow::state::lsm::{Budget, Lengths, Merging, Size};
 use crate::limits::{
     KEYS_PER_LOAD, LAYER_BLOCK_BYTES, LAYERS_FROM_BYTES, LAYERS_MAX, PART_BYTES_MAX, PART_BYTES_MIN,
 };

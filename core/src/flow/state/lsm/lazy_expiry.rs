@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::layers::{ByClock, EVENT, Encoded, Entry, WALL, for_each_key};
+use super::{ByClock, EVENT, Encoded, Entry, WALL, for_each_key};
 use crate::api::process::{Lifetime, Overdue};
 use crate::api::record::{Malformed, Record};
 
@@ -22,7 +22,8 @@ pub(crate) fn coarse(watermark: i64, span: i64) -> i64 {
 }
 
 /// Reads the time of a key's last record, if this entry has it.
-pub(super) type LastRecord<'a> = &'a dyn Fn(&Entry<'_>) -> Result<Option<i64>, Malformed>;
+pub(in crate::flow::state) type LastRecord<'a> =
+    &'a dyn Fn(&Entry<'_>) -> Result<Option<i64>, Malformed>;
 
 /// What late timers need to know about the past. Each head has it.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,7 +89,7 @@ pub struct LazyExpiry {
 }
 
 impl LazyExpiry {
-    pub(super) fn new(Lifetime { span, is_wall, .. }: Lifetime) -> Self {
+    pub(in crate::flow::state) fn new(Lifetime { span, is_wall, .. }: Lifetime) -> Self {
         let history = History { is_wall, span, ..History::default() };
         Self { history, catching_up: None, of_cut: None, of_merge: None }
     }
@@ -111,18 +112,18 @@ impl LazyExpiry {
         self.history.advance(clocks[if self.history.is_wall { WALL } else { EVENT }]);
     }
 
-    pub(super) const fn note_load(&mut self) {
+    pub(in crate::flow::state) const fn note_load(&mut self) {
         self.catching_up = Some(i64::MIN);
     }
 
     /// A timer of this time runs next, or none is due. One that it sets for an earlier time runs
     /// at the same moment.
-    pub(super) fn note_timer(&mut self, at: Option<i64>) {
+    pub(in crate::flow::state) fn note_timer(&mut self, at: Option<i64>) {
         self.catching_up = self.catching_up.zip(at).map(|(before, at)| before.max(at));
     }
 
     /// None if the timer at hand runs in time.
-    pub(super) fn overdue(&self) -> Option<Overdue> {
+    pub(in crate::flow::state) fn overdue(&self) -> Option<Overdue> {
         let at = self.catching_up?;
         let watermark = *self.history.watermarks.iter().find(|it| **it >= at)?;
         Some(Overdue { watermark, span: self.history.spans_from(at).next()? })
@@ -154,7 +155,7 @@ impl LazyExpiry {
     }
 
     /// Removes the expired keys from what that merge has read.
-    pub(super) fn filter(
+    pub(in crate::flow::state) fn filter(
         &self,
         entries: &mut Vec<Encoded<'_>>,
         last_record: LastRecord<'_>,

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::super::error::TaskError;
 use super::super::store::{Requests, misdirected};
 use crate::effect::Effect;
-use crate::flow::state::layers::{Answer, Layers, Read};
+use crate::flow::state::lsm::{Answer, Layers, Read};
 use crate::id::Token;
 use crate::request::StoreReply;
 use crate::time::Time;

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use super::super::error::TaskError;
 use super::reading::unreadable;
 use super::{Context, Layered, Next};
-use crate::flow::state::layers::{Covers, Layers};
+use crate::flow::state::lsm::{Covers, Layers};
 use crate::flow::state::{SnapshotReader, undecodable};
 
 /// Layers from which entries are imported.

@@ -9,7 +9,7 @@ use super::super::error::TaskError;
 use super::reading::unreadable;
 use super::{Context, Layered, Moment, Next};
 use crate::fault::Fault;
-use crate::flow::state::layers::{Answer, Covers, Read};
+use crate::flow::state::lsm::{Answer, Covers, Read};
 use crate::flow::state::undecodable;
 use crate::time::EventTime;
 

@@ -8,7 +8,7 @@ use super::import::{Import, Source};
 use super::{Large, Layered};
 use crate::fault::Fault;
 use crate::flow::logic::Logic;
-use crate::flow::state::layers::{ByClock, EVENT, Head, Layers, WALL};
+use crate::flow::state::lsm::{ByClock, EVENT, Head, Layers, WALL};
 
 /// What the heads have said that a task has read so far.
 pub(super) struct Heads {

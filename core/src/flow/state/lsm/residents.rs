@@ -10,8 +10,8 @@ use core::ops::{Range, RangeInclusive};
 
 use hashbrown::HashTable;
 
-use super::layers::spread;
 use super::periods::Periods;
+use super::spread;
 use crate::api::key::key_group;
 use crate::time::EventTime;
 

@@ -12,7 +12,7 @@ use super::entry::{ByClock, put_block, take_block};
 use super::part::PartInfo;
 use super::{Layer, Layers, Span};
 use crate::flow::state::SnapshotError;
-use crate::flow::state::lazy_expiry::History;
+use crate::flow::state::lsm::lazy_expiry::History;
 
 /// The format of parts and heads. No release wrote the formats before it.
 pub const LAYERS_VERSION: u16 = 5;

@@ -11,10 +11,10 @@ use super::throttle::Throttle;
 use super::{Context, Layered};
 use crate::api::sink::ObjectRef;
 use crate::fault::Fault;
-use crate::flow::state::layers::{
+use crate::flow::state::lsm::lazy_expiry::History;
+use crate::flow::state::lsm::{
     ByClock, Covers, Entry, LayerId, Layers, PartWriter, Unsorted, WALL,
 };
-use crate::flow::state::lazy_expiry::History;
 use crate::flow::state::undecodable;
 use crate::id::Epoch;
 

@@ -6,7 +6,7 @@ use super::loads::FEW_KEYS;
 use super::turns::Turns;
 use super::{Context, Layered, Moment, Next};
 use crate::fault::Fault;
-use crate::flow::state::layers::{Due, EVENT, WALL};
+use crate::flow::state::lsm::{Due, EVENT, WALL};
 use crate::time::EventTime;
 
 impl Layered {

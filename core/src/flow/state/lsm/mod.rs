@@ -6,13 +6,17 @@
 //! `core/docs/large-state.md` has the rules.
 
 mod budget;
+pub(super) mod cache;
 mod entry;
 mod filter;
 mod head;
+pub(crate) mod lazy_expiry;
 mod merge;
 mod outside;
 mod part;
+pub(super) mod periods;
 mod read;
+pub(super) mod residents;
 #[cfg(test)]
 mod tests;
 mod wakes;

@@ -3,17 +3,17 @@
 
 use alloc::vec::Vec;
 
-use super::SnapshotReader;
-use super::group::{Change, Group, Slot};
-use super::layers::{Encoded, Entry, Unsorted};
 use super::lazy_expiry::LazyExpiry;
 use super::residents::{Residents, Swept};
-use super::scan::Scan;
-use super::table::{EntryId, Table};
+use super::{Encoded, Entry, Unsorted};
 use crate::api::key::{Key, KeyArena};
 use crate::api::record::Malformed;
 use crate::api::state::State;
 use crate::fault::Fault;
+use crate::flow::state::SnapshotReader;
+use crate::flow::state::group::{Change, Group, Slot};
+use crate::flow::state::scan::Scan;
+use crate::flow::state::table::{EntryId, Table};
 use crate::id::Epoch;
 use crate::time::EventTime;
 
@@ -84,7 +84,7 @@ pub trait Cache {
 }
 
 impl<K: Key, V: State> Table<K, V> {
-    pub(super) fn begin_cut(&mut self, is_full: bool) {
+    pub(in crate::flow::state) fn begin_cut(&mut self, is_full: bool) {
         let mut scan = Scan::new(self.epochs.cut(is_full), self.groups.len());
         scan.unreached = self.scan.take().filter(|_| !is_full).map(|it| (it.group, it.wanted.base));
         self.scan = Some(scan);
@@ -92,7 +92,7 @@ impl<K: Key, V: State> Table<K, V> {
 
     /// Gives `each` what the cut needs of its next group. Returns how many entries that group has;
     /// none after the last one.
-    pub(super) fn cut_group(
+    pub(in crate::flow::state) fn cut_group(
         &mut self,
         each: &mut dyn FnMut(&K::Stored, &KeyArena, Change<&V>),
     ) -> Option<usize> {
@@ -117,7 +117,12 @@ impl<K: Key, V: State> Table<K, V> {
     }
 
     /// Inserts an entry that a layer has: it is neither changed nor new.
-    pub(super) fn insert_stored(&mut self, hash: u64, key: &K::View<'_>, value: V) -> EntryId {
+    pub(in crate::flow::state) fn insert_stored(
+        &mut self,
+        hash: u64,
+        key: &K::View<'_>,
+        value: V,
+    ) -> EntryId {
         let at = self.at(hash);
         self.len += 1;
         let index = self.measured(at, |group| group.insert(hash, key, value, 0));
@@ -126,7 +131,11 @@ impl<K: Key, V: State> Table<K, V> {
 
     /// Gives `each` the hash and the key of every entry of a group that has changed since the last
     /// cut. Returns how many entries the group has room for.
-    pub(super) fn changed(&self, at: usize, each: &mut dyn FnMut(u64, &K::View<'_>)) -> usize {
+    pub(in crate::flow::state) fn changed(
+        &self,
+        at: usize,
+        each: &mut dyn FnMut(u64, &K::View<'_>),
+    ) -> usize {
         let (group, open) = (&self.groups[at], self.epochs.open);
         for index in (0..group.used()).filter(|_| group.stamp == open) {
             if let Slot::Live { stamp, .. } | Slot::Dead { stamp } = group.slot(index)
@@ -141,7 +150,7 @@ impl<K: Key, V: State> Table<K, V> {
     /// Builds a group again with the entries that stay. This returns the memory of the
     /// others, but changes places. `moved` gets each value with its place before and afterwards; no
     /// place gets higher.
-    pub(super) fn retain(
+    pub(in crate::flow::state) fn retain(
         &mut self,
         at: usize,
         stays: &dyn Fn(u64, &K::View<'_>) -> bool,
@@ -173,7 +182,7 @@ impl<K: Key, V: State> Table<K, V> {
     }
 
     /// Drops all entries, without tombstones.
-    pub(super) fn drop_entries(&mut self) {
+    pub(in crate::flow::state) fn drop_entries(&mut self) {
         for at in 0..self.groups.len() {
             if self.groups[at].used() > 0 {
                 self.measured(at, |group| *group = Group::new());

@@ -1,6 +1,6 @@
 //! Slows a task down when its merges fall behind, before a write stall stops it for seconds.
 
-use crate::flow::state::layers::Merging;
+use crate::flow::state::lsm::Merging;
 
 /// For each key that is loaded, merges owe one more with this many more layers. A steeper price
 /// keeps the layers fewer, but writes each entry more often.
