@@ -151,7 +151,7 @@ pub enum Fault {
     ReplayWithoutLoad,
     /// An eviction also takes the timers of keys that stay.
     EvictTimersAlone,
-    /// A key is evicted although no layer has its last change.
+    /// A key is evicted although no sorted run has its last change.
     EvictBeforeStored,
     /// A load also brings the keys that are in memory.
     LoadOverPresent,
@@ -167,7 +167,7 @@ pub enum Fault {
     WakesDoneAhead,
     /// A record runs before what is due for its key, which has just been loaded.
     RecordBeforeExpiry,
-    /// A merge drops tombstones although it does not read the oldest layer.
+    /// A merge drops tombstones although it does not read the oldest sorted run.
     DropTombstonesEarly,
     /// A part counts for all of its hashes, also for those that a head has taken from it.
     IgnorePartRange,
@@ -200,7 +200,7 @@ impl Fault {
         Self::ForgetSlides,
     ];
 
-    /// The bugs of a state in layers.
+    /// The bugs of a state in an LSM tree.
     pub const OF_LAYERS: [Self; 17] = [
         Self::ReplayWithoutLoad,
         Self::EvictTimersAlone,
@@ -279,7 +279,7 @@ pub enum Rare {
     ChannelMemory,
     /// From how much state on sources wait for each other.
     Pressure,
-    /// From which size on a state is kept in layers, and how many of its keys fit into memory.
+    /// From which size on a state is kept in an LSM tree, and how many of its keys fit into memory.
     Layers,
 }
 

@@ -216,14 +216,14 @@ pub const ASKED_BYTES_BEFORE_BARRIER_MAX: usize = 4 * ASKED_BYTES_MAX;
 /// is small enough to keep the pauses below 1 ms. It is larger than the number of records in a
 /// batch, so that a snapshot of any size ends well before the next one begins.
 pub const SNAPSHOT_ENTRIES_PER_SLICE: usize = 16_384;
-/// A task whose keyed state takes this many bytes keeps it in layers, even if it fits into memory.
-/// A smaller one is read as a whole at a start, which takes about a tenth of a second.
-pub(crate) const LAYERS_FROM_BYTES: usize = 64 << 20;
-/// If more layers wait for a merge, a task takes no further records: each costs every load.
-pub(crate) const LAYERS_MAX: usize = 32;
+/// A task whose keyed state takes this many bytes keeps it in an LSM tree, even if it fits into
+/// memory. A smaller one is read as a whole at a start, which takes about a tenth of a second.
+pub(crate) const LSM_FROM_BYTES: usize = 64 << 20;
+/// If more sorted runs wait for a merge, a task takes no further records: each costs every load.
+pub(crate) const SORTED_RUNS_MAX: usize = 32;
 /// What is read to load one key. A disk reads no less.
-pub(crate) const LAYER_BLOCK_BYTES: usize = 4_000;
-/// The shortest and the longest objects of a layer. Each record of the commit log names all of
+pub(crate) const SST_BLOCK_BYTES: usize = 4_000;
+/// The shortest and the longest objects of a sorted run. Each record of the commit log names all of
 /// them, and each is built in memory.
 pub(crate) const PART_BYTES_MIN: usize = 64 << 10;
 pub(crate) const PART_BYTES_MAX: usize = 16 << 20;

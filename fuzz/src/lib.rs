@@ -30,7 +30,7 @@ targets! {
     input_clock,
     json_decode,
     kafka_position,
-    layers_read,
+    lsm_read,
     link_receive,
     message_decode,
     parquet_read,

@@ -491,7 +491,7 @@ impl<F: Faults> Executor<F> {
             let state = state.and_then(|it| it.take(&self.program, &task, deployment.key_groups));
             let mut task: Task<F> = Task::new(parts, task, deployment.epoch);
             if world.guard.reads_ranges() {
-                task.allow_layers();
+                task.allow_lsm();
             }
             if let Some(Prepared { logic, objects, meta, last }) = state {
                 task.has_read(logic, objects.len(), meta, last);

@@ -33,7 +33,7 @@ use crate::id::AppTerm;
 /// [wait for each other](crate::pace). With version 13, readers send
 /// [receipts](crate::message::Message::Receipts), processes [complain](crate::control::Complaint)
 /// about what they cannot reach, masters answer
-/// [`Request::Health`](crate::control::Request::Health), and tasks read state in layers. With
+/// [`Request::Health`](crate::control::Request::Health), and tasks read state in an LSM tree. With
 /// version 14, sinks show their [last records](crate::tail).
 ///
 /// [`Request::CallOff`]: crate::control::Request::CallOff

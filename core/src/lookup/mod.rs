@@ -3,7 +3,7 @@
 //! It goes through the key groups, and reads the objects that the last record of the commit log
 //! names. If the app has deleted one of them meanwhile, it goes on with the newest record.
 
-mod layered;
+mod lsm;
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use core::marker::PhantomData;
 use core::ops::Range;
 
-use self::layered::Layered;
+use self::lsm::LsmLookup;
 use crate::api::key::{groups_of_task, key_group, task_of_group};
 use crate::api::sink::ObjectRef;
 use crate::checkpoint::history::{Records, settle};
@@ -21,14 +21,14 @@ use crate::checkpoint::savepoint;
 use crate::fault::{Fault, Faults, NoFaults};
 use crate::flow::state::entries::{ChainObject, entries};
 pub use crate::flow::state::entries::{Entry, Lengths, Stored};
-use crate::flow::state::lsm::{is_layered, is_part};
+use crate::flow::state::lsm::{is_lsm, is_part};
 use crate::id::Epoch;
 use crate::request::{StoreReply, StoreRequest};
 
 /// How often in a row it begins again because objects are gone. An app deletes them only an epoch
 /// after it has replaced them, so one time is usual.
 const RESTARTS_MAX: u32 = 8;
-/// The most bytes of a task's snapshots, or of a key group in layers, that are held at once.
+/// The most bytes of a task's snapshots, or of a key group in an LSM tree, that are held at once.
 const CHAIN_BYTES_MAX: u64 = 1 << 30;
 /// How many names of operators an error lists.
 const NAMES_MAX: usize = 30;
@@ -117,8 +117,8 @@ impl Group<'_> {
     /// # Errors
     /// [`LookupError::OwnEncoding`] if `lengths` cannot read one of them.
     pub fn entries(&self, lengths: &dyn Lengths) -> Result<Vec<Entry>, LookupError> {
-        if let Some(layers) = &self.reading.layers {
-            return Ok(layers.found.clone());
+        if let Some(lsm) = &self.reading.lsm {
+            return Ok(lsm.found.clone());
         }
         entries(&self.reading.objects, self.number, lengths).ok_or_else(|| {
             LookupError::OwnEncoding {
@@ -136,8 +136,8 @@ impl Group<'_> {
         lengths: &dyn Lengths,
         hash: impl Fn(bool, &[u8]) -> Option<u64>,
     ) -> bool {
-        let Reading { objects, layers, .. } = self.reading;
-        let found = layers.iter().flat_map(|layers| &layers.found);
+        let Reading { objects, lsm, .. } = self.reading;
+        let found = lsm.iter().flat_map(|lsm| &lsm.found);
         let found = found.map(|entry| (self.number, entry.is_timer, entry.key.as_slice()));
         let mut keys = objects.iter().flat_map(|object| object.first_keys(lengths)).chain(found);
         keys.all(|(group, is_timer, key)| {
@@ -160,7 +160,7 @@ struct Reading {
     task: usize,
     objects: Vec<ChainObject>,
     /// Takes the place of the objects if the chain ends with a head.
-    layers: Option<Layered>,
+    lsm: Option<LsmLookup>,
     /// What the last one says.
     stored: Option<Stored>,
 }
@@ -169,7 +169,7 @@ impl Reading {
     /// The object of the chain that is needed next. Parts are never read whole.
     fn next<'a>(&self, chain: &'a [ObjectRef]) -> Option<&'a ObjectRef> {
         let mut whole = chain.iter().filter(|object| !is_part(&object.name));
-        whole.nth(self.objects.len()).filter(|_| self.layers.is_none())
+        whole.nth(self.objects.len()).filter(|_| self.lsm.is_none())
     }
 }
 
@@ -256,15 +256,15 @@ impl<F: Faults> Lookup<F> {
         let (epoch, key_groups) = (*epoch, *key_groups);
         self.reading.take_if(|reading| reading.task != task);
         let read = self.reading.get_or_insert_with(|| Reading { task, ..Reading::default() });
-        let found = read.layers.as_ref().map_or(0, |layers| layers.found_bytes);
+        let found = read.lsm.as_ref().map_or(0, |lsm| lsm.found_bytes);
         if bytes_of(chain, false).max(found) > CHAIN_BYTES_MAX {
             return Err(LookupError::TooLarge(self.operator.clone()));
         }
         if let Some(next) = read.next(chain) {
             return Ok(Step::Ask(StoreRequest::Get { name: self.place(&next.name) }));
         }
-        if let Some(layers) = read.layers.as_mut().filter(|_| !self.lacks_hash)
-            && let Some(mut ranges) = layers.request((number, key_groups), self.hash)
+        if let Some(lsm) = read.lsm.as_mut().filter(|_| !self.lacks_hash)
+            && let Some(mut ranges) = lsm.request((number, key_groups), self.hash)
         {
             ranges.objects.iter_mut().for_each(|part| part.name = self.place(&part.name));
             return Ok(Step::Ask(StoreRequest::Get { name: ranges.name() }));
@@ -363,9 +363,9 @@ impl<F: Faults> Lookup<F> {
             self.add_newer(names);
             return Ok(());
         }
-        if let Some(Reading { layers: Some(layers), .. }) = &mut self.reading {
+        if let Some(Reading { lsm: Some(lsm), .. }) = &mut self.reading {
             let reason = match reply {
-                StoreReply::Bytes(bytes) => layers.answer(bytes).err(),
+                StoreReply::Bytes(bytes) => lsm.answer(bytes).err(),
                 // A merge may have replaced a part.
                 StoreReply::Failed { retriable: false, .. } if self.restart() => None,
                 other => Some(other.to_string()),
@@ -402,11 +402,11 @@ impl<F: Faults> Lookup<F> {
         let (Some(snapshots), Some(read)) = (&self.snapshots, &mut self.reading) else {
             return Ok(());
         };
-        if is_layered(&bytes) {
+        if is_lsm(&bytes) {
             let groups = u64::from(snapshots.key_groups) / snapshots.chains.len() as u64;
             let group_bytes = bytes_of(&snapshots.chains[read.task], true) / groups;
-            let (layers, stored) = Layered::open(bytes, group_bytes)?;
-            (read.objects, read.layers, read.stored) = (Vec::new(), Some(layers), stored);
+            let (lsm, stored) = LsmLookup::open(bytes, group_bytes)?;
+            (read.objects, read.lsm, read.stored) = (Vec::new(), Some(lsm), stored);
         } else {
             let (object, stored) = ChainObject::open(bytes).map_err(|error| error.to_string())?;
             read.objects.push(object);

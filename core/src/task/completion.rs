@@ -11,7 +11,7 @@ use crate::api::sink::{Answered, ObjectRef, ObjectRequest};
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
 use crate::flow::logic::TaskInfo;
-use crate::flow::state::lsm::{Head, is_layered};
+use crate::flow::state::lsm::{Head, is_lsm};
 use crate::flow::state::{SnapshotError, SnapshotReader};
 use crate::id::{Epoch, Token};
 use crate::message::Message;
@@ -67,7 +67,7 @@ impl<F: Faults> Task<F> {
             self.objects.add(self.snapshots.token(), (token, object), name, bytes);
         }
         self.objects.send(now, fx);
-        self.send_for_layers(now, fx);
+        self.send_for_lsm(now, fx);
         fx.extend(self.io.take().into_iter().map(|(token, request)| Effect::Io {
             task,
             token,
@@ -127,7 +127,7 @@ impl<F: Faults> Task<F> {
                 self.restore_objects().map_err(TaskError::from)
             }
             _ if self.replays.stored(token, &reply, now) => Ok(()),
-            _ => self.stored_for_layers((now, token, reply), fx).and_then(|other| {
+            _ => self.stored_for_lsm((now, token, reply), fx).and_then(|other| {
                 other.map_or(Ok(()), |reply| self.snapshots.stored(token, reply, now, fx))
             }),
         };
@@ -167,8 +167,7 @@ impl<F: Faults> Task<F> {
             SnapshotError::Version { .. } => format!("{} cannot be read: {error}", object.name),
             _ => damaged(&object, &error.to_string()),
         };
-        let head =
-            is_layered(&bytes).then(|| Head::decode(&bytes)).transpose().map_err(unreadable)?;
+        let head = is_lsm(&bytes).then(|| Head::decode(&bytes)).transpose().map_err(unreadable)?;
         let meta = {
             let snapshot = head.as_ref().map_or(&bytes, |head| &head.snapshot);
             let reader = SnapshotReader::open(snapshot).map_err(unreadable)?;
@@ -193,7 +192,7 @@ impl<F: Faults> Task<F> {
             return Ok(Turn::Waits(reads.next_retry()));
         }
         if self.large.restored(self.logic.as_mut()) {
-            self.snapshots.begin_layers();
+            self.snapshots.begin_lsm();
         } else if !self.logic.continues_chain() {
             self.snapshots.forget_chains();
         }

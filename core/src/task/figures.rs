@@ -39,7 +39,7 @@ impl<F: Faults> Task<F> {
         if self.logic.outputs().is_idle() {
             figures.push(ConnectorFigure { name: IDLE.into(), of: String::new(), value: 1 });
         }
-        figures.extend(self.figures_of_layers());
+        figures.extend(self.lsm_figures());
         figures.extend(self.logic.figures());
         figures.truncate(CONNECTOR_FIGURES_MAX);
         figures

@@ -319,8 +319,8 @@ impl<F: Faults> Task<F> {
             Phase::Running | Phase::Ending | Phase::Ended => {}
         }
         let mut busy = self.snapshots.write_slice(self.logic.as_mut());
-        busy |= self.write_layers()?;
-        self.send_for_layers(world.now, fx);
+        busy |= self.write_lsm()?;
+        self.send_for_lsm(world.now, fx);
         self.snapshots.collect(world.now, &self.io, fx);
         if self.phase == Phase::Ended {
             return Ok(if busy { Turn::Busy } else { Turn::Waits(None) });
@@ -339,7 +339,7 @@ impl<F: Faults> Task<F> {
                     self.store_quarantined()?;
                     return Ok(if busy { Turn::Busy } else { turn });
                 }
-                busy |= self.has_worked_on_layers();
+                busy |= self.has_worked_on_lsm();
             }
             Drained::Interrupted | Drained::Paused => {
                 self.store_quarantined()?;

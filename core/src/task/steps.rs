@@ -45,7 +45,7 @@ impl<F: Faults> Task<F> {
         let (wrote, waited) = (self.snapshots.is_writing(), world.files.waited());
         let turn = self.untimed_step(world, fx);
         let records = self.logic.outputs().end_step();
-        let wrote = wrote || self.has_worked_on_layers();
+        let wrote = wrote || self.has_worked_on_lsm();
         if let Some(took) = world.catch_up() {
             let steps = self.steps.get_or_insert(Steps::FIRST);
             steps.busy += took;

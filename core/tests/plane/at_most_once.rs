@@ -126,8 +126,8 @@ fn a_task_that_takes_over_another_one_repeats_no_window_of_it() {
 }
 
 #[test]
-fn nothing_is_repeated_from_a_state_in_layers_either() {
-    crate::large::always_in_layers();
+fn nothing_is_repeated_from_a_state_in_lsm_either() {
+    crate::large::always_in_lsm();
     a_window_gives_its_result_once_although_its_state_goes_back();
     a_task_that_takes_over_another_one_repeats_no_window_of_it();
     a_window_of_records_repeats_none_of_them();

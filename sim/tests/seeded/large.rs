@@ -1,4 +1,4 @@
-//! The simulator finds bugs of a state in layers, and the same seeds pass without them.
+//! The simulator finds bugs of a state in an LSM tree, and the same seeds pass without them.
 
 use gear_core::host::Fault;
 use gear_sim::large::run;

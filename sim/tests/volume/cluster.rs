@@ -59,8 +59,8 @@ fn jobs_are_updated_and_scaled_with_memory_for_a_few_keys() {
     let run = |seed| large::run_cluster(seed, &Wanted::default(), &Options::default());
     let all = run_seeds(200, run);
     // The few seeds of the gate may all have too little state.
-    let has_layers = all.rare.contains_key("a task kept its state in layers");
-    assert!(has_layers || !all_seeds(), "{:?}", all.rare);
+    let has_lsm = all.rare.contains_key("a task kept its state in an LSM tree");
+    assert!(has_lsm || !all_seeds(), "{:?}", all.rare);
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn all_tasks_see_the_same_table() {
     for state in [
         "two copies of a table were compared",
         "state was read from outside",
-        "layers were read from outside",
+        "sorted runs were read from outside",
     ] {
         assert!(all.rare.contains_key(state), "`{state}` was never reached: {:?}", all.rare);
     }

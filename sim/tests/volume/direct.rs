@@ -120,7 +120,7 @@ fn the_output_follows_from_the_records_that_were_not_late() {
 #[test]
 fn the_output_is_the_same_with_memory_for_a_few_keys() {
     let all = run_seeds(LARGE_SEEDS, |seed| large::run(seed, &Options::default()));
-    assert!(all.rare.contains_key("a task kept its state in layers"), "{:?}", all.rare);
+    assert!(all.rare.contains_key("a task kept its state in an LSM tree"), "{:?}", all.rare);
 }
 
 #[test]

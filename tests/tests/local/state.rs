@@ -88,7 +88,7 @@ fn state_that_is_larger_than_memory_is_shown_in_the_same_way() {
         let name = path.strip_prefix(room.path(FOLDER)).expect("it is below the folder");
         name.to_str().is_some_and(|name| name.starts_with("state/own-") && lsm::is_part(name))
     };
-    assert!(objects(&room).iter().any(is_part), "the state is not in layers");
+    assert!(objects(&room).iter().any(is_part), "the state is not in an LSM tree");
     check_all(&room, users);
 }
 

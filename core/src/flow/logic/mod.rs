@@ -248,12 +248,13 @@ pub trait Logic: Send {
         true
     }
 
-    /// The keyed state as a cache of layers; none if all state has to be in memory.
+    /// The keyed state as a cache of an LSM tree; none if all state has to be in memory.
     fn cache(&mut self) -> Option<&mut dyn Cache> {
         None
     }
 
-    /// Puts into the cache what the operator holds beside it, because the state changes to layers.
+    /// Puts into the cache what the operator holds beside it, because the state changes to an LSM
+    /// tree.
     fn before_layers(&mut self) {}
 
     /// True if [`Self::mend`] has to see every restored entry, although their types are the same.

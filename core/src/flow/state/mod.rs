@@ -53,6 +53,7 @@ pub use table::{Cursor, EntryId, Table};
 #[deprecated(note = "use `lsm`")]
 pub mod layers {
     pub use super::lsm::{
-        Found, LAYERS_VERSION, LAYERS_VERSION_SINCE, Outside, is_layered, is_part,
+        Found, LSM_VERSION as LAYERS_VERSION, LSM_VERSION_SINCE as LAYERS_VERSION_SINCE, Outside,
+        is_lsm as is_layered, is_part,
     };
 }

@@ -62,7 +62,7 @@ pub(crate) trait Snapshotted {
     /// This epoch has committed.
     fn committed(&mut self, _epoch: Epoch) {}
 
-    /// The store as a cache of layers; none if all of its state has to be in memory.
+    /// The store as a cache of an LSM tree; none if all of its state has to be in memory.
     fn cache(&mut self) -> Option<&mut dyn Cache> {
         None
     }
@@ -119,8 +119,8 @@ pub(crate) trait Format<K: Key, V>: Send {
         true
     }
 
-    /// Some if layers keep the entries of a key apart by [`Self::time`]. What is due for an entry
-    /// must then need no other one.
+    /// Some if sorted runs keep the entries of a key apart by [`Self::time`]. What is due for an
+    /// entry must then need no other one.
     fn periods(&self) -> Option<Periods> {
         None
     }
@@ -140,8 +140,8 @@ pub(crate) trait Format<K: Key, V>: Send {
         EventTime::MIN
     }
 
-    /// When an entry has something to do by event time, while the state is in layers. It must be
-    /// the time for which the entry waits in the store.
+    /// When an entry has something to do by event time, while the state is in an LSM tree. It must
+    /// be the time for which the entry waits in the store.
     fn wake(&self, _key: &K::View<'_>, _value: &V) -> Option<EventTime> {
         None
     }

@@ -17,7 +17,7 @@ pub(crate) trait Storage: Send {
     type Key: Key;
     type Value: State;
 
-    /// True if its entries are not in its table, unless the state is in layers.
+    /// True if its entries are not in its table, unless the state is in an LSM tree.
     const HAS_SHEETS: bool = false;
 
     fn new(groups: Range<u32>, total_groups: u32) -> Self;
@@ -35,16 +35,16 @@ pub(crate) trait Storage: Send {
     fn put_back(&mut self, id: EntryId, value: Self::Value);
 
     /// The table into which the objects of the restored epoch are read. It has all entries while
-    /// the state is in layers.
+    /// the state is in an LSM tree.
     fn table(&mut self) -> &mut Table<Self::Key, Self::Value>;
     /// Its table has the entries from now on, after [`Self::take_from_sheets`] has given them all.
-    fn begin_layers(&mut self) {}
+    fn begin_lsm(&mut self) {}
     /// Removes an entry that is not in the table, and puts its encoded key into `key`.
     fn take_from_sheets(&mut self, _key: &mut Vec<u8>) -> Option<Self::Value> {
         None
     }
     /// Snapshots have the entries again, from this epoch on.
-    fn end_layers(&mut self, epoch: Epoch);
+    fn end_lsm(&mut self, epoch: Epoch);
     /// Takes over what was restored, if it has not done so before.
     fn start(&mut self) {}
     fn continues_chain(&self) -> bool;
@@ -107,7 +107,7 @@ impl<K: Key, V: State> Storage for Table<K, V> {
         self
     }
 
-    fn end_layers(&mut self, epoch: Epoch) {
+    fn end_lsm(&mut self, epoch: Epoch) {
         self.epochs.set_open(epoch);
     }
 

@@ -1,4 +1,4 @@
-//! Entries that have to be written again before the task can go on: those of layers with other
+//! Entries that have to be written again before the task can go on: those of sorted runs with other
 //! types, those that the operator has to mend, and those that lie in the sheets of windows.
 //!
 //! They come in any order, so a key may be in memory only in part. No record and no timer runs
@@ -9,13 +9,13 @@ use alloc::vec::Vec;
 
 use super::super::error::TaskError;
 use super::reading::unreadable;
-use super::{Context, Layered, Next};
-use crate::flow::state::lsm::{Covers, Layers};
+use super::{Context, LsmBackend, Next};
+use crate::flow::state::lsm::{Covers, LsmTree};
 use crate::flow::state::{SnapshotReader, undecodable};
 
-/// Layers from which entries are imported.
+/// Sorted runs from which entries are imported.
 pub(super) struct Source {
-    pub(super) layers: Layers,
+    pub(super) tree: LsmTree,
     /// The snapshot that names their types.
     pub(super) types: Vec<u8>,
     /// The next hash to read; none after the last one.
@@ -27,16 +27,16 @@ pub(super) struct Import {
     /// None if the entries are in memory.
     pub(super) source: Option<Source>,
     /// A cut waits for this many entries. Otherwise a memory that is full from the beginning would
-    /// give a layer for each slice.
+    /// give a sorted run for each slice.
     pub(super) least: usize,
-    /// The layers have other entries, so those in memory cannot wait for a full cut.
+    /// The sorted runs have other entries, so those in memory cannot wait for a full cut.
     pub(super) has_others: bool,
     /// A cut has got what is in memory.
     pub(super) is_cut: bool,
     pub(super) has_all: bool,
 }
 
-impl Layered {
+impl LsmBackend {
     /// Takes a step of the import. None unless the task is importing.
     pub(super) fn import(&mut self, cx: &mut Context<'_>) -> Result<Option<Next>, TaskError> {
         let is_behind = self.import.is_some() && self.is_behind_with_merges(cx);
@@ -57,7 +57,7 @@ impl Layered {
         match &mut import.source {
             None => import.has_all = cx.cache().move_entries(slice) == 0,
             Some(source) => {
-                if let Some(answer) = self.load.take(&mut source.layers)?
+                if let Some(answer) = self.load.take(&mut source.tree)?
                     && let Covers::Range(_, last) = *answer.covers()
                 {
                     let entries = answer.entries().map_err(|reason| unreadable(&reason))?;
@@ -69,7 +69,7 @@ impl Layered {
                 }
                 if let Some(next) = source.next.filter(|_| !self.load.is_open()) {
                     let read =
-                        source.layers.read_range(None, (next, u64::MAX), cx.limits.range_bytes);
+                        source.tree.read_range(None, (next, u64::MAX), cx.limits.range_bytes);
                     self.load.start(read, || cx.snapshots.token());
                 }
                 import.has_all = source.next.is_none();

@@ -3,14 +3,14 @@
 use crate::fault::{Faults, Rare};
 use crate::flow::state::lsm::{Budget, Lengths, Merging, Size};
 use crate::limits::{
-    KEYS_PER_LOAD, LAYER_BLOCK_BYTES, LAYERS_FROM_BYTES, LAYERS_MAX, PART_BYTES_MAX, PART_BYTES_MIN,
+    KEYS_PER_LOAD, LSM_FROM_BYTES, PART_BYTES_MAX, PART_BYTES_MIN, SORTED_RUNS_MAX, SST_BLOCK_BYTES,
 };
 
 /// A part has this fraction of the task's memory. Up to seven are in memory: those that a cut and
 /// three merges build, and those that the store has not confirmed.
 const PARTS_IN_SHARE: usize = 32;
 /// A merge makes its parts longer rather than write more than this many. Each part costs memory,
-/// and time whenever the layers change.
+/// and time whenever the sorted runs change.
 const PARTS_PER_MERGE: u64 = 512;
 /// They are at most this many times as long as usual.
 const PART_TIMES_MAX: usize = 4;
@@ -30,15 +30,15 @@ const ENTRIES_PER_SLICE: usize = 4_096;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// `share` and `layers_from` count entries instead of bytes. The states of a simulator are
+    /// `share` and `lsm_from` count entries instead of bytes. The states of a simulator are
     /// smaller than its empty tables.
     pub(super) counts_entries: bool,
     /// The memory of the task's state. Buffers for reads and writes take up to a quarter more.
     pub(super) share: usize,
-    /// A state of this size changes to layers although it fits, so that it starts at once.
-    pub(super) layers_from: usize,
+    /// A state of this size changes to an LSM tree although it fits, so that it starts at once.
+    pub(super) lsm_from: usize,
     /// With everything in memory, merging only shortens the next start. It begins at this number of
-    /// layers.
+    /// sorted runs.
     pub(super) merges_whole_from: usize,
     pub(super) merging: Merging,
     pub(super) lengths: Lengths,
@@ -54,10 +54,10 @@ pub(super) struct Limits {
 
 impl Limits {
     pub(super) fn new<F: Faults>() -> Self {
-        let tiny = |share: usize, layers_from, block| Self {
+        let tiny = |share: usize, lsm_from, block| Self {
             counts_entries: true,
             share,
-            layers_from,
+            lsm_from,
             merges_whole_from: 4,
             merging: Merging { fewest: 2, most: 8 },
             lengths: Lengths { part: 300 * block, block },
@@ -81,10 +81,10 @@ impl Limits {
         Self {
             counts_entries: false,
             share,
-            layers_from: LAYERS_FROM_BYTES,
+            lsm_from: LSM_FROM_BYTES,
             merges_whole_from: 12,
-            merging: Merging { fewest: 4, most: LAYERS_MAX },
-            lengths: Lengths { part, block: LAYER_BLOCK_BYTES },
+            merging: Merging { fewest: 4, most: SORTED_RUNS_MAX },
+            lengths: Lengths { part, block: SST_BLOCK_BYTES },
             budget: Budget { filters: share / FILTERS_IN_SHARE, indexes: share / INDEXES_IN_SHARE },
             unstored_bytes: UNSTORED_PARTS * part,
             range_bytes: (part / 2).min(RANGE_BYTES_MAX) as u64,

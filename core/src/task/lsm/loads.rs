@@ -1,4 +1,4 @@
-//! What a task loads from its layers: the keys of wakes and records, and ranges of hashes.
+//! What a task loads from its LSM tree: the keys of wakes and records, and ranges of hashes.
 //!
 //! One load is under way at a time, and no key is evicted meanwhile. So what it brings for a key
 //! that is not present is still that key's state.
@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use super::super::error::TaskError;
 use super::reading::unreadable;
-use super::{Context, Layered, Moment, Next};
+use super::{Context, LsmBackend, Moment, Next};
 use crate::fault::Fault;
 use crate::flow::state::lsm::{Answer, Covers, Read};
 use crate::flow::state::undecodable;
@@ -18,7 +18,7 @@ const LARGE_KEY_BYTES: usize = 128 << 10;
 /// To ask the filters for this many keys takes less time than a request to the store.
 pub(super) const FEW_KEYS: usize = 64;
 
-impl Layered {
+impl LsmBackend {
     /// The operator has nothing due. Decides what has to happen before its next record, watermark
     /// or barrier.
     pub(super) fn settle(&mut self, at: Moment, cx: &mut Context<'_>) -> Result<Next, TaskError> {
@@ -43,7 +43,7 @@ impl Layered {
     }
 
     fn load_or_evict(&mut self, at: Moment, cx: &mut Context<'_>) -> Result<Next, TaskError> {
-        if let Some(answer) = self.load.take(&mut self.layers)? {
+        if let Some(answer) = self.load.take(&mut self.tree)? {
             self.insert(&answer, cx)?;
             // What is due for the keys comes before their records.
             let runs_record = cx.has(Fault::RecordBeforeExpiry)
@@ -96,13 +96,13 @@ impl Layered {
         if self.throttle.has_debt() && self.cut.is_none() && !self.merges.is_empty() {
             return Next::Waits;
         }
-        let read = self.layers.read_keys(hashes, cx.limits.load_bytes);
+        let read = self.tree.read_keys(hashes, cx.limits.load_bytes);
         if let Covers::Keys(keys) = &read.covers {
             let taken = hashes.iter().take_while(|it| keys.binary_search(it).is_ok()).count();
             if self.woken.is_empty() {
                 self.turns.note_load(taken);
             }
-            self.throttle.note_load(taken, self.layers.count(), cx.limits.merging);
+            self.throttle.note_load(taken, self.tree.count(), cx.limits.merging);
             // Keys that do not fit into a load have asked all filters in vain.
             let most = if taken < hashes.len() { (2 * taken).max(FEW_KEYS) } else { usize::MAX };
             // The first records after a start need only the filters of their own parts.
@@ -115,7 +115,7 @@ impl Layered {
     fn load_range(&mut self, cx: &mut Context<'_>) -> Option<Next> {
         let residents = cx.cache().residents();
         let hashes = (residents.next_partial(self.pass?)?, residents.all_hashes().1);
-        Some(self.start(self.layers.read_range(None, hashes, cx.limits.range_bytes), cx))
+        Some(self.start(self.tree.read_range(None, hashes, cx.limits.range_bytes), cx))
     }
 
     /// Gives the operator what a load has brought for keys that are not present.
@@ -144,7 +144,7 @@ impl Layered {
             }
         }
         cache.load(&entries, None).map_err(undecodable)?;
-        // The layers may have a value several times, so their bytes alone would say too much.
+        // The sorted runs may have a value several times, so their bytes alone would say too much.
         let keys = entries.chunk_by(|one, next| one.hash == next.hash);
         let stored = keys.map(|of_key| of_key.iter().map(|entry| entry.bytes.len()).sum()).max();
         let grown = cx.logic.state_bytes().saturating_sub(before);
@@ -185,7 +185,7 @@ impl Layered {
             cx.evict_all();
             cx.cache().residents().horizon = EventTime::MAX;
         }
-        if let Some(answer) = self.load.take(&mut self.layers)? {
+        if let Some(answer) = self.load.take(&mut self.tree)? {
             return self.insert(&answer, cx).map(|()| Next::Again);
         }
         if self.load.is_open() {

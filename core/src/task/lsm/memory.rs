@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 
 use super::super::error::TaskError;
-use super::{Context, Layered, Next};
+use super::{Context, LsmBackend, Next};
 use crate::fault::Fault;
 
 /// Why a job stops that has a key of this size, and is short of memory; none if it can go on.
@@ -20,7 +20,7 @@ pub(super) fn too_large(key: usize, budget: usize) -> Option<String> {
     })
 }
 
-impl Layered {
+impl LsmBackend {
     /// The memory in use, in the unit of the task's share. Buffers have limits of their own: if
     /// they counted, each cut would fill the memory, and stop the records. The parts count only up
     /// to two thirds: with less room for keys, tiny cuts would make ever more parts.
@@ -31,7 +31,7 @@ impl Layered {
 
     /// Evicts some keys if the memory is short. None if records need not wait for that.
     ///
-    /// It never waits for a barrier: keys whose changes no layer has get a cut of their own.
+    /// It never waits for a barrier: keys whose changes no sorted run has get a cut of their own.
     pub(super) fn shed(&mut self, cx: &mut Context<'_>) -> Result<Option<Next>, TaskError> {
         let (used, limits) = (self.used(cx), cx.limits);
         let largest_key = core::mem::take(&mut self.largest_key);
@@ -89,16 +89,16 @@ impl Layered {
 
     fn note_eviction(&mut self, cx: &Context<'_>) {
         (self.pass, self.has_evicted) = (Some(0), true);
-        let stored = cx.limits.measure(self.layers.size());
+        let stored = cx.limits.measure(self.tree.size());
         if stored < self.fits_below {
             self.fits_below = stored / 2;
         }
     }
 
     /// True if the task loads the keys that no record has asked for. With all of them in memory, it
-    /// is as fast as without layers.
+    /// is as fast as without an LSM tree.
     pub(super) fn may_fit(&self, cx: &mut Context<'_>) -> bool {
-        let (stored, share) = (cx.limits.measure(self.layers.size()), cx.limits.share);
+        let (stored, share) = (cx.limits.measure(self.tree.size()), cx.limits.share);
         // A group that becomes whole forgets its hashes, so a tiny state even gains memory.
         let room = if stored < share / 16 { share } else { share - share / 8 };
         !cx.cache().residents().is_whole()

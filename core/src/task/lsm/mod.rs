@@ -1,5 +1,5 @@
-//! A task whose keyed state is large: it keeps the state in [layers](crate::flow::state::lsm) in
-//! the checkpoint store, and only the keys that are in use in memory.
+//! A task whose keyed state is large: it keeps the state in an [LSM tree](crate::flow::state::lsm)
+//! in the checkpoint store, and only the keys that are in use in memory.
 //!
 //! `core/docs/large-state.md` has the rules that keep the results exact.
 
@@ -32,7 +32,7 @@ use super::snapshot::Snapshots;
 use crate::fault::{Fault, Faults};
 use crate::flow::logic::Logic;
 use crate::flow::state::Cache;
-use crate::flow::state::lsm::{ByClock, Layers, Merge};
+use crate::flow::state::lsm::{ByClock, LsmTree, Merge};
 use crate::id::Epoch;
 use crate::time::{Time, WallTime};
 
@@ -45,7 +45,7 @@ pub(super) struct Large {
     is_allowed: bool,
     heads: Option<Box<Heads>>,
     /// None while the state is small.
-    layered: Option<Box<Layered>>,
+    backend: Option<Box<LsmBackend>>,
     uploads: Uploads,
     /// How long records have waited for state.
     waited: Blocked,
@@ -57,10 +57,10 @@ pub(super) struct Large {
     bug: Option<Fault>,
 }
 
-/// A state in layers.
-struct Layered {
-    layers: Layers,
-    /// No layer has the entries in memory, whether they have changed or not.
+/// A state in an LSM tree.
+struct LsmBackend {
+    tree: LsmTree,
+    /// No sorted run has the entries in memory, whether they have changed or not.
     needs_full: bool,
     cut: Option<Cut>,
     /// The entries that the last cut has written.
@@ -72,7 +72,8 @@ struct Layered {
     load: Reading,
     /// The most keys of the next load.
     keys_at_once: usize,
-    /// Wakes that were taken from the layers and have not run, as sorted event times and hashes.
+    /// Wakes that were taken from the sorted runs and have not run, as sorted event times and
+    /// hashes.
     woken: Vec<(i64, u64)>,
     turns: Turns,
     /// The times up to which wakes were asked for last.
@@ -86,7 +87,7 @@ struct Layered {
     drops_memory: bool,
     /// The key group that was swept last.
     swept: usize,
-    /// Layers of this size or more have proved too large for the memory.
+    /// Sorted runs of this size or more have proved too large for the memory.
     fits_below: usize,
     has_evicted: bool,
     /// The memory is short, and nothing more can be evicted.
@@ -126,7 +127,7 @@ struct Moment {
     is_end: bool,
 }
 
-/// What a state in layers uses of its task.
+/// What a state in an LSM tree uses of its task.
 struct Context<'a> {
     logic: &'a mut dyn Logic,
     snapshots: &'a mut Snapshots,
@@ -138,10 +139,10 @@ struct Context<'a> {
 
 impl Context<'_> {
     fn cache(&mut self) -> &mut dyn Cache {
-        self.logic.cache().expect("invariant: only an operator with a cache has layers")
+        self.logic.cache().expect("invariant: only an operator with a cache has an LSM tree")
     }
 
-    /// The layers must have all changes.
+    /// The sorted runs must have all changes.
     fn evict_all(&mut self) {
         self.cache().clear();
         let residents = self.cache().residents();
@@ -167,11 +168,11 @@ impl Context<'_> {
     }
 }
 
-impl Layered {
-    fn new(layers: Layers, import: Option<Import>) -> Self {
+impl LsmBackend {
+    fn new(tree: LsmTree, import: Option<Import>) -> Self {
         Self {
-            asked: layers.done(),
-            layers,
+            asked: tree.done(),
+            tree,
             needs_full: false,
             cut: None,
             last_cut: 0,
@@ -210,7 +211,7 @@ impl Layered {
     /// Bytes of filters, indexes and wakes.
     fn bytes_of_parts(&self) -> usize {
         let source = self.import.as_ref().and_then(|import| import.source.as_ref());
-        self.layers.allocated() + source.map_or(0, |source| source.layers.allocated())
+        self.tree.allocated() + source.map_or(0, |source| source.tree.allocated())
     }
 
     fn allocated(&self) -> usize {
@@ -229,7 +230,7 @@ impl Large {
             budget: 0,
             is_allowed: limits.counts_entries,
             heads: None,
-            layered: None,
+            backend: None,
             uploads: Uploads::new(),
             waited: Blocked::default(),
             has_told: false,
@@ -240,39 +241,39 @@ impl Large {
 
     /// Bytes of memory beside those of the operator.
     pub(super) fn allocated(&self) -> usize {
-        self.layered.as_deref().map_or(0, Layered::allocated) + self.uploads.allocated()
+        self.backend.as_deref().map_or(0, LsmBackend::allocated) + self.uploads.allocated()
     }
 
     /// True while the cut of a barrier is under way.
     pub(super) fn holds_barriers(&self) -> bool {
-        self.layered.as_ref().and_then(|layered| layered.cut.as_ref()).is_some_and(Cut::has_barrier)
+        self.backend.as_ref().and_then(|backend| backend.cut.as_ref()).is_some_and(Cut::has_barrier)
     }
 
     /// True if the store owes it no answer.
     pub(super) fn is_settled(&self) -> bool {
-        let mut readings = self.layered.iter().flat_map(|layered| layered.readings());
+        let mut readings = self.backend.iter().flat_map(|backend| backend.readings());
         self.uploads.is_idle() && !readings.any(Reading::waits_for_store)
     }
 
     pub(super) fn next_timer(&self) -> Option<WallTime> {
-        self.layered.as_ref()?.next_timer
+        self.backend.as_ref()?.next_timer
     }
 
     /// When the next request has to be repeated.
     pub(super) fn next_retry(&self) -> Option<Time> {
-        let readings = self.layered.iter().flat_map(|layered| layered.readings());
+        let readings = self.backend.iter().flat_map(|backend| backend.readings());
         readings.filter_map(Reading::next_retry).chain(self.uploads.next_retry()).min()
     }
 
-    /// The state in layers, if it is one, with what it uses of its task.
+    /// The state in an LSM tree, if it is one, with what it uses of its task.
     fn parts<'a>(
         &'a mut self,
         logic: &'a mut dyn Logic,
         snapshots: &'a mut Snapshots,
-    ) -> (&'a mut Option<Box<Layered>>, Context<'a>) {
+    ) -> (&'a mut Option<Box<LsmBackend>>, Context<'a>) {
         let Self { limits, budget, bug, .. } = *self;
         (
-            &mut self.layered,
+            &mut self.backend,
             Context { logic, snapshots, uploads: &mut self.uploads, limits, budget, bug },
         )
     }

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::super::error::TaskError;
 use super::super::store::{Requests, misdirected};
 use crate::effect::Effect;
-use crate::flow::state::lsm::{Answer, Layers, Read};
+use crate::flow::state::lsm::{Answer, LsmTree, Read};
 use crate::id::Token;
 use crate::request::StoreReply;
 use crate::time::Time;
@@ -85,12 +85,12 @@ impl Reading {
     }
 
     /// The answer, if it has come and is intact. After a failure the read has to be planned again.
-    pub(super) fn take(&mut self, layers: &mut Layers) -> Result<Option<Answer>, TaskError> {
+    pub(super) fn take(&mut self, tree: &mut LsmTree) -> Result<Option<Answer>, TaskError> {
         let Some((reply, read)) = self.reply.take().and_then(|it| Some((it, self.read.take()?)))
         else {
             return Ok(None);
         };
-        let answer = reply.and_then(|bytes| layers.answer(read, bytes));
+        let answer = reply.and_then(|bytes| tree.answer(read, bytes));
         self.failures = if answer.is_ok() { 0 } else { self.failures + 1 };
         match answer {
             Err(reason) if self.failures >= FAILURES_MAX => Err(unreadable(&reason)),

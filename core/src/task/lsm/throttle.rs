@@ -2,9 +2,9 @@
 
 use crate::flow::state::lsm::Merging;
 
-/// For each key that is loaded, merges owe one more with this many more layers. A steeper price
-/// keeps the layers fewer, but writes each entry more often.
-const LAYERS_PER_KEY: usize = 2;
+/// For each key that is loaded, merges owe one more with this many more sorted runs. A steeper
+/// price keeps the sorted runs fewer, but writes each entry more often.
+const RUNS_PER_KEY: usize = 2;
 
 /// Each key that is loaded may be written, so merges have to take some keys for it first.
 #[derive(Default)]
@@ -14,9 +14,9 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    /// The price of a key rises with the number of layers, until that number stops growing.
-    pub(super) const fn note_load(&mut self, keys: usize, layers: usize, rules: Merging) {
-        self.debt = (keys * layers.saturating_sub(rules.crowded())).div_ceil(LAYERS_PER_KEY);
+    /// The price of a key rises with the number of sorted runs, until that number stops growing.
+    pub(super) const fn note_load(&mut self, keys: usize, tree: usize, rules: Merging) {
+        self.debt = (keys * tree.saturating_sub(rules.crowded())).div_ceil(RUNS_PER_KEY);
     }
 
     pub(super) const fn note_merged(&mut self, keys: usize) {

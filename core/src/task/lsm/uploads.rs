@@ -101,7 +101,7 @@ impl Uploads {
         let is_stored =
             |it: &mut Waiting| is_early || self.open.first().is_none_or(|open| *open > it.last);
         while let Some(Waiting { epoch, chain, bytes, .. }) = self.waiting.pop_front_if(is_stored) {
-            snapshots.stored_in_layers(epoch, chain, bytes);
+            snapshots.stored_in_lsm(epoch, chain, bytes);
         }
     }
 

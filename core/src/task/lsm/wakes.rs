@@ -4,12 +4,12 @@ use alloc::vec::Vec;
 
 use super::loads::FEW_KEYS;
 use super::turns::Turns;
-use super::{Context, Layered, Moment, Next};
+use super::{Context, LsmBackend, Moment, Next};
 use crate::fault::Fault;
 use crate::flow::state::lsm::{Due, EVENT, WALL};
 use crate::time::EventTime;
 
-impl Layered {
+impl LsmBackend {
     /// Forgets the wakes that have run: the operator has done what was due up to the horizon.
     pub(super) fn pass_wakes(&mut self, at: Moment, cx: &mut Context<'_>) {
         let (now, _) = cx.cache().event_times();
@@ -18,13 +18,13 @@ impl Layered {
         let horizon = residents.horizon.0;
         self.woken.retain(|(at, hash)| *at > horizon || !residents.has(*hash));
         // Otherwise each new part would repeat all wakes since the watermark before.
-        let mut done = self.layers.done();
+        let mut done = self.tree.done();
         done[EVENT] = done[EVENT].max(horizon.saturating_sub(1).min(self.asked[EVENT]));
-        if let Some(next) = self.layers.next_wall_wake().filter(|_| self.woken.is_empty()) {
+        if let Some(next) = self.tree.next_wall_wake().filter(|_| self.woken.is_empty()) {
             // A restart during a backlog goes on from here.
             done[WALL] = done[WALL].max(next.saturating_sub(1).min(self.asked[WALL]));
         }
-        self.layers.skip(done);
+        self.tree.skip(done);
     }
 
     /// Follows each load and eviction. True if the operator can now do more of what is due.
@@ -32,8 +32,8 @@ impl Layered {
         let (now, _) = cx.cache().event_times();
         let residents = cx.cache().residents();
         let absent = self.woken.iter().find(|(_, hash)| !residents.has(*hash));
-        let next = absent.map_or(i64::MAX, |(at, _)| *at).min(self.layers.next_event_wake());
-        let horizon = EventTime(next.max(self.layers.done()[EVENT]));
+        let next = absent.map_or(i64::MAX, |(at, _)| *at).min(self.tree.next_event_wake());
+        let horizon = EventTime(next.max(self.tree.done()[EVENT]));
         let before = core::mem::replace(&mut residents.horizon, horizon);
         residents.divides_keys() && before < now.min(horizon)
     }
@@ -47,15 +47,15 @@ impl Layered {
         let wall = if at.rests { self.asked[WALL] } else { at.wall.0 };
         let until = [if drops { furthest } else { now }.0, wall];
         for clock in [EVENT, WALL].into_iter().filter(|it| until[*it] < self.asked[*it]) {
-            self.layers.rewind(clock, until[clock]);
+            self.tree.rewind(clock, until[clock]);
         }
         self.asked = until;
         if cx.cache().residents().is_whole() || cx.has(Fault::PassColdWakes) {
             self.woken.clear();
-            self.layers.skip(until);
+            self.tree.skip(until);
             return None;
         }
-        let has_backlog = self.layers.may_be_due([i64::MIN, wall]);
+        let has_backlog = self.tree.may_be_due([i64::MIN, wall]);
         // While the last wakes are loaded, the next ones may come due. Records keep their turn.
         let has_caught_up = !has_backlog && self.woken.is_empty();
         // The timers that were due before the end of the input all run.
@@ -66,19 +66,19 @@ impl Layered {
         let until = [until[EVENT], if yields { i64::MIN } else { wall }];
         // A new part can have earlier wakes than those that were taken before.
         let until = self.woken.first().map_or(until, |(at, _)| [at.saturating_sub(1), i64::MIN]);
-        if self.load.is_open() && self.layers.may_be_due(until) {
+        if self.load.is_open() && self.tree.may_be_due(until) {
             return Some(self.after_load());
         }
         let keys = self.keys_at_once.max(cx.limits.load_keys / 4);
         let keys = if has_backlog { keys.min(cx.limits.wakes_per_turn) } else { keys };
-        match self.layers.due(until, keys) {
+        match self.tree.due(until, keys) {
             Due::Nothing if self.woken.is_empty() => return None,
             Due::Nothing => {}
             Due::Unread(read) => return Some(self.start(read, cx)),
             Due::Keys(earlier) => {
                 let count = earlier.partition_point(|(at, _)| *at == i64::MIN);
                 // A few wakes cost a round trip, too. If none is left, they count as a full turn.
-                let is_last = count > 0 && !self.layers.may_be_due([i64::MIN, wall]);
+                let is_last = count > 0 && !self.tree.may_be_due([i64::MIN, wall]);
                 self.turns.note_wakes(if is_last { cx.limits.wakes_per_turn } else { count });
                 self.woken.splice(..0, earlier);
             }

@@ -1,4 +1,4 @@
-//! What a task writes to its layers, in slices between its batches: cuts and merges.
+//! What a task writes to its LSM tree, in slices between its batches: cuts and merges.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -8,29 +8,27 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::super::error::TaskError;
 use super::reading::{Reading, unreadable};
 use super::throttle::Throttle;
-use super::{Context, Layered};
+use super::{Context, LsmBackend};
 use crate::api::sink::ObjectRef;
 use crate::fault::Fault;
 use crate::flow::state::lsm::lazy_expiry::History;
-use crate::flow::state::lsm::{
-    ByClock, Covers, Entry, LayerId, Layers, PartWriter, Unsorted, WALL,
-};
+use crate::flow::state::lsm::{ByClock, Covers, Entry, LsmTree, PartWriter, RunId, Unsorted, WALL};
 use crate::flow::state::undecodable;
 use crate::id::Epoch;
 
-/// Each merge takes the layers that have come since the one before began. The second can last for
-/// many epochs, too.
+/// Each merge takes the sorted runs that have come since the one before began. The second can last
+/// for many epochs, too.
 const MERGES_MAX: usize = 3;
 /// A cut passes this many unchanged entries in the time in which it writes one.
 const SEEN_PER_ENTRY: usize = 4;
 /// A full cut may take this many times as long as the cut before it.
 const FULL_CUT_TIMES: usize = 4;
 
-/// A cut that is under way. Merges rest meanwhile, so that the head of a barrier has the layers of
-/// that moment and the cut, although it is written later.
+/// A cut that is under way. Merges rest meanwhile, so that the head of a barrier has the sorted
+/// runs of that moment and the cut, although it is written later.
 pub(super) struct Cut {
     barrier: Option<Barrier>,
-    layer: LayerId,
+    run: RunId,
     is_oldest: bool,
     writer: PartWriter,
     group: Unsorted,
@@ -52,7 +50,7 @@ pub(super) struct Barrier {
 /// The last head, which also serves later epochs if nothing changes.
 pub(super) struct LastHead {
     object: ObjectRef,
-    /// The digest of its snapshot, the revision of the layers, and the history of expiry.
+    /// The digest of its snapshot, the revision of the sorted runs, and the history of expiry.
     content: (u64, u64, Option<History>),
     done: ByClock<i64>,
 }
@@ -74,49 +72,49 @@ impl Cut {
         most - room * (all - self.groups) / (all + all / 8 + 1)
     }
 
-    fn complete_part(&mut self, layers: &mut Layers, cx: &mut Context<'_>) {
+    fn complete_part(&mut self, tree: &mut LsmTree, cx: &mut Context<'_>) {
         if let Some(part) = self.writer.finish(self.is_oldest, cx.limits.lengths) {
             let epoch = self.barrier.as_ref().map_or_else(|| cx.next_epoch(), |it| it.epoch);
-            let added = layers.add(self.layer, cx.uploads.name(epoch, cx.snapshots), part);
+            let added = tree.add(self.run, cx.uploads.name(epoch, cx.snapshots), part);
             cx.uploads.put_part(added, cx.snapshots.token());
         }
     }
 }
 
-impl Layered {
-    /// True if to write the memory is better than to merge all layers. It is less work, but its
-    /// epoch waits for it, and so do the records behind the next barrier.
+impl LsmBackend {
+    /// True if to write the memory is better than to merge all sorted runs. It is less work, but
+    /// its epoch waits for it, and so do the records behind the next barrier.
     pub(super) fn prefers_full_cut(&self, cx: &mut Context<'_>) -> bool {
         cx.cache().residents().is_whole()
             && (cx.cache().entries() <= FULL_CUT_TIMES * self.last_cut
-                || cx.size_in_memory() <= cx.limits.layers_from)
+                || cx.size_in_memory() <= cx.limits.lsm_from)
     }
 
-    /// The next cut has every entry, and replaces all layers. All keys have to be in memory.
-    pub(super) fn replace_layers(&mut self) {
+    /// The next cut has every entry, and replaces all sorted runs. All keys have to be in memory.
+    pub(super) fn replace_runs(&mut self) {
         self.merges.clear();
-        self.layers.clear();
+        self.tree.clear();
         self.needs_full = true;
     }
 
     pub(super) fn begin_cut(&mut self, mut barrier: Option<Barrier>, cx: &mut Context<'_>) {
         cx.cache().begin_cut(core::mem::take(&mut self.needs_full));
-        let clocks = [cx.cache().event_times().0.0, self.layers.done()[WALL]];
+        let clocks = [cx.cache().event_times().0.0, self.tree.done()[WALL]];
         if let Some(expiry) = cx.cache().lazy_expiry().filter(|_| self.import.is_none()) {
             expiry.begin_cut(clocks);
             barrier.iter_mut().for_each(|it| it.history = Some(expiry.history.clone()));
         }
-        let (is_oldest, layer) = (self.layers.count() == 0, self.layers.new_layer());
+        let (is_oldest, run) = (self.tree.count() == 0, self.tree.new_run());
         let (writer, group) = (PartWriter::default(), Unsorted::default());
         let (groups, entries, used_before) = (0, 0, self.used(cx));
         self.cut =
-            Some(Cut { barrier, layer, is_oldest, writer, group, groups, entries, used_before });
+            Some(Cut { barrier, run, is_oldest, writer, group, groups, entries, used_before });
     }
 
     /// Makes way for the cut of a barrier. That takes over what a cut for lack of memory has left.
     pub(super) fn end_cut(&mut self, cx: &mut Context<'_>) {
         if let Some(mut cut) = self.cut.take_if(|cut| !cut.has_barrier()) {
-            cut.complete_part(&mut self.layers, cx);
+            cut.complete_part(&mut self.tree, cx);
         }
         while self.cut.is_some() {
             self.cut_some(cx);
@@ -143,7 +141,7 @@ impl Layered {
         let is_whole = cx.cache().residents().is_whole();
         match self.merge_some(is_whole, cx) {
             // The memory has what the damaged part had.
-            Err(_) if is_whole && self.import.is_none() => self.replace_layers(),
+            Err(_) if is_whole && self.import.is_none() => self.replace_runs(),
             result => return result,
         }
         Ok(true)
@@ -161,7 +159,7 @@ impl Layered {
                 if entry.hash != key.0 {
                     key = (entry.hash, 0);
                     if cut.writer.is_full(lengths) {
-                        cut.complete_part(&mut self.layers, cx);
+                        cut.complete_part(&mut self.tree, cx);
                     }
                 }
                 key.1 += encoded.bytes.len();
@@ -176,7 +174,7 @@ impl Layered {
                 return;
             }
         }
-        cut.complete_part(&mut self.layers, cx);
+        cut.complete_part(&mut self.tree, cx);
         self.last_cut = cut.entries;
         if let Some(barrier) = cut.barrier {
             self.write_head(barrier, cx);
@@ -186,18 +184,18 @@ impl Layered {
     fn write_head(&mut self, barrier: Barrier, cx: &mut Context<'_>) {
         let Barrier { epoch, snapshot, mut done, history } = barrier;
         if cx.has(Fault::HeadAfterBarrier) {
-            done = self.layers.done();
+            done = self.tree.done();
         }
         if cx.has(Fault::WakesDoneAhead) {
             done = done.map(|at| at.saturating_add(1_000_000));
         }
-        let content = (xxh3_64(&snapshot), self.layers.revision(), history.clone());
+        let content = (xxh3_64(&snapshot), self.tree.revision(), history.clone());
         // With earlier times, some wakes only run again.
         let serves = |last: &LastHead| {
             last.content == content && last.done.iter().zip(done).all(|(last, done)| *last <= done)
         };
         let last = self.last_head.take().filter(serves).unwrap_or_else(|| {
-            let bytes = self.layers.head(cx.cache().residents().own(), snapshot, done, history);
+            let bytes = self.tree.head(cx.cache().residents().own(), snapshot, done, history);
             let (name, crc) = (cx.snapshots.name(epoch), crc32c::crc32c(&bytes));
             let object = ObjectRef { name: name.clone(), len: bytes.len() as u64, crc };
             cx.uploads.put(name, bytes.into(), cx.snapshots.token());
@@ -205,30 +203,30 @@ impl Layered {
         });
         let is_listed =
             |it: &&ObjectRef| cx.bug != Some(Fault::ListPartLater) || it.crc.is_multiple_of(2);
-        cx.uploads.list(epoch, self.layers.objects().filter(is_listed), last.object.clone());
+        cx.uploads.list(epoch, self.tree.objects().filter(is_listed), last.object.clone());
         self.last_head = Some(last);
     }
 
     pub(super) fn is_behind_with_merges(&self, cx: &Context<'_>) -> bool {
-        self.layers.stalls_writes(self.merges.iter().map(|(merge, _)| merge), cx.limits.merging)
+        self.tree.stalls_writes(self.merges.iter().map(|(merge, _)| merge), cx.limits.merging)
     }
 
     fn begin_merge_if_due(&mut self, is_whole: bool, cx: &mut Context<'_>) {
         let (limits, may_all) = (cx.limits, !self.prefers_full_cut(cx));
         let is_due = !is_whole
-            || self.layers.count() >= limits.merges_whole_from
-            || may_all && self.layers.has_changed_by(100);
+            || self.tree.count() >= limits.merges_whole_from
+            || may_all && self.tree.has_changed_by(100);
         if !is_due || self.merges.len() >= MERGES_MAX {
             return;
         }
         let has_expired = !is_whole && cx.cache().lazy_expiry().is_some_and(|it| it.wants_merge());
-        let wants_all = has_expired || may_all && self.layers.has_changed_by(50);
+        let wants_all = has_expired || may_all && self.tree.has_changed_by(50);
         let running = self.merges.iter().map(|(merge, _)| merge);
-        let Some(merge) = self.layers.next_merge(running, limits.merging, wants_all) else {
+        let Some(merge) = self.tree.next_merge(running, limits.merging, wants_all) else {
             return;
         };
         if merge.has_oldest {
-            // A merge of all layers takes over from the others.
+            // A merge of all sorted runs takes over from the others.
             self.merges.clear();
             cx.cache().lazy_expiry().into_iter().for_each(|expiry| expiry.begin_merge());
         }
@@ -241,7 +239,7 @@ impl Layered {
         // One works in each step. The newest comes first, because it ends soonest.
         for (merge, reading) in self.merges.iter_mut().rev() {
             if !has_worked
-                && let Some(answer) = reading.take(&mut self.layers)?
+                && let Some(answer) = reading.take(&mut self.tree)?
                 && let Covers::Range(_, last) = *answer.covers()
             {
                 has_worked = true;
@@ -260,12 +258,12 @@ impl Layered {
                 let taken = merge.take(&entries, last, drops_tombstones, &fold, lengths);
                 taken.map_err(undecodable)?;
                 let name = || cx.uploads.name(cx.next_epoch(), cx.snapshots);
-                if let Some(part) = merge.complete_part(&mut self.layers, lengths, name) {
+                if let Some(part) = merge.complete_part(&mut self.tree, lengths, name) {
                     cx.uploads.put_part(part, cx.snapshots.token());
                 }
             }
             if !reading.is_open()
-                && let Some(read) = merge.read(&self.layers, limits.range_bytes)
+                && let Some(read) = merge.read(&self.tree, limits.range_bytes)
             {
                 reading.start(read, || cx.snapshots.token());
                 has_worked = true;

@@ -208,8 +208,8 @@ impl Snapshots {
         self.chains.clear();
     }
 
-    /// The state is in layers from now on, so its snapshots are tiny and need no buffer.
-    pub(crate) fn begin_layers(&mut self) {
+    /// The state is in an LSM tree from now on, so its snapshots are tiny and need no buffer.
+    pub(crate) fn begin_lsm(&mut self) {
         self.chains.clear();
         (self.spare, self.last_len) = (Spare::default(), 1);
     }
@@ -398,8 +398,8 @@ impl Snapshots {
         format!("state/{}-e{:010}", self.prefix, epoch.0)
     }
 
-    /// The snapshot that has just begun, of an operator whose entries are in layers. It counts as
-    /// being written until [`Self::stored_in_layers`].
+    /// The snapshot that has just begun, of an operator whose entries are in the LSM tree. It
+    /// counts as being written until [`Self::stored_in_lsm`].
     pub(crate) fn take_without_entries(&mut self, logic: &mut dyn Logic) -> Vec<u8> {
         self.writing = None;
         let mut writer = SnapshotWriter::default();
@@ -407,8 +407,8 @@ impl Snapshots {
         writer.finish().bytes
     }
 
-    /// The store has all objects of a snapshot in layers, of which `bytes` are new.
-    pub(crate) fn stored_in_layers(&mut self, epoch: Epoch, chain: Vec<ObjectRef>, bytes: u64) {
+    /// The store has all objects of a snapshot in an LSM tree, of which `bytes` are new.
+    pub(crate) fn stored_in_lsm(&mut self, epoch: Epoch, chain: Vec<ObjectRef>, bytes: u64) {
         let pending = self.pending.iter_mut().find(|it| it.epoch == epoch && it.writing);
         let pending = pending.expect("what is written is pending");
         (pending.snapshot.chain, pending.writing) = (chain, false);

@@ -9,7 +9,7 @@ use gear_core::api::window::WINDOW_END;
 use gear_core::api::{Either, Owned, Record, Window};
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, Settings, Stream, Tumbling, Within};
-use gear_core::flow::state::lsm::{LAYERS_VERSION, is_layered, is_part};
+use gear_core::flow::state::lsm::{LSM_VERSION, is_lsm, is_part};
 use gear_core::host::{Fault, Faults, Rare};
 use gear_core::limits::KEY_GROUPS_DEFAULT;
 use gear_core::time::{Duration, WallTime};
@@ -44,8 +44,8 @@ impl Faults for Rigged {
     }
 }
 
-/// Each new task keeps even one entry in layers, and begins with none of them in memory.
-pub(crate) fn always_in_layers() {
+/// Each new task keeps even one entry in the LSM tree, and begins with none of them in memory.
+pub(crate) fn always_in_lsm() {
     LIMITS.set(Some(3));
 }
 
@@ -65,8 +65,8 @@ fn commit(rig: &mut Rig, epoch: u64) {
     rig.committed(epoch);
 }
 
-fn has_layers(rig: &Rig, epoch: u64) -> bool {
-    rig.snapshots[&epoch].chain.iter().all(|object| is_layered(&rig.store[&object.name]))
+fn has_lsm(rig: &Rig, epoch: u64) -> bool {
+    rig.snapshots[&epoch].chain.iter().all(|object| is_lsm(&rig.store[&object.name]))
 }
 
 fn counts() -> Plane {
@@ -122,7 +122,7 @@ fn windows_after_a_slow_cut(bug: Option<Fault>) -> usize {
     let mut rig = windows().task("s", 1);
     give_all(&mut rig, |_| 1);
     commit(&mut rig, 1);
-    always_in_layers();
+    always_in_lsm();
     let mut rig = windows().start("s", 1, restore(1, &[&rig]));
     rig.watermark(0, 5);
     give_all(&mut rig, |_| 11);
@@ -171,7 +171,7 @@ fn a_state_that_is_small_again_has_ordinary_snapshots() {
     rig.watermark(0, 10);
     rig.batch::<u64>(0, &[(12, 7)]);
     (2..6).for_each(|epoch| commit(&mut rig, epoch));
-    assert!(has_layers(&rig, 1) && !has_layers(&rig, 5));
+    assert!(has_lsm(&rig, 1) && !has_lsm(&rig, 5));
     assert_eq!(rig.records::<(u64, Window, u64)>(0).len() as u64, KEYS);
     let mut rig = windows().start("s", 1, restore(5, &[&rig]));
     rig.end();
@@ -332,7 +332,7 @@ fn distinct_remembers_its_keys_if_a_source_without_watermarks_stops_event_time()
         give_all(&mut rig, at);
         commit(&mut rig, epoch);
     }
-    assert!(has_layers(&rig, 4));
+    assert!(has_lsm(&rig, 4));
     rig.end();
     let passed: Vec<i64> = rig.records::<u64>(0).iter().map(|(at, _)| *at).collect();
     assert_eq!(passed, [[0; KEYS as usize], [10 * SPAN; _]].concat());
@@ -424,8 +424,8 @@ proptest! {
         limits in 0..2_usize,
         (span, rounds) in rounds(false),
     ) {
-        let [layered, whole] = [Some(limits), None].map(|it| passed(it, timed, span, &rounds));
-        prop_assert_eq!(layered, whole);
+        let [backend, whole] = [Some(limits), None].map(|it| passed(it, timed, span, &rounds));
+        prop_assert_eq!(backend, whole);
     }
 
     /// After such a change, the next timer of a key releases its waiting records. A quiet timer
@@ -436,52 +436,52 @@ proptest! {
         limits in 0..2_usize,
         (span, rounds) in rounds(true),
     ) {
-        let [layered, whole] = [Some(limits), None].map(|it| {
+        let [backend, whole] = [Some(limits), None].map(|it| {
             let mut all = passed(it, timed, span, &rounds).concat();
             all.sort_unstable();
             all
         });
-        prop_assert_eq!(layered, whole);
+        prop_assert_eq!(backend, whole);
     }
 }
 
-/// A snapshot in layers, with keys of different times.
+/// A snapshot in an LSM tree, with keys of different times.
 fn stored(plane: &Plane) -> Restore {
-    always_in_layers();
+    always_in_lsm();
     let mut rig = plane.task("s", 1);
     give_all(&mut rig, |key| 1_000 * key as i64);
     commit(&mut rig, 1);
-    assert!(has_layers(&rig, 1));
+    assert!(has_lsm(&rig, 1));
     restore(1, &[&rig])
 }
 
 /// Other hashes, periods or filters would find no key in the parts that users have.
 #[test]
-fn the_bytes_of_layers_change_only_with_their_version() {
+fn the_bytes_of_lsm_change_only_with_their_version() {
     let [counts, sorted, distinct] =
         [counts(), sorted(), distinct(true, SPAN)].map(|it| stored(&it));
     let mut join = joins::plane(Within::of(Duration::from_micros(10)), 0).task("w", 1);
     let left = |it: u32| (1_000 * i64::from(it), Either::Left((7, it)));
     join.batch::<joins::Both>(0, &(0..10).map(left).collect::<Vec<_>>());
     commit(&mut join, 1);
-    // Windows change to layers only when they do not fit.
+    // Windows change to an LSM tree only when they do not fit.
     three_keys();
     let mut windows = windows().task("s", 1);
     give_all(&mut windows, |key| 1_000 * key as i64);
     commit(&mut windows, 1);
-    assert!(has_layers(&join, 1) && has_layers(&windows, 1));
+    assert!(has_lsm(&join, 1) && has_lsm(&windows, 1));
     let digests = [counts.store, sorted.store, distinct.store, join.store, windows.store]
         .map(|store| store.values().fold(0, |crc, bytes| crc32c::crc32c_append(crc, bytes)));
     assert_eq!(
-        (LAYERS_VERSION, digests),
+        (LSM_VERSION, digests),
         (5, [2_813_109_012, 1_377_950_791, 2_770_048_586, 2_420_036_497, 3_447_742_622]),
         "see core/docs/formats.md"
     );
 }
 
 #[test]
-fn layers_of_another_version_are_refused() {
-    for version in [LAYERS_VERSION as u8 - 1, LAYERS_VERSION as u8 + 1] {
+fn lsm_of_another_version_are_refused() {
+    for version in [LSM_VERSION as u8 - 1, LSM_VERSION as u8 + 1] {
         let mut stored = stored(&counts());
         for object in &mut stored.snapshots[0].chain {
             let bytes = stored.store.get_mut(&object.name).expect("it is stored");

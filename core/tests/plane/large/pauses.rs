@@ -137,13 +137,13 @@ fn the_rows_of_a_join_expire_in_turns_and_find_no_partner_meanwhile() {
     {
         LIMITS.set(Some(1));
         let mut rig = plane.task("w", 1);
-        // The first half comes before the task has layers.
+        // The first half comes before the task has an LSM tree.
         let left: Vec<_> = (0..=u8::MAX).map(|key| (0, Either::Left((key, 0)))).collect();
         for half in left.chunks(128) {
             rig.batch::<joins::Both>(0, half);
             rig.settle();
         }
-        let mut loads = vec![figure(&mut rig, "state_loads").expect("it has layers")];
+        let mut loads = vec![figure(&mut rig, "state_loads").expect("it has an LSM tree")];
         for at in (over..over + 50).step_by(10) {
             advance(&mut rig, true, at);
             loads.extend(figure(&mut rig, "state_loads"));

@@ -233,7 +233,7 @@ impl Work for Tables {
 }
 
 /// Runs a seed of a job whose operators read a table. In a third of the seeds, the counts are kept
-/// in layers.
+/// in an LSM tree.
 #[must_use]
 pub fn run_tables(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let run = |seed| run(seed, wanted, options);

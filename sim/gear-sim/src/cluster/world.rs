@@ -321,7 +321,7 @@ impl World<'_> {
                 let stores = self.services.values().map(|it| &it.store);
                 let has_parts = stores.flat_map(|it| it.below("")).any(|(name, _)| is_part(name));
                 self.seen(match has_parts {
-                    true => "layers were read from outside",
+                    true => "sorted runs were read from outside",
                     false => "state was read from outside",
                 });
             }

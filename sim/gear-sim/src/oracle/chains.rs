@@ -12,7 +12,7 @@ const MERGED: &str = "a task merged the last changes of its state";
 /// The rare state in which a record names an object of an epoch that has not committed.
 const GIVEN_UP: &str = "a state was built on an epoch that was given up";
 /// The rare state in which a chain is a head with its parts.
-const LAYERED: &str = "a task kept its state in layers";
+const IN_LSM: &str = "a task kept its state in an LSM tree";
 
 /// The objects in which tasks have saved their state, according to a commit log.
 #[derive(Clone, Debug, Default)]
@@ -38,7 +38,7 @@ impl Chains {
         self.committed.insert(epoch);
         let before = self.last.remove(&task).unwrap_or_default();
         if objects.first().is_some_and(|object| is_part(&object.name)) {
-            *self.rare.entry(LAYERED).or_default() += 1;
+            *self.rare.entry(IN_LSM).or_default() += 1;
             return;
         }
         // A full snapshot would be the only object.

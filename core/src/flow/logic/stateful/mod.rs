@@ -162,7 +162,7 @@ pub(crate) trait StatefulOperator: Send {
     }
 
     /// Changes restored entries that are not right for this run. Comes before [`Self::start`], and
-    /// again for each range of entries if all are read from layers.
+    /// again for each range of entries if all are read from an LSM tree.
     fn mend(&mut self) {}
 
     /// As [`Logic::start`].
@@ -186,7 +186,7 @@ pub(crate) trait StatefulOperator: Send {
     /// Puts into the store what the operator holds beside it, because a snapshot begins.
     fn before_snapshot(&mut self) {}
 
-    /// The state changes to layers, in which each entry that wakes may cost a read.
+    /// The state changes to an LSM tree, in which each entry that wakes may cost a read.
     fn before_layers(&mut self) {}
 
     /// Bytes of memory of the state.

@@ -28,7 +28,7 @@ use crate::time::{Duration, EventTime, MICRO};
 
 /// Slices of the span in which the partners of a record lie.
 const SLICES: u64 = 8;
-/// In layers, this many such spans are loaded together, so most records need one period.
+/// In an LSM tree, this many such spans are loaded together, so most records need one period.
 const SPANS_PER_PERIOD: u32 = 4;
 
 /// The last time in a window with this end. The end of time is in the last window.

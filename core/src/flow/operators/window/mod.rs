@@ -154,7 +154,7 @@ where
     #[inline(always)]
     fn add_to_slide(&mut self, at: EventTime, view: &T::View<'_>) -> bool {
         let Self { key, aggregator, spans, store, slides, .. } = self;
-        let Some(slides) = slides.as_mut().filter(|_| !store.is_layered()) else { return false };
+        let Some(slides) = slides.as_mut().filter(|_| !store.is_lsm()) else { return false };
         let key = key.key(view);
         let hash = K::hash(&key, 0);
         let slide = slides.holding(at, || spans.holding(at).latest());
@@ -301,7 +301,7 @@ where
         out: &mut Emitted<Self::Out, T>,
         cx: &Cx<'_>,
     ) -> Result<(), String> {
-        if R::IS_EARLY || !self.spans.is_disjoint() || self.store.is_layered() {
+        if R::IS_EARLY || !self.spans.is_disjoint() || self.store.is_lsm() {
             return one_by_one(self, work, out, cx);
         }
         for _ in 0..out.slice.div_ceil(AHEAD) {
@@ -320,9 +320,9 @@ where
             if bounds.end <= clock {
                 Self::emit(store, aggregator, pane, bounds, false, out);
             }
-            if store.is_layered() && bounds.end + spans.lateness() <= clock {
+            if store.is_lsm() && bounds.end + spans.lateness() <= clock {
                 store.discard(pane);
-            } else if store.is_layered() {
+            } else if store.is_lsm() {
                 store.wake(pane);
             }
             return Ok(true);
@@ -395,9 +395,9 @@ where
     }
 
     fn open_window(&self) -> Option<(EventTime, Option<u64>)> {
-        if self.store.is_layered() {
+        if self.store.is_lsm() {
             // If a lateness ends first, this gives the window that is open by then.
-            let windows = self.spans.holding(EventTime(self.store.next_wake_in_layers()?.0 - 1));
+            let windows = self.spans.holding(EventTime(self.store.next_wake_in_lsm()?.0 - 1));
             return Some((windows.last()?.end, None));
         }
         let open = self.store.windows().find_map(|(start, keys)| {

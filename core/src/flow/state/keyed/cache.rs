@@ -1,5 +1,5 @@
-//! The keyed store as a [`Cache`] of its layers. It owns every list of places, so it is the one
-//! that corrects them when entries come, move and go.
+//! The keyed store as a [`Cache`] of its sorted runs. It owns every list of places, so it is the
+//! one that corrects them when entries come, move and go.
 
 use alloc::vec::Vec;
 
@@ -24,7 +24,7 @@ use crate::flow::state::table::{Cursor, EntryId};
 use crate::id::Epoch;
 use crate::time::{EventTime, WallTime};
 
-const OF_LAYER: Malformed = Malformed::new("entry");
+const OF_RUN: Malformed = Malformed::new("entry");
 
 /// Adds an entry to a cut. `wakes` is asked if it has a value.
 #[inline]
@@ -53,7 +53,7 @@ fn folded<V: State>(
     entries: &[Entry<'_>],
     load: impl Fn(&mut &[u8]) -> Result<V, Malformed>,
 ) -> Result<V, Malformed> {
-    let (first, growths) = entries.split_first().filter(|it| it.0.flag == LIVE).ok_or(OF_LAYER)?;
+    let (first, growths) = entries.split_first().filter(|it| it.0.flag == LIVE).ok_or(OF_RUN)?;
     let mut value = load(&mut { first.value })?;
     growths.iter().try_for_each(|growth| value.grow(load(&mut { growth.value })?))?;
     Ok(value)
@@ -65,7 +65,7 @@ fn moved(wakes: &mut TimeIndex, at: Timer, from: EntryId, to: Option<EntryId>) {
 }
 
 impl<S: Storage, M, T: Key> Keyed<S, M, T> {
-    /// Inserts an entry that a layer or a sheet has had. `unseen` is the time at which it has
+    /// Inserts an entry that a sorted run or a sheet has had. `unseen` is the time at which it has
     /// something to show.
     fn insert_stored(
         &mut self,
@@ -116,7 +116,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
         self.storage.len() + self.timer_count()
     }
 
-    fn is_slow_in_layers(&self) -> bool {
+    fn is_slow_in_lsm(&self) -> bool {
         S::HAS_SHEETS
     }
 
@@ -128,9 +128,9 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
         self.has_passed || self.format.has_wakes()
     }
 
-    fn begin_layers(&mut self, bug: Option<Fault>) {
-        (self.is_layered, self.bug) = (true, bug);
-        self.storage.begin_layers();
+    fn begin_lsm(&mut self, bug: Option<Fault>) {
+        (self.is_lsm, self.bug) = (true, bug);
+        self.storage.begin_lsm();
         if S::HAS_SHEETS {
             self.pace.clear();
         }
@@ -152,10 +152,10 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
         count
     }
 
-    fn end_layers(&mut self, epoch: Epoch) {
-        self.is_layered = false;
+    fn end_lsm(&mut self, epoch: Epoch) {
+        self.is_lsm = false;
         self.storage.table().abort_snapshot();
-        self.storage.end_layers(epoch);
+        self.storage.end_lsm(epoch);
         if let Some(timers) = &mut self.timers {
             timers.abort_snapshot();
             timers.epochs.set_open(epoch);
@@ -207,7 +207,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
         entries: &[Encoded<'_>],
         types: Option<&SnapshotReader<'_>>,
     ) -> Result<(), Malformed> {
-        let conversions = types.map(|types| self.conversions(types).ok_or(OF_LAYER)).transpose()?;
+        let conversions = types.map(|types| self.conversions(types).ok_or(OF_RUN)).transpose()?;
         self.lazy_expiry.iter_mut().for_each(LazyExpiry::note_load);
         self.loaded = types.map(|_| Vec::new());
         // The pass of the end has given all entries that were in memory before, and these are gone.
@@ -218,7 +218,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
             };
             if last.is_timer {
                 let key = TimerKey::<T>::decode(&mut { last.key })?;
-                let (timers, wakes) = (self.timers.as_mut().ok_or(OF_LAYER)?, last.wakes);
+                let (timers, wakes) = (self.timers.as_mut().ok_or(OF_RUN)?, last.wakes);
                 let id = timers.insert_stored(last.hash, &key, wakes != [None; 2]);
                 self.wakes.load(
                     timer_of(key.0),

@@ -92,8 +92,8 @@ pub(crate) struct Keyed<S: Storage, M = (), T: Key = u8> {
     has_gap: bool,
     /// A restored object has other types than the operator.
     converts: bool,
-    /// Cuts write the entries, and the storage is a cache of their layers.
-    is_layered: bool,
+    /// Cuts write the entries, and the storage is a cache of their LSM tree.
+    is_lsm: bool,
     residents: Residents,
     lazy_expiry: Option<LazyExpiry>,
     /// When the entries of the present cut that have something to show will show it.
@@ -134,7 +134,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
             at_most_once: false,
             has_gap: false,
             converts: false,
-            is_layered: false,
+            is_lsm: false,
             unseen_at: None,
             loaded: None,
             encoded: Vec::new(),
@@ -209,14 +209,14 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
         self.storage.has(id).then(|| handle(id))
     }
 
-    /// True if the entries are in layers, and only some of them may be in memory.
+    /// True if the entries are in the LSM tree, and only some of them may be in memory.
     #[inline(always)]
-    pub(crate) const fn is_layered(&self) -> bool {
-        self.is_layered
+    pub(crate) const fn is_lsm(&self) -> bool {
+        self.is_lsm
     }
 
     /// The entries for what an operator does once after a restore: all, or those that were loaded
-    /// last if the state is read from layers.
+    /// last if the state is read from an LSM tree.
     pub(crate) fn restored_entries(&mut self) -> Vec<Handle> {
         self.storage.start();
         match &self.loaded {
@@ -455,7 +455,7 @@ impl<S: Storage, M, T: Key> Snapshotted for Keyed<S, M, T> {
         self.meta.clear();
         // After a stop, no record follows before the job goes on.
         self.format.save(&self.clocks, self.at_most_once && !snapshot.stop, &mut self.meta);
-        if self.is_layered {
+        if self.is_lsm {
             return Captured { state: true, ..Captured::default() };
         }
         self.is_writing_entries = true;
@@ -468,7 +468,7 @@ impl<S: Storage, M, T: Key> Snapshotted for Keyed<S, M, T> {
 
     fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {
         out.set_meta(&self.meta);
-        if self.is_layered {
+        if self.is_lsm {
             out.empty_section::<S::Key, S::Value>(self.format.section(), self.clocks.groups());
             if self.timers.is_some() {
                 out.empty_section::<TimerKey<T>, bool>(TIMERS, self.clocks.groups());
@@ -494,7 +494,7 @@ impl<S: Storage, M, T: Key> Snapshotted for Keyed<S, M, T> {
     }
 
     fn committed(&mut self, epoch: Epoch) {
-        if self.is_layered {
+        if self.is_lsm {
             return;
         }
         self.storage.committed(epoch);

@@ -51,7 +51,7 @@ pub(crate) trait RowValue<K: Key>: State {
 #[derive(Clone, Debug)]
 pub(crate) struct Row<V> {
     pub(crate) value: V,
-    /// Only layers have it. After the restore of a snapshot, it is found again.
+    /// Only sorted runs have it. After the restore of a snapshot, it is found again.
     wake: EventTime,
 }
 
@@ -124,7 +124,7 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
     }
 
     /// When to wake a row only to remove it, if many others are over at the same time `at`. In
-    /// layers each may cost a read, so the key groups take turns over the next `micros`.
+    /// an LSM tree each may cost a read, so the key groups take turns over the next `micros`.
     #[inline]
     pub(crate) fn staggered(
         &self,
@@ -132,11 +132,11 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
         at: EventTime,
         micros: impl FnOnce() -> i64,
     ) -> EventTime {
-        if self.is_layered { self.turn_of(row.0.group, at, micros()) } else { at }
+        if self.is_lsm { self.turn_of(row.0.group, at, micros()) } else { at }
     }
 
-    /// Staggers the rows that are there before the layers begin. `micros` gives none for a row that
-    /// wakes for more than its removal.
+    /// Staggers the rows that are there before the LSM tree begins. `micros` gives none for a row
+    /// that wakes for more than its removal.
     pub(crate) fn stagger_all(&mut self, micros: impl Fn(K::View<'_>, &V) -> Option<i64>) {
         let mut cursor = Cursor::default();
         while let Some((id, before, micros)) = self

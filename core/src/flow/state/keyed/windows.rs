@@ -1,6 +1,6 @@
 //! The store of windows whose bounds do not depend on the records. The value of a key in a window
 //! is a *pane*. All panes of a window end together, so they are visited by window, and not woken
-//! one by one, unless the state is in layers.
+//! one by one, unless the state is in an LSM tree.
 
 use super::undo::Undo;
 use super::{Handle, IS_LIVE, Keyed, handle};
@@ -87,7 +87,7 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
         key: &K::View<'_>,
         init: impl FnOnce() -> V,
     ) -> (Handle, bool) {
-        if self.is_layered {
+        if self.is_lsm {
             return self.find_or_insert_in_table(start, hash, key, init);
         }
         let window = self.storage.open_window(start);
@@ -115,15 +115,15 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
         (handle(id), is_new)
     }
 
-    /// Lets a pane of a state in layers wait for what it has to do next. It counts as changed: the
-    /// wake that a layer has of it may be done.
+    /// Lets a pane of a state in an LSM tree wait for what it has to do next. It counts as changed:
+    /// the wake that a sorted run has of it may be done.
     pub(crate) fn wake(&mut self, pane: Handle) {
         self.value_mut(pane);
         let at = self.format.wake(&self.key(pane), self.value(pane));
         at.inspect(|at| self.wakes.insert(Timer::Event(*at), pane.0));
     }
 
-    /// Removes a pane of a state in layers.
+    /// Removes a pane of a state in an LSM tree.
     pub(crate) fn discard(&mut self, pane: Handle) {
         self.storage.table().discard(pane.0);
     }
@@ -137,7 +137,7 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
         for id in self.storage.ids() {
             let Some(value) = self.storage.value(id) else { continue };
             let (key, clock) = (self.storage.key(id), self.clock_of(handle(id)));
-            let at = if self.is_layered {
+            let at = if self.is_lsm {
                 self.format.wake(&key, value)
             } else {
                 overdue(key.0, value, clock)
@@ -161,8 +161,8 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
         self.storage.windows().map(|(start, window)| (start, self.storage.keys(window)))
     }
 
-    /// The earliest wake of a pane in layers that is known without a read.
-    pub(crate) fn next_wake_in_layers(&self) -> Option<EventTime> {
+    /// The earliest wake of a pane in the LSM tree that is known without a read.
+    pub(crate) fn next_wake_in_lsm(&self) -> Option<EventTime> {
         // The horizon is just after the clock while a part's wakes are unread.
         let known = self.clocks.now().0.saturating_add(2)..i64::MAX;
         let absent = self.residents.divides_keys().then_some(self.residents.horizon);

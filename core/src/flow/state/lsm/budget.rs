@@ -4,7 +4,7 @@ use alloc::collections::BinaryHeap;
 
 use super::part::Index;
 use super::wakes::Cursor;
-use super::{Layers, Part};
+use super::{LsmTree, Part};
 
 /// The most bytes in memory of all filters, and of all indexes of entries.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +36,7 @@ impl Part {
     }
 }
 
-impl Layers {
+impl LsmTree {
     /// Follows each change of what is in memory.
     pub(super) fn recount(&mut self) {
         self.drop_filters();
@@ -49,10 +49,11 @@ impl Layers {
         self.parts.iter().flatten().map(bytes).sum()
     }
 
-    /// The filters of the oldest layers go first: they are the largest, and save the fewest reads.
+    /// The filters of the oldest sorted runs go first: they are the largest, and save the fewest
+    /// reads.
     fn drop_filters(&mut self) {
         let mut bytes = self.sum(Part::filter_bytes);
-        for span in self.layers.iter().flat_map(|layer| &layer.spans) {
+        for span in self.runs.iter().flat_map(|run| &run.spans) {
             if bytes <= self.budget.filters {
                 break;
             }

@@ -1,4 +1,4 @@
-//! The tables of an operator as a cache of its layers: what a task needs of them, without their
+//! The tables of an operator as a cache of its LSM tree: what a task needs of them, without their
 //! types.
 
 use alloc::vec::Vec;
@@ -17,7 +17,7 @@ use crate::flow::state::table::{EntryId, Table};
 use crate::id::Epoch;
 use crate::time::EventTime;
 
-/// The keyed store of an operator, as the task drives it while the state is in layers.
+/// The keyed store of an operator, as the task drives it while the state is in an LSM tree.
 ///
 /// A *cut* writes what has changed since the cut before. Whatever moves or removes entries is only
 /// called while the operator has nothing due up to the horizon, and no cut is under way.
@@ -29,7 +29,7 @@ pub trait Cache {
     /// Some if keys expire without being loaded.
     fn lazy_expiry(&mut self) -> Option<&mut LazyExpiry>;
 
-    /// Removes the keys that have expired lazily from what a merge of all layers has read.
+    /// Removes the keys that have expired lazily from what a merge of all sorted runs has read.
     fn drop_expired(&self, entries: &mut Vec<Encoded<'_>>) -> Result<(), Malformed>;
 
     /// The event time of the task, and the latest one that was reached for any of its keys.
@@ -38,8 +38,8 @@ pub trait Cache {
     /// Entries in memory.
     fn entries(&self) -> usize;
 
-    /// True if the operator is much slower with layers, so that it takes them only if it must.
-    fn is_slow_in_layers(&self) -> bool;
+    /// True if the operator is much slower with an LSM tree, so that it takes one only if it must.
+    fn is_slow_in_lsm(&self) -> bool;
 
     /// True if a restored object has other types than the operator.
     fn converts(&self) -> bool;
@@ -48,13 +48,13 @@ pub trait Cache {
     fn needs_last_pass(&self) -> bool;
 
     /// From now on, a snapshot has no entries, and cuts write them.
-    fn begin_layers(&mut self, bug: Option<Fault>);
+    fn begin_lsm(&mut self, bug: Option<Fault>);
 
     /// Moves up to this many entries to where cuts find them. Gives how many it has moved.
     fn move_entries(&mut self, most: usize) -> usize;
 
     /// All keys are in memory, and snapshots have their entries again from this epoch on.
-    fn end_layers(&mut self, epoch: Epoch);
+    fn end_lsm(&mut self, epoch: Epoch);
 
     /// Begins a cut of all entries, or of the changed ones. What changes from here on belongs to
     /// the next one. It takes over the groups that the cut before has not reached, and then has to
@@ -107,7 +107,7 @@ impl<K: Key, V: State> Table<K, V> {
                     group.scan_chunk(chunk, wanted, kept, &mut *each);
                 }
             }
-            // The key stays present until the layer has its tombstone.
+            // The key stays present until the sorted run has its tombstone.
             group.reclaim(wanted.epoch, usize::MAX);
             group.used() as usize
         });
@@ -116,7 +116,7 @@ impl<K: Key, V: State> Table<K, V> {
         Some(seen)
     }
 
-    /// Inserts an entry that a layer has: it is neither changed nor new.
+    /// Inserts an entry that a sorted run has: it is neither changed nor new.
     pub(in crate::flow::state) fn insert_stored(
         &mut self,
         hash: u64,

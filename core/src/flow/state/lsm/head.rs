@@ -1,4 +1,5 @@
-//! The head: the last object of a snapshot in layers. It says which parts count for which hashes.
+//! The head: the last object of a snapshot in an LSM tree. It says which parts count for which
+//! hashes.
 //!
 //! It has the magic "GSNP", the version as u16, and one block with a [`Head`] in postcard's format.
 
@@ -10,20 +11,20 @@ use serde::{Deserialize, Serialize};
 
 use super::entry::{ByClock, put_block, take_block};
 use super::part::PartInfo;
-use super::{Layer, Layers, Span};
+use super::{LsmTree, SortedRun, Span};
 use crate::flow::state::SnapshotError;
 use crate::flow::state::lsm::lazy_expiry::History;
 
 /// The format of parts and heads. No release wrote the formats before it.
-pub const LAYERS_VERSION: u16 = 5;
+pub const LSM_VERSION: u16 = 5;
 /// The first version of the protocol between processes whose builds read that format.
-pub const LAYERS_VERSION_SINCE: u16 = 13;
+pub const LSM_VERSION_SINCE: u16 = 13;
 /// What parts and heads begin with.
-pub(super) const HEADER: [u8; 6] = [b'G', b'S', b'N', b'P', LAYERS_VERSION as u8, 0];
+pub(super) const HEADER: [u8; 6] = [b'G', b'S', b'N', b'P', LSM_VERSION as u8, 0];
 
 /// True if an object of a chain that begins like this is a part or a head.
 #[must_use]
-pub fn is_layered(beginning: &[u8]) -> bool {
+pub fn is_lsm(beginning: &[u8]) -> bool {
     beginning.starts_with(&HEADER)
 }
 
@@ -48,7 +49,7 @@ pub(crate) struct Head {
     pub(crate) done: ByClock<i64>,
     parts: Vec<PartInfo>,
     /// The oldest first. A span names its part by its place in `parts`.
-    layers: Vec<Vec<Span>>,
+    runs: Vec<Vec<Span>>,
     /// Only for a task whose keys expire lazily.
     pub(crate) history: Option<History>,
 }
@@ -70,13 +71,13 @@ impl Head {
         };
         let is_sorted = |spans: &Vec<Span>| spans.is_sorted_by(|one, next| one.last < next.first);
         self.parts.iter().all(|part| part.filter < part.index && part.index < part.object.len)
-            && self.layers.iter().all(is_sorted)
-            && self.layers.iter().flatten().all(is_in_part)
+            && self.runs.iter().all(is_sorted)
+            && self.runs.iter().flatten().all(is_in_part)
     }
 }
 
-impl Layers {
-    /// The head of the present layers.
+impl LsmTree {
+    /// The head of the present sorted runs.
     pub(crate) fn head(
         &self,
         groups: Range<u32>,
@@ -89,18 +90,19 @@ impl Layers {
             places.push(parts.len());
             parts.extend(part.as_ref().map(|part| PartInfo::clone(&part.info)));
         }
-        let spans = |layer: &Layer| {
-            layer.spans.iter().map(|span| Span { part: places[span.part], ..*span }).collect()
+        let spans = |run: &SortedRun| {
+            run.spans.iter().map(|span| Span { part: places[span.part], ..*span }).collect()
         };
-        let layers = self.layers.iter().map(spans).collect();
-        let head = Head { snapshot, groups, done, parts, layers, history };
+        let runs = self.runs.iter().map(spans).collect();
+        let head = Head { snapshot, groups, done, parts, runs, history };
         let mut bytes = HEADER.to_vec();
         put_block(&postcard::to_allocvec(&head).expect("invariant: it has only lists"), &mut bytes);
         bytes
     }
 
     /// Adds what a head has of the hashes from `first` to `last`. The heads of one epoch have
-    /// different hashes, so their layers can be put together in any way that keeps their order.
+    /// different hashes, so their sorted runs can be put together in any way that keeps their
+    /// order.
     pub(crate) fn restore(&mut self, head: Head, (first, last): (u64, u64)) {
         // Tasks share parts after scaling, so two heads can name the same one.
         let known = self.parts.iter().enumerate();
@@ -112,13 +114,13 @@ impl Layers {
             None => self.insert(info),
         });
         let slots: Vec<usize> = slots.collect();
-        for (place, spans) in head.layers.into_iter().enumerate() {
-            if place == self.layers.len() {
-                let id = self.new_layer();
-                self.layers.push(Layer::new(id));
+        for (place, spans) in head.runs.into_iter().enumerate() {
+            if place == self.runs.len() {
+                let id = self.new_run();
+                self.runs.push(SortedRun::new(id));
             }
             let own = spans.into_iter().filter(|span| span.first <= last && first <= span.last);
-            let spans = &mut self.layers[place].spans;
+            let spans = &mut self.runs[place].spans;
             spans.extend(own.map(|span| Span {
                 part: slots[span.part],
                 first: span.first.max(first),
@@ -130,12 +132,12 @@ impl Layers {
 
     /// Lets each part count for all of its hashes from `first` to `last`: a seeded bug.
     pub(crate) fn widen(&mut self, (first, last): (u64, u64)) {
-        for span in self.layers.iter_mut().flat_map(|layer| &mut layer.spans) {
+        for span in self.runs.iter_mut().flat_map(|run| &mut run.spans) {
             let hashes = self.parts[span.part].as_ref().map_or((first, last), |it| it.info.hashes);
             (span.first, span.last) = (hashes.0.max(first), hashes.1.min(last));
         }
-        for layer in &mut self.layers {
-            layer.spans.dedup_by(|next, one| next.first <= one.last);
+        for run in &mut self.runs {
+            run.spans.dedup_by(|next, one| next.first <= one.last);
         }
     }
 }

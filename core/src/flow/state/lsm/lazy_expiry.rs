@@ -1,7 +1,9 @@
-//! Lets keys in layers expire without a read, like the compaction filter of Flink's state TTL.
+//! Lets keys in the LSM tree expire without a read, like the compaction filter of Flink's state
+//! TTL.
 //!
-//! A *quiet* timer emits nothing and only forgets its key, so layers list no wake for it. It runs
-//! when the key is next loaded. If that never happens, a merge of all layers leaves the key out.
+//! A *quiet* timer emits nothing and only forgets its key, so sorted runs list no wake for it. It
+//! runs when the key is next loaded. If that never happens, a merge of all sorted runs leaves the
+//! key out.
 
 use alloc::vec::Vec;
 
@@ -37,8 +39,8 @@ pub(crate) struct History {
     /// live from the watermark that expired it. Watermarks jump, so that one does not follow from
     /// the time of the timer.
     watermarks: Vec<i64>,
-    /// The last merge of all layers has dropped the keys that expired up to this time. Before any
-    /// such merge, it is the first time that one could have had.
+    /// The last merge of all sorted runs has dropped the keys that expired up to this time. Before
+    /// any such merge, it is the first time that one could have had.
     merged: Option<i64>,
 }
 
@@ -84,7 +86,7 @@ pub struct LazyExpiry {
     catching_up: Option<i64>,
     /// Keys that expire up to this time had been forgotten when the last cut began.
     of_cut: Option<i64>,
-    /// The same for the newest cut that the last merge of all layers has read.
+    /// The same for the newest cut that the last merge of all sorted runs has read.
     of_merge: Option<i64>,
 }
 
@@ -143,8 +145,8 @@ impl LazyExpiry {
         times.is_some_and(|(now, merged)| now.saturating_sub(merged) > self.history.span)
     }
 
-    /// A merge of all layers begins. It cannot see later changes, which may build on the entries
-    /// that it reads, unless those had expired before.
+    /// A merge of all sorted runs begins. It cannot see later changes, which may build on the
+    /// entries that it reads, unless those had expired before.
     pub(crate) const fn begin_merge(&mut self) {
         self.of_merge = self.of_cut;
     }

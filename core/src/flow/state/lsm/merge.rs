@@ -1,7 +1,7 @@
-//! Makes one layer of several that are neighbours in age.
+//! Makes one sorted run of several that are neighbours in age.
 //!
 //! A merge goes up through the hashes. Each part that it completes replaces its hashes in the
-//! layers that it reads, so a crash loses little, and little more space is needed.
+//! sorted runs that it reads, so a crash loses little, and little more space is needed.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -9,26 +9,26 @@ use alloc::vec::Vec;
 use super::entry::{Encoded, Entry, for_each_key};
 use super::part::{Lengths, PartWriter, Written};
 use super::read::Read;
-use super::{LayerId, Layers, Size};
+use super::{LsmTree, RunId, Size};
 use crate::api::record::Malformed;
 use crate::api::sink::ObjectRef;
 use crate::request::Blob;
 
-/// With those that are being merged, a task has at most this many times [`Merging::most`] layers.
-/// Only one that is restarted again and again before its merges end comes near that.
-const LAYERS_TIMES_MAX: usize = 4;
+/// With those that are being merged, a task has at most this many times [`Merging::most`] sorted
+/// runs. Only one that is restarted again and again before its merges end comes near that.
+const RUNS_TIMES_MAX: usize = 4;
 
-/// When layers are merged.
+/// When sorted runs are merged.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Merging {
-    /// The fewest layers of a merge that leaves out the oldest one.
+    /// The fewest sorted runs of a merge that leaves out the oldest one.
     pub(crate) fewest: usize,
-    /// If more layers wait for a merge, merging comes before records.
+    /// If more sorted runs wait for a merge, merging comes before records.
     pub(crate) most: usize,
 }
 
 impl Merging {
-    /// With more layers than this, merges are falling behind.
+    /// With more sorted runs than this, merges are falling behind.
     pub(crate) const fn crowded(self) -> usize {
         3 * self.most / 4
     }
@@ -36,9 +36,9 @@ impl Merging {
 
 /// A merge that is under way.
 pub(crate) struct Merge {
-    inputs: Vec<LayerId>,
-    output: LayerId,
-    /// It reads the oldest layer, so nothing is left that a tombstone would have to hide.
+    inputs: Vec<RunId>,
+    output: RunId,
+    /// It reads the oldest sorted run, so nothing is left that a tombstone would have to hide.
     pub(crate) has_oldest: bool,
     /// What its inputs had when it began.
     pub(crate) bytes: u64,
@@ -50,10 +50,11 @@ pub(crate) struct Merge {
 /// Makes one value of a value and of what was added to it.
 pub(crate) type Fold<'a> = &'a dyn Fn(&[Entry<'_>], &mut Vec<u8>) -> Result<(), Malformed>;
 
-impl Layers {
-    /// True if the newer layers have this percentage of the bytes or entries of the oldest one.
+impl LsmTree {
+    /// True if the newer sorted runs have this percentage of the bytes or entries of the oldest
+    /// one.
     pub(crate) fn has_changed_by(&self, percent: u64) -> bool {
-        let Some((oldest, newer)) = self.layers.split_first() else { return false };
+        let Some((oldest, newer)) = self.runs.split_first() else { return false };
         let (oldest, newer): (_, Size) = (oldest.size, newer.iter().map(|it| it.size).sum());
         let is_much = |newer: u64, oldest: u64| {
             u128::from(newer) * 100 >= u128::from(oldest) * u128::from(percent)
@@ -62,10 +63,10 @@ impl Layers {
             && (is_much(newer.bytes, oldest.bytes) || is_much(newer.entries, oldest.entries))
     }
 
-    /// The place of the oldest layer that is newer than all of these merges.
+    /// The place of the oldest sorted run that is newer than all of these merges.
     fn first_free<'a>(&self, running: impl Iterator<Item = &'a Merge> + Clone) -> usize {
         let is_used = |id| running.clone().any(|it| it.output == id || it.inputs.contains(&id));
-        self.layers.iter().rposition(|it| is_used(it.id)).map_or(0, |place| place + 1)
+        self.runs.iter().rposition(|it| is_used(it.id)).map_or(0, |place| place + 1)
     }
 
     /// True if records have to wait for merges: a write stall. The inputs of a merge do not count,
@@ -75,12 +76,12 @@ impl Layers {
         running: impl Iterator<Item = &'a Merge> + Clone,
         Merging { most, .. }: Merging,
     ) -> bool {
-        self.count() > LAYERS_TIMES_MAX * most
+        self.count() > RUNS_TIMES_MAX * most
             || self.count() > most && self.count() - self.first_free(running) > most
     }
 
-    /// The merge that is due beside those that run. If `wants_all`, it reads all layers, and the
-    /// others have to end.
+    /// The merge that is due beside those that run. If `wants_all`, it reads all sorted runs, and
+    /// the others have to end.
     pub(crate) fn next_merge<'a>(
         &mut self,
         mut running: impl Iterator<Item = &'a Merge> + Clone,
@@ -91,31 +92,31 @@ impl Layers {
         let takes_all = wants_all && self.count() > 0 && !running.any(|it| it.has_oldest);
         let first = if takes_all { 0 } else { self.first_of_merge(free.max(1), rules)? };
         Some(Merge {
-            inputs: self.layers[first..].iter().map(|layer| layer.id).collect(),
-            output: self.new_layer(),
+            inputs: self.runs[first..].iter().map(|run| run.id).collect(),
+            output: self.new_run(),
             has_oldest: first == 0,
-            bytes: self.layers[first..].iter().map(|it| it.size).sum::<Size>().bytes,
+            bytes: self.runs[first..].iter().map(|it| it.size).sum::<Size>().bytes,
             next: Some(0),
             writer: PartWriter::default(),
         })
     }
 
-    /// The oldest layer from `free` on that is at most half as large as all newer ones. So an entry
-    /// is written again only when the size of its layer triples.
+    /// The oldest sorted run from `free` on that is at most half as large as all newer ones. So an
+    /// entry is written again only when the size of its sorted run triples.
     fn first_of_merge(&self, free: usize, rules: Merging) -> Option<usize> {
-        let newer = |place: usize| self.layers[place + 1..].iter().map(|it| it.size).sum::<Size>();
+        let newer = |place: usize| self.runs[place + 1..].iter().map(|it| it.size).sum::<Size>();
         let mut places = free..(self.count() + 1).saturating_sub(rules.fewest);
         // The inputs of other merges do not count: each cut would rewrite the last result.
         let is_crowded = self.count().saturating_sub(free) > rules.crowded();
         let crowded = is_crowded.then(|| self.count().saturating_sub(rules.fewest).max(free));
-        places.find(|place| self.layers[*place].size.bytes <= newer(*place).bytes / 2).or(crowded)
+        places.find(|place| self.runs[*place].size.bytes <= newer(*place).bytes / 2).or(crowded)
     }
 }
 
 impl Merge {
     /// The next read; none if all entries have been read.
-    pub(crate) fn read(&self, layers: &Layers, bytes: u64) -> Option<Read> {
-        Some(layers.read_range(Some(&self.inputs), (self.next?, u64::MAX), bytes))
+    pub(crate) fn read(&self, tree: &LsmTree, bytes: u64) -> Option<Read> {
+        Some(tree.read_range(Some(&self.inputs), (self.next?, u64::MAX), bytes))
     }
 
     /// Takes all entries of the hashes up to `last`.
@@ -157,27 +158,27 @@ impl Merge {
     /// stored.
     pub(crate) fn complete_part(
         &mut self,
-        layers: &mut Layers,
+        tree: &mut LsmTree,
         lengths: Lengths,
         name: impl FnOnce() -> String,
     ) -> Option<(ObjectRef, Blob)> {
         if !self.has_ended() && !self.writer.is_full(lengths) {
             return None;
         }
-        let place = layers.layers.iter().position(|layer| self.inputs.contains(&layer.id));
+        let place = tree.runs.iter().position(|run| self.inputs.contains(&run.id));
         let add = |part: Written| {
             let place = place.expect("invariant: its entries are still in the inputs");
-            let taken = layers.taken_from(&self.inputs, part.info.hashes.1);
-            layers.add_at((self.output, place), name(), part, taken)
+            let taken = tree.taken_from(&self.inputs, part.info.hashes.1);
+            tree.add_at((self.output, place), name(), part, taken)
         };
         let stored = self.writer.finish(self.has_oldest, lengths).map(add);
-        for layer in layers.layers.iter_mut().filter(|layer| self.inputs.contains(&layer.id)) {
-            layer.spans.retain_mut(|span| {
+        for run in tree.runs.iter_mut().filter(|run| self.inputs.contains(&run.id)) {
+            run.spans.retain_mut(|span| {
                 span.first = span.first.max(self.next.unwrap_or_default());
                 self.next.is_some() && span.first <= span.last
             });
         }
-        layers.tidy();
+        tree.tidy();
         stored
     }
 }

@@ -1,9 +1,10 @@
-//! State in layers: sorted objects that never change, of which the tables in memory are a cache.
+//! State in an LSM tree: sorted objects that never change, of which the tables in memory are a
+//! cache.
 //!
-//! A *layer* has the changes of some time, sorted by the hashes of their keys. It consists of
+//! A *sorted run* has the changes of some time, sorted by the hashes of their keys. It consists of
 //! *parts*, each for a range of hashes. The newest entry of a key counts. Everything here works on
-//! bytes and does no I/O: it plans reads, and takes their answers.
-//! `core/docs/large-state.md` has the rules.
+//! bytes and does no I/O: it plans reads, and takes their answers. `core/docs/large-state.md` has
+//! the rules.
 
 mod budget;
 pub(super) mod cache;
@@ -32,7 +33,7 @@ pub(crate) use self::entry::{ByClock, EVENT, Encoded, Entry, WALL, for_each_key}
 use self::filter::Filter;
 pub(crate) use self::filter::spread;
 pub(crate) use self::head::Head;
-pub use self::head::{LAYERS_VERSION, LAYERS_VERSION_SINCE, is_layered, is_part};
+pub use self::head::{LSM_VERSION, LSM_VERSION_SINCE, is_lsm, is_part};
 pub(crate) use self::merge::{Merge, Merging};
 pub use self::outside::{Found, Outside};
 use self::part::{Index, PartInfo};
@@ -43,8 +44,8 @@ use self::wakes::{Cursor, Taken};
 use crate::api::sink::ObjectRef;
 use crate::request::Blob;
 
-/// The hashes from `first` to `last`, for which a part counts in a layer. It may have more: merges
-/// and scaling take hashes away from a part without writing it again.
+/// The hashes from `first` to `last`, for which a part counts in a sorted run. It may have more:
+/// merges and scaling take hashes away from a part without writing it again.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Span {
     part: usize,
@@ -52,11 +53,11 @@ struct Span {
     last: u64,
 }
 
-/// Names a layer while others come and go.
+/// Names a sorted run while others come and go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LayerId(u64);
+pub(crate) struct RunId(u64);
 
-/// How much a layer holds.
+/// How much a sorted run holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Size {
     pub(crate) bytes: u64,
@@ -72,15 +73,15 @@ impl core::iter::Sum for Size {
     }
 }
 
-struct Layer {
-    id: LayerId,
+struct SortedRun {
+    id: RunId,
     /// Sorted, and without overlaps.
     spans: Vec<Span>,
     size: Size,
 }
 
-impl Layer {
-    fn new(id: LayerId) -> Self {
+impl SortedRun {
+    fn new(id: RunId) -> Self {
         Self { id, spans: Vec::new(), size: Size::default() }
     }
 
@@ -120,13 +121,13 @@ impl Part {
     }
 }
 
-/// The layers of a task.
+/// The sorted runs of a task.
 #[derive(Default)]
-pub(crate) struct Layers {
+pub(crate) struct LsmTree {
     /// A free place is used again.
     parts: Vec<Option<Part>>,
     /// The oldest first.
-    layers: Vec<Layer>,
+    runs: Vec<SortedRun>,
     last_id: u64,
     /// Counts the changes of the spans.
     revision: u64,
@@ -139,14 +140,14 @@ pub(crate) struct Layers {
     next_wakes: ByClock<i64>,
 }
 
-impl Layers {
-    /// No layers. The wakes up to these times have run.
+impl LsmTree {
+    /// No sorted runs. The wakes up to these times have run.
     pub(crate) fn new(done: ByClock<i64>) -> Self {
         Self { done, next_wakes: [i64::MAX; 2], ..Self::default() }
     }
 
     pub(crate) const fn count(&self) -> usize {
-        self.layers.len()
+        self.runs.len()
     }
 
     pub(crate) const fn revision(&self) -> u64 {
@@ -154,7 +155,7 @@ impl Layers {
     }
 
     pub(crate) fn size(&self) -> Size {
-        self.layers.iter().map(|layer| layer.size).sum()
+        self.runs.iter().map(|run| run.size).sum()
     }
 
     pub(crate) const fn allocated(&self) -> usize {
@@ -170,14 +171,14 @@ impl Layers {
         self.parts[slot].as_ref().expect("invariant: a part stays while a span names it")
     }
 
-    /// A name for a layer that has no part yet.
-    pub(crate) const fn new_layer(&mut self) -> LayerId {
+    /// A name for a sorted run that has no part yet.
+    pub(crate) const fn new_run(&mut self) -> RunId {
         self.last_id += 1;
-        LayerId(self.last_id)
+        RunId(self.last_id)
     }
 
-    fn place(&self, id: LayerId) -> Option<usize> {
-        self.layers.iter().position(|layer| layer.id == id)
+    fn place(&self, id: RunId) -> Option<usize> {
+        self.runs.iter().position(|run| run.id == id)
     }
 
     fn insert(&mut self, info: PartInfo) -> usize {
@@ -196,19 +197,19 @@ impl Layers {
         slot
     }
 
-    /// Adds a part of a cut to the newest layer. Gives what has to be stored.
-    pub(crate) fn add(&mut self, id: LayerId, name: String, part: Written) -> (ObjectRef, Blob) {
+    /// Adds a part of a cut to the newest sorted run. Gives what has to be stored.
+    pub(crate) fn add(&mut self, id: RunId, name: String, part: Written) -> (ObjectRef, Blob) {
         // Its wakes are new, also those that sort before the ones that were taken.
-        let added = self.add_at((id, self.layers.len()), name, part, [None; 2]);
+        let added = self.add_at((id, self.runs.len()), name, part, [None; 2]);
         self.tidy();
         added
     }
 
-    /// Adds a part behind the others of its layer, which gets the place `at` if it is new. Until
-    /// [`Self::stored`], the part is read from memory. [`Self::tidy`] has to follow.
+    /// Adds a part behind the others of its sorted run, which gets the place `at` if it is new.
+    /// Until [`Self::stored`], the part is read from memory. [`Self::tidy`] has to follow.
     fn add_at(
         &mut self,
-        (id, at): (LayerId, usize),
+        (id, at): (RunId, usize),
         name: String,
         written: Written,
         taken: Taken,
@@ -223,10 +224,10 @@ impl Layers {
             part.content = Some(content.clone());
         }
         let place = self.place(id).unwrap_or_else(|| {
-            self.layers.insert(at, Layer::new(id));
+            self.runs.insert(at, SortedRun::new(id));
             at
         });
-        self.layers[place].spans.push(Span { part: slot, first, last });
+        self.runs[place].spans.push(Span { part: slot, first, last });
         (object, content)
     }
 
@@ -236,24 +237,24 @@ impl Layers {
         parts.filter(|part| part.info.object.name == name).for_each(|part| part.content = None);
     }
 
-    /// Forgets all layers, because the next one has every entry.
+    /// Forgets all sorted runs, because the next one has every entry.
     pub(crate) fn clear(&mut self) {
-        self.layers.clear();
+        self.runs.clear();
         self.tidy();
     }
 
     /// Follows each change of the spans: drops what no span names, and counts the rest.
     pub(crate) fn tidy(&mut self) {
         self.revision += 1;
-        self.layers.retain(|layer| !layer.spans.is_empty());
+        self.runs.retain(|run| !run.spans.is_empty());
         let mut hulls: Vec<Option<(u64, u64)>> = alloc::vec![None; self.parts.len()];
-        for place in 0..self.layers.len() {
-            let spans = &self.layers[place].spans;
+        for place in 0..self.runs.len() {
+            let spans = &self.runs[place].spans;
             for span in spans {
                 let (first, last) = hulls[span.part].unwrap_or((span.first, span.last));
                 hulls[span.part] = Some((first.min(span.first), last.max(span.last)));
             }
-            self.layers[place].size = spans.iter().map(|it| self.part(it.part).size(it)).sum();
+            self.runs[place].size = spans.iter().map(|it| self.part(it.part).size(it)).sum();
         }
         for (slot, hull) in self.parts.iter_mut().zip(hulls) {
             match (&mut *slot, hull) {

@@ -1,9 +1,9 @@
-//! Reads a state in layers without its task, and without its types.
+//! Reads a state in an LSM tree without its task, and without its types.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::{Covers, Head, Layers, Read, for_each_key};
+use super::{Covers, Head, LsmTree, Read, for_each_key};
 use crate::flow::state::SnapshotError;
 use crate::request::Ranges;
 
@@ -24,7 +24,7 @@ pub struct Found {
 
 /// Reads the entries of a range of hashes: call [`Self::request`] and [`Self::answer`] in turns.
 pub struct Outside {
-    layers: Layers,
+    tree: LsmTree,
     snapshot: Vec<u8>,
     /// The hashes that are left.
     left: Option<(u64, u64)>,
@@ -39,10 +39,10 @@ impl Outside {
     /// If these bytes are not a head.
     pub fn open(head: &[u8], first: u64, last: u64) -> Result<Self, SnapshotError> {
         let mut head = Head::decode(head)?;
-        let (mut layers, snapshot) = (Layers::new(head.done), core::mem::take(&mut head.snapshot));
-        layers.restore(head, (first, last));
-        layers.tidy();
-        Ok(Self { layers, snapshot, left: (first <= last).then_some((first, last)), read: None })
+        let (mut tree, snapshot) = (LsmTree::new(head.done), core::mem::take(&mut head.snapshot));
+        tree.restore(head, (first, last));
+        tree.tidy();
+        Ok(Self { tree, snapshot, left: (first <= last).then_some((first, last)), read: None })
     }
 
     /// A snapshot with the types and the meta data of the state. Its keyed tables are empty.
@@ -54,7 +54,7 @@ impl Outside {
     /// What the store has to read next; none at the end.
     pub fn request(&mut self) -> Option<Ranges> {
         loop {
-            let read = self.layers.read_range(None, self.left?, READ_BYTES);
+            let read = self.tree.read_range(None, self.left?, READ_BYTES);
             if let Some(ranges) = read.ranges(false) {
                 self.read = Some(read);
                 return Some(ranges);
@@ -75,7 +75,7 @@ impl Outside {
     /// Which part is damaged.
     pub fn answer(&mut self, bytes: Vec<u8>) -> Result<Vec<Found>, String> {
         let Some(read) = self.read.take() else { return Ok(Vec::new()) };
-        let answer = self.layers.answer(read, bytes)?;
+        let answer = self.tree.answer(read, bytes)?;
         let mut found = Vec::new();
         let decoded = for_each_key(&answer.entries()?, &mut |entries| {
             let values = entries.iter().map(|entry| entry.value.to_vec()).collect();

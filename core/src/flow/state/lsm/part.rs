@@ -1,4 +1,4 @@
-//! A part: an object with the entries of one layer for a range of hashes.
+//! A part: an object with the entries of one sorted run for a range of hashes.
 //!
 //! ```text
 //! magic "GSNP", version u16
@@ -19,8 +19,8 @@ use super::head::HEADER;
 use crate::api::record::Record;
 use crate::api::sink::ObjectRef;
 
-/// Bits of a filter for each key. Most keys that are looked for are in the oldest layer, which is
-/// also the largest.
+/// Bits of a filter for each key. Most keys that are looked for are in the oldest sorted run, which
+/// is also the largest.
 const BITS_IN_OLDEST: usize = 10;
 const BITS_IN_OTHERS: usize = 16;
 /// A block is long if a large key gives it this many times the usual length.

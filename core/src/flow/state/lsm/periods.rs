@@ -1,7 +1,7 @@
 //! Divides the entries of a key by event time, so that they are loaded and evicted apart.
 //!
 //! A key can have years of windows or waiting records, of which a record needs only those near its
-//! own time. So in layers, the hash of such an entry is that of its key plus the number of its
+//! own time. So in an LSM tree, the hash of such an entry is that of its key plus the number of its
 //! period. A key's entries stay in its key group, and lie there in the order of time.
 
 use crate::api::key::key_group;
@@ -13,7 +13,7 @@ use crate::time::{Duration, EventTime, micros};
 const COUNT: u64 = 1 << 46;
 const _: () = assert!(2 * COUNT < u64::MAX / KEY_GROUPS_MAX as u64, "they fit beside any hash");
 
-/// The lowest and the highest hash that layers can have for a key, with or without periods.
+/// The lowest and the highest hash that sorted runs can have for a key, with or without periods.
 #[inline]
 pub(crate) fn hashes_of_key(hash: u64, groups: u32) -> (u64, u64) {
     let is_in_group = |last: &u64| key_group(*last, groups) == key_group(hash, groups);
@@ -35,7 +35,7 @@ impl Periods {
         Self(micros(length).max(Self::SHORT.0))
     }
 
-    /// The hash in layers of the entries that a key has for this time.
+    /// The hash in the LSM tree of the entries that a key has for this time.
     #[inline]
     pub(crate) fn hash(self, of_key: u64, at: EventTime, groups: u32) -> u64 {
         let number = at.0.div_euclid(self.0).saturating_add_unsigned(COUNT / 2);

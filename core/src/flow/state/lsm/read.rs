@@ -9,11 +9,11 @@ use core::ops::Range;
 use super::entry::{Encoded, FRAME, take_block};
 use super::filter::Filter;
 use super::part::{Index, PartInfo};
-use super::{LayerId, Layers, Span};
+use super::{LsmTree, RunId, Span};
 use crate::request::{Blob, ObjectRanges, Ranges};
 
-/// Blocks that a range may take of a layer beyond its share. Otherwise each block of a small layer
-/// would end a range, and the next range would read a block of every layer again.
+/// Blocks that a range may take of a sorted run beyond its share. Otherwise each block of a small
+/// sorted run would end a range, and the next range would read a block of every sorted run again.
 const SPARE_BLOCKS: usize = 2;
 
 /// What some bytes of a part are.
@@ -53,7 +53,7 @@ pub(crate) enum Covers {
     Range(u64, u64),
 }
 
-/// A planned read. Entries of older layers come first.
+/// A planned read. Entries of older sorted runs come first.
 pub(crate) struct Read {
     pieces: Vec<Piece>,
     pub(crate) covers: Covers,
@@ -146,13 +146,14 @@ impl Answer {
                 }
             }
         }
-        // This keeps the order of the layers, and only merges the runs that are sorted already.
+        // This keeps the order of the sorted runs, and only merges the runs that are sorted
+        // already.
         entries.sort_by_key(|entry| entry.hash);
         Ok(entries)
     }
 }
 
-impl Layers {
+impl LsmTree {
     pub(super) fn piece(&self, slot: usize, bytes: Range<u64>, content: Content) -> Piece {
         let part = self.part(slot);
         Piece { slot, info: Arc::clone(&part.info), bytes, content, held: part.content.clone() }
@@ -186,16 +187,16 @@ impl Layers {
     /// Reads all entries of the first of these hashes: of at least one, and of as many as need
     /// about this number of bytes.
     pub(crate) fn read_keys(&self, hashes: &[u64], bytes: u64) -> Read {
-        // The layer, the hash, its place in `hashes`, the part and the bytes of the block.
+        // The sorted run, the hash, its place in `hashes`, the part and the bytes of the block.
         let mut blocks = Vec::new();
         let (mut unprepared, mut needs) = (Vec::new(), alloc::vec![0; hashes.len()]);
         let mut sorted: Vec<(u64, usize)> = hashes.iter().copied().zip(0..).collect();
         sorted.sort_unstable();
         sorted.dedup_by_key(|(hash, _)| *hash);
         let mut asked = Vec::with_capacity(sorted.len());
-        for (age, layer) in self.layers.iter().enumerate() {
+        for (age, run) in self.runs.iter().enumerate() {
             // The cache misses of all filters are served at the same time.
-            let mut spans = layer.spans.iter().peekable();
+            let mut spans = run.spans.iter().peekable();
             for &(hash, number) in &sorted {
                 while spans.next_if(|span| span.last < hash).is_some() {}
                 if let Some(&span) = spans.peek().filter(|span| span.first <= hash) {
@@ -245,16 +246,16 @@ impl Layers {
     }
 
     /// Reads about this number of bytes from the hash `first` on, and at most up to `last`. With
-    /// `only`, just these layers are read.
+    /// `only`, just these sorted runs are read.
     pub(crate) fn read_range(
         &self,
-        only: Option<&[LayerId]>,
+        only: Option<&[RunId]>,
         (first, mut last): (u64, u64),
         bytes: u64,
     ) -> Read {
-        let layers = self.layers.iter().filter(|it| only.is_none_or(|only| only.contains(&it.id)));
-        let all = layers.clone().map(|layer| u128::from(layer.size.bytes)).sum::<u128>().max(1);
-        let spans = layers.filter_map(|layer| Some((*layer.span_from(first)?, layer.size.bytes)));
+        let runs = self.runs.iter().filter(|it| only.is_none_or(|only| only.contains(&it.id)));
+        let all = runs.clone().map(|run| u128::from(run.size.bytes)).sum::<u128>().max(1);
+        let spans = runs.filter_map(|run| Some((*run.span_from(first)?, run.size.bytes)));
         let spans: Vec<(Span, u64)> = spans.filter(|(span, _)| span.first <= last).collect();
         let index = |span: &Span| self.part(span.part).index.as_ref().map(|it| &it.entries);
         let unprepared = spans.iter().filter(|(span, _)| index(span).is_none());

@@ -1,8 +1,8 @@
-//! Which keys of a state in layers are in memory, and when they were used.
+//! Which keys of a state in an LSM tree are in memory, and when they were used.
 //!
 //! A key group is *whole* if all its keys are in memory. Any other group has a set of the hashes
-//! that are *present*. A hash can be present and have no entries: then it has none in the layers
-//! either, or they have been removed. With [`Periods`], a hash stands for one period of a key.
+//! that are *present*. A hash can be present and have no entries: then it has none in the sorted
+//! runs either, or they have been removed. With [`Periods`], a hash stands for one period of a key.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -17,7 +17,7 @@ use crate::time::EventTime;
 
 /// A key that is used again and again outlasts this many sweeps.
 const USES_MAX: u8 = 3;
-/// A mark beside the uses: the key has a change that no layer has.
+/// A mark beside the uses: the key has a change that no sorted run has.
 const IS_CHANGED: u8 = 0x80;
 /// To age this many keys takes as long as to look at one entry of a table.
 const AGED_PER_ENTRY: usize = 16;
@@ -55,7 +55,7 @@ pub struct Swept {
     pub(crate) evicts: bool,
     /// Some keys can be evicted by a later sweep, unless they are used.
     pub(crate) has_aged: bool,
-    /// Many keys that could go have changes that no layer has.
+    /// Many keys that could go have changes that no sorted run has.
     pub(crate) needs_cut: bool,
 }
 
@@ -119,7 +119,7 @@ impl Residents {
         self.has_periods() && !self.is_whole()
     }
 
-    /// The hash in layers of an entry with this hash of its key, and this time.
+    /// The hash in the LSM tree of an entry with this hash of its key, and this time.
     #[inline]
     pub(crate) fn hash(&self, of_key: u64, at: impl FnOnce() -> EventTime) -> u64 {
         self.periods.map_or(of_key, |periods| periods.hash(of_key, at(), self.total))
@@ -280,7 +280,7 @@ impl Residents {
     /// Decides which keys of a group go: those that were not used for some sweeps. That of the next
     /// record stays, or between two batches that of the last one: a job with a single large key
     /// would load it for each batch. The tables of the group have `entries` entries, and `changed`
-    /// has the hash of each that no layer has yet.
+    /// has the hash of each that no sorted run has yet.
     pub(crate) fn sweep(
         &mut self,
         at: usize,

@@ -1,4 +1,4 @@
-//! Layers against a map, through cuts, merges that are interrupted, and scaling.
+//! Sorted runs against a map, through cuts, merges that are interrupted, and scaling.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -22,7 +22,7 @@ fn hash(key: u8) -> u64 {
 
 #[derive(Default)]
 struct Rig {
-    layers: Layers,
+    tree: LsmTree,
     store: BTreeMap<String, Vec<u8>>,
     /// The value of each key. Its first byte is its wake.
     model: BTreeMap<u8, Vec<u8>>,
@@ -30,12 +30,12 @@ struct Rig {
 
 impl Rig {
     fn new() -> Self {
-        Self { layers: Layers::new([-1; 2]), ..Self::default() }
+        Self { tree: LsmTree::new([-1; 2]), ..Self::default() }
     }
 
     fn keep(&mut self, (object, content): (ObjectRef, Blob)) {
         self.store.insert(object.name.clone(), content.to_vec());
-        self.layers.stored(&object.name);
+        self.tree.stored(&object.name);
     }
 
     fn cut(&mut self, changes: &BTreeMap<u8, (u8, u8)>) {
@@ -55,10 +55,10 @@ impl Rig {
                 Entry { hash: hash(key), is_timer: false, flag, wakes, key: &[], value: &[] };
             unsorted.add(entry, 1);
         }
-        let (layer, mut writer) = (self.layers.new_layer(), PartWriter::default());
+        let (run, mut writer) = (self.tree.new_run(), PartWriter::default());
         let mut complete = |writer: &mut PartWriter| {
             let Some(part) = writer.finish(false, LENGTHS) else { return };
-            let added = self.layers.add(layer, format!("{}", self.store.len()), part);
+            let added = self.tree.add(run, format!("{}", self.store.len()), part);
             self.keep(added);
         };
         let mut last = None;
@@ -81,13 +81,13 @@ impl Rig {
 
     fn answer(&mut self, read: Read) -> Answer {
         let reply = self.reply(read.ranges(false));
-        self.layers.answer(read, reply).expect("nothing is damaged")
+        self.tree.answer(read, reply).expect("nothing is damaged")
     }
 
     /// Runs the merge that is due for at most this many reads.
     fn merge(&mut self, reads: usize) {
         let rules = Merging { fewest: 2, most: 4 };
-        let Some(mut merge) = self.layers.next_merge([].into_iter(), rules, reads > 2) else {
+        let Some(mut merge) = self.tree.next_merge([].into_iter(), rules, reads > 2) else {
             return;
         };
         let fold = |entries: &[Entry<'_>], out: &mut Vec<u8>| {
@@ -95,38 +95,38 @@ impl Rig {
             Ok(())
         };
         for _ in 0..reads * reads {
-            let Some(read) = merge.read(&self.layers, 100) else { return };
+            let Some(read) = merge.read(&self.tree, 100) else { return };
             let answer = self.answer(read);
             let Covers::Range(_, last) = *answer.covers() else { continue };
             let entries = answer.entries().expect("they are whole");
             merge.take(&entries, last, merge.has_oldest, &fold, LENGTHS).expect("they are whole");
             let name = format!("{}", self.store.len());
-            if let Some(added) = merge.complete_part(&mut self.layers, LENGTHS, || name) {
+            if let Some(added) = merge.complete_part(&mut self.tree, LENGTHS, || name) {
                 self.keep(added);
             }
         }
     }
 
     fn head(&self) -> Vec<u8> {
-        self.layers.head(0..1, Vec::new(), [-1; 2], None)
+        self.tree.head(0..1, Vec::new(), [-1; 2], None)
     }
 
     /// Two tasks take the state, and one takes it from them.
     fn scale(&mut self, at: u64) {
         let restored = |heads: &[Vec<u8>], hashes| {
-            let mut layers = Layers::new([-1; 2]);
-            heads.iter().for_each(|it| layers.restore(Head::decode(it).expect("a head"), hashes));
-            layers.tidy();
-            layers
+            let mut tree = LsmTree::new([-1; 2]);
+            heads.iter().for_each(|it| tree.restore(Head::decode(it).expect("a head"), hashes));
+            tree.tidy();
+            tree
         };
         let halves = [(0, at), (at + 1, u64::MAX)].map(|hashes| restored(&[self.head()], hashes));
-        self.layers = restored(&halves.map(|it| it.head(0..1, Vec::new(), [-1; 2], None)), ALL);
+        self.tree = restored(&halves.map(|it| it.head(0..1, Vec::new(), [-1; 2], None)), ALL);
     }
 
     fn loaded(&mut self) -> BTreeMap<u8, Vec<u8>> {
         let (mut left, mut found): (Vec<u64>, _) = ((0..64).map(hash).collect(), BTreeMap::new());
         while !left.is_empty() {
-            let answer = self.answer(self.layers.read_keys(&left, 300));
+            let answer = self.answer(self.tree.read_keys(&left, 300));
             let Covers::Keys(keys) = answer.covers() else { continue };
             left.retain(|hash| !keys.contains(hash));
             let each = &mut |entries: &[Entry<'_>]| {
@@ -152,7 +152,7 @@ impl Rig {
     fn woken(&mut self, until: i64) -> BTreeSet<u64> {
         let mut woken = BTreeSet::new();
         loop {
-            match self.layers.due([until, -1], 3) {
+            match self.tree.due([until, -1], 3) {
                 Due::Nothing => return woken,
                 Due::Unread(read) => drop(self.answer(read)),
                 Due::Keys(wakes) => woken.extend(wakes.iter().map(|(_, hash)| hash)),
@@ -174,7 +174,7 @@ proptest! {
     ) {
         let mut rig = Rig::new();
         for (changes, reads, scale) in steps {
-            rig.layers.budget.indexes = indexes;
+            rig.tree.budget.indexes = indexes;
             rig.cut(&changes);
             rig.merge(reads);
             scale.into_iter().for_each(|at| rig.scale(at.min(u64::MAX - 1)));
@@ -182,7 +182,7 @@ proptest! {
         }
         prop_assert_eq!(rig.outside(), rig.model.clone());
         for until in [0, 1, 2, 5, 8] {
-            let (done, woken) = (rig.layers.done()[EVENT], rig.woken(until));
+            let (done, woken) = (rig.tree.done()[EVENT], rig.woken(until));
             let due = rig.model.iter().filter(|(_, it)| (done + 1..=until).contains(&it[0].into()));
             prop_assert!(due.map(|(key, _)| hash(*key)).all(|hash| woken.contains(&hash)));
             prop_assert!(rig.woken(until).is_empty());
@@ -190,52 +190,52 @@ proptest! {
     }
 }
 
-fn one_layer() -> Rig {
+fn one_run() -> Rig {
     let mut rig = Rig::new();
     rig.cut(&(0..64).map(|key| (key, (LIVE, key))).collect());
     rig
 }
 
 #[test]
-fn a_merge_of_all_layers_leaves_only_what_has_a_value() {
-    let mut rig = one_layer();
+fn a_merge_of_all_lsm_leaves_only_what_has_a_value() {
+    let mut rig = one_run();
     rig.cut(&(0..60).map(|key| (key, (TOMBSTONE, 0))).chain([(63, (GROWTH, 1))]).collect());
     rig.merge(100);
-    assert_eq!((rig.layers.count(), rig.layers.size().entries), (1, 4));
+    assert_eq!((rig.tree.count(), rig.tree.size().entries), (1, 4));
     assert_eq!(rig.loaded()[&63], [63, 1]);
 }
 
 #[test]
 fn records_do_not_wait_for_the_end_of_a_long_merge() {
-    let (mut rig, rules) = (one_layer(), Merging { fewest: 2, most: 4 });
+    let (mut rig, rules) = (one_run(), Merging { fewest: 2, most: 4 });
     let cuts = |rig: &mut Rig, count| (0..count).for_each(|_| rig.cut(&[(1, (LIVE, 1))].into()));
     for is_too_many in [false, false, true] {
         // As after a restart, no merge is running.
         cuts(&mut rig, 4);
-        assert!(rig.layers.stalls_writes([].into_iter(), rules));
-        let merge = rig.layers.next_merge([].into_iter(), rules, true);
+        assert!(rig.tree.stalls_writes([].into_iter(), rules));
+        let merge = rig.tree.next_merge([].into_iter(), rules, true);
         cuts(&mut rig, 2);
-        assert_eq!(rig.layers.stalls_writes(merge.iter(), rules), is_too_many);
+        assert_eq!(rig.tree.stalls_writes(merge.iter(), rules), is_too_many);
     }
 }
 
 #[test]
-fn the_inputs_of_a_long_merge_do_not_let_each_small_cut_rewrite_a_large_layer() {
-    let (mut rig, rules) = (one_layer(), Merging { fewest: 2, most: 4 });
+fn the_inputs_of_a_long_merge_do_not_let_each_small_cut_rewrite_a_large_run() {
+    let (mut rig, rules) = (one_run(), Merging { fewest: 2, most: 4 });
     (0..4).for_each(|_| rig.cut(&[(1, (LIVE, 1))].into()));
-    let long = rig.layers.next_merge([].into_iter(), rules, true);
+    let long = rig.tree.next_merge([].into_iter(), rules, true);
     rig.cut(&(0..64).map(|key| (key, (LIVE, 2))).collect());
     rig.cut(&[(1, (LIVE, 3))].into());
-    assert!(long.is_some() && rig.layers.next_merge(long.iter(), rules, false).is_none());
+    assert!(long.is_some() && rig.tree.next_merge(long.iter(), rules, false).is_none());
 }
 
-/// Two layers whose wakes all have the time 5, and those of them that were taken.
+/// Two sorted runs whose wakes all have the time 5, and those of them that were taken.
 fn partly_woken() -> (Rig, Vec<(i64, u64)>) {
     let mut rig = Rig::new();
     (0..2).for_each(|_| rig.cut(&(0..64).map(|key| (key, (LIVE, 5))).collect()));
     let mut first = Vec::new();
     while first.len() < 10 {
-        match rig.layers.due([5, -1], 3) {
+        match rig.tree.due([5, -1], 3) {
             Due::Nothing => panic!("there are 32 hashes"),
             Due::Unread(read) => drop(rig.answer(read)),
             Due::Keys(wakes) => first.extend(wakes),
@@ -250,7 +250,7 @@ fn a_merge_does_not_repeat_the_wakes_of_one_time_that_were_taken() {
         let (mut rig, first) = partly_woken();
         cut.into_iter().for_each(|change| rig.cut(&[change].into()));
         rig.merge(100);
-        assert_eq!((rig.layers.count(), first.len() + rig.woken(5).len()), (1, 32));
+        assert_eq!((rig.tree.count(), first.len() + rig.woken(5).len()), (1, 32));
     }
 }
 
@@ -258,7 +258,7 @@ fn a_merge_does_not_repeat_the_wakes_of_one_time_that_were_taken() {
 fn a_clock_that_goes_back_repeats_only_its_own_wakes() {
     for clock in [EVENT, WALL] {
         let (mut rig, first) = partly_woken();
-        rig.layers.seek(clock, -1);
+        rig.tree.seek(clock, -1);
         assert_eq!(rig.woken(5).len(), if clock == EVENT { 32 } else { 32 - first.len() });
     }
 }
@@ -275,17 +275,17 @@ fn a_merge_keeps_a_new_wake_that_sorts_before_those_that_were_taken() {
 
 const KEYS: u64 = 50_000;
 
-/// One layer with the hashes from 1 to [`KEYS`], each with a wake.
+/// One sorted run with the hashes from 1 to [`KEYS`], each with a wake.
 fn many_small_parts() -> Rig {
     let (mut rig, lengths) = (Rig::new(), Lengths { part: 256 << 10, block: 4_000 });
-    let (layer, mut writer) = (rig.layers.new_layer(), PartWriter::default());
+    let (run, mut writer) = (rig.tree.new_run(), PartWriter::default());
     for hash in 1..=KEYS {
         let wakes = [Some((u64::hash(&hash, 0) >> 2) as i64), None];
         let entry = Entry { hash, is_timer: false, flag: LIVE, wakes, key: &[], value: &[0; 400] };
         writer.put(&entry, lengths);
         if writer.is_full(lengths) || hash == KEYS {
             let part = writer.finish(false, lengths).expect("it has keys");
-            let added = rig.layers.add(layer, format!("{hash}"), part);
+            let added = rig.tree.add(run, format!("{hash}"), part);
             rig.keep(added);
         }
     }
@@ -297,7 +297,7 @@ fn the_wakes_of_many_small_parts_take_little_memory_and_few_requests() {
     let mut rig = many_small_parts();
     let (mut woken, mut requests, mut held) = (Vec::new(), 0, 0);
     loop {
-        match rig.layers.due([i64::MAX - 1, -1], 50) {
+        match rig.tree.due([i64::MAX - 1, -1], 50) {
             Due::Nothing => break,
             Due::Unread(read) => {
                 rig.answer(read);
@@ -305,20 +305,20 @@ fn the_wakes_of_many_small_parts_take_little_memory_and_few_requests() {
             }
             Due::Keys(wakes) => woken.extend(wakes),
         }
-        held = held.max(rig.layers.allocated() as u64);
+        held = held.max(rig.tree.allocated() as u64);
     }
     assert!(woken.len() as u64 == KEYS && woken.is_sorted_by(|one, next| one < next));
-    assert!(held < rig.layers.size().bytes / 60 && requests < KEYS / 500, "{held}, {requests}");
+    assert!(held < rig.tree.size().bytes / 60 && requests < KEYS / 500, "{held}, {requests}");
 }
 
 #[test]
-fn a_pass_reads_few_bytes_twice_however_many_small_layers_there_are() {
+fn a_pass_reads_few_bytes_twice_however_many_small_lsm_there_are() {
     let (mut rig, lengths) = (Rig::new(), Lengths { part: usize::MAX / 2, block: 100 });
-    // Keys and the length of their values: a large layer, small ones, and one with large keys.
-    for (layer, (keys, len)) in
+    // Keys and the length of their values: a large sorted run, small ones, and one with large keys.
+    for (run, (keys, len)) in
         [(10_000, 90)].into_iter().chain([(60, 90); 25]).chain([(3, 50_000)]).enumerate()
     {
-        let mut hashes: Vec<u64> = (0..keys).map(|key| u64::hash(&key, layer as u64)).collect();
+        let mut hashes: Vec<u64> = (0..keys).map(|key| u64::hash(&key, run as u64)).collect();
         hashes.sort_unstable();
         let (mut writer, value) = (PartWriter::default(), vec![0; len]);
         for hash in hashes {
@@ -332,53 +332,52 @@ fn a_pass_reads_few_bytes_twice_however_many_small_layers_there_are() {
             };
             writer.put(&entry, lengths);
         }
-        let (id, part) =
-            (rig.layers.new_layer(), writer.finish(false, lengths).expect("it has keys"));
-        let added = rig.layers.add(id, format!("{layer}"), part);
+        let (id, part) = (rig.tree.new_run(), writer.finish(false, lengths).expect("it has keys"));
+        let added = rig.tree.add(id, format!("{run}"), part);
         rig.keep(added);
     }
     let (mut next, mut bytes) = (Some(0), 0);
     while let Some(first) = next {
-        let read = rig.layers.read_range(None, (first, u64::MAX), 10_000);
+        let read = rig.tree.read_range(None, (first, u64::MAX), 10_000);
         let Covers::Range(_, last) = read.covers else { panic!("the indexes are in memory") };
         (next, bytes) = (last.checked_add(1), bytes + read.bytes());
     }
-    assert!(bytes < 2 * rig.layers.size().bytes, "{bytes} of {:?}", rig.layers.size());
+    assert!(bytes < 2 * rig.tree.size().bytes, "{bytes} of {:?}", rig.tree.size());
 }
 
 #[test]
 fn each_wrong_byte_of_an_answer_names_its_part() {
-    let mut rig = one_layer();
-    let reply = rig.reply(rig.layers.read_keys(&[hash(7)], 0).ranges(false));
+    let mut rig = one_run();
+    let reply = rig.reply(rig.tree.read_keys(&[hash(7)], 0).ranges(false));
     let damaged = (0..reply.len()).map(|place| {
         let mut reply = reply.clone();
         reply[place] ^= 0x10;
         reply
     });
     for reply in damaged.chain([reply[1..].to_vec(), Vec::new(), vec![0; reply.len()]]) {
-        let error = rig.layers.answer(rig.layers.read_keys(&[hash(7)], 0), reply).err();
+        let error = rig.tree.answer(rig.tree.read_keys(&[hash(7)], 0), reply).err();
         assert!(error.is_some_and(|error| error.contains(" is damaged between its bytes ")));
     }
 }
 
 #[test]
 fn filters_that_do_not_fit_are_left_out() {
-    let mut rig = one_layer();
+    let mut rig = one_run();
     rig.scale(0);
-    rig.layers.budget.filters = 64;
+    rig.tree.budget.filters = 64;
     assert_eq!(rig.loaded(), rig.model);
-    assert!(rig.layers.objects().count() > 4 && rig.layers.sum(Part::filter_bytes) <= 64);
+    assert!(rig.tree.objects().count() > 4 && rig.tree.sum(Part::filter_bytes) <= 64);
 }
 
 #[test]
 fn indexes_that_do_not_fit_get_sparser_and_a_key_still_costs_one_short_read() {
     let mut rig = many_small_parts();
-    let whole = rig.layers.sum(Part::index_bytes);
-    rig.layers.budget.indexes = whole / 3;
-    rig.layers.tidy();
-    assert!((whole / 4..=whole / 3).contains(&rig.layers.sum(Part::index_bytes)));
+    let whole = rig.tree.sum(Part::index_bytes);
+    rig.tree.budget.indexes = whole / 3;
+    rig.tree.tidy();
+    assert!((whole / 4..=whole / 3).contains(&rig.tree.sum(Part::index_bytes)));
     for hash in (1..=KEYS).step_by(97) {
-        let read = rig.layers.read_keys(&[hash], 0);
+        let read = rig.tree.read_keys(&[hash], 0);
         assert!(read.bytes() < 5 * 4_000, "{}", read.bytes());
         let answer = rig.answer(read);
         assert!(matches!(answer.entries().as_deref(), Ok([only]) if only.hash == hash));
@@ -387,7 +386,7 @@ fn indexes_that_do_not_fit_get_sparser_and_a_key_still_costs_one_short_read() {
 
 #[test]
 fn a_head_with_a_wrong_byte_is_refused() {
-    let head = one_layer().head();
+    let head = one_run().head();
     for place in 0..head.len() {
         let mut damaged = head.clone();
         damaged[place] ^= 1;

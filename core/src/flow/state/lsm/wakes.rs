@@ -9,10 +9,10 @@ use alloc::vec::Vec;
 use super::entry::{ByClock, EVENT, WALL};
 use super::part::wakes_in;
 use super::read::{Content, Covers, Piece, Read};
-use super::{LayerId, Layers, Part};
+use super::{LsmTree, Part, RunId};
 
-/// The search for the earliest wakes holds this many for each key that it gives. Several layers can
-/// have the same one.
+/// The search for the earliest wakes holds this many for each key that it gives. Several sorted
+/// runs can have the same one.
 const CANDIDATES_PER_KEY: usize = 8;
 
 /// The time and the hash up to which wakes have been taken. Millions can have the same time.
@@ -79,7 +79,7 @@ impl Part {
     }
 }
 
-impl Layers {
+impl LsmTree {
     /// The wakes up to these times have run.
     pub(crate) const fn done(&self) -> ByClock<i64> {
         self.done
@@ -103,11 +103,11 @@ impl Layers {
         });
     }
 
-    /// The wakes that a merge of these layers up to the hash `last` need not repeat. Each would
-    /// cost a load that gives no result.
-    pub(super) fn taken_from(&self, inputs: &[LayerId], last: u64) -> Taken {
-        let layers = self.layers.iter().filter(|layer| inputs.contains(&layer.id));
-        let spans = layers.flat_map(|it| it.spans.iter().take_while(move |it| it.first <= last));
+    /// The wakes that a merge of these sorted runs up to the hash `last` need not repeat. Each
+    /// would cost a load that gives no result.
+    pub(super) fn taken_from(&self, inputs: &[RunId], last: u64) -> Taken {
+        let runs = self.runs.iter().filter(|run| inputs.contains(&run.id));
+        let spans = runs.flat_map(|it| it.spans.iter().take_while(move |it| it.first <= last));
         [EVENT, WALL].map(|clock| {
             let of_parts = spans.clone().map(|span| self.part(span.part)).filter_map(|part| {
                 let (first, _) = part.info.wakes[clock]?;
@@ -172,8 +172,8 @@ impl Layers {
         Some(self.piece(slot, blocks.bytes(block, block), Content::Wakes { clock, block }))
     }
 
-    /// The wakes of all parts are taken in one order. So a key that several layers have is loaded
-    /// once, and the keys of one window are read in the order of their blocks.
+    /// The wakes of all parts are taken in one order. So a key that several sorted runs have is
+    /// loaded once, and the keys of one window are read in the order of their blocks.
     fn due_by(&mut self, clock: usize, until: i64, keys: usize) -> Due {
         let done = self.done[clock];
         let is_due = |part: &Part| part.next_wake(clock, done).is_some_and(|at| at <= until);

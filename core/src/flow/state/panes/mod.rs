@@ -7,7 +7,7 @@
 //! A snapshot has the same bytes as that of a [`Table`] whose keys are `(start, key)`. Such a table
 //! reads it, too.
 
-mod layered;
+mod lsm;
 mod scan;
 mod sheet;
 #[cfg(test)]
@@ -71,10 +71,10 @@ pub(crate) struct Panes<K: Key, V: State> {
     scan: Option<Scan>,
     /// Bytes of memory of the sheets and their values.
     bytes: usize,
-    /// What has been restored, until [`Self::start`] takes it. While the state is in layers, it has
-    /// the panes in place of the sheets.
+    /// What has been restored, until [`Self::start`] takes it. While the state is in an LSM tree,
+    /// it has the panes in place of the sheets.
     table: Option<Table<Scoped<EventTime, K>, V>>,
-    is_layered: bool,
+    is_lsm: bool,
     newest: Newest<EntryId>,
     /// A seeded bug.
     forgets_tombstones: bool,
@@ -301,7 +301,7 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
             scan: None,
             bytes: 0,
             table: None,
-            is_layered: false,
+            is_lsm: false,
             newest: Newest::NONE,
             forgets_tombstones: false,
         }
@@ -313,20 +313,23 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
     }
 
     fn has(&self, id: EntryId) -> bool {
-        self.layered().map_or_else(|| self.value(id).is_some(), |table| table.has(id))
+        self.memtable().map_or_else(|| self.value(id).is_some(), |table| table.has(id))
     }
 
     /// The start of a pane's window, and its key.
     #[inline(always)]
     fn key(&self, id: EntryId) -> (EventTime, K::View<'_>) {
         let Some(sheet) = self.sheets.get(id.group as usize) else {
-            return self.layered().expect("invariant: the pane is in a sheet or the table").key(id);
+            return self
+                .memtable()
+                .expect("invariant: the pane is in a sheet or the table")
+                .key(id);
         };
         (sheet.start, K::load(&sheet.entries[id.index as usize].key, &sheet.arena))
     }
 
     fn key_group(&self, id: EntryId) -> u32 {
-        if self.is_layered {
+        if self.is_lsm {
             return id.group;
         }
         let entry = &self.sheet(WindowId::of(id)).entries[id.index as usize];
@@ -337,7 +340,7 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
     #[inline(always)]
     fn value(&self, id: EntryId) -> Option<&V> {
         let Some(sheet) = self.sheets.get(id.group as usize) else {
-            return self.layered()?.value(id);
+            return self.memtable()?.value(id);
         };
         sheet.entries.get(id.index as usize)?.value.as_ref()
     }
@@ -345,7 +348,7 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
     #[inline(always)]
     fn value_mut(&mut self, id: EntryId) -> Option<&mut V> {
         if id.group as usize >= self.sheets.len() {
-            return self.layered_mut()?.value_mut(id);
+            return self.memtable_mut()?.value_mut(id);
         }
         self.written(id)?.as_mut()
     }
@@ -355,7 +358,7 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
     #[inline(always)]
     fn take(&mut self, id: EntryId) -> Option<V> {
         if id.group as usize >= self.sheets.len() {
-            return self.layered_mut()?.remove_id(id);
+            return self.memtable_mut()?.remove_id(id);
         }
         let value = self.written(id)?.take()?;
         let sheet = &mut self.sheets[id.group as usize];
@@ -372,7 +375,7 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
         self.table.get_or_insert_with(|| Table::new(self.groups.clone(), self.total_groups))
     }
 
-    fn begin_layers(&mut self) {
+    fn begin_lsm(&mut self) {
         self.table();
         self.close_sheets();
     }
@@ -381,14 +384,14 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
         self.pop_pane(key)
     }
 
-    fn end_layers(&mut self, epoch: Epoch) {
-        (self.is_layered, self.epochs) = (false, Epochs::new());
+    fn end_lsm(&mut self, epoch: Epoch) {
+        (self.is_lsm, self.epochs) = (false, Epochs::new());
         self.table().epochs.origin = Epoch(epoch.0 - 1);
         self.start();
     }
 
     fn start(&mut self) {
-        let Some(table) = self.table.take_if(|_| !self.is_layered) else { return };
+        let Some(table) = self.table.take_if(|_| !self.is_lsm) else { return };
         self.epochs.origin = table.epochs.origin;
         // Each group is freed before the next one is copied.
         for mut group in table.groups {
@@ -419,11 +422,11 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
 
     fn ids(&self) -> impl Iterator<Item = EntryId> {
         let panes = |(_, it): (_, WindowId)| (0..self.end(it)).map(move |number| it.pane(number));
-        self.windows().flat_map(panes).chain(self.layered().into_iter().flat_map(Table::ids))
+        self.windows().flat_map(panes).chain(self.memtable().into_iter().flat_map(Table::ids))
     }
 
     fn put_back(&mut self, id: EntryId, value: V) {
-        match self.layered_mut() {
+        match self.memtable_mut() {
             Some(table) => table.put_back(id, value),
             None => self.fill(id, value, self.epochs.open),
         }

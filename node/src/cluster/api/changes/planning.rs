@@ -10,7 +10,7 @@ use gear_core::compat::{DROP_STATE, JobArguments, Reason, ReasonKind, Remedy};
 use gear_core::control::{AppSpec, AppStatus};
 use gear_core::dag::PartError;
 use gear_core::dag::scale::find;
-use gear_core::flow::state::lsm::{LAYERS_VERSION, LAYERS_VERSION_SINCE, is_part};
+use gear_core::flow::state::lsm::{LSM_VERSION, LSM_VERSION_SINCE, is_part};
 use gear_core::flow::state::{SNAPSHOT_HEADER, SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE};
 use object_store::{GetOptions, ObjectStore};
 
@@ -21,8 +21,8 @@ use crate::job::process::Description;
 
 /// How many objects of the state are looked at together: a cloud's store takes a while for each.
 const OBJECTS_AT_ONCE: usize = 8;
-/// Why an earlier build cannot go on with a state in layers.
-const IN_LAYERS: &str = "this binary was built with an earlier version of Gear, and cannot read \
+/// Why an earlier build cannot go on with a state in an LSM tree.
+const IN_LSM: &str = "this binary was built with an earlier version of Gear, and cannot read \
                          the format in which the present version stores a large state. Build the \
                          program with the present version, or start this binary from a savepoint \
                          that it has made itself";
@@ -135,13 +135,13 @@ pub(super) async fn plan(
         facts.new.streams = describer.streams(digest, &next.arguments).await.as_deref().cloned();
     }
     facts.log = api.commit_log(&app.spec.state).await?;
-    if new.wire.highest < LAYERS_VERSION_SINCE {
-        let [grown, layered] =
+    if new.wire.highest < LSM_VERSION_SINCE {
+        let [grown, in_lsm] =
             in_newer_formats(api.backend(), &app.spec.state, &facts.log, new.wire.highest).await;
-        facts.newer_format = &grown - &layered;
+        facts.newer_format = &grown - &in_lsm;
         let is_kept = |uid: &String| new.graph.as_ref().is_none_or(|it| it.find(uid).is_some());
-        let reason = Reason::new(ReasonKind::Other, IN_LAYERS);
-        facts.misfits.extend(layered.into_iter().filter(is_kept).map(|uid| (uid, reason.clone())));
+        let reason = Reason::new(ReasonKind::Other, IN_LSM);
+        facts.misfits.extend(in_lsm.into_iter().filter(is_kept).map(|uid| (uid, reason.clone())));
     }
     if let Some(old) = &old {
         for (uid, why) in describer.misfits(digest, &new, old).await {
@@ -171,15 +171,16 @@ async fn forget_gone(
 }
 
 /// The processors whose state has a format that a build with this protocol cannot read: those with
-/// growth of lists, and those in layers.
+/// growth of lists, and those in an LSM tree.
 async fn in_newer_formats(
     backend: &dyn Backend,
     state: &str,
     log: &History,
     protocol: u16,
 ) -> [BTreeSet<String>; 2] {
-    // The first object of a chain has no growth, and the last one says whether there are layers.
-    // The last epoch may have just begun a chain, and the next one goes on as the epochs before it.
+    // The first object of a chain has no growth, and the last one says whether there are sorted
+    // runs. The last epoch may have just begun a chain, and the next one goes on as the epochs
+    // before it.
     let tasks = log.epochs.iter().flat_map(|(_, record)| &record.tasks);
     let telling = tasks.flat_map(|(key, task)| {
         let later = task.chain.iter().skip(1).filter(|_| protocol < SNAPSHOT_VERSION_SINCE);
@@ -192,7 +193,7 @@ async fn in_newer_formats(
     let look = |(uid, name): (String, String)| async move { (uid, format_of(store, name).await) };
     let looked = futures_util::stream::iter(telling.into_iter().map(look));
     let found: Vec<_> = looked.buffer_unordered(OBJECTS_AT_ONCE).collect().await;
-    [(SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE), (LAYERS_VERSION, LAYERS_VERSION_SINCE)].map(
+    [(SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE), (LSM_VERSION, LSM_VERSION_SINCE)].map(
         |(format, since)| {
             let unreadable = found.iter().filter(|(_, it)| *it == Some(format) && protocol < since);
             unreadable.map(|(uid, _)| uid.clone()).collect()

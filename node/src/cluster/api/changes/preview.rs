@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_binary_that_cannot_read_layers_is_refused_unless_it_drops_their_operator() {
+    async fn a_binary_that_cannot_read_lsm_is_refused_unless_it_drops_their_operator() {
         let double = Arc::new(Double::new(1));
         // The chain of `count` is a head alone.
         with_state(&double);

@@ -1,5 +1,5 @@
-//! The head and the parts of a state in layers. The input has the length of the head as u16, the
-//! head, and then all parts in the order in which they are first read.
+//! The head and the parts of a state in an LSM tree. The input has the length of the head as u16,
+//! the head, and then all parts in the order in which they are first read.
 
 use std::collections::BTreeMap;
 

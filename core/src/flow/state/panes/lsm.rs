@@ -1,5 +1,6 @@
-//! Panes while the state is in layers. A key has to be loaded and evicted with all of its panes,
-//! which sheets cannot do. So the panes are in a [`Table`] then, and each has a wake of its own.
+//! Panes while the state is in an LSM tree. A key has to be loaded and evicted with all of its
+//! panes, which sheets cannot do. So the panes are in a [`Table`] then, and each has a wake of its
+//! own.
 
 use alloc::vec::Vec;
 
@@ -16,18 +17,18 @@ const FREE_PARTS: usize = 8;
 impl<K: Key, V: State> Panes<K, V> {
     /// The table that has the panes in place of the sheets.
     #[cold]
-    pub(super) fn layered(&self) -> Option<&Table<Scoped<EventTime, K>, V>> {
-        self.table.as_ref().filter(|_| self.is_layered)
+    pub(super) fn memtable(&self) -> Option<&Table<Scoped<EventTime, K>, V>> {
+        self.table.as_ref().filter(|_| self.is_lsm)
     }
 
     #[cold]
-    pub(super) fn layered_mut(&mut self) -> Option<&mut Table<Scoped<EventTime, K>, V>> {
-        self.table.as_mut().filter(|_| self.is_layered)
+    pub(super) fn memtable_mut(&mut self) -> Option<&mut Table<Scoped<EventTime, K>, V>> {
+        self.table.as_mut().filter(|_| self.is_lsm)
     }
 
     /// The sheets take no more records, and no snapshot needs their tombstones.
     pub(super) fn close_sheets(&mut self) {
-        self.is_layered = true;
+        self.is_lsm = true;
         self.open.clear();
         self.removed.clear();
         self.free.clear();

@@ -1,4 +1,4 @@
-//! Reads a key group, or one key, of a state in layers.
+//! Reads a key group, or one key, of a state in an LSM tree.
 
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
@@ -12,8 +12,8 @@ use crate::request::Ranges;
 /// About how much is read around a key that has no entry.
 const SAMPLE_BYTES: u64 = 16 << 10;
 
-/// The layers of a task.
-pub(super) struct Layered {
+/// The sorted runs of a task.
+pub(super) struct LsmLookup {
     head: Vec<u8>,
     /// The bytes of its parts for each key group.
     group_bytes: u64,
@@ -25,9 +25,9 @@ pub(super) struct Layered {
     pub(super) found_bytes: u64,
 }
 
-impl core::fmt::Debug for Layered {
+impl core::fmt::Debug for LsmLookup {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("Layered").field("found", &self.found.len()).finish_non_exhaustive()
+        f.debug_struct("LsmLookup").field("found", &self.found.len()).finish_non_exhaustive()
     }
 }
 
@@ -37,7 +37,7 @@ fn hashes_of(group: u32, key_groups: u32) -> (u64, u64) {
     (first(group) as u64, (first(group + 1) - 1) as u64)
 }
 
-impl Layered {
+impl LsmLookup {
     /// Checks a head. Also returns what it says about its state.
     pub(super) fn open(head: Vec<u8>, group_bytes: u64) -> Result<(Self, Option<Stored>), String> {
         let types = |it: Outside| SnapshotReader::open(it.snapshot()).map(|it| Stored::of(&it));
