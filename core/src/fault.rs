@@ -169,9 +169,9 @@ pub enum Fault {
     RecordBeforeExpiry,
     /// A merge drops tombstones although it does not read the oldest sorted run.
     DropTombstonesEarly,
-    /// A part counts for all of its hashes, also for those that a head has taken from it.
+    /// An SST file counts for all of its hashes, also for those that a head has taken from it.
     IgnorePartRange,
-    /// A snapshot leaves out some of the parts that its head names.
+    /// A snapshot leaves out some of the SST files that its head names.
     ListPartLater,
     /// A read that has failed counts as if the store had no entries.
     FailedReadIsAbsent,

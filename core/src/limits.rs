@@ -225,8 +225,8 @@ pub(crate) const SORTED_RUNS_MAX: usize = 32;
 pub(crate) const SST_BLOCK_BYTES: usize = 4_000;
 /// The shortest and the longest objects of a sorted run. Each record of the commit log names all of
 /// them, and each is built in memory.
-pub(crate) const PART_BYTES_MIN: usize = 64 << 10;
-pub(crate) const PART_BYTES_MAX: usize = 16 << 20;
+pub(crate) const SST_BYTES_MIN: usize = 64 << 10;
+pub(crate) const SST_BYTES_MAX: usize = 16 << 20;
 /// The most keys that a task loads at once. A disk needs hundreds of reads at a time to be busy.
 pub(crate) const KEYS_PER_LOAD: usize = 4_096;
 /// Most epochs that have not committed. At this limit no further epoch starts, so the open one gets

@@ -14,7 +14,7 @@ use super::record::{EpochRecord, object_name};
 use super::requests::{Patience, Requests};
 use crate::api::sink::ObjectRef;
 use crate::effect::Effect;
-pub use crate::flow::state::lsm::is_part;
+pub use crate::flow::state::lsm::{is_sst_file, is_sst_file as is_part};
 use crate::id::{AppTerm, Attempt, Epoch, LogNumber, Token};
 use crate::limits::EPOCHS_RETAINED;
 use crate::message::TaskSnapshot;
@@ -22,7 +22,8 @@ use crate::request::{Level, Notice, StoreReply, StoreRequest};
 use crate::time::Time;
 
 /// The folder for the state of the tasks. Below it, objects are named
-/// `<uid>-<index>/t<term>-a<attempt>-e<epoch>`, with a number behind that for [parts](is_part).
+/// `<uid>-<index>/t<term>-a<attempt>-e<epoch>`, with a number behind that for [SST
+/// files](is_sst_file).
 pub const STATE: &str = "state/";
 /// The folder for output that waits for its epoch. Its objects are named like those of [`STATE`],
 /// with a number at the end, because an epoch can have many. The epoch of an object is the one in
@@ -550,7 +551,7 @@ mod tests {
         assert!(orphans(2, &[]).is_empty());
         assert_eq!(written("quarantine/count-0/t2-e7", STATE), None);
         assert_eq!(written("state/count-0/t2-e7-1", STATE).map(|by| by.epoch), Some(Epoch(7)));
-        assert!(is_part("state/a-e1-0/t2-a1-e7-1") && !is_part("state/a-e1-0/t2-a1-e7"));
+        assert!(is_sst_file("state/a-e1-0/t2-a1-e7-1") && !is_sst_file("state/a-e1-0/t2-a1-e7"));
         assert_eq!(written("output/count-0/t2-a1-e7-x", OUTPUT), None);
         let output = written("output/count-0/t2-a1-e7-12", OUTPUT);
         assert_eq!(output.map(|by| (by.term, by.epoch)), Some((AppTerm(2), Epoch(7))));

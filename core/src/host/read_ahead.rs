@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 use crate::api::sink::ObjectRef;
 use crate::app::{EXECUTORS_WAIT, seat_among};
 use crate::checkpoint::record::{EpochRecord, FOLDER, Record, TaskKey, number_of, object_name};
-use crate::checkpoint::retention::is_part;
+use crate::checkpoint::retention::is_sst_file;
 use crate::control::{LaunchOrder, Role};
 use crate::dag::Kind;
 use crate::executor::{PreparedState, Program};
@@ -271,7 +271,7 @@ impl ReadAhead {
                     continue;
                 }
                 let Some(part) = record.tasks.get(&key) else { continue };
-                if part.chain.first().is_some_and(|object| is_part(&object.name)) {
+                if part.chain.first().is_some_and(|object| is_sst_file(&object.name)) {
                     // A state in an LSM tree is ready as soon as its head has been read.
                     self.state.forget(task);
                     continue;

@@ -15,7 +15,7 @@ const SAMPLE_BYTES: u64 = 16 << 10;
 /// The sorted runs of a task.
 pub(super) struct LsmLookup {
     head: Vec<u8>,
-    /// The bytes of its parts for each key group.
+    /// The bytes of its SST files for each key group.
     group_bytes: u64,
     pass: Option<Outside>,
     /// The pass reads the neighbours of a key.

@@ -21,7 +21,7 @@ use crate::checkpoint::savepoint;
 use crate::fault::{Fault, Faults, NoFaults};
 use crate::flow::state::entries::{ChainObject, entries};
 pub use crate::flow::state::entries::{Entry, Lengths, Stored};
-use crate::flow::state::lsm::{is_lsm, is_part};
+use crate::flow::state::lsm::{is_lsm, is_sst_file};
 use crate::id::Epoch;
 use crate::request::{StoreReply, StoreRequest};
 
@@ -166,9 +166,9 @@ struct Reading {
 }
 
 impl Reading {
-    /// The object of the chain that is needed next. Parts are never read whole.
+    /// The object of the chain that is needed next. SST files are never read whole.
     fn next<'a>(&self, chain: &'a [ObjectRef]) -> Option<&'a ObjectRef> {
-        let mut whole = chain.iter().filter(|object| !is_part(&object.name));
+        let mut whole = chain.iter().filter(|object| !is_sst_file(&object.name));
         whole.nth(self.objects.len()).filter(|_| self.lsm.is_none())
     }
 }
@@ -366,7 +366,7 @@ impl<F: Faults> Lookup<F> {
         if let Some(Reading { lsm: Some(lsm), .. }) = &mut self.reading {
             let reason = match reply {
                 StoreReply::Bytes(bytes) => lsm.answer(bytes).err(),
-                // A merge may have replaced a part.
+                // A merge may have replaced an SST file.
                 StoreReply::Failed { retriable: false, .. } if self.restart() => None,
                 other => Some(other.to_string()),
             };
@@ -436,8 +436,8 @@ impl<F: Faults> Lookup<F> {
     }
 }
 
-/// The size of a chain's parts, or of its other objects.
-fn bytes_of(chain: &[ObjectRef], of_parts: bool) -> u64 {
-    let objects = chain.iter().filter(|object| is_part(&object.name) == of_parts);
+/// The size of a chain's SST files, or of its other objects.
+fn bytes_of(chain: &[ObjectRef], of_ssts: bool) -> u64 {
+    let objects = chain.iter().filter(|object| is_sst_file(&object.name) == of_ssts);
     objects.fold(0, |all, object| all.saturating_add(object.len))
 }

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::store::Fetch;
 use crate::api::sink::ObjectRef;
 use crate::effect::Effect;
-use crate::flow::state::lsm::is_part;
+use crate::flow::state::lsm::is_sst_file;
 use crate::id::Token;
 use crate::limits::{RESTORE_BYTES_AHEAD_MAX, RESTORE_OBJECTS_MAX};
 use crate::request::StoreReply;
@@ -36,7 +36,7 @@ impl Reads {
     pub(super) fn new(chains: Vec<Vec<ObjectRef>>) -> Self {
         let objects = chains.into_iter().flat_map(|mut chain| {
             // Only their head is read before the task starts.
-            chain.retain(|object| !is_part(&object.name));
+            chain.retain(|object| !is_sst_file(&object.name));
             let last = chain.len().saturating_sub(1);
             chain.into_iter().enumerate().map(move |(place, object)| (object, place == last))
         });

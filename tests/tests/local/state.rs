@@ -84,11 +84,11 @@ fn state_that_is_larger_than_memory_is_shown_in_the_same_way() {
     // The state of this many users does not fit into this memory.
     let (users, tasks, memory) = gear_tests::size((10_000, "1", "16M"), (20_000, "2", "32M"));
     let (room, _job) = running(users, tasks, memory);
-    let is_part = |path: &PathBuf| {
+    let is_sst_file = |path: &PathBuf| {
         let name = path.strip_prefix(room.path(FOLDER)).expect("it is below the folder");
-        name.to_str().is_some_and(|name| name.starts_with("state/own-") && lsm::is_part(name))
+        name.to_str().is_some_and(|name| name.starts_with("state/own-") && lsm::is_sst_file(name))
     };
-    assert!(objects(&room).iter().any(is_part), "the state is not in an LSM tree");
+    assert!(objects(&room).iter().any(is_sst_file), "the state is not in an LSM tree");
     check_all(&room, users);
 }
 

@@ -54,6 +54,6 @@ pub use table::{Cursor, EntryId, Table};
 pub mod layers {
     pub use super::lsm::{
         Found, LSM_VERSION as LAYERS_VERSION, LSM_VERSION_SINCE as LAYERS_VERSION_SINCE, Outside,
-        is_lsm as is_layered, is_part,
+        is_lsm as is_layered, is_sst_file as is_part,
     };
 }

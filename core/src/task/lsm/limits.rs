@@ -3,24 +3,24 @@
 use crate::fault::{Faults, Rare};
 use crate::flow::state::lsm::{Budget, Lengths, Merging, Size};
 use crate::limits::{
-    KEYS_PER_LOAD, LSM_FROM_BYTES, PART_BYTES_MAX, PART_BYTES_MIN, SORTED_RUNS_MAX, SST_BLOCK_BYTES,
+    KEYS_PER_LOAD, LSM_FROM_BYTES, SORTED_RUNS_MAX, SST_BLOCK_BYTES, SST_BYTES_MAX, SST_BYTES_MIN,
 };
 
-/// A part has this fraction of the task's memory. Up to seven are in memory: those that a cut and
-/// three merges build, and those that the store has not confirmed.
-const PARTS_IN_SHARE: usize = 32;
-/// A merge makes its parts longer rather than write more than this many. Each part costs memory,
-/// and time whenever the sorted runs change.
-const PARTS_PER_MERGE: u64 = 512;
+/// An SST file has this fraction of the task's memory. Up to seven are in memory: those that a cut
+/// and three merges build, and those that the store has not confirmed.
+const SSTS_IN_SHARE: usize = 32;
+/// A merge makes its SST files longer rather than write more than this many. Each SST file costs
+/// memory, and time whenever the sorted runs change.
+const SSTS_PER_MERGE: u64 = 512;
 /// They are at most this many times as long as usual.
-const PART_TIMES_MAX: usize = 4;
-/// The filters and the indexes of the parts take at most these fractions of the task's memory.
+const SST_TIMES_MAX: usize = 4;
+/// The filters and the indexes of the SST files take at most these fractions of the task's memory.
 const FILTERS_IN_SHARE: usize = 3;
 const INDEXES_IN_SHARE: usize = 8;
 /// The most wakes of a backlog that records wait for.
 const WAKES_PER_TURN: usize = 512;
-/// Parts that the store has not confirmed, before cuts and merges wait.
-const UNSTORED_PARTS: usize = 3;
+/// SST files that the store has not confirmed, before cuts and merges wait.
+const UNSTORED_SSTS: usize = 3;
 /// The most bytes that a merge or a pass takes in one step.
 const RANGE_BYTES_MAX: usize = 1 << 20;
 /// The most bytes of one load, unless a single key needs more.
@@ -60,7 +60,7 @@ impl Limits {
             lsm_from,
             merges_whole_from: 4,
             merging: Merging { fewest: 2, most: 8 },
-            lengths: Lengths { part: 300 * block, block },
+            lengths: Lengths { file: 300 * block, block },
             budget: Budget::default(),
             unstored_bytes: 2_000 * block,
             range_bytes: 300 * block as u64,
@@ -77,29 +77,29 @@ impl Limits {
 
     /// Those of a task whose state may take this many bytes.
     pub(super) fn of_share(share: usize) -> Self {
-        let part = (share / PARTS_IN_SHARE).clamp(PART_BYTES_MIN, PART_BYTES_MAX);
+        let file = (share / SSTS_IN_SHARE).clamp(SST_BYTES_MIN, SST_BYTES_MAX);
         Self {
             counts_entries: false,
             share,
             lsm_from: LSM_FROM_BYTES,
             merges_whole_from: 12,
             merging: Merging { fewest: 4, most: SORTED_RUNS_MAX },
-            lengths: Lengths { part, block: SST_BLOCK_BYTES },
+            lengths: Lengths { file, block: SST_BLOCK_BYTES },
             budget: Budget { filters: share / FILTERS_IN_SHARE, indexes: share / INDEXES_IN_SHARE },
-            unstored_bytes: UNSTORED_PARTS * part,
-            range_bytes: (part / 2).min(RANGE_BYTES_MAX) as u64,
-            load_bytes: part.min(LOAD_BYTES_MAX) as u64,
+            unstored_bytes: UNSTORED_SSTS * file,
+            range_bytes: (file / 2).min(RANGE_BYTES_MAX) as u64,
+            load_bytes: file.min(LOAD_BYTES_MAX) as u64,
             load_keys: KEYS_PER_LOAD,
             wakes_per_turn: WAKES_PER_TURN,
             slice: ENTRIES_PER_SLICE,
         }
     }
 
-    /// Those of the parts that a merge of this many bytes writes.
+    /// Those of the SST files that a merge of this many bytes writes.
     pub(super) fn lengths_of_merge(&self, bytes: u64) -> Lengths {
-        let longest = (PART_TIMES_MAX * self.lengths.part).min(PART_BYTES_MAX) as u64;
-        let part = (bytes / PARTS_PER_MERGE).min(longest) as usize;
-        Lengths { part: part.max(self.lengths.part), ..self.lengths }
+        let longest = (SST_TIMES_MAX * self.lengths.file).min(SST_BYTES_MAX) as u64;
+        let file = (bytes / SSTS_PER_MERGE).min(longest) as usize;
+        Lengths { file: file.max(self.lengths.file), ..self.lengths }
     }
 
     /// With more than this in memory, the task takes no records until it has evicted some keys.

@@ -105,7 +105,7 @@ impl LsmBackend {
             self.throttle.note_load(taken, self.tree.count(), cx.limits.merging);
             // Keys that do not fit into a load have asked all filters in vain.
             let most = if taken < hashes.len() { (2 * taken).max(FEW_KEYS) } else { usize::MAX };
-            // The first records after a start need only the filters of their own parts.
+            // The first records after a start need only the filters of their own SST files.
             self.keys_at_once = (2 * self.keys_at_once).min(most).min(cx.limits.load_keys);
         }
         self.start(read, cx)

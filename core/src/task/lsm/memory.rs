@@ -22,10 +22,10 @@ pub(super) fn too_large(key: usize, budget: usize) -> Option<String> {
 
 impl LsmBackend {
     /// The memory in use, in the unit of the task's share. Buffers have limits of their own: if
-    /// they counted, each cut would fill the memory, and stop the records. The parts count only up
-    /// to two thirds: with less room for keys, tiny cuts would make ever more parts.
+    /// they counted, each cut would fill the memory, and stop the records. The SST files count only
+    /// up to two thirds: with less room for keys, tiny cuts would make ever more SST files.
     pub(super) fn used(&self, cx: &mut Context<'_>) -> usize {
-        let others = if cx.limits.counts_entries { 0 } else { self.bytes_of_parts() };
+        let others = if cx.limits.counts_entries { 0 } else { self.bytes_of_ssts() };
         cx.size_in_memory() + others.min(cx.limits.share / 3 * 2)
     }
 

@@ -209,13 +209,13 @@ impl LsmBackend {
     }
 
     /// Bytes of filters, indexes and wakes.
-    fn bytes_of_parts(&self) -> usize {
+    fn bytes_of_ssts(&self) -> usize {
         let source = self.import.as_ref().and_then(|import| import.source.as_ref());
         self.tree.allocated() + source.map_or(0, |source| source.tree.allocated())
     }
 
     fn allocated(&self) -> usize {
-        self.bytes_of_parts()
+        self.bytes_of_ssts()
             + self.cut.as_ref().map_or(0, Cut::allocated)
             + self.merges.iter().map(|(merge, _)| merge.allocated()).sum::<usize>()
             + self.readings().map(Reading::allocated).sum::<usize>()
@@ -266,7 +266,7 @@ impl Large {
     }
 
     /// The state in an LSM tree, if it is one, with what it uses of its task.
-    fn parts<'a>(
+    fn backend_and_context<'a>(
         &'a mut self,
         logic: &'a mut dyn Logic,
         snapshots: &'a mut Snapshots,

@@ -1,4 +1,4 @@
-//! One read of parts, from its request to its checked answer.
+//! One read of SST files, from its request to its checked answer.
 
 use alloc::format;
 use alloc::string::String;
@@ -12,8 +12,8 @@ use crate::id::Token;
 use crate::request::StoreReply;
 use crate::time::Time;
 
-/// Reads in a row that may find a part damaged or missing. A cache may have spoilt it, or a merge
-/// may have replaced it since the read was planned.
+/// Reads in a row that may find an SST file damaged or missing. A cache may have spoilt it, or a
+/// merge may have replaced it since the read was planned.
 const FAILURES_MAX: u32 = 4;
 
 pub(super) struct Reading {

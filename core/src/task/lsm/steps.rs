@@ -38,8 +38,8 @@ fn begin_lsm(at: Moment, cx: &mut Context<'_>) -> LsmBackend {
 }
 
 impl<F: Faults> Task<F> {
-    fn parts(&mut self) -> (&mut Option<Box<LsmBackend>>, Context<'_>) {
-        self.large.parts(self.logic.as_mut(), &mut self.snapshots)
+    fn files(&mut self) -> (&mut Option<Box<LsmBackend>>, Context<'_>) {
+        self.large.backend_and_context(self.logic.as_mut(), &mut self.snapshots)
     }
 
     /// Bytes of memory that the task can give back by evicting keys; none if it cannot.
@@ -52,7 +52,7 @@ impl<F: Faults> Task<F> {
     /// True if the task holds more than its share of the memory, and is giving some back.
     pub(crate) fn is_shedding(&mut self) -> bool {
         let share = self.large.limits.share;
-        let is_stuck = |it: &LsmBackend| it.is_exhausted || it.bytes_of_parts() > share;
+        let is_stuck = |it: &LsmBackend| it.is_exhausted || it.bytes_of_ssts() > share;
         !self.large.backend.as_deref().is_some_and(is_stuck)
             && self.evictable().is_some_and(|bytes| bytes > share)
     }
@@ -93,7 +93,7 @@ impl<F: Faults> Task<F> {
     /// Writes a slice of a cut or of the merges; true if there was one, or may be one next.
     pub(in crate::task) fn write_lsm(&mut self) -> Result<bool, TaskError> {
         let may_merge = self.phase == Phase::Running && !self.stopped;
-        let (Some(backend), mut cx) = self.parts() else { return Ok(false) };
+        let (Some(backend), mut cx) = self.files() else { return Ok(false) };
         backend.tree.budget = cx.limits.budget;
         backend.has_worked =
             backend.take_precedence(&mut cx) || backend.write(may_merge, &mut cx)?;
@@ -107,7 +107,7 @@ impl<F: Faults> Task<F> {
 
     /// How the step ends if entries are being imported.
     pub(in crate::task) fn import(&mut self) -> Result<Option<Turn>, TaskError> {
-        let (Some(backend), mut cx) = self.parts() else { return Ok(None) };
+        let (Some(backend), mut cx) = self.files() else { return Ok(None) };
         let next = backend.import(&mut cx)?;
         Ok(next.and_then(|next| self.turn_after(next)))
     }
@@ -120,7 +120,7 @@ impl<F: Faults> Task<F> {
         }
         let is_end = self.phase == Phase::Ending;
         let at = Moment { wall, rests: self.stopped, is_end };
-        let (slot, mut cx) = self.parts();
+        let (slot, mut cx) = self.files();
         let Some(backend) = slot else {
             let size = cx.size_in_memory();
             let is_large = size >= cx.limits.lsm_from && !cx.cache().is_slow_in_lsm();
@@ -149,7 +149,7 @@ impl<F: Faults> Task<F> {
         while self.snapshots.is_writing() {
             self.snapshots.write_slice(self.logic.as_mut());
         }
-        let (Some(backend), mut cx) = self.parts() else { return };
+        let (Some(backend), mut cx) = self.files() else { return };
         backend.end_cut(&mut cx);
     }
 
@@ -163,7 +163,7 @@ impl<F: Faults> Task<F> {
         let replayed = self.replays.capture(start.epoch);
         let (logic, cx) = (self.logic.as_mut(), &mut world.cx(&mut self.io));
         self.snapshots.begin(start, false, replayed, logic, cx)?;
-        let (Some(backend), mut cx) = self.parts() else { return Ok(()) };
+        let (Some(backend), mut cx) = self.files() else { return Ok(()) };
         let snapshot = cx.snapshots.take_without_entries(cx.logic);
         if !start.stop && backend.prefers_full_cut(&mut cx) && backend.tree.has_changed_by(100) {
             backend.replace_runs();
@@ -175,7 +175,7 @@ impl<F: Faults> Task<F> {
     }
 
     fn end_lsm_if_small(&mut self, epoch: Epoch) {
-        let (slot @ Some(_), mut cx) = self.parts() else { return };
+        let (slot @ Some(_), mut cx) = self.files() else { return };
         let is_small = cx.size_in_memory() < (cx.limits.lsm_from / 4).min(cx.limits.share / 8);
         if is_small && cx.cache().residents().is_whole() && !cx.uploads.has_unlisted() {
             cx.cache().end_lsm(epoch);
@@ -198,7 +198,7 @@ impl<F: Faults> Task<F> {
         fx: &mut Vec<Effect>,
     ) -> Result<Option<StoreReply>, TaskError> {
         let (now, token, _) = reply;
-        let (backend, cx) = self.parts();
+        let (backend, cx) = self.files();
         let reading = backend.as_mut().and_then(|it| it.readings_mut().find(|it| it.owns(token)));
         if let Some(reading) = reading {
             if cx.has(Fault::FailedReadIsAbsent) && matches!(reply.2, StoreReply::Failed { .. }) {

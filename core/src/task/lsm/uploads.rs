@@ -1,8 +1,8 @@
-//! The parts and heads that a task writes, and the snapshots that wait for them.
+//! The SST files and heads that a task writes, and the snapshots that wait for them.
 //!
-//! A part is named after the first snapshot that can list it. That snapshot lists it even if a
-//! merge has replaced it by then, and waits for it. So retention never takes a needed part for an
-//! orphan, and deletes every other one in the usual way.
+//! An SST file is named after the first snapshot that can list it. That snapshot lists it even if a
+//! merge has replaced it by then, and waits for it. So retention never takes a needed SST file for
+//! an orphan, and deletes every other one in the usual way.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
@@ -31,7 +31,7 @@ pub(super) struct Uploads {
     requests: Requests<u64>,
     open: BTreeSet<u64>,
     count: u64,
-    /// The parts that no snapshot has listed.
+    /// The SST files that no snapshot has listed.
     unlisted: Vec<ObjectRef>,
     /// Bytes that were written since the last snapshot.
     bytes: u64,
@@ -56,12 +56,12 @@ impl Uploads {
         self.requests.allocated()
     }
 
-    /// The name of the next part, which the snapshot of this epoch will list.
+    /// The name of the next SST file, which the snapshot of this epoch will list.
     pub(super) fn name(&self, epoch: Epoch, snapshots: &Snapshots) -> String {
         format!("{}-{}", snapshots.name(epoch), self.count + 1)
     }
 
-    pub(super) fn put_part(&mut self, (object, content): (ObjectRef, Blob), token: Token) {
+    pub(super) fn put_sst(&mut self, (object, content): (ObjectRef, Blob), token: Token) {
         self.put(object.name.clone(), content, token);
         self.unlisted.push(object);
     }
@@ -73,15 +73,15 @@ impl Uploads {
         self.requests.add(token, self.count, name, Some(content));
     }
 
-    /// The snapshot of an epoch has these parts, and this head.
+    /// The snapshot of an epoch has these SST files, and this head.
     pub(super) fn list<'a>(
         &mut self,
         epoch: Epoch,
-        parts: impl Iterator<Item = &'a ObjectRef>,
+        files: impl Iterator<Item = &'a ObjectRef>,
         head: ObjectRef,
     ) {
         let mut chain = core::mem::take(&mut self.unlisted);
-        chain.extend(parts.cloned());
+        chain.extend(files.cloned());
         chain.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         chain.dedup();
         chain.push(head);

@@ -17,7 +17,7 @@ impl LsmBackend {
         let residents = cx.cache().residents();
         let horizon = residents.horizon.0;
         self.woken.retain(|(at, hash)| *at > horizon || !residents.has(*hash));
-        // Otherwise each new part would repeat all wakes since the watermark before.
+        // Otherwise each new SST file would repeat all wakes since the watermark before.
         let mut done = self.tree.done();
         done[EVENT] = done[EVENT].max(horizon.saturating_sub(1).min(self.asked[EVENT]));
         if let Some(next) = self.tree.next_wall_wake().filter(|_| self.woken.is_empty()) {
@@ -64,7 +64,7 @@ impl LsmBackend {
         }
         let yields = self.turns.is_for_records || has_backlog && at.rests;
         let until = [until[EVENT], if yields { i64::MIN } else { wall }];
-        // A new part can have earlier wakes than those that were taken before.
+        // A new SST file can have earlier wakes than those that were taken before.
         let until = self.woken.first().map_or(until, |(at, _)| [at.saturating_sub(1), i64::MIN]);
         if self.load.is_open() && self.tree.may_be_due(until) {
             return Some(self.after_load());

@@ -12,7 +12,7 @@ use super::{Context, LsmBackend};
 use crate::api::sink::ObjectRef;
 use crate::fault::Fault;
 use crate::flow::state::lsm::lazy_expiry::History;
-use crate::flow::state::lsm::{ByClock, Covers, Entry, LsmTree, PartWriter, RunId, Unsorted, WALL};
+use crate::flow::state::lsm::{ByClock, Covers, Entry, LsmTree, RunId, SstWriter, Unsorted, WALL};
 use crate::flow::state::undecodable;
 use crate::id::Epoch;
 
@@ -30,7 +30,7 @@ pub(super) struct Cut {
     barrier: Option<Barrier>,
     run: RunId,
     is_oldest: bool,
-    writer: PartWriter,
+    writer: SstWriter,
     group: Unsorted,
     /// The key groups and the entries that it has written.
     groups: usize,
@@ -72,11 +72,11 @@ impl Cut {
         most - room * (all - self.groups) / (all + all / 8 + 1)
     }
 
-    fn complete_part(&mut self, tree: &mut LsmTree, cx: &mut Context<'_>) {
-        if let Some(part) = self.writer.finish(self.is_oldest, cx.limits.lengths) {
+    fn complete_sst(&mut self, tree: &mut LsmTree, cx: &mut Context<'_>) {
+        if let Some(file) = self.writer.finish(self.is_oldest, cx.limits.lengths) {
             let epoch = self.barrier.as_ref().map_or_else(|| cx.next_epoch(), |it| it.epoch);
-            let added = tree.add(self.run, cx.uploads.name(epoch, cx.snapshots), part);
-            cx.uploads.put_part(added, cx.snapshots.token());
+            let added = tree.add(self.run, cx.uploads.name(epoch, cx.snapshots), file);
+            cx.uploads.put_sst(added, cx.snapshots.token());
         }
     }
 }
@@ -105,7 +105,7 @@ impl LsmBackend {
             barrier.iter_mut().for_each(|it| it.history = Some(expiry.history.clone()));
         }
         let (is_oldest, run) = (self.tree.count() == 0, self.tree.new_run());
-        let (writer, group) = (PartWriter::default(), Unsorted::default());
+        let (writer, group) = (SstWriter::default(), Unsorted::default());
         let (groups, entries, used_before) = (0, 0, self.used(cx));
         self.cut =
             Some(Cut { barrier, run, is_oldest, writer, group, groups, entries, used_before });
@@ -114,7 +114,7 @@ impl LsmBackend {
     /// Makes way for the cut of a barrier. That takes over what a cut for lack of memory has left.
     pub(super) fn end_cut(&mut self, cx: &mut Context<'_>) {
         if let Some(mut cut) = self.cut.take_if(|cut| !cut.has_barrier()) {
-            cut.complete_part(&mut self.tree, cx);
+            cut.complete_sst(&mut self.tree, cx);
         }
         while self.cut.is_some() {
             self.cut_some(cx);
@@ -140,7 +140,7 @@ impl LsmBackend {
         }
         let is_whole = cx.cache().residents().is_whole();
         match self.merge_some(is_whole, cx) {
-            // The memory has what the damaged part had.
+            // The memory has what the damaged SST file had.
             Err(_) if is_whole && self.import.is_none() => self.replace_runs(),
             result => return result,
         }
@@ -159,7 +159,7 @@ impl LsmBackend {
                 if entry.hash != key.0 {
                     key = (entry.hash, 0);
                     if cut.writer.is_full(lengths) {
-                        cut.complete_part(&mut self.tree, cx);
+                        cut.complete_sst(&mut self.tree, cx);
                     }
                 }
                 key.1 += encoded.bytes.len();
@@ -174,7 +174,7 @@ impl LsmBackend {
                 return;
             }
         }
-        cut.complete_part(&mut self.tree, cx);
+        cut.complete_sst(&mut self.tree, cx);
         self.last_cut = cut.entries;
         if let Some(barrier) = cut.barrier {
             self.write_head(barrier, cx);
@@ -258,8 +258,8 @@ impl LsmBackend {
                 let taken = merge.take(&entries, last, drops_tombstones, &fold, lengths);
                 taken.map_err(undecodable)?;
                 let name = || cx.uploads.name(cx.next_epoch(), cx.snapshots);
-                if let Some(part) = merge.complete_part(&mut self.tree, lengths, name) {
-                    cx.uploads.put_part(part, cx.snapshots.token());
+                if let Some(file) = merge.complete_sst(&mut self.tree, lengths, name) {
+                    cx.uploads.put_sst(file, cx.snapshots.token());
                 }
             }
             if !reading.is_open()

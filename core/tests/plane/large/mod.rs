@@ -9,7 +9,7 @@ use gear_core::api::window::WINDOW_END;
 use gear_core::api::{Either, Owned, Record, Window};
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, Settings, Stream, Tumbling, Within};
-use gear_core::flow::state::lsm::{LSM_VERSION, is_lsm, is_part};
+use gear_core::flow::state::lsm::{LSM_VERSION, is_lsm, is_sst_file};
 use gear_core::host::{Fault, Faults, Rare};
 use gear_core::limits::KEY_GROUPS_DEFAULT;
 use gear_core::time::{Duration, WallTime};
@@ -147,17 +147,17 @@ fn windows_that_end_during_a_cut_end_again_after_its_restore() {
 }
 
 #[test]
-fn a_damaged_part_is_named_and_no_key_begins_again() {
+fn a_damaged_sst_is_named_and_no_key_begins_again() {
     three_keys();
     let mut rig = counts().task("s", 1);
     give_all(&mut rig, |_| 0);
     commit(&mut rig, 1);
     let mut stored = restore(1, &[&rig]);
-    let parts = stored.store.iter_mut().filter(|(name, _)| is_part(name));
-    parts.for_each(|(_, bytes)| bytes[20] ^= 1);
+    let files = stored.store.iter_mut().filter(|(name, _)| is_sst_file(name));
+    files.for_each(|(_, bytes)| bytes[20] ^= 1);
     let mut rig = counts().start("s", 1, stored);
     give_all(&mut rig, |_| 0);
-    let error = rig.failed.clone().expect("the first block of each part is damaged");
+    let error = rig.failed.clone().expect("the first block of each SST file is damaged");
     assert!(error.contains("state/s-0/0-e0000000001-") && error.contains("is damaged"), "{error}");
     assert!(rig.records::<(u64, u64)>(0).iter().all(|(_, (_, count))| *count == 2));
 }
@@ -455,7 +455,7 @@ fn stored(plane: &Plane) -> Restore {
     restore(1, &[&rig])
 }
 
-/// Other hashes, periods or filters would find no key in the parts that users have.
+/// Other hashes, periods or filters would find no key in the SST files that users have.
 #[test]
 fn the_bytes_of_lsm_change_only_with_their_version() {
     let [counts, sorted, distinct] =

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use gear_core::control::Address;
 use gear_core::effect::{IoRequest, StoreRequest};
-use gear_core::flow::state::lsm::is_part;
+use gear_core::flow::state::lsm::is_sst_file;
 use gear_core::host::process::{ProcessEffect, ProcessInput};
 use gear_core::id::{AppId, TaskId, Token};
 use gear_core::time::{Duration, Time};
@@ -319,8 +319,9 @@ impl World<'_> {
         match self.services.values().map(judge).collect::<Result<Vec<bool>, String>>() {
             Ok(found) if found.contains(&true) => {
                 let stores = self.services.values().map(|it| &it.store);
-                let has_parts = stores.flat_map(|it| it.below("")).any(|(name, _)| is_part(name));
-                self.seen(match has_parts {
+                let has_ssts =
+                    stores.flat_map(|it| it.below("")).any(|(name, _)| is_sst_file(name));
+                self.seen(match has_ssts {
                     true => "sorted runs were read from outside",
                     false => "state was read from outside",
                 });

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::checkpoint::TaskKey;
-use gear_core::flow::state::lsm::is_part;
+use gear_core::flow::state::lsm::is_sst_file;
 use gear_core::id::Epoch;
 use gear_core::message::ObjectRef;
 
@@ -11,7 +11,7 @@ use gear_core::message::ObjectRef;
 const MERGED: &str = "a task merged the last changes of its state";
 /// The rare state in which a record names an object of an epoch that has not committed.
 const GIVEN_UP: &str = "a state was built on an epoch that was given up";
-/// The rare state in which a chain is a head with its parts.
+/// The rare state in which a chain is a head with its SST files.
 const IN_LSM: &str = "a task kept its state in an LSM tree";
 
 /// The objects in which tasks have saved their state, according to a commit log.
@@ -37,7 +37,7 @@ impl Chains {
     pub(super) fn commits(&mut self, epoch: Epoch, task: TaskKey, objects: Vec<ObjectRef>) {
         self.committed.insert(epoch);
         let before = self.last.remove(&task).unwrap_or_default();
-        if objects.first().is_some_and(|object| is_part(&object.name)) {
+        if objects.first().is_some_and(|object| is_sst_file(&object.name)) {
             *self.rare.entry(IN_LSM).or_default() += 1;
             return;
         }

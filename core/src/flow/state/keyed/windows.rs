@@ -163,7 +163,7 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
 
     /// The earliest wake of a pane in the LSM tree that is known without a read.
     pub(crate) fn next_wake_in_lsm(&self) -> Option<EventTime> {
-        // The horizon is just after the clock while a part's wakes are unread.
+        // The horizon is just after the clock while an SST file's wakes are unread.
         let known = self.clocks.now().0.saturating_add(2)..i64::MAX;
         let absent = self.residents.divides_keys().then_some(self.residents.horizon);
         self.next_wake().into_iter().chain(absent).filter(|at| known.contains(&at.0)).min()

@@ -1,10 +1,10 @@
-//! Keeps the filters and indexes of the parts within their memory, however large the state is.
+//! Keeps the filters and indexes of the SST files within their memory, however large the state is.
 
 use alloc::collections::BinaryHeap;
 
-use super::part::Index;
+use super::sst::Index;
 use super::wakes::Cursor;
-use super::{LsmTree, Part};
+use super::{LsmTree, SstFile};
 
 /// The most bytes in memory of all filters, and of all indexes of entries.
 #[derive(Clone, Copy, Debug)]
@@ -19,7 +19,7 @@ impl Default for Budget {
     }
 }
 
-impl Part {
+impl SstFile {
     pub(super) fn filter_bytes(&self) -> usize {
         self.filter.as_ref().map_or(0, |filter| filter.bytes().len())
     }
@@ -41,41 +41,41 @@ impl LsmTree {
     pub(super) fn recount(&mut self) {
         self.drop_filters();
         self.thin_indexes();
-        self.bytes = self.sum(Part::allocated);
+        self.bytes = self.sum(SstFile::allocated);
         self.find_next_wakes();
     }
 
-    pub(super) fn sum(&self, bytes: impl Fn(&Part) -> usize) -> usize {
-        self.parts.iter().flatten().map(bytes).sum()
+    pub(super) fn sum(&self, bytes: impl Fn(&SstFile) -> usize) -> usize {
+        self.files.iter().flatten().map(bytes).sum()
     }
 
     /// The filters of the oldest sorted runs go first: they are the largest, and save the fewest
     /// reads.
     fn drop_filters(&mut self) {
-        let mut bytes = self.sum(Part::filter_bytes);
+        let mut bytes = self.sum(SstFile::filter_bytes);
         for span in self.runs.iter().flat_map(|run| &run.spans) {
             if bytes <= self.budget.filters {
                 break;
             }
-            if let Some(part) = &mut self.parts[span.part] {
-                bytes -= part.filter_bytes();
-                (part.filter, part.is_unfiltered) = (None, true);
+            if let Some(file) = &mut self.files[span.file] {
+                bytes -= file.filter_bytes();
+                (file.filter, file.is_unfiltered) = (None, true);
             }
         }
     }
 
     /// The largest indexes become sparser. A key then costs a longer read, but still only one.
     fn thin_indexes(&mut self) {
-        let mut bytes = self.sum(Part::index_bytes);
+        let mut bytes = self.sum(SstFile::index_bytes);
         if bytes <= self.budget.indexes {
             return;
         }
-        let parts = self.parts.iter().enumerate();
+        let files = self.files.iter().enumerate();
         let mut largest: BinaryHeap<(usize, usize)> =
-            parts.filter_map(|(slot, it)| Some((it.as_ref()?.index_bytes(), slot))).collect();
+            files.filter_map(|(slot, it)| Some((it.as_ref()?.index_bytes(), slot))).collect();
         while bytes > self.budget.indexes
             && let Some((before, slot)) = largest.pop()
-            && let Some(index) = self.parts[slot].as_mut().and_then(|it| it.index.as_mut())
+            && let Some(index) = self.files[slot].as_mut().and_then(|it| it.index.as_mut())
         {
             let saved = index.entries.halve();
             bytes -= saved;

@@ -1,4 +1,4 @@
-//! An entry of a sorted run, and the blocks in which everything of a part is checked.
+//! An entry of a sorted run, and the blocks in which everything of an SST file is checked.
 //!
 //! ```text
 //! block: length u32, CRC32C u32, content

@@ -1,4 +1,4 @@
-//! A Bloom filter over the hashes of a part. All bits of a hash lie in 32 bytes, so a look-up
+//! A Bloom filter over the hashes of an SST file. All bits of a hash lie in 32 bytes, so a look-up
 //! costs one cache miss.
 
 use alloc::vec::Vec;
@@ -22,8 +22,8 @@ const SALTS: [u32; 8] = [
 /// The bytes of a filter, as they are stored.
 pub(super) struct Filter(Vec<u8>);
 
-/// The hashes of a part share their highest bits, and those of a key's periods follow each other.
-/// So all bits are mixed.
+/// The hashes of an SST file share their highest bits, and those of a key's periods follow each
+/// other. So all bits are mixed.
 #[inline(always)]
 pub(crate) const fn spread(hash: u64) -> u64 {
     let half = hash.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -70,7 +70,7 @@ impl Filter {
         prefetch::for_reading(bucket.wrapping_add(BUCKET - 1));
     }
 
-    /// False if the part has no entry of this hash.
+    /// False if the SST file has no entry of this hash.
     #[inline]
     pub(super) fn may_have(&self, hash: u64) -> bool {
         let at = self.bucket(hash);

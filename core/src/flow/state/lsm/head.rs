@@ -1,4 +1,4 @@
-//! The head: the last object of a snapshot in an LSM tree. It says which parts count for which
+//! The head: the last object of a snapshot in an LSM tree. It says which SST files count for which
 //! hashes.
 //!
 //! It has the magic "GSNP", the version as u16, and one block with a [`Head`] in postcard's format.
@@ -10,28 +10,28 @@ use core::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::entry::{ByClock, put_block, take_block};
-use super::part::PartInfo;
+use super::sst::SstInfo;
 use super::{LsmTree, SortedRun, Span};
 use crate::flow::state::SnapshotError;
 use crate::flow::state::lsm::lazy_expiry::History;
 
-/// The format of parts and heads. No release wrote the formats before it.
+/// The format of SST files and heads. No release wrote the formats before it.
 pub const LSM_VERSION: u16 = 5;
 /// The first version of the protocol between processes whose builds read that format.
 pub const LSM_VERSION_SINCE: u16 = 13;
-/// What parts and heads begin with.
+/// What SST files and heads begin with.
 pub(super) const HEADER: [u8; 6] = [b'G', b'S', b'N', b'P', LSM_VERSION as u8, 0];
 
-/// True if an object of a chain that begins like this is a part or a head.
+/// True if an object of a chain that begins like this is an SST file or a head.
 #[must_use]
 pub fn is_lsm(beginning: &[u8]) -> bool {
     beginning.starts_with(&HEADER)
 }
 
-/// True if this is the name of a part of a large state. Parts are read in
+/// True if this is the name of an SST file of a large state. SST files are read in
 /// [ranges](crate::request::Ranges); the last object of their chain says which of them count.
 #[must_use]
-pub fn is_part(name: &str) -> bool {
+pub fn is_sst_file(name: &str) -> bool {
     let last = name.strip_prefix("state/").and_then(|name| name.rsplit_once('/'));
     let epoch = last.and_then(|(_, last)| last.split_once("-e"));
     epoch.is_some_and(|(_, epoch)| epoch.contains('-'))
@@ -47,8 +47,8 @@ pub(crate) struct Head {
     pub(crate) groups: Range<u32>,
     /// The wakes up to these times have run.
     pub(crate) done: ByClock<i64>,
-    parts: Vec<PartInfo>,
-    /// The oldest first. A span names its part by its place in `parts`.
+    files: Vec<SstInfo>,
+    /// The oldest first. A span names its SST file by its place in `files`.
     runs: Vec<Vec<Span>>,
     /// Only for a task whose keys expire lazily.
     pub(crate) history: Option<History>,
@@ -59,20 +59,20 @@ impl Head {
         let malformed = |what| SnapshotError::Malformed { at: HEADER.len(), what };
         let mut rest = bytes.strip_prefix(&HEADER).ok_or(SnapshotError::NotASnapshot)?;
         let block = take_block(&mut rest).filter(|_| rest.is_empty());
-        let block = block.ok_or(malformed("its list of parts is damaged"))?;
+        let block = block.ok_or(malformed("its list of SST files is damaged"))?;
         let head = postcard::from_bytes(block).ok().filter(Self::is_consistent);
-        head.ok_or(malformed("its list of parts contradicts itself"))
+        head.ok_or(malformed("its list of SST files contradicts itself"))
     }
 
     fn is_consistent(&self) -> bool {
-        let is_in_part = |span: &Span| {
-            let hashes = self.parts.get(span.part).map(|part| part.hashes);
+        let is_in_sst = |span: &Span| {
+            let hashes = self.files.get(span.file).map(|file| file.hashes);
             hashes.is_some_and(|(first, last)| [first, span.first, span.last, last].is_sorted())
         };
         let is_sorted = |spans: &Vec<Span>| spans.is_sorted_by(|one, next| one.last < next.first);
-        self.parts.iter().all(|part| part.filter < part.index && part.index < part.object.len)
+        self.files.iter().all(|file| file.filter < file.index && file.index < file.object.len)
             && self.runs.iter().all(is_sorted)
-            && self.runs.iter().flatten().all(is_in_part)
+            && self.runs.iter().flatten().all(is_in_sst)
     }
 }
 
@@ -85,16 +85,16 @@ impl LsmTree {
         done: ByClock<i64>,
         history: Option<History>,
     ) -> Vec<u8> {
-        let (mut parts, mut places) = (Vec::new(), Vec::new());
-        for part in &self.parts {
-            places.push(parts.len());
-            parts.extend(part.as_ref().map(|part| PartInfo::clone(&part.info)));
+        let (mut files, mut places) = (Vec::new(), Vec::new());
+        for file in &self.files {
+            places.push(files.len());
+            files.extend(file.as_ref().map(|file| SstInfo::clone(&file.info)));
         }
         let spans = |run: &SortedRun| {
-            run.spans.iter().map(|span| Span { part: places[span.part], ..*span }).collect()
+            run.spans.iter().map(|span| Span { file: places[span.file], ..*span }).collect()
         };
         let runs = self.runs.iter().map(spans).collect();
-        let head = Head { snapshot, groups, done, parts, runs, history };
+        let head = Head { snapshot, groups, done, files, runs, history };
         let mut bytes = HEADER.to_vec();
         put_block(&postcard::to_allocvec(&head).expect("invariant: it has only lists"), &mut bytes);
         bytes
@@ -104,12 +104,12 @@ impl LsmTree {
     /// different hashes, so their sorted runs can be put together in any way that keeps their
     /// order.
     pub(crate) fn restore(&mut self, head: Head, (first, last): (u64, u64)) {
-        // Tasks share parts after scaling, so two heads can name the same one.
-        let known = self.parts.iter().enumerate();
+        // Tasks share SST files after scaling, so two heads can name the same one.
+        let known = self.files.iter().enumerate();
         let known =
             known.filter_map(|(slot, it)| Some((it.as_ref()?.info.object.name.clone(), slot)));
         let known: BTreeMap<_, _> = known.collect();
-        let slots = head.parts.into_iter().map(|info| match known.get(&info.object.name) {
+        let slots = head.files.into_iter().map(|info| match known.get(&info.object.name) {
             Some(slot) => *slot,
             None => self.insert(info),
         });
@@ -122,7 +122,7 @@ impl LsmTree {
             let own = spans.into_iter().filter(|span| span.first <= last && first <= span.last);
             let spans = &mut self.runs[place].spans;
             spans.extend(own.map(|span| Span {
-                part: slots[span.part],
+                file: slots[span.file],
                 first: span.first.max(first),
                 last: span.last.min(last),
             }));
@@ -130,10 +130,10 @@ impl LsmTree {
         }
     }
 
-    /// Lets each part count for all of its hashes from `first` to `last`: a seeded bug.
+    /// Lets each SST file count for all of its hashes from `first` to `last`: a seeded bug.
     pub(crate) fn widen(&mut self, (first, last): (u64, u64)) {
         for span in self.runs.iter_mut().flat_map(|run| &mut run.spans) {
-            let hashes = self.parts[span.part].as_ref().map_or((first, last), |it| it.info.hashes);
+            let hashes = self.files[span.file].as_ref().map_or((first, last), |it| it.info.hashes);
             (span.first, span.last) = (hashes.0.max(first), hashes.1.min(last));
         }
         for run in &mut self.runs {

@@ -1,14 +1,14 @@
 //! Makes one sorted run of several that are neighbours in age.
 //!
-//! A merge goes up through the hashes. Each part that it completes replaces its hashes in the
+//! A merge goes up through the hashes. Each SST file that it completes replaces its hashes in the
 //! sorted runs that it reads, so a crash loses little, and little more space is needed.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::entry::{Encoded, Entry, for_each_key};
-use super::part::{Lengths, PartWriter, Written};
 use super::read::Read;
+use super::sst::{Lengths, SstWriter, Written};
 use super::{LsmTree, RunId, Size};
 use crate::api::record::Malformed;
 use crate::api::sink::ObjectRef;
@@ -44,7 +44,7 @@ pub(crate) struct Merge {
     pub(crate) bytes: u64,
     /// The next hash to read; none after the last one.
     next: Option<u64>,
-    writer: PartWriter,
+    writer: SstWriter,
 }
 
 /// Makes one value of a value and of what was added to it.
@@ -97,7 +97,7 @@ impl LsmTree {
             has_oldest: first == 0,
             bytes: self.runs[first..].iter().map(|it| it.size).sum::<Size>().bytes,
             next: Some(0),
-            writer: PartWriter::default(),
+            writer: SstWriter::default(),
         })
     }
 
@@ -154,9 +154,9 @@ impl Merge {
         self.writer.allocated()
     }
 
-    /// Puts the next part in place of what it was made of, if it is complete. Gives what has to be
-    /// stored.
-    pub(crate) fn complete_part(
+    /// Puts the next SST file in place of what it was made of, if it is complete. Gives what has to
+    /// be stored.
+    pub(crate) fn complete_sst(
         &mut self,
         tree: &mut LsmTree,
         lengths: Lengths,
@@ -166,10 +166,10 @@ impl Merge {
             return None;
         }
         let place = tree.runs.iter().position(|run| self.inputs.contains(&run.id));
-        let add = |part: Written| {
+        let add = |file: Written| {
             let place = place.expect("invariant: its entries are still in the inputs");
-            let taken = tree.taken_from(&self.inputs, part.info.hashes.1);
-            tree.add_at((self.output, place), name(), part, taken)
+            let taken = tree.taken_from(&self.inputs, file.info.hashes.1);
+            tree.add_at((self.output, place), name(), file, taken)
         };
         let stored = self.writer.finish(self.has_oldest, lengths).map(add);
         for run in tree.runs.iter_mut().filter(|run| self.inputs.contains(&run.id)) {

@@ -2,9 +2,9 @@
 //! cache.
 //!
 //! A *sorted run* has the changes of some time, sorted by the hashes of their keys. It consists of
-//! *parts*, each for a range of hashes. The newest entry of a key counts. Everything here works on
-//! bytes and does no I/O: it plans reads, and takes their answers. `core/docs/large-state.md` has
-//! the rules.
+//! *SST files*, each for a range of hashes. The newest entry of a key counts. Everything here works
+//! on bytes and does no I/O: it plans reads, and takes their answers. `core/docs/large-state.md`
+//! has the rules.
 
 mod budget;
 pub(super) mod cache;
@@ -14,10 +14,10 @@ mod head;
 pub(crate) mod lazy_expiry;
 mod merge;
 mod outside;
-mod part;
 pub(super) mod periods;
 mod read;
 pub(super) mod residents;
+mod sst;
 #[cfg(test)]
 mod tests;
 mod wakes;
@@ -33,22 +33,22 @@ pub(crate) use self::entry::{ByClock, EVENT, Encoded, Entry, WALL, for_each_key}
 use self::filter::Filter;
 pub(crate) use self::filter::spread;
 pub(crate) use self::head::Head;
-pub use self::head::{LSM_VERSION, LSM_VERSION_SINCE, is_lsm, is_part};
+pub use self::head::{LSM_VERSION, LSM_VERSION_SINCE, is_lsm, is_sst_file};
 pub(crate) use self::merge::{Merge, Merging};
 pub use self::outside::{Found, Outside};
-use self::part::{Index, PartInfo};
-pub(crate) use self::part::{Lengths, PartWriter, Unsorted, Written};
 pub(crate) use self::read::{Answer, Covers, Read};
+use self::sst::{Index, SstInfo};
+pub(crate) use self::sst::{Lengths, SstWriter, Unsorted, Written};
 pub(crate) use self::wakes::Due;
 use self::wakes::{Cursor, Taken};
 use crate::api::sink::ObjectRef;
 use crate::request::Blob;
 
-/// The hashes from `first` to `last`, for which a part counts in a sorted run. It may have more:
-/// merges and scaling take hashes away from a part without writing it again.
+/// The hashes from `first` to `last`, for which an SST file counts in a sorted run. It may have
+/// more: merges and scaling take hashes away from an SST file without writing it again.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Span {
-    part: usize,
+    file: usize,
     first: u64,
     last: u64,
 }
@@ -92,26 +92,26 @@ impl SortedRun {
     }
 }
 
-/// A part, and what of it is in memory.
-struct Part {
-    info: Arc<PartInfo>,
+/// An SST file, and what of it is in memory.
+struct SstFile {
+    info: Arc<SstInfo>,
     /// The lowest and the highest hash of its spans.
     hull: (u64, u64),
     index: Option<Index>,
     filter: Option<Filter>,
-    /// Its filter does not fit into memory, so the part is read for each hash of its spans.
+    /// Its filter does not fit into memory, so the SST file is read for each hash of its spans.
     is_unfiltered: bool,
     /// The whole object, until the store has confirmed it.
     content: Option<Blob>,
     cursors: ByClock<Option<Cursor>>,
-    /// Taken from this part, or from those that it was merged from.
+    /// Taken from this SST file, or from those that it was merged from.
     taken: Taken,
 }
 
-impl Part {
+impl SstFile {
     /// Its share that lies in a span, if its hashes are spread evenly.
     fn size(&self, span: &Span) -> Size {
-        let PartInfo { object, entries, hashes: (first, last), .. } = &*self.info;
+        let SstInfo { object, entries, hashes: (first, last), .. } = &*self.info;
         if (span.first, span.last) == (*first, *last) {
             return Size { bytes: object.len, entries: *entries };
         }
@@ -125,14 +125,14 @@ impl Part {
 #[derive(Default)]
 pub(crate) struct LsmTree {
     /// A free place is used again.
-    parts: Vec<Option<Part>>,
+    files: Vec<Option<SstFile>>,
     /// The oldest first.
     runs: Vec<SortedRun>,
     last_id: u64,
     /// Counts the changes of the spans.
     revision: u64,
     pub(crate) budget: Budget,
-    /// Bytes of memory, without the contents of parts.
+    /// Bytes of memory, without the contents of SST files.
     bytes: usize,
     /// The wakes up to these times have run.
     done: ByClock<i64>,
@@ -162,16 +162,16 @@ impl LsmTree {
         self.bytes
     }
 
-    /// The objects of all parts.
+    /// The objects of all SST files.
     pub(crate) fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
-        self.parts.iter().flatten().map(|part| &part.info.object)
+        self.files.iter().flatten().map(|file| &file.info.object)
     }
 
-    fn part(&self, slot: usize) -> &Part {
-        self.parts[slot].as_ref().expect("invariant: a part stays while a span names it")
+    fn file(&self, slot: usize) -> &SstFile {
+        self.files[slot].as_ref().expect("invariant: an SST file stays while a span names it")
     }
 
-    /// A name for a sorted run that has no part yet.
+    /// A name for a sorted run that has no SST file yet.
     pub(crate) const fn new_run(&mut self) -> RunId {
         self.last_id += 1;
         RunId(self.last_id)
@@ -181,10 +181,10 @@ impl LsmTree {
         self.runs.iter().position(|run| run.id == id)
     }
 
-    fn insert(&mut self, info: PartInfo) -> usize {
-        let slot = self.parts.iter().position(Option::is_none).unwrap_or(self.parts.len());
-        self.parts.resize_with(self.parts.len().max(slot + 1), || None);
-        self.parts[slot] = Some(Part {
+    fn insert(&mut self, info: SstInfo) -> usize {
+        let slot = self.files.iter().position(Option::is_none).unwrap_or(self.files.len());
+        self.files.resize_with(self.files.len().max(slot + 1), || None);
+        self.files[slot] = Some(SstFile {
             hull: info.hashes,
             info: Arc::new(info),
             index: None,
@@ -197,16 +197,16 @@ impl LsmTree {
         slot
     }
 
-    /// Adds a part of a cut to the newest sorted run. Gives what has to be stored.
-    pub(crate) fn add(&mut self, id: RunId, name: String, part: Written) -> (ObjectRef, Blob) {
+    /// Adds an SST file of a cut to the newest sorted run. Gives what has to be stored.
+    pub(crate) fn add(&mut self, id: RunId, name: String, file: Written) -> (ObjectRef, Blob) {
         // Its wakes are new, also those that sort before the ones that were taken.
-        let added = self.add_at((id, self.runs.len()), name, part, [None; 2]);
+        let added = self.add_at((id, self.runs.len()), name, file, [None; 2]);
         self.tidy();
         added
     }
 
-    /// Adds a part behind the others of its sorted run, which gets the place `at` if it is new.
-    /// Until [`Self::stored`], the part is read from memory. [`Self::tidy`] has to follow.
+    /// Adds an SST file behind the others of its sorted run, which gets the place `at` if it is
+    /// new. Until [`Self::stored`], the SST file is read from memory. [`Self::tidy`] has to follow.
     fn add_at(
         &mut self,
         (id, at): (RunId, usize),
@@ -218,23 +218,23 @@ impl LsmTree {
         info.object.name = name;
         let (object, (first, last)) = (info.object.clone(), info.hashes);
         let (slot, content) = (self.insert(info), Blob::from(bytes));
-        if let Some(part) = &mut self.parts[slot] {
-            part.taken = taken;
-            (part.index, part.filter) = (Some(index), Some(filter));
-            part.content = Some(content.clone());
+        if let Some(file) = &mut self.files[slot] {
+            file.taken = taken;
+            (file.index, file.filter) = (Some(index), Some(filter));
+            file.content = Some(content.clone());
         }
         let place = self.place(id).unwrap_or_else(|| {
             self.runs.insert(at, SortedRun::new(id));
             at
         });
-        self.runs[place].spans.push(Span { part: slot, first, last });
+        self.runs[place].spans.push(Span { file: slot, first, last });
         (object, content)
     }
 
     /// The store has confirmed an object.
     pub(crate) fn stored(&mut self, name: &str) {
-        let parts = self.parts.iter_mut().flatten().filter(|part| part.content.is_some());
-        parts.filter(|part| part.info.object.name == name).for_each(|part| part.content = None);
+        let files = self.files.iter_mut().flatten().filter(|file| file.content.is_some());
+        files.filter(|file| file.info.object.name == name).for_each(|file| file.content = None);
     }
 
     /// Forgets all sorted runs, because the next one has every entry.
@@ -247,18 +247,18 @@ impl LsmTree {
     pub(crate) fn tidy(&mut self) {
         self.revision += 1;
         self.runs.retain(|run| !run.spans.is_empty());
-        let mut hulls: Vec<Option<(u64, u64)>> = alloc::vec![None; self.parts.len()];
+        let mut hulls: Vec<Option<(u64, u64)>> = alloc::vec![None; self.files.len()];
         for place in 0..self.runs.len() {
             let spans = &self.runs[place].spans;
             for span in spans {
-                let (first, last) = hulls[span.part].unwrap_or((span.first, span.last));
-                hulls[span.part] = Some((first.min(span.first), last.max(span.last)));
+                let (first, last) = hulls[span.file].unwrap_or((span.first, span.last));
+                hulls[span.file] = Some((first.min(span.first), last.max(span.last)));
             }
-            self.runs[place].size = spans.iter().map(|it| self.part(it.part).size(it)).sum();
+            self.runs[place].size = spans.iter().map(|it| self.file(it.file).size(it)).sum();
         }
-        for (slot, hull) in self.parts.iter_mut().zip(hulls) {
+        for (slot, hull) in self.files.iter_mut().zip(hulls) {
             match (&mut *slot, hull) {
-                (Some(part), Some(hull)) => part.hull = hull,
+                (Some(file), Some(hull)) => file.hull = hull,
                 _ => *slot = None,
             }
         }

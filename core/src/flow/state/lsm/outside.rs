@@ -72,7 +72,7 @@ impl Outside {
     /// Takes the bytes of the last request, and gives their entries.
     ///
     /// # Errors
-    /// Which part is damaged.
+    /// Which SST file is damaged.
     pub fn answer(&mut self, bytes: Vec<u8>) -> Result<Vec<Found>, String> {
         let Some(read) = self.read.take() else { return Ok(Vec::new()) };
         let answer = self.tree.answer(read, bytes)?;

@@ -1,4 +1,5 @@
-//! Which bytes of which parts are read for some keys or for a range of hashes, and their answer.
+//! Which bytes of which SST files are read for some keys or for a range of hashes, and their
+//! answer.
 
 use alloc::format;
 use alloc::string::String;
@@ -8,7 +9,7 @@ use core::ops::Range;
 
 use super::entry::{Encoded, FRAME, take_block};
 use super::filter::Filter;
-use super::part::{Index, PartInfo};
+use super::sst::{Index, SstInfo};
 use super::{LsmTree, RunId, Span};
 use crate::request::{Blob, ObjectRanges, Ranges};
 
@@ -16,7 +17,7 @@ use crate::request::{Blob, ObjectRanges, Ranges};
 /// sorted run would end a range, and the next range would read a block of every sorted run again.
 const SPARE_BLOCKS: usize = 2;
 
-/// What some bytes of a part are.
+/// What some bytes of an SST file are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Content {
     Index,
@@ -32,13 +33,13 @@ pub(super) enum Content {
     },
 }
 
-/// Whole blocks of a part.
+/// Whole blocks of an SST file.
 pub(crate) struct Piece {
     slot: usize,
-    info: Arc<PartInfo>,
+    info: Arc<SstInfo>,
     bytes: Range<u64>,
     content: Content,
-    /// The whole part, if the store may not have it yet.
+    /// The whole SST file, if the store may not have it yet.
     held: Option<Blob>,
 }
 
@@ -155,28 +156,28 @@ impl Answer {
 
 impl LsmTree {
     pub(super) fn piece(&self, slot: usize, bytes: Range<u64>, content: Content) -> Piece {
-        let part = self.part(slot);
-        Piece { slot, info: Arc::clone(&part.info), bytes, content, held: part.content.clone() }
+        let file = self.file(slot);
+        Piece { slot, info: Arc::clone(&file.info), bytes, content, held: file.content.clone() }
     }
 
     pub(super) fn index_piece(&self, slot: usize) -> Piece {
-        let info = &self.part(slot).info;
+        let info = &self.file(slot).info;
         self.piece(slot, info.index..info.object.len, Content::Index)
     }
 
-    /// Reads the indexes and filters that these parts lack. The filters may be as large as the
+    /// Reads the indexes and filters that these SST files lack. The filters may be as large as the
     /// memory, so each read has a limit.
     fn prepare(&self, mut slots: Vec<usize>, mut bytes: u64) -> Read {
         slots.sort_unstable();
         slots.dedup();
         let mut pieces = Vec::new();
         for slot in slots {
-            let part = self.part(slot);
-            if part.filter.is_none() && !part.is_unfiltered {
-                pieces.push(self.piece(slot, part.info.filter..part.info.index, Content::Filter));
+            let file = self.file(slot);
+            if file.filter.is_none() && !file.is_unfiltered {
+                pieces.push(self.piece(slot, file.info.filter..file.info.index, Content::Filter));
             }
-            pieces.extend(part.index.is_none().then(|| self.index_piece(slot)));
-            bytes = bytes.saturating_sub(part.info.object.len - part.info.filter);
+            pieces.extend(file.index.is_none().then(|| self.index_piece(slot)));
+            bytes = bytes.saturating_sub(file.info.object.len - file.info.filter);
             if bytes == 0 {
                 break;
             }
@@ -187,7 +188,7 @@ impl LsmTree {
     /// Reads all entries of the first of these hashes: of at least one, and of as many as need
     /// about this number of bytes.
     pub(crate) fn read_keys(&self, hashes: &[u64], bytes: u64) -> Read {
-        // The sorted run, the hash, its place in `hashes`, the part and the bytes of the block.
+        // The sorted run, the hash, its place in `hashes`, the SST file and the bytes of the block.
         let mut blocks = Vec::new();
         let (mut unprepared, mut needs) = (Vec::new(), alloc::vec![0; hashes.len()]);
         let mut sorted: Vec<(u64, usize)> = hashes.iter().copied().zip(0..).collect();
@@ -200,18 +201,18 @@ impl LsmTree {
             for &(hash, number) in &sorted {
                 while spans.next_if(|span| span.last < hash).is_some() {}
                 if let Some(&span) = spans.peek().filter(|span| span.first <= hash) {
-                    let part = self.part(span.part);
-                    part.filter.iter().for_each(|filter| filter.request(hash));
-                    asked.push((hash, number, span, part));
+                    let file = self.file(span.file);
+                    file.filter.iter().for_each(|filter| filter.request(hash));
+                    asked.push((hash, number, span, file));
                 }
             }
-            for (hash, number, span, part) in asked.drain(..) {
-                if part.filter.as_ref().is_some_and(|filter| !filter.may_have(hash)) {
+            for (hash, number, span, file) in asked.drain(..) {
+                if file.filter.as_ref().is_some_and(|filter| !filter.may_have(hash)) {
                     continue;
                 }
-                let has_filter = part.filter.is_some() || part.is_unfiltered;
-                let Some(index) = part.index.as_ref().filter(|_| has_filter) else {
-                    unprepared.push(span.part);
+                let has_filter = file.filter.is_some() || file.is_unfiltered;
+                let Some(index) = file.index.as_ref().filter(|_| has_filter) else {
+                    unprepared.push(span.file);
                     continue;
                 };
                 let block = index.entries.holding(&hash);
@@ -237,7 +238,7 @@ impl LsmTree {
                 }
                 _ => {
                     let content = Content::Entries { first: hash, last: hash };
-                    pieces.push(self.piece(span.part, block, content));
+                    pieces.push(self.piece(span.file, block, content));
                 }
             }
         }
@@ -257,9 +258,9 @@ impl LsmTree {
         let all = runs.clone().map(|run| u128::from(run.size.bytes)).sum::<u128>().max(1);
         let spans = runs.filter_map(|run| Some((*run.span_from(first)?, run.size.bytes)));
         let spans: Vec<(Span, u64)> = spans.filter(|(span, _)| span.first <= last).collect();
-        let index = |span: &Span| self.part(span.part).index.as_ref().map(|it| &it.entries);
+        let index = |span: &Span| self.file(span.file).index.as_ref().map(|it| &it.entries);
         let unprepared = spans.iter().filter(|(span, _)| index(span).is_none());
-        let unprepared: Vec<_> = unprepared.map(|(span, _)| self.index_piece(span.part)).collect();
+        let unprepared: Vec<_> = unprepared.map(|(span, _)| self.index_piece(span.file)).collect();
         if !unprepared.is_empty() {
             return Read::of(unprepared, Covers::Nothing);
         }
@@ -275,7 +276,7 @@ impl LsmTree {
         let pieces = spans.iter().filter(|(span, _)| span.first <= last).filter_map(|(span, _)| {
             let (blocks, first) = (index(span)?, first.max(span.first));
             let bytes = blocks.bytes(blocks.holding(&first), blocks.holding(&last));
-            Some(self.piece(span.part, bytes, Content::Entries { first, last }))
+            Some(self.piece(span.file, bytes, Content::Entries { first, last }))
         });
         Read::of(pieces.collect(), Covers::Range(first, last))
     }
@@ -283,7 +284,7 @@ impl LsmTree {
     /// Checks every block that the store has sent, and keeps indexes, filters and wakes.
     ///
     /// # Errors
-    /// Which part is damaged. The read has to be planned again.
+    /// Which SST file is damaged. The read has to be planned again.
     pub(crate) fn answer(&mut self, read: Read, reply: Vec<u8>) -> Result<Answer, String> {
         let mut result = Ok(());
         for (piece, mut bytes) in read.with(&reply) {
@@ -302,19 +303,19 @@ impl LsmTree {
         result.map(|()| Answer { read, reply })
     }
 
-    /// Keeps what a block says about its part. None if it is malformed.
+    /// Keeps what a block says about its SST file. None if it is malformed.
     fn keep(&mut self, piece: &Piece, block: &[u8]) -> Option<()> {
         let done = self.done;
         // A merge may have replaced it meanwhile.
-        let part = self.parts.get_mut(piece.slot).and_then(Option::as_mut);
-        let Some(part) = part.filter(|it| Arc::ptr_eq(&it.info, &piece.info)) else {
+        let file = self.files.get_mut(piece.slot).and_then(Option::as_mut);
+        let Some(file) = file.filter(|it| Arc::ptr_eq(&it.info, &piece.info)) else {
             return Some(());
         };
         match piece.content {
-            Content::Index => part.index = Some(Index::decode(block, piece.info.filter)?),
-            Content::Filter => part.filter = Some(Filter::decode(block)?),
+            Content::Index => file.index = Some(Index::decode(block, piece.info.filter)?),
+            Content::Filter => file.filter = Some(Filter::decode(block)?),
             Content::Wakes { clock, block: number } => {
-                part.take_wakes(clock, number, block, done[clock])
+                file.take_wakes(clock, number, block, done[clock])
             }
             Content::Entries { .. } => {}
         }

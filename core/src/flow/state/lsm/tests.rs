@@ -13,7 +13,7 @@ use crate::flow::state::snapshot::{GROWTH, LIVE, TOMBSTONE};
 use crate::request::{StoreReply, StoreRequest};
 
 const ALL: (u64, u64) = (0, u64::MAX);
-const LENGTHS: Lengths = Lengths { part: 150, block: 40 };
+const LENGTHS: Lengths = Lengths { file: 150, block: 40 };
 
 /// Two keys share each hash.
 fn hash(key: u8) -> u64 {
@@ -55,10 +55,10 @@ impl Rig {
                 Entry { hash: hash(key), is_timer: false, flag, wakes, key: &[], value: &[] };
             unsorted.add(entry, 1);
         }
-        let (run, mut writer) = (self.tree.new_run(), PartWriter::default());
-        let mut complete = |writer: &mut PartWriter| {
-            let Some(part) = writer.finish(false, LENGTHS) else { return };
-            let added = self.tree.add(run, format!("{}", self.store.len()), part);
+        let (run, mut writer) = (self.tree.new_run(), SstWriter::default());
+        let mut complete = |writer: &mut SstWriter| {
+            let Some(file) = writer.finish(false, LENGTHS) else { return };
+            let added = self.tree.add(run, format!("{}", self.store.len()), file);
             self.keep(added);
         };
         let mut last = None;
@@ -101,7 +101,7 @@ impl Rig {
             let entries = answer.entries().expect("they are whole");
             merge.take(&entries, last, merge.has_oldest, &fold, LENGTHS).expect("they are whole");
             let name = format!("{}", self.store.len());
-            if let Some(added) = merge.complete_part(&mut self.tree, LENGTHS, || name) {
+            if let Some(added) = merge.complete_sst(&mut self.tree, LENGTHS, || name) {
                 self.keep(added);
             }
         }
@@ -276,16 +276,16 @@ fn a_merge_keeps_a_new_wake_that_sorts_before_those_that_were_taken() {
 const KEYS: u64 = 50_000;
 
 /// One sorted run with the hashes from 1 to [`KEYS`], each with a wake.
-fn many_small_parts() -> Rig {
-    let (mut rig, lengths) = (Rig::new(), Lengths { part: 256 << 10, block: 4_000 });
-    let (run, mut writer) = (rig.tree.new_run(), PartWriter::default());
+fn many_small_ssts() -> Rig {
+    let (mut rig, lengths) = (Rig::new(), Lengths { file: 256 << 10, block: 4_000 });
+    let (run, mut writer) = (rig.tree.new_run(), SstWriter::default());
     for hash in 1..=KEYS {
         let wakes = [Some((u64::hash(&hash, 0) >> 2) as i64), None];
         let entry = Entry { hash, is_timer: false, flag: LIVE, wakes, key: &[], value: &[0; 400] };
         writer.put(&entry, lengths);
         if writer.is_full(lengths) || hash == KEYS {
-            let part = writer.finish(false, lengths).expect("it has keys");
-            let added = rig.tree.add(run, format!("{hash}"), part);
+            let file = writer.finish(false, lengths).expect("it has keys");
+            let added = rig.tree.add(run, format!("{hash}"), file);
             rig.keep(added);
         }
     }
@@ -293,8 +293,8 @@ fn many_small_parts() -> Rig {
 }
 
 #[test]
-fn the_wakes_of_many_small_parts_take_little_memory_and_few_requests() {
-    let mut rig = many_small_parts();
+fn the_wakes_of_many_small_ssts_take_little_memory_and_few_requests() {
+    let mut rig = many_small_ssts();
     let (mut woken, mut requests, mut held) = (Vec::new(), 0, 0);
     loop {
         match rig.tree.due([i64::MAX - 1, -1], 50) {
@@ -313,14 +313,14 @@ fn the_wakes_of_many_small_parts_take_little_memory_and_few_requests() {
 
 #[test]
 fn a_pass_reads_few_bytes_twice_however_many_small_lsm_there_are() {
-    let (mut rig, lengths) = (Rig::new(), Lengths { part: usize::MAX / 2, block: 100 });
+    let (mut rig, lengths) = (Rig::new(), Lengths { file: usize::MAX / 2, block: 100 });
     // Keys and the length of their values: a large sorted run, small ones, and one with large keys.
     for (run, (keys, len)) in
         [(10_000, 90)].into_iter().chain([(60, 90); 25]).chain([(3, 50_000)]).enumerate()
     {
         let mut hashes: Vec<u64> = (0..keys).map(|key| u64::hash(&key, run as u64)).collect();
         hashes.sort_unstable();
-        let (mut writer, value) = (PartWriter::default(), vec![0; len]);
+        let (mut writer, value) = (SstWriter::default(), vec![0; len]);
         for hash in hashes {
             let entry = Entry {
                 hash,
@@ -332,8 +332,8 @@ fn a_pass_reads_few_bytes_twice_however_many_small_lsm_there_are() {
             };
             writer.put(&entry, lengths);
         }
-        let (id, part) = (rig.tree.new_run(), writer.finish(false, lengths).expect("it has keys"));
-        let added = rig.tree.add(id, format!("{run}"), part);
+        let (id, file) = (rig.tree.new_run(), writer.finish(false, lengths).expect("it has keys"));
+        let added = rig.tree.add(id, format!("{run}"), file);
         rig.keep(added);
     }
     let (mut next, mut bytes) = (Some(0), 0);
@@ -346,7 +346,7 @@ fn a_pass_reads_few_bytes_twice_however_many_small_lsm_there_are() {
 }
 
 #[test]
-fn each_wrong_byte_of_an_answer_names_its_part() {
+fn each_wrong_byte_of_an_answer_names_its_sst() {
     let mut rig = one_run();
     let reply = rig.reply(rig.tree.read_keys(&[hash(7)], 0).ranges(false));
     let damaged = (0..reply.len()).map(|place| {
@@ -366,16 +366,16 @@ fn filters_that_do_not_fit_are_left_out() {
     rig.scale(0);
     rig.tree.budget.filters = 64;
     assert_eq!(rig.loaded(), rig.model);
-    assert!(rig.tree.objects().count() > 4 && rig.tree.sum(Part::filter_bytes) <= 64);
+    assert!(rig.tree.objects().count() > 4 && rig.tree.sum(SstFile::filter_bytes) <= 64);
 }
 
 #[test]
 fn indexes_that_do_not_fit_get_sparser_and_a_key_still_costs_one_short_read() {
-    let mut rig = many_small_parts();
-    let whole = rig.tree.sum(Part::index_bytes);
+    let mut rig = many_small_ssts();
+    let whole = rig.tree.sum(SstFile::index_bytes);
     rig.tree.budget.indexes = whole / 3;
     rig.tree.tidy();
-    assert!((whole / 4..=whole / 3).contains(&rig.tree.sum(Part::index_bytes)));
+    assert!((whole / 4..=whole / 3).contains(&rig.tree.sum(SstFile::index_bytes)));
     for hash in (1..=KEYS).step_by(97) {
         let read = rig.tree.read_keys(&[hash], 0);
         assert!(read.bytes() < 5 * 4_000, "{}", read.bytes());

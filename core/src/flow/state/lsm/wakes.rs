@@ -1,4 +1,4 @@
-//! The wakes of all parts, in the order of time.
+//! The wakes of all SST files, in the order of time.
 //!
 //! A wake says: load the key of this hash at this time. The operator then finds its timer or window
 //! in memory. A wake that is out of date costs only a load, so wakes need no tombstones.
@@ -7,9 +7,9 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use super::entry::{ByClock, EVENT, WALL};
-use super::part::wakes_in;
 use super::read::{Content, Covers, Piece, Read};
-use super::{LsmTree, Part, RunId};
+use super::sst::wakes_in;
+use super::{LsmTree, RunId, SstFile};
 
 /// The search for the earliest wakes holds this many for each key that it gives. Several sorted
 /// runs can have the same one.
@@ -18,11 +18,12 @@ const CANDIDATES_PER_KEY: usize = 8;
 /// The time and the hash up to which wakes have been taken. Millions can have the same time.
 pub(super) type Taken = ByClock<Option<(i64, u64)>>;
 
-/// How far the wakes of a part have been read.
+/// How far the wakes of an SST file have been read.
 pub(super) struct Cursor {
     /// What is left of the blocks that were read.
     wakes: VecDeque<(i64, u64)>,
-    /// With no more than this many left, the next block is read together with those of other parts.
+    /// With no more than this many left, the next block is read together with those of other SST
+    /// files.
     low: usize,
     next_block: usize,
 }
@@ -33,7 +34,7 @@ impl Cursor {
     }
 }
 
-/// What the wakes of the parts need.
+/// What the wakes of the SST files need.
 pub(crate) enum Due {
     Nothing,
     /// Some wakes may be due, and have to be read.
@@ -43,7 +44,7 @@ pub(crate) enum Due {
     Keys(Vec<(i64, u64)>),
 }
 
-impl Part {
+impl SstFile {
     /// The next block of wakes to read, if the index is in memory.
     fn next_block(&self, clock: usize, done: i64) -> Option<usize> {
         let from_start = || Some(self.index.as_ref()?.wakes[clock].holding(&done));
@@ -97,8 +98,8 @@ impl LsmTree {
 
     pub(super) fn find_next_wakes(&mut self) {
         self.next_wakes = [EVENT, WALL].map(|clock| {
-            let parts = self.parts.iter().flatten();
-            let times = parts.filter_map(|part| part.next_wake(clock, self.done[clock]));
+            let files = self.files.iter().flatten();
+            let times = files.filter_map(|file| file.next_wake(clock, self.done[clock]));
             times.min().unwrap_or(i64::MAX)
         });
     }
@@ -109,19 +110,19 @@ impl LsmTree {
         let runs = self.runs.iter().filter(|run| inputs.contains(&run.id));
         let spans = runs.flat_map(|it| it.spans.iter().take_while(move |it| it.first <= last));
         [EVENT, WALL].map(|clock| {
-            let of_parts = spans.clone().map(|span| self.part(span.part)).filter_map(|part| {
-                let (first, _) = part.info.wakes[clock]?;
-                Some(part.taken[clock].max(first.checked_sub(1).map(|at| (at, u64::MAX))))
+            let of_ssts = spans.clone().map(|span| self.file(span.file)).filter_map(|file| {
+                let (first, _) = file.info.wakes[clock]?;
+                Some(file.taken[clock].max(first.checked_sub(1).map(|at| (at, u64::MAX))))
             });
-            of_parts.min().flatten()
+            of_ssts.min().flatten()
         })
     }
 
     /// Exactly the wakes of a clock up to this time count as done, whichever were taken before.
     pub(crate) fn seek(&mut self, clock: usize, done: i64) {
         self.done[clock] = done;
-        for part in self.parts.iter_mut().flatten() {
-            (part.cursors[clock], part.taken[clock]) = (None, None);
+        for file in self.files.iter_mut().flatten() {
+            (file.cursors[clock], file.taken[clock]) = (None, None);
         }
         self.recount();
     }
@@ -129,8 +130,8 @@ impl LsmTree {
     /// A clock has gone back to this time. Keys that a later time has woken may be evicted before
     /// that time comes again, so their wakes are repeated. A backlog of earlier ones goes on.
     pub(crate) fn rewind(&mut self, clock: usize, now: i64) {
-        let has_later = |part: &Part| part.taken[clock].is_some_and(|(at, _)| at > now);
-        if self.done[clock] > now || self.parts.iter().flatten().any(has_later) {
+        let has_later = |file: &SstFile| file.taken[clock].is_some_and(|(at, _)| at > now);
+        if self.done[clock] > now || self.files.iter().flatten().any(has_later) {
             self.seek(clock, self.done[clock].min(now));
         }
     }
@@ -160,41 +161,41 @@ impl LsmTree {
         Due::Nothing
     }
 
-    /// What a part has to read next, if few of its wakes are in memory.
+    /// What an SST file has to read next, if few of its wakes are in memory.
     fn wakes_to_read(&self, slot: usize, clock: usize) -> Option<Piece> {
-        let part = self.part(slot);
-        let Some(index) = &part.index else { return Some(self.index_piece(slot)) };
-        let is_low = part.cursors[clock].as_ref().is_none_or(|it| it.wakes.len() <= it.low);
+        let file = self.file(slot);
+        let Some(index) = &file.index else { return Some(self.index_piece(slot)) };
+        let is_low = file.cursors[clock].as_ref().is_none_or(|it| it.wakes.len() <= it.low);
         let blocks = &index.wakes[clock];
-        let block = part
+        let block = file
             .next_block(clock, self.done[clock])
             .filter(|it| is_low && *it < blocks.firsts.len())?;
         Some(self.piece(slot, blocks.bytes(block, block), Content::Wakes { clock, block }))
     }
 
-    /// The wakes of all parts are taken in one order. So a key that several sorted runs have is
+    /// The wakes of all SST files are taken in one order. So a key that several sorted runs have is
     /// loaded once, and the keys of one window are read in the order of their blocks.
     fn due_by(&mut self, clock: usize, until: i64, keys: usize) -> Due {
         let done = self.done[clock];
-        let is_due = |part: &Part| part.next_wake(clock, done).is_some_and(|at| at <= until);
-        let parts = self.parts.iter().enumerate();
-        let parts =
-            parts.filter_map(|(slot, it)| Some((slot, it.as_ref().filter(|it| is_due(it))?)));
+        let is_due = |file: &SstFile| file.next_wake(clock, done).is_some_and(|at| at <= until);
+        let files = self.files.iter().enumerate();
+        let files =
+            files.filter_map(|(slot, it)| Some((slot, it.as_ref().filter(|it| is_due(it))?)));
         let has_none =
-            |part: &Part| part.cursors[clock].as_ref().is_none_or(|it| it.wakes.is_empty());
-        if parts.clone().any(|(_, part)| has_none(part)) {
-            // Without reading ahead, some part would run out after each block's worth of wakes.
+            |file: &SstFile| file.cursors[clock].as_ref().is_none_or(|it| it.wakes.is_empty());
+        if files.clone().any(|(_, file)| has_none(file)) {
+            // Without reading ahead, some SST file would run out after each block's worth of wakes.
             let unread: Vec<_> =
-                parts.clone().filter_map(|(slot, _)| self.wakes_to_read(slot, clock)).collect();
+                files.clone().filter_map(|(slot, _)| self.wakes_to_read(slot, clock)).collect();
             if !unread.is_empty() {
                 return Due::Unread(Read::of(unread, Covers::Nothing));
             }
         }
         let (mut bound, mut wakes) = ((until, u64::MAX), Vec::<(i64, u64)>::new());
-        for (_, part) in parts {
-            let Some(Cursor { wakes: read, .. }) = &part.cursors[clock] else { continue };
-            // Its next block may have wakes that come before those of other parts.
-            let has_more = part.next_block_time(clock, done).is_some();
+        for (_, file) in files {
+            let Some(Cursor { wakes: read, .. }) = &file.cursors[clock] else { continue };
+            // Its next block may have wakes that come before those of other SST files.
+            let has_more = file.next_block_time(clock, done).is_some();
             bound = read.back().filter(|_| has_more).map_or(bound, |it| bound.min(*it));
             wakes.extend(read.iter().take_while(|wake| **wake <= bound).take(keys));
             if wakes.len() / CANDIDATES_PER_KEY > keys {
@@ -208,9 +209,9 @@ impl LsmTree {
         wakes.dedup();
         wakes.truncate(keys);
         let Some(last) = wakes.last() else { return Due::Nothing };
-        for part in self.parts.iter_mut().flatten() {
-            part.taken[clock] = part.taken[clock].max(Some(*last));
-            if let Some(cursor) = &mut part.cursors[clock] {
+        for file in self.files.iter_mut().flatten() {
+            file.taken[clock] = file.taken[clock].max(Some(*last));
+            if let Some(cursor) = &mut file.cursors[clock] {
                 cursor.wakes.drain(..cursor.wakes.partition_point(|wake| wake <= last));
             }
         }

@@ -10,7 +10,7 @@ use gear_core::compat::{DROP_STATE, JobArguments, Reason, ReasonKind, Remedy};
 use gear_core::control::{AppSpec, AppStatus};
 use gear_core::dag::PartError;
 use gear_core::dag::scale::find;
-use gear_core::flow::state::lsm::{LSM_VERSION, LSM_VERSION_SINCE, is_part};
+use gear_core::flow::state::lsm::{LSM_VERSION, LSM_VERSION_SINCE, is_sst_file};
 use gear_core::flow::state::{SNAPSHOT_HEADER, SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE};
 use object_store::{GetOptions, ObjectStore};
 
@@ -106,10 +106,10 @@ pub(super) async fn plan(
     request: &ChangeRequest,
 ) -> Result<Planned, Problem> {
     let describer = api.describer();
-    let is_part = request.part(app.outcome.is_some()).is_some();
+    let is_sst_file = request.part(app.outcome.is_some()).is_some();
     // Without its binary, an app can still be replaced as a whole.
     let old = describer.describe_app(app).await;
-    let old = if is_part { Some(old?) } else { old.ok() };
+    let old = if is_sst_file { Some(old?) } else { old.ok() };
     let (all, _) = api.apps().await?;
     let mut facts = Facts::default();
     (facts.app, facts.spec, facts.outcome) = (app.app, app.spec.clone(), app.outcome.clone());
@@ -129,7 +129,7 @@ pub(super) async fn plan(
     }
     facts.new = job(&new);
     if let (true, Some(old), Some(binary)) =
-        (is_part, &mut facts.old, Digest::from_bytes(&app.spec.binary))
+        (is_sst_file, &mut facts.old, Digest::from_bytes(&app.spec.binary))
     {
         old.streams = describer.streams(binary, app.spec.job_arguments()).await.as_deref().cloned();
         facts.new.streams = describer.streams(digest, &next.arguments).await.as_deref().cloned();
@@ -184,7 +184,7 @@ async fn in_newer_formats(
     let tasks = log.epochs.iter().flat_map(|(_, record)| &record.tasks);
     let telling = tasks.flat_map(|(key, task)| {
         let later = task.chain.iter().skip(1).filter(|_| protocol < SNAPSHOT_VERSION_SINCE);
-        let objects = later.filter(|it| !is_part(&it.name)).chain(task.chain.last());
+        let objects = later.filter(|it| !is_sst_file(&it.name)).chain(task.chain.last());
         objects.map(move |object| (key.uid.clone(), object.name.clone()))
     });
     let telling: BTreeSet<(String, String)> = telling.collect();

@@ -1,7 +1,8 @@
-//! Keeps copies of parts on a local disk, so that loads need not wait for a store on the network.
+//! Keeps copies of SST files on a local disk, so that loads need not wait for a store on the
+//! network.
 //!
-//! A part that this process writes is kept. Any other is fetched in the background after its first
-//! read. Whatever goes wrong with the cache only sends reads to the store.
+//! An SST file that this process writes is kept. Any other is fetched in the background after its
+//! first read. Whatever goes wrong with the cache only sends reads to the store.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -11,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
-use gear_core::checkpoint::retention::{STATE, is_part};
+use gear_core::checkpoint::retention::{STATE, is_sst_file};
 use gear_core::effect::{Blob, Level, StoreReply};
 use gear_core::request::{ObjectRanges, Ranges};
 use object_store::ObjectStore;
@@ -24,17 +25,17 @@ use super::folder::{Folder, mark_used};
 use super::{Answer, remote};
 use crate::job::embedded::notice;
 
-/// Time between two searches for copies of deleted parts. The app master deletes parts, and it may
-/// run on another node.
+/// Time between two searches for copies of deleted SST files. The app master deletes SST files, and
+/// it may run on another node.
 const TIDY_INTERVAL: Duration = Duration::from_secs(10);
-/// Parts that are fetched at the same time.
+/// SST files that are fetched at the same time.
 const FETCHES_AT_ONCE: usize = 4;
 /// They are fetched in pieces of this many bytes, which bounds the memory that this takes.
 const FETCH_BYTES: u64 = 2 * 1_024 * 1_024;
-/// Maximum number of parts that wait to be fetched. Others are asked for by a later read.
+/// Maximum number of SST files that wait to be fetched. Others are asked for by a later read.
 const WANTED_MAX: usize = 4_096;
 
-/// The copies of one app's parts, and the store that has the parts.
+/// The copies of one app's SST files, and the store that has the SST files.
 pub(super) struct Cache {
     store: Arc<dyn ObjectStore>,
     /// None if the node gives this process no folder.
@@ -55,7 +56,7 @@ struct Fetches {
     is_refused: bool,
 }
 
-/// Why a part was not fetched.
+/// Why an SST file was not fetched.
 enum Unfetched {
     /// Reads meet the same trouble, and report it.
     Store,
@@ -122,7 +123,7 @@ impl Cache {
         let _ = removing.await;
     }
 
-    /// Keeps a part that the store has confirmed.
+    /// Keeps an SST file that the store has confirmed.
     pub(super) async fn keep(&self, name: String, bytes: Blob) {
         let Some((folder, _)) = &self.disk else { return };
         let into = folder.clone();
@@ -141,11 +142,11 @@ impl Cache {
         self.fetches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Fetches a part in the background, unless that is under way.
+    /// Fetches an SST file in the background, unless that is under way.
     fn want(self: &Arc<Self>, folder: &Folder, object: &ObjectRanges) {
         let (path, mut fetches) = (folder.path_of(object), self.fetches());
         let is_busy = fetches.is_refused || fetches.wanted.len() >= WANTED_MAX;
-        if is_busy || !is_part(&object.name) || fetches.failed.contains(&path) {
+        if is_busy || !is_sst_file(&object.name) || fetches.failed.contains(&path) {
             return;
         }
         if !fetches.wanted.insert(path.clone()) {
@@ -209,8 +210,8 @@ impl Cache {
         });
     }
 
-    /// Removes the copies of parts that the store no longer has, unless another process has done so
-    /// within `pause`. A copy is younger than its part, so the copies are listed first.
+    /// Removes the copies of SST files that the store no longer has, unless another process has
+    /// done so within `pause`. A copy is younger than its SST file, so the copies are listed first.
     pub(super) async fn tidy(&self, pause: Duration) {
         let Some((folder, _)) = self.disk.clone() else { return };
         let tasks = spawn_blocking(move || folder.tidy(pause)).await.unwrap_or_default();
@@ -260,7 +261,7 @@ impl Cache {
         self.has_warned.load(Ordering::Relaxed)
     }
 
-    /// True while parts are being fetched.
+    /// True while SST files are being fetched.
     #[cfg(test)]
     pub(super) fn is_fetching(&self) -> bool {
         !self.fetches().wanted.is_empty()

@@ -1,8 +1,8 @@
 //! The files of the cache folder. All functions block.
 //!
-//! Each app has a folder in it, in which the copy of a part is `<name>.<length>.<checksum>`. The
-//! processes of a node share it without locks: a copy appears by a rename and never changes, and
-//! the loss of one only costs time. Copies are not synced, because tasks check each block.
+//! Each app has a folder in it, in which the copy of an SST file is `<name>.<length>.<checksum>`.
+//! The processes of a node share it without locks: a copy appears by a rename and never changes,
+//! and the loss of one only costs time. Copies are not synced, because tasks check each block.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::hash::{BuildHasher as _, RandomState};

@@ -12,7 +12,7 @@ mod tests;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use gear_core::checkpoint::retention::is_part;
+use gear_core::checkpoint::retention::is_sst_file;
 use gear_core::effect::{StoreReply, StoreRequest};
 use gear_core::request::{ObjectRanges, Ranges};
 use object_store::ObjectStore;
@@ -35,7 +35,7 @@ pub(crate) struct JobStore {
     parts: Parts,
 }
 
-/// Where the parts of a state are read.
+/// Where the SST files of a state are read.
 #[derive(Clone)]
 enum Parts {
     InPlace(Arc<OpenFiles>),
@@ -51,7 +51,7 @@ impl JobStore {
         Self { objects, parts: Parts::InPlace(OpenFiles::new(Box::new(path), |_| {})) }
     }
 
-    /// The objects below `prefix` in a store. Unless that is a local folder, parts are kept in
+    /// The objects below `prefix` in a store. Unless that is a local folder, SST files are kept in
     /// `cache`.
     pub(super) fn within(store: &CheckpointStore, prefix: &str, cache: Option<PathBuf>) -> Self {
         let objects = store.below(prefix);
@@ -63,7 +63,7 @@ impl JobStore {
         Self { parts: Parts::Cached(Cache::new(Arc::clone(&objects), folder)), objects }
     }
 
-    /// Its objects, for requests that do not concern parts.
+    /// Its objects, for requests that do not concern SST files.
     pub(crate) const fn objects(&self) -> &Arc<dyn ObjectStore> {
         &self.objects
     }
@@ -75,13 +75,16 @@ impl JobStore {
             cache.keep_tidy();
         }
         let read = Ranges::of(&request);
-        if read.is_some() || matches!(&request, StoreRequest::Put { name, .. } if is_part(name)) {
+        if read.is_some() || matches!(&request, StoreRequest::Put { name, .. } if is_sst_file(name))
+        {
             allocator::trim_soon();
         }
         match (read, &self.parts, &request) {
             (Some(read), Parts::InPlace(files), _) => read_in_place(files, read).await,
             (Some(read), Parts::Cached(cache), _) => cache.read(read).await,
-            (None, Parts::Cached(cache), StoreRequest::Put { name, bytes }) if is_part(name) => {
+            (None, Parts::Cached(cache), StoreRequest::Put { name, bytes })
+                if is_sst_file(name) =>
+            {
                 let (name, bytes) = (name.clone(), bytes.clone());
                 let reply = perform_for_job(&*self.objects, request).await;
                 if reply == StoreReply::Done {

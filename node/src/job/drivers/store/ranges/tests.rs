@@ -92,7 +92,7 @@ impl ObjectStore for Watched {
     }
 }
 
-/// A part, with a name that has to be encoded.
+/// An SST file, with a name that has to be encoded.
 struct Part {
     name: String,
     bytes: Vec<u8>,
@@ -228,7 +228,7 @@ async fn a_written_part_is_read_from_a_private_copy_also_by_the_next_process() {
     part.read(&node.start().0, false).await;
     let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
     assert_eq!((mode(&node.folder.root), mode(&node.copy(&part))), (0o700, 0o600));
-    assert!(!node.folder.app.join("state/a-0").exists(), "only parts are kept");
+    assert!(!node.folder.app.join("state/a-0").exists(), "only SST files are kept");
     // After a fresh start, its name can stand for other bytes.
     let other = Part { name: part.name.clone(), bytes: vec![0; 100] };
     let reply = store.perform(request(vec![other.ranges(Some(0..9))], false)).await;

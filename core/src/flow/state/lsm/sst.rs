@@ -1,4 +1,4 @@
-//! A part: an object with the entries of one sorted run for a range of hashes.
+//! An SST file: an object with the entries of one sorted run for a range of hashes.
 //!
 //! ```text
 //! magic "GSNP", version u16
@@ -30,9 +30,9 @@ const WAKE: usize = 16;
 /// A block of wakes has at least this many, unless blocks are shorter.
 const BLOCK_WAKES_MIN: usize = 16;
 
-/// What a head says about a part.
+/// What a head says about an SST file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct PartInfo {
+pub(super) struct SstInfo {
     pub(super) object: ObjectRef,
     pub(super) entries: u64,
     /// The lowest and the highest hash.
@@ -107,7 +107,7 @@ impl Blocks<u64> {
     }
 }
 
-/// Where the blocks of a part are.
+/// Where the blocks of an SST file are.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Index {
     pub(super) entries: Blocks<u64>,
@@ -115,7 +115,7 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// The index of a part with this length; none if it contradicts itself.
+    /// The index of an SST file with this length; none if it contradicts itself.
     pub(super) fn decode(bytes: &[u8], len: u64) -> Option<Self> {
         let index: Self = postcard::from_bytes(bytes).ok()?;
         let is_right = !index.entries.firsts.is_empty()
@@ -135,16 +135,16 @@ pub(super) fn wakes_in(block: &[u8]) -> impl Iterator<Item = (i64, u64)> {
     block.chunks_exact(WAKE).filter_map(|mut wake| <(i64, u64)>::decode(&mut wake).ok())
 }
 
-/// How long parts and their blocks are, in bytes. Both are longer if one key needs more.
+/// How long SST files and their blocks are, in bytes. Both are longer if one key needs more.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lengths {
-    pub(crate) part: usize,
+    pub(crate) file: usize,
     pub(crate) block: usize,
 }
 
-/// Builds a part from entries that come in the order of their hashes.
+/// Builds an SST file from entries that come in the order of their hashes.
 #[derive(Default)]
-pub(crate) struct PartWriter {
+pub(crate) struct SstWriter {
     bytes: Vec<u8>,
     index: Index,
     hashes: Vec<u64>,
@@ -152,18 +152,18 @@ pub(crate) struct PartWriter {
     entries: u64,
 }
 
-/// A part that has no name yet.
+/// An SST file that has no name yet.
 pub(crate) struct Written {
     pub(super) bytes: Vec<u8>,
-    pub(super) info: PartInfo,
+    pub(super) info: SstInfo,
     pub(super) index: Index,
     pub(super) filter: Filter,
 }
 
-impl PartWriter {
-    /// True if the part is long enough. It can only end between two hashes.
+impl SstWriter {
+    /// True if the SST file is long enough. It can only end between two hashes.
     pub(crate) fn is_full(&self, lengths: Lengths) -> bool {
-        self.bytes.len() + WAKE * self.wakes.iter().map(Vec::len).sum::<usize>() >= lengths.part
+        self.bytes.len() + WAKE * self.wakes.iter().map(Vec::len).sum::<usize>() >= lengths.file
     }
 
     pub(crate) fn allocated(&self) -> usize {
@@ -212,16 +212,17 @@ impl PartWriter {
             firsts.push(last + 1);
             offsets.push(self.bytes.len() as u64);
         }
-        // Most cuts write little, so the room for a whole part is only taken when one gets long.
-        if self.bytes.len() > lengths.part / 16 {
-            let room = lengths.part + lengths.part / 8;
+        // Most cuts write little, so the room for a whole SST file is only taken when one gets
+        // long.
+        if self.bytes.len() > lengths.file / 16 {
+            let room = lengths.file + lengths.file / 8;
             self.bytes.reserve_exact(room.saturating_sub(self.bytes.len()));
         }
         firsts.push(hash);
         offsets.push(begin_block(&mut self.bytes) as u64);
     }
 
-    /// Completes the part, if it has any entry. The next one begins.
+    /// Completes the SST file, if it has any entry. The next one begins.
     pub(crate) fn finish(&mut self, is_oldest: bool, lengths: Lengths) -> Option<Written> {
         let Self { mut bytes, mut index, hashes, mut wakes, entries } = core::mem::take(self);
         let range = (*hashes.first()?, *hashes.last()?);
@@ -253,7 +254,7 @@ impl PartWriter {
         bytes.shrink_to_fit();
         index.entries.shrink_to_fit();
         let (len, crc) = (bytes.len() as u64, crc32c::crc32c(&bytes));
-        let info = PartInfo {
+        let info = SstInfo {
             object: ObjectRef { name: Default::default(), len, crc },
             entries,
             hashes: range,
