@@ -163,19 +163,19 @@ pub enum Fault {
     CutOnlyAtBarrier,
     /// Event time advances past the wakes of keys that are not in memory.
     PassColdWakes,
-    /// A head says that wakes have run whose time has not come.
+    /// A manifest says that wakes have run whose time has not come.
     WakesDoneAhead,
     /// A record runs before what is due for its key, which has just been loaded.
     RecordBeforeExpiry,
     /// A merge drops tombstones although it does not read the oldest sorted run.
     DropTombstonesEarly,
-    /// An SST file counts for all of its hashes, also for those that a head has taken from it.
+    /// An SST file counts for all of its hashes, also for those that a manifest has taken from it.
     IgnorePartRange,
-    /// A snapshot leaves out some of the SST files that its head names.
+    /// A snapshot leaves out some of the SST files that its manifest names.
     ListPartLater,
     /// A read that has failed counts as if the store had no entries.
     FailedReadIsAbsent,
-    /// A head has the wake times of the moment at which it is written, and not of its barrier.
+    /// A manifest has the wake times of the moment at which it is written, and not of its barrier.
     HeadAfterBarrier,
     /// The changes of a table overtake each other on their way to the tasks that read it.
     BroadcastUnordered,

@@ -1,5 +1,5 @@
-//! The head and the SST files of a state in an LSM tree. The input has the length of the head as
-//! u16, the head, and then all SST files in the order in which they are first read.
+//! The manifest and the SST files of a state in an LSM tree. The input has the length of the
+//! manifest as u16, the manifest, and then all SST files in the order in which they are first read.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ const READS_MAX: usize = 1_000;
 /// Reads all entries. Under the fuzzer, the checksums of blocks count as right.
 pub fn run(bytes: &[u8]) {
     let Some((len, rest)) = bytes.split_first_chunk() else { return };
-    let Some((head, mut files)) = rest.split_at_checked(u16::from_le_bytes(*len).into()) else {
+    let Some((manifest, mut files)) = rest.split_at_checked(u16::from_le_bytes(*len).into()) else {
         return;
     };
-    let Ok(mut outside) = Outside::open(head, 0, u64::MAX) else { return };
+    let Ok(mut outside) = Outside::open(manifest, 0, u64::MAX) else { return };
     let mut objects = BTreeMap::new();
     for _ in 0..READS_MAX {
         let Some(request) = outside.request() else { return };

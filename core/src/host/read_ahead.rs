@@ -272,7 +272,7 @@ impl ReadAhead {
                 }
                 let Some(part) = record.tasks.get(&key) else { continue };
                 if part.chain.first().is_some_and(|object| is_sst_file(&object.name)) {
-                    // A state in an LSM tree is ready as soon as its head has been read.
+                    // A state in an LSM tree is ready as soon as its manifest has been read.
                     self.state.forget(task);
                     continue;
                 }

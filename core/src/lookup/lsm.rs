@@ -14,7 +14,7 @@ const SAMPLE_BYTES: u64 = 16 << 10;
 
 /// The sorted runs of a task.
 pub(super) struct LsmLookup {
-    head: Vec<u8>,
+    manifest: Vec<u8>,
     /// The bytes of its SST files for each key group.
     group_bytes: u64,
     pass: Option<Outside>,
@@ -38,17 +38,20 @@ fn hashes_of(group: u32, key_groups: u32) -> (u64, u64) {
 }
 
 impl LsmLookup {
-    /// Checks a head. Also returns what it says about its state.
-    pub(super) fn open(head: Vec<u8>, group_bytes: u64) -> Result<(Self, Option<Stored>), String> {
+    /// Checks a manifest. Also returns what it says about its state.
+    pub(super) fn open(
+        manifest: Vec<u8>,
+        group_bytes: u64,
+    ) -> Result<(Self, Option<Stored>), String> {
         let types = |it: Outside| SnapshotReader::open(it.snapshot()).map(|it| Stored::of(&it));
-        let stored = Outside::open(&head, 0, 0).and_then(types).map_err(|it| it.to_string())?;
+        let stored = Outside::open(&manifest, 0, 0).and_then(types).map_err(|it| it.to_string())?;
         let (pass, found) = (None, Vec::new());
-        Ok((Self { head, group_bytes, pass, samples: false, found, found_bytes: 0 }, stored))
+        Ok((Self { manifest, group_bytes, pass, samples: false, found, found_bytes: 0 }, stored))
     }
 
     fn begin(&mut self, (first, last): (u64, u64)) {
-        // The head has been checked.
-        self.pass = Outside::open(&self.head, first, last).ok();
+        // The manifest has been checked.
+        self.pass = Outside::open(&self.manifest, first, last).ok();
         (self.found, self.found_bytes) = (Vec::new(), 0);
     }
 

@@ -159,7 +159,7 @@ struct Snapshots {
 struct Reading {
     task: usize,
     objects: Vec<ChainObject>,
-    /// Takes the place of the objects if the chain ends with a head.
+    /// Takes the place of the objects if the chain ends with a manifest.
     lsm: Option<LsmLookup>,
     /// What the last one says.
     stored: Option<Stored>,

@@ -11,7 +11,7 @@ use crate::api::sink::{Answered, ObjectRef, ObjectRequest};
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
 use crate::flow::logic::TaskInfo;
-use crate::flow::state::lsm::{Head, is_lsm};
+use crate::flow::state::lsm::{Manifest, is_lsm};
 use crate::flow::state::{SnapshotError, SnapshotReader};
 use crate::id::{Epoch, Token};
 use crate::message::Message;
@@ -167,15 +167,16 @@ impl<F: Faults> Task<F> {
             SnapshotError::Version { .. } => format!("{} cannot be read: {error}", object.name),
             _ => damaged(&object, &error.to_string()),
         };
-        let head = is_lsm(&bytes).then(|| Head::decode(&bytes)).transpose().map_err(unreadable)?;
+        let manifest =
+            is_lsm(&bytes).then(|| Manifest::decode(&bytes)).transpose().map_err(unreadable)?;
         let meta = {
-            let snapshot = head.as_ref().map_or(&bytes, |head| &head.snapshot);
+            let snapshot = manifest.as_ref().map_or(&bytes, |manifest| &manifest.snapshot);
             let reader = SnapshotReader::open(snapshot).map_err(unreadable)?;
             self.logic.restore(&reader, self.restored)?;
             reader.meta_digest()
         };
-        match head {
-            Some(head) => self.large.restore(head, self.logic.as_mut()),
+        match manifest {
+            Some(manifest) => self.large.restore(manifest, self.logic.as_mut()),
             None => self.snapshots.restored(object, meta, || bytes.into()),
         }
         Ok(())

@@ -35,7 +35,7 @@ impl Reads {
     /// The objects of these chains, one chain after the other.
     pub(super) fn new(chains: Vec<Vec<ObjectRef>>) -> Self {
         let objects = chains.into_iter().flat_map(|mut chain| {
-            // Only their head is read before the task starts.
+            // Only their manifest is read before the task starts.
             chain.retain(|object| !is_sst_file(&object.name));
             let last = chain.len().saturating_sub(1);
             chain.into_iter().enumerate().map(move |(place, object)| (object, place == last))

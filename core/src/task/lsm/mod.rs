@@ -22,11 +22,11 @@ use alloc::vec::Vec;
 use self::import::Import;
 use self::limits::Limits;
 use self::reading::Reading;
-use self::restore::Heads;
+use self::restore::Manifests;
 use self::throttle::Throttle;
 use self::turns::Turns;
 use self::uploads::Uploads;
-use self::writes::{Cut, LastHead};
+use self::writes::{Cut, LastManifest};
 use super::blocked::Blocked;
 use super::snapshot::Snapshots;
 use crate::fault::{Fault, Faults};
@@ -43,7 +43,7 @@ pub(super) struct Large {
     budget: usize,
     /// The driver can read ranges.
     is_allowed: bool,
-    heads: Option<Box<Heads>>,
+    manifests: Option<Box<Manifests>>,
     /// None while the state is small.
     backend: Option<Box<LsmBackend>>,
     uploads: Uploads,
@@ -65,7 +65,7 @@ struct LsmBackend {
     cut: Option<Cut>,
     /// The entries that the last cut has written.
     last_cut: usize,
-    last_head: Option<LastHead>,
+    last_manifest: Option<LastManifest>,
     merges: Vec<(Merge, Reading)>,
     throttle: Throttle,
     import: Option<Import>,
@@ -176,7 +176,7 @@ impl LsmBackend {
             needs_full: false,
             cut: None,
             last_cut: 0,
-            last_head: None,
+            last_manifest: None,
             merges: Vec::new(),
             throttle: Throttle::default(),
             import,
@@ -229,7 +229,7 @@ impl Large {
             limits,
             budget: 0,
             is_allowed: limits.counts_entries,
-            heads: None,
+            manifests: None,
             backend: None,
             uploads: Uploads::new(),
             waited: Blocked::default(),

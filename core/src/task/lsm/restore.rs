@@ -1,4 +1,4 @@
-//! A task begins with the heads of its chains. It reads nothing else before it is ready.
+//! A task begins with the manifests of its chains. It reads nothing else before it is ready.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -8,10 +8,10 @@ use super::import::{Import, Source};
 use super::{Large, LsmBackend};
 use crate::fault::Fault;
 use crate::flow::logic::Logic;
-use crate::flow::state::lsm::{ByClock, EVENT, Head, LsmTree, WALL};
+use crate::flow::state::lsm::{ByClock, EVENT, LsmTree, Manifest, WALL};
 
-/// What the heads have said that a task has read so far.
-pub(super) struct Heads {
+/// What the manifests have said that a task has read so far.
+pub(super) struct Manifests {
     tree: LsmTree,
     /// The key groups of each.
     groups: Vec<Range<u32>>,
@@ -21,33 +21,33 @@ pub(super) struct Heads {
 }
 
 impl Large {
-    /// Takes a head whose snapshot the operator has restored.
-    pub(crate) fn restore(&mut self, mut head: Head, logic: &mut dyn Logic) {
+    /// Takes a manifest whose snapshot the operator has restored.
+    pub(crate) fn restore(&mut self, mut manifest: Manifest, logic: &mut dyn Logic) {
         let Some(cache) = logic.cache() else { return };
-        let heads = self.heads.get_or_insert_with(|| {
+        let manifests = self.manifests.get_or_insert_with(|| {
             let (tree, done) = (LsmTree::new([i64::MIN; 2]), [i64::MAX; 2]);
-            Box::new(Heads { tree, groups: Vec::new(), done, types: Vec::new() })
+            Box::new(Manifests { tree, groups: Vec::new(), done, types: Vec::new() })
         });
-        heads.groups.push(head.groups.clone());
-        heads.done = [EVENT, WALL].map(|clock| heads.done[clock].min(head.done[clock]));
-        heads.types = core::mem::take(&mut head.snapshot);
-        if let Some((expiry, history)) = cache.lazy_expiry().zip(head.history.take()) {
+        manifests.groups.push(manifest.groups.clone());
+        manifests.done = [EVENT, WALL].map(|clock| manifests.done[clock].min(manifest.done[clock]));
+        manifests.types = core::mem::take(&mut manifest.snapshot);
+        if let Some((expiry, history)) = cache.lazy_expiry().zip(manifest.history.take()) {
             expiry.restore(history);
         }
         let own = cache.residents().all_hashes();
-        heads.tree.restore(head, own);
+        manifests.tree.restore(manifest, own);
         if self.bug == Some(Fault::IgnorePartRange) {
-            heads.tree.widen(own);
+            manifests.tree.widen(own);
         }
     }
 
     /// All chains have been read. True if the state is in an LSM tree.
     pub(crate) fn restored(&mut self, logic: &mut dyn Logic) -> bool {
         let has_gap = logic.has_gap_to_mend();
-        let (Some(heads), Some(cache)) = (self.heads.take(), logic.cache()) else {
+        let (Some(manifests), Some(cache)) = (self.manifests.take(), logic.cache()) else {
             return self.backend.is_some();
         };
-        let Heads { mut tree, groups, done, types } = *heads;
+        let Manifests { mut tree, groups, done, types } = *manifests;
         tree.tidy();
         cache.begin_lsm(self.bug);
         cache.residents().is_starting = true;
@@ -60,7 +60,7 @@ impl Large {
         } else {
             groups.into_iter().for_each(|groups| cache.residents().set_absent(groups));
             // After scaling, another chain may have had a small state. No sorted run has its
-            // entries, and its clocks may have been behind those of the heads.
+            // entries, and its clocks may have been behind those of the manifests.
             let import =
                 (cache.entries() > 0).then(|| Import { has_others: true, ..Import::default() });
             for (clock, done) in done.into_iter().enumerate() {
@@ -69,8 +69,9 @@ impl Large {
             LsmBackend::new(tree, import)
         };
         // The first step goes back to the restored clocks, which would hide these seeded bugs.
-        let trusts_head = matches!(self.bug, Some(Fault::WakesDoneAhead | Fault::HeadAfterBarrier));
-        let asked = if trusts_head { [i64::MIN; 2] } else { backend.asked };
+        let trusts_manifest =
+            matches!(self.bug, Some(Fault::WakesDoneAhead | Fault::HeadAfterBarrier));
+        let asked = if trusts_manifest { [i64::MIN; 2] } else { backend.asked };
         self.backend = Some(Box::new(LsmBackend { asked, ..backend }));
         true
     }

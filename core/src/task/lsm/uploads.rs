@@ -1,4 +1,4 @@
-//! The SST files and heads that a task writes, and the snapshots that wait for them.
+//! The SST files and manifests that a task writes, and the snapshots that wait for them.
 //!
 //! An SST file is named after the first snapshot that can list it. That snapshot lists it even if a
 //! merge has replaced it by then, and waits for it. So retention never takes a needed SST file for
@@ -73,18 +73,18 @@ impl Uploads {
         self.requests.add(token, self.count, name, Some(content));
     }
 
-    /// The snapshot of an epoch has these SST files, and this head.
+    /// The snapshot of an epoch has these SST files, and this manifest.
     pub(super) fn list<'a>(
         &mut self,
         epoch: Epoch,
         files: impl Iterator<Item = &'a ObjectRef>,
-        head: ObjectRef,
+        manifest: ObjectRef,
     ) {
         let mut chain = core::mem::take(&mut self.unlisted);
         chain.extend(files.cloned());
         chain.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         chain.dedup();
-        chain.push(head);
+        chain.push(manifest);
         let bytes = core::mem::take(&mut self.bytes);
         self.waiting.push_back(Waiting { epoch, chain, bytes, last: self.count });
     }

@@ -24,7 +24,7 @@ const SEEN_PER_ENTRY: usize = 4;
 /// A full cut may take this many times as long as the cut before it.
 const FULL_CUT_TIMES: usize = 4;
 
-/// A cut that is under way. Merges rest meanwhile, so that the head of a barrier has the sorted
+/// A cut that is under way. Merges rest meanwhile, so that the manifest of a barrier has the sorted
 /// runs of that moment and the cut, although it is written later.
 pub(super) struct Cut {
     barrier: Option<Barrier>,
@@ -39,7 +39,7 @@ pub(super) struct Cut {
     used_before: usize,
 }
 
-/// What a head has from its barrier.
+/// What a manifest has from its barrier.
 pub(super) struct Barrier {
     pub(super) epoch: Epoch,
     pub(super) snapshot: Vec<u8>,
@@ -47,8 +47,8 @@ pub(super) struct Barrier {
     pub(super) history: Option<History>,
 }
 
-/// The last head, which also serves later epochs if nothing changes.
-pub(super) struct LastHead {
+/// The last manifest, which also serves later epochs if nothing changes.
+pub(super) struct LastManifest {
     object: ObjectRef,
     /// The digest of its snapshot, the revision of the sorted runs, and the history of expiry.
     content: (u64, u64, Option<History>),
@@ -177,11 +177,11 @@ impl LsmBackend {
         cut.complete_sst(&mut self.tree, cx);
         self.last_cut = cut.entries;
         if let Some(barrier) = cut.barrier {
-            self.write_head(barrier, cx);
+            self.write_manifest(barrier, cx);
         }
     }
 
-    fn write_head(&mut self, barrier: Barrier, cx: &mut Context<'_>) {
+    fn write_manifest(&mut self, barrier: Barrier, cx: &mut Context<'_>) {
         let Barrier { epoch, snapshot, mut done, history } = barrier;
         if cx.has(Fault::HeadAfterBarrier) {
             done = self.tree.done();
@@ -191,20 +191,20 @@ impl LsmBackend {
         }
         let content = (xxh3_64(&snapshot), self.tree.revision(), history.clone());
         // With earlier times, some wakes only run again.
-        let serves = |last: &LastHead| {
+        let serves = |last: &LastManifest| {
             last.content == content && last.done.iter().zip(done).all(|(last, done)| *last <= done)
         };
-        let last = self.last_head.take().filter(serves).unwrap_or_else(|| {
-            let bytes = self.tree.head(cx.cache().residents().own(), snapshot, done, history);
+        let last = self.last_manifest.take().filter(serves).unwrap_or_else(|| {
+            let bytes = self.tree.manifest(cx.cache().residents().own(), snapshot, done, history);
             let (name, crc) = (cx.snapshots.name(epoch), crc32c::crc32c(&bytes));
             let object = ObjectRef { name: name.clone(), len: bytes.len() as u64, crc };
             cx.uploads.put(name, bytes.into(), cx.snapshots.token());
-            LastHead { object, content, done }
+            LastManifest { object, content, done }
         });
         let is_listed =
             |it: &&ObjectRef| cx.bug != Some(Fault::ListPartLater) || it.crc.is_multiple_of(2);
         cx.uploads.list(epoch, self.tree.objects().filter(is_listed), last.object.clone());
-        self.last_head = Some(last);
+        self.last_manifest = Some(last);
     }
 
     pub(super) fn is_behind_with_merges(&self, cx: &Context<'_>) -> bool {

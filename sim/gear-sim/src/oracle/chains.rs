@@ -11,7 +11,7 @@ use gear_core::message::ObjectRef;
 const MERGED: &str = "a task merged the last changes of its state";
 /// The rare state in which a record names an object of an epoch that has not committed.
 const GIVEN_UP: &str = "a state was built on an epoch that was given up";
-/// The rare state in which a chain is a head with its SST files.
+/// The rare state in which a chain is a manifest with its SST files.
 const IN_LSM: &str = "a task kept its state in an LSM tree";
 
 /// The objects in which tasks have saved their state, according to a commit log.

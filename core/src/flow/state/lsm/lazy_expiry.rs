@@ -27,7 +27,7 @@ pub(crate) fn coarse(watermark: i64, span: i64) -> i64 {
 pub(in crate::flow::state) type LastRecord<'a> =
     &'a dyn Fn(&Entry<'_>) -> Result<Option<i64>, Malformed>;
 
-/// What late timers need to know about the past. Each head has it.
+/// What late timers need to know about the past. Each manifest has it.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct History {
     /// True if all of its times are those of the wall clock.
@@ -96,7 +96,7 @@ impl LazyExpiry {
         Self { history, catching_up: None, of_cut: None, of_merge: None }
     }
 
-    /// Takes the history of a head. After scaling, the one that goes back furthest counts.
+    /// Takes the history of a manifest. After scaling, the one that goes back furthest counts.
     pub(crate) fn restore(&mut self, mut saved: History) {
         let (before, spans) = (saved.span, &mut saved.earlier_spans);
         if before != self.history.span {

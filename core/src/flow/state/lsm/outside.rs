@@ -3,7 +3,7 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::{Covers, Head, LsmTree, Read, for_each_key};
+use super::{Covers, LsmTree, Manifest, Read, for_each_key};
 use crate::flow::state::SnapshotError;
 use crate::request::Ranges;
 
@@ -32,15 +32,16 @@ pub struct Outside {
 }
 
 impl Outside {
-    /// Reads the hashes from `first` to `last` of the state with this head, which is the last
+    /// Reads the hashes from `first` to `last` of the state with this manifest, which is the last
     /// object of its chain.
     ///
     /// # Errors
-    /// If these bytes are not a head.
-    pub fn open(head: &[u8], first: u64, last: u64) -> Result<Self, SnapshotError> {
-        let mut head = Head::decode(head)?;
-        let (mut tree, snapshot) = (LsmTree::new(head.done), core::mem::take(&mut head.snapshot));
-        tree.restore(head, (first, last));
+    /// If these bytes are not a manifest.
+    pub fn open(manifest: &[u8], first: u64, last: u64) -> Result<Self, SnapshotError> {
+        let mut manifest = Manifest::decode(manifest)?;
+        let (mut tree, snapshot) =
+            (LsmTree::new(manifest.done), core::mem::take(&mut manifest.snapshot));
+        tree.restore(manifest, (first, last));
         tree.tidy();
         Ok(Self { tree, snapshot, left: (first <= last).then_some((first, last)), read: None })
     }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::entry::{ByClock, Encoded, Entry, begin_block, end_block, put_block};
 use super::filter::Filter;
-use super::head::HEADER;
+use super::manifest::HEADER;
 use crate::api::record::Record;
 use crate::api::sink::ObjectRef;
 
@@ -30,7 +30,7 @@ const WAKE: usize = 16;
 /// A block of wakes has at least this many, unless blocks are shorter.
 const BLOCK_WAKES_MIN: usize = 16;
 
-/// What a head says about an SST file.
+/// What a manifest says about an SST file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct SstInfo {
     pub(super) object: ObjectRef,

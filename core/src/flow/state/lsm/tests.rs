@@ -107,20 +107,23 @@ impl Rig {
         }
     }
 
-    fn head(&self) -> Vec<u8> {
-        self.tree.head(0..1, Vec::new(), [-1; 2], None)
+    fn manifest(&self) -> Vec<u8> {
+        self.tree.manifest(0..1, Vec::new(), [-1; 2], None)
     }
 
     /// Two tasks take the state, and one takes it from them.
     fn scale(&mut self, at: u64) {
-        let restored = |heads: &[Vec<u8>], hashes| {
+        let restored = |manifests: &[Vec<u8>], hashes| {
             let mut tree = LsmTree::new([-1; 2]);
-            heads.iter().for_each(|it| tree.restore(Head::decode(it).expect("a head"), hashes));
+            manifests
+                .iter()
+                .for_each(|it| tree.restore(Manifest::decode(it).expect("a manifest"), hashes));
             tree.tidy();
             tree
         };
-        let halves = [(0, at), (at + 1, u64::MAX)].map(|hashes| restored(&[self.head()], hashes));
-        self.tree = restored(&halves.map(|it| it.head(0..1, Vec::new(), [-1; 2], None)), ALL);
+        let halves =
+            [(0, at), (at + 1, u64::MAX)].map(|hashes| restored(&[self.manifest()], hashes));
+        self.tree = restored(&halves.map(|it| it.manifest(0..1, Vec::new(), [-1; 2], None)), ALL);
     }
 
     fn loaded(&mut self) -> BTreeMap<u8, Vec<u8>> {
@@ -140,7 +143,7 @@ impl Rig {
     }
 
     fn outside(&mut self) -> BTreeMap<u8, Vec<u8>> {
-        let mut outside = Outside::open(&self.head(), ALL.0, ALL.1).expect("a head");
+        let mut outside = Outside::open(&self.manifest(), ALL.0, ALL.1).expect("a manifest");
         let mut found = BTreeMap::new();
         while let Some(ranges) = outside.request() {
             let entries = outside.answer(self.reply(Some(ranges))).expect("nothing is damaged");
@@ -385,11 +388,13 @@ fn indexes_that_do_not_fit_get_sparser_and_a_key_still_costs_one_short_read() {
 }
 
 #[test]
-fn a_head_with_a_wrong_byte_is_refused() {
-    let head = one_run().head();
-    for place in 0..head.len() {
-        let mut damaged = head.clone();
+fn a_manifest_with_a_wrong_byte_is_refused() {
+    let manifest = one_run().manifest();
+    for place in 0..manifest.len() {
+        let mut damaged = manifest.clone();
         damaged[place] ^= 1;
-        assert!(Head::decode(&damaged).is_err() && Head::decode(&head[..place]).is_err());
+        assert!(
+            Manifest::decode(&damaged).is_err() && Manifest::decode(&manifest[..place]).is_err()
+        );
     }
 }

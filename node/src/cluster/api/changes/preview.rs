@@ -353,7 +353,7 @@ mod tests {
     #[tokio::test]
     async fn a_binary_that_cannot_read_lsm_is_refused_unless_it_drops_their_operator() {
         let double = Arc::new(Double::new(1));
-        // The chain of `count` is a head alone.
+        // The chain of `count` is a manifest alone.
         with_state(&double);
         let api = api(&double, Access::everybody(), None);
         let digest = known_job(&api, &["--fast"]);

@@ -1,7 +1,8 @@
-//! The head: the last object of a snapshot in an LSM tree. It says which SST files count for which
-//! hashes.
+//! The manifest: the last object of a snapshot in an LSM tree. It says which SST files count for
+//! which hashes.
 //!
-//! It has the magic "GSNP", the version as u16, and one block with a [`Head`] in postcard's format.
+//! It has the magic "GSNP", the version as u16, and one block with a [`Manifest`] in postcard's
+//! format.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -15,14 +16,14 @@ use super::{LsmTree, SortedRun, Span};
 use crate::flow::state::SnapshotError;
 use crate::flow::state::lsm::lazy_expiry::History;
 
-/// The format of SST files and heads. No release wrote the formats before it.
+/// The format of SST files and manifests. No release wrote the formats before it.
 pub const LSM_VERSION: u16 = 5;
 /// The first version of the protocol between processes whose builds read that format.
 pub const LSM_VERSION_SINCE: u16 = 13;
-/// What SST files and heads begin with.
+/// What SST files and manifests begin with.
 pub(super) const HEADER: [u8; 6] = [b'G', b'S', b'N', b'P', LSM_VERSION as u8, 0];
 
-/// True if an object of a chain that begins like this is an SST file or a head.
+/// True if an object of a chain that begins like this is an SST file or a manifest.
 #[must_use]
 pub fn is_lsm(beginning: &[u8]) -> bool {
     beginning.starts_with(&HEADER)
@@ -38,7 +39,7 @@ pub fn is_sst_file(name: &str) -> bool {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Head {
+pub(crate) struct Manifest {
     /// A snapshot whose keyed tables are empty: it has their types, and all else that the operator
     /// saves.
     #[serde(with = "serde_bytes")]
@@ -54,14 +55,14 @@ pub(crate) struct Head {
     pub(crate) history: Option<History>,
 }
 
-impl Head {
+impl Manifest {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let malformed = |what| SnapshotError::Malformed { at: HEADER.len(), what };
         let mut rest = bytes.strip_prefix(&HEADER).ok_or(SnapshotError::NotASnapshot)?;
         let block = take_block(&mut rest).filter(|_| rest.is_empty());
         let block = block.ok_or(malformed("its list of SST files is damaged"))?;
-        let head = postcard::from_bytes(block).ok().filter(Self::is_consistent);
-        head.ok_or(malformed("its list of SST files contradicts itself"))
+        let manifest = postcard::from_bytes(block).ok().filter(Self::is_consistent);
+        manifest.ok_or(malformed("its list of SST files contradicts itself"))
     }
 
     fn is_consistent(&self) -> bool {
@@ -77,8 +78,8 @@ impl Head {
 }
 
 impl LsmTree {
-    /// The head of the present sorted runs.
-    pub(crate) fn head(
+    /// The manifest of the present sorted runs.
+    pub(crate) fn manifest(
         &self,
         groups: Range<u32>,
         snapshot: Vec<u8>,
@@ -94,27 +95,30 @@ impl LsmTree {
             run.spans.iter().map(|span| Span { file: places[span.file], ..*span }).collect()
         };
         let runs = self.runs.iter().map(spans).collect();
-        let head = Head { snapshot, groups, done, files, runs, history };
+        let manifest = Manifest { snapshot, groups, done, files, runs, history };
         let mut bytes = HEADER.to_vec();
-        put_block(&postcard::to_allocvec(&head).expect("invariant: it has only lists"), &mut bytes);
+        put_block(
+            &postcard::to_allocvec(&manifest).expect("invariant: it has only lists"),
+            &mut bytes,
+        );
         bytes
     }
 
-    /// Adds what a head has of the hashes from `first` to `last`. The heads of one epoch have
-    /// different hashes, so their sorted runs can be put together in any way that keeps their
+    /// Adds what a manifest has of the hashes from `first` to `last`. The manifests of one epoch
+    /// have different hashes, so their sorted runs can be put together in any way that keeps their
     /// order.
-    pub(crate) fn restore(&mut self, head: Head, (first, last): (u64, u64)) {
-        // Tasks share SST files after scaling, so two heads can name the same one.
+    pub(crate) fn restore(&mut self, manifest: Manifest, (first, last): (u64, u64)) {
+        // Tasks share SST files after scaling, so two manifests can name the same one.
         let known = self.files.iter().enumerate();
         let known =
             known.filter_map(|(slot, it)| Some((it.as_ref()?.info.object.name.clone(), slot)));
         let known: BTreeMap<_, _> = known.collect();
-        let slots = head.files.into_iter().map(|info| match known.get(&info.object.name) {
+        let slots = manifest.files.into_iter().map(|info| match known.get(&info.object.name) {
             Some(slot) => *slot,
             None => self.insert(info),
         });
         let slots: Vec<usize> = slots.collect();
-        for (place, spans) in head.runs.into_iter().enumerate() {
+        for (place, spans) in manifest.runs.into_iter().enumerate() {
             if place == self.runs.len() {
                 let id = self.new_run();
                 self.runs.push(SortedRun::new(id));
