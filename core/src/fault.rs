@@ -181,7 +181,7 @@ pub enum Fault {
     BroadcastUnordered,
     /// State that is read from outside has what tasks have stored since the last commit.
     ReadUncommitted,
-    /// The cut of a barrier leaves out what an interrupted cut has not reached.
+    /// The flush of a barrier leaves out what an interrupted flush has not reached.
     ForgetInterruptedCut,
     /// Entries in memory wake before earlier ones of their key have been loaded.
     WakeBeyondHorizon,

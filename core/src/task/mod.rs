@@ -493,7 +493,7 @@ impl<F: Faults> Task<F> {
         let takes_input = self.takes_input();
         let skipped = F::choose(Rare::NextInput, 1, &[0; 7]);
         let may_pass = |input, item: &Item| {
-            // The barrier would have to complete the cut of the last one at once, and the thread
+            // The barrier would have to complete the flush of the last one at once, and the thread
             // would wait.
             let waits = matches!(item, Item::Barrier(_)) && self.large.holds_barriers();
             !waits && !self.alignment.is_blocked(input)

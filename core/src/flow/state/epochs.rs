@@ -10,7 +10,7 @@ const TOO_MANY: &str = "invariant: a task sees fewer than 2^32 epochs";
 
 /// Counts epochs as stamps, from the one that was restored.
 pub(super) struct Epochs {
-    /// The epoch with the stamp 0: the one that was restored, or epoch 0. Cuts have stamps, too,
+    /// The epoch with the stamp 0: the one that was restored, or epoch 0. Flushes have stamps, too,
     /// so after many of them it can lie before epoch 0. It wraps around then.
     pub(super) origin: Epoch,
     /// The epoch to which writes belong.
@@ -50,8 +50,8 @@ impl Epochs {
         Wanted { epoch: ended, base: known.map(|base| self.stamp(base)) }
     }
 
-    /// A cut begins. Gives what it has to write: everything, or what has changed since the last.
-    pub(super) fn cut(&mut self, is_full: bool) -> Wanted {
+    /// A flush begins. Gives what it has to write: everything, or what has changed since the last.
+    pub(super) fn flush(&mut self, is_full: bool) -> Wanted {
         let ended = self.open;
         self.open = ended.checked_add(1).expect(TOO_MANY);
         Wanted { epoch: ended, base: (!is_full).then_some(ended - 1) }

@@ -18,7 +18,7 @@ pub(super) const ENTRY_BYTES: usize = 128;
 /// A snapshot that is being written: everything before `group` and `chunk` is done.
 pub(super) struct Scan<V> {
     pub(super) wanted: Wanted,
-    /// An interrupted cut has not reached the groups from this one on, so they have its base.
+    /// An interrupted flush has not reached the groups from this one on, so they have its base.
     pub(super) unreached: Option<(usize, Option<Stamp>)>,
     pub(super) group: usize,
     chunk: usize,

@@ -2,7 +2,7 @@
 //! types, those that the operator has to mend, and those that lie in the sheets of windows.
 //!
 //! They come in any order, so a key may be in memory only in part. No record and no timer runs
-//! meanwhile. Whenever the memory is full, a cut writes all of it, and all of it is dropped.
+//! meanwhile. Whenever the memory is full, a flush writes all of it, and all of it is dropped.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -26,13 +26,13 @@ pub(super) struct Source {
 pub(super) struct Import {
     /// None if the entries are in memory.
     pub(super) source: Option<Source>,
-    /// A cut waits for this many entries. Otherwise a memory that is full from the beginning would
-    /// give a sorted run for each slice.
+    /// A flush waits for this many entries. Otherwise a memory that is full from the beginning
+    /// would give a sorted run for each slice.
     pub(super) least: usize,
-    /// The sorted runs have other entries, so those in memory cannot wait for a full cut.
+    /// The sorted runs have other entries, so those in memory cannot wait for a full flush.
     pub(super) has_others: bool,
-    /// A cut has got what is in memory.
-    pub(super) is_cut: bool,
+    /// A flush has got what is in memory.
+    pub(super) is_flush: bool,
     pub(super) has_all: bool,
 }
 
@@ -41,10 +41,10 @@ impl LsmBackend {
     pub(super) fn import(&mut self, cx: &mut Context<'_>) -> Result<Option<Next>, TaskError> {
         let is_behind = self.import.is_some() && self.is_behind_with_merges(cx);
         let Some(import) = &mut self.import else { return Ok(None) };
-        if self.cut.is_some() {
+        if self.flush.is_some() {
             return Ok(Some(Next::Waits));
         }
-        if core::mem::take(&mut import.is_cut) {
+        if core::mem::take(&mut import.is_flush) {
             cx.evict_all();
             import.has_others = true;
             self.import.take_if(|import| import.has_all);
@@ -80,8 +80,8 @@ impl LsmBackend {
         self.needs_full = true;
         self.has_evicted |= is_full;
         if is_full || has_all && has_others {
-            self.import.iter_mut().for_each(|import| import.is_cut = true);
-            self.begin_cut(None, cx);
+            self.import.iter_mut().for_each(|import| import.is_flush = true);
+            self.begin_flush(None, cx);
         } else if has_all {
             self.import = None;
         }

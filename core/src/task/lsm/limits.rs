@@ -6,8 +6,8 @@ use crate::limits::{
     KEYS_PER_LOAD, LSM_FROM_BYTES, SORTED_RUNS_MAX, SST_BLOCK_BYTES, SST_BYTES_MAX, SST_BYTES_MIN,
 };
 
-/// An SST file has this fraction of the task's memory. Up to seven are in memory: those that a cut
-/// and three merges build, and those that the store has not confirmed.
+/// An SST file has this fraction of the task's memory. Up to seven are in memory: those that a
+/// flush and three merges build, and those that the store has not confirmed.
 const SSTS_IN_SHARE: usize = 32;
 /// A merge makes its SST files longer rather than write more than this many. Each SST file costs
 /// memory, and time whenever the sorted runs change.
@@ -19,13 +19,13 @@ const FILTERS_IN_SHARE: usize = 3;
 const INDEXES_IN_SHARE: usize = 8;
 /// The most wakes of a backlog that records wait for.
 const WAKES_PER_TURN: usize = 512;
-/// SST files that the store has not confirmed, before cuts and merges wait.
+/// SST files that the store has not confirmed, before flushes and merges wait.
 const UNSTORED_SSTS: usize = 3;
 /// The most bytes that a merge or a pass takes in one step.
 const RANGE_BYTES_MAX: usize = 1 << 20;
 /// The most bytes of one load, unless a single key needs more.
 const LOAD_BYTES_MAX: usize = 16 << 20;
-/// Entries that a cut writes or a sweep moves in one step, which then takes a few milliseconds.
+/// Entries that a flush writes or a sweep moves in one step, which then takes a few milliseconds.
 const ENTRIES_PER_SLICE: usize = 4_096;
 
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +48,7 @@ pub(super) struct Limits {
     pub(super) load_bytes: u64,
     pub(super) load_keys: usize,
     pub(super) wakes_per_turn: usize,
-    /// Entries that a cut or a sweep looks at in one step.
+    /// Entries that a flush or a sweep looks at in one step.
     pub(super) slice: usize,
 }
 

@@ -33,7 +33,7 @@ impl LsmBackend {
     }
 
     /// True if this step can bring the next record nearer. A batch takes several such steps, so
-    /// cuts and merges keep to the others, and to the time in which the store reads.
+    /// flushes and merges keep to the others, and to the time in which the store reads.
     pub(super) fn take_precedence(&mut self, cx: &mut Context<'_>) -> bool {
         self.last_next.take().is_some_and(|next| match next {
             Next::Again => true,
@@ -92,8 +92,8 @@ impl LsmBackend {
         if self.load.is_open() {
             return self.after_load();
         }
-        // Merges rest during a cut.
-        if self.throttle.has_debt() && self.cut.is_none() && !self.merges.is_empty() {
+        // Merges rest during a flush.
+        if self.throttle.has_debt() && self.flush.is_none() && !self.merges.is_empty() {
             return Next::Waits;
         }
         let read = self.tree.read_keys(hashes, cx.limits.load_bytes);
@@ -164,7 +164,7 @@ impl LsmBackend {
     /// The input has ended, and the operator has emitted what it had in memory. It gets the other
     /// keys range by range. No snapshot needs them any more, so each range replaces the one before.
     fn last_pass(&mut self, cx: &mut Context<'_>) -> Result<Next, TaskError> {
-        if self.cut.is_some() {
+        if self.flush.is_some() {
             return Ok(Next::Waits);
         }
         if !core::mem::replace(&mut self.is_at_end, true) {
@@ -174,7 +174,7 @@ impl LsmBackend {
             // What is in memory of a divided key has to take its turn among the rest.
             self.drops_memory = cx.cache().residents().divides_keys();
             if self.drops_memory {
-                self.begin_cut(None, cx);
+                self.begin_flush(None, cx);
                 return Ok(Next::Again);
             }
         }

@@ -22,8 +22,8 @@ pub(super) fn too_large(key: usize, budget: usize) -> Option<String> {
 
 impl LsmBackend {
     /// The memory in use, in the unit of the task's share. Buffers have limits of their own: if
-    /// they counted, each cut would fill the memory, and stop the records. The SST files count only
-    /// up to two thirds: with less room for keys, tiny cuts would make ever more SST files.
+    /// they counted, each flush would fill the memory, and stop the records. The SST files count
+    /// only up to two thirds: with less room for keys, tiny flushes would make ever more SST files.
     pub(super) fn used(&self, cx: &mut Context<'_>) -> usize {
         let others = if cx.limits.counts_entries { 0 } else { self.bytes_of_ssts() };
         cx.size_in_memory() + others.min(cx.limits.share / 3 * 2)
@@ -31,7 +31,7 @@ impl LsmBackend {
 
     /// Evicts some keys if the memory is short. None if records need not wait for that.
     ///
-    /// It never waits for a barrier: keys whose changes no sorted run has get a cut of their own.
+    /// It never waits for a barrier: keys whose changes no sorted run has get a flush of their own.
     pub(super) fn shed(&mut self, cx: &mut Context<'_>) -> Result<Option<Next>, TaskError> {
         let (used, limits) = (self.used(cx), cx.limits);
         let largest_key = core::mem::take(&mut self.largest_key);
@@ -42,8 +42,8 @@ impl LsmBackend {
         if let Some(reason) = too_large(largest_key, cx.budget) {
             return Err(TaskError::lasting(reason));
         }
-        if let Some(cut) = &self.cut {
-            return Ok((used > cut.allows(cx)).then_some(Next::Waits));
+        if let Some(flush) = &self.flush {
+            return Ok((used > flush.allows(cx)).then_some(Next::Waits));
         }
         let is_urgent = used > limits.urgent();
         if self.load.is_open() {
@@ -61,7 +61,7 @@ impl LsmBackend {
     /// Sweeps the next key groups. False if none has anything that can go.
     fn sweep(&mut self, is_urgent: bool, cx: &mut Context<'_>) -> bool {
         if self.needs_full {
-            self.begin_cut(None, cx);
+            self.begin_flush(None, cx);
             return true;
         }
         let (groups, mut left, mut has_found) =
@@ -74,10 +74,10 @@ impl LsmBackend {
             if swept.evicts {
                 self.note_eviction(cx);
             }
-            if swept.needs_cut && cx.has(Fault::CutOnlyAtBarrier) {
+            if swept.needs_flush && cx.has(Fault::CutOnlyAtBarrier) {
                 has_found = true;
-            } else if swept.needs_cut {
-                self.begin_cut(None, cx);
+            } else if swept.needs_flush {
+                self.begin_flush(None, cx);
                 return true;
             }
             if has_found && (left == 0 || swept.evicts && self.used(cx) <= cx.limits.share) {

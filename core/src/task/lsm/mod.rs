@@ -26,7 +26,7 @@ use self::restore::Manifests;
 use self::throttle::Throttle;
 use self::turns::Turns;
 use self::uploads::Uploads;
-use self::writes::{Cut, LastManifest};
+use self::writes::{Flush, LastManifest};
 use super::blocked::Blocked;
 use super::snapshot::Snapshots;
 use crate::fault::{Fault, Faults};
@@ -62,9 +62,9 @@ struct LsmBackend {
     tree: LsmTree,
     /// No sorted run has the entries in memory, whether they have changed or not.
     needs_full: bool,
-    cut: Option<Cut>,
-    /// The entries that the last cut has written.
-    last_cut: usize,
+    flush: Option<Flush>,
+    /// The entries that the last flush has written.
+    last_flush: usize,
     last_manifest: Option<LastManifest>,
     merges: Vec<(Merge, Reading)>,
     throttle: Throttle,
@@ -83,7 +83,7 @@ struct LsmBackend {
     /// The hash from which a pass goes on; none if it has ended.
     pass: Option<u64>,
     is_at_end: bool,
-    /// The last pass begins with an empty memory, as soon as a cut has written it.
+    /// The last pass begins with an empty memory, as soon as a flush has written it.
     drops_memory: bool,
     /// The key group that was swept last.
     swept: usize,
@@ -92,7 +92,7 @@ struct LsmBackend {
     has_evicted: bool,
     /// The memory is short, and nothing more can be evicted.
     is_exhausted: bool,
-    /// The most bytes that a cut or a load has had for one key since the memory was last checked.
+    /// The most bytes that a flush or a load has had for one key since the memory was last checked.
     largest_key: usize,
     /// How many more of the recent loads had a large key than had none, and the bytes of such keys.
     large_loads: (usize, usize),
@@ -111,7 +111,7 @@ enum Next {
     Record,
     /// The operator does what is due, and then the task asks again.
     Again,
-    /// The store has to answer, or a cut or merge has to get further.
+    /// The store has to answer, or a flush or merge has to get further.
     Waits,
 }
 
@@ -174,8 +174,8 @@ impl LsmBackend {
             asked: tree.done(),
             tree,
             needs_full: false,
-            cut: None,
-            last_cut: 0,
+            flush: None,
+            last_flush: 0,
             last_manifest: None,
             merges: Vec::new(),
             throttle: Throttle::default(),
@@ -216,7 +216,7 @@ impl LsmBackend {
 
     fn allocated(&self) -> usize {
         self.bytes_of_ssts()
-            + self.cut.as_ref().map_or(0, Cut::allocated)
+            + self.flush.as_ref().map_or(0, Flush::allocated)
             + self.merges.iter().map(|(merge, _)| merge.allocated()).sum::<usize>()
             + self.readings().map(Reading::allocated).sum::<usize>()
     }
@@ -244,9 +244,12 @@ impl Large {
         self.backend.as_deref().map_or(0, LsmBackend::allocated) + self.uploads.allocated()
     }
 
-    /// True while the cut of a barrier is under way.
+    /// True while the flush of a barrier is under way.
     pub(super) fn holds_barriers(&self) -> bool {
-        self.backend.as_ref().and_then(|backend| backend.cut.as_ref()).is_some_and(Cut::has_barrier)
+        self.backend
+            .as_ref()
+            .and_then(|backend| backend.flush.as_ref())
+            .is_some_and(Flush::has_barrier)
     }
 
     /// True if the store owes it no answer.

@@ -24,7 +24,7 @@ use crate::time::{Time, WallTime};
 /// With this many more loads of large keys than others, the job names them as why it is slow.
 const LARGE_LOADS_MAX: usize = 100;
 
-/// The state changes to an LSM tree. Its tables stay, and the next cut has all of their entries.
+/// The state changes to an LSM tree. Its tables stay, and the next flush has all of their entries.
 fn begin_lsm(at: Moment, cx: &mut Context<'_>) -> LsmBackend {
     cx.logic.before_layers();
     cx.snapshots.begin_lsm();
@@ -90,7 +90,7 @@ impl<F: Faults> Task<F> {
         self.large.is_allowed = true;
     }
 
-    /// Writes a slice of a cut or of the merges; true if there was one, or may be one next.
+    /// Writes a slice of a flush or of the merges; true if there was one, or may be one next.
     pub(in crate::task) fn write_lsm(&mut self) -> Result<bool, TaskError> {
         let may_merge = self.phase == Phase::Running && !self.stopped;
         let (Some(backend), mut cx) = self.files() else { return Ok(false) };
@@ -144,13 +144,13 @@ impl<F: Faults> Task<F> {
         (next != Next::Record).then_some(waits)
     }
 
-    /// Completes the snapshot that is being written, without a pause, and ends any other cut.
+    /// Completes the snapshot that is being written, without a pause, and ends any other flush.
     pub(in crate::task) fn finish_writing(&mut self) {
         while self.snapshots.is_writing() {
             self.snapshots.write_slice(self.logic.as_mut());
         }
         let (Some(backend), mut cx) = self.files() else { return };
-        backend.end_cut(&mut cx);
+        backend.end_flush(&mut cx);
     }
 
     /// Captures the task at a barrier.
@@ -165,12 +165,12 @@ impl<F: Faults> Task<F> {
         self.snapshots.begin(start, false, replayed, logic, cx)?;
         let (Some(backend), mut cx) = self.files() else { return Ok(()) };
         let snapshot = cx.snapshots.take_without_entries(cx.logic);
-        if !start.stop && backend.prefers_full_cut(&mut cx) && backend.tree.has_changed_by(100) {
+        if !start.stop && backend.prefers_full_flush(&mut cx) && backend.tree.has_changed_by(100) {
             backend.replace_runs();
         }
         let (epoch, done) = (start.epoch, backend.tree.done());
         let barrier = Barrier { epoch, snapshot, done, history: None };
-        backend.begin_cut(Some(barrier), &mut cx);
+        backend.begin_flush(Some(barrier), &mut cx);
         Ok(())
     }
 

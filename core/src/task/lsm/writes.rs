@@ -1,4 +1,4 @@
-//! What a task writes to its LSM tree, in slices between its batches: cuts and merges.
+//! What a task writes to its LSM tree, in slices between its batches: flushes and merges.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -19,14 +19,14 @@ use crate::id::Epoch;
 /// Each merge takes the sorted runs that have come since the one before began. The second can last
 /// for many epochs, too.
 const MERGES_MAX: usize = 3;
-/// A cut passes this many unchanged entries in the time in which it writes one.
+/// A flush passes this many unchanged entries in the time in which it writes one.
 const SEEN_PER_ENTRY: usize = 4;
-/// A full cut may take this many times as long as the cut before it.
-const FULL_CUT_TIMES: usize = 4;
+/// A full flush may take this many times as long as the flush before it.
+const FULL_FLUSH_TIMES: usize = 4;
 
-/// A cut that is under way. Merges rest meanwhile, so that the manifest of a barrier has the sorted
-/// runs of that moment and the cut, although it is written later.
-pub(super) struct Cut {
+/// A flush that is under way. Merges rest meanwhile, so that the manifest of a barrier has the
+/// sorted runs of that moment and the flush, although it is written later.
+pub(super) struct Flush {
     barrier: Option<Barrier>,
     run: RunId,
     is_oldest: bool,
@@ -55,7 +55,7 @@ pub(super) struct LastManifest {
     done: ByClock<i64>,
 }
 
-impl Cut {
+impl Flush {
     pub(super) fn allocated(&self) -> usize {
         self.writer.allocated() + self.group.allocated()
     }
@@ -64,8 +64,9 @@ impl Cut {
         self.barrier.is_some()
     }
 
-    /// The memory that the task may use by now. No key is evicted during a cut, so records get the
-    /// room that is left bit by bit. A slow store then slows them down instead of stopping them.
+    /// The memory that the task may use by now. No key is evicted during a flush, so records get
+    /// the room that is left bit by bit. A slow store then slows them down instead of stopping
+    /// them.
     pub(super) fn allows(&self, cx: &mut Context<'_>) -> usize {
         let (all, most) = (cx.cache().residents().own().len(), cx.limits.urgent());
         let room = most - self.used_before.clamp(cx.limits.share, most);
@@ -84,44 +85,45 @@ impl Cut {
 impl LsmBackend {
     /// True if to write the memory is better than to merge all sorted runs. It is less work, but
     /// its epoch waits for it, and so do the records behind the next barrier.
-    pub(super) fn prefers_full_cut(&self, cx: &mut Context<'_>) -> bool {
+    pub(super) fn prefers_full_flush(&self, cx: &mut Context<'_>) -> bool {
         cx.cache().residents().is_whole()
-            && (cx.cache().entries() <= FULL_CUT_TIMES * self.last_cut
+            && (cx.cache().entries() <= FULL_FLUSH_TIMES * self.last_flush
                 || cx.size_in_memory() <= cx.limits.lsm_from)
     }
 
-    /// The next cut has every entry, and replaces all sorted runs. All keys have to be in memory.
+    /// The next flush has every entry, and replaces all sorted runs. All keys have to be in memory.
     pub(super) fn replace_runs(&mut self) {
         self.merges.clear();
         self.tree.clear();
         self.needs_full = true;
     }
 
-    pub(super) fn begin_cut(&mut self, mut barrier: Option<Barrier>, cx: &mut Context<'_>) {
-        cx.cache().begin_cut(core::mem::take(&mut self.needs_full));
+    pub(super) fn begin_flush(&mut self, mut barrier: Option<Barrier>, cx: &mut Context<'_>) {
+        cx.cache().begin_flush(core::mem::take(&mut self.needs_full));
         let clocks = [cx.cache().event_times().0.0, self.tree.done()[WALL]];
         if let Some(expiry) = cx.cache().lazy_expiry().filter(|_| self.import.is_none()) {
-            expiry.begin_cut(clocks);
+            expiry.begin_flush(clocks);
             barrier.iter_mut().for_each(|it| it.history = Some(expiry.history.clone()));
         }
         let (is_oldest, run) = (self.tree.count() == 0, self.tree.new_run());
         let (writer, group) = (SstWriter::default(), Unsorted::default());
         let (groups, entries, used_before) = (0, 0, self.used(cx));
-        self.cut =
-            Some(Cut { barrier, run, is_oldest, writer, group, groups, entries, used_before });
+        self.flush =
+            Some(Flush { barrier, run, is_oldest, writer, group, groups, entries, used_before });
     }
 
-    /// Makes way for the cut of a barrier. That takes over what a cut for lack of memory has left.
-    pub(super) fn end_cut(&mut self, cx: &mut Context<'_>) {
-        if let Some(mut cut) = self.cut.take_if(|cut| !cut.has_barrier()) {
-            cut.complete_sst(&mut self.tree, cx);
+    /// Makes way for the flush of a barrier. That takes over what a flush for lack of memory has
+    /// left.
+    pub(super) fn end_flush(&mut self, cx: &mut Context<'_>) {
+        if let Some(mut flush) = self.flush.take_if(|flush| !flush.has_barrier()) {
+            flush.complete_sst(&mut self.tree, cx);
         }
-        while self.cut.is_some() {
-            self.cut_some(cx);
+        while self.flush.is_some() {
+            self.flush_slice(cx);
         }
     }
 
-    /// Writes a slice of the cut or of the merges. False if both are idle or wait.
+    /// Writes a slice of the flush or of the merges. False if both are idle or wait.
     pub(super) fn write(
         &mut self,
         may_merge: bool,
@@ -130,8 +132,8 @@ impl LsmBackend {
         if cx.uploads.allocated() >= cx.limits.unstored_bytes {
             return Ok(false);
         }
-        if self.cut.is_some() {
-            self.cut_some(cx);
+        if self.flush.is_some() {
+            self.flush_slice(cx);
             return Ok(true);
         }
         if !may_merge {
@@ -147,36 +149,36 @@ impl LsmBackend {
         Ok(true)
     }
 
-    fn cut_some(&mut self, cx: &mut Context<'_>) {
-        let Some(mut cut) = self.cut.take() else { return };
-        let (mut group, lengths) = (core::mem::take(&mut cut.group), cx.limits.lengths);
+    fn flush_slice(&mut self, cx: &mut Context<'_>) {
+        let Some(mut flush) = self.flush.take() else { return };
+        let (mut group, lengths) = (core::mem::take(&mut flush.group), cx.limits.lengths);
         let mut left = cx.limits.slice;
-        while let Some(seen) = cx.cache().cut_group(&mut group) {
+        while let Some(seen) = cx.cache().flush_group(&mut group) {
             left = left.saturating_sub(seen.div_ceil(SEEN_PER_ENTRY).max(group.bytes() / 128));
             // The hash of the last entry, and the bytes of all that have it.
             let mut key = (0, 0);
             for (entry, encoded) in group.sorted() {
                 if entry.hash != key.0 {
                     key = (entry.hash, 0);
-                    if cut.writer.is_full(lengths) {
-                        cut.complete_sst(&mut self.tree, cx);
+                    if flush.writer.is_full(lengths) {
+                        flush.complete_sst(&mut self.tree, cx);
                     }
                 }
                 key.1 += encoded.bytes.len();
                 self.largest_key = self.largest_key.max(key.1);
-                cut.writer.copy(&entry, encoded, lengths);
-                cut.entries += 1;
+                flush.writer.copy(&entry, encoded, lengths);
+                flush.entries += 1;
             }
             group.clear();
-            cut.groups += 1;
+            flush.groups += 1;
             if left == 0 {
-                self.cut = Some(Cut { group, ..cut });
+                self.flush = Some(Flush { group, ..flush });
                 return;
             }
         }
-        cut.complete_sst(&mut self.tree, cx);
-        self.last_cut = cut.entries;
-        if let Some(barrier) = cut.barrier {
+        flush.complete_sst(&mut self.tree, cx);
+        self.last_flush = flush.entries;
+        if let Some(barrier) = flush.barrier {
             self.write_manifest(barrier, cx);
         }
     }
@@ -212,7 +214,7 @@ impl LsmBackend {
     }
 
     fn begin_merge_if_due(&mut self, is_whole: bool, cx: &mut Context<'_>) {
-        let (limits, may_all) = (cx.limits, !self.prefers_full_cut(cx));
+        let (limits, may_all) = (cx.limits, !self.prefers_full_flush(cx));
         let is_due = !is_whole
             || self.tree.count() >= limits.merges_whole_from
             || may_all && self.tree.has_changed_by(100);

@@ -115,9 +115,9 @@ fn a_record_from_the_quarantine_waits_for_its_key() {
     assert_eq!(replayed(Some(Fault::ReplayWithoutLoad)), [(5, (0, 1))]);
 }
 
-/// How many windows a restored task emits, if the task before had passed their end during the cut
+/// How many windows a restored task emits, if the task before had passed their end during the flush
 /// of its barrier.
-fn windows_after_a_slow_cut(bug: Option<Fault>) -> usize {
+fn windows_after_a_slow_flush(bug: Option<Fault>) -> usize {
     BUG.set(bug);
     let mut rig = windows().task("s", 1);
     give_all(&mut rig, |_| 1);
@@ -138,11 +138,11 @@ fn windows_after_a_slow_cut(bug: Option<Fault>) -> usize {
 }
 
 #[test]
-fn windows_that_end_during_a_cut_end_again_after_its_restore() {
+fn windows_that_end_during_a_flush_end_again_after_its_restore() {
     three_keys();
-    assert_eq!(windows_after_a_slow_cut(None) as u64, 2 * KEYS);
+    assert_eq!(windows_after_a_slow_flush(None) as u64, 2 * KEYS);
     for bug in [Fault::HeadAfterBarrier, Fault::WakesDoneAhead] {
-        assert_eq!(windows_after_a_slow_cut(Some(bug)), 0, "{bug:?}");
+        assert_eq!(windows_after_a_slow_flush(Some(bug)), 0, "{bug:?}");
     }
 }
 

@@ -26,7 +26,7 @@ use crate::time::{EventTime, WallTime};
 
 const OF_RUN: Malformed = Malformed::new("entry");
 
-/// Adds an entry to a cut. `wakes` is asked if it has a value.
+/// Adds an entry to a flush. `wakes` is asked if it has a value.
 #[inline]
 fn put<K: Key, V: State>(
     key: &K::View<'_>,
@@ -167,20 +167,20 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
         }
     }
 
-    fn begin_cut(&mut self, is_full: bool) {
+    fn begin_flush(&mut self, is_full: bool) {
         self.unseen_at = self.pace.upcoming();
         if self.bug == Some(Fault::ForgetInterruptedCut) {
             self.storage.table().abort_snapshot();
         }
-        self.storage.table().begin_cut(is_full);
+        self.storage.table().begin_flush(is_full);
         if let Some(timers) = &mut self.timers {
-            timers.begin_cut(is_full);
+            timers.begin_flush(is_full);
         }
     }
 
-    fn cut_group(&mut self, out: &mut Unsorted) -> Option<usize> {
+    fn flush_group(&mut self, out: &mut Unsorted) -> Option<usize> {
         let Self { format, unseen_at, residents, .. } = self;
-        let entries = self.storage.table().cut_group(&mut |key, arena, change| {
+        let entries = self.storage.table().flush_group(&mut |key, arena, change| {
             let key = S::Key::load(key, arena);
             let wakes = |value: &S::Value| {
                 let unseen = unseen_at.filter(|_| format.is_unseen(value));
@@ -190,7 +190,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
             put::<S::Key, _>(&key, hash, change, false, wakes, out);
         });
         let timers = self.timers.as_mut().and_then(|timers| {
-            timers.cut_group(&mut |key, arena, change| {
+            timers.flush_group(&mut |key, arena, change| {
                 let key = TimerKey::<T>::load(key, arena);
                 let (at, is_wall) = key.0;
                 let wakes =

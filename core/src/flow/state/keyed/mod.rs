@@ -92,11 +92,11 @@ pub(crate) struct Keyed<S: Storage, M = (), T: Key = u8> {
     has_gap: bool,
     /// A restored object has other types than the operator.
     converts: bool,
-    /// Cuts write the entries, and the storage is a cache of their LSM tree.
+    /// Flushes write the entries, and the storage is a cache of their LSM tree.
     is_lsm: bool,
     residents: Residents,
     lazy_expiry: Option<LazyExpiry>,
-    /// When the entries of the present cut that have something to show will show it.
+    /// When the entries of the present flush that have something to show will show it.
     unseen_at: Option<WallTime>,
     /// The entries that the operator has to mend, if not all restored ones.
     loaded: Option<Vec<EntryId>>,

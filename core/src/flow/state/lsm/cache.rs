@@ -19,8 +19,8 @@ use crate::time::EventTime;
 
 /// The keyed store of an operator, as the task drives it while the state is in an LSM tree.
 ///
-/// A *cut* writes what has changed since the cut before. Whatever moves or removes entries is only
-/// called while the operator has nothing due up to the horizon, and no cut is under way.
+/// A *flush* writes what has changed since the flush before. Whatever moves or removes entries is
+/// only called while the operator has nothing due up to the horizon, and no flush is under way.
 #[allow(clippy::missing_errors_doc, reason = "an error is always a malformed entry")]
 pub trait Cache {
     /// Which keys are in memory.
@@ -47,23 +47,23 @@ pub trait Cache {
     /// True if keys may have something to emit at the end of the input.
     fn needs_last_pass(&self) -> bool;
 
-    /// From now on, a snapshot has no entries, and cuts write them.
+    /// From now on, a snapshot has no entries, and flushes write them.
     fn begin_lsm(&mut self, bug: Option<Fault>);
 
-    /// Moves up to this many entries to where cuts find them. Gives how many it has moved.
+    /// Moves up to this many entries to where flushes find them. Gives how many it has moved.
     fn move_entries(&mut self, most: usize) -> usize;
 
     /// All keys are in memory, and snapshots have their entries again from this epoch on.
     fn end_lsm(&mut self, epoch: Epoch);
 
-    /// Begins a cut of all entries, or of the changed ones. What changes from here on belongs to
-    /// the next one. It takes over the groups that the cut before has not reached, and then has to
-    /// run to its end.
-    fn begin_cut(&mut self, is_full: bool);
+    /// Begins a flush of all entries, or of the changed ones. What changes from here on belongs to
+    /// the next one. It takes over the groups that the flush before has not reached, and then has
+    /// to run to its end.
+    fn begin_flush(&mut self, is_full: bool);
 
-    /// Gives the next key group of the cut to `out`. Returns how many entries it has looked at;
+    /// Gives the next key group of the flush to `out`. Returns how many entries it has looked at;
     /// none after the last group.
-    fn cut_group(&mut self, out: &mut Unsorted) -> Option<usize>;
+    fn flush_group(&mut self, out: &mut Unsorted) -> Option<usize>;
 
     /// Inserts all entries of hashes that have none in memory. If they were not written by this
     /// operator, `types` says what they are.
@@ -84,15 +84,15 @@ pub trait Cache {
 }
 
 impl<K: Key, V: State> Table<K, V> {
-    pub(in crate::flow::state) fn begin_cut(&mut self, is_full: bool) {
-        let mut scan = Scan::new(self.epochs.cut(is_full), self.groups.len());
+    pub(in crate::flow::state) fn begin_flush(&mut self, is_full: bool) {
+        let mut scan = Scan::new(self.epochs.flush(is_full), self.groups.len());
         scan.unreached = self.scan.take().filter(|_| !is_full).map(|it| (it.group, it.wanted.base));
         self.scan = Some(scan);
     }
 
-    /// Gives `each` what the cut needs of its next group. Returns how many entries that group has;
-    /// none after the last one.
-    pub(in crate::flow::state) fn cut_group(
+    /// Gives `each` what the flush needs of its next group. Returns how many entries that group
+    /// has; none after the last one.
+    pub(in crate::flow::state) fn flush_group(
         &mut self,
         each: &mut dyn FnMut(&K::Stored, &KeyArena, Change<&V>),
     ) -> Option<usize> {
@@ -130,7 +130,7 @@ impl<K: Key, V: State> Table<K, V> {
     }
 
     /// Gives `each` the hash and the key of every entry of a group that has changed since the last
-    /// cut. Returns how many entries the group has room for.
+    /// flush. Returns how many entries the group has room for.
     pub(in crate::flow::state) fn changed(
         &self,
         at: usize,

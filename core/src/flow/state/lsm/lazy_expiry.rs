@@ -84,16 +84,16 @@ pub struct LazyExpiry {
     pub(crate) history: History,
     /// How far the keys that were just loaded have run their timers; none when they have caught up.
     catching_up: Option<i64>,
-    /// Keys that expire up to this time had been forgotten when the last cut began.
-    of_cut: Option<i64>,
-    /// The same for the newest cut that the last merge of all sorted runs has read.
+    /// Keys that expire up to this time had been forgotten when the last flush began.
+    of_flush: Option<i64>,
+    /// The same for the newest flush that the last merge of all sorted runs has read.
     of_merge: Option<i64>,
 }
 
 impl LazyExpiry {
     pub(in crate::flow::state) fn new(Lifetime { span, is_wall, .. }: Lifetime) -> Self {
         let history = History { is_wall, span, ..History::default() };
-        Self { history, catching_up: None, of_cut: None, of_merge: None }
+        Self { history, catching_up: None, of_flush: None, of_merge: None }
     }
 
     /// Takes the history of a manifest. After scaling, the one that goes back furthest counts.
@@ -131,24 +131,24 @@ impl LazyExpiry {
         Some(Overdue { watermark, span: self.history.spans_from(at).next()? })
     }
 
-    /// A cut begins. Each key runs its timers up to these times before it changes again.
-    pub(crate) fn begin_cut(&mut self, clocks: ByClock<i64>) {
+    /// A flush begins. Each key runs its timers up to these times before it changes again.
+    pub(crate) fn begin_flush(&mut self, clocks: ByClock<i64>) {
         let history = &mut self.history;
-        self.of_cut =
+        self.of_flush =
             if history.is_wall { Some(clocks[WALL]) } else { history.forgotten(clocks[EVENT]) };
-        history.merged = history.merged.or(self.of_cut);
+        history.merged = history.merged.or(self.of_flush);
     }
 
     /// True once for each time to live, so that keys also go when no others come.
     pub(crate) fn wants_merge(&self) -> bool {
-        let times = self.of_cut.zip(self.history.merged.max(self.of_merge));
+        let times = self.of_flush.zip(self.history.merged.max(self.of_merge));
         times.is_some_and(|(now, merged)| now.saturating_sub(merged) > self.history.span)
     }
 
     /// A merge of all sorted runs begins. It cannot see later changes, which may build on the
     /// entries that it reads, unless those had expired before.
     pub(crate) const fn begin_merge(&mut self) {
-        self.of_merge = self.of_cut;
+        self.of_merge = self.of_flush;
     }
 
     /// That merge has read all keys. One that a restart interrupts has to begin again.

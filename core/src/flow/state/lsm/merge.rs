@@ -106,7 +106,7 @@ impl LsmTree {
     fn first_of_merge(&self, free: usize, rules: Merging) -> Option<usize> {
         let newer = |place: usize| self.runs[place + 1..].iter().map(|it| it.size).sum::<Size>();
         let mut places = free..(self.count() + 1).saturating_sub(rules.fewest);
-        // The inputs of other merges do not count: each cut would rewrite the last result.
+        // The inputs of other merges do not count: each flush would rewrite the last result.
         let is_crowded = self.count().saturating_sub(free) > rules.crowded();
         let crowded = is_crowded.then(|| self.count().saturating_sub(rules.fewest).max(free));
         places.find(|place| self.runs[*place].size.bytes <= newer(*place).bytes / 2).or(crowded)

@@ -197,7 +197,7 @@ impl LsmTree {
         slot
     }
 
-    /// Adds an SST file of a cut to the newest sorted run. Gives what has to be stored.
+    /// Adds an SST file of a flush to the newest sorted run. Gives what has to be stored.
     pub(crate) fn add(&mut self, id: RunId, name: String, file: Written) -> (ObjectRef, Blob) {
         // Its wakes are new, also those that sort before the ones that were taken.
         let added = self.add_at((id, self.runs.len()), name, file, [None; 2]);

@@ -56,7 +56,7 @@ pub struct Swept {
     /// Some keys can be evicted by a later sweep, unless they are used.
     pub(crate) has_aged: bool,
     /// Many keys that could go have changes that no sorted run has.
-    pub(crate) needs_cut: bool,
+    pub(crate) needs_flush: bool,
 }
 
 /// The keys of a task that are in memory.
@@ -293,7 +293,7 @@ impl Residents {
         self.change(at, |group| match group {
             Some(present) => sweep(present, changed, next, is_urgent),
             None if 2 * changed.len() > entries => {
-                Swept { seen: entries, needs_cut: true, ..Swept::default() }
+                Swept { seen: entries, needs_flush: true, ..Swept::default() }
             }
             None if entries == 0 => Swept::default(),
             None => {
@@ -343,5 +343,5 @@ fn sweep(
     if evicts {
         present.shrink_to(present.len() + present.len() / 4, |it| place(&it.0));
     }
-    Swept { seen, evicts, has_aged, needs_cut: unstored > unused && is_many(unstored) }
+    Swept { seen, evicts, has_aged, needs_flush: unstored > unused && is_many(unstored) }
 }

@@ -212,7 +212,7 @@ impl SstWriter {
             firsts.push(last + 1);
             offsets.push(self.bytes.len() as u64);
         }
-        // Most cuts write little, so the room for a whole SST file is only taken when one gets
+        // Most flushes write little, so the room for a whole SST file is only taken when one gets
         // long.
         if self.bytes.len() > lengths.file / 16 {
             let room = lengths.file + lengths.file / 8;

@@ -1,4 +1,4 @@
-//! Sorted runs against a map, through cuts, merges that are interrupted, and scaling.
+//! Sorted runs against a map, through flushes, merges that are interrupted, and scaling.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -38,7 +38,7 @@ impl Rig {
         self.tree.stored(&object.name);
     }
 
-    fn cut(&mut self, changes: &BTreeMap<u8, (u8, u8)>) {
+    fn flush(&mut self, changes: &BTreeMap<u8, (u8, u8)>) {
         let mut unsorted = Unsorted::default();
         for (&key, &(flag, byte)) in changes {
             let flag = if flag == GROWTH && !self.model.contains_key(&key) { LIVE } else { flag };
@@ -178,7 +178,7 @@ proptest! {
         let mut rig = Rig::new();
         for (changes, reads, scale) in steps {
             rig.tree.budget.indexes = indexes;
-            rig.cut(&changes);
+            rig.flush(&changes);
             rig.merge(reads);
             scale.into_iter().for_each(|at| rig.scale(at.min(u64::MAX - 1)));
             prop_assert_eq!(rig.loaded(), rig.model.clone());
@@ -195,14 +195,14 @@ proptest! {
 
 fn one_run() -> Rig {
     let mut rig = Rig::new();
-    rig.cut(&(0..64).map(|key| (key, (LIVE, key))).collect());
+    rig.flush(&(0..64).map(|key| (key, (LIVE, key))).collect());
     rig
 }
 
 #[test]
 fn a_merge_of_all_lsm_leaves_only_what_has_a_value() {
     let mut rig = one_run();
-    rig.cut(&(0..60).map(|key| (key, (TOMBSTONE, 0))).chain([(63, (GROWTH, 1))]).collect());
+    rig.flush(&(0..60).map(|key| (key, (TOMBSTONE, 0))).chain([(63, (GROWTH, 1))]).collect());
     rig.merge(100);
     assert_eq!((rig.tree.count(), rig.tree.size().entries), (1, 4));
     assert_eq!(rig.loaded()[&63], [63, 1]);
@@ -211,31 +211,32 @@ fn a_merge_of_all_lsm_leaves_only_what_has_a_value() {
 #[test]
 fn records_do_not_wait_for_the_end_of_a_long_merge() {
     let (mut rig, rules) = (one_run(), Merging { fewest: 2, most: 4 });
-    let cuts = |rig: &mut Rig, count| (0..count).for_each(|_| rig.cut(&[(1, (LIVE, 1))].into()));
+    let flushes =
+        |rig: &mut Rig, count| (0..count).for_each(|_| rig.flush(&[(1, (LIVE, 1))].into()));
     for is_too_many in [false, false, true] {
         // As after a restart, no merge is running.
-        cuts(&mut rig, 4);
+        flushes(&mut rig, 4);
         assert!(rig.tree.stalls_writes([].into_iter(), rules));
         let merge = rig.tree.next_merge([].into_iter(), rules, true);
-        cuts(&mut rig, 2);
+        flushes(&mut rig, 2);
         assert_eq!(rig.tree.stalls_writes(merge.iter(), rules), is_too_many);
     }
 }
 
 #[test]
-fn the_inputs_of_a_long_merge_do_not_let_each_small_cut_rewrite_a_large_run() {
+fn the_inputs_of_a_long_merge_do_not_let_each_small_flush_rewrite_a_large_run() {
     let (mut rig, rules) = (one_run(), Merging { fewest: 2, most: 4 });
-    (0..4).for_each(|_| rig.cut(&[(1, (LIVE, 1))].into()));
+    (0..4).for_each(|_| rig.flush(&[(1, (LIVE, 1))].into()));
     let long = rig.tree.next_merge([].into_iter(), rules, true);
-    rig.cut(&(0..64).map(|key| (key, (LIVE, 2))).collect());
-    rig.cut(&[(1, (LIVE, 3))].into());
+    rig.flush(&(0..64).map(|key| (key, (LIVE, 2))).collect());
+    rig.flush(&[(1, (LIVE, 3))].into());
     assert!(long.is_some() && rig.tree.next_merge(long.iter(), rules, false).is_none());
 }
 
 /// Two sorted runs whose wakes all have the time 5, and those of them that were taken.
 fn partly_woken() -> (Rig, Vec<(i64, u64)>) {
     let mut rig = Rig::new();
-    (0..2).for_each(|_| rig.cut(&(0..64).map(|key| (key, (LIVE, 5))).collect()));
+    (0..2).for_each(|_| rig.flush(&(0..64).map(|key| (key, (LIVE, 5))).collect()));
     let mut first = Vec::new();
     while first.len() < 10 {
         match rig.tree.due([5, -1], 3) {
@@ -249,9 +250,9 @@ fn partly_woken() -> (Rig, Vec<(i64, u64)>) {
 
 #[test]
 fn a_merge_does_not_repeat_the_wakes_of_one_time_that_were_taken() {
-    for cut in [None, Some((0, (TOMBSTONE, 0))), Some((0, (LIVE, 6)))] {
+    for flush in [None, Some((0, (TOMBSTONE, 0))), Some((0, (LIVE, 6)))] {
         let (mut rig, first) = partly_woken();
-        cut.into_iter().for_each(|change| rig.cut(&[change].into()));
+        flush.into_iter().for_each(|change| rig.flush(&[change].into()));
         rig.merge(100);
         assert_eq!((rig.tree.count(), first.len() + rig.woken(5).len()), (1, 32));
     }
@@ -270,7 +271,7 @@ fn a_clock_that_goes_back_repeats_only_its_own_wakes() {
 fn a_merge_keeps_a_new_wake_that_sorts_before_those_that_were_taken() {
     for key in 0..64 {
         let (mut rig, _) = partly_woken();
-        rig.cut(&[(key, (LIVE, 5))].into());
+        rig.flush(&[(key, (LIVE, 5))].into());
         rig.merge(100);
         assert!(rig.woken(5).contains(&hash(key)), "{key}");
     }
