@@ -167,7 +167,7 @@ pub enum Fault {
     WakesDoneAhead,
     /// A record runs before what is due for its key, which has just been loaded.
     RecordBeforeExpiry,
-    /// A merge drops tombstones although it does not read the oldest sorted run.
+    /// A compaction drops tombstones although it does not read the oldest sorted run.
     DropTombstonesEarly,
     /// An SST file counts for all of its hashes, also for those that a manifest has taken from it.
     IgnorePartRange,

@@ -219,7 +219,8 @@ pub const SNAPSHOT_ENTRIES_PER_SLICE: usize = 16_384;
 /// A task whose keyed state takes this many bytes keeps it in an LSM tree, even if it fits into
 /// memory. A smaller one is read as a whole at a start, which takes about a tenth of a second.
 pub(crate) const LSM_FROM_BYTES: usize = 64 << 20;
-/// If more sorted runs wait for a merge, a task takes no further records: each costs every load.
+/// If more sorted runs wait for a compaction, a task takes no further records: each costs every
+/// load.
 pub(crate) const SORTED_RUNS_MAX: usize = 32;
 /// What is read to load one key. A disk reads no less.
 pub(crate) const SST_BLOCK_BYTES: usize = 4_000;

@@ -67,8 +67,8 @@ type Exchange<T, C> = Box<dyn FnOnce(Stream<T, C>) -> (Shared, Upstream, Draft)>
 /// fits, and its records can come in any order.
 ///
 /// The keys of `distinct` with a time to live expire without a read, as with Flink's compaction
-/// filter. They leave the files with the next merge of all sorted runs, which begins about once for
-/// each time to live if the state does not grow.
+/// filter. They leave the files with the next compaction of all sorted runs, which begins about
+/// once for each time to live if the state does not grow.
 ///
 /// The keyed state of all tasks of a thread or an executor takes about 60 % of its `--memory`, less
 /// what their queues hold. The rest is for buffers and the allocator. The program itself takes

@@ -366,7 +366,7 @@ impl<F: Faults> Lookup<F> {
         if let Some(Reading { lsm: Some(lsm), .. }) = &mut self.reading {
             let reason = match reply {
                 StoreReply::Bytes(bytes) => lsm.answer(bytes).err(),
-                // A merge may have replaced an SST file.
+                // A compaction may have replaced an SST file.
                 StoreReply::Failed { retriable: false, .. } if self.restart() => None,
                 other => Some(other.to_string()),
             };

@@ -1,7 +1,8 @@
 //! The other scenarios with keyed state that does not fit into memory.
 //!
-//! Each task with keyed state draws tiny limits: memory for a few keys, blocks of one key, merges
-//! of two sorted runs. The model knows nothing of memory, so the output has to be the same.
+//! Each task with keyed state draws tiny limits: memory for a few keys, blocks of one key,
+//! compactions of two sorted runs. The model knows nothing of memory, so the output has to be the
+//! same.
 
 use std::cell::Cell;
 

@@ -39,7 +39,7 @@ pub(super) struct Import {
 impl LsmBackend {
     /// Takes a step of the import. None unless the task is importing.
     pub(super) fn import(&mut self, cx: &mut Context<'_>) -> Result<Option<Next>, TaskError> {
-        let is_behind = self.import.is_some() && self.is_behind_with_merges(cx);
+        let is_behind = self.import.is_some() && self.is_behind_with_compactions(cx);
         let Some(import) = &mut self.import else { return Ok(None) };
         if self.flush.is_some() {
             return Ok(Some(Next::Waits));

@@ -1,17 +1,17 @@
 //! The sizes by which a task with a large state decides. They follow from its share of the memory.
 
 use crate::fault::{Faults, Rare};
-use crate::flow::state::lsm::{Budget, Lengths, Merging, Size};
+use crate::flow::state::lsm::{Budget, CompactionPolicy, Lengths, Size};
 use crate::limits::{
     KEYS_PER_LOAD, LSM_FROM_BYTES, SORTED_RUNS_MAX, SST_BLOCK_BYTES, SST_BYTES_MAX, SST_BYTES_MIN,
 };
 
 /// An SST file has this fraction of the task's memory. Up to seven are in memory: those that a
-/// flush and three merges build, and those that the store has not confirmed.
+/// flush and three compactions build, and those that the store has not confirmed.
 const SSTS_IN_SHARE: usize = 32;
-/// A merge makes its SST files longer rather than write more than this many. Each SST file costs
-/// memory, and time whenever the sorted runs change.
-const SSTS_PER_MERGE: u64 = 512;
+/// A compaction makes its SST files longer rather than write more than this many. Each SST file
+/// costs memory, and time whenever the sorted runs change.
+const SSTS_PER_COMPACTION: u64 = 512;
 /// They are at most this many times as long as usual.
 const SST_TIMES_MAX: usize = 4;
 /// The filters and the indexes of the SST files take at most these fractions of the task's memory.
@@ -19,9 +19,9 @@ const FILTERS_IN_SHARE: usize = 3;
 const INDEXES_IN_SHARE: usize = 8;
 /// The most wakes of a backlog that records wait for.
 const WAKES_PER_TURN: usize = 512;
-/// SST files that the store has not confirmed, before flushes and merges wait.
+/// SST files that the store has not confirmed, before flushes and compactions wait.
 const UNSTORED_SSTS: usize = 3;
-/// The most bytes that a merge or a pass takes in one step.
+/// The most bytes that a compaction or a pass takes in one step.
 const RANGE_BYTES_MAX: usize = 1 << 20;
 /// The most bytes of one load, unless a single key needs more.
 const LOAD_BYTES_MAX: usize = 16 << 20;
@@ -37,10 +37,10 @@ pub(super) struct Limits {
     pub(super) share: usize,
     /// A state of this size changes to an LSM tree although it fits, so that it starts at once.
     pub(super) lsm_from: usize,
-    /// With everything in memory, merging only shortens the next start. It begins at this number of
-    /// sorted runs.
-    pub(super) merges_whole_from: usize,
-    pub(super) merging: Merging,
+    /// With everything in memory, compaction only shortens the next start. It begins at this number
+    /// of sorted runs.
+    pub(super) compacts_whole_from: usize,
+    pub(super) compaction: CompactionPolicy,
     pub(super) lengths: Lengths,
     pub(super) budget: Budget,
     pub(super) unstored_bytes: usize,
@@ -58,8 +58,8 @@ impl Limits {
             counts_entries: true,
             share,
             lsm_from,
-            merges_whole_from: 4,
-            merging: Merging { fewest: 2, most: 8 },
+            compacts_whole_from: 4,
+            compaction: CompactionPolicy { fewest: 2, most: 8 },
             lengths: Lengths { file: 300 * block, block },
             budget: Budget::default(),
             unstored_bytes: 2_000 * block,
@@ -82,8 +82,8 @@ impl Limits {
             counts_entries: false,
             share,
             lsm_from: LSM_FROM_BYTES,
-            merges_whole_from: 12,
-            merging: Merging { fewest: 4, most: SORTED_RUNS_MAX },
+            compacts_whole_from: 12,
+            compaction: CompactionPolicy { fewest: 4, most: SORTED_RUNS_MAX },
             lengths: Lengths { file, block: SST_BLOCK_BYTES },
             budget: Budget { filters: share / FILTERS_IN_SHARE, indexes: share / INDEXES_IN_SHARE },
             unstored_bytes: UNSTORED_SSTS * file,
@@ -95,10 +95,10 @@ impl Limits {
         }
     }
 
-    /// Those of the SST files that a merge of this many bytes writes.
-    pub(super) fn lengths_of_merge(&self, bytes: u64) -> Lengths {
+    /// Those of the SST files that a compaction of this many bytes writes.
+    pub(super) fn lengths_of_compaction(&self, bytes: u64) -> Lengths {
         let longest = (SST_TIMES_MAX * self.lengths.file).min(SST_BYTES_MAX) as u64;
-        let file = (bytes / SSTS_PER_MERGE).min(longest) as usize;
+        let file = (bytes / SSTS_PER_COMPACTION).min(longest) as usize;
         Lengths { file: file.max(self.lengths.file), ..self.lengths }
     }
 

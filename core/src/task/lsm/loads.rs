@@ -33,7 +33,7 @@ impl LsmBackend {
     }
 
     /// True if this step can bring the next record nearer. A batch takes several such steps, so
-    /// flushes and merges keep to the others, and to the time in which the store reads.
+    /// flushes and compactions keep to the others, and to the time in which the store reads.
     pub(super) fn take_precedence(&mut self, cx: &mut Context<'_>) -> bool {
         self.last_next.take().is_some_and(|next| match next {
             Next::Again => true,
@@ -67,7 +67,7 @@ impl LsmBackend {
             let wanted: Vec<u64> = residents.wanted().take(most).collect();
             return Ok(self.load_keys(&wanted, cx));
         }
-        if !at.rests && self.is_behind_with_merges(cx) {
+        if !at.rests && self.is_behind_with_compactions(cx) {
             return Ok(Next::Waits);
         }
         if !at.rests && !self.load.is_open() && self.may_fit(cx) {
@@ -92,8 +92,8 @@ impl LsmBackend {
         if self.load.is_open() {
             return self.after_load();
         }
-        // Merges rest during a flush.
-        if self.throttle.has_debt() && self.flush.is_none() && !self.merges.is_empty() {
+        // Compactions rest during a flush.
+        if self.throttle.has_debt() && self.flush.is_none() && !self.compactions.is_empty() {
             return Next::Waits;
         }
         let read = self.tree.read_keys(hashes, cx.limits.load_bytes);
@@ -102,7 +102,7 @@ impl LsmBackend {
             if self.woken.is_empty() {
                 self.turns.note_load(taken);
             }
-            self.throttle.note_load(taken, self.tree.count(), cx.limits.merging);
+            self.throttle.note_load(taken, self.tree.count(), cx.limits.compaction);
             // Keys that do not fit into a load have asked all filters in vain.
             let most = if taken < hashes.len() { (2 * taken).max(FEW_KEYS) } else { usize::MAX };
             // The first records after a start need only the filters of their own SST files.
@@ -169,7 +169,7 @@ impl LsmBackend {
         }
         if !core::mem::replace(&mut self.is_at_end, true) {
             self.load = super::Reading::new();
-            self.merges.clear();
+            self.compactions.clear();
             self.pass = cx.cache().needs_last_pass().then_some(0);
             // What is in memory of a divided key has to take its turn among the rest.
             self.drops_memory = cx.cache().residents().divides_keys();

@@ -32,7 +32,7 @@ use super::snapshot::Snapshots;
 use crate::fault::{Fault, Faults};
 use crate::flow::logic::Logic;
 use crate::flow::state::Cache;
-use crate::flow::state::lsm::{ByClock, LsmTree, Merge};
+use crate::flow::state::lsm::{ByClock, Compaction, LsmTree};
 use crate::id::Epoch;
 use crate::time::{Time, WallTime};
 
@@ -66,7 +66,7 @@ struct LsmBackend {
     /// The entries that the last flush has written.
     last_flush: usize,
     last_manifest: Option<LastManifest>,
-    merges: Vec<(Merge, Reading)>,
+    compactions: Vec<(Compaction, Reading)>,
     throttle: Throttle,
     import: Option<Import>,
     load: Reading,
@@ -111,7 +111,7 @@ enum Next {
     Record,
     /// The operator does what is due, and then the task asks again.
     Again,
-    /// The store has to answer, or a flush or merge has to get further.
+    /// The store has to answer, or a flush or compaction has to get further.
     Waits,
 }
 
@@ -177,7 +177,7 @@ impl LsmBackend {
             flush: None,
             last_flush: 0,
             last_manifest: None,
-            merges: Vec::new(),
+            compactions: Vec::new(),
             throttle: Throttle::default(),
             import,
             load: Reading::new(),
@@ -201,11 +201,11 @@ impl LsmBackend {
     }
 
     fn readings(&self) -> impl Iterator<Item = &Reading> {
-        self.merges.iter().map(|(_, reading)| reading).chain([&self.load])
+        self.compactions.iter().map(|(_, reading)| reading).chain([&self.load])
     }
 
     fn readings_mut(&mut self) -> impl Iterator<Item = &mut Reading> {
-        self.merges.iter_mut().map(|(_, reading)| reading).chain([&mut self.load])
+        self.compactions.iter_mut().map(|(_, reading)| reading).chain([&mut self.load])
     }
 
     /// Bytes of filters, indexes and wakes.
@@ -217,7 +217,7 @@ impl LsmBackend {
     fn allocated(&self) -> usize {
         self.bytes_of_ssts()
             + self.flush.as_ref().map_or(0, Flush::allocated)
-            + self.merges.iter().map(|(merge, _)| merge.allocated()).sum::<usize>()
+            + self.compactions.iter().map(|(compaction, _)| compaction.allocated()).sum::<usize>()
             + self.readings().map(Reading::allocated).sum::<usize>()
     }
 }

@@ -13,7 +13,7 @@ use crate::request::StoreReply;
 use crate::time::Time;
 
 /// Reads in a row that may find an SST file damaged or missing. A cache may have spoilt it, or a
-/// merge may have replaced it since the read was planned.
+/// compaction may have replaced it since the read was planned.
 const FAILURES_MAX: u32 = 4;
 
 pub(super) struct Reading {

@@ -90,13 +90,13 @@ impl<F: Faults> Task<F> {
         self.large.is_allowed = true;
     }
 
-    /// Writes a slice of a flush or of the merges; true if there was one, or may be one next.
+    /// Writes a slice of a flush or of the compactions; true if there was one, or may be one next.
     pub(in crate::task) fn write_lsm(&mut self) -> Result<bool, TaskError> {
-        let may_merge = self.phase == Phase::Running && !self.stopped;
+        let may_compact = self.phase == Phase::Running && !self.stopped;
         let (Some(backend), mut cx) = self.files() else { return Ok(false) };
         backend.tree.budget = cx.limits.budget;
         backend.has_worked =
-            backend.take_precedence(&mut cx) || backend.write(may_merge, &mut cx)?;
+            backend.take_precedence(&mut cx) || backend.write(may_compact, &mut cx)?;
         Ok(backend.has_worked)
     }
 

@@ -1,25 +1,25 @@
-//! Slows a task down when its merges fall behind, before a write stall stops it for seconds.
+//! Slows a task down when its compactions fall behind, before a write stall stops it for seconds.
 
-use crate::flow::state::lsm::Merging;
+use crate::flow::state::lsm::CompactionPolicy;
 
-/// For each key that is loaded, merges owe one more with this many more sorted runs. A steeper
+/// For each key that is loaded, compactions owe one more with this many more sorted runs. A steeper
 /// price keeps the sorted runs fewer, but writes each entry more often.
 const RUNS_PER_KEY: usize = 2;
 
-/// Each key that is loaded may be written, so merges have to take some keys for it first.
+/// Each key that is loaded may be written, so compactions have to take some keys for it first.
 #[derive(Default)]
 pub(super) struct Throttle {
-    /// The keys that merges have to take before the next load.
+    /// The keys that compactions have to take before the next load.
     debt: usize,
 }
 
 impl Throttle {
     /// The price of a key rises with the number of sorted runs, until that number stops growing.
-    pub(super) const fn note_load(&mut self, keys: usize, tree: usize, rules: Merging) {
+    pub(super) const fn note_load(&mut self, keys: usize, tree: usize, rules: CompactionPolicy) {
         self.debt = (keys * tree.saturating_sub(rules.crowded())).div_ceil(RUNS_PER_KEY);
     }
 
-    pub(super) const fn note_merged(&mut self, keys: usize) {
+    pub(super) const fn note_compacted(&mut self, keys: usize) {
         self.debt = self.debt.saturating_sub(keys);
     }
 

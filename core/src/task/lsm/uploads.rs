@@ -1,8 +1,8 @@
 //! The SST files and manifests that a task writes, and the snapshots that wait for them.
 //!
 //! An SST file is named after the first snapshot that can list it. That snapshot lists it even if a
-//! merge has replaced it by then, and waits for it. So retention never takes a needed SST file for
-//! an orphan, and deletes every other one in the usual way.
+//! compaction has replaced it by then, and waits for it. So retention never takes a needed SST file
+//! for an orphan, and deletes every other one in the usual way.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;

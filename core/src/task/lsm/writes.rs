@@ -1,4 +1,4 @@
-//! What a task writes to its LSM tree, in slices between its batches: flushes and merges.
+//! What a task writes to its LSM tree, in slices between its batches: flushes and compactions.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -16,15 +16,15 @@ use crate::flow::state::lsm::{ByClock, Covers, Entry, LsmTree, RunId, SstWriter,
 use crate::flow::state::undecodable;
 use crate::id::Epoch;
 
-/// Each merge takes the sorted runs that have come since the one before began. The second can last
-/// for many epochs, too.
-const MERGES_MAX: usize = 3;
+/// Each compaction takes the sorted runs that have come since the one before began. The second can
+/// last for many epochs, too.
+const COMPACTIONS_MAX: usize = 3;
 /// A flush passes this many unchanged entries in the time in which it writes one.
 const SEEN_PER_ENTRY: usize = 4;
 /// A full flush may take this many times as long as the flush before it.
 const FULL_FLUSH_TIMES: usize = 4;
 
-/// A flush that is under way. Merges rest meanwhile, so that the manifest of a barrier has the
+/// A flush that is under way. Compactions rest meanwhile, so that the manifest of a barrier has the
 /// sorted runs of that moment and the flush, although it is written later.
 pub(super) struct Flush {
     barrier: Option<Barrier>,
@@ -83,7 +83,7 @@ impl Flush {
 }
 
 impl LsmBackend {
-    /// True if to write the memory is better than to merge all sorted runs. It is less work, but
+    /// True if to write the memory is better than to compact all sorted runs. It is less work, but
     /// its epoch waits for it, and so do the records behind the next barrier.
     pub(super) fn prefers_full_flush(&self, cx: &mut Context<'_>) -> bool {
         cx.cache().residents().is_whole()
@@ -93,7 +93,7 @@ impl LsmBackend {
 
     /// The next flush has every entry, and replaces all sorted runs. All keys have to be in memory.
     pub(super) fn replace_runs(&mut self) {
-        self.merges.clear();
+        self.compactions.clear();
         self.tree.clear();
         self.needs_full = true;
     }
@@ -123,10 +123,10 @@ impl LsmBackend {
         }
     }
 
-    /// Writes a slice of the flush or of the merges. False if both are idle or wait.
+    /// Writes a slice of the flush or of the compactions. False if both are idle or wait.
     pub(super) fn write(
         &mut self,
-        may_merge: bool,
+        may_compact: bool,
         cx: &mut Context<'_>,
     ) -> Result<bool, TaskError> {
         if cx.uploads.allocated() >= cx.limits.unstored_bytes {
@@ -136,12 +136,12 @@ impl LsmBackend {
             self.flush_slice(cx);
             return Ok(true);
         }
-        if !may_merge {
+        if !may_compact {
             self.throttle = Throttle::default();
             return Ok(false);
         }
         let is_whole = cx.cache().residents().is_whole();
-        match self.merge_some(is_whole, cx) {
+        match self.compact_slice(is_whole, cx) {
             // The memory has what the damaged SST file had.
             Err(_) if is_whole && self.import.is_none() => self.replace_runs(),
             result => return result,
@@ -209,37 +209,42 @@ impl LsmBackend {
         self.last_manifest = Some(last);
     }
 
-    pub(super) fn is_behind_with_merges(&self, cx: &Context<'_>) -> bool {
-        self.tree.stalls_writes(self.merges.iter().map(|(merge, _)| merge), cx.limits.merging)
+    pub(super) fn is_behind_with_compactions(&self, cx: &Context<'_>) -> bool {
+        self.tree.stalls_writes(
+            self.compactions.iter().map(|(compaction, _)| compaction),
+            cx.limits.compaction,
+        )
     }
 
-    fn begin_merge_if_due(&mut self, is_whole: bool, cx: &mut Context<'_>) {
+    fn begin_compaction_if_due(&mut self, is_whole: bool, cx: &mut Context<'_>) {
         let (limits, may_all) = (cx.limits, !self.prefers_full_flush(cx));
         let is_due = !is_whole
-            || self.tree.count() >= limits.merges_whole_from
+            || self.tree.count() >= limits.compacts_whole_from
             || may_all && self.tree.has_changed_by(100);
-        if !is_due || self.merges.len() >= MERGES_MAX {
+        if !is_due || self.compactions.len() >= COMPACTIONS_MAX {
             return;
         }
-        let has_expired = !is_whole && cx.cache().lazy_expiry().is_some_and(|it| it.wants_merge());
+        let has_expired =
+            !is_whole && cx.cache().lazy_expiry().is_some_and(|it| it.wants_compaction());
         let wants_all = has_expired || may_all && self.tree.has_changed_by(50);
-        let running = self.merges.iter().map(|(merge, _)| merge);
-        let Some(merge) = self.tree.next_merge(running, limits.merging, wants_all) else {
+        let running = self.compactions.iter().map(|(compaction, _)| compaction);
+        let Some(compaction) = self.tree.next_compaction(running, limits.compaction, wants_all)
+        else {
             return;
         };
-        if merge.has_oldest {
-            // A merge of all sorted runs takes over from the others.
-            self.merges.clear();
-            cx.cache().lazy_expiry().into_iter().for_each(|expiry| expiry.begin_merge());
+        if compaction.has_oldest {
+            // A compaction of all sorted runs takes over from the others.
+            self.compactions.clear();
+            cx.cache().lazy_expiry().into_iter().for_each(|expiry| expiry.begin_compaction());
         }
-        self.merges.push((merge, Reading::new()));
+        self.compactions.push((compaction, Reading::new()));
     }
 
-    fn merge_some(&mut self, is_whole: bool, cx: &mut Context<'_>) -> Result<bool, TaskError> {
-        self.begin_merge_if_due(is_whole, cx);
+    fn compact_slice(&mut self, is_whole: bool, cx: &mut Context<'_>) -> Result<bool, TaskError> {
+        self.begin_compaction_if_due(is_whole, cx);
         let (limits, mut has_worked) = (cx.limits, false);
         // One works in each step. The newest comes first, because it ends soonest.
-        for (merge, reading) in self.merges.iter_mut().rev() {
+        for (compaction, reading) in self.compactions.iter_mut().rev() {
             if !has_worked
                 && let Some(answer) = reading.take(&mut self.tree)?
                 && let Covers::Range(_, last) = *answer.covers()
@@ -247,34 +252,38 @@ impl LsmBackend {
                 has_worked = true;
                 let mut entries = answer.entries().map_err(|reason| unreadable(&reason))?;
                 self.throttle
-                    .note_merged(entries.chunk_by(|one, next| one.hash == next.hash).count());
-                if merge.has_oldest {
+                    .note_compacted(entries.chunk_by(|one, next| one.hash == next.hash).count());
+                if compaction.has_oldest {
                     cx.cache()
                         .drop_expired(&mut entries)
                         .map_err(|it| unreadable(&it.to_string()))?;
                 }
-                let drops_tombstones = merge.has_oldest || cx.has(Fault::DropTombstonesEarly);
+                let drops_tombstones = compaction.has_oldest || cx.has(Fault::DropTombstonesEarly);
                 let cache = &*cx.cache();
                 let fold = |entries: &[Entry<'_>], out: &mut _| cache.fold(entries, out);
-                let lengths = limits.lengths_of_merge(merge.bytes);
-                let taken = merge.take(&entries, last, drops_tombstones, &fold, lengths);
+                let lengths = limits.lengths_of_compaction(compaction.bytes);
+                let taken = compaction.take(&entries, last, drops_tombstones, &fold, lengths);
                 taken.map_err(undecodable)?;
                 let name = || cx.uploads.name(cx.next_epoch(), cx.snapshots);
-                if let Some(file) = merge.complete_sst(&mut self.tree, lengths, name) {
+                if let Some(file) = compaction.complete_sst(&mut self.tree, lengths, name) {
                     cx.uploads.put_sst(file, cx.snapshots.token());
                 }
             }
             if !reading.is_open()
-                && let Some(read) = merge.read(&self.tree, limits.range_bytes)
+                && let Some(read) = compaction.read(&self.tree, limits.range_bytes)
             {
                 reading.start(read, || cx.snapshots.token());
                 has_worked = true;
             }
         }
-        if self.merges.iter().any(|(merge, _)| merge.has_oldest && merge.has_ended()) {
-            cx.cache().lazy_expiry().into_iter().for_each(|expiry| expiry.end_merge());
+        if self
+            .compactions
+            .iter()
+            .any(|(compaction, _)| compaction.has_oldest && compaction.has_ended())
+        {
+            cx.cache().lazy_expiry().into_iter().for_each(|expiry| expiry.end_compaction());
         }
-        self.merges.retain(|(merge, _)| !merge.has_ended());
+        self.compactions.retain(|(compaction, _)| !compaction.has_ended());
         Ok(has_worked)
     }
 }

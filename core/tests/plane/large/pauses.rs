@@ -1,4 +1,4 @@
-//! Expiry and merges slow the records of a large state down, but do not stop them.
+//! Expiry and compactions slow the records of a large state down, but do not stop them.
 
 use gear_core::message::Item;
 
@@ -111,7 +111,7 @@ fn records_get_their_turn_if_keys_expire_as_fast_as_they_are_loaded() {
 }
 
 #[test]
-fn merges_that_fall_behind_slow_new_keys_down_without_a_stall() {
+fn compactions_that_fall_behind_slow_new_keys_down_without_a_stall() {
     LIMITS.set(Some(1));
     let mut rig = expiring(SPAN).task("s", 1);
     let mut counted = Vec::new();

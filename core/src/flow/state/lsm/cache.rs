@@ -29,7 +29,8 @@ pub trait Cache {
     /// Some if keys expire without being loaded.
     fn lazy_expiry(&mut self) -> Option<&mut LazyExpiry>;
 
-    /// Removes the keys that have expired lazily from what a merge of all sorted runs has read.
+    /// Removes the keys that have expired lazily from what a compaction of all sorted runs has
+    /// read.
     fn drop_expired(&self, entries: &mut Vec<Encoded<'_>>) -> Result<(), Malformed>;
 
     /// The event time of the task, and the latest one that was reached for any of its keys.

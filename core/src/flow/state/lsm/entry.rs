@@ -63,7 +63,7 @@ impl Entry<'_> {
     }
 }
 
-/// An entry of which only the hash has been read. A merge copies most entries like this.
+/// An entry of which only the hash has been read. A compaction copies most entries like this.
 #[derive(Clone, Copy, Debug)]
 pub struct Encoded<'a> {
     pub(crate) hash: u64,

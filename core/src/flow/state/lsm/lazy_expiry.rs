@@ -2,8 +2,8 @@
 //! TTL.
 //!
 //! A *quiet* timer emits nothing and only forgets its key, so sorted runs list no wake for it. It
-//! runs when the key is next loaded. If that never happens, a merge of all sorted runs leaves the
-//! key out.
+//! runs when the key is next loaded. If that never happens, a compaction of all sorted runs leaves
+//! the key out.
 
 use alloc::vec::Vec;
 
@@ -39,9 +39,9 @@ pub(crate) struct History {
     /// live from the watermark that expired it. Watermarks jump, so that one does not follow from
     /// the time of the timer.
     watermarks: Vec<i64>,
-    /// The last merge of all sorted runs has dropped the keys that expired up to this time. Before
-    /// any such merge, it is the first time that one could have had.
-    merged: Option<i64>,
+    /// The last compaction of all sorted runs has dropped the keys that expired up to this time.
+    /// Before any such compaction, it is the first time that one could have had.
+    compacted: Option<i64>,
 }
 
 impl History {
@@ -86,14 +86,14 @@ pub struct LazyExpiry {
     catching_up: Option<i64>,
     /// Keys that expire up to this time had been forgotten when the last flush began.
     of_flush: Option<i64>,
-    /// The same for the newest flush that the last merge of all sorted runs has read.
-    of_merge: Option<i64>,
+    /// The same for the newest flush that the last compaction of all sorted runs has read.
+    of_compaction: Option<i64>,
 }
 
 impl LazyExpiry {
     pub(in crate::flow::state) fn new(Lifetime { span, is_wall, .. }: Lifetime) -> Self {
         let history = History { is_wall, span, ..History::default() };
-        Self { history, catching_up: None, of_flush: None, of_merge: None }
+        Self { history, catching_up: None, of_flush: None, of_compaction: None }
     }
 
     /// Takes the history of a manifest. After scaling, the one that goes back furthest counts.
@@ -136,33 +136,33 @@ impl LazyExpiry {
         let history = &mut self.history;
         self.of_flush =
             if history.is_wall { Some(clocks[WALL]) } else { history.forgotten(clocks[EVENT]) };
-        history.merged = history.merged.or(self.of_flush);
+        history.compacted = history.compacted.or(self.of_flush);
     }
 
     /// True once for each time to live, so that keys also go when no others come.
-    pub(crate) fn wants_merge(&self) -> bool {
-        let times = self.of_flush.zip(self.history.merged.max(self.of_merge));
-        times.is_some_and(|(now, merged)| now.saturating_sub(merged) > self.history.span)
+    pub(crate) fn wants_compaction(&self) -> bool {
+        let times = self.of_flush.zip(self.history.compacted.max(self.of_compaction));
+        times.is_some_and(|(now, compacted)| now.saturating_sub(compacted) > self.history.span)
     }
 
-    /// A merge of all sorted runs begins. It cannot see later changes, which may build on the
+    /// A compaction of all sorted runs begins. It cannot see later changes, which may build on the
     /// entries that it reads, unless those had expired before.
-    pub(crate) const fn begin_merge(&mut self) {
-        self.of_merge = self.of_flush;
+    pub(crate) const fn begin_compaction(&mut self) {
+        self.of_compaction = self.of_flush;
     }
 
-    /// That merge has read all keys. One that a restart interrupts has to begin again.
-    pub(crate) fn end_merge(&mut self) {
-        self.history.merged = self.history.merged.max(self.of_merge);
+    /// That compaction has read all keys. One that a restart interrupts has to begin again.
+    pub(crate) fn end_compaction(&mut self) {
+        self.history.compacted = self.history.compacted.max(self.of_compaction);
     }
 
-    /// Removes the expired keys from what that merge has read.
+    /// Removes the expired keys from what that compaction has read.
     pub(in crate::flow::state) fn filter(
         &self,
         entries: &mut Vec<Encoded<'_>>,
         last_record: LastRecord<'_>,
     ) -> Result<(), Malformed> {
-        let Some(until) = self.of_merge else { return Ok(()) };
+        let Some(until) = self.of_compaction else { return Ok(()) };
         let mut alive = Vec::new();
         for_each_key(entries, &mut |of_key| {
             if let [.., newest] = of_key

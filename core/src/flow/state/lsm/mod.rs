@@ -8,11 +8,11 @@
 
 mod budget;
 pub(super) mod cache;
+mod compaction;
 mod entry;
 mod filter;
 pub(crate) mod lazy_expiry;
 mod manifest;
-mod merge;
 mod outside;
 pub(super) mod periods;
 mod read;
@@ -29,12 +29,12 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::budget::Budget;
+pub(crate) use self::compaction::{Compaction, CompactionPolicy};
 pub(crate) use self::entry::{ByClock, EVENT, Encoded, Entry, WALL, for_each_key};
 use self::filter::Filter;
 pub(crate) use self::filter::spread;
 pub(crate) use self::manifest::Manifest;
 pub use self::manifest::{LSM_VERSION, LSM_VERSION_SINCE, is_lsm, is_sst_file};
-pub(crate) use self::merge::{Merge, Merging};
 pub use self::outside::{Found, Outside};
 pub(crate) use self::read::{Answer, Covers, Read};
 use self::sst::{Index, SstInfo};
@@ -45,7 +45,7 @@ use crate::api::sink::ObjectRef;
 use crate::request::Blob;
 
 /// The hashes from `first` to `last`, for which an SST file counts in a sorted run. It may have
-/// more: merges and scaling take hashes away from an SST file without writing it again.
+/// more: compactions and scaling take hashes away from an SST file without writing it again.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Span {
     file: usize,
@@ -104,7 +104,7 @@ struct SstFile {
     /// The whole object, until the store has confirmed it.
     content: Option<Blob>,
     cursors: ByClock<Option<Cursor>>,
-    /// Taken from this SST file, or from those that it was merged from.
+    /// Taken from this SST file, or from those that it was compacted from.
     taken: Taken,
 }
 

@@ -306,7 +306,7 @@ impl LsmTree {
     /// Keeps what a block says about its SST file. None if it is malformed.
     fn keep(&mut self, piece: &Piece, block: &[u8]) -> Option<()> {
         let done = self.done;
-        // A merge may have replaced it meanwhile.
+        // A compaction may have replaced it meanwhile.
         let file = self.files.get_mut(piece.slot).and_then(Option::as_mut);
         let Some(file) = file.filter(|it| Arc::ptr_eq(&it.info, &piece.info)) else {
             return Some(());

@@ -1,4 +1,4 @@
-//! Sorted runs against a map, through flushes, merges that are interrupted, and scaling.
+//! Sorted runs against a map, through flushes, compactions that are interrupted, and scaling.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -84,10 +84,11 @@ impl Rig {
         self.tree.answer(read, reply).expect("nothing is damaged")
     }
 
-    /// Runs the merge that is due for at most this many reads.
-    fn merge(&mut self, reads: usize) {
-        let rules = Merging { fewest: 2, most: 4 };
-        let Some(mut merge) = self.tree.next_merge([].into_iter(), rules, reads > 2) else {
+    /// Runs the compaction that is due for at most this many reads.
+    fn compaction(&mut self, reads: usize) {
+        let rules = CompactionPolicy { fewest: 2, most: 4 };
+        let Some(mut compaction) = self.tree.next_compaction([].into_iter(), rules, reads > 2)
+        else {
             return;
         };
         let fold = |entries: &[Entry<'_>], out: &mut Vec<u8>| {
@@ -95,13 +96,15 @@ impl Rig {
             Ok(())
         };
         for _ in 0..reads * reads {
-            let Some(read) = merge.read(&self.tree, 100) else { return };
+            let Some(read) = compaction.read(&self.tree, 100) else { return };
             let answer = self.answer(read);
             let Covers::Range(_, last) = *answer.covers() else { continue };
             let entries = answer.entries().expect("they are whole");
-            merge.take(&entries, last, merge.has_oldest, &fold, LENGTHS).expect("they are whole");
+            compaction
+                .take(&entries, last, compaction.has_oldest, &fold, LENGTHS)
+                .expect("they are whole");
             let name = format!("{}", self.store.len());
-            if let Some(added) = merge.complete_sst(&mut self.tree, LENGTHS, || name) {
+            if let Some(added) = compaction.complete_sst(&mut self.tree, LENGTHS, || name) {
                 self.keep(added);
             }
         }
@@ -179,7 +182,7 @@ proptest! {
         for (changes, reads, scale) in steps {
             rig.tree.budget.indexes = indexes;
             rig.flush(&changes);
-            rig.merge(reads);
+            rig.compaction(reads);
             scale.into_iter().for_each(|at| rig.scale(at.min(u64::MAX - 1)));
             prop_assert_eq!(rig.loaded(), rig.model.clone());
         }
@@ -200,37 +203,37 @@ fn one_run() -> Rig {
 }
 
 #[test]
-fn a_merge_of_all_lsm_leaves_only_what_has_a_value() {
+fn a_compaction_of_all_lsm_leaves_only_what_has_a_value() {
     let mut rig = one_run();
     rig.flush(&(0..60).map(|key| (key, (TOMBSTONE, 0))).chain([(63, (GROWTH, 1))]).collect());
-    rig.merge(100);
+    rig.compaction(100);
     assert_eq!((rig.tree.count(), rig.tree.size().entries), (1, 4));
     assert_eq!(rig.loaded()[&63], [63, 1]);
 }
 
 #[test]
-fn records_do_not_wait_for_the_end_of_a_long_merge() {
-    let (mut rig, rules) = (one_run(), Merging { fewest: 2, most: 4 });
+fn records_do_not_wait_for_the_end_of_a_long_compaction() {
+    let (mut rig, rules) = (one_run(), CompactionPolicy { fewest: 2, most: 4 });
     let flushes =
         |rig: &mut Rig, count| (0..count).for_each(|_| rig.flush(&[(1, (LIVE, 1))].into()));
     for is_too_many in [false, false, true] {
-        // As after a restart, no merge is running.
+        // As after a restart, no compaction is running.
         flushes(&mut rig, 4);
         assert!(rig.tree.stalls_writes([].into_iter(), rules));
-        let merge = rig.tree.next_merge([].into_iter(), rules, true);
+        let compaction = rig.tree.next_compaction([].into_iter(), rules, true);
         flushes(&mut rig, 2);
-        assert_eq!(rig.tree.stalls_writes(merge.iter(), rules), is_too_many);
+        assert_eq!(rig.tree.stalls_writes(compaction.iter(), rules), is_too_many);
     }
 }
 
 #[test]
-fn the_inputs_of_a_long_merge_do_not_let_each_small_flush_rewrite_a_large_run() {
-    let (mut rig, rules) = (one_run(), Merging { fewest: 2, most: 4 });
+fn the_inputs_of_a_long_compaction_do_not_let_each_small_flush_rewrite_a_large_run() {
+    let (mut rig, rules) = (one_run(), CompactionPolicy { fewest: 2, most: 4 });
     (0..4).for_each(|_| rig.flush(&[(1, (LIVE, 1))].into()));
-    let long = rig.tree.next_merge([].into_iter(), rules, true);
+    let long = rig.tree.next_compaction([].into_iter(), rules, true);
     rig.flush(&(0..64).map(|key| (key, (LIVE, 2))).collect());
     rig.flush(&[(1, (LIVE, 3))].into());
-    assert!(long.is_some() && rig.tree.next_merge(long.iter(), rules, false).is_none());
+    assert!(long.is_some() && rig.tree.next_compaction(long.iter(), rules, false).is_none());
 }
 
 /// Two sorted runs whose wakes all have the time 5, and those of them that were taken.
@@ -249,11 +252,11 @@ fn partly_woken() -> (Rig, Vec<(i64, u64)>) {
 }
 
 #[test]
-fn a_merge_does_not_repeat_the_wakes_of_one_time_that_were_taken() {
+fn a_compaction_does_not_repeat_the_wakes_of_one_time_that_were_taken() {
     for flush in [None, Some((0, (TOMBSTONE, 0))), Some((0, (LIVE, 6)))] {
         let (mut rig, first) = partly_woken();
         flush.into_iter().for_each(|change| rig.flush(&[change].into()));
-        rig.merge(100);
+        rig.compaction(100);
         assert_eq!((rig.tree.count(), first.len() + rig.woken(5).len()), (1, 32));
     }
 }
@@ -268,11 +271,11 @@ fn a_clock_that_goes_back_repeats_only_its_own_wakes() {
 }
 
 #[test]
-fn a_merge_keeps_a_new_wake_that_sorts_before_those_that_were_taken() {
+fn a_compaction_keeps_a_new_wake_that_sorts_before_those_that_were_taken() {
     for key in 0..64 {
         let (mut rig, _) = partly_woken();
         rig.flush(&[(key, (LIVE, 5))].into());
-        rig.merge(100);
+        rig.compaction(100);
         assert!(rig.woken(5).contains(&hash(key)), "{key}");
     }
 }

@@ -104,7 +104,7 @@ impl LsmTree {
         });
     }
 
-    /// The wakes that a merge of these sorted runs up to the hash `last` need not repeat. Each
+    /// The wakes that a compaction of these sorted runs up to the hash `last` need not repeat. Each
     /// would cost a load that gives no result.
     pub(super) fn taken_from(&self, inputs: &[RunId], last: u64) -> Taken {
         let runs = self.runs.iter().filter(|run| inputs.contains(&run.id));

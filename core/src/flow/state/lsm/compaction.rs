@@ -1,7 +1,7 @@
 //! Makes one sorted run of several that are neighbours in age.
 //!
-//! A merge goes up through the hashes. Each SST file that it completes replaces its hashes in the
-//! sorted runs that it reads, so a crash loses little, and little more space is needed.
+//! A compaction goes up through the hashes. Each SST file that it completes replaces its hashes in
+//! the sorted runs that it reads, so a crash loses little, and little more space is needed.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -14,28 +14,29 @@ use crate::api::record::Malformed;
 use crate::api::sink::ObjectRef;
 use crate::request::Blob;
 
-/// With those that are being merged, a task has at most this many times [`Merging::most`] sorted
-/// runs. Only one that is restarted again and again before its merges end comes near that.
+/// With those that are being compacted, a task has at most this many times
+/// [`CompactionPolicy::most`] sorted runs. Only one that is restarted again and again before its
+/// compactions end comes near that.
 const RUNS_TIMES_MAX: usize = 4;
 
-/// When sorted runs are merged.
+/// When sorted runs are compacted.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Merging {
-    /// The fewest sorted runs of a merge that leaves out the oldest one.
+pub(crate) struct CompactionPolicy {
+    /// The fewest sorted runs of a compaction that leaves out the oldest one.
     pub(crate) fewest: usize,
-    /// If more sorted runs wait for a merge, merging comes before records.
+    /// If more sorted runs wait for a compaction, compaction comes before records.
     pub(crate) most: usize,
 }
 
-impl Merging {
-    /// With more sorted runs than this, merges are falling behind.
+impl CompactionPolicy {
+    /// With more sorted runs than this, compactions are falling behind.
     pub(crate) const fn crowded(self) -> usize {
         3 * self.most / 4
     }
 }
 
-/// A merge that is under way.
-pub(crate) struct Merge {
+/// A compaction that is under way.
+pub(crate) struct Compaction {
     inputs: Vec<RunId>,
     output: RunId,
     /// It reads the oldest sorted run, so nothing is left that a tombstone would have to hide.
@@ -63,35 +64,35 @@ impl LsmTree {
             && (is_much(newer.bytes, oldest.bytes) || is_much(newer.entries, oldest.entries))
     }
 
-    /// The place of the oldest sorted run that is newer than all of these merges.
-    fn first_free<'a>(&self, running: impl Iterator<Item = &'a Merge> + Clone) -> usize {
+    /// The place of the oldest sorted run that is newer than all of these compactions.
+    fn first_free<'a>(&self, running: impl Iterator<Item = &'a Compaction> + Clone) -> usize {
         let is_used = |id| running.clone().any(|it| it.output == id || it.inputs.contains(&id));
         self.runs.iter().rposition(|it| is_used(it.id)).map_or(0, |place| place + 1)
     }
 
-    /// True if records have to wait for merges: a write stall. The inputs of a merge do not count,
-    /// because they stay until it ends, which takes as long as the state is large.
+    /// True if records have to wait for compactions: a write stall. The inputs of a compaction do
+    /// not count, because they stay until it ends, which takes as long as the state is large.
     pub(crate) fn stalls_writes<'a>(
         &self,
-        running: impl Iterator<Item = &'a Merge> + Clone,
-        Merging { most, .. }: Merging,
+        running: impl Iterator<Item = &'a Compaction> + Clone,
+        CompactionPolicy { most, .. }: CompactionPolicy,
     ) -> bool {
         self.count() > RUNS_TIMES_MAX * most
             || self.count() > most && self.count() - self.first_free(running) > most
     }
 
-    /// The merge that is due beside those that run. If `wants_all`, it reads all sorted runs, and
-    /// the others have to end.
-    pub(crate) fn next_merge<'a>(
+    /// The compaction that is due beside those that run. If `wants_all`, it reads all sorted runs,
+    /// and the others have to end.
+    pub(crate) fn next_compaction<'a>(
         &mut self,
-        mut running: impl Iterator<Item = &'a Merge> + Clone,
-        rules: Merging,
+        mut running: impl Iterator<Item = &'a Compaction> + Clone,
+        rules: CompactionPolicy,
         wants_all: bool,
-    ) -> Option<Merge> {
+    ) -> Option<Compaction> {
         let free = self.first_free(running.clone());
         let takes_all = wants_all && self.count() > 0 && !running.any(|it| it.has_oldest);
-        let first = if takes_all { 0 } else { self.first_of_merge(free.max(1), rules)? };
-        Some(Merge {
+        let first = if takes_all { 0 } else { self.first_of_compaction(free.max(1), rules)? };
+        Some(Compaction {
             inputs: self.runs[first..].iter().map(|run| run.id).collect(),
             output: self.new_run(),
             has_oldest: first == 0,
@@ -103,17 +104,17 @@ impl LsmTree {
 
     /// The oldest sorted run from `free` on that is at most half as large as all newer ones. So an
     /// entry is written again only when the size of its sorted run triples.
-    fn first_of_merge(&self, free: usize, rules: Merging) -> Option<usize> {
+    fn first_of_compaction(&self, free: usize, rules: CompactionPolicy) -> Option<usize> {
         let newer = |place: usize| self.runs[place + 1..].iter().map(|it| it.size).sum::<Size>();
         let mut places = free..(self.count() + 1).saturating_sub(rules.fewest);
-        // The inputs of other merges do not count: each flush would rewrite the last result.
+        // The inputs of other compactions do not count: each flush would rewrite the last result.
         let is_crowded = self.count().saturating_sub(free) > rules.crowded();
         let crowded = is_crowded.then(|| self.count().saturating_sub(rules.fewest).max(free));
         places.find(|place| self.runs[*place].size.bytes <= newer(*place).bytes / 2).or(crowded)
     }
 }
 
-impl Merge {
+impl Compaction {
     /// The next read; none if all entries have been read.
     pub(crate) fn read(&self, tree: &LsmTree, bytes: u64) -> Option<Read> {
         Some(tree.read_range(Some(&self.inputs), (self.next?, u64::MAX), bytes))
