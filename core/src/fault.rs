@@ -157,13 +157,13 @@ pub enum Fault {
     LoadOverPresent,
     /// A loaded entry makes its key group look unchanged.
     LoadLowersStamp,
-    /// A wake keeps the place that its entry had before an eviction.
+    /// A timer entry keeps the place that its entry had before an eviction.
     KeepStalePlace,
     /// A task that is short of memory waits for a barrier to write its changes.
     CutOnlyAtBarrier,
-    /// Event time advances past the wakes of keys that are not in memory.
+    /// Event time advances past the timer entries of keys that are not in memory.
     PassColdWakes,
-    /// A manifest says that wakes have run whose time has not come.
+    /// A manifest says that timer entries have run whose time has not come.
     WakesDoneAhead,
     /// A record runs before what is due for its key, which has just been loaded.
     RecordBeforeExpiry,
@@ -175,7 +175,8 @@ pub enum Fault {
     ListPartLater,
     /// A read that has failed counts as if the store had no entries.
     FailedReadIsAbsent,
-    /// A manifest has the wake times of the moment at which it is written, and not of its barrier.
+    /// A manifest has the times of timer entries of the moment at which it is written, and not of
+    /// its barrier.
     HeadAfterBarrier,
     /// The changes of a table overtake each other on their way to the tasks that read it.
     BroadcastUnordered,

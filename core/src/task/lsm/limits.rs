@@ -17,8 +17,8 @@ const SST_TIMES_MAX: usize = 4;
 /// The filters and the indexes of the SST files take at most these fractions of the task's memory.
 const FILTERS_IN_SHARE: usize = 3;
 const INDEXES_IN_SHARE: usize = 8;
-/// The most wakes of a backlog that records wait for.
-const WAKES_PER_TURN: usize = 512;
+/// The most timer entries of a backlog that records wait for.
+const TIMERS_PER_TURN: usize = 512;
 /// SST files that the store has not confirmed, before flushes and compactions wait.
 const UNSTORED_SSTS: usize = 3;
 /// The most bytes that a compaction or a pass takes in one step.
@@ -47,7 +47,7 @@ pub(super) struct Limits {
     pub(super) range_bytes: u64,
     pub(super) load_bytes: u64,
     pub(super) load_keys: usize,
-    pub(super) wakes_per_turn: usize,
+    pub(super) timers_per_turn: usize,
     /// Entries that a flush or a sweep looks at in one step.
     pub(super) slice: usize,
 }
@@ -66,7 +66,7 @@ impl Limits {
             range_bytes: 300 * block as u64,
             load_bytes: 1_000 * block as u64,
             load_keys: (share / 2).min(KEYS_PER_LOAD),
-            wakes_per_turn: (share / 5).clamp(3, WAKES_PER_TURN),
+            timers_per_turn: (share / 5).clamp(3, TIMERS_PER_TURN),
             slice: 3 + block / 10,
         };
         let sparse = Self { budget: Budget { filters: 256, indexes: 256 }, ..tiny(24, 8, 1) };
@@ -90,7 +90,7 @@ impl Limits {
             range_bytes: (file / 2).min(RANGE_BYTES_MAX) as u64,
             load_bytes: file.min(LOAD_BYTES_MAX) as u64,
             load_keys: KEYS_PER_LOAD,
-            wakes_per_turn: WAKES_PER_TURN,
+            timers_per_turn: TIMERS_PER_TURN,
             slice: ENTRIES_PER_SLICE,
         }
     }

@@ -1,4 +1,5 @@
-//! What a task loads from its LSM tree: the keys of wakes and records, and ranges of hashes.
+//! What a task loads from its LSM tree: the keys of timer entries and records, and ranges of
+//! hashes.
 //!
 //! One load is under way at a time, and no key is evicted meanwhile. So what it brings for a key
 //! that is not present is still that key's state.
@@ -25,7 +26,7 @@ impl LsmBackend {
         if at.is_end {
             return self.last_pass(cx);
         }
-        self.pass_wakes(at, cx);
+        self.pass_timers(at, cx);
         let next = self.load_or_evict(at, cx)?;
         let next = if self.move_horizon(cx) { Next::Again } else { next };
         self.last_next = Some(next);
@@ -47,7 +48,7 @@ impl LsmBackend {
             self.insert(&answer, cx)?;
             // What is due for the keys comes before their records.
             let runs_record = cx.has(Fault::RecordBeforeExpiry)
-                && self.woken.iter().all(|(_, hash)| cx.cache().residents().has(*hash));
+                && self.due_timers.iter().all(|(_, hash)| cx.cache().residents().has(*hash));
             return Ok(if runs_record { Next::Record } else { Next::Again });
         }
         if !at.rests
@@ -55,7 +56,7 @@ impl LsmBackend {
         {
             return Ok(next);
         }
-        if let Some(next) = self.load_woken(at, cx) {
+        if let Some(next) = self.load_due_keys(at, cx) {
             return Ok(next);
         }
         let residents = cx.cache().residents();
@@ -99,7 +100,7 @@ impl LsmBackend {
         let read = self.tree.read_keys(hashes, cx.limits.load_bytes);
         if let Covers::Keys(keys) = &read.covers {
             let taken = hashes.iter().take_while(|it| keys.binary_search(it).is_ok()).count();
-            if self.woken.is_empty() {
+            if self.due_timers.is_empty() {
                 self.turns.note_load(taken);
             }
             self.throttle.note_load(taken, self.tree.count(), cx.limits.compaction);
@@ -129,7 +130,7 @@ impl LsmBackend {
         match answer.covers() {
             Covers::Nothing => return Ok(()),
             Covers::Keys(keys) => {
-                let is_wanted = self.woken.is_empty();
+                let is_wanted = self.due_timers.is_empty();
                 keys.iter().for_each(|hash| residents.add(*hash, is_wanted));
                 self.loads += keys.len() as u64;
             }

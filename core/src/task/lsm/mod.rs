@@ -11,9 +11,9 @@ mod reading;
 mod restore;
 mod steps;
 mod throttle;
+mod timer_entries;
 mod turns;
 mod uploads;
-mod wakes;
 mod writes;
 
 use alloc::boxed::Box;
@@ -72,11 +72,11 @@ struct LsmBackend {
     load: Reading,
     /// The most keys of the next load.
     keys_at_once: usize,
-    /// Wakes that were taken from the sorted runs and have not run, as sorted event times and
-    /// hashes.
-    woken: Vec<(i64, u64)>,
+    /// Timer entries that were taken from the sorted runs and have not run, as sorted event times
+    /// and hashes.
+    due_timers: Vec<(i64, u64)>,
     turns: Turns,
-    /// The times up to which wakes were asked for last.
+    /// The times up to which timer entries were asked for last.
     asked: ByClock<i64>,
     /// When keys that are not in memory may have a timer of the wall clock.
     next_timer: Option<WallTime>,
@@ -96,7 +96,7 @@ struct LsmBackend {
     largest_key: usize,
     /// How many more of the recent loads had a large key than had none, and the bytes of such keys.
     large_loads: (usize, usize),
-    /// Keys that were loaded for records and wakes.
+    /// Keys that were loaded for records and timer entries.
     loads: u64,
     /// What the records have needed in the last step, if it has come that far.
     last_next: Option<Next>,
@@ -182,7 +182,7 @@ impl LsmBackend {
             import,
             load: Reading::new(),
             keys_at_once: 1,
-            woken: Vec::new(),
+            due_timers: Vec::new(),
             turns: Turns::default(),
             next_timer: None,
             pass: Some(0),
@@ -208,7 +208,7 @@ impl LsmBackend {
         self.compactions.iter_mut().map(|(_, reading)| reading).chain([&mut self.load])
     }
 
-    /// Bytes of filters, indexes and wakes.
+    /// Bytes of filters, indexes and timer entries.
     fn bytes_of_ssts(&self) -> usize {
         let source = self.import.as_ref().and_then(|import| import.source.as_ref());
         self.tree.allocated() + source.map_or(0, |source| source.tree.allocated())

@@ -130,8 +130,8 @@ impl<F: Faults> Task<F> {
             return Ok(slot.is_some().then_some(Turn::Busy));
         };
         let next = backend.settle(at, &mut cx)?;
-        let wake = backend.tree.next_wall_wake().filter(|_| !cx.cache().residents().is_whole());
-        backend.next_timer = wake.map(WallTime);
+        let timer = backend.tree.next_wall_timer().filter(|_| !cx.cache().residents().is_whole());
+        backend.next_timer = timer.map(WallTime);
         Ok(self.turn_after(next))
     }
 

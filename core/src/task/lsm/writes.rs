@@ -192,7 +192,7 @@ impl LsmBackend {
             done = done.map(|at| at.saturating_add(1_000_000));
         }
         let content = (xxh3_64(&snapshot), self.tree.revision(), history.clone());
-        // With earlier times, some wakes only run again.
+        // With earlier times, some timer entries only run again.
         let serves = |last: &LastManifest| {
             last.content == content && last.done.iter().zip(done).all(|(last, done)| *last <= done)
         };

@@ -44,8 +44,8 @@ fn put<K: Key, V: State>(
     K::encode(key, &mut out.scratch);
     let key_len = out.scratch.len();
     value.inspect(|value| value.save(&mut out.scratch));
-    let wakes = value.map(wakes).unwrap_or_default();
-    out.add(Entry { hash, is_timer, flag, wakes, key: &[], value: &[] }, key_len);
+    let timers = value.map(wakes).unwrap_or_default();
+    out.add(Entry { hash, is_timer, flag, timers, key: &[], value: &[] }, key_len);
 }
 
 /// The value of the first entry with what the others add to it. `load` reads each of them.
@@ -59,9 +59,9 @@ fn folded<V: State>(
     Ok(value)
 }
 
-fn moved(wakes: &mut TimeIndex, at: Timer, from: EntryId, to: Option<EntryId>) {
-    wakes.remove(at, from);
-    to.inspect(|to| wakes.insert(at, *to));
+fn moved(time_index: &mut TimeIndex, at: Timer, from: EntryId, to: Option<EntryId>) {
+    time_index.remove(at, from);
+    to.inspect(|to| time_index.insert(at, *to));
 }
 
 impl<S: Storage, M, T: Key> Keyed<S, M, T> {
@@ -76,7 +76,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     ) -> EntryId {
         let id = self.storage.table().insert_stored(hash, key, value);
         if let Some(at) = wake {
-            self.wakes.load(Timer::Event(at), id, (self.clocks.now(), self.clocks.of(hash)));
+            self.time_index.load(Timer::Event(at), id, (self.clocks.now(), self.clocks.of(hash)));
         }
         unseen.inspect(|at| self.pace.note_for(id, *at));
         id
@@ -161,7 +161,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
             timers.epochs.set_open(epoch);
         }
         if S::HAS_SHEETS {
-            self.wakes = TimeIndex::default();
+            self.time_index = TimeIndex::default();
             self.pace.clear();
             self.note_restored();
         }
@@ -218,9 +218,9 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
             };
             if last.is_timer {
                 let key = TimerKey::<T>::decode(&mut { last.key })?;
-                let (timers, wakes) = (self.timers.as_mut().ok_or(OF_RUN)?, last.wakes);
+                let (timers, wakes) = (self.timers.as_mut().ok_or(OF_RUN)?, last.timers);
                 let id = timers.insert_stored(last.hash, &key, wakes != [None; 2]);
-                self.wakes.load(
+                self.time_index.load(
                     timer_of(key.0),
                     id,
                     (self.clocks.now(), self.clocks.of(last.hash)),
@@ -234,7 +234,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
                 Some((whole, records)) => self.format.convert(&key, whole.load(input)?, records),
             })?;
             self.format.check(&key, &value)?;
-            let wakes = (last.wakes[EVENT].map(EventTime), last.wakes[WALL].map(WallTime));
+            let wakes = (last.timers[EVENT].map(EventTime), last.timers[WALL].map(WallTime));
             wakes.0.inspect(|at| self.format.set_wake(&mut value, *at));
             let hash = if self.residents.has_periods() { S::Key::hash(&key, 0) } else { last.hash };
             let id = self.insert_stored(hash, &key, value, wakes);
@@ -253,7 +253,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
     }
 
     fn sweep(&mut self, group: usize, is_urgent: bool) -> Swept {
-        let Self { residents, format, wakes, pace, bug, .. } = self;
+        let Self { residents, format, time_index, pace, bug, .. } = self;
         if let Some(swept) = residents.age(group, is_urgent) {
             return swept;
         }
@@ -273,14 +273,16 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
             |hash, key: &KeyView<'_, S>| residents.has(residents.hash(hash, || format.time(key)));
         table.retain(group, &stays, &mut |key, value, from, to| {
             if *bug != Some(Fault::KeepStalePlace) {
-                format.wake(key, value).inspect(|at| moved(wakes, Timer::Event(*at), from, to));
+                format
+                    .wake(key, value)
+                    .inspect(|at| moved(time_index, Timer::Event(*at), from, to));
                 pace.moved(from, to);
             }
         });
         if let Some(timers) = &mut self.timers {
             let stays = |hash| residents.has(hash) && *bug != Some(Fault::EvictTimersAlone);
             timers.retain(group, &|hash, _| stays(hash), &mut |key, _, from, to| {
-                moved(wakes, timer_of(key.0), from, to)
+                moved(time_index, timer_of(key.0), from, to)
             });
         }
         swept
@@ -291,7 +293,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
         if let Some(timers) = &mut self.timers {
             timers.drop_entries();
         }
-        (self.wakes, self.loaded) = (TimeIndex::default(), None);
+        (self.time_index, self.loaded) = (TimeIndex::default(), None);
         self.pace.clear();
     }
 }

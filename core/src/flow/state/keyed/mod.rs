@@ -74,7 +74,7 @@ pub(crate) struct Keyed<S: Storage, M = (), T: Key = u8> {
     /// Timers that are saved as entries of their own. The value of a quiet one is false.
     timers: Option<Table<TimerKey<T>, bool>>,
     clocks: GroupClocks,
-    wakes: TimeIndex,
+    time_index: TimeIndex,
     pace: Pace,
     undo: UndoLog<S::Value, M>,
     /// The entry with which the next call goes on, because one call was not enough.
@@ -119,7 +119,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
             storage: S::new(groups.0.clone(), groups.1),
             timers: None,
             clocks: GroupClocks::new(groups.clone()),
-            wakes: TimeIndex::default(),
+            time_index: TimeIndex::default(),
             pace: Pace::new(None),
             undo: UndoLog::new(),
             half_done: None,
@@ -244,7 +244,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
             until = until.min(self.residents.horizon);
         }
         loop {
-            let (at, id) = self.wakes.pop_event(until)?;
+            let (at, id) = self.time_index.pop_event(until)?;
             if let Some(entry) = self.still_live(id) {
                 self.undo.forget_copies();
                 return Some((at, entry));
@@ -254,7 +254,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
 
     /// The earliest event time for which an entry or a timer waits.
     pub(crate) fn next_wake(&self) -> Option<EventTime> {
-        self.wakes.events().next().map(|(at, _)| at)
+        self.time_index.events().next().map(|(at, _)| at)
     }
 
     /// An entry has something to show at the next multiple of the span of [`Self::paced`].
@@ -439,7 +439,7 @@ impl<S: Storage, M, T: Key> Snapshotted for Keyed<S, M, T> {
     }
 
     fn next_timer(&self) -> Option<WallTime> {
-        self.wakes.next_wall().into_iter().chain(self.pace.next_timer()).min()
+        self.time_index.next_wall().into_iter().chain(self.pace.next_timer()).min()
     }
 
     fn claim(&mut self, at: EventTime) {
@@ -505,7 +505,8 @@ impl<S: Storage, M, T: Key> Snapshotted for Keyed<S, M, T> {
 
     fn allocated(&self) -> usize {
         let timers = self.timers.as_ref().map_or(0, Table::allocated);
-        let lists = self.wakes.allocated() + self.pace.allocated() + self.residents.allocated();
+        let lists =
+            self.time_index.allocated() + self.pace.allocated() + self.residents.allocated();
         self.storage.allocated() + timers + lists
     }
 

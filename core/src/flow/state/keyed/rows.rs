@@ -113,11 +113,11 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
         let before = self.value(row).wake;
         // A row that waits for the end of time is woken there, too.
         if at < before || before == EventTime::MAX {
-            self.wakes.insert(Timer::Event(at), row.0);
+            self.time_index.insert(Timer::Event(at), row.0);
         }
         if at < before {
             if before < EventTime::MAX {
-                self.wakes.remove(Timer::Event(before), row.0);
+                self.time_index.remove(Timer::Event(before), row.0);
             }
             self.value_mut(row).wake = at;
         }
@@ -146,8 +146,8 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
         {
             let Some(micros) = micros else { continue };
             let at = self.turn_of(id.group, before, micros);
-            self.wakes.remove(Timer::Event(before), id);
-            self.wakes.insert(Timer::Event(at), id);
+            self.time_index.remove(Timer::Event(before), id);
+            self.time_index.insert(Timer::Event(at), id);
             self.value_mut(handle(id)).wake = at;
         }
     }
@@ -165,8 +165,8 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
             self.storage.next_entry(&mut cursor).map(|(id, key, row)| (id, wake(key, &row.value)))
         {
             let Some(at) = at else { continue };
-            self.wakes.restore(Timer::Event(at), id, self.clocks.of_group(id.group));
-            // No snapshot has the wake, so the row does not count as changed.
+            self.time_index.restore(Timer::Event(at), id, self.clocks.of_group(id.group));
+            // No snapshot has the timer entry, so the row does not count as changed.
             let group = &mut self.storage.groups[(id.group - self.storage.first) as usize];
             if let Slot::Live { value, .. } = group.slot_mut(id.index) {
                 value.wake = at;
@@ -181,7 +181,7 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
         }
         loop {
             let (at, row) = self.next_woken()?;
-            // Otherwise the wake is that of a row that has had this place before.
+            // Otherwise the timer entry is that of a row that has had this place before.
             if self.value(row).wake == at {
                 self.value_mut(row).wake = EventTime::MAX;
                 return Some(row);
@@ -200,7 +200,7 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
         of: impl Fn(K::View<'_>, &V) -> Option<EventTime>,
     ) -> Option<EventTime> {
         let mut first: Option<EventTime> = None;
-        for (at, id) in self.wakes.events().take(ROWS_SEARCHED_MAX) {
+        for (at, id) in self.time_index.events().take(ROWS_SEARCHED_MAX) {
             // No row has a result before it wakes.
             if first.is_some_and(|first| first <= at) {
                 break;

@@ -25,7 +25,7 @@ impl TimeIndex {
         };
     }
 
-    /// Inserts the wake of a restored entry, whose key had reached the event time `clock`.
+    /// Inserts the timer entry of a restored entry, whose key had reached the event time `clock`.
     pub(super) fn restore(&mut self, at: Timer, id: EntryId, clock: EventTime) {
         self.insert(at, id);
         if let Timer::Event(at) = at
@@ -47,7 +47,7 @@ impl TimeIndex {
         if clock > now { self.restore(at, id, clock) } else { self.insert(at, id) }
     }
 
-    /// Removes the next wake that is due at this watermark.
+    /// Removes the next timer entry that is due at this watermark.
     #[inline]
     pub(super) fn pop_event(&mut self, clock: EventTime) -> Option<(EventTime, EntryId)> {
         // These come first: one timer may set another that is earlier than the next restored one.
@@ -58,7 +58,7 @@ impl TimeIndex {
         core::iter::from_fn(|| self.overdue.pop_first()).find(|wake| self.events.remove(wake))
     }
 
-    /// Removes the next wake that is due at this wall-clock time.
+    /// Removes the next timer entry that is due at this wall-clock time.
     pub(super) fn pop_wall(&mut self, wall: WallTime) -> Option<(WallTime, EntryId)> {
         self.next_wall().filter(|at| *at <= wall)?;
         self.walls.pop_first()

@@ -49,7 +49,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
             self.timers().get_or_insert_with(hash, &(scope(timer), key), || false);
         *wakes |= !is_quiet;
         if inserted {
-            self.wakes.insert(timer, id);
+            self.time_index.insert(timer, id);
             self.undo.push(id, Undo::TimerSet(timer));
         }
     }
@@ -63,14 +63,16 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
 
     pub(super) fn remove_timer(&mut self, timer: Timer, id: EntryId) {
         self.timers().remove_id(id);
-        self.wakes.remove(timer, id);
+        self.time_index.remove(timer, id);
     }
 
     /// Removes the next timer that is due for good, and puts its encoded key into `key`. Timers of
     /// event time come first.
     pub(crate) fn take_timer(&mut self, wall: WallTime, key: &mut Vec<u8>) -> Option<Timer> {
-        let event = self.wakes.pop_event(self.clocks.now()).map(|(at, id)| (Timer::Event(at), id));
-        let due = event.or_else(|| self.wakes.pop_wall(wall).map(|(at, id)| (Timer::Wall(at), id)));
+        let event =
+            self.time_index.pop_event(self.clocks.now()).map(|(at, id)| (Timer::Event(at), id));
+        let due =
+            event.or_else(|| self.time_index.pop_wall(wall).map(|(at, id)| (Timer::Wall(at), id)));
         self.lazy_expiry
             .iter_mut()
             .for_each(|it| it.note_timer(due.map(|(timer, _)| scope(timer).0)));
@@ -90,7 +92,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     pub(super) fn wake_restored_timers(&mut self) {
         let Some(timers) = &self.timers else { return };
         timers.for_each(|id, (scope, _), _| {
-            self.wakes.restore(timer_of(scope), id, self.clocks.of_group(id.group));
+            self.time_index.restore(timer_of(scope), id, self.clocks.of_group(id.group));
         });
     }
 }
@@ -110,7 +112,7 @@ mod tests {
             store.set_timer(u64::hash(&7, 0), 7, Timer::Event(EventTime(at)), false)
         });
         let with_all = store.allocated();
-        store.wakes = TimeIndex::default();
+        store.time_index = TimeIndex::default();
         // The nodes of its tree are half full.
         let order = 2 * TIMERS as usize * size_of::<(EventTime, EntryId)>();
         assert_eq!(with_all - store.allocated(), order);

@@ -132,7 +132,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
                 Undo::TimerSet(timer) => self.remove_timer(timer, id),
                 Undo::TimerCleared(timer) => {
                     self.timers().put_back(id, true);
-                    self.wakes.insert(timer, id);
+                    self.time_index.insert(timer, id);
                 }
             }
         }

@@ -116,11 +116,11 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
     }
 
     /// Lets a pane of a state in an LSM tree wait for what it has to do next. It counts as changed:
-    /// the wake that a sorted run has of it may be done.
+    /// the timer entry that a sorted run has of it may be done.
     pub(crate) fn wake(&mut self, pane: Handle) {
         self.value_mut(pane);
         let at = self.format.wake(&self.key(pane), self.value(pane));
-        at.inspect(|at| self.wakes.insert(Timer::Event(*at), pane.0));
+        at.inspect(|at| self.time_index.insert(Timer::Event(*at), pane.0));
     }
 
     /// Removes a pane of a state in an LSM tree.
@@ -142,7 +142,7 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
             } else {
                 overdue(key.0, value, clock)
             };
-            at.inspect(|at| self.wakes.restore(Timer::Event(*at), id, clock));
+            at.inspect(|at| self.time_index.restore(Timer::Event(*at), id, clock));
         }
     }
 
@@ -161,9 +161,9 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
         self.storage.windows().map(|(start, window)| (start, self.storage.keys(window)))
     }
 
-    /// The earliest wake of a pane in the LSM tree that is known without a read.
+    /// The earliest timer entry of a pane in the LSM tree that is known without a read.
     pub(crate) fn next_wake_in_lsm(&self) -> Option<EventTime> {
-        // The horizon is just after the clock while an SST file's wakes are unread.
+        // The horizon is just after the clock while an SST file's timer entries are unread.
         let known = self.clocks.now().0.saturating_add(2)..i64::MAX;
         let absent = self.residents.divides_keys().then_some(self.residents.horizon);
         self.next_wake().into_iter().chain(absent).filter(|at| known.contains(&at.0)).min()

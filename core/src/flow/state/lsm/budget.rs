@@ -3,7 +3,7 @@
 use alloc::collections::BinaryHeap;
 
 use super::sst::Index;
-use super::wakes::Cursor;
+use super::timer_entries::Cursor;
 use super::{LsmTree, SstFile};
 
 /// The most bytes in memory of all filters, and of all indexes of entries.
@@ -42,7 +42,7 @@ impl LsmTree {
         self.drop_filters();
         self.thin_indexes();
         self.bytes = self.sum(SstFile::allocated);
-        self.find_next_wakes();
+        self.find_next_timers();
     }
 
     pub(super) fn sum(&self, bytes: impl Fn(&SstFile) -> usize) -> usize {

@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! block: length u32, CRC32C u32, content
-//! entry: hash u64, length of the rest, bits u8, wakes i64 (0 to 2), length of the key, key, value
+//! entry: hash u64, length of the rest, bits u8, timers i64 (0 to 2), length of the key, key, value
 //! ```
 //! Integers are little endian, and lengths in an entry LEB128. The two lowest bits are the flag of
-//! a snapshot's entry. Then follow the table, and one bit for each wake.
+//! a snapshot's entry. Then follow the table, and one bit for each timer entry.
 
 use alloc::vec::Vec;
 
@@ -16,7 +16,7 @@ use crate::api::record::{Malformed, Record, put_len, take, take_len};
 pub(super) const FRAME: usize = 8;
 const FLAG: u8 = 0b11;
 const IS_TIMER: u8 = 0b100;
-const HAS_WAKE: [u8; 2] = [0b1000, 0b1_0000];
+const HAS_TIMER: [u8; 2] = [0b1000, 0b1_0000];
 const ENTRY: &str = "entry";
 
 /// Something for event time, and the same for the wall clock.
@@ -34,7 +34,7 @@ pub struct Entry<'a> {
     /// As in a snapshot: a tombstone, a value, or what was added to the value.
     pub(crate) flag: u8,
     /// When its key has to be in memory again, in microseconds.
-    pub(crate) wakes: ByClock<Option<i64>>,
+    pub(crate) timers: ByClock<Option<i64>>,
     pub(crate) key: &'a [u8],
     pub(crate) value: &'a [u8],
 }
@@ -49,14 +49,14 @@ impl Entry<'_> {
     }
 
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
-        let wakes = self.wakes.iter().flatten();
+        let timers = self.timers.iter().flatten();
         let key_len = (usize::BITS - (self.key.len() | 1).leading_zeros()).div_ceil(7) as usize;
         u64::encode(&self.hash, out);
-        put_len(1 + 8 * wakes.clone().count() + key_len + self.key.len() + self.value.len(), out);
-        let has_wake = |clock: usize| self.wakes[clock].map_or(0, |_| HAS_WAKE[clock]);
+        put_len(1 + 8 * timers.clone().count() + key_len + self.key.len() + self.value.len(), out);
+        let has_timer = |clock: usize| self.timers[clock].map_or(0, |_| HAS_TIMER[clock]);
         let table = if self.is_timer { IS_TIMER } else { 0 };
-        out.push(self.flag | table | has_wake(EVENT) | has_wake(WALL));
-        wakes.for_each(|at| i64::encode(at, out));
+        out.push(self.flag | table | has_timer(EVENT) | has_timer(WALL));
+        timers.for_each(|at| i64::encode(at, out));
         put_len(self.key.len(), out);
         out.extend_from_slice(self.key);
         out.extend_from_slice(self.value);
@@ -88,14 +88,14 @@ impl<'a> Encoded<'a> {
         take_len(input, ENTRY)?;
         let bits = u8::decode(input)?;
         let flag = bits & FLAG;
-        if flag > GROWTH || bits >= 2 * HAS_WAKE[WALL] {
+        if flag > GROWTH || bits >= 2 * HAS_TIMER[WALL] {
             return Err(Malformed::new(ENTRY));
         }
-        let mut wake = |clock: usize| (bits & HAS_WAKE[clock] != 0).then(|| i64::decode(input));
-        let wakes = [wake(EVENT).transpose()?, wake(WALL).transpose()?];
+        let mut timer = |clock: usize| (bits & HAS_TIMER[clock] != 0).then(|| i64::decode(input));
+        let timers = [timer(EVENT).transpose()?, timer(WALL).transpose()?];
         let len = take_len(input, ENTRY)?;
         let key = take(input, len, ENTRY)?;
-        Ok(Entry { hash, is_timer: bits & IS_TIMER != 0, flag, wakes, key, value: input })
+        Ok(Entry { hash, is_timer: bits & IS_TIMER != 0, flag, timers, key, value: input })
     }
 }
 

@@ -1,9 +1,9 @@
 //! Lets keys in the LSM tree expire without a read, like the compaction filter of Flink's state
 //! TTL.
 //!
-//! A *quiet* timer emits nothing and only forgets its key, so sorted runs list no wake for it. It
-//! runs when the key is next loaded. If that never happens, a compaction of all sorted runs leaves
-//! the key out.
+//! A *quiet* timer emits nothing and only forgets its key, so sorted runs list no timer entry for
+//! it. It runs when the key is next loaded. If that never happens, a compaction of all sorted runs
+//! leaves the key out.
 
 use alloc::vec::Vec;
 
@@ -190,7 +190,7 @@ impl LazyExpiry {
         } else if entry.is_timer {
             let at = i64::decode(&mut { entry.key })?;
             // Earlier releases gave each such key a timer for the end of the input.
-            !(history.is_wall && at == i64::MAX) && (at > until || entry.wakes != [None; 2])
+            !(history.is_wall && at == i64::MAX) && (at > until || entry.timers != [None; 2])
         } else {
             let expires = |last: i64| last.saturating_add(history.longest_span_from(last));
             last_record(entry)?.is_some_and(|last| expires(last) > until)

@@ -46,7 +46,7 @@ pub(crate) struct Manifest {
     pub(crate) snapshot: Vec<u8>,
     /// The key groups of the task that wrote it.
     pub(crate) groups: Range<u32>,
-    /// The wakes up to these times have run.
+    /// The timer entries up to these times have run.
     pub(crate) done: ByClock<i64>,
     files: Vec<SstInfo>,
     /// The oldest first. A span names its SST file by its place in `files`.

@@ -20,7 +20,7 @@ pub(super) mod residents;
 mod sst;
 #[cfg(test)]
 mod tests;
-mod wakes;
+mod timer_entries;
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -39,8 +39,8 @@ pub use self::outside::{Found, Outside};
 pub(crate) use self::read::{Answer, Covers, Read};
 use self::sst::{Index, SstInfo};
 pub(crate) use self::sst::{Lengths, SstWriter, Unsorted, Written};
-pub(crate) use self::wakes::Due;
-use self::wakes::{Cursor, Taken};
+pub(crate) use self::timer_entries::Due;
+use self::timer_entries::{Cursor, Taken};
 use crate::api::sink::ObjectRef;
 use crate::request::Blob;
 
@@ -134,16 +134,16 @@ pub(crate) struct LsmTree {
     pub(crate) budget: Budget,
     /// Bytes of memory, without the contents of SST files.
     bytes: usize,
-    /// The wakes up to these times have run.
+    /// The timer entries up to these times have run.
     done: ByClock<i64>,
-    /// No listed wake that is left is earlier.
-    next_wakes: ByClock<i64>,
+    /// No listed timer entry that is left is earlier.
+    next_timers: ByClock<i64>,
 }
 
 impl LsmTree {
-    /// No sorted runs. The wakes up to these times have run.
+    /// No sorted runs. The timer entries up to these times have run.
     pub(crate) fn new(done: ByClock<i64>) -> Self {
-        Self { done, next_wakes: [i64::MAX; 2], ..Self::default() }
+        Self { done, next_timers: [i64::MAX; 2], ..Self::default() }
     }
 
     pub(crate) const fn count(&self) -> usize {
@@ -199,7 +199,7 @@ impl LsmTree {
 
     /// Adds an SST file of a flush to the newest sorted run. Gives what has to be stored.
     pub(crate) fn add(&mut self, id: RunId, name: String, file: Written) -> (ObjectRef, Blob) {
-        // Its wakes are new, also those that sort before the ones that were taken.
+        // Its timer entries are new, also those that sort before the ones that were taken.
         let added = self.add_at((id, self.runs.len()), name, file, [None; 2]);
         self.tidy();
         added

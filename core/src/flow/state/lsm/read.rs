@@ -22,7 +22,7 @@ const SPARE_BLOCKS: usize = 2;
 pub(super) enum Content {
     Index,
     Filter,
-    Wakes {
+    Timers {
         clock: usize,
         block: usize,
     },
@@ -46,7 +46,7 @@ pub(crate) struct Piece {
 /// The hashes of which a read brings every entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Covers {
-    /// None: it brings indexes, filters or wakes. What was wanted has to be planned again.
+    /// None: it brings indexes, filters or timer entries. What was wanted has to be planned again.
     Nothing,
     /// These, sorted.
     Keys(Vec<u64>),
@@ -281,7 +281,7 @@ impl LsmTree {
         Read::of(pieces.collect(), Covers::Range(first, last))
     }
 
-    /// Checks every block that the store has sent, and keeps indexes, filters and wakes.
+    /// Checks every block that the store has sent, and keeps indexes, filters and timer entries.
     ///
     /// # Errors
     /// Which SST file is damaged. The read has to be planned again.
@@ -314,8 +314,8 @@ impl LsmTree {
         match piece.content {
             Content::Index => file.index = Some(Index::decode(block, piece.info.filter)?),
             Content::Filter => file.filter = Some(Filter::decode(block)?),
-            Content::Wakes { clock, block: number } => {
-                file.take_wakes(clock, number, block, done[clock])
+            Content::Timers { clock, block: number } => {
+                file.take_timers(clock, number, block, done[clock])
             }
             Content::Entries { .. } => {}
         }

@@ -3,7 +3,7 @@
 //! ```text
 //! magic "GSNP", version u16
 //! blocks of entries, sorted by hash. All entries of one hash are in one block
-//! blocks of wakes by event time, then by the wall clock: time i64 and hash u64, sorted
+//! blocks of timer entries by event time, then by the wall clock: time i64 and hash u64, sorted
 //! one block with the filter
 //! one block with the index
 //! ```
@@ -25,10 +25,10 @@ const BITS_IN_OLDEST: usize = 10;
 const BITS_IN_OTHERS: usize = 16;
 /// A block is long if a large key gives it this many times the usual length.
 const LONG: usize = 4;
-/// The length of a wake.
-const WAKE: usize = 16;
-/// A block of wakes has at least this many, unless blocks are shorter.
-const BLOCK_WAKES_MIN: usize = 16;
+/// The length of a timer entry.
+const TIMER_ENTRY_BYTES: usize = 16;
+/// A block of timer entries has at least this many, unless blocks are shorter.
+const BLOCK_TIMERS_MIN: usize = 16;
 
 /// What a manifest says about an SST file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -37,8 +37,8 @@ pub(super) struct SstInfo {
     pub(super) entries: u64,
     /// The lowest and the highest hash.
     pub(super) hashes: (u64, u64),
-    /// The earliest and the latest wake.
-    pub(super) wakes: ByClock<Option<(i64, i64)>>,
+    /// The earliest and the latest timer entry.
+    pub(super) timers: ByClock<Option<(i64, i64)>>,
     /// Where the filter begins. It ends where the index begins, and that ends with the object.
     pub(super) filter: u64,
     pub(super) index: u64,
@@ -111,7 +111,7 @@ impl Blocks<u64> {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Index {
     pub(super) entries: Blocks<u64>,
-    pub(super) wakes: ByClock<Blocks<i64>>,
+    pub(super) timers: ByClock<Blocks<i64>>,
 }
 
 impl Index {
@@ -120,19 +120,24 @@ impl Index {
         let index: Self = postcard::from_bytes(bytes).ok()?;
         let is_right = !index.entries.firsts.is_empty()
             && index.entries.is_within(len)
-            && index.wakes.iter().all(|blocks| blocks.is_within(len))
-            && index.wakes.iter().all(|blocks| blocks.offsets.is_sorted_by(|one, next| one < next));
+            && index.timers.iter().all(|blocks| blocks.is_within(len))
+            && index
+                .timers
+                .iter()
+                .all(|blocks| blocks.offsets.is_sorted_by(|one, next| one < next));
         is_right.then_some(index)
     }
 
     pub(super) fn allocated(&self) -> usize {
-        self.entries.allocated() + self.wakes.iter().map(Blocks::allocated).sum::<usize>()
+        self.entries.allocated() + self.timers.iter().map(Blocks::allocated).sum::<usize>()
     }
 }
 
-/// The wakes in a block.
-pub(super) fn wakes_in(block: &[u8]) -> impl Iterator<Item = (i64, u64)> {
-    block.chunks_exact(WAKE).filter_map(|mut wake| <(i64, u64)>::decode(&mut wake).ok())
+/// The timer entries in a block.
+pub(super) fn timers_in(block: &[u8]) -> impl Iterator<Item = (i64, u64)> {
+    block
+        .chunks_exact(TIMER_ENTRY_BYTES)
+        .filter_map(|mut timer| <(i64, u64)>::decode(&mut timer).ok())
 }
 
 /// How long SST files and their blocks are, in bytes. Both are longer if one key needs more.
@@ -148,7 +153,7 @@ pub(crate) struct SstWriter {
     bytes: Vec<u8>,
     index: Index,
     hashes: Vec<u64>,
-    wakes: ByClock<Vec<(i64, u64)>>,
+    timers: ByClock<Vec<(i64, u64)>>,
     entries: u64,
 }
 
@@ -163,12 +168,15 @@ pub(crate) struct Written {
 impl SstWriter {
     /// True if the SST file is long enough. It can only end between two hashes.
     pub(crate) fn is_full(&self, lengths: Lengths) -> bool {
-        self.bytes.len() + WAKE * self.wakes.iter().map(Vec::len).sum::<usize>() >= lengths.file
+        self.bytes.len() + TIMER_ENTRY_BYTES * self.timers.iter().map(Vec::len).sum::<usize>()
+            >= lengths.file
     }
 
     pub(crate) fn allocated(&self) -> usize {
-        let wakes: usize = self.wakes.iter().map(Vec::capacity).sum();
-        self.bytes.capacity() + size_of::<u64>() * self.hashes.capacity() + WAKE * wakes
+        let timers: usize = self.timers.iter().map(Vec::capacity).sum();
+        self.bytes.capacity()
+            + size_of::<u64>() * self.hashes.capacity()
+            + TIMER_ENTRY_BYTES * timers
     }
 
     pub(crate) fn put(&mut self, entry: &Entry<'_>, lengths: Lengths) {
@@ -193,9 +201,9 @@ impl SstWriter {
             self.hashes.push(entry.hash);
         }
         self.entries += 1;
-        for (wakes, at) in self.wakes.iter_mut().zip(entry.wakes) {
+        for (timers, at) in self.timers.iter_mut().zip(entry.timers) {
             // At the end of time, a pass loads every key.
-            wakes.extend(at.filter(|at| *at < i64::MAX).map(|at| (at, entry.hash)));
+            timers.extend(at.filter(|at| *at < i64::MAX).map(|at| (at, entry.hash)));
         }
     }
 
@@ -224,18 +232,18 @@ impl SstWriter {
 
     /// Completes the SST file, if it has any entry. The next one begins.
     pub(crate) fn finish(&mut self, is_oldest: bool, lengths: Lengths) -> Option<Written> {
-        let Self { mut bytes, mut index, hashes, mut wakes, entries } = core::mem::take(self);
+        let Self { mut bytes, mut index, hashes, mut timers, entries } = core::mem::take(self);
         let range = (*hashes.first()?, *hashes.last()?);
         end_block(*index.entries.offsets.last()? as usize, &mut bytes);
         index.entries.offsets.push(bytes.len() as u64);
-        for (wakes, blocks) in wakes.iter_mut().zip(&mut index.wakes) {
-            wakes.sort_unstable();
-            wakes.dedup();
+        for (timers, blocks) in timers.iter_mut().zip(&mut index.timers) {
+            timers.sort_unstable();
+            timers.dedup();
             // A task holds the index of these blocks and one of them. This minimises their sum.
-            let most = wakes.len().isqrt().max(BLOCK_WAKES_MIN);
-            for some in wakes.chunks(most.min(2 * lengths.block.div_ceil(WAKE))) {
+            let most = timers.len().isqrt().max(BLOCK_TIMERS_MIN);
+            for some in timers.chunks(most.min(2 * lengths.block.div_ceil(TIMER_ENTRY_BYTES))) {
                 let at = begin_block(&mut bytes);
-                some.iter().for_each(|wake| <(i64, u64)>::encode(wake, &mut bytes));
+                some.iter().for_each(|timer| <(i64, u64)>::encode(timer, &mut bytes));
                 end_block(at, &mut bytes);
                 blocks.firsts.push(some[0].0);
                 blocks.offsets.push(at as u64);
@@ -258,7 +266,7 @@ impl SstWriter {
             object: ObjectRef { name: Default::default(), len, crc },
             entries,
             hashes: range,
-            wakes: wakes.map(|wakes| Some((wakes.first()?.0, wakes.last()?.0))),
+            timers: timers.map(|timers| Some((timers.first()?.0, timers.last()?.0))),
             filter: filter_at,
             index: index_at,
         };

@@ -24,7 +24,7 @@ fn hash(key: u8) -> u64 {
 struct Rig {
     tree: LsmTree,
     store: BTreeMap<String, Vec<u8>>,
-    /// The value of each key. Its first byte is its wake.
+    /// The value of each key. Its first byte is its timer entry.
     model: BTreeMap<u8, Vec<u8>>,
 }
 
@@ -50,9 +50,9 @@ impl Rig {
                 self.model.entry(key).or_default().push(byte);
                 unsorted.scratch.push(byte);
             }
-            let wakes = [self.model.get(&key).map(|value| value[0].into()), None];
+            let timers = [self.model.get(&key).map(|value| value[0].into()), None];
             let entry =
-                Entry { hash: hash(key), is_timer: false, flag, wakes, key: &[], value: &[] };
+                Entry { hash: hash(key), is_timer: false, flag, timers, key: &[], value: &[] };
             unsorted.add(entry, 1);
         }
         let (run, mut writer) = (self.tree.new_run(), SstWriter::default());
@@ -155,13 +155,13 @@ impl Rig {
         found
     }
 
-    fn woken(&mut self, until: i64) -> BTreeSet<u64> {
-        let mut woken = BTreeSet::new();
+    fn due_timers(&mut self, until: i64) -> BTreeSet<u64> {
+        let mut due_timers = BTreeSet::new();
         loop {
             match self.tree.due([until, -1], 3) {
-                Due::Nothing => return woken,
+                Due::Nothing => return due_timers,
                 Due::Unread(read) => drop(self.answer(read)),
-                Due::Keys(wakes) => woken.extend(wakes.iter().map(|(_, hash)| hash)),
+                Due::Keys(timers) => due_timers.extend(timers.iter().map(|(_, hash)| hash)),
             }
         }
     }
@@ -174,7 +174,7 @@ fn changes() -> impl Strategy<Value = BTreeMap<u8, (u8, u8)>> {
 
 proptest! {
     #[test]
-    fn every_way_to_read_gives_the_newest_values_and_misses_no_wake(
+    fn every_way_to_read_gives_the_newest_values_and_misses_no_timer(
         steps in prop::collection::vec((changes(), 0..8_usize, any::<Option<u64>>()), 1..12),
         indexes in prop_oneof![Just(usize::MAX), 0..1_000_usize],
     ) {
@@ -188,10 +188,10 @@ proptest! {
         }
         prop_assert_eq!(rig.outside(), rig.model.clone());
         for until in [0, 1, 2, 5, 8] {
-            let (done, woken) = (rig.tree.done()[EVENT], rig.woken(until));
+            let (done, due_timers) = (rig.tree.done()[EVENT], rig.due_timers(until));
             let due = rig.model.iter().filter(|(_, it)| (done + 1..=until).contains(&it[0].into()));
-            prop_assert!(due.map(|(key, _)| hash(*key)).all(|hash| woken.contains(&hash)));
-            prop_assert!(rig.woken(until).is_empty());
+            prop_assert!(due.map(|(key, _)| hash(*key)).all(|hash| due_timers.contains(&hash)));
+            prop_assert!(rig.due_timers(until).is_empty());
         }
     }
 }
@@ -236,7 +236,7 @@ fn the_inputs_of_a_long_compaction_do_not_let_each_small_flush_rewrite_a_large_r
     assert!(long.is_some() && rig.tree.next_compaction(long.iter(), rules, false).is_none());
 }
 
-/// Two sorted runs whose wakes all have the time 5, and those of them that were taken.
+/// Two sorted runs whose timer entries all have the time 5, and those of them that were taken.
 fn partly_woken() -> (Rig, Vec<(i64, u64)>) {
     let mut rig = Rig::new();
     (0..2).for_each(|_| rig.flush(&(0..64).map(|key| (key, (LIVE, 5))).collect()));
@@ -245,50 +245,50 @@ fn partly_woken() -> (Rig, Vec<(i64, u64)>) {
         match rig.tree.due([5, -1], 3) {
             Due::Nothing => panic!("there are 32 hashes"),
             Due::Unread(read) => drop(rig.answer(read)),
-            Due::Keys(wakes) => first.extend(wakes),
+            Due::Keys(timers) => first.extend(timers),
         }
     }
     (rig, first)
 }
 
 #[test]
-fn a_compaction_does_not_repeat_the_wakes_of_one_time_that_were_taken() {
+fn a_compaction_does_not_repeat_the_timers_of_one_time_that_were_taken() {
     for flush in [None, Some((0, (TOMBSTONE, 0))), Some((0, (LIVE, 6)))] {
         let (mut rig, first) = partly_woken();
         flush.into_iter().for_each(|change| rig.flush(&[change].into()));
         rig.compaction(100);
-        assert_eq!((rig.tree.count(), first.len() + rig.woken(5).len()), (1, 32));
+        assert_eq!((rig.tree.count(), first.len() + rig.due_timers(5).len()), (1, 32));
     }
 }
 
 #[test]
-fn a_clock_that_goes_back_repeats_only_its_own_wakes() {
+fn a_clock_that_goes_back_repeats_only_its_own_timers() {
     for clock in [EVENT, WALL] {
         let (mut rig, first) = partly_woken();
         rig.tree.seek(clock, -1);
-        assert_eq!(rig.woken(5).len(), if clock == EVENT { 32 } else { 32 - first.len() });
+        assert_eq!(rig.due_timers(5).len(), if clock == EVENT { 32 } else { 32 - first.len() });
     }
 }
 
 #[test]
-fn a_compaction_keeps_a_new_wake_that_sorts_before_those_that_were_taken() {
+fn a_compaction_keeps_a_new_timer_that_sorts_before_those_that_were_taken() {
     for key in 0..64 {
         let (mut rig, _) = partly_woken();
         rig.flush(&[(key, (LIVE, 5))].into());
         rig.compaction(100);
-        assert!(rig.woken(5).contains(&hash(key)), "{key}");
+        assert!(rig.due_timers(5).contains(&hash(key)), "{key}");
     }
 }
 
 const KEYS: u64 = 50_000;
 
-/// One sorted run with the hashes from 1 to [`KEYS`], each with a wake.
+/// One sorted run with the hashes from 1 to [`KEYS`], each with a timer entry.
 fn many_small_ssts() -> Rig {
     let (mut rig, lengths) = (Rig::new(), Lengths { file: 256 << 10, block: 4_000 });
     let (run, mut writer) = (rig.tree.new_run(), SstWriter::default());
     for hash in 1..=KEYS {
-        let wakes = [Some((u64::hash(&hash, 0) >> 2) as i64), None];
-        let entry = Entry { hash, is_timer: false, flag: LIVE, wakes, key: &[], value: &[0; 400] };
+        let timers = [Some((u64::hash(&hash, 0) >> 2) as i64), None];
+        let entry = Entry { hash, is_timer: false, flag: LIVE, timers, key: &[], value: &[0; 400] };
         writer.put(&entry, lengths);
         if writer.is_full(lengths) || hash == KEYS {
             let file = writer.finish(false, lengths).expect("it has keys");
@@ -300,9 +300,9 @@ fn many_small_ssts() -> Rig {
 }
 
 #[test]
-fn the_wakes_of_many_small_ssts_take_little_memory_and_few_requests() {
+fn the_timers_of_many_small_ssts_take_little_memory_and_few_requests() {
     let mut rig = many_small_ssts();
-    let (mut woken, mut requests, mut held) = (Vec::new(), 0, 0);
+    let (mut due_timers, mut requests, mut held) = (Vec::new(), 0, 0);
     loop {
         match rig.tree.due([i64::MAX - 1, -1], 50) {
             Due::Nothing => break,
@@ -310,11 +310,11 @@ fn the_wakes_of_many_small_ssts_take_little_memory_and_few_requests() {
                 rig.answer(read);
                 requests += 1;
             }
-            Due::Keys(wakes) => woken.extend(wakes),
+            Due::Keys(timers) => due_timers.extend(timers),
         }
         held = held.max(rig.tree.allocated() as u64);
     }
-    assert!(woken.len() as u64 == KEYS && woken.is_sorted_by(|one, next| one < next));
+    assert!(due_timers.len() as u64 == KEYS && due_timers.is_sorted_by(|one, next| one < next));
     assert!(held < rig.tree.size().bytes / 60 && requests < KEYS / 500, "{held}, {requests}");
 }
 
@@ -333,7 +333,7 @@ fn a_pass_reads_few_bytes_twice_however_many_small_lsm_there_are() {
                 hash,
                 is_timer: false,
                 flag: LIVE,
-                wakes: [None; 2],
+                timers: [None; 2],
                 key: &[],
                 value: &value,
             };

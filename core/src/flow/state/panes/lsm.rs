@@ -1,6 +1,6 @@
 //! Panes while the state is in an LSM tree. A key has to be loaded and evicted with all of its
-//! panes, which sheets cannot do. So the panes are in a [`Table`] then, and each has a wake of its
-//! own.
+//! panes, which sheets cannot do. So the panes are in a [`Table`] then, and each has a timer entry
+//! of its own.
 
 use alloc::vec::Vec;
 

@@ -10,17 +10,18 @@ use crate::flow::state::lsm::{Due, EVENT, WALL};
 use crate::time::EventTime;
 
 impl LsmBackend {
-    /// Forgets the wakes that have run: the operator has done what was due up to the horizon.
-    pub(super) fn pass_wakes(&mut self, at: Moment, cx: &mut Context<'_>) {
+    /// Forgets the timer entries that have run: the operator has done what was due up to the
+    /// horizon.
+    pub(super) fn pass_timers(&mut self, at: Moment, cx: &mut Context<'_>) {
         let (now, _) = cx.cache().event_times();
         cx.cache().lazy_expiry().into_iter().for_each(|expiry| expiry.advance([now.0, at.wall.0]));
         let residents = cx.cache().residents();
         let horizon = residents.horizon.0;
-        self.woken.retain(|(at, hash)| *at > horizon || !residents.has(*hash));
-        // Otherwise each new SST file would repeat all wakes since the watermark before.
+        self.due_timers.retain(|(at, hash)| *at > horizon || !residents.has(*hash));
+        // Otherwise each new SST file would repeat all timer entries since the watermark before.
         let mut done = self.tree.done();
         done[EVENT] = done[EVENT].max(horizon.saturating_sub(1).min(self.asked[EVENT]));
-        if let Some(next) = self.tree.next_wall_wake().filter(|_| self.woken.is_empty()) {
+        if let Some(next) = self.tree.next_wall_timer().filter(|_| self.due_timers.is_empty()) {
             // A restart during a backlog goes on from here.
             done[WALL] = done[WALL].max(next.saturating_sub(1).min(self.asked[WALL]));
         }
@@ -31,15 +32,16 @@ impl LsmBackend {
     pub(super) fn move_horizon(&self, cx: &mut Context<'_>) -> bool {
         let (now, _) = cx.cache().event_times();
         let residents = cx.cache().residents();
-        let absent = self.woken.iter().find(|(_, hash)| !residents.has(*hash));
-        let next = absent.map_or(i64::MAX, |(at, _)| *at).min(self.tree.next_event_wake());
+        let absent = self.due_timers.iter().find(|(_, hash)| !residents.has(*hash));
+        let next = absent.map_or(i64::MAX, |(at, _)| *at).min(self.tree.next_event_timer());
         let horizon = EventTime(next.max(self.tree.done()[EVENT]));
         let before = core::mem::replace(&mut residents.horizon, horizon);
         residents.divides_keys() && before < now.min(horizon)
     }
 
-    /// Loads the keys whose wakes are due. None when records need not wait for any more of them.
-    pub(super) fn load_woken(&mut self, at: Moment, cx: &mut Context<'_>) -> Option<Next> {
+    /// Loads the keys whose timer entries are due. None when records need not wait for any more of
+    /// them.
+    pub(super) fn load_due_keys(&mut self, at: Moment, cx: &mut Context<'_>) -> Option<Next> {
         let (now, furthest) = cx.cache().event_times();
         // A job that runs at most once drops what an earlier task may have emitted.
         let residents = cx.cache().residents();
@@ -51,40 +53,43 @@ impl LsmBackend {
         }
         self.asked = until;
         if cx.cache().residents().is_whole() || cx.has(Fault::PassColdWakes) {
-            self.woken.clear();
+            self.due_timers.clear();
             self.tree.skip(until);
             return None;
         }
         let has_backlog = self.tree.may_be_due([i64::MIN, wall]);
-        // While the last wakes are loaded, the next ones may come due. Records keep their turn.
-        let has_caught_up = !has_backlog && self.woken.is_empty();
+        // While the last timer entries are loaded, the next ones may come due. Records keep their
+        // turn.
+        let has_caught_up = !has_backlog && self.due_timers.is_empty();
         // The timers that were due before the end of the input all run.
         if has_caught_up || drops || now == EventTime::MAX {
             self.turns = Turns::default();
         }
         let yields = self.turns.is_for_records || has_backlog && at.rests;
         let until = [until[EVENT], if yields { i64::MIN } else { wall }];
-        // A new SST file can have earlier wakes than those that were taken before.
-        let until = self.woken.first().map_or(until, |(at, _)| [at.saturating_sub(1), i64::MIN]);
+        // A new SST file can have earlier timer entries than those that were taken before.
+        let until =
+            self.due_timers.first().map_or(until, |(at, _)| [at.saturating_sub(1), i64::MIN]);
         if self.load.is_open() && self.tree.may_be_due(until) {
             return Some(self.after_load());
         }
         let keys = self.keys_at_once.max(cx.limits.load_keys / 4);
-        let keys = if has_backlog { keys.min(cx.limits.wakes_per_turn) } else { keys };
+        let keys = if has_backlog { keys.min(cx.limits.timers_per_turn) } else { keys };
         match self.tree.due(until, keys) {
-            Due::Nothing if self.woken.is_empty() => return None,
+            Due::Nothing if self.due_timers.is_empty() => return None,
             Due::Nothing => {}
             Due::Unread(read) => return Some(self.start(read, cx)),
             Due::Keys(earlier) => {
                 let count = earlier.partition_point(|(at, _)| *at == i64::MIN);
-                // A few wakes cost a round trip, too. If none is left, they count as a full turn.
+                // A few timer entries cost a round trip, too. If none is left, they count as a full
+                // turn.
                 let is_last = count > 0 && !self.tree.may_be_due([i64::MIN, wall]);
-                self.turns.note_wakes(if is_last { cx.limits.wakes_per_turn } else { count });
-                self.woken.splice(..0, earlier);
+                self.turns.note_timers(if is_last { cx.limits.timers_per_turn } else { count });
+                self.due_timers.splice(..0, earlier);
             }
         }
         let residents = cx.cache().residents();
-        let hashes = self.woken.iter().map(|(_, hash)| *hash);
+        let hashes = self.due_timers.iter().map(|(_, hash)| *hash);
         let absent = hashes.filter(|hash| !residents.has(*hash));
         let most = if self.load.is_open() { 1 } else { self.keys_at_once.max(FEW_KEYS) };
         let absent: Vec<u64> = absent.take(most).collect();
