@@ -18,7 +18,7 @@ pub(crate) trait Storage: Send {
     type Value: State;
 
     /// True if its entries are not in its table, unless the state is in an LSM tree.
-    const HAS_SHEETS: bool = false;
+    const HAS_WINDOW_TABLES: bool = false;
 
     fn new(groups: Range<u32>, total_groups: u32) -> Self;
     fn len(&self) -> usize;
@@ -37,10 +37,11 @@ pub(crate) trait Storage: Send {
     /// The table into which the objects of the restored epoch are read. It has all entries while
     /// the state is in an LSM tree.
     fn table(&mut self) -> &mut Table<Self::Key, Self::Value>;
-    /// Its table has the entries from now on, after [`Self::take_from_sheets`] has given them all.
+    /// Its table has the entries from now on, after [`Self::take_from_window_tables`] has given
+    /// them all.
     fn begin_lsm(&mut self) {}
     /// Removes an entry that is not in the table, and puts its encoded key into `key`.
-    fn take_from_sheets(&mut self, _key: &mut Vec<u8>) -> Option<Self::Value> {
+    fn take_from_window_tables(&mut self, _key: &mut Vec<u8>) -> Option<Self::Value> {
         None
     }
     /// Snapshots have the entries again, from this epoch on.

@@ -65,8 +65,8 @@ fn moved(time_index: &mut TimeIndex, at: Timer, from: EntryId, to: Option<EntryI
 }
 
 impl<S: Storage, M, T: Key> Keyed<S, M, T> {
-    /// Inserts an entry that a sorted run or a sheet has had. `unseen` is the time at which it has
-    /// something to show.
+    /// Inserts an entry that a sorted run or a window table has had. `unseen` is the time at which
+    /// it has something to show.
     fn insert_stored(
         &mut self,
         hash: u64,
@@ -117,7 +117,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
     }
 
     fn is_slow_in_lsm(&self) -> bool {
-        S::HAS_SHEETS
+        S::HAS_WINDOW_TABLES
     }
 
     fn converts(&self) -> bool {
@@ -131,7 +131,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
     fn begin_lsm(&mut self, bug: Option<Fault>) {
         (self.is_lsm, self.bug) = (true, bug);
         self.storage.begin_lsm();
-        if S::HAS_SHEETS {
+        if S::HAS_WINDOW_TABLES {
             self.pace.clear();
         }
     }
@@ -139,7 +139,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
     fn move_entries(&mut self, most: usize) -> usize {
         let (mut count, unseen) = (0, self.pace.upcoming());
         while count < most
-            && let Some(value) = self.storage.take_from_sheets(&mut self.encoded)
+            && let Some(value) = self.storage.take_from_window_tables(&mut self.encoded)
         {
             let encoded = core::mem::take(&mut self.encoded);
             let key = S::Key::decode(&mut encoded.as_slice()).expect("it was encoded just now");
@@ -160,7 +160,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
             timers.abort_snapshot();
             timers.epochs.set_open(epoch);
         }
-        if S::HAS_SHEETS {
+        if S::HAS_WINDOW_TABLES {
             self.time_index = TimeIndex::default();
             self.pace.clear();
             self.note_restored();

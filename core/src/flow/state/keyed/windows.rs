@@ -128,8 +128,8 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
         self.storage.table().discard(pane.0);
     }
 
-    /// Wakes the restored panes. In sheets, only those for which `overdue` gives a time. It also
-    /// gets the event time that was reached for the key.
+    /// Wakes the restored panes. In window tables, only those for which `overdue` gives a time. It
+    /// also gets the event time that was reached for the key.
     pub(crate) fn wake_restored(
         &mut self,
         mut overdue: impl FnMut(EventTime, &V, EventTime) -> Option<EventTime>,

@@ -1,24 +1,24 @@
 //! The state of windows: a value for each window and key.
 //!
-//! The panes of one window lie together, in a *sheet*. Records come roughly in the order of time,
-//! so they need only a few sheets, and these stay in the processor's caches however many windows
-//! are open. A window that is over is read from front to back, and freed as a whole.
+//! The panes of one window lie together, in a *window table*. Records come roughly in the order of
+//! time, so they need only a few window tables, and these stay in the processor's caches however
+//! many windows are open. A window that is over is read from front to back, and freed as a whole.
 //!
 //! A snapshot has the same bytes as that of a [`Table`] whose keys are `(start, key)`. Such a table
 //! reads it, too.
 
 mod lsm;
 mod scan;
-mod sheet;
 #[cfg(test)]
 mod tests;
+mod window_table;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use self::scan::Scan;
-use self::sheet::{Sheet, Use};
+use self::window_table::{Use, WindowTable};
 use super::epochs::Epochs;
 use super::group::{CHUNK, Stamp};
 use super::newest::Newest;
@@ -58,21 +58,21 @@ impl WindowId {
 pub(crate) struct Panes<K: Key, V: State> {
     groups: Range<u32>,
     total_groups: u32,
-    sheets: Vec<Sheet<K, V>>,
+    window_tables: Vec<WindowTable<K, V>>,
     /// The open windows by their start.
     open: BTreeMap<EventTime, WindowId>,
-    /// For each hash of a start, the sheet that was last found with it.
+    /// For each hash of a start, the window table that was last found with it.
     recent: [u32; RECENT],
-    /// The sheets that hold tombstones, the oldest first.
+    /// The window tables that hold tombstones, the oldest first.
     removed: VecDeque<(Stamp, u32)>,
-    /// The lowest is used first, so that the list of sheets can shrink.
+    /// The lowest is used first, so that the list of window tables can shrink.
     free: BTreeSet<u32>,
     epochs: Epochs,
     scan: Option<Scan>,
-    /// Bytes of memory of the sheets and their values.
+    /// Bytes of memory of the window tables and their values.
     bytes: usize,
     /// What has been restored, until [`Self::start`] takes it. While the state is in an LSM tree,
-    /// it has the panes in place of the sheets.
+    /// it has the panes in place of the window tables.
     table: Option<Table<Scoped<EventTime, K>, V>>,
     is_lsm: bool,
     newest: Newest<EntryId>,
@@ -102,8 +102,10 @@ impl<K: Key, V: State> Panes<K, V> {
     #[inline(always)]
     pub(crate) fn window(&mut self, start: EventTime) -> Option<WindowId> {
         let recent = &mut self.recent[recent_place(start)];
-        let sheet = self.sheets.get(*recent as usize);
-        if !sheet.is_some_and(|sheet| sheet.start == start && sheet.usage == Use::Open) {
+        let window_table = self.window_tables.get(*recent as usize);
+        if !window_table.is_some_and(|window_table| {
+            window_table.start == start && window_table.usage == Use::Open
+        }) {
             *recent = self.open.get(&start)?.0;
         }
         Some(WindowId(*recent))
@@ -117,29 +119,29 @@ impl<K: Key, V: State> Panes<K, V> {
 
     #[cold]
     fn add_window(&mut self, start: EventTime) -> WindowId {
-        let sheet = Sheet::new(start, Use::Open);
-        let number = self.free.pop_first().unwrap_or(self.sheets.len() as u32);
-        match self.sheets.get_mut(number as usize) {
-            Some(free) => *free = sheet,
-            None => self.sheets.push(sheet),
+        let window_table = WindowTable::new(start, Use::Open);
+        let number = self.free.pop_first().unwrap_or(self.window_tables.len() as u32);
+        match self.window_tables.get_mut(number as usize) {
+            Some(free) => *free = window_table,
+            None => self.window_tables.push(window_table),
         }
         self.open.insert(start, WindowId(number));
         WindowId(number)
     }
 
     #[inline(always)]
-    fn sheet(&self, window: WindowId) -> &Sheet<K, V> {
-        &self.sheets[window.0 as usize]
+    fn window_table(&self, window: WindowId) -> &WindowTable<K, V> {
+        &self.window_tables[window.0 as usize]
     }
 
     /// The numbers of a window's panes are below this one. Some of them may have been removed.
     pub(crate) fn end(&self, window: WindowId) -> usize {
-        self.sheet(window).entries.len()
+        self.window_table(window).entries.len()
     }
 
     /// How many keys have a value in a window.
     pub(crate) fn keys(&self, window: WindowId) -> usize {
-        self.sheet(window).live
+        self.window_table(window).live
     }
 
     /// Requests from memory what [`Self::request_pane`] reads.
@@ -148,21 +150,21 @@ impl<K: Key, V: State> Panes<K, V> {
     /// them. So the cache misses of all keys are served at the same time.
     #[inline(always)]
     pub(crate) fn request(&self, window: WindowId, hash: u64) {
-        self.sheet(window).request(hash);
+        self.window_table(window).request(hash);
     }
 
     /// Requests from memory the pane of a key with this hash.
     #[inline(always)]
     pub(crate) fn request_pane(&self, window: WindowId, hash: u64) {
-        self.sheet(window).request_entry(hash);
+        self.window_table(window).request_entry(hash);
     }
 
     /// The pane of a key, if it has one.
     #[inline(always)]
     pub(crate) fn find(&self, window: WindowId, hash: u64, key: &K::View<'_>) -> Option<EntryId> {
-        let sheet = self.sheet(window);
-        let number = sheet.find(hash, key)? as usize;
-        sheet.entries[number].value.is_some().then_some(window.pane(number))
+        let window_table = self.window_table(window);
+        let number = window_table.find(hash, key)? as usize;
+        window_table.entries[number].value.is_some().then_some(window.pane(number))
     }
 
     /// The pane of a key, and whether this call has made it. If `init` panics, nothing has changed.
@@ -177,9 +179,9 @@ impl<K: Key, V: State> Panes<K, V> {
         key: &K::View<'_>,
         init: impl FnOnce() -> V,
     ) -> (EntryId, bool) {
-        let sheet = self.sheet(window);
-        match sheet.find(hash, key) {
-            Some(number) if sheet.entries[number as usize].value.is_some() => {
+        let window_table = self.window_table(window);
+        match window_table.find(hash, key) {
+            Some(number) if window_table.entries[number as usize].value.is_some() => {
                 (window.pane(number as usize), false)
             }
             found => (self.insert(window, hash, key, found, init(), self.epochs.open), true),
@@ -200,10 +202,10 @@ impl<K: Key, V: State> Panes<K, V> {
         let group = key_group(hash, self.total_groups);
         assert!(self.groups.contains(&group), "the key of a record differs from call to call");
         let group = (group - self.groups.start) as u16;
-        let sheet = &mut self.sheets[window.0 as usize];
-        let before = sheet.allocated();
-        let id = window.pane(found.unwrap_or_else(|| sheet.push(hash, key, group)) as usize);
-        self.bytes += sheet.allocated() - before;
+        let window_table = &mut self.window_tables[window.0 as usize];
+        let before = window_table.allocated();
+        let id = window.pane(found.unwrap_or_else(|| window_table.push(hash, key, group)) as usize);
+        self.bytes += window_table.allocated() - before;
         self.fill(id, value, stamp);
         id
     }
@@ -211,22 +213,24 @@ impl<K: Key, V: State> Panes<K, V> {
     /// Gives a value to an entry that has none.
     #[inline(always)]
     fn fill(&mut self, id: EntryId, value: V, stamp: Stamp) {
-        let (sheet, number) = (&mut self.sheets[id.group as usize], id.index as usize);
+        let (window_table, number) =
+            (&mut self.window_tables[id.group as usize], id.index as usize);
         let heap = value.heap_bytes();
-        let (entry, chunk) = (&mut sheet.entries[number], &mut sheet.chunks[number / CHUNK]);
+        let (entry, chunk) =
+            (&mut window_table.entries[number], &mut window_table.chunks[number / CHUNK]);
         entry.value = Some(value);
-        (entry.stamp, chunk.stamp, sheet.stamp) = (stamp, stamp, stamp);
+        (entry.stamp, chunk.stamp, window_table.stamp) = (stamp, stamp, stamp);
         chunk.heap += heap;
-        sheet.live += 1;
+        window_table.live += 1;
         self.bytes += heap;
-        // Its sheet may be gone since.
+        // Its window table may be gone since.
         if let Some((before, counted)) = self.newest.replace::<V>(id, heap)
-            && let Some(sheet) = self.sheets.get_mut(before.group as usize)
+            && let Some(window_table) = self.window_tables.get_mut(before.group as usize)
             && let Some(value) =
-                sheet.entries.get(before.index as usize).and_then(|it| it.value.as_ref())
+                window_table.entries.get(before.index as usize).and_then(|it| it.value.as_ref())
         {
             let more = counted.growth(value);
-            sheet.chunks[before.index as usize / CHUNK].heap += more;
+            window_table.chunks[before.index as usize / CHUNK].heap += more;
             self.bytes += more;
         }
     }
@@ -234,49 +238,54 @@ impl<K: Key, V: State> Panes<K, V> {
     /// The hash of a pane's key.
     #[inline(always)]
     pub(crate) fn hash(&self, id: EntryId) -> u64 {
-        let sheet = self.sheet(WindowId::of(id));
-        K::hash_stored(&sheet.entries[id.index as usize].key, &sheet.arena, 0)
+        let window_table = self.window_table(WindowId::of(id));
+        K::hash_stored(&window_table.entries[id.index as usize].key, &window_table.arena, 0)
     }
 
     #[inline(always)]
     fn written(&mut self, id: EntryId) -> Option<&mut Option<V>> {
-        if self.sheet(WindowId::of(id)).entries.get(id.index as usize)?.stamp != self.epochs.open {
+        if self.window_table(WindowId::of(id)).entries.get(id.index as usize)?.stamp
+            != self.epochs.open
+        {
             self.touch(id);
         }
-        Some(&mut self.sheets[id.group as usize].entries[id.index as usize].value)
+        Some(&mut self.window_tables[id.group as usize].entries[id.index as usize].value)
     }
 
     /// Removes a window whose values have all been taken.
     pub(crate) fn remove_window(&mut self, window: WindowId) {
-        let sheet = &mut self.sheets[window.0 as usize];
-        assert!(sheet.live == 0, "invariant: the active snapshot has got the values as they went");
-        self.open.remove(&sheet.start);
-        self.bytes -= sheet.chunks.iter().map(|chunk| chunk.heap).sum::<usize>();
-        if sheet.saved == 0 || self.forgets_tombstones {
+        let window_table = &mut self.window_tables[window.0 as usize];
+        assert!(
+            window_table.live == 0,
+            "invariant: the active snapshot has got the values as they went"
+        );
+        self.open.remove(&window_table.start);
+        self.bytes -= window_table.chunks.iter().map(|chunk| chunk.heap).sum::<usize>();
+        if window_table.saved == 0 || self.forgets_tombstones {
             return self.release(window.0);
         }
-        let before = sheet.allocated();
-        sheet.bury(self.epochs.open);
-        self.bytes -= before - sheet.allocated();
+        let before = window_table.allocated();
+        window_table.bury(self.epochs.open);
+        self.bytes -= before - window_table.allocated();
         self.removed.push_back((self.epochs.open, window.0));
     }
 
     fn release(&mut self, number: u32) {
-        let sheet = &mut self.sheets[number as usize];
-        self.bytes -= sheet.allocated();
-        *sheet = Sheet::new(sheet.start, Use::Free);
+        let window_table = &mut self.window_tables[number as usize];
+        self.bytes -= window_table.allocated();
+        *window_table = WindowTable::new(window_table.start, Use::Free);
         self.free.insert(number);
     }
 
     /// Returns the memory of a time in which many windows were open, such as a backfill. No
     /// snapshot may be active.
     fn shrink(&mut self) {
-        while self.free.last().is_some_and(|last| *last as usize + 1 == self.sheets.len()) {
+        while self.free.last().is_some_and(|last| *last as usize + 1 == self.window_tables.len()) {
             self.free.pop_last();
-            self.sheets.pop();
+            self.window_tables.pop();
         }
-        if self.sheets.len() < self.sheets.capacity() / 4 {
-            self.sheets.shrink_to(2 * self.sheets.len());
+        if self.window_tables.len() < self.window_tables.capacity() / 4 {
+            self.window_tables.shrink_to(2 * self.window_tables.len());
             self.removed.shrink_to(2 * self.removed.len());
         }
     }
@@ -286,13 +295,13 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
     type Key = Scoped<EventTime, K>;
     type Value = V;
 
-    const HAS_SHEETS: bool = true;
+    const HAS_WINDOW_TABLES: bool = true;
 
     fn new(groups: Range<u32>, total_groups: u32) -> Self {
         Self {
             groups,
             total_groups,
-            sheets: Vec::new(),
+            window_tables: Vec::new(),
             open: BTreeMap::new(),
             recent: [0; RECENT],
             removed: VecDeque::new(),
@@ -308,8 +317,8 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
     }
 
     fn len(&self) -> usize {
-        let in_sheets = self.windows().map(|(_, window)| self.keys(window));
-        in_sheets.sum::<usize>() + self.table.as_ref().map_or(0, Table::len)
+        let in_window_tables = self.windows().map(|(_, window)| self.keys(window));
+        in_window_tables.sum::<usize>() + self.table.as_ref().map_or(0, Table::len)
     }
 
     fn has(&self, id: EntryId) -> bool {
@@ -319,35 +328,38 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
     /// The start of a pane's window, and its key.
     #[inline(always)]
     fn key(&self, id: EntryId) -> (EventTime, K::View<'_>) {
-        let Some(sheet) = self.sheets.get(id.group as usize) else {
+        let Some(window_table) = self.window_tables.get(id.group as usize) else {
             return self
                 .memtable()
-                .expect("invariant: the pane is in a sheet or the table")
+                .expect("invariant: the pane is in a window table or the table")
                 .key(id);
         };
-        (sheet.start, K::load(&sheet.entries[id.index as usize].key, &sheet.arena))
+        (
+            window_table.start,
+            K::load(&window_table.entries[id.index as usize].key, &window_table.arena),
+        )
     }
 
     fn key_group(&self, id: EntryId) -> u32 {
         if self.is_lsm {
             return id.group;
         }
-        let entry = &self.sheet(WindowId::of(id)).entries[id.index as usize];
+        let entry = &self.window_table(WindowId::of(id)).entries[id.index as usize];
         self.groups.start + u32::from(entry.group)
     }
 
     /// The value of a pane, for reading; none if it was removed, even long ago with its window.
     #[inline(always)]
     fn value(&self, id: EntryId) -> Option<&V> {
-        let Some(sheet) = self.sheets.get(id.group as usize) else {
+        let Some(window_table) = self.window_tables.get(id.group as usize) else {
             return self.memtable()?.value(id);
         };
-        sheet.entries.get(id.index as usize)?.value.as_ref()
+        window_table.entries.get(id.index as usize)?.value.as_ref()
     }
 
     #[inline(always)]
     fn value_mut(&mut self, id: EntryId) -> Option<&mut V> {
-        if id.group as usize >= self.sheets.len() {
+        if id.group as usize >= self.window_tables.len() {
             return self.memtable_mut()?.value_mut(id);
         }
         self.written(id)?.as_mut()
@@ -357,14 +369,14 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
     /// [`Self::remove_window`] follows before the next barrier: only that leaves tombstones.
     #[inline(always)]
     fn take(&mut self, id: EntryId) -> Option<V> {
-        if id.group as usize >= self.sheets.len() {
+        if id.group as usize >= self.window_tables.len() {
             return self.memtable_mut()?.remove_id(id);
         }
         let value = self.written(id)?.take()?;
-        let sheet = &mut self.sheets[id.group as usize];
-        sheet.live -= 1;
+        let window_table = &mut self.window_tables[id.group as usize];
+        window_table.live -= 1;
         // The value may have grown since it was last measured.
-        let chunk = &mut sheet.chunks[id.index as usize / CHUNK];
+        let chunk = &mut window_table.chunks[id.index as usize / CHUNK];
         let heap = value.heap_bytes().min(chunk.heap);
         chunk.heap -= heap;
         self.bytes -= heap;
@@ -377,10 +389,10 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
 
     fn begin_lsm(&mut self) {
         self.table();
-        self.close_sheets();
+        self.close_window_tables();
     }
 
-    fn take_from_sheets(&mut self, key: &mut Vec<u8>) -> Option<V> {
+    fn take_from_window_tables(&mut self, key: &mut Vec<u8>) -> Option<V> {
         self.pop_pane(key)
     }
 
@@ -402,7 +414,9 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
                 self.insert(window, K::hash(&key, 0), &key, None, value, 0);
             }
         }
-        self.sheets.iter_mut().for_each(|sheet| sheet.saved = sheet.entries.len());
+        self.window_tables
+            .iter_mut()
+            .for_each(|window_table| window_table.saved = window_table.entries.len());
     }
 
     fn continues_chain(&self) -> bool {
@@ -412,7 +426,7 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
     /// Bytes of memory in use. What values hold on the heap is measured as in a [`Table`].
     fn allocated(&self) -> usize {
         self.bytes
-            + self.sheets.capacity() * size_of::<Sheet<K, V>>()
+            + self.window_tables.capacity() * size_of::<WindowTable<K, V>>()
             + self.open.len() * size_of::<(EventTime, WindowId)>()
             + self.removed.capacity() * size_of::<(Stamp, u32)>()
             + self.free.len() * size_of::<u32>()

@@ -1,14 +1,15 @@
 //! Snapshots of panes, between writes.
 //!
-//! A snapshot has its entries in the order of key groups, and a sheet has keys of all groups. So
-//! the scan first sorts the encoded entries into a buffer for each group, and then copies these. A
-//! pane that changes before the scan has reached it goes into its buffer at that moment.
+//! A snapshot has its entries in the order of key groups, and a window table has keys of all
+//! groups. So the scan first sorts the encoded entries into a buffer for each group, and then
+//! copies these. A pane that changes before the scan has reached it goes into its buffer at that
+//! moment.
 
 use alloc::vec::Vec;
 use core::mem;
 
 use super::Panes;
-use super::sheet::{Entry, Use};
+use super::window_table::{Entry, Use};
 use crate::api::key::{Key, KeyArena, Scoped};
 use crate::api::record::Record;
 use crate::api::state::State;
@@ -38,10 +39,10 @@ struct Run {
 /// A snapshot that is being written.
 pub(super) struct Scan {
     wanted: Wanted,
-    /// The sheet and its chunk before which all entries are in the runs.
+    /// The window table and its chunk before which all entries are in the runs.
     next: (usize, usize),
-    /// Sheets that there were at the barrier.
-    sheets: usize,
+    /// Window tables that there were at the barrier.
+    window_tables: usize,
     runs: Vec<Run>,
     /// Runs that are in the snapshot; none before its section has begun.
     copied: Option<usize>,
@@ -104,16 +105,16 @@ impl<K: Key, V: State> Panes<K, V> {
     #[inline(never)]
     pub(super) fn touch(&mut self, id: EntryId) {
         let (number, open) = (id.index as usize, self.epochs.open);
-        let sheet = &mut self.sheets[id.group as usize];
-        let entry = &mut sheet.entries[number];
+        let window_table = &mut self.window_tables[id.group as usize];
+        let entry = &mut window_table.entries[number];
         if let Some(scan) = &mut self.scan
             && (id.group as usize, number / CHUNK) >= scan.next
         {
-            scan.put_value(sheet.start, entry, &sheet.arena);
+            scan.put_value(window_table.start, entry, &window_table.arena);
         }
         let Some(value) = &mut entry.value else { return };
         value.note_epoch(mem::replace(&mut entry.stamp, open));
-        (sheet.chunks[number / CHUNK].stamp, sheet.stamp) = (open, open);
+        (window_table.chunks[number / CHUNK].stamp, window_table.stamp) = (open, open);
     }
 
     /// As [`Table::begin_snapshot`](crate::flow::state::Table::begin_snapshot).
@@ -123,13 +124,15 @@ impl<K: Key, V: State> Panes<K, V> {
         self.scan = Some(Scan {
             wanted: self.epochs.end(epoch, base),
             next: (0, 0),
-            sheets: self.sheets.len(),
+            window_tables: self.window_tables.len(),
             runs: alloc::vec![Run::default(); self.groups.len()],
             copied: None,
             has_growth: false,
             bytes: self.groups.len() * size_of::<Run>(),
         });
-        self.sheets.iter_mut().for_each(|sheet| sheet.saved = sheet.entries.len());
+        self.window_tables
+            .iter_mut()
+            .for_each(|window_table| window_table.saved = window_table.entries.len());
         self.free_tombstones();
     }
 
@@ -148,7 +151,7 @@ impl<K: Key, V: State> Panes<K, V> {
             0
         });
         let mut left = budget_entries;
-        while left > 0 && scan.next.0 < scan.sheets {
+        while left > 0 && scan.next.0 < scan.window_tables {
             left = left.saturating_sub(self.scan_chunk(&mut scan));
         }
         while left > 0 && copied < scan.runs.len() {
@@ -161,7 +164,7 @@ impl<K: Key, V: State> Panes<K, V> {
         }
         out.has_growth |= scan.has_growth;
         out.settle();
-        if scan.next.0 < scan.sheets || copied < scan.runs.len() {
+        if scan.next.0 < scan.window_tables || copied < scan.runs.len() {
             self.scan = Some(Scan { copied: Some(copied), ..scan });
             return false;
         }
@@ -173,30 +176,31 @@ impl<K: Key, V: State> Panes<K, V> {
     /// entries.
     fn scan_chunk(&mut self, scan: &mut Scan) -> usize {
         let (number, chunk) = scan.next;
-        let sheet = &mut self.sheets[number];
-        let is_wanted = match sheet.usage {
-            Use::Open => scan.wanted.touched(sheet.stamp),
+        let window_table = &mut self.window_tables[number];
+        let is_wanted = match window_table.usage {
+            Use::Open => scan.wanted.touched(window_table.stamp),
             Use::Removed(stamp) => scan.wanted.dead(stamp),
             Use::Free => false,
         };
-        if !is_wanted || chunk * CHUNK >= sheet.saved {
+        if !is_wanted || chunk * CHUNK >= window_table.saved {
             scan.next = (number + 1, 0);
             return 1;
         }
         scan.next.1 += 1;
-        let entries = sheet.entries[chunk * CHUNK..].iter().take(CHUNK);
+        let entries = window_table.entries[chunk * CHUNK..].iter().take(CHUNK);
         let (count, mut bytes) = (entries.len(), 0);
-        if sheet.usage != Use::Open {
+        if window_table.usage != Use::Open {
             for entry in entries {
-                bytes += scan.put(sheet.start, entry, &sheet.arena, Change::Removed);
+                bytes += scan.put(window_table.start, entry, &window_table.arena, Change::Removed);
             }
-        } else if scan.wanted.touched(sheet.chunks[chunk].stamp) {
+        } else if scan.wanted.touched(window_table.chunks[chunk].stamp) {
             let mut heap = 0;
             for entry in entries {
-                bytes += scan.put_value(sheet.start, entry, &sheet.arena);
+                bytes += scan.put_value(window_table.start, entry, &window_table.arena);
                 heap += entry.value.as_ref().map_or(0, V::heap_bytes);
             }
-            self.bytes = self.bytes + heap - mem::replace(&mut sheet.chunks[chunk].heap, heap);
+            self.bytes =
+                self.bytes + heap - mem::replace(&mut window_table.chunks[chunk].heap, heap);
         } else {
             return 1;
         }

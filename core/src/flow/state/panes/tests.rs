@@ -167,7 +167,7 @@ proptest! {
         for step in [Step::Barrier(None), Step::Write(usize::MAX), Step::Commit] {
             world.step(step);
         }
-        prop_assert_eq!((world.panes.bytes, world.panes.free.len()), (0, world.panes.sheets.len()));
+        prop_assert_eq!((world.panes.bytes, world.panes.free.len()), (0, world.panes.window_tables.len()));
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) struct Chunk {
     pub(super) heap: usize,
 }
 
-/// What a sheet is used for.
+/// What a window table is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Use {
     Open,
@@ -42,7 +42,7 @@ pub(super) enum Use {
     Free,
 }
 
-pub(super) struct Sheet<K: Key, V> {
+pub(super) struct WindowTable<K: Key, V> {
     pub(super) start: EventTime,
     pub(super) usage: Use,
     /// Open addressing with linear probing. A place has the lower half of a key's hash, and below
@@ -81,7 +81,7 @@ fn put(index: &mut [u64], place: u64) {
     index[at] = place;
 }
 
-impl<K: Key, V> Sheet<K, V> {
+impl<K: Key, V> WindowTable<K, V> {
     pub(super) fn new(start: EventTime, usage: Use) -> Self {
         let (index, entries, chunks) = (Vec::new(), Vec::new(), Vec::new());
         let arena = KeyArena::default();
@@ -131,7 +131,7 @@ impl<K: Key, V> Sheet<K, V> {
         }
     }
 
-    /// Adds a key that the sheet does not have, still without a value.
+    /// Adds a key that the window table does not have, still without a value.
     #[inline(always)]
     pub(super) fn push(&mut self, hash: u64, key: &K::View<'_>, group: u16) -> u32 {
         let len = self.entries.len();
