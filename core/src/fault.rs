@@ -145,7 +145,7 @@ pub enum Fault {
     UnreadDoesNotCount,
     /// Sources wait for a task that has ended.
     EndedTaskCounts,
-    /// The leader shuns a host that fails a check although all others fail it too.
+    /// The leader blocklists a host that fails a check although all others fail it too.
     ShunWithoutWitness,
     /// A record from the quarantine is replayed although its key is not in memory.
     ReplayWithoutLoad,

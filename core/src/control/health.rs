@@ -67,7 +67,7 @@ pub enum HealthMessage {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HealthStatus {
-    /// The shunned nodes, each with the check that it has failed.
+    /// The blocklisted nodes, each with the check that it has failed.
     pub shunned: BTreeMap<NodeId, String>,
     /// The processes that were last moved or given up, each with the reason.
     pub removed: Vec<(ProcessId, Removal)>,

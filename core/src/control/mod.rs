@@ -454,7 +454,7 @@ pub enum Request {
         /// The app that prepares.
         app: AppId,
     },
-    /// Say which nodes are shunned, and why processes were moved or given up.
+    /// Say which nodes are blocklisted, and why processes were moved or given up.
     Health,
 }
 

@@ -46,9 +46,9 @@ impl<F: Faults> Leader<F> {
     }
 
     pub(in crate::master) fn health_status(&self) -> HealthStatus {
-        let why = |node| Some((node, self.health.why_shunned(node)?.into()));
-        let shunned = self.health.shunned_nodes().into_iter().filter_map(why).collect();
-        HealthStatus { shunned, removed: self.removed.iter().cloned().collect() }
+        let why = |node| Some((node, self.health.why_blocklisted(node)?.into()));
+        let blocklisted = self.health.blocklisted_nodes().into_iter().filter_map(why).collect();
+        HealthStatus { shunned: blocklisted, removed: self.removed.iter().cloned().collect() }
     }
 
     /// The status of every worker. Only the leader knows which workers are alive.

@@ -52,7 +52,8 @@ pub(super) async fn list(client: &Client, _: &Nodes, mut out: Output<'_>) -> Cli
     out.show(&nodes, || warning + &stale + &rows)
 }
 
-/// The table of nodes, and why nodes are shunned. `stale` is not empty if no leader has answered.
+/// The table of nodes, and why nodes are blocklisted. `stale` is not empty if no leader has
+/// answered.
 pub(super) async fn table_of(client: &Client, nodes: &[NodeEntry], stale: &Lines) -> Lines {
     if !stale.is_empty() {
         return rows(nodes, &[], true);

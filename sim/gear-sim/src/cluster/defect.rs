@@ -69,7 +69,7 @@ pub(super) struct Defect {
     /// When a notice has first named the resource, and the machine if only one has the defect.
     named: Option<Time>,
     /// True if a notice has said that a node gets no work.
-    has_shunned: bool,
+    has_blocklisted: bool,
     /// Executors that were launched while it lasted.
     launches: u32,
     /// The executors that had tasks before it began, and at the end.
@@ -101,7 +101,7 @@ impl Defect {
             from: Time::ZERO + from,
             commits: BTreeMap::new(),
             named: None,
-            has_shunned: false,
+            has_blocklisted: false,
             launches: 0,
             working: [0; 2],
         }
@@ -148,7 +148,7 @@ impl Defect {
             }
         }
         let is_hopeless = self.machine.is_none() && self.resource == Resource::Store;
-        if is_hopeless && self.has_shunned {
+        if is_hopeless && self.has_blocklisted {
             wrong.push("a node got no work, although no node reached the store".into());
         }
         if self.launches > if is_hopeless { 0 } else { 4 * executors } {
@@ -241,7 +241,7 @@ impl World<'_> {
         if text.contains(what) && text.contains(&host) {
             defect.named.get_or_insert(self.now);
         }
-        defect.has_shunned |= text.contains("gets no work");
+        defect.has_blocklisted |= text.contains("gets no work");
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! 1. *Complain:* an app master reports what the processes of its app wait for.
 //! 2. *Check:* the nodes concerned and a few others try the same, round after round.
-//! 3. *Shun:* a node that fails while others pass gets no work, and apps that complain leave it.
+//! 3. *Blocklist:* a node that fails while others pass gets no work, and apps that complain leave
+//!    it.
 //! 4. *Return:* when it has passed for a while, executors move back.
 //!
 //! The leader judges, because an app master on the bad host would blame all others. Nodes check,
@@ -32,7 +33,7 @@ use verdict::{Resource, Results, Verdict};
 
 /// How long a round of checks takes, with the time for the messages.
 const ROUND: Duration = CHECK_TIMEOUT.saturating_add(millis(400));
-/// A node is shunned when this many rounds in a row blame it. A busy host can fail one or two.
+/// A node is blocklisted when this many rounds in a row blame it. A busy host can fail one or two.
 const STRIKES_MAX: u32 = 3;
 /// How many other nodes make the same check as a node that is in doubt.
 const COMPARED_WITH: usize = 3;
@@ -42,8 +43,8 @@ const CASES_MAX: usize = 64;
 const SHOWN_FOR: Duration = seconds(1);
 /// Checks go on for this long after a complaint, whose process may have been replaced meanwhile.
 const CHECKED_FOR: Duration = seconds(10);
-/// How long a shunned node has to pass its checks before it gets work. Each relapse doubles this,
-/// because each move costs a restore.
+/// How long a blocklisted node has to pass its checks before it gets work. Each relapse doubles
+/// this, because each move costs a restore.
 const PROBATION: Backoff = Backoff::new(seconds(30), seconds(30 * 60));
 /// A node that has worked for this long since its return has a clean record.
 const RELAPSE_WITHIN: Duration = seconds(60 * 60);
@@ -61,11 +62,11 @@ struct Case {
     verdict: Option<Verdict>,
     /// Rounds in a row that have blamed the node.
     strikes: u32,
-    shunned: Option<Shunned>,
+    blocklisted: Option<Blocklisted>,
 }
 
 #[derive(Clone, Debug)]
-struct Shunned {
+struct Blocklisted {
     why: String,
     /// When it last failed a check.
     failed: Time,
@@ -82,7 +83,7 @@ pub(super) struct Health {
     cases: BTreeMap<(NodeId, Resource), Case>,
     /// The round that is under way: when it began, which is also its number, and the answers.
     round: Option<(Time, Results)>,
-    /// How often each node was shunned without a long time between, and when it last returned.
+    /// How often each node was blocklisted without a long time between, and when it last returned.
     relapses: BTreeMap<NodeId, (u32, Time)>,
     /// The apps that have to leave a node or have left it, and how many processes may return.
     displaced: BTreeMap<(AppId, NodeId), usize>,
@@ -168,7 +169,7 @@ impl Health {
             self.displace(now, state);
             self.cases.retain(|(node, _), case| {
                 let is_open = case.strikes > 0 || now.since(case.complained) < CHECKED_FOR;
-                (is_open || case.shunned.is_some()) && state.worker(*node).is_some()
+                (is_open || case.blocklisted.is_some()) && state.worker(*node).is_some()
             });
         }
         if self.round.is_none() && !self.cases.is_empty() {
@@ -186,7 +187,7 @@ impl Health {
                     case.labels.iter().all(|(name, value)| labels.get(name) == Some(value))
                 };
                 other != node
-                    && !self.shuns(*other)
+                    && !self.is_blocklisted(*other)
                     && record.is_some_and(|it| it.capacity.slots > 0 && has(&it.labels))
             };
             let others = self.witnesses.keys().copied().filter(is_comparable);
@@ -218,9 +219,9 @@ impl Health {
         is_living: impl Fn(NodeId) -> bool,
         out: &mut Vec<MasterEffect>,
     ) {
-        let shunned = self.cases.iter().filter(|(_, case)| case.shunned.is_some());
-        let shunned = shunned.filter(|((_, resource), _)| *resource == Resource::Ports);
-        let blamed = shunned.map(|((node, _), _)| *node).collect();
+        let blocklisted = self.cases.iter().filter(|(_, case)| case.blocklisted.is_some());
+        let blocklisted = blocklisted.filter(|((_, resource), _)| *resource == Resource::Ports);
+        let blamed = blocklisted.map(|((node, _), _)| *node).collect();
         let mut verdicts = results.judge(&blamed, &self.witnesses);
         for ((node, resource), verdict) in &mut verdicts {
             if let (Verdict::AllFail(why), true) = (&verdict, F::has(Fault::ShunWithoutWitness)) {
@@ -233,8 +234,8 @@ impl Health {
         }
         let mut say = |level, text| out.push(MasterEffect::Notice(Notice { level, text }));
         let mut said = BTreeSet::new();
-        // One defect can keep a node from both resources. That is one shunning, with one end.
-        let (mut away, mut passed) = (self.shunned_nodes(), BTreeSet::new());
+        // One defect can keep a node from both resources. That is one blocklisting, with one end.
+        let (mut away, mut passed) = (self.blocklisted_nodes(), BTreeSet::new());
         for (key @ (node, _), case) in &mut self.cases {
             let before = core::mem::replace(&mut case.verdict, verdicts.remove(key));
             let why = match &case.verdict {
@@ -248,11 +249,12 @@ impl Health {
                 None => None,
             };
             case.strikes = if why.is_some() { case.strikes.saturating_add(1) } else { 0 };
-            match (&mut case.shunned, why) {
+            match (&mut case.blocklisted, why) {
                 (None, Some(why)) if case.strikes >= STRIKES_MAX && !away.insert(*node) => {
                     let relapses = self.relapses.get(node).map_or(0, |(relapses, _)| *relapses);
                     let probation = PROBATION.pause(relapses);
-                    case.shunned = Some(Shunned { why: why.clone(), failed: now, probation });
+                    case.blocklisted =
+                        Some(Blocklisted { why: why.clone(), failed: now, probation });
                 }
                 (None, Some(why)) if case.strikes >= STRIKES_MAX => {
                     let last = self.relapses.get(node);
@@ -265,36 +267,40 @@ impl Health {
                         probation.as_secs()
                     );
                     say(Level::Warning, text);
-                    case.shunned = Some(Shunned { why: why.clone(), failed: now, probation });
+                    case.blocklisted =
+                        Some(Blocklisted { why: why.clone(), failed: now, probation });
                 }
                 (Some(it), _) if case.verdict.is_some() || !is_living(*node) => {
                     it.failed = now;
                 }
                 (Some(it), _) if now.since(it.failed) >= it.probation => {
                     passed.insert(*node);
-                    case.shunned = None;
+                    case.blocklisted = None;
                 }
                 _ => {}
             }
         }
-        for node in passed.difference(&self.shunned_nodes()) {
+        for node in passed.difference(&self.blocklisted_nodes()) {
             say(Level::Info, format!("{node} passes its checks, and gets work again"));
             self.relapses.entry(*node).or_default().1 = now;
         }
     }
 
-    pub(super) fn shunned_nodes(&self) -> BTreeSet<NodeId> {
-        self.cases.keys().map(|(node, _)| *node).filter(|node| self.shuns(*node)).collect()
+    pub(super) fn blocklisted_nodes(&self) -> BTreeSet<NodeId> {
+        self.cases.keys().map(|(node, _)| *node).filter(|node| self.is_blocklisted(*node)).collect()
     }
 
-    /// Notes which apps have to leave a shunned node: those that complain. The others work there.
+    /// Notes which apps have to leave a blocklisted node: those that complain. The others work
+    /// there.
     fn displace(&mut self, now: Time, state: &State) {
         self.complaints.retain(|_, (at, _)| now.since(*at) < CHECKED_FOR);
         for id in self.complaints.keys() {
             let places = state.app(*id).into_iter().flat_map(|app| app.processes(*id));
             let nodes: Vec<NodeId> = places.filter_map(|(_, it)| Some(it.place?.worker)).collect();
-            for node in
-                nodes.iter().filter(|node| self.why_shunned(**node).is_some()).collect::<Vec<_>>()
+            for node in nodes
+                .iter()
+                .filter(|node| self.why_blocklisted(**node).is_some())
+                .collect::<Vec<_>>()
             {
                 let count = nodes.iter().filter(|other| *other == node).count();
                 self.displaced.entry((*id, *node)).or_insert(count);
@@ -303,13 +309,13 @@ impl Health {
     }
 
     /// Why a node gets no work; none if it does.
-    pub(super) fn why_shunned(&self, node: NodeId) -> Option<&str> {
+    pub(super) fn why_blocklisted(&self, node: NodeId) -> Option<&str> {
         let cases = self.cases.range((node, Resource::Store)..=(node, Resource::Ports));
-        cases.into_iter().find_map(|(_, case)| Some(case.shunned.as_ref()?.why.as_str()))
+        cases.into_iter().find_map(|(_, case)| Some(case.blocklisted.as_ref()?.why.as_str()))
     }
 
-    pub(super) fn shuns(&self, node: NodeId) -> bool {
-        self.why_shunned(node).is_some()
+    pub(super) fn is_blocklisted(&self, node: NodeId) -> bool {
+        self.why_blocklisted(node).is_some()
     }
 
     /// What an app waits for, or from which host it was moved away, for its user.
@@ -334,7 +340,7 @@ impl Health {
         fresh.and_then(|(_, complaints)| complaints.iter().find_map(explain)).or_else(|| {
             let mut left = self.displaced.range((id, NodeId(0))..=(id, NodeId(u64::MAX)));
             left.find_map(|((_, node), _)| {
-                let why = self.why_shunned(*node)?;
+                let why = self.why_blocklisted(*node)?;
                 Some(format!("work moves away from {node} until it is well again: {why}"))
             })
         })
@@ -356,7 +362,7 @@ mod tests {
     use crate::fault::NoFaults;
 
     #[test]
-    fn a_node_that_loses_the_store_and_its_peers_is_shunned_once_and_returns_once() {
+    fn a_node_that_loses_the_store_and_its_peers_is_blocklisted_once_and_returns_once() {
         let (mut health, mut out) = (Health::default(), Vec::new());
         let nodes = [1, 2, 3].map(NodeId);
         let mut away = 0;
@@ -371,7 +377,7 @@ mod tests {
                 }
             }
             health.judge::<NoFaults>(Time::ZERO + ROUND * round, &results, |_| true, &mut out);
-            away += u32::from(health.shuns(nodes[2]));
+            away += u32::from(health.is_blocklisted(nodes[2]));
         }
         assert_eq!(away, 4 + 13, "four rounds with failures, and then 30 s");
         assert_eq!(out.len(), 2, "{out:?}");

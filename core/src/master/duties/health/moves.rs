@@ -1,4 +1,4 @@
-//! Moves the processes of an app away from a shunned node, and back when the node is well.
+//! Moves the processes of an app away from a blocklisted node, and back when the node is well.
 
 use alloc::format;
 use alloc::string::String;
@@ -21,7 +21,7 @@ pub(in crate::master::duties) fn eviction(
 ) -> Option<String> {
     let ProcessId { app: id, role } = process;
     view.health.displaced.get(&(id, node))?;
-    let (why, app) = (view.health.why_shunned(node)?, view.state.app(id)?);
+    let (why, app) = (view.health.why_blocklisted(node)?, view.state.app(id)?);
     let stays = node_of_master(app) == Some(node)
         || !Room::could_run_elsewhere(view, &request(view.inputs, id, app, role));
     (!stays).then(|| format!("its host is half broken: {why}"))
@@ -31,19 +31,21 @@ fn node_of_master(app: &App) -> Option<NodeId> {
     Some(app.master.as_ref()?.get().assignment.place?.worker)
 }
 
-/// Moves an app master away from a shunned node, or an executor back to a node that has returned.
-/// It does nothing if this change already concerns an app, because that may need the same room.
-/// Pass the result to [`Health::returned`].
+/// Moves an app master away from a blocklisted node, or an executor back to a node that has
+/// returned. It does nothing if this change already concerns an app, because that may need the same
+/// room. Pass the result to [`Health::returned`].
 pub(in crate::master::duties) fn move_one(view: &View<'_>, change: &mut Change) -> Option<Return> {
     if !change.delta.apps.is_empty() {
         return None;
     }
     for (id, node) in view.health.displaced.keys().copied() {
         let Some(app) = view.state.app(id).filter(|app| app.outcome.is_none()) else { continue };
-        if view.health.shuns(node) {
+        if view.health.is_blocklisted(node) {
             let process = ProcessId { app: id, role: Role::AppMaster(app.term()) };
             let is_there = node_of_master(app) == Some(node);
-            if is_there && move_if(view, process, app, node, |to| !view.health.shuns(to), change) {
+            if is_there
+                && move_if(view, process, app, node, |to| !view.health.is_blocklisted(to), change)
+            {
                 return None;
             }
         } else if app.wish.0 == Wish::Run && is_settled(view, id, app) {

@@ -29,7 +29,7 @@ pub(in crate::master::duties) struct Room {
     workers: Vec<Candidate>,
     takeovers: Vec<Takeover>,
     /// The workers that count as drained because they fail their checks, and why they do.
-    shunned: BTreeMap<NodeId, String>,
+    blocklisted: BTreeMap<NodeId, String>,
 }
 
 /// An app of which one version takes over from another.
@@ -165,27 +165,31 @@ impl Room {
             }
         }
         let open = workers.iter().filter(|worker| !worker.drains);
-        let shunned =
-            open.filter_map(|it| Some((it.node, view.health.why_shunned(it.node)?.into())));
-        let shunned = shunned.collect();
-        let mut room = Self { workers, takeovers: takeovers.into_values().collect(), shunned };
-        room.shun(true);
+        let blocklisted =
+            open.filter_map(|it| Some((it.node, view.health.why_blocklisted(it.node)?.into())));
+        let blocklisted = blocklisted.collect();
+        let mut room = Self { workers, takeovers: takeovers.into_values().collect(), blocklisted };
+        room.drain_blocklisted(true);
         (0..room.takeovers.len()).for_each(|at| room.reserve(at));
         room
     }
 
-    fn shun(&mut self, drains: bool) {
-        let shunned = self.workers.iter_mut().filter(|it| self.shunned.contains_key(&it.node));
-        shunned.for_each(|worker| worker.drains = drains);
+    fn drain_blocklisted(&mut self, drains: bool) {
+        let blocklisted =
+            self.workers.iter_mut().filter(|it| self.blocklisted.contains_key(&it.node));
+        blocklisted.for_each(|worker| worker.drains = drains);
     }
 
-    /// True if a worker that is not shunned could run a process of the request if it were empty.
+    /// True if a worker that is not blocklisted could run a process of the request if it were
+    /// empty.
     pub(in crate::master::duties) fn could_run_elsewhere(
         view: &View<'_>,
         request: &Request,
     ) -> bool {
         let mut workers = candidates(view.workers, view.now, view.state).into_iter();
-        workers.any(|worker| !view.health.shuns(worker.node) && worker.could_ever_run(request))
+        workers.any(|worker| {
+            !view.health.is_blocklisted(worker.node) && worker.could_ever_run(request)
+        })
     }
 
     /// Frees what one process of the request takes on this worker.
@@ -202,8 +206,8 @@ impl Room {
         others.any(|it| it.could_ever_run(request) && covers(it.free(), request.resources))
     }
 
-    /// Places processes, like [`Scheduler::place`]. A shunned worker gets only those that no other
-    /// worker could ever run.
+    /// Places processes, like [`Scheduler::place`]. A blocklisted worker gets only those that no
+    /// other worker could ever run.
     pub(in crate::master::duties) fn place(
         &mut self,
         requests: &[Request],
@@ -212,16 +216,16 @@ impl Room {
         let mut answers = self.fill(requests, scheduler);
         for (request, answer) in requests.iter().zip(&mut answers) {
             let (Some(why), Some((node, cause))) =
-                (&answer.waiting, self.shunned.first_key_value())
+                (&answer.waiting, self.blocklisted.first_key_value())
             else {
                 continue;
             };
             if self.workers.iter().any(|worker| worker.could_ever_run(request)) {
                 answer.waiting = Some(format!("{why}; {node} counts as drained, because {cause}"));
             } else {
-                self.shun(false);
+                self.drain_blocklisted(false);
                 *answer = self.fill(slice::from_ref(request), scheduler).pop().unwrap_or_default();
-                self.shun(true);
+                self.drain_blocklisted(true);
             }
         }
         answers
