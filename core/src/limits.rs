@@ -325,15 +325,16 @@ pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 pub const LEADER_LEASE: Duration = Duration::from_secs(1);
 /// A peer that is silent for this time is lost. Until then, a lost connection is only a delay.
 pub const GRACE: Duration = Duration::from_secs(3);
-/// If a peer is silent for this time, its pulse is asked whether a call of the job holds it up. It
-/// is less than the silence after which the connection is given up.
+/// If a peer is silent for this time, its watchdog is asked whether a call of the job holds it up.
+/// It is less than the silence after which the connection is given up.
 pub const PULSE_SILENCE: Duration = Duration::from_millis(400);
 /// An executor that a call of the job holds up for this long is lost. The call may wait for a slow
 /// server, and a replacement would have to make it again. A call that never returns is rare, and
 /// the log of the executor names its operator.
 pub const BUSY_MAX: Duration = Duration::from_secs(300);
 /// A read of a local file that takes longer hardly ever returns, because the disk or the mount is
-/// dead. The pulse then no longer says that the executor is busy: another node may read the file.
+/// dead. The watchdog then no longer says that the executor is busy: another node may read the
+/// file.
 pub const FILE_READ_MAX: Duration = Duration::from_secs(30);
 /// If a connection cannot be opened within this time, the process gives up and dials again.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(1);

@@ -230,9 +230,9 @@ pub enum Message {
         /// What happened and what to do, for the user.
         reason: String,
     },
-    /// Where the pulses of executors listen. An executor sends the address of its own on each link,
-    /// and the app master sends all of them after each deployment. A pulse says what its executor
-    /// does when it is silent.
+    /// Where the watchdogs of executors listen. An executor sends the address of its own on each
+    /// link, and the app master sends all of them after each deployment. A watchdog says what its
+    /// executor does when it is silent.
     Pulses {
         /// The address of each.
         addresses: BTreeMap<ExecutorId, Address>,

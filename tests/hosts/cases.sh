@@ -34,7 +34,7 @@ case_range() {
   is_well || fail "$(cat doctor.log)"
   cat doctor.log
   [ "$(app restarts)" = 0 ] || fail "$(app restarts) restarts"
-  # Executors listen twice: for each other, and with their pulse.
+  # Executors listen twice: for each other, and with their watchdog.
   for host in "${HOSTS[@]}"; do
     on "$host" ss -Hltn | grep -vE ':(7400|7480|75[01][0-9]) ' && fail "$host listens outside its ports"
   done

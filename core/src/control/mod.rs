@@ -178,7 +178,7 @@ pub enum ControlMessage {
         /// The masters that vote, and the addresses of their nodes.
         voters: BTreeMap<NodeId, Address>,
     },
-    /// A process of an app to the pulse of a silent executor: what does its thread do?
+    /// A process of an app to the watchdog of a silent executor: what does its thread do?
     AskTurn,
     /// The answer to `AskTurn`.
     Turn {

@@ -74,8 +74,8 @@ pub struct AppProcess<F: Faults> {
     pub(super) links: Links<F>,
     /// Where executors listen that are not lost.
     addresses: BTreeMap<ExecutorId, Address>,
-    /// Where their pulses listen.
-    pulses: BTreeMap<ExecutorId, Address>,
+    /// Where their watchdogs listen.
+    watchdogs: BTreeMap<ExecutorId, Address>,
     /// Executors whose links have been up, and that are not lost.
     up: BTreeSet<ExecutorId>,
     /// Executors that are lost for good.
@@ -132,7 +132,7 @@ impl<F: Faults> AppProcess<F> {
             control,
             links: Links::new(local, incarnation.0),
             addresses: BTreeMap::new(),
-            pulses: BTreeMap::new(),
+            watchdogs: BTreeMap::new(),
             up: BTreeSet::new(),
             lost: BTreeSet::new(),
             ending: BTreeMap::new(),
@@ -261,7 +261,7 @@ impl<F: Faults> AppProcess<F> {
         self.reports.give_up(executor);
         self.addresses.remove(&executor);
         self.up.remove(&executor);
-        self.pulses.remove(&executor);
+        self.watchdogs.remove(&executor);
         self.ending.remove(&executor);
         self.figures.remove(&executor);
         self.tell(now, Input::ExecutorLost { executor, reason });
@@ -312,7 +312,7 @@ impl<F: Faults> AppProcess<F> {
                     to: to @ Peer::Executor(..),
                     purpose: Purpose::Control,
                 } => {
-                    self.links.pulse_up(now, connection, to, &self.sockets, out);
+                    self.links.watchdog_up(now, connection, to, &self.sockets, out);
                 }
                 Heard::Up { connection, to, purpose: Purpose::Control } => {
                     self.control.dialed(now, connection, to, &self.sockets, out);
@@ -379,8 +379,8 @@ impl<F: Faults> AppProcess<F> {
                     }
                 }
                 LinkEvent::Message(Message::Pulses { addresses }) => {
-                    self.links.know_pulses(self.app, &addresses);
-                    self.pulses.extend(addresses);
+                    self.links.know_watchdogs(self.app, &addresses);
+                    self.watchdogs.extend(addresses);
                 }
                 LinkEvent::Message(Message::Complaints(complaints)) => {
                     self.complaints.hear(now, executor, complaints);
@@ -530,10 +530,10 @@ impl<F: Faults> AppProcess<F> {
                     }
                     let deploys = matches!(message, Message::Deploy(_));
                     self.links.send(now, peer, message);
-                    if deploys && !self.pulses.is_empty() {
+                    if deploys && !self.watchdogs.is_empty() {
                         // A new task may hold another executor up before it has a link with this
                         // one.
-                        let addresses = self.pulses.clone();
+                        let addresses = self.watchdogs.clone();
                         self.links.send(now, peer, Message::Pulses { addresses });
                     }
                 }

@@ -61,8 +61,8 @@ pub struct ExecutorProcess<F: Faults> {
     failure: Option<String>,
     /// True after this process has asked to exit.
     exits: bool,
-    /// Where its pulse listens, if it has one.
-    pulse: Option<Address>,
+    /// Where its watchdog listens, if it has one.
+    watchdog: Option<Address>,
     /// When the app master gets the next metrics.
     figures_at: Time,
     heard: Vec<(Peer, LinkEvent)>,
@@ -97,7 +97,7 @@ impl<F: Faults> ExecutorProcess<F> {
             folders: FolderWaits::default(),
             failure: None,
             exits: false,
-            pulse: None,
+            watchdog: None,
             figures_at: Time::ZERO,
             heard: Vec::new(),
             effects: Vec::new(),
@@ -105,10 +105,10 @@ impl<F: Faults> ExecutorProcess<F> {
         }
     }
 
-    /// Tells its peers that its [pulse](super::PulseProcess) listens at this address.
+    /// Tells its peers that its [watchdog](super::PulseProcess) listens at this address.
     #[must_use]
     pub fn with_pulse(self, address: Address) -> Self {
-        Self { pulse: Some(address), ..self }
+        Self { watchdog: Some(address), ..self }
     }
 
     /// Gives it what a [`ReadAhead`](super::ReadAhead) has read for it, if there was one.
@@ -245,7 +245,7 @@ impl<F: Faults> ExecutorProcess<F> {
                     Err(refusal) => self.sockets.refuse(connection, &refusal, out),
                 },
                 Heard::Up { connection, to, purpose: Purpose::Control } => {
-                    self.links.pulse_up(now, connection, to, &self.sockets, out);
+                    self.links.watchdog_up(now, connection, to, &self.sockets, out);
                 }
                 Heard::Up { connection, to, .. } => {
                     self.links.connected(now, connection, to, &mut self.sockets, out);
@@ -270,7 +270,7 @@ impl<F: Faults> ExecutorProcess<F> {
             match event {
                 LinkEvent::Message(message) => self.message(world, peer, message),
                 LinkEvent::Up => {
-                    if let Some(address) = self.pulse.clone() {
+                    if let Some(address) = self.watchdog.clone() {
                         let addresses = [(self.id, address)].into();
                         self.links.send(now, peer, Message::Pulses { addresses });
                     }
@@ -318,7 +318,7 @@ impl<F: Faults> ExecutorProcess<F> {
             _ => return,
         };
         if let Message::Pulses { addresses } = &message {
-            return self.links.know_pulses(self.app, addresses);
+            return self.links.know_watchdogs(self.app, addresses);
         }
         if let Message::Deploy(deployment) = &message {
             self.failure = None;

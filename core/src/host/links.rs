@@ -61,8 +61,8 @@ pub(crate) struct Links<F: Faults> {
     connections: BTreeMap<ConnectionId, Peer>,
     /// Peers whose links have ended. They stay lost.
     over: BTreeSet<Peer>,
-    /// The connections with the pulses of peers.
-    pulses: Control,
+    /// The connections with the watchdogs of peers.
+    watchdogs: Control,
     /// Empty buffers for the next writes.
     spare: Vec<Vec<u8>>,
     /// How large the windows of channels can get, in bytes; none if only the link limits them.
@@ -89,7 +89,7 @@ impl<F: Faults> Links<F> {
             links: BTreeMap::new(),
             connections: BTreeMap::new(),
             over: BTreeSet::new(),
-            pulses: Control::default(),
+            watchdogs: Control::default(),
             spare: Vec::new(),
             window_max: None,
             unreached: 0,
@@ -199,26 +199,26 @@ impl<F: Faults> Links<F> {
     /// Ends a link for good.
     pub(crate) fn end(&mut self, peer: Peer, sockets: &mut Sockets, out: &mut Vec<ProcessEffect>) {
         self.over.insert(peer);
-        self.pulses.forget(peer, sockets, out);
+        self.watchdogs.forget(peer, sockets, out);
         if let Some(connection) = self.links.remove(&peer).and_then(|linked| linked.connection) {
             self.connections.remove(&connection);
             sockets.close(connection, out);
         }
     }
 
-    /// The executors of the app have pulses at these addresses.
-    pub(crate) fn know_pulses(&mut self, app: AppId, addresses: &BTreeMap<ExecutorId, Address>) {
+    /// The executors of the app have watchdogs at these addresses.
+    pub(crate) fn know_watchdogs(&mut self, app: AppId, addresses: &BTreeMap<ExecutorId, Address>) {
         for (executor, address) in addresses {
             let peer = Peer::Executor(app, *executor);
             if let Some(linked) = self.links.get_mut(&peer) {
                 linked.link.has_pulse();
-                self.pulses.know(peer, address);
+                self.watchdogs.know(peer, address);
             }
         }
     }
 
-    /// A connection with the pulse of a peer is open.
-    pub(crate) fn pulse_up(
+    /// A connection with the watchdog of a peer is open.
+    pub(crate) fn watchdog_up(
         &mut self,
         now: Time,
         connection: ConnectionId,
@@ -226,11 +226,11 @@ impl<F: Faults> Links<F> {
         sockets: &Sockets,
         out: &mut Vec<ProcessEffect>,
     ) {
-        self.pulses.dialed(now, connection, peer, sockets, out);
+        self.watchdogs.dialed(now, connection, peer, sockets, out);
     }
 
-    /// The pulse of a peer has answered.
-    fn pulse_says(
+    /// The watchdog of a peer has answered.
+    fn watchdog_says(
         &mut self,
         now: Time,
         peer: Peer,
@@ -315,7 +315,7 @@ impl<F: Faults> Links<F> {
 
     /// A connection has ended.
     pub(crate) fn down(&mut self, now: Time, connection: ConnectionId, end: End, reason: &str) {
-        if self.pulses.down(now, connection).is_none()
+        if self.watchdogs.down(now, connection).is_none()
             && let Some(peer) = self.connections.remove(&connection)
             && let Some(linked) = self.links.get_mut(&peer)
         {
@@ -334,7 +334,7 @@ impl<F: Faults> Links<F> {
         }
     }
 
-    /// Handles bytes of a connection with a peer or its pulse.
+    /// Handles bytes of a connection with a peer or its watchdog.
     pub(crate) fn received(
         &mut self,
         now: Time,
@@ -345,9 +345,9 @@ impl<F: Faults> Links<F> {
     ) {
         let Some(peer) = self.connections.get(&connection).copied() else {
             let mut said = Vec::new();
-            self.pulses.received(now, connection, bytes, sockets, &mut said, out);
+            self.watchdogs.received(now, connection, bytes, sockets, &mut said, out);
             for (peer, said) in said {
-                self.pulse_says(now, peer, &said, out);
+                self.watchdog_says(now, peer, &said, out);
             }
             return;
         };
@@ -397,7 +397,7 @@ impl<F: Faults> Links<F> {
             }
         }
         for peer in silent {
-            self.pulses.send(now, peer, &ControlMessage::AskTurn, sockets, out);
+            self.watchdogs.send(now, peer, &ControlMessage::AskTurn, sockets, out);
         }
     }
 

@@ -11,18 +11,18 @@ mod lost;
 mod names;
 mod node;
 pub mod process;
-mod pulse;
 mod read_ahead;
 mod requests;
 mod sockets;
 #[cfg(test)]
 mod tests;
+mod watchdog;
 
 pub use app::{AppConfig, AppProcess};
 pub use executor::{ExecutorConfig, ExecutorProcess};
 pub use node::{NodeConfig, NodeProcess};
-pub use pulse::PulseProcess;
 pub use read_ahead::ReadAhead;
+pub use watchdog::PulseProcess;
 
 pub use crate::fault::{Fault, Faults, NoFaults, Rare};
 pub use crate::metrics as figures;

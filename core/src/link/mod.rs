@@ -187,11 +187,11 @@ pub struct Link<F: Faults = NoFaults> {
     heard: Time,
     /// When the present connection was opened.
     connected: Time,
-    /// When the peer's pulse last said that a call of the job holds the peer up.
+    /// When the peer's watchdog last said that a call of the job holds the peer up.
     busy: Time,
     /// When this process last went on after it had been held up.
     woke: Option<Time>,
-    /// When the peer's pulse was last asked; none if it has none.
+    /// When the peer's watchdog was last asked; none if it has none.
     asked: Option<Time>,
     /// When something was last written to the peer.
     spoken: Time,

@@ -2,7 +2,7 @@
 //!
 //! If a connection is silent for [`HEARTBEATS_MISSED_MAX`] signs of life, the link gives it up and
 //! dials again. A peer that is silent for the grace time is lost. If a call of the job holds the
-//! peer up, its pulse says so. Then the connection stays, and the peer is lost only after
+//! peer up, its watchdog says so. Then the connection stays, and the peer is lost only after
 //! [`BUSY_MAX`].
 
 use super::{Connection, Link, LostReason};
@@ -11,12 +11,12 @@ use crate::limits::{BUSY_MAX, HEARTBEAT_INTERVAL, HEARTBEATS_MISSED_MAX, PULSE_S
 use crate::time::{Duration, Time};
 
 impl<F: Faults> Link<F> {
-    /// The peer has a pulse, which [`Self::wants_pulse`] uses from now on.
+    /// The peer has a watchdog, which [`Self::wants_pulse`] uses from now on.
     pub fn has_pulse(&mut self) {
         self.asked.get_or_insert(Time::ZERO);
     }
 
-    /// True if the peer is silent, so that the driver should ask its pulse now.
+    /// True if the peer is silent, so that the driver should ask its watchdog now.
     pub fn wants_pulse(&mut self, now: Time) -> bool {
         let is_due = !self.lost && self.asks_at().is_some_and(|at| at <= now);
         if is_due {
@@ -30,7 +30,7 @@ impl<F: Faults> Link<F> {
         Some((self.heard + PULSE_SILENCE).max(asked + HEARTBEAT_INTERVAL))
     }
 
-    /// The peer's pulse says that a call of the job holds the peer up.
+    /// The peer's watchdog says that a call of the job holds the peer up.
     pub const fn busy(&mut self, now: Time) {
         self.busy = now;
     }

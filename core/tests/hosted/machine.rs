@@ -34,7 +34,7 @@ const CLUSTER: u64 = 4;
 /// The job of an app with this name has no input.
 pub(crate) const REFUSED: &str = "refused";
 
-/// Catches no panics. The guard of a pulse knows what its executor does.
+/// Catches no panics. The guard of a watchdog knows what its executor does.
 struct Trusting(Option<CurrentTurn>);
 
 impl Guard for Trusting {
@@ -48,8 +48,8 @@ impl Guard for Trusting {
     }
 }
 
-/// The number of an executor's pulse is higher than that of the executor by this.
-const PULSE: u64 = 1_000_000;
+/// The number of an executor's watchdog is higher than that of the executor by this.
+const WATCHDOG: u64 = 1_000_000;
 
 /// A process that does not run for a while.
 #[derive(Clone, Copy)]
@@ -191,9 +191,9 @@ impl Machine {
                 let program = Program { graph: job.graph, factories: job.factories, options };
                 let program = Arc::new(program);
                 let state = self.read_ahead(&order, &program);
-                let pulse = Box::new(PulseProcess::new(CLUSTER, &order));
-                let address = Address(format!("pulse-{id}"));
-                self.add(PULSE + id, pulse, address.clone(), None, String::new());
+                let watchdog = Box::new(PulseProcess::new(CLUSTER, &order));
+                let address = Address(format!("watchdog-{id}"));
+                self.add(WATCHDOG + id, watchdog, address.clone(), None, String::new());
                 let executor = ExecutorProcess::<NoFaults>::new(ExecutorConfig {
                     cluster: CLUSTER,
                     order,
@@ -235,9 +235,9 @@ impl Machine {
 
     fn die(&mut self, id: u64, reason: String) {
         let Some(host) = self.hosts.remove(&id) else { return };
-        let pulse = self.hosts.remove(&(PULSE + id)).map(|pulse| pulse.wires);
+        let watchdog = self.hosts.remove(&(WATCHDOG + id)).map(|watchdog| watchdog.wires);
         for (peer, connection) in
-            host.wires.into_values().chain(pulse.into_iter().flatten().map(|(_, wire)| wire))
+            host.wires.into_values().chain(watchdog.into_iter().flatten().map(|(_, wire)| wire))
         {
             self.unplug(peer, connection);
         }
@@ -291,7 +291,7 @@ impl Machine {
 
     /// What the guard of a process knows.
     fn guard(&self, id: u64) -> Trusting {
-        let held = self.held.get(&id.wrapping_sub(PULSE));
+        let held = self.held.get(&id.wrapping_sub(WATCHDOG));
         let reads_file = self.reads_file;
         let turn =
             held.map(|held| CurrentTurn { number: held.until.0, task: held.task, reads_file });

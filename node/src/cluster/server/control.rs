@@ -18,7 +18,7 @@ use crate::cluster::disk::NodeDisk;
 use crate::cluster::supervisor::{ChildConfig, Children};
 use crate::job::drivers::transport::{ProcessTransport, TransportConfig, TransportError};
 use crate::job::process::ports::JobPorts;
-use crate::job::process::pulse::serve;
+use crate::job::process::watchdog::serve;
 
 /// What the thread needs to run the node, once the cluster is known.
 pub(super) struct Orders {
@@ -81,8 +81,8 @@ impl Control {
                 let _ = bound.send(Ok(addresses.clone()));
                 let Ok(orders) = ordered.await else { return };
                 let Orders { config, scheduler, disk, store, children } = orders;
-                let pulse = PulseProcess::witness(config.cluster, config.node);
-                let answers = serve(pulse, transport.clone(), witness, Default::default());
+                let watchdog = PulseProcess::witness(config.cluster, config.node);
+                let answers = serve(watchdog, transport.clone(), witness, Default::default());
                 let url = store.store.url().into();
                 let drivers = of_node(transport, disk, store, Children::new(children));
                 let [_, witness] = addresses;

@@ -6,10 +6,10 @@ pub(crate) mod input;
 mod outline;
 pub(crate) mod ports;
 pub(crate) mod protocol;
-pub(crate) mod pulse;
 mod run;
 pub(crate) mod streams;
 mod watch;
+pub(crate) mod watchdog;
 
 pub use describe::Description;
 pub(crate) use describe::{DESCRIBE, describe};

@@ -34,8 +34,8 @@ use tokio::time::timeout;
 use super::advice::for_cluster;
 use super::ports::{JobPorts, cannot_listen};
 use super::protocol::{FromChild, Launch, ToChild, read, write};
-use super::pulse::run_pulse;
 use super::watch::WatchedGuard;
+use super::watchdog::run_watchdog;
 use crate::job::command::{ParsedCommand, start_logging};
 use crate::job::drivers::store::{CheckpointStore, perform, perform_for_job};
 use crate::job::drivers::transport::{ProcessTransport, TransportConfig, shared_folder};
@@ -250,10 +250,15 @@ fn run_role(
             let state = catch_unwind(reads).unwrap_or_default();
             let memory = usize::try_from(order.spec.executor.memory).unwrap_or(usize::MAX);
             crate::job::drivers::allocator::set_budget(memory);
-            let pulse = PulseProcess::new(cluster, &order);
-            let pulse = run_pulse(pulse, run.wiring.clone(), run.at.clone(), run.guard.for_pulse());
+            let watchdog = PulseProcess::new(cluster, &order);
+            let watchdog = run_watchdog(
+                watchdog,
+                run.wiring.clone(),
+                run.at.clone(),
+                run.guard.for_watchdog(),
+            );
             let config = ExecutorConfig { cluster, order, incarnation, program, memory };
-            let executor = ExecutorProcess::<NoFaults>::new(config).with_pulse(pulse?);
+            let executor = ExecutorProcess::<NoFaults>::new(config).with_pulse(watchdog?);
             run.run(executor.with_state(state), worker)
         }
     }

@@ -75,9 +75,9 @@ impl WatchedGuard {
         Self { inner: CatchPanic::new(), turn: Arc::new(turn), clock: SystemClock::default() }
     }
 
-    /// The guard of the executor's pulse.
-    pub(super) fn for_pulse(&self) -> PulseGuard {
-        PulseGuard(Arc::downgrade(&self.turn))
+    /// The guard of the executor's watchdog.
+    pub(super) fn for_watchdog(&self) -> WatchdogGuard {
+        WatchdogGuard(Arc::downgrade(&self.turn))
     }
 
     /// The files that the tasks read.
@@ -146,7 +146,7 @@ impl Guard for WatchedGuard {
     }
 }
 
-/// Files, with a note for the pulse during each read of a local one: the mount may be dead.
+/// Files, with a note for the watchdog during each read of a local one: the mount may be dead.
 pub(crate) struct WatchedFiles {
     files: AnyFiles,
     turn: Arc<CurrentTurn>,
@@ -214,12 +214,12 @@ impl Files for WatchedFiles {
     }
 }
 
-/// Tells the pulse of an executor whose turn it is. The pulse runs on another thread, and makes no
-/// calls of the job.
+/// Tells the watchdog of an executor whose turn it is. The watchdog runs on another thread, and
+/// makes no calls of the job.
 #[derive(Default)]
-pub(crate) struct PulseGuard(Weak<CurrentTurn>);
+pub(crate) struct WatchdogGuard(Weak<CurrentTurn>);
 
-impl Guard for PulseGuard {
+impl Guard for WatchdogGuard {
     fn run(&mut self, call: &mut dyn FnMut()) -> Result<(), String> {
         call();
         Ok(())
@@ -249,16 +249,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pulse_learns_of_each_read_of_a_local_file() {
+    fn the_watchdog_learns_of_each_read_of_a_local_file() {
         let mut guard = WatchedGuard::new();
-        let (pulse, mut files) =
-            (guard.for_pulse(), guard.files(AnyFiles::new(crate::job::drivers::notice)));
+        let (watchdog, mut files) =
+            (guard.for_watchdog(), guard.files(AnyFiles::new(crate::job::drivers::notice)));
         guard.turn_of(Some(TaskId { processor: ProcessorId(3), index: 1 }));
-        let mut during = |path| files.read(path, |_| pulse.current_turn()).unwrap();
+        let mut during = |path| files.read(path, |_| watchdog.current_turn()).unwrap();
         let (one, other) = (during("in/a"), during("in/a"));
         assert!(one.reads_file && one.number != other.number);
         assert!(!during("hdfs://here/in").reads_file);
-        assert!(!pulse.current_turn().unwrap().reads_file);
+        assert!(!watchdog.current_turn().unwrap().reads_file);
     }
 
     #[test]

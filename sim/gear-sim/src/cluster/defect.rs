@@ -268,7 +268,7 @@ pub(crate) fn run<F: Bugs>(seed: u64, wanted: &Wanted, options: &Options) -> Rep
     setup.safety = defect.until().since(Time::ZERO) + HEALED_FOR + INTERVAL * 4;
     let about = format!("{}; {}; {}", defect.describe(), setup.describe(), swarm.describe());
     let mut report = choosing(seed, || {
-        let real = Real::<F>::new(&swarm).with_witnesses(true).with_pulses(swarm.is_timed());
+        let real = Real::<F>::new(&swarm).with_witnesses(true).with_watchdogs(swarm.is_timed());
         let mut queue = Queue::new(&real, setup.machines.len());
         queue.defect = Some(defect);
         let trace = Trace::new(options.keep, options.print);

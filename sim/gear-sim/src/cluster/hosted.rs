@@ -35,8 +35,8 @@ pub(crate) struct Driven {
     pub(super) address: Address,
     /// What its thread publishes, if it is an executor whose steps take time.
     thread: Thread,
-    /// The pulse of such an executor.
-    pub(super) pulse: Option<usize>,
+    /// The watchdog of such an executor.
+    pub(super) watchdog: Option<usize>,
     /// What it will hear when it goes on.
     pub(super) backlog: Vec<Event>,
     /// It hears what it has missed, and does not know all of its connections yet.
@@ -79,7 +79,7 @@ impl World<'_> {
         self.backend.addresses.listen(address, Some(process));
         self.begin(process, subject);
         if self.work.is_timed() && self.processes[process].is_executor() {
-            self.start_pulse(process);
+            self.start_watchdog(process);
         }
         self.hear(process, ProcessInput::Start);
         Ok(())
@@ -139,11 +139,11 @@ impl World<'_> {
         let hosted = &mut self.processes[process];
         let mut subject = hosted.subject.take().expect("a process that runs is there");
         let (app, machine) = (hosted.app(), hosted.machine);
-        let is_timed = hosted.backend.pulse.is_some();
+        let is_timed = hosted.backend.watchdog.is_some();
         let mut thread = is_timed.then(|| std::mem::take(&mut hosted.backend.thread));
         let clock = self.clock(machine);
         let (now, wall) = (clock.local(self.now), clock.wall(self.now));
-        let executor = self.processes[process].pulse_of.map(|it| &self.processes[it].backend);
+        let executor = self.processes[process].watchdog_of.map(|it| &self.processes[it].backend);
         let guard: &mut dyn Guard = match (&mut thread, executor) {
             (Some(thread), _) => &mut thread.guard(now),
             (None, Some(executor)) => &mut Sees(executor.thread.turn_at(now)),
@@ -434,10 +434,10 @@ impl World<'_> {
         let (machine, address) = (hosted.machine, hosted.backend.address.clone());
         self.backend.addresses.listen(address, None);
         self.drop_connections(process, silent);
-        if let Some(pulse) = self.processes[process].backend.pulse {
-            self.die(pulse, reason, silent);
+        if let Some(watchdog) = self.processes[process].backend.watchdog {
+            self.die(watchdog, reason, silent);
         }
-        if silent || self.processes[process].pulse_of.is_some() {
+        if silent || self.processes[process].watchdog_of.is_some() {
             return;
         }
         match self.processes[process].child.clone() {

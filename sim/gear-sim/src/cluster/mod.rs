@@ -207,7 +207,7 @@ pub(crate) fn run_setup<F: gear_core::host::Faults>(
     options: &Options,
 ) -> Report {
     let real = Real::<F>::new(swarm).with_witnesses(Generation::Pacing.applies_to(setup.seed));
-    let real = real.with_pulses(swarm.is_timed());
+    let real = real.with_watchdogs(swarm.is_timed());
     let run = || simulate(setup, &real, swarm, options);
     let mut report = choosing(setup.seed, run);
     report.scenario = scenario;

@@ -22,7 +22,7 @@ use super::subject::{
     AppLook, Assembly, Channels, ChildStart, ClientStart, ExecutorLook, KnownApp, KnownCluster,
     Look, NodeLook, NodeStart, Subject, TaskLook,
 };
-use super::threads::pulse_address;
+use super::threads::watchdog_address;
 use super::world::World;
 use crate::oracle::voids::Stamps;
 
@@ -31,7 +31,7 @@ pub struct Real<'a, F: Faults> {
     jobs: &'a dyn Jobs,
     /// True if nodes take part in checks. Only the direct simulator answers at their witnesses.
     has_witnesses: bool,
-    has_pulses: bool,
+    has_watchdogs: bool,
     faults: PhantomData<fn() -> F>,
 }
 
@@ -39,12 +39,12 @@ impl<'a, F: Faults> Real<'a, F> {
     /// The processes run these jobs.
     #[must_use]
     pub const fn new(jobs: &'a dyn Jobs) -> Self {
-        Self { jobs, has_witnesses: false, has_pulses: false, faults: PhantomData }
+        Self { jobs, has_witnesses: false, has_watchdogs: false, faults: PhantomData }
     }
 
-    /// Whether executors tell their peers of a pulse, which the simulator has to run.
-    pub(super) const fn with_pulses(self, has_pulses: bool) -> Self {
-        Self { has_pulses, ..self }
+    /// Whether executors tell their peers of a watchdog, which the simulator has to run.
+    pub(super) const fn with_watchdogs(self, has_watchdogs: bool) -> Self {
+        Self { has_watchdogs, ..self }
     }
 
     pub(super) const fn with_witnesses(self, has_witnesses: bool) -> Self {
@@ -95,8 +95,8 @@ impl<F: Faults> Assembly for Real<'_, F> {
                 let state = read_ahead(start, &program);
                 let config = ExecutorConfig { cluster, order, incarnation, program, memory: 0 };
                 let process = ExecutorProcess::<F>::new(config).with_state(state);
-                Box::new(match self.has_pulses {
-                    true => process.with_pulse(pulse_address(&start.address)),
+                Box::new(match self.has_watchdogs {
+                    true => process.with_pulse(watchdog_address(&start.address)),
                     false => process,
                 })
             }

@@ -412,7 +412,7 @@ pub trait Work {
         Pace::ALL
     }
 
-    /// True if executors have a clock for their steps, and a pulse, as in production. Their
+    /// True if executors have a clock for their steps, and a watchdog, as in production. Their
     /// assembly has to know that, too.
     fn is_timed(&self) -> bool {
         false

@@ -1,8 +1,8 @@
 //! The two threads of an executor whose steps take time. The first one hears nothing during a turn,
-//! and its effects follow at the end of the turn. The second one runs the pulse meanwhile.
+//! and its effects follow at the end of the turn. The second one runs the watchdog meanwhile.
 //!
-//! A pulse has a number and connections like a process. No fault hits it alone: it stands still and
-//! ends with its executor.
+//! A watchdog has a number and connections like a process. No fault hits it alone: it stands still
+//! and ends with its executor.
 
 use gear_core::control::Address;
 use gear_core::flow::chain::push::{CurrentTurn, Guard};
@@ -16,14 +16,14 @@ use super::subject::{Look, Subject};
 use super::world::{Event, World};
 use crate::direct::catch;
 
-/// The port of a pulse is this much above that of its executor, where no other process listens.
-const PULSE_PORTS: u16 = 100;
+/// The port of a watchdog is this much above that of its executor, where no other process listens.
+const WATCHDOG_PORTS: u16 = 100;
 
-/// Where the pulse of the executor with this address listens.
-pub(super) fn pulse_address(executor: &Address) -> Address {
+/// Where the watchdog of the executor with this address listens.
+pub(super) fn watchdog_address(executor: &Address) -> Address {
     let (host, port) = executor.0.split_once(':').expect("an address has a port");
     let port: u16 = port.parse().expect("a port is a number");
-    Address(format!("{host}:{}", port + PULSE_PORTS))
+    Address(format!("{host}:{}", port + WATCHDOG_PORTS))
 }
 
 impl Subject for PulseProcess {
@@ -32,7 +32,7 @@ impl Subject for PulseProcess {
     }
 }
 
-/// The guard of a pulse, with what its executor does at present.
+/// The guard of a watchdog, with what its executor does at present.
 pub(super) struct Sees(pub(super) CurrentTurn);
 
 impl Guard for Sees {
@@ -46,23 +46,23 @@ impl Guard for Sees {
 }
 
 impl World<'_> {
-    /// Starts the pulse of an executor.
-    pub(super) fn start_pulse(&mut self, executor: usize) {
+    /// Starts the watchdog of an executor.
+    pub(super) fn start_watchdog(&mut self, executor: usize) {
         let hosted = &self.processes[executor];
         let order = &hosted.child.as_ref().expect("an executor is a child").order;
         let subject = Box::new(PulseProcess::new(CLUSTER, order));
-        let address = pulse_address(&hosted.backend.address);
-        let pulse = self.add(hosted.machine, None, Driven::at(address.clone()));
-        self.processes[pulse].pulse_of = Some(executor);
-        self.processes[executor].backend.pulse = Some(pulse);
-        self.backend.addresses.listen(address, Some(pulse));
-        self.begin(pulse, subject);
-        self.hear(pulse, ProcessInput::Start);
+        let address = watchdog_address(&hosted.backend.address);
+        let watchdog = self.add(hosted.machine, None, Driven::at(address.clone()));
+        self.processes[watchdog].watchdog_of = Some(executor);
+        self.processes[executor].backend.watchdog = Some(watchdog);
+        self.backend.addresses.listen(address, Some(watchdog));
+        self.begin(watchdog, subject);
+        self.hear(watchdog, ProcessInput::Start);
     }
 
     /// Lets all threads of a process stand still until a time.
     pub(super) fn stand_still(&mut self, process: usize, until: Time) {
-        for process in [process].into_iter().chain(self.processes[process].backend.pulse) {
+        for process in [process].into_iter().chain(self.processes[process].backend.watchdog) {
             self.processes[process].paused_until = until;
             self.push(until, Event::Resume { process });
         }

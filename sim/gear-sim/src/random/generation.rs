@@ -28,7 +28,7 @@ pub(crate) enum Generation {
     LateValues,
     /// Sources wait for each other.
     Pacing,
-    /// Executors measure their steps, keep windows by delay, and have a pulse.
+    /// Executors measure their steps, keep windows by delay, and have a watchdog.
     Clocks,
 }
 

@@ -30,8 +30,8 @@ pub(crate) struct Hosted<P> {
     pub(crate) paused_until: Time,
     /// When its step ends, if it is in one that takes time.
     pub(crate) busy_until: Option<Time>,
-    /// The executor whose pulse it is, if it is only a thread.
-    pub(crate) pulse_of: Option<usize>,
+    /// The executor whose watchdog it is, if it is only a thread.
+    pub(crate) watchdog_of: Option<usize>,
     /// After this many effects the process dies, alone or with its machine.
     pub(crate) trap: Option<(u64, Doom)>,
     /// How far its last record for the commit log has come.
@@ -117,7 +117,7 @@ impl<B: Backend> Simulation<B> {
             look: Look::Nothing,
             paused_until: Time::ZERO,
             busy_until: None,
-            pulse_of: None,
+            watchdog_of: None,
             trap: None,
             log: LogState::Quiet,
             disk_at: Time::ZERO,
@@ -198,7 +198,7 @@ impl<B: Backend> Simulation<B> {
     pub(crate) fn running(&self, such: impl Fn(&Hosted<B::Process>) -> bool) -> Vec<usize> {
         let is_one = |process: &usize| {
             let hosted = &self.processes[*process];
-            hosted.alive && hosted.pulse_of.is_none() && such(hosted)
+            hosted.alive && hosted.watchdog_of.is_none() && such(hosted)
         };
         (0..self.processes.len()).filter(is_one).collect()
     }

@@ -1,11 +1,11 @@
-//! The pulse of an executor.
+//! The watchdog of an executor.
 //!
 //! A call of the job can hold up the thread of an executor for long. This thread also sends the
-//! executor's signs of life. So another thread of the process runs a pulse. The other processes of
-//! the app ask it when the executor is silent, and it says whose turn it is, and since when.
+//! executor's signs of life. So another thread of the process runs a watchdog. The other processes
+//! of the app ask it when the executor is silent, and it says whose turn it is, and since when.
 //!
-//! The *witness* of a node is a pulse without an executor. It listens on a port that is chosen like
-//! a job's, so other nodes can check whether they would reach a process there.
+//! The *witness* of a node is a watchdog without an executor. It listens on a port that is chosen
+//! like a job's, so other nodes can check whether they would reach a process there.
 
 use alloc::vec::Vec;
 
@@ -18,8 +18,9 @@ use crate::limits::{FILE_READ_MAX, HEARTBEAT_INTERVAL};
 use crate::task::World;
 use crate::time::Time;
 
-/// The pulse of an executor. [`Guard::current_turn`](crate::flow::chain::push::Guard::current_turn)
-/// tells it what the executor's thread does.
+/// The watchdog of an executor.
+/// [`Guard::current_turn`](crate::flow::chain::push::Guard::current_turn) tells it what the
+/// executor's thread does.
 pub struct PulseProcess {
     sockets: Sockets,
     control: Control,
@@ -30,7 +31,7 @@ pub struct PulseProcess {
 }
 
 impl PulseProcess {
-    /// The pulse of the executor that this order launches.
+    /// The watchdog of the executor that this order launches.
     ///
     /// # Panics
     /// If the order is not for an executor.
@@ -38,7 +39,7 @@ impl PulseProcess {
     pub fn new(cluster: u64, order: &LaunchOrder) -> Self {
         let (app, token) = (order.process.app, order.token);
         let Role::Executor(executor) = order.process.role else {
-            panic!("{} has no pulse", order.process);
+            panic!("{} has no watchdog", order.process);
         };
         Self::of(Local { cluster, peer: Peer::Executor(app, executor), token })
     }

@@ -1,4 +1,4 @@
-//! Runs the pulse of an executor on a thread of its own, which no call of the job can hold up.
+//! Runs the watchdog of an executor on a thread of its own, which no call of the job can hold up.
 
 use std::sync::mpsc::{Sender, channel};
 
@@ -10,14 +10,14 @@ use gear_net::runtime::spawned;
 use gear_net::{Drivers, EventLoop, Limits, Listener, Platform, Transport};
 
 use super::ports::{JobPorts, cannot_listen};
-use super::watch::PulseGuard;
+use super::watch::WatchdogGuard;
 use crate::job::drivers::transport::{ProcessTransport, TransportConfig};
 use crate::job::drivers::{Nothing, notice};
 
-/// The machine of a pulse, which only has connections.
-struct PulseMachine;
+/// The machine of a watchdog, which only has connections.
+struct WatchdogMachine;
 
-impl Platform for PulseMachine {
+impl Platform for WatchdogMachine {
     type Transport = ProcessTransport;
     type Disk = Nothing;
     type Store = Nothing;
@@ -25,34 +25,34 @@ impl Platform for PulseMachine {
     type Children = Nothing;
     type Clock = SystemClock;
     type Files = AnyFiles;
-    type Guard = PulseGuard;
+    type Guard = WatchdogGuard;
 }
 
-/// Starts the thread of a pulse, and returns the address at which the pulse listens. The thread
-/// ends with this process.
-pub(super) fn run_pulse(
-    pulse: PulseProcess,
+/// Starts the thread of a watchdog, and returns the address at which the watchdog listens. The
+/// thread ends with this process.
+pub(super) fn run_watchdog(
+    watchdog: PulseProcess,
     wiring: TransportConfig,
     at: JobPorts,
-    guard: PulseGuard,
+    guard: WatchdogGuard,
 ) -> Result<Address, String> {
     let (started, starting) = channel();
-    let thread = std::thread::Builder::new().name("gear-pulse".into());
+    let thread = std::thread::Builder::new().name("gear-watchdog".into());
     let spawned = thread.spawn(move || {
-        if let Err(reason) = run(pulse, &wiring, &at, guard, &started) {
+        if let Err(reason) = run(watchdog, &wiring, &at, guard, &started) {
             // The receiver waits for the first message.
             let _ = started.send(Err(reason));
         }
     });
     spawned.map_err(|error| format!("a thread cannot be started: {error}"))?;
-    starting.recv().unwrap_or_else(|_| Err("the thread of its pulse has failed".into()))
+    starting.recv().unwrap_or_else(|_| Err("the thread of its watchdog has failed".into()))
 }
 
 fn run(
-    pulse: PulseProcess,
+    watchdog: PulseProcess,
     wiring: &TransportConfig,
     at: &JobPorts,
-    guard: PulseGuard,
+    guard: WatchdogGuard,
     started: &Sender<Result<Address, String>>,
 ) -> Result<(), String> {
     let (runtime, transport) = wiring.connect().map_err(|error| error.to_string())?;
@@ -61,19 +61,19 @@ fn run(
         let address = Listener::<ProcessTransport>::address(&listener);
         // This fails only if the executor has given up already.
         let _ = started.send(Ok(address));
-        serve(pulse, transport, listener, guard).await;
+        serve(watchdog, transport, listener, guard).await;
         Ok(())
     })
 }
 
-/// Lets a pulse answer on this listener, for as long as the future lives.
+/// Lets a watchdog answer on this listener, for as long as the future lives.
 pub(crate) async fn serve(
-    pulse: PulseProcess,
+    watchdog: PulseProcess,
     transport: ProcessTransport,
     listener: <ProcessTransport as Transport>::Listener,
-    guard: PulseGuard,
+    guard: WatchdogGuard,
 ) -> String {
-    let drivers = Drivers::<PulseMachine> {
+    let drivers = Drivers::<WatchdogMachine> {
         transport,
         disk: Nothing,
         store: Nothing,
@@ -84,5 +84,5 @@ pub(crate) async fn serve(
         guard,
         notice: Box::new(notice),
     };
-    spawned(EventLoop::new(pulse, listener, drivers, Limits::default()).run()).await
+    spawned(EventLoop::new(watchdog, listener, drivers, Limits::default()).run()).await
 }
