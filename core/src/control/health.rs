@@ -40,7 +40,7 @@ pub enum HealthMessage {
         /// The complaints.
         complaints: Vec<Complaint>,
     },
-    /// Node to every master: its witness listens here, on a port that is chosen like a job's.
+    /// Node to every master: its probe port has this address, which is chosen like a job's.
     Witness(Address),
     /// Leader to node: try these.
     Check {
@@ -48,7 +48,7 @@ pub enum HealthMessage {
         round: u64,
         /// True if the node is to try the checkpoint store.
         store: bool,
-        /// The witnesses of other nodes.
+        /// The probe ports of other nodes.
         peers: BTreeMap<NodeId, Address>,
     },
     /// Node to leader: the answer to [`Self::Check`]. Each result is an error if it has failed.
@@ -57,7 +57,7 @@ pub enum HealthMessage {
         round: u64,
         /// None if the store was not tried.
         store: Option<Result<(), String>>,
-        /// The result for each witness.
+        /// The result for each probe port.
         peers: BTreeMap<NodeId, Result<(), String>>,
     },
 }

@@ -122,7 +122,8 @@ impl Checks {
         self.round = Some(round);
     }
 
-    /// Handles an event of a connection with a witness. Returns the event of any other connection.
+    /// Handles an event of a connection with a probe port. Returns the event of any other
+    /// connection.
     pub(super) fn hear(
         &mut self,
         heard: Heard,

@@ -25,9 +25,9 @@ use crate::worker::{Worker, WorkerConfig, WorkerEffect, WorkerInput};
 
 /// When a node knows more nodes than this, most of them have left the cluster.
 const NODES_KNOWN_MAX: usize = 2 * WORKERS_MAX;
-/// One in this many reports of a worker is followed by the address of the node's witness. So a new
-/// leader knows it before the first complaint can come.
-const WITNESS_REPORTS: u64 = 10;
+/// One in this many reports of a worker is followed by the address of the node's probe port. So a
+/// new leader knows it before the first complaint can come.
+const PROBE_PORT_REPORTS: u64 = 10;
 
 /// What a node needs to know at its start.
 #[derive(Clone, Debug)]
@@ -56,8 +56,8 @@ pub struct NodeConfig {
 pub struct NodeProcess<F: Faults> {
     node: NodeId,
     address: Address,
-    /// Where its witness listens; none if it takes no part in checks.
-    witness: Option<Address>,
+    /// Where its probe port listens; none if it takes no part in checks.
+    probe_port: Option<Address>,
     checks: Checks,
     /// The masters that get the reports of the worker and the requests of clients.
     masters: BTreeMap<NodeId, Address>,
@@ -102,7 +102,7 @@ impl<F: Faults> NodeProcess<F> {
         Self {
             node,
             address: address.clone(),
-            witness: None,
+            probe_port: None,
             checks: Checks::new(node),
             masters: voters,
             requests: Requests::default(),
@@ -119,11 +119,11 @@ impl<F: Faults> NodeProcess<F> {
     }
 
     /// Lets it take part in the checks with which the leader finds half-broken hosts. Its
-    /// [witness](super::PulseProcess::witness) listens at this address, and its driver performs
+    /// [probe port](super::PulseProcess::witness) listens at this address, and its driver performs
     /// requests to the root of the checkpoint store with this URL.
     #[must_use]
-    pub fn with_checks(mut self, witness: Address, store: String) -> Self {
-        (self.witness, self.checks.store) = (Some(witness), store);
+    pub fn with_checks(mut self, probe_port: Address, store: String) -> Self {
+        (self.probe_port, self.checks.store) = (Some(probe_port), store);
         self
     }
 
@@ -176,7 +176,7 @@ impl<F: Faults> NodeProcess<F> {
             }
             ControlMessage::Voters { voters } => self.know_voters(voters),
             ControlMessage::Health(check @ HealthMessage::Check { .. }) => {
-                if matches!(from, Peer::Node(_)) && self.witness.is_some() {
+                if matches!(from, Peer::Node(_)) && self.probe_port.is_some() {
                     self.checks.begin(now, from, check, &mut self.sockets, out);
                 }
             }
@@ -359,12 +359,12 @@ impl<F: Faults> NodeProcess<F> {
             for effect in core::mem::take(&mut self.worker_effects) {
                 match effect {
                     WorkerEffect::Report(report) => {
-                        let is_due = report.number % WITNESS_REPORTS == 0;
-                        let witness = self.witness.clone().filter(|_| is_due);
-                        let witness =
-                            witness.map(HealthMessage::Witness).map(ControlMessage::Health);
+                        let is_due = report.number % PROBE_PORT_REPORTS == 0;
+                        let probe_port = self.probe_port.clone().filter(|_| is_due);
+                        let probe_port =
+                            probe_port.map(HealthMessage::Witness).map(ControlMessage::Health);
                         for message in
-                            [ControlMessage::WorkerReport(report)].into_iter().chain(witness)
+                            [ControlMessage::WorkerReport(report)].into_iter().chain(probe_port)
                         {
                             for master in self.masters.keys().copied().collect::<Vec<_>>() {
                                 self.send(now, Peer::Node(master), message.clone(), out);

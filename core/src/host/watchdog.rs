@@ -4,8 +4,8 @@
 //! executor's signs of life. So another thread of the process runs a watchdog. The other processes
 //! of the app ask it when the executor is silent, and it says whose turn it is, and since when.
 //!
-//! The *witness* of a node is a watchdog without an executor. It listens on a port that is chosen
-//! like a job's, so other nodes can check whether they would reach a process there.
+//! The *probe port* of a node is a watchdog without an executor. It listens on a port that is
+//! chosen like a job's, so other nodes can check whether they would reach a process there.
 
 use alloc::vec::Vec;
 
@@ -44,7 +44,7 @@ impl PulseProcess {
         Self::of(Local { cluster, peer: Peer::Executor(app, executor), token })
     }
 
-    /// The witness of a node: see [`NodeProcess::with_checks`](super::NodeProcess::with_checks).
+    /// The probe port of a node: see [`NodeProcess::with_checks`](super::NodeProcess::with_checks).
     #[must_use]
     pub fn witness(cluster: u64, node: NodeId) -> Self {
         Self::of(Local { cluster, peer: Peer::Node(node), token: 0 })

@@ -63,7 +63,7 @@ mod key {
     pub(super) const LOAD: &str = "load";
     pub(super) const CERTIFICATE: &str = "certificate";
     pub(super) const STORE: &str = "store";
-    pub(super) const WITNESS: &str = "witness";
+    pub(super) const PROBE_PORT: &str = "witness";
 }
 
 /// A node as gossip knows it.
@@ -237,8 +237,8 @@ impl Gossip {
     }
 
     /// Publishes where this node listens at a port like those of its jobs.
-    pub(crate) async fn publish_witness(&self, address: &Address) {
-        self.publish(&[(key::WITNESS, address.0.clone())]).await;
+    pub(crate) async fn publish_probe_port(&self, address: &Address) {
+        self.publish(&[(key::PROBE_PORT, address.0.clone())]).await;
     }
 
     /// Publishes the load of this node.
@@ -365,7 +365,7 @@ fn read_state(id: &ChitchatId, state: &NodeState, suspected: bool) -> Option<Nod
         load: text(key::LOAD).parse().ok(),
         certificate: text(key::CERTIFICATE).parse().ok(),
         store: text(key::STORE),
-        witness: state.get(key::WITNESS).map(|it| Address(it.into())),
+        witness: state.get(key::PROBE_PORT).map(|it| Address(it.into())),
         suspected,
     })
 }

@@ -33,7 +33,7 @@ pub(super) struct Parts {
     pub(super) config: Config,
     pub(super) folder: Arc<DataFolder>,
     pub(super) node: NodeId,
-    pub(super) witness: Address,
+    pub(super) probe_port: Address,
     pub(super) transport: TransportConfig,
     pub(super) gossip: Gossip,
     pub(super) table: ChildTable,
@@ -178,12 +178,12 @@ impl Cluster {
     }
 
     /// The address at which other nodes can test whether they reach the jobs of this one.
-    pub(crate) fn witness(&self) -> &Address {
-        &self.0.parts.witness
+    pub(crate) fn probe_port(&self) -> &Address {
+        &self.0.parts.probe_port
     }
 
     /// The same address of another node; none if that runs an earlier version of Gear.
-    pub(crate) fn witness_of(&self, node: NodeId) -> Option<Address> {
+    pub(crate) fn probe_port_of(&self, node: NodeId) -> Option<Address> {
         self.nodes().into_iter().find(|it| it.node == node)?.witness
     }
 
@@ -286,7 +286,7 @@ mod tests {
         Cluster::new(Parts {
             config: Config::resolve(StartOptions::default()).expect("the defaults are valid"),
             node,
-            witness: Address::default(),
+            probe_port: Address::default(),
             transport: TransportConfig::default(),
             gossip,
             table: ChildTable::default(),

@@ -395,7 +395,8 @@ impl Config {
     }
 }
 
-/// The smallest range of `--job-ports`: for the witness of the node, an app master and an executor.
+/// The smallest range of `--job-ports`: for the probe port of the node, an app master and an
+/// executor.
 const JOB_PORTS_MIN: u32 = 4;
 
 /// The value of `--job-ports`.

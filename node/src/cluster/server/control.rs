@@ -1,5 +1,5 @@
 //! The control thread of a node: it runs the node's process, with its sockets, disk and child
-//! processes, and the witness at which other nodes test the ports of its jobs.
+//! processes, and the probe port at which other nodes test the ports of its jobs.
 
 use std::io;
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ pub(super) struct Orders {
 /// The control thread while it listens but waits for its orders.
 pub(super) struct Control {
     address: Address,
-    witness: Address,
+    probe_port: Address,
     transport_config: TransportConfig,
     orders: oneshot::Sender<Orders>,
     handle: oneshot::Receiver<Handle>,
@@ -73,21 +73,21 @@ impl Control {
                     let listener = listener.map_err(TransportError::Listen)?;
                     Ok((listener, ports.listen(&transport).await.map_err(StartError::JobPorts)?))
                 };
-                let (listener, witness) = match listening.await {
+                let (listener, probe_port) = match listening.await {
                     Ok(listeners) => listeners,
                     Err(error) => return drop(bound.send(Err(error))),
                 };
-                let addresses = [&listener, &witness].map(Listener::<ProcessTransport>::address);
+                let addresses = [&listener, &probe_port].map(Listener::<ProcessTransport>::address);
                 let _ = bound.send(Ok(addresses.clone()));
                 let Ok(orders) = ordered.await else { return };
                 let Orders { config, scheduler, disk, store, children } = orders;
                 let watchdog = PulseProcess::witness(config.cluster, config.node);
-                let answers = serve(watchdog, transport.clone(), witness, Default::default());
+                let answers = serve(watchdog, transport.clone(), probe_port, Default::default());
                 let url = store.store.url().into();
                 let drivers = of_node(transport, disk, store, Children::new(children));
-                let [_, witness] = addresses;
+                let [_, probe_port] = addresses;
                 let process = NodeProcess::<NoFaults>::with_scheduler(config, scheduler);
-                let process = process.with_checks(witness, url);
+                let process = process.with_checks(probe_port, url);
                 let running = EventLoop::new(process, listener, drivers, Limits::default());
                 let _ = handling.send(running.handle());
                 tokio::select! {
@@ -102,8 +102,8 @@ impl Control {
             });
         })?;
         let gone = || io::Error::other("the control thread has ended");
-        let [address, witness] = binding.recv().map_err(|_| gone())??;
-        Ok(Self { address, witness, transport_config, orders, handle, stop, ended, thread })
+        let [address, probe_port] = binding.recv().map_err(|_| gone())??;
+        Ok(Self { address, probe_port, transport_config, orders, handle, stop, ended, thread })
     }
 
     /// The address at which others can reach it.
@@ -112,8 +112,8 @@ impl Control {
     }
 
     /// The address at which others test whether they would reach its jobs.
-    pub(super) fn witness(&self) -> &Address {
-        &self.witness
+    pub(super) fn probe_port(&self) -> &Address {
+        &self.probe_port
     }
 
     /// Its transport configuration.

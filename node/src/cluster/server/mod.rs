@@ -208,7 +208,7 @@ async fn run_node(
     let listen = control.address().clone();
     let http = crate::cluster::api::listen(config.http)?;
     let mut watching = JoinSet::new();
-    let witness = control.witness().clone();
+    let probe_port = control.probe_port().clone();
     let me = LocalNode {
         node: identity.node,
         life: identity.life,
@@ -223,12 +223,12 @@ async fn run_node(
         _ = terminate.recv() => return Ok(()),
         connected = connect(&config, &stored, me, &peers, key) => connected?,
     };
-    gossip.publish_witness(&witness).await;
+    gossip.publish_probe_port(&probe_port).await;
     let cluster = Cluster::new(cluster::Parts {
         config: config.clone(),
         folder: Arc::clone(&stored.folder),
         node: identity.node,
-        witness,
+        probe_port,
         transport: control.transport_config().clone(),
         gossip: gossip.clone(),
         table: ChildTable::default(),
@@ -456,8 +456,8 @@ async fn start_in_cluster(
     let (handle, running) = joined.ok_or_else(failed)?;
     cluster.formed(id, handle.clone());
     tracing::info!(target: "gear", "this node is part of cluster {id:016x}");
-    let witness = cluster.witness();
-    tracing::info!(target: "gear", "other nodes test the ports of its jobs at {witness}");
+    let probe_port = cluster.probe_port();
+    tracing::info!(target: "gear", "other nodes test the ports of its jobs at {probe_port}");
     let watcher = ClusterWatcher {
         cluster: cluster.clone(),
         id,

@@ -22,8 +22,8 @@ use crate::trace::Trace;
 
 /// The scenario's name on the command line.
 pub(crate) const NAME: &str = "half-broken";
-/// The port of each node's witness. No child gets it.
-const WITNESS_PORT: u16 = 999;
+/// The probe port of each node. No child gets it.
+const PROBE_PORT: u16 = 999;
 /// The most bytes of a write that pass a link which drops large packets.
 const PACKET_BYTES: usize = 1_200;
 /// A request to a silent store fails after this time.
@@ -166,9 +166,9 @@ impl Defect {
 }
 
 impl World<'_> {
-    /// Where the witness of a machine's node listens. The node itself answers there.
-    pub(super) fn witness_address(machine: usize) -> Address {
-        Address(format!("m{machine}:{WITNESS_PORT}"))
+    /// Where the probe port of a machine's node listens. The node itself answers there.
+    pub(super) fn probe_address(machine: usize) -> Address {
+        Address(format!("m{machine}:{PROBE_PORT}"))
     }
 
     /// What happens now to the packets of a connection.
@@ -268,7 +268,7 @@ pub(crate) fn run<F: Bugs>(seed: u64, wanted: &Wanted, options: &Options) -> Rep
     setup.safety = defect.until().since(Time::ZERO) + HEALED_FOR + INTERVAL * 4;
     let about = format!("{}; {}; {}", defect.describe(), setup.describe(), swarm.describe());
     let mut report = choosing(seed, || {
-        let real = Real::<F>::new(&swarm).with_witnesses(true).with_watchdogs(swarm.is_timed());
+        let real = Real::<F>::new(&swarm).with_probe_ports(true).with_watchdogs(swarm.is_timed());
         let mut queue = Queue::new(&real, setup.machines.len());
         queue.defect = Some(defect);
         let trace = Trace::new(options.keep, options.print);

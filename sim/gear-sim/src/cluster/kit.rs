@@ -261,7 +261,7 @@ impl Work for Kit {
 pub fn run_kit(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let work = Kit::draw(seed);
     let setup = Setup::draw_with_all_changes(seed, EXECUTORS + 2, &[], wanted);
-    let real = Real::<Seeded>::new(&work).with_witnesses(true);
+    let real = Real::<Seeded>::new(&work).with_probe_ports(true);
     let mut report = choosing(seed, || super::simulate(&setup, &real, &work, options));
     if !work.client.servers().released.is_empty() {
         *report.rare.entry("a server forgot records that were released").or_default() += 1;

@@ -108,7 +108,7 @@ impl World<'_> {
         };
         let (conn, node) = (self.backend.conns.len(), Self::node_address(host));
         let to_job = to != node;
-        let to = if to == Self::witness_address(host) { node } else { to };
+        let to = if to == Self::probe_address(host) { node } else { to };
         self.backend.conns.push(Conn {
             ends: [end(Some(process), machine, true), end(None, host, false)],
             pipes: [Pipe::default(), Pipe::default()],

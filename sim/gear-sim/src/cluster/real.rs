@@ -29,8 +29,8 @@ use crate::oracle::voids::Stamps;
 /// Creates the processes of production, with or without a seeded bug.
 pub struct Real<'a, F: Faults> {
     jobs: &'a dyn Jobs,
-    /// True if nodes take part in checks. Only the direct simulator answers at their witnesses.
-    has_witnesses: bool,
+    /// True if nodes take part in checks. Only the direct simulator answers at their probe ports.
+    has_probe_ports: bool,
     has_watchdogs: bool,
     faults: PhantomData<fn() -> F>,
 }
@@ -39,7 +39,7 @@ impl<'a, F: Faults> Real<'a, F> {
     /// The processes run these jobs.
     #[must_use]
     pub const fn new(jobs: &'a dyn Jobs) -> Self {
-        Self { jobs, has_witnesses: false, has_watchdogs: false, faults: PhantomData }
+        Self { jobs, has_probe_ports: false, has_watchdogs: false, faults: PhantomData }
     }
 
     /// Whether executors tell their peers of a watchdog, which the simulator has to run.
@@ -47,8 +47,8 @@ impl<'a, F: Faults> Real<'a, F> {
         Self { has_watchdogs, ..self }
     }
 
-    pub(super) const fn with_witnesses(self, has_witnesses: bool) -> Self {
-        Self { has_witnesses, ..self }
+    pub(super) const fn with_probe_ports(self, has_probe_ports: bool) -> Self {
+        Self { has_probe_ports, ..self }
     }
 }
 
@@ -70,9 +70,9 @@ impl<F: Faults> Assembly for Real<'_, F> {
             capacity: start.capacity,
             labels: BTreeMap::new(),
         });
-        match World::machine_of(&start.address).filter(|_| self.has_witnesses) {
+        match World::machine_of(&start.address).filter(|_| self.has_probe_ports) {
             Some(machine) => {
-                Box::new(node.with_checks(World::witness_address(machine), "model://".into()))
+                Box::new(node.with_checks(World::probe_address(machine), "model://".into()))
             }
             None => Box::new(node),
         }

@@ -243,7 +243,7 @@ pub fn run_tables(seed: u64, wanted: &Wanted, options: &Options) -> Report {
 fn run(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let work = Tables::draw(&mut Part::Tables.random(seed));
     let setup = Setup::draw_with_all_changes(seed, EXECUTORS + 2, &[], wanted);
-    let real = Real::<Seeded>::new(&work).with_witnesses(true);
+    let real = Real::<Seeded>::new(&work).with_probe_ports(true);
     let mut report = choosing(seed, || super::simulate(&setup, &real, &work, options));
     report.scenario = TABLES_NAME;
     let waits = if work.waits { "waits" } else { "does not wait" };

@@ -77,7 +77,7 @@ struct Blocklisted {
 /// What the leader knows about the health of hosts.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Health {
-    witnesses: BTreeMap<NodeId, Address>,
+    probe_ports: BTreeMap<NodeId, Address>,
     /// The last complaints of each app, each with the node of its process, and when they came.
     complaints: BTreeMap<AppId, (Time, Vec<(NodeId, Complaint)>)>,
     cases: BTreeMap<(NodeId, Resource), Case>,
@@ -103,7 +103,7 @@ impl Health {
                 }
             }
             (Peer::Node(node), HealthMessage::Witness(address)) if state.worker(node).is_some() => {
-                self.witnesses.insert(node, address);
+                self.probe_ports.insert(node, address);
             }
             (Peer::Node(node), HealthMessage::Checked { round, store, peers }) => {
                 if let Some((_, results)) =
@@ -190,7 +190,7 @@ impl Health {
                     && !self.is_blocklisted(*other)
                     && record.is_some_and(|it| it.capacity.slots > 0 && has(&it.labels))
             };
-            let others = self.witnesses.keys().copied().filter(is_comparable);
+            let others = self.probe_ports.keys().copied().filter(is_comparable);
             let mut others: Vec<NodeId> = others.collect();
             others.sort_by_key(|other| self.cases.contains_key(&(*other, *resource)));
             others.truncate(COMPARED_WITH);
@@ -200,11 +200,12 @@ impl Health {
                 continue;
             }
             for (from, to) in others.iter().flat_map(|other| [(*node, *other), (*other, *node)]) {
-                let witness = self.witnesses.get(&to).filter(|_| workers.living(now, to).is_some());
-                checks.entry(from).or_default().1.extend(witness.map(|at| (to, at.clone())));
+                let probe_port =
+                    self.probe_ports.get(&to).filter(|_| workers.living(now, to).is_some());
+                checks.entry(from).or_default().1.extend(probe_port.map(|at| (to, at.clone())));
             }
         }
-        checks.retain(|node, _| self.witnesses.contains_key(node));
+        checks.retain(|node, _| self.probe_ports.contains_key(node));
         for (node, (store, peers)) in checks {
             let message =
                 ControlMessage::Health(HealthMessage::Check { round: now.0, store, peers });
@@ -222,7 +223,7 @@ impl Health {
         let blocklisted = self.cases.iter().filter(|(_, case)| case.blocklisted.is_some());
         let blocklisted = blocklisted.filter(|((_, resource), _)| *resource == Resource::Ports);
         let blamed = blocklisted.map(|((node, _), _)| *node).collect();
-        let mut verdicts = results.judge(&blamed, &self.witnesses);
+        let mut verdicts = results.judge(&blamed, &self.probe_ports);
         for ((node, resource), verdict) in &mut verdicts {
             if let (Verdict::AllFail(why), true) = (&verdict, F::has(Fault::ShunWithoutWitness)) {
                 *verdict = Verdict::Broken(why.clone());
@@ -349,7 +350,7 @@ impl Health {
     /// Forgets the apps that have ended, and the workers that the state has forgotten.
     pub(super) fn retain(&mut self, running: &BTreeSet<AppId>, state: &State) {
         let is_known = |node: &NodeId| state.worker(*node).is_some();
-        self.witnesses.retain(|node, _| is_known(node));
+        self.probe_ports.retain(|node, _| is_known(node));
         self.relapses.retain(|node, _| is_known(node));
         self.complaints.retain(|app, _| running.contains(app));
         self.displaced.retain(|(app, node), _| running.contains(app) && is_known(node));

@@ -21,7 +21,7 @@ pub(super) enum Resource {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Results {
     pub(super) store: BTreeMap<NodeId, Result<(), String>>,
-    /// By the node that has dialled, and the one whose witness was dialled.
+    /// By the node that has dialled, and the one whose probe port was dialled.
     pub(super) ports: BTreeMap<(NodeId, NodeId), Result<(), String>>,
 }
 
@@ -43,7 +43,7 @@ impl Results {
     pub(super) fn judge(
         &self,
         blamed: &BTreeSet<NodeId>,
-        witnesses: &BTreeMap<NodeId, Address>,
+        probe_ports: &BTreeMap<NodeId, Address>,
     ) -> Verdicts {
         let mut verdicts = Verdicts::new();
         let one_passes = self.store.values().any(Result::is_ok);
@@ -67,11 +67,12 @@ impl Results {
             let is_own = |(from, to): &(NodeId, NodeId)| *from == node || *to == node;
             let mut own = left.iter().filter(|(pair, _)| is_own(pair));
             let failed = own.find_map(|(pair, result)| Some((*pair, result.clone().err()?)));
-            let has_witness = left.iter().any(|((_, to), result)| *to != node && result.is_ok());
+            let has_control_group =
+                left.iter().any(|((_, to), result)| *to != node && result.is_ok());
             if let Some(((from, to), error)) = failed {
-                let at = witnesses.get(&to).cloned().unwrap_or_default();
+                let at = probe_ports.get(&to).cloned().unwrap_or_default();
                 let what = format!("{from} cannot reach the job ports of {to} at {at} ({error})");
-                if !has_witness && !blamed.contains(&node) {
+                if !has_control_group && !blamed.contains(&node) {
                     let text = format!(
                         "{what}, and no other host does better, so no work moves: open the ports \
                          of jobs between all hosts, see --job-ports"

@@ -184,7 +184,7 @@ pub fn run_overload(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let setup = plan.setup(seed, wanted, random);
     let shared = Shared(Arc::new(Mutex::new(Load::new(&plan))));
     let work = Overload { plan, shared, rules: Mutex::default() };
-    let real = Real::<Seeded>::new(&work).with_witnesses(true).with_watchdogs(true);
+    let real = Real::<Seeded>::new(&work).with_probe_ports(true).with_watchdogs(true);
     // The engine makes its usual choices: the others are right, but they take longer.
     let mut report =
         super::simulate_until(Ending::Within(Faults::none()), &setup, &real, &work, options);

@@ -120,8 +120,8 @@ async fn test_peer(api: &Api, peer: &KnownNode) -> PeerCheckup {
         let large = async { large.await.map_err(reason) };
         (rest, Some(offset), Some(attempt(&peer.http, PEER_TIME_MAX, large).await.0))
     };
-    let witness = api.backend().running_node().and_then(|it| it.witness_of(peer.node));
-    let job_port = async { Some(connect(&witness?.0).await) };
+    let probe_port = api.backend().running_node().and_then(|it| it.probe_port_of(peer.node));
+    let job_port = async { Some(connect(&probe_port?.0).await) };
     let ((rest, clock_offset_seconds, large_packets), job_port) = tokio::join!(over_rest, job_port);
     PeerCheckup {
         node: node_text(peer.node),
