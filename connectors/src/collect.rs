@@ -221,13 +221,13 @@ mod tests {
         let mut first = connector.sink(&task);
         first.open(&[], &mut cx).unwrap();
         first.write(meta, 1, &mut cx).unwrap();
-        let account = first.prepare(Epoch(1), false, &mut cx).unwrap();
+        let state = first.prepare(Epoch(1), false, &mut cx).unwrap();
         first.write(meta, 2, &mut cx).unwrap();
         first.prepare(Epoch(2), false, &mut cx).unwrap();
         assert!(collected.records().is_empty());
 
         let mut second = connector.sink(&SinkTask { index: 0, ..task });
-        let pending = [Pending { index: 1, bytes: account, objects: Vec::new() }];
+        let pending = [Pending { index: 1, bytes: state, objects: Vec::new() }];
         second.open(&pending, &mut cx).unwrap();
         assert_eq!(collected.records(), [1]);
         second.open(&pending, &mut cx).unwrap();

@@ -105,7 +105,7 @@ pub enum BatchFault {
     KeepWriterId,
     /// It does not take over the batch that was open in the last epoch.
     DropOpenBatch,
-    /// Its account leaves out the batches of earlier epochs that are still to be delivered.
+    /// Its sink state leaves out the batches of earlier epochs that are still to be delivered.
     ForgetUndelivered,
 }
 

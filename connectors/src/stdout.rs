@@ -120,21 +120,21 @@ enum Piece {
 }
 
 /// Output by epoch, oldest first; `None` stands for the next object of the checkpoint store.
-type Account = Vec<(Epoch, Option<Vec<u8>>)>;
+type SinkState = Vec<(Epoch, Option<Vec<u8>>)>;
 
 fn decode(pending: &Pending) -> Result<Vec<Piece>, String> {
     let what = "the saved state of the standard output sink";
     let mut objects = pending.objects.iter().cloned();
     if pending.bytes.get(1) == Some(&VERSION_WITH_OBJECTS) {
-        let account: Account = versioned::decode(TAG, VERSION_WITH_OBJECTS, what, &pending.bytes)?;
+        let state: SinkState = versioned::decode(TAG, VERSION_WITH_OBJECTS, what, &pending.bytes)?;
         let piece = |(_, bytes): (Epoch, Option<Vec<u8>>)| match bytes {
             Some(bytes) => Ok(Piece::Bytes(bytes)),
             None => objects.next().map(Piece::Stored).ok_or_else(|| versioned::damaged(what)),
         };
-        return account.into_iter().map(piece).collect();
+        return state.into_iter().map(piece).collect();
     }
-    let account: Vec<(Epoch, Vec<u8>)> = versioned::decode(TAG, VERSION, what, &pending.bytes)?;
-    Ok(account.into_iter().map(|(_, bytes)| Piece::Bytes(bytes)).collect())
+    let state: Vec<(Epoch, Vec<u8>)> = versioned::decode(TAG, VERSION, what, &pending.bytes)?;
+    Ok(state.into_iter().map(|(_, bytes)| Piece::Bytes(bytes)).collect())
 }
 
 /// Prints the records of one task.

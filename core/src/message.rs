@@ -538,10 +538,10 @@ pub struct TaskSnapshot {
     pub partitions: Vec<Partition>,
     /// The state: a full object, then the changes, oldest first.
     pub chain: Vec<ObjectRef>,
-    /// The account of a sink's output; empty if there is none.
+    /// The state of a sink, which describes its output; empty if there is none.
     #[serde(with = "serde_bytes")]
     pub pending: Vec<u8>,
-    /// The objects that the account needs.
+    /// The objects that the sink state needs.
     pub objects: Vec<ObjectRef>,
     /// The task's clock at the barrier.
     pub watermark: EventTime,

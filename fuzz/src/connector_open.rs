@@ -1,4 +1,4 @@
-//! Connectors refuse positions and accounts that they did not write, and must not panic on them.
+//! Connectors refuse positions and sink states that they did not write, and must not panic on them.
 
 use gear_connectors::model::ModelDisk;
 use gear_connectors::{collect, files, generate, stdout};
@@ -8,7 +8,7 @@ use gear_core::id::Attempt;
 use gear_core::message::{Partition, Pending};
 use gear_core::time::{Time, WallTime};
 
-/// Opens every connector with the bytes as its position or account.
+/// Opens every connector with the bytes as its position or sink state.
 pub fn run(bytes: &[u8]) {
     source(&files::source(["a"]), "a#0-9", bytes);
     source(&files::source(["a"]).follow(), "a#0-", bytes);

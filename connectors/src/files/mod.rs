@@ -9,7 +9,7 @@ pub(crate) mod source;
 pub(crate) mod text;
 
 pub use crate::fs::local::set_owner;
-pub use sink::account::{Written, written};
+pub use sink::state::{Written, written};
 pub use sink::{FilesSink, FilesWriter, Folder, FoldersSink, FoldersWriter};
 pub use source::connector::FilesSource;
 pub use source::reader::FilesReader;

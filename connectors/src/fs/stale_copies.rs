@@ -57,7 +57,7 @@ mod tests {
     use gear_core::id::Attempt;
 
     use super::*;
-    use crate::files::sink::account::Names;
+    use crate::files::sink::state::Names;
 
     #[test]
     fn only_the_copy_of_an_earlier_attempt_is_replaced() {

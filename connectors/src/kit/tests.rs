@@ -308,9 +308,9 @@ fn a_savepoint_hands_on_only_what_is_not_delivered_and_only_for_the_same_place()
     next.epoch(2, []);
     assert_eq!(server.numbers(), [3]);
 
-    let mut account = sink::account::Account::decode(&saved.bytes).unwrap();
-    account.place = "elsewhere".into();
-    let bytes = account.encode().unwrap();
+    let mut state = sink::state::SinkState::decode(&saved.bytes).unwrap();
+    state.place = "elsewhere".into();
+    let bytes = state.encode().unwrap();
     assert_eq!(connector.inherit(&bytes, false), Ok(None));
     let opened = Task::new(&connector).call(|it, cx| it.open(&[Pending { bytes, ..saved }], cx));
     assert!(opened.unwrap_err().contains("committed output for `elsewhere`"));

@@ -68,30 +68,31 @@ pub trait SinkConnector: Send + Sync + 'static {
         None
     }
 
-    /// Called when an app starts from a savepoint of another app. Returns the account with which
-    /// the sink opens, or `None` if it has nothing to continue. `account` is the one in the
+    /// Called when an app starts from a savepoint of another app. Returns the sink state with which
+    /// the sink opens, or `None` if it has nothing to continue. `sink_state` is the one in the
     /// savepoint. `visible` is true if the other app has made all its output up to the savepoint
     /// visible.
     ///
     /// The other app may still run, and several apps can start from one savepoint. So the returned
-    /// account must not refer to anything that another app still uses.
+    /// sink state must not refer to anything that another app still uses.
     ///
     /// # Errors
-    /// The message for the user, for example that the account cannot be read.
-    fn inherit(&self, account: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String> {
-        Ok((!visible).then(|| account.to_vec()))
+    /// The message for the user, for example that the sink state cannot be read.
+    fn inherit(&self, sink_state: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String> {
+        Ok((!visible).then(|| sink_state.to_vec()))
     }
 
     /// Called when the app itself goes on from an epoch whose whole output is visible. Returns the
-    /// account with which the sink opens. It should not name this output any more: by now, others
-    /// may have removed it, or what shows that it is there.
+    /// sink state with which the sink opens. It should not name this output any more: by now,
+    /// others may have removed it, or what shows that it is there.
     ///
-    /// By default, this is what [`Self::inherit`] returns, or the same account if that is nothing.
+    /// By default, this is what [`Self::inherit`] returns, or the same sink state if that is
+    /// nothing.
     ///
     /// # Errors
-    /// Why the account cannot be read. The sink then opens with the account as it is.
-    fn forget_visible(&self, account: &[u8]) -> Result<Vec<u8>, String> {
-        Ok(self.inherit(account, true)?.unwrap_or_else(|| account.to_vec()))
+    /// Why the sink state cannot be read. The sink then opens with the sink state as it is.
+    fn forget_visible(&self, sink_state: &[u8]) -> Result<Vec<u8>, String> {
+        Ok(self.inherit(sink_state, true)?.unwrap_or_else(|| sink_state.to_vec()))
     }
 }
 
@@ -145,12 +146,12 @@ pub struct SinkTask {
 /// driver performs these requests in their order.
 ///
 /// Output is committed in two phases. At the barrier, [`Self::prepare`] asks for all I/O that makes
-/// the epoch's output durable, and returns a description of this output, its *account*. The account
-/// becomes part of the epoch's record. When this record exists, [`Self::commit`] makes the output
-/// visible. After a crash, [`Self::open`] gets the accounts of the last committed epoch, and has to
-/// make visible again what may still be invisible.
+/// the epoch's output durable, and returns a description of this output, its *sink state*. The sink
+/// state becomes part of the epoch's record. When this record exists, [`Self::commit`] makes the
+/// output visible. After a crash, [`Self::open`] gets the sink states of the last committed epoch,
+/// and has to make visible again what may still be invisible.
 ///
-/// A request is outstanding until [`Self::answered`] returns that it is done. The account of an
+/// A request is outstanding until [`Self::answered`] returns that it is done. The sink state of an
 /// epoch is recorded when all earlier requests are done. So a sink whose server does not answer
 /// repeats its requests, and meanwhile the epoch gets older.
 pub trait Sink: Send + 'static {
@@ -236,7 +237,7 @@ pub trait Sink: Send + 'static {
         let _ = cx;
     }
 
-    /// Called at the barrier of an epoch. The returned account is recorded when all I/O that was
+    /// Called at the barrier of an epoch. The returned sink state is recorded when all I/O that was
     /// requested so far is done. `last` is true if no record follows in this run: the stream has
     /// ended, or the user stops the job. All output then has to become visible with this epoch,
     /// because the job may never run again. If the stream has ended, `epoch` is the first epoch
@@ -251,8 +252,9 @@ pub trait Sink: Send + 'static {
         cx: &mut SinkContext<'_>,
     ) -> Result<Vec<u8>, String>;
 
-    /// The objects to which the account refers that [`Self::prepare`] has just returned. The store
-    /// keeps them as long as an epoch contains this account, and [`Self::open`] gets them with it.
+    /// The objects to which the sink state refers that [`Self::prepare`] has just returned. The
+    /// store keeps them as long as an epoch contains this sink state, and [`Self::open`] gets them
+    /// with it.
     fn objects(&self) -> Vec<ObjectRef> {
         Vec::new()
     }
@@ -411,8 +413,8 @@ impl IoQueue {
     }
 
     /// Reserves a request that delivers committed output, and may take long. [`Self::again`] sends
-    /// it. Epochs do not wait for it, so accounts have to name this output until it is done. Until
-    /// then, the output of the epoch that has just committed does not count as visible.
+    /// it. Epochs do not wait for it, so sink states have to name this output until it is done.
+    /// Until then, the output of the epoch that has just committed does not count as visible.
     pub fn reserve_delivery(&mut self) -> Token {
         self.last += 1;
         self.deliveries.insert(Token(self.last));

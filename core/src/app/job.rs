@@ -72,10 +72,10 @@ pub fn plan_job(
     }
     for sink in &job.sinks {
         let connector = Arc::clone(&sink.connector);
-        let inherit = move |account: &[u8], visible| connector.inherit(account, visible);
+        let inherit = move |sink_state: &[u8], visible| connector.inherit(sink_state, visible);
         plan.heirs.insert(sink.name.clone(), Arc::new(inherit));
         let connector = Arc::clone(&sink.connector);
-        let forget = move |account: &[u8]| connector.forget_visible(account);
+        let forget = move |sink_state: &[u8]| connector.forget_visible(sink_state);
         plan.heirs.set_forget(sink.name.clone(), Arc::new(forget));
     }
     Ok(plan)

@@ -114,7 +114,7 @@ pub(super) struct Run {
     pub(super) first_epoch_at: Option<Time>,
 }
 
-/// Who has dealt the partitions, the state and the accounts of the last record to the tasks.
+/// Who has dealt the partitions, the state and the sink states of the last record to the tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Layout {
     /// This app master.

@@ -60,7 +60,7 @@ pub enum Refused {
     Output(IoError),
 }
 
-/// Returns a visible output file of the sinks with these accounts, if there is one.
+/// Returns a visible output file of the sinks with these sink states, if there is one.
 pub type FindOutput<'a> =
     &'a mut dyn FnMut(&[&[u8]], &mut dyn Files) -> Result<Option<String>, IoError>;
 
@@ -104,9 +104,10 @@ impl EarlierRuns {
                 None => Ok(NextRun::Continue),
             };
         }
-        let accounts = finished.record.tasks.values().map(|task| task.pending.as_slice());
-        let accounts: Vec<&[u8]> = accounts.filter(|account| !account.is_empty()).collect();
-        match find_output(&accounts, files).map_err(Refused::Output)? {
+        let sink_states = finished.record.tasks.values().map(|task| task.pending.as_slice());
+        let sink_states: Vec<&[u8]> =
+            sink_states.filter(|sink_state| !sink_state.is_empty()).collect();
+        match find_output(&sink_states, files).map_err(Refused::Output)? {
             Some(path) => Err(Refused::OutputExists(path)),
             None if finished.is_closed => Ok(NextRun::StartOver),
             None => Ok(NextRun::CloseThenStartOver),

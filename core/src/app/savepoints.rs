@@ -213,14 +213,14 @@ impl Savepoints {
     }
 }
 
-/// Leaves only those accounts in the record that this app's sinks continue. The other app may
+/// Leaves only those sink states in the record that this app's sinks continue. The other app may
 /// still use the rest.
 fn inherit(plan: &AppPlan, record: &mut EpochRecord) -> Result<(), SavepointError> {
     let visible = record.sinks_committed >= record.epoch;
     for (key, task) in record.tasks.iter_mut().filter(|(_, task)| !task.pending.is_empty()) {
         let inherited = plan.heirs.inherit(&key.uid, &task.pending, visible);
         let inherited = inherited.map_err(|reason| {
-            let object = format!("the account of `{}` (task {})", key.uid, key.index);
+            let object = format!("the sink state of `{}` (task {})", key.uid, key.index);
             SavepointError::Damaged { object, reason }
         })?;
         if inherited.is_none() {

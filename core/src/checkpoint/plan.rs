@@ -62,10 +62,10 @@ pub struct AppPlan {
     pub heirs: Heirs,
 }
 
-/// Says what a sink continues of an account in a savepoint, as `SinkConnector::inherit` does.
+/// Says what a sink continues of a sink state in a savepoint, as `SinkConnector::inherit` does.
 type Inherit = dyn Fn(&[u8], bool) -> Result<Option<Vec<u8>>, String> + Send + Sync;
 
-/// Says what is left of an account once its output is visible, as `SinkConnector::forget_visible`
+/// Says what is left of a sink state once its output is visible, as `SinkConnector::forget_visible`
 /// does.
 type Forget = dyn Fn(&[u8]) -> Result<Vec<u8>, String> + Send + Sync;
 
@@ -87,7 +87,7 @@ impl Heirs {
         self.inherit.insert(uid, inherit);
     }
 
-    /// Sets what a sink keeps of its own account once the output of the account is visible. By
+    /// Sets what a sink keeps of its own state once the output of the sink state is visible. By
     /// default, this is what it would continue for another app.
     pub fn set_forget(&mut self, uid: String, forget: Arc<Forget>) {
         self.forget.insert(uid, forget);
@@ -98,34 +98,35 @@ impl Heirs {
         self.reconcile.insert(uid, reconcile);
     }
 
-    /// What the sink continues of this account, as `SinkConnector::inherit` says.
+    /// What the sink continues of this sink state, as `SinkConnector::inherit` says.
     ///
     /// # Errors
-    /// Why the account cannot be used.
+    /// Why the sink state cannot be used.
     pub fn inherit(
         &self,
         uid: &str,
-        account: &[u8],
+        sink_state: &[u8],
         visible: bool,
     ) -> Result<Option<Vec<u8>>, String> {
         match self.inherit.get(uid) {
-            Some(inherit) => inherit(account, visible),
-            None => Ok((!visible).then(|| account.to_vec())),
+            Some(inherit) => inherit(sink_state, visible),
+            None => Ok((!visible).then(|| sink_state.to_vec())),
         }
     }
 
-    /// Removes from the accounts of an epoch what the sinks have made visible. This must be all of
-    /// the epoch's output. Other programs may have moved or removed these files since, and brokers
-    /// may have forgotten that they have these records, so the sinks must not look for them.
+    /// Removes from the sink states of an epoch what the sinks have made visible. This must be all
+    /// of the epoch's output. Other programs may have moved or removed these files since, and
+    /// brokers may have forgotten that they have these records, so the sinks must not look for
+    /// them.
     pub(crate) fn forget_visible(&self, record: &mut EpochRecord) {
         for (key, task) in record.tasks.iter_mut().filter(|(_, task)| !task.pending.is_empty()) {
             let rest = match self.forget.get(&key.uid) {
                 Some(forget) => forget(&task.pending).ok(),
-                // A sink that would continue nothing for another app still needs its own account.
+                // A sink that would continue nothing for another app still needs its own state.
                 None => self.inherit(&key.uid, &task.pending, true).ok().flatten(),
             };
-            if let Some(account) = rest {
-                task.pending = account;
+            if let Some(sink_state) = rest {
+                task.pending = sink_state;
             }
         }
     }

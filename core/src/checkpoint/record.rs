@@ -108,7 +108,7 @@ pub struct EpochRecord {
     pub tasks: BTreeMap<TaskKey, TaskSnapshot>,
     /// The objects in the quarantine.
     pub aside: QuarantineIndex,
-    /// The objects that the accounts of sinks need, for the tasks that have any.
+    /// The objects that the states of sinks need, for the tasks that have any.
     pub output: BTreeMap<TaskKey, Vec<ObjectRef>>,
 }
 

@@ -144,11 +144,11 @@ pub fn deploy(
     for processor in &plan.processors {
         let old = old.get(processor.uid.as_str()).map(Vec::as_slice).unwrap_or_default();
         let mut new = deploy_processor(processor, old, key_groups);
-        for account in new.iter_mut().flat_map(|task| &mut task.pending) {
+        for sink_state in new.iter_mut().flat_map(|task| &mut task.pending) {
             let (uid, parallelism) = (processor.uid.clone(), old.len() as u32);
-            let key = TaskKey { uid, index: account.index, parallelism };
+            let key = TaskKey { uid, index: sink_state.index, parallelism };
             let objects = record.and_then(|record| record.output.get(&key));
-            account.objects = objects.cloned().unwrap_or_default();
+            sink_state.objects = objects.cloned().unwrap_or_default();
         }
         tasks.append(&mut new);
     }
@@ -156,8 +156,8 @@ pub fn deploy(
 }
 
 /// The tasks of every processor of the plan, as they were at an epoch that these same tasks have
-/// committed. Each gets its own partitions, state and account, so that some of them can roll back
-/// while the others continue.
+/// committed. Each gets its own partitions, state and sink state, so that some of them can roll
+/// back while the others continue.
 ///
 /// # Errors
 /// [`RecoveryError::Inconsistent`] if the shape of the record differs from that of the plan.
@@ -204,13 +204,16 @@ fn own_part(
     let key = TaskKey { uid, index: task.index, parallelism };
     let own = record.tasks.get(&key)?;
     let objects = record.output.get(&key).cloned().unwrap_or_default();
-    let account = Pending { index: task.index, bytes: own.pending.clone(), objects };
+    let sink_state = Pending { index: task.index, bytes: own.pending.clone(), objects };
     Some(TaskDeployment {
         task,
         finished: own.finished,
         partitions: own.partitions.clone(),
         restore: [own.chain.clone()].into_iter().filter(|chain| !chain.is_empty()).collect(),
-        pending: [account].into_iter().filter(|account| !account.bytes.is_empty()).collect(),
+        pending: [sink_state]
+            .into_iter()
+            .filter(|sink_state| !sink_state.bytes.is_empty())
+            .collect(),
         records: own.records,
         quarantined: own.quarantined,
     })
@@ -372,12 +375,12 @@ fn chains_of(
 fn pending_of(index: u32, parallelism: u32, old: &[&TaskSnapshot]) -> Vec<Pending> {
     let pending = (0_u32..).zip(old).filter(|(_, snapshot)| !snapshot.pending.is_empty());
     let ours = pending.filter(|(old_index, _)| old_index % parallelism == index);
-    let account = |(index, snapshot): (u32, &&TaskSnapshot)| Pending {
+    let sink_state = |(index, snapshot): (u32, &&TaskSnapshot)| Pending {
         index,
         bytes: snapshot.pending.clone(),
         objects: Vec::new(),
     };
-    ours.map(account).collect()
+    ours.map(sink_state).collect()
 }
 
 #[cfg(test)]
@@ -474,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn each_key_group_and_each_account_is_restored_once_at_any_parallelism() {
+    fn each_key_group_and_each_sink_state_is_restored_once_at_any_parallelism() {
         for (before, after) in [(1, 1), (2, 3), (3, 2), (5, 1), (1, 7), (4, 4)] {
             let old: Vec<_> = (0..before).map(chained).collect();
             let old: Vec<_> = old.iter().collect();
@@ -488,10 +491,10 @@ mod tests {
                 let needed = &old[holder].chain;
                 assert!(tasks[owner].restore.contains(needed), "{before} to {after}: {group}");
             }
-            let mut accounts: Vec<u32> =
+            let mut sink_states: Vec<u32> =
                 tasks.iter().flat_map(|task| &task.pending).map(|pending| pending.index).collect();
-            accounts.sort_unstable();
-            assert_eq!(accounts, (0..before as u32).collect::<Vec<_>>());
+            sink_states.sort_unstable();
+            assert_eq!(sink_states, (0..before as u32).collect::<Vec<_>>());
         }
     }
 

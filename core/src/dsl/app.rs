@@ -243,13 +243,13 @@ pub trait SinkAdmin: Send + Sync {
     ///
     /// # Errors
     /// As there.
-    fn inherit(&self, account: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String>;
+    fn inherit(&self, sink_state: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String>;
 
     /// See [`SinkConnector::forget_visible`].
     ///
     /// # Errors
     /// As there.
-    fn forget_visible(&self, account: &[u8]) -> Result<Vec<u8>, String>;
+    fn forget_visible(&self, sink_state: &[u8]) -> Result<Vec<u8>, String>;
 
     /// Makes sure that a job without state can write to the place of this sink: see
     /// [`Sink::check`].
@@ -297,12 +297,12 @@ impl<S: SinkConnector> SinkAdmin for S {
         SinkConnector::place(self)
     }
 
-    fn inherit(&self, account: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String> {
-        SinkConnector::inherit(self, account, visible)
+    fn inherit(&self, sink_state: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String> {
+        SinkConnector::inherit(self, sink_state, visible)
     }
 
-    fn forget_visible(&self, account: &[u8]) -> Result<Vec<u8>, String> {
-        SinkConnector::forget_visible(self, account)
+    fn forget_visible(&self, sink_state: &[u8]) -> Result<Vec<u8>, String> {
+        SinkConnector::forget_visible(self, sink_state)
     }
 
     fn check(&self, name: &str, files: &mut dyn Files) -> Result<bool, String> {

@@ -52,7 +52,7 @@ impl Sink for Sender {
 
     fn open(&mut self, pending: &[Pending], cx: &mut SinkContext<'_>) -> Result<(), String> {
         self.hello = Some(cx.io.submit(call("hello", Vec::new())));
-        for object in pending.iter().flat_map(|account| &account.objects) {
+        for object in pending.iter().flat_map(|sink_state| &sink_state.objects) {
             let token = cx.io.fetch(object.clone());
             self.sending = Some((token, Epoch(0)));
         }
@@ -193,7 +193,7 @@ fn output_is_kept_under_a_name_of_its_task_and_attempt_before_the_epoch_is_repor
 }
 
 #[test]
-fn what_is_asked_for_again_holds_up_the_account_of_later_epochs_only() {
+fn what_is_asked_for_again_holds_up_the_sink_state_of_later_epochs_only() {
     let mut rig = open();
     rig.batch(0, &[(0, "abc".to_owned())]);
     rig.barrier(0, 1, None);
@@ -220,7 +220,7 @@ fn what_is_asked_for_again_holds_up_the_account_of_later_epochs_only() {
     rig.answer(Ok(Vec::new()));
     rig.settle();
     assert_eq!((&rig.visible[..], rig.snapshots.len()), (&[1][..], 2));
-    // The account was made before the output was visible.
+    // The sink state was made before the output was visible.
     assert_eq!(rig.snapshots[&2].objects, rig.snapshots[&1].objects);
     let figures = rig.task.figures();
     assert_eq!((figures.output_bytes, figures.output_age), (7, rig.now.since(Time::ZERO)));

@@ -81,8 +81,8 @@ fn log(finished: bool, visible: u64) -> Records {
 
 fn next(log: &Records, job: &Job, output: Option<&str>) -> Result<NextRun, Refused> {
     let runs = EarlierRuns::of(log);
-    runs.next(job, WallTime(7), &mut NoFiles, &mut |accounts, _| {
-        assert_eq!(accounts, [b"account"]);
+    runs.next(job, WallTime(7), &mut NoFiles, &mut |sink_states, _| {
+        assert_eq!(sink_states, [b"account"]);
         Ok(output.map(str::to_owned))
     })
 }

@@ -136,8 +136,9 @@ impl<T: Owned> Sink for Writer<T> {
 
     fn open(&mut self, pending: &[Pending], cx: &mut SinkContext<'_>) -> Result<(), String> {
         for pending in pending {
-            let account = std::str::from_utf8(&pending.bytes).map_err(|error| error.to_string())?;
-            account.lines().for_each(|name| publish(name, cx));
+            let sink_state =
+                std::str::from_utf8(&pending.bytes).map_err(|error| error.to_string())?;
+            sink_state.lines().for_each(|name| publish(name, cx));
         }
         Ok(())
     }

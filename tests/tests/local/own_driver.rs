@@ -99,8 +99,8 @@ impl Sink for LedgerWriter {
     type In = u64;
 
     fn open(&mut self, pending: &[Pending], cx: &mut SinkContext<'_>) -> Result<(), String> {
-        for account in pending {
-            for id in String::from_utf8_lossy(&account.bytes).lines() {
+        for sink_state in pending {
+            for id in String::from_utf8_lossy(&sink_state.bytes).lines() {
                 call(cx, format!("publish {id}"), Vec::new());
             }
         }

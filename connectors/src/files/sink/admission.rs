@@ -9,8 +9,8 @@ use std::time::Duration;
 use gear_core::api::Files;
 use gear_core::time::Time;
 
-use super::account::{Names, epoch_in};
 use super::own_folders::prefixes_in;
+use super::state::{Names, epoch_in};
 use crate::files::WAITED_PER_TURN;
 use crate::fs::capabilities;
 use crate::fs::hidden::is_hidden;

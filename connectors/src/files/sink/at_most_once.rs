@@ -8,7 +8,7 @@ use gear_core::effect::IoRequest;
 use gear_core::id::{Attempt, Epoch};
 use gear_core::time::WallTime;
 
-use super::account::Names;
+use super::state::Names;
 
 /// What tells files of a task apart that have the same epoch in their names: see [`Names::direct`].
 /// No two starts of a task share a generation and an attempt.

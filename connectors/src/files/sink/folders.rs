@@ -19,9 +19,9 @@ use gear_core::message::Pending;
 use super::FilesSink;
 use super::writer::{FilesWriter, Protocol, complete};
 use crate::faults::{Fault, Faults, NoFaults};
-use crate::files::sink::account::{Account, Closed, Divided, Names, Open};
 use crate::files::sink::admission::Admission;
 use crate::files::sink::at_most_once::DirectFile;
+use crate::files::sink::state::{Closed, Divided, Names, Open, SinkState};
 use crate::files::{FOLDERS_MAX, WRITE_BYTES};
 use crate::fs::capabilities;
 use crate::fs::hidden::is_hidden;
@@ -117,31 +117,31 @@ impl<T: Record, F: Faults> SinkConnector for FoldersSink<T, F> {
     }
 
     /// As for a sink with one folder.
-    fn inherit(&self, account: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String> {
+    fn inherit(&self, state: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String> {
         if self.files.is_batched() {
-            return self.files.inherit(account, visible);
+            return self.files.inherit(state, visible);
         }
-        let mut account = Divided::decode(account)?;
-        let is_same = account.root.names.shares_files_with(&self.files.names);
+        let mut state = Divided::decode(state)?;
+        let is_same = state.root.names.shares_files_with(&self.files.names);
         if !is_same && !F::has(Fault::InheritOpenFiles) {
             return Ok(None);
         }
         if visible {
-            account.root.closed.clear();
-            account.folders.values_mut().for_each(|folder| folder.closed.clear());
+            state.root.closed.clear();
+            state.folders.values_mut().for_each(|folder| folder.closed.clear());
         }
-        account.encode().map(Some)
+        state.encode().map(Some)
     }
 
     /// As for a sink with one folder.
-    fn forget_visible(&self, account: &[u8]) -> Result<Vec<u8>, String> {
+    fn forget_visible(&self, state: &[u8]) -> Result<Vec<u8>, String> {
         if self.files.is_batched() {
-            return self.files.forget_visible(account);
+            return self.files.forget_visible(state);
         }
-        let mut account = Divided::decode(account)?;
-        account.root.closed.clear();
-        account.folders.values_mut().for_each(|folder| folder.closed.clear());
-        account.encode()
+        let mut state = Divided::decode(state)?;
+        state.root.closed.clear();
+        state.folders.values_mut().for_each(|folder| folder.closed.clear());
+        state.encode()
     }
 }
 
@@ -219,9 +219,9 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
         if self.root.protocol.write_ahead_log().is_some() {
             return self.root.check(pending, restored, files);
         }
-        let accounts = pending.iter().map(|pending| Ok(Divided::decode(&pending.bytes)?.root));
-        let accounts: Vec<Account> = accounts.collect::<Result<_, String>>()?;
-        self.root.check_folder(&accounts, restored, true, files)
+        let states = pending.iter().map(|pending| Ok(Divided::decode(&pending.bytes)?.root));
+        let states: Vec<SinkState> = states.collect::<Result<_, String>>()?;
+        self.root.check_folder(&states, restored, true, files)
     }
 
     fn open(&mut self, pending: &[Pending], cx: &mut SinkContext<'_>) -> Result<(), String> {
@@ -229,19 +229,19 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
             return self.root.open(pending, cx);
         }
         let mut roots = Vec::new();
-        let mut folders: BTreeMap<String, Vec<(u32, Account)>> = BTreeMap::new();
+        let mut folders: BTreeMap<String, Vec<(u32, SinkState)>> = BTreeMap::new();
         for pending in pending {
-            let account = Divided::decode(&pending.bytes)?;
-            self.root.clear_after(account.folders.values().chain([&account.root]), cx);
-            roots.push((pending.index, account.root));
-            for (folder, account) in account.folders {
-                folders.entry(folder).or_default().push((pending.index, account));
+            let state = Divided::decode(&pending.bytes)?;
+            self.root.clear_after(state.folders.values().chain([&state.root]), cx);
+            roots.push((pending.index, state.root));
+            for (folder, state) in state.folders {
+                folders.entry(folder).or_default().push((pending.index, state));
             }
         }
         self.root.go_on(roots, cx);
-        for (folder, accounts) in folders {
+        for (folder, states) in folders {
             let mut chosen = self.begin(&folder);
-            chosen.writer.go_on(accounts, cx);
+            chosen.writer.go_on(states, cx);
             self.writers.insert(folder, chosen);
         }
         Ok(())
@@ -323,7 +323,7 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
             return self.root.prepare(epoch, last, cx);
         }
         self.root.keep_folder(last);
-        let mut account =
+        let mut state =
             Divided { root: self.root.settle(epoch, last, cx)?, folders: BTreeMap::new() };
         let kept = if last { 0 } else { self.open_max.min(FOLDERS_MAX) };
         let mut ranked: Vec<_> = self.writers.iter_mut().collect();
@@ -339,12 +339,12 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
             // Many folders get no more records, and their room is needed for others.
             writer.buffer = Vec::new();
             if files.open.is_some() || !files.closed.is_empty() {
-                account.folders.insert(folder.clone(), files);
+                state.folders.insert(folder.clone(), files);
             }
         }
         self.buffered = 0;
         self.barriers += 1;
-        account.encode()
+        state.encode()
     }
 
     fn objects(&self) -> Vec<ObjectRef> {

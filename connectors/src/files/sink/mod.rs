@@ -16,13 +16,12 @@ use crate::faults::{Fault, Faults, NoFaults};
 use crate::format::Format;
 use crate::fs::output_folders::OutputFolder;
 use crate::fs::{self, capabilities};
-use crate::kit::sink::account::Account as BatchAccount;
-use account::{Account, Names};
+use crate::kit::sink::state::SinkState as BatchSinkState;
 use at_most_once::Direct;
 use batched::{Batched, Compression, Pack, Packing};
+use state::{Names, SinkState};
 use writer::Protocol;
 
-pub(crate) mod account;
 mod admission;
 mod at_most_once;
 pub(crate) mod batched;
@@ -30,6 +29,7 @@ mod escaped;
 mod folders;
 pub(crate) mod own_folders;
 mod owner;
+pub(crate) mod state;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -212,31 +212,31 @@ impl<T: Record, F: Faults> SinkConnector for FilesSink<T, F> {
         Some(self.names.folder.clone())
     }
 
-    /// A savepoint's account names files of another app. Only an app that writes to the same folder
-    /// continues them, because it may do so only when the other app has ended. Otherwise they stay
-    /// with the other app, which makes them visible.
-    fn inherit(&self, account: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String> {
+    /// A savepoint's sink state names files of another app. Only an app that writes to the same
+    /// folder continues them, because it may do so only when the other app has ended. Otherwise
+    /// they stay with the other app, which makes them visible.
+    fn inherit(&self, state: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String> {
         if self.is_batched() {
-            return BatchAccount::inherit(account, &batched::place(&self.names), visible);
+            return BatchSinkState::inherit(state, &batched::place(&self.names), visible);
         }
-        let mut account = Account::decode(account)?;
-        if !account.names.shares_files_with(&self.names) && !F::has(Fault::InheritOpenFiles) {
+        let mut state = SinkState::decode(state)?;
+        if !state.names.shares_files_with(&self.names) && !F::has(Fault::InheritOpenFiles) {
             return Ok(None);
         }
         if visible {
             // These files may have been moved or read and removed since.
-            account.closed.clear();
+            state.closed.clear();
         }
-        account.encode().map(Some)
+        state.encode().map(Some)
     }
 
     /// Also if the sink writes to another folder now: the file system with the old one may be gone.
-    fn forget_visible(&self, account: &[u8]) -> Result<Vec<u8>, String> {
+    fn forget_visible(&self, state: &[u8]) -> Result<Vec<u8>, String> {
         if self.is_batched() {
-            return BatchAccount::without_sealed(account);
+            return BatchSinkState::without_sealed(state);
         }
-        let mut account = Account::decode(account)?;
-        account.closed.clear();
-        account.encode()
+        let mut state = SinkState::decode(state)?;
+        state.closed.clear();
+        state.encode()
     }
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use gear_core::api::FileInfo;
 
-use super::account::epoch_in;
+use super::state::epoch_in;
 use crate::fs::output_folders::{Place, sinks};
 
 /// How the names of the files begin that the sinks with this folder write, in it or below it.

@@ -4,30 +4,30 @@ use gear_core::api::Files;
 use gear_core::effect::IoErrorKind;
 use gear_core::id::Epoch;
 
-use super::account::{Account, Names};
+use super::state::{Names, SinkState};
 use crate::fs::hidden::is_hidden;
 
 /// Up to which epoch the files in a sink's folder are its own.
 ///
-/// `accounts` are those with which the task continues, and `restored` is the epoch of the app, 0
+/// `states` are those with which the task continues, and `restored` is the epoch of the app, 0
 /// without state. Returns none if only another task can tell.
 pub(crate) fn own_until(
     names: &Names,
     index: u32,
-    accounts: &[Account],
+    states: &[SinkState],
     restored: Epoch,
 ) -> Option<Epoch> {
     if restored == Epoch(0) {
         return Some(restored);
     }
-    if accounts.iter().any(|account| account.names.shares_files_with(names)) {
+    if states.iter().any(|state| state.names.shares_files_with(names)) {
         // One task looks for all of them: the folder can hold very many files. A task that ended
-        // early has an older account, but the other tasks may have written until now.
+        // early has an older sink state, but the other tasks may have written until now.
         return (index == 0).then_some(restored);
     }
-    // A task that the sink did not have before has no account. The first task always has one,
+    // A task that the sink did not have before has no sink state. The first task always has one,
     // unless the sink is new, or writes to another folder than before.
-    (index == 0 || !accounts.is_empty()).then_some(Epoch(0))
+    (index == 0 || !states.is_empty()).then_some(Epoch(0))
 }
 
 /// Makes sure that the folder holds no output of a later epoch than `until`. With `is_divided`, the

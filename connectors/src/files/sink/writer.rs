@@ -21,10 +21,10 @@ use gear_core::id::{Attempt, Epoch, Token};
 use gear_core::message::Pending;
 use gear_core::time::WallTime;
 
-use super::account::{Account, Closed, Names, Open};
 use super::at_most_once::Direct;
 use super::batched::Batched;
 use super::owner;
+use super::state::{Closed, Names, Open, SinkState};
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::files::{ROLL_AFTER_DEFAULT, ROLL_BYTES_DEFAULT, WRITE_BYTES};
 use crate::format::Format;
@@ -117,21 +117,21 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
             Protocol::WriteAhead(_) => return self.check_batched(pending, restored, files),
             Protocol::Direct(direct) => direct.committed = restored,
         }
-        let accounts = pending.iter().map(|pending| Account::decode(&pending.bytes));
-        let accounts: Vec<Account> = accounts.collect::<Result<_, _>>()?;
-        self.check_folder(&accounts, restored, false, files)
+        let states = pending.iter().map(|pending| SinkState::decode(&pending.bytes));
+        let states: Vec<SinkState> = states.collect::<Result<_, _>>()?;
+        self.check_folder(&states, restored, false, files)
     }
 
     fn open(&mut self, pending: &[Pending], cx: &mut SinkContext<'_>) -> Result<(), String> {
         if let Protocol::WriteAhead(batched) = &mut self.protocol {
             return batched.batches.open(pending, cx);
         }
-        let accounts = pending
+        let states = pending
             .iter()
-            .map(|pending| Ok((pending.index, Account::decode(&pending.bytes)?)))
+            .map(|pending| Ok((pending.index, SinkState::decode(&pending.bytes)?)))
             .collect::<Result<Vec<_>, String>>()?;
-        self.clear_after(accounts.iter().map(|(_, account)| account), cx);
-        self.go_on(accounts, cx);
+        self.clear_after(states.iter().map(|(_, state)| state), cx);
+        self.go_on(states, cx);
         Ok(())
     }
 
@@ -263,7 +263,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
     /// below it, too.
     pub(super) fn check_folder(
         &mut self,
-        accounts: &[Account],
+        states: &[SinkState],
         restored: Epoch,
         is_divided: bool,
         files: &mut dyn Files,
@@ -288,7 +288,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
                 return Ok(true);
             }
         }
-        let until = owner::own_until(&self.names, self.index, accounts, restored);
+        let until = owner::own_until(&self.names, self.index, states, restored);
         let Some(until) = until.filter(|_| !F::has(Fault::ShareFolder)) else { return Ok(true) };
         let is_clean = owner::check(&self.names, is_divided, until, only_looks, files)?;
         if let Some(claims) = Claims::of(files).filter(|_| is_clean) {
@@ -297,15 +297,15 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         Ok(is_clean)
     }
 
-    /// Says that the open files of these accounts are complete, and notes that the starts which
-    /// have saved the accounts may have left other files behind.
+    /// Says that the open files of these sink states are complete, and notes that the starts which
+    /// have saved the sink states may have left other files behind.
     pub(super) fn clear_after<'a>(
         &mut self,
-        accounts: impl Iterator<Item = &'a Account>,
+        states: impl Iterator<Item = &'a SinkState>,
         cx: &mut SinkContext<'_>,
     ) {
         let mut left = BTreeSet::new();
-        for Account { closed, open, .. } in accounts {
+        for SinkState { closed, open, .. } in states {
             if let Some(open) = open {
                 complete(&open.staged, open.len, cx.io);
             }
@@ -317,21 +317,21 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
     }
 
     /// Continues from what the tasks with these numbers have saved.
-    pub(super) fn go_on(&mut self, accounts: Vec<(u32, Account)>, cx: &mut SinkContext<'_>) {
-        let before = accounts.iter().map(|(_, account)| account.generation.saturating_add(1));
+    pub(super) fn go_on(&mut self, states: Vec<(u32, SinkState)>, cx: &mut SinkContext<'_>) {
+        let before = states.iter().map(|(_, state)| state.generation.saturating_add(1));
         let wall = u64::try_from(cx.wall.0).unwrap_or(0);
         self.generation = before.max().unwrap_or(0).max(wall).max(self.generation);
         self.barrier = Some(cx.wall);
-        for (index, account) in accounts {
-            for Closed { staged, visible, .. } in account.closed {
+        for (index, state) in states {
+            for Closed { staged, visible, .. } in state.closed {
                 cx.io.submit(IoRequest::Publish { from: staged, to: visible });
             }
-            if let Some(open) = account.open {
+            if let Some(open) = state.open {
                 // The copy is on the disk of this sink's folder, which can be another one. There,
                 // another sink may use the prefix that this one had before.
-                let is_here = account.names.folder == self.names.folder;
-                let names = if is_here { &account.names } else { &self.names };
-                let visible = names.visible(index, account.epoch);
+                let is_here = state.names.folder == self.names.folder;
+                let names = if is_here { &state.names } else { &self.names };
+                let visible = names.visible(index, state.epoch);
                 self.take_over(index, visible, open, cx);
             }
         }
@@ -343,7 +343,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         epoch: Epoch,
         last: bool,
         cx: &mut SinkContext<'_>,
-    ) -> Result<Account, String> {
+    ) -> Result<SinkState, String> {
         self.flush(cx);
         let Self { roll_bytes, roll_after, .. } = *self;
         let wall = cx.wall;
@@ -369,7 +369,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         self.superseded.iter_mut().for_each(|(since, _)| {
             since.get_or_insert(epoch);
         });
-        let account = Account {
+        let state = SinkState {
             epoch,
             names: self.names.clone(),
             generation: self.generation,
@@ -379,7 +379,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         if F::has(Fault::PublishBeforeRecord) {
             self.commit(epoch, cx)?;
         }
-        Ok(account)
+        Ok(state)
     }
 
     /// From the `last` epoch on, the folder stays even if it is empty.

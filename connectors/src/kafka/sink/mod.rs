@@ -1,7 +1,6 @@
 //! The Kafka sink: writes records to a topic, exactly once or, if the job asks for it, at least
 //! once.
 
-mod account;
 mod client;
 mod command;
 pub mod dead_letter;
@@ -11,6 +10,7 @@ mod payload;
 mod plain;
 mod prerequisite;
 mod segment;
+mod state;
 #[cfg(test)]
 mod tests;
 mod topic;
@@ -29,10 +29,10 @@ use gear_core::id::{Epoch, Token};
 use gear_core::message::{ObjectRef, Pending};
 use gear_core::request::Service;
 
-use account::Account;
 use client::{Client, Fill};
 use plain::Plain;
 use prerequisite::Prerequisite;
+use state::SinkState;
 use transactional::Transactional;
 
 pub use client::BACKOFF_MAX;
@@ -443,14 +443,14 @@ impl<T: Record, F: Faults> SinkConnector for KafkaSink<T, F> {
     }
 
     /// The new app writes output that the other one has left, but never takes over its ids.
-    fn inherit(&self, account: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String> {
-        if visible { Ok(None) } else { Account::for_another_app(account).map(Some) }
+    fn inherit(&self, state: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String> {
+        if visible { Ok(None) } else { SinkState::for_another_app(state).map(Some) }
     }
 
     /// Brokers forget the marks of idle groups. So the sink must not need the mark to know that the
     /// output is there.
-    fn forget_visible(&self, account: &[u8]) -> Result<Vec<u8>, String> {
-        Account::without_output(account)
+    fn forget_visible(&self, state: &[u8]) -> Result<Vec<u8>, String> {
+        SinkState::without_output(state)
     }
 }
 
@@ -495,7 +495,7 @@ impl<T: Record, F: Faults> Sink for KafkaWriter<T, F> {
             return Err(error.to_string());
         }
         self.prerequisite.iter_mut().for_each(|it| it.ask(cx));
-        if self.next.is_some() && !Account::have_output(pending)? {
+        if self.next.is_some() && !SinkState::have_output(pending)? {
             self.take_over(cx);
         }
         match &mut self.writer {

@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use gear_core::message::ObjectRef;
 use gear_core::time::Time;
 
-use super::account::{Account, AccountWriter, IdAccount};
 use super::mark::{Mark, SinkProgress};
+use super::state::{IdState, SinkState, StateWriter};
 use crate::segment::Segment;
 
 /// The output of a task in one epoch.
@@ -86,7 +86,7 @@ impl Id {
 
     /// Restores an id from the saved state of a committed epoch.
     fn restored(
-        of: IdAccount,
+        of: IdState,
         epoch: u64,
         objects: &mut impl Iterator<Item = ObjectRef>,
         now: Time,
@@ -105,12 +105,12 @@ impl Id {
 
     /// Restores the ids of a saved state, whose output is in these objects, and the task that has
     /// written it.
-    pub(super) fn of_account(
+    pub(super) fn of_state(
         bytes: &[u8],
         objects: &[ObjectRef],
         now: Time,
-    ) -> Result<(Vec<Self>, Option<AccountWriter>), String> {
-        let Account { epoch, ids, writer } = Account::decode(bytes)?;
+    ) -> Result<(Vec<Self>, Option<StateWriter>), String> {
+        let SinkState { epoch, ids, writer } = SinkState::decode(bytes)?;
         let mut objects = objects.iter().cloned();
         let restored = |of| Self::restored(of, epoch, &mut objects, now);
         let ids = ids.into_iter().map(restored).collect::<Result<_, _>>()?;
@@ -137,10 +137,10 @@ impl Id {
         mark.own.lineage > self.lineage && mark.own.attempt >= attempt
     }
 
-    pub(super) fn account(&self) -> IdAccount {
+    pub(super) fn state(&self) -> IdState {
         let outputs =
             self.outputs.iter().map(|output| (output.epoch, output.segments.len() as u32));
-        IdAccount {
+        IdState {
             name: self.name.clone(),
             topic: self.topic.clone(),
             lineage: self.lineage,

@@ -1,9 +1,9 @@
 //! The exactly-once protocol of the kit's sinks.
 //!
 //! Records wait in the checkpoint store. An epoch *seals* a batch: it gives it an id, and names its
-//! records in the account. Only when that epoch has committed does the batch go to the driver, and
-//! it goes again after each failure and each restart until one delivery has succeeded. So a batch
-//! may be delivered several times, but never with other records.
+//! records in the sink state. Only when that epoch has committed does the batch go to the driver,
+//! and it goes again after each failure and each restart until one delivery has succeeded. So a
+//! batch may be delivered several times, but never with other records.
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
@@ -15,9 +15,9 @@ use gear_core::effect::{Blob, IoError, IoErrorKind};
 use gear_core::id::{Epoch, Token};
 use gear_core::time::{Duration, Time, WallTime};
 
-use super::account::{Account, SavedBatch, WHAT};
 use super::batch::{BatchId, Command};
 use super::staged::{Delivery, Staged};
+use super::state::{SavedBatch, SinkState, WHAT};
 use crate::faults::{BatchFault, Faults};
 use crate::kit::Outage;
 use crate::random::mix;
@@ -147,7 +147,8 @@ impl<F: Faults> Batches<F> {
     }
 
     fn restore(&mut self, pending: &Pending) -> Result<(), String> {
-        let Account { place, layout, forgotten, batches, .. } = Account::decode(&pending.bytes)?;
+        let SinkState { place, layout, forgotten, batches, .. } =
+            SinkState::decode(&pending.bytes)?;
         if place != self.batching.place && !batches.is_empty() {
             return Err(format!(
                 "the sink now writes to `{}`, but committed output for `{place}` may not be there \
@@ -273,10 +274,10 @@ impl<F: Faults> Batches<F> {
             self.commit(epoch, cx);
         }
         let (place, layout) = (self.batching.place.clone(), self.layout.clone());
-        Account { epoch, place, layout, forgotten: 0, batches }.encode()
+        SinkState { epoch, place, layout, forgotten: 0, batches }.encode()
     }
 
-    /// The batches that an account names.
+    /// The batches that a sink state names.
     fn saved(&self) -> impl Iterator<Item = &Staged> {
         let forgets = F::has_batch_fault(BatchFault::ForgetUndelivered);
         let all = self.queue.iter().filter(move |batch| !forgets || batch.due.is_none());

@@ -1,9 +1,9 @@
 //! A sink that is made of a [`Writer`].
 
-pub(crate) mod account;
 pub(crate) mod batch;
 pub(crate) mod batches;
 mod staged;
+pub(crate) mod state;
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -22,9 +22,9 @@ use gear_core::id::{Epoch, Token};
 
 use super::{Failure, Refused};
 use crate::faults::{Faults, NoFaults};
-use account::Account;
 use batch::{Batch, Command};
 use batches::{Batches, Batching};
+use state::SinkState;
 
 /// Default size of a batch, in bytes: less than most servers accept in one request.
 const BATCH_BYTES_DEFAULT: u64 = 1_000_000;
@@ -182,12 +182,12 @@ impl<W: Writer, F: Faults> SinkConnector for KitSink<W, F> {
         Some(self.batching.place.clone())
     }
 
-    fn inherit(&self, account: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String> {
-        Account::inherit(account, &self.batching.place, visible)
+    fn inherit(&self, state: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String> {
+        SinkState::inherit(state, &self.batching.place, visible)
     }
 
-    fn forget_visible(&self, account: &[u8]) -> Result<Vec<u8>, String> {
-        Account::without_sealed(account)
+    fn forget_visible(&self, state: &[u8]) -> Result<Vec<u8>, String> {
+        SinkState::without_sealed(state)
     }
 }
 

@@ -147,8 +147,8 @@ fn a_savepoint_of_a_stopped_app_keeps_the_epoch_at_which_it_stopped() {
         new.run_epochs(node, 1);
         assert_eq!(new.nodes[node].master.status(new.now).recovered, Some(stopped));
         let deployed = new.nodes[node].deployed.as_ref().expect("it runs");
-        let accounts = deployed.tasks.iter().flat_map(|task| &task.pending);
-        assert_eq!(accounts.count(), 0, "it has nothing to do with the output of the other app");
+        let sink_states = deployed.tasks.iter().flat_map(|task| &task.pending);
+        assert_eq!(sink_states.count(), 0, "it has nothing to do with the output of the other app");
     }
 }
 

@@ -149,9 +149,12 @@ fn an_app_forgets_output_that_is_visible_and_no_other() {
         let node = world.start(next);
         world.run_epochs(node, 1);
         let deployed = world.nodes[node].deployed.as_ref().expect("it runs");
-        let mut accounts = deployed.tasks.iter().flat_map(|task| &task.pending);
-        assert!(accounts.clone().count() > 0);
-        assert!(accounts.all(|account| account.bytes == expected), "stopped: {is_stopped}");
+        let mut sink_states = deployed.tasks.iter().flat_map(|task| &task.pending);
+        assert!(sink_states.clone().count() > 0);
+        assert!(
+            sink_states.all(|sink_state| sink_state.bytes == expected),
+            "stopped: {is_stopped}"
+        );
     }
 }
 

@@ -408,7 +408,7 @@ impl World {
         let ready = |task: &TaskDeployment| Message::Ready { task: task.task, attempt };
         let messages: Vec<Message> = deployment.tasks.iter().map(ready).collect();
         for restored in &deployment.tasks {
-            let output = restored.pending.iter().flat_map(|account| &account.objects);
+            let output = restored.pending.iter().flat_map(|sink_state| &sink_state.objects);
             for object in restored.restore.iter().flatten().chain(output.clone()) {
                 let is_there = self.store.contains_key(&object.name);
                 assert!(is_there, "{} has to be restored and is gone", object.name);

@@ -385,7 +385,7 @@ pub trait Logic: Send {
 pub struct Assignment {
     /// A source's partitions.
     pub partitions: Vec<Partition>,
-    /// A sink's accounts of the restored epoch.
+    /// A sink's states of the restored epoch.
     pub pending: Vec<Pending>,
     /// Records that were read up to the restored epoch.
     pub records: u64,
@@ -423,7 +423,7 @@ pub struct Captured {
     pub whole: bool,
     /// A source's partitions.
     pub partitions: Vec<Partition>,
-    /// A sink's account.
+    /// A sink's state.
     pub pending: Vec<u8>,
     /// The objects that it needs.
     pub objects: Vec<ObjectRef>,

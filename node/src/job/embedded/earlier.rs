@@ -46,8 +46,8 @@ impl Earlier {
     /// [`RunError::InputChanged`] or [`RunError::OutputExists`]: only the user can decide what
     /// happens to the earlier output.
     pub(super) fn next(&self, job: &Job, files: &mut dyn Files) -> Result<NextRun, RunError> {
-        let next = self.runs.next(job, self.finished, files, &mut |accounts, files| {
-            let written = files::written(accounts.iter().copied(), files)?;
+        let next = self.runs.next(job, self.finished, files, &mut |sink_states, files| {
+            let written = files::written(sink_states.iter().copied(), files)?;
             Ok(written.visible.into_iter().next())
         });
         next.map_err(|refused| match refused {

@@ -61,9 +61,9 @@ pub(super) fn remove(
     // It may still show output that has committed.
     lock.wait_until_ours();
     let mut has_begun = false;
-    let removed = runtime.block_on(read(store)).and_then(|(mut log, accounts)| {
+    let removed = runtime.block_on(read(store)).and_then(|(mut log, sink_states)| {
         log.retain(|name| Some(name) != fence.as_ref());
-        remove_output(&accounts, &mut has_begun)?;
+        remove_output(&sink_states, &mut has_begun)?;
         has_begun = true;
         runtime.block_on(remove_epochs(store, log))
     });
@@ -75,9 +75,9 @@ pub(super) fn remove(
 }
 
 /// The descriptions of output in a record.
-fn accounts(record: &EpochRecord) -> impl Iterator<Item = &[u8]> {
+fn sink_states(record: &EpochRecord) -> impl Iterator<Item = &[u8]> {
     let pending = record.tasks.values().map(|snapshot| snapshot.pending.as_slice());
-    pending.filter(|account| !account.is_empty())
+    pending.filter(|sink_state| !sink_state.is_empty())
 }
 
 /// The names of the log's records, and their descriptions of output.
@@ -95,7 +95,7 @@ async fn read(store: &dyn ObjectStore) -> Result<(Vec<String>, Vec<Vec<u8>>), St
         // A record that cannot be decoded refers to no output. Its own object is removed with the
         // log.
         if let Ok(Record::Epoch(record)) = Record::decode(&bytes) {
-            output.extend(accounts(&record).map(<[u8]>::to_vec));
+            output.extend(sink_states(&record).map(<[u8]>::to_vec));
         }
     }
     Ok((log, output))
@@ -103,9 +103,9 @@ async fn read(store: &dyn ObjectStore) -> Result<(Vec<String>, Vec<Vec<u8>>), St
 
 /// Removes the output. This blocks the thread, because some drivers have threads of their own.
 /// `has_begun` becomes true with the first file.
-fn remove_output(accounts: &[Vec<u8>], has_begun: &mut bool) -> Result<(), String> {
-    let accounts = accounts.iter().map(Vec::as_slice);
-    let written = files::written(accounts, &mut AnyFiles::new(notice));
+fn remove_output(sink_states: &[Vec<u8>], has_begun: &mut bool) -> Result<(), String> {
+    let sink_states = sink_states.iter().map(Vec::as_slice);
+    let written = files::written(sink_states, &mut AnyFiles::new(notice));
     let written = written.map_err(|error| error.to_string())?;
     let output = written.visible.into_iter().chain(written.staged);
     let mut performer = AnyPerformer::new(notice, Arc::default());
@@ -181,13 +181,13 @@ mod tests {
         assert_eq!(ask(store, StoreRequest::Put { name, bytes }), StoreReply::Done);
     }
 
-    /// A store with a fence and the epoch 5 of a task with this account, both of term 3.
-    fn with_epoch(account: &[u8]) -> InMemory {
+    /// A store with a fence and the epoch 5 of a task with this sink state, both of term 3.
+    fn with_epoch(sink_state: &[u8]) -> InMemory {
         let (store, term) = (InMemory::new(), AppTerm(3));
         let fence = Fence { term, incarnation: 7, identity: Identity::default() };
         put(&store, &object_name(LogNumber(1)), Record::Fence(fence).encode());
         let key = TaskKey { uid: "out".into(), index: 0, parallelism: 1 };
-        let task = TaskSnapshot { pending: account.to_vec(), ..TaskSnapshot::default() };
+        let task = TaskSnapshot { pending: sink_state.to_vec(), ..TaskSnapshot::default() };
         let tasks = [(key, task)].into();
         let epoch = EpochRecord { term, epoch: Epoch(5), tasks, ..EpochRecord::default() };
         put(&store, &object_name(LogNumber(8)), Record::Epoch(epoch).encode());

@@ -207,11 +207,11 @@ impl Sink for FileWriter {
     fn open(&mut self, pending: &[Pending], cx: &mut SinkContext<'_>) -> Result<(), String> {
         for pending in pending {
             let bytes = &mut pending.bytes.as_slice();
-            let account = Account::decode(bytes).map_err(|malformed| malformed.to_string())?;
-            for name in account.0 {
+            let sink_state = SinkState::decode(bytes).map_err(|malformed| malformed.to_string())?;
+            for name in sink_state.0 {
                 publish(&name, cx);
             }
-            if let Some((name, len, crc)) = account.1 {
+            if let Some((name, len, crc)) = sink_state.1 {
                 self.adopt(&name, len, crc, cx);
             }
         }
@@ -261,7 +261,7 @@ impl Sink for FileWriter {
         let open = self.open.as_ref().map(|open| (open.name.clone(), open.written, open.crc));
         let closed = self.closed.iter().map(|(_, name)| name.clone()).collect();
         let mut bytes = Vec::new();
-        Account::encode(&(closed, open), &mut bytes);
+        SinkState::encode(&(closed, open), &mut bytes);
         Ok(bytes)
     }
 
@@ -280,7 +280,7 @@ impl Sink for FileWriter {
 }
 
 /// The names of complete files, and the open file with its length and checksum.
-type Account = (Vec<String>, Option<(String, u64, u32)>);
+type SinkState = (Vec<String>, Option<(String, u64, u32)>);
 
 /// Appends a row to the content of a file.
 pub(super) fn put(row: &[u8], out: &mut Vec<u8>) {

@@ -9,7 +9,7 @@ use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 use gear_core::id::Attempt;
 
 use super::layout::{Layout, Pack};
-use crate::files::sink::account::Names;
+use crate::files::sink::state::Names;
 use crate::fs::{AnyPerformer, capabilities, index_of, io_error, readers};
 use crate::kit::Batch;
 use crate::kit::sink::batch::{BatchId, Command};

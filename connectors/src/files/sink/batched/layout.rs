@@ -8,7 +8,7 @@ use std::io::Write as _;
 
 use serde::{Deserialize, Serialize};
 
-use crate::files::sink::account::Names;
+use crate::files::sink::state::Names;
 use crate::kit::Batch;
 use crate::versioned;
 pub(crate) use rows::Pack;

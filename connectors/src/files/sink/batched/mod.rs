@@ -15,15 +15,15 @@ use gear_core::api::sink::{Pending, SinkContext, SinkTask};
 use gear_core::api::{Files, Record};
 use gear_core::id::Epoch;
 
-use super::account::{Account, Names};
 use super::admission::Admission;
 use super::folders::Choose;
+use super::state::{Names, SinkState};
 use super::{FilesSink, FilesWriter};
 use crate::faults::Faults;
 use crate::format::Format;
 use crate::fs::capabilities;
-use crate::kit::sink::account::Account as BatchAccount;
 use crate::kit::sink::batches::{Batches, Batching};
+use crate::kit::sink::state::SinkState as BatchSinkState;
 pub(crate) use driver::{SERVICE, WholeFiles, as_text};
 pub use layout::Compression;
 use layout::Layout;
@@ -42,10 +42,10 @@ pub(super) fn place(names: &Names) -> String {
 
 /// What the saved state of such a sink says about its files, and whether records choose their
 /// folders. `None` for the state of another sink.
-pub(super) fn account_of(bytes: &[u8]) -> Option<(Account, bool)> {
-    let BatchAccount { epoch, layout, .. } = BatchAccount::decode(bytes).ok()?;
+pub(super) fn state_of(bytes: &[u8]) -> Option<(SinkState, bool)> {
+    let BatchSinkState { epoch, layout, .. } = BatchSinkState::decode(bytes).ok()?;
     let Layout { names, is_divided, .. } = Layout::decode(&layout).ok()?;
-    Some((Account { epoch, names, generation: 0, closed: Vec::new(), open: None }, is_divided))
+    Some((SinkState { epoch, names, generation: 0, closed: Vec::new(), open: None }, is_divided))
 }
 
 /// The output of one task.
@@ -157,13 +157,13 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
             return Err(reason.clone());
         }
         let is_divided = layout.is_divided;
-        let accounts = pending.iter().filter_map(|pending| account_of(&pending.bytes));
-        let accounts: Vec<Account> = accounts.map(|(account, _)| account).collect();
+        let states = pending.iter().filter_map(|pending| state_of(&pending.bytes));
+        let states: Vec<SinkState> = states.map(|(state, _)| state).collect();
         // To list a lake can take minutes, which a restart should not wait for.
-        let is_own = accounts.iter().any(|account| account.names.shares_files_with(&self.names));
+        let is_own = states.iter().any(|state| state.names.shares_files_with(&self.names));
         if is_own && !capabilities(&self.names.folder).renames {
             return Ok(true);
         }
-        self.check_folder(&accounts, restored, is_divided, files)
+        self.check_folder(&states, restored, is_divided, files)
     }
 }

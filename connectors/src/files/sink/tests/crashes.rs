@@ -173,16 +173,16 @@ impl<C: SinkConnector<Sink: Sink<In = u64>>> Engine<C> {
             }
             self.epoch += 1;
             let (epoch, last) = (Epoch(self.epoch), last && number == epochs);
-            let mut accounts = Vec::new();
+            let mut states = Vec::new();
             for index in 0..self.tasks.len() {
                 let bytes = self.call(index, crashes, |sink, cx| sink.prepare(epoch, last, cx))?;
-                accounts.push(Pending { index: index as u32, bytes, objects: Vec::new() });
+                states.push(Pending { index: index as u32, bytes, objects: Vec::new() });
             }
             if !last && self.random.below(4) == 0 {
                 // This epoch is abandoned, and the next one includes its output.
                 continue;
             }
-            self.log = accounts;
+            self.log = states;
             self.committed = self.epoch;
             self.next = next;
             for index in 0..self.tasks.len() {
@@ -213,7 +213,7 @@ proptest! {
     }
 
     #[test]
-    fn hostile_accounts_are_refused(bytes: Vec<u8>, cut: prop::sample::Index, flip: u8) {
+    fn hostile_states_are_refused(bytes: Vec<u8>, cut: prop::sample::Index, flip: u8) {
         let attempt = Attempt(1);
         let (app, name) = ("app".to_owned(), "s".to_owned());
         let task = SinkTask { app, name, index: 0, parallelism: 1, attempt };
@@ -293,8 +293,8 @@ fn is_exact<C: SinkConnector<Sink: Sink<In = u64>>>(
     let _ = engine.start(3, 0);
     let _ = engine.run(1, true, 0);
     prop_assert_eq!(visible(&engine.disk), (0..engine.next).collect::<Vec<_>>());
-    let accounts: Vec<_> = engine.log.iter().map(|it| it.bytes.clone()).collect();
-    let found = written(accounts.iter().map(Vec::as_slice), &mut engine.disk).unwrap();
+    let states: Vec<_> = engine.log.iter().map(|it| it.bytes.clone()).collect();
+    let found = written(states.iter().map(Vec::as_slice), &mut engine.disk).unwrap();
     let names = engine.disk.names().filter(|name| !name.starts_with("taken/"));
     let names: BTreeSet<&str> = names.collect();
     let told = found.visible.iter().chain(&found.staged).map(String::as_str).collect();
@@ -349,14 +349,14 @@ fn records_choose_a_folder_below_that_of_the_sink() {
     {
         writer.write(META, folder.to_owned(), &mut cx).unwrap();
     }
-    let account = writer.prepare(Epoch(1), true, &mut cx).unwrap();
+    let state = writer.prepare(Epoch(1), true, &mut cx).unwrap();
     writer.commit(Epoch(1), &mut cx).unwrap();
     perform(&mut disk, cx.io);
     assert_eq!(disk.names().collect::<Vec<_>>(), ["out/day=7/shop 1/part-00007-000001"]);
     // Another run finds this output, and so does a run that replaces it.
     let error = connector.sink(&task).check(&[], Epoch(0), &mut disk).unwrap_err();
     assert!(error.contains("the output of another run, such as `out/day=7/"), "{error}");
-    assert_eq!(written([&*account], &mut disk).unwrap().visible.len(), 1);
+    assert_eq!(written([&*state], &mut disk).unwrap().visible.len(), 1);
 }
 
 #[test]
@@ -536,13 +536,13 @@ fn a_job_that_runs_at_most_once_writes_visible_files_that_no_later_attempt_touch
         }
         let mut requests = cx.io.take();
         assert_eq!(requests.is_empty(), restored == 0, "only the first epoch is waited for");
-        let account = writer.prepare(Epoch(restored + 1), false, &mut cx).unwrap();
+        let state = writer.prepare(Epoch(restored + 1), false, &mut cx).unwrap();
         requests.extend(cx.io.take());
         for (_, request) in requests {
             disk.perform(&request).unwrap();
         }
         disk.crash();
-        (visible(&disk), [Pending { index: 0, bytes: account, objects: Vec::new() }])
+        (visible(&disk), [Pending { index: 0, bytes: state, objects: Vec::new() }])
     };
     let (seen, first) = begin(1, 0, &[], [1, 2]);
     assert_eq!(seen, [1, 2]);

@@ -9,8 +9,8 @@ use gear_core::time::{Time, WallTime};
 use proptest::prelude::*;
 
 use super::crashes::{META, alone, perform, visible};
-use crate::files::sink::account::Names;
 use crate::files::sink::admission::Admission;
+use crate::files::sink::state::Names;
 use crate::files::{FOLDERS_MAX, Folder, FoldersSink, lines_sink, sink};
 use crate::fs::hidden::is_hidden;
 use crate::fs::local;

@@ -34,12 +34,12 @@ struct App<F: Faults> {
     connector: FilesSink<u64, F>,
     writer: FilesWriter<u64, F>,
     io: IoQueue,
-    /// The account of its last epoch.
-    account: Vec<u8>,
+    /// The sink state of its last epoch.
+    state: Vec<u8>,
 }
 
 impl<F: Faults> App<F> {
-    /// Starts from an epoch with this account; from nothing without one.
+    /// Starts from an epoch with this sink state; from nothing without one.
     fn start(
         folder: &str,
         wall: i64,
@@ -55,8 +55,8 @@ impl<F: Faults> App<F> {
             attempt: Attempt(1),
         };
         let mut writer = connector.sink(&task);
-        let account = from.and_then(|(_, bytes)| (!bytes.is_empty()).then(|| bytes.to_vec()));
-        let pending: Vec<_> = account
+        let state = from.and_then(|(_, bytes)| (!bytes.is_empty()).then(|| bytes.to_vec()));
+        let pending: Vec<_> = state
             .iter()
             .map(|bytes| Pending { index: 0, bytes: bytes.clone(), objects: Vec::new() })
             .collect();
@@ -65,7 +65,7 @@ impl<F: Faults> App<F> {
         let mut io = IoQueue::default();
         let mut cx = SinkContext { now: Time::ZERO, wall: WallTime(wall), io: &mut io };
         writer.open(&pending, &mut cx)?;
-        let mut app = Self { connector, writer, io, account: Vec::new() };
+        let mut app = Self { connector, writer, io, state: Vec::new() };
         app.perform(disk).map_err(|error| error.to_string())?;
         Ok(app)
     }
@@ -86,7 +86,7 @@ impl<F: Faults> App<F> {
         let mut cx =
             SinkContext { now: Time::ZERO, wall: WallTime(epoch as i64), io: &mut self.io };
         self.writer.write(meta, record, &mut cx).unwrap();
-        self.account = self.writer.prepare(Epoch(epoch), last, &mut cx).unwrap();
+        self.state = self.writer.prepare(Epoch(epoch), last, &mut cx).unwrap();
         self.writer.commit(Epoch(epoch), &mut cx).unwrap();
         self.perform(disk)
     }
@@ -110,7 +110,7 @@ fn from_savepoint<F: Faults>(folder: &str) -> Result<(Vec<u64>, Vec<u64>), Strin
     let mut first = App::<F>::start("out", 10, None, &mut disk)?;
     first.epoch(1, 1, false, &mut disk).map_err(text)?;
     first.epoch(2, 2, false, &mut disk).map_err(text)?;
-    let savepoint = first.account.clone();
+    let savepoint = first.state.clone();
     let connector = lines_sink::<u64>(folder).with_faults::<F>();
     let inherited = connector.inherit(&savepoint, true)?.unwrap_or_default();
     let mut second = App::<F>::start(folder, 20, Some((2, &inherited)), &mut disk)?;
@@ -150,13 +150,13 @@ fn in_the_same_folder_it_goes_on_exactly_where_the_other_app_ended() {
         let mut first = App::<NoFaults>::start("out", 10, None, &mut disk).unwrap();
         first.epoch(1, 1, false, &mut disk).unwrap();
         first.epoch(2, 2, stopped, &mut disk).unwrap();
-        let account = first.connector.inherit(&first.account, stopped).unwrap().unwrap();
+        let state = first.connector.inherit(&first.state, stopped).unwrap().unwrap();
         // The output of a stopped app may have been archived since.
         if stopped {
             assert_eq!(records(&disk, "out/"), [1, 2]);
             disk.rename("out/part-00000-000002", "archive/1");
         }
-        let mut next = App::<NoFaults>::start("out", 20, Some((2, &account)), &mut disk).unwrap();
+        let mut next = App::<NoFaults>::start("out", 20, Some((2, &state)), &mut disk).unwrap();
         next.epoch(3, 3, true, &mut disk).unwrap();
         assert_eq!(records(&disk, ""), [1, 2, 3], "stopped: {stopped}");
     }
@@ -189,10 +189,10 @@ fn a_savepoint_cannot_go_on_behind_later_output() {
     let mut disk = ModelDisk::new(1);
     let mut first = App::<NoFaults>::start("out", 10, None, &mut disk).unwrap();
     first.epoch(1, 1, true, &mut disk).unwrap();
-    let savepoint = first.account.clone();
+    let savepoint = first.state.clone();
     first.epoch(2, 2, true, &mut disk).unwrap();
-    let start = |account: &[u8], disk: &mut ModelDisk| {
-        App::<NoFaults>::start("out", 20, Some((1, account)), disk).map(drop)
+    let start = |state: &[u8], disk: &mut ModelDisk| {
+        App::<NoFaults>::start("out", 20, Some((1, state)), disk).map(drop)
     };
     let refused = start(&savepoint, &mut disk).unwrap_err();
     assert!(refused.contains("later epoch than 1") && refused.contains("-000002`"), "{refused}");

@@ -47,7 +47,7 @@ impl Bench {
     }
 
     fn pending(&self, epoch: u64) -> Vec<Pending> {
-        let (bytes, objects) = self.task.account(epoch);
+        let (bytes, objects) = self.task.state(epoch);
         vec![Pending { index: 0, bytes, objects }]
     }
 

@@ -3,16 +3,16 @@
 
 use super::by_hand::Bench;
 use super::*;
-use crate::kafka::sink::account::Account;
 use crate::kafka::sink::segment::append;
+use crate::kafka::sink::state::SinkState;
 use crate::kafka::sink::{Command, Mark, Reply, Session, SinkProgress, Unsure, decode, encode};
 
 /// A saved state as the version before wrote it: the id consists of names only.
 fn as_before(pending: &[Pending]) -> Vec<Pending> {
     let before = |pending: &Pending| {
-        let mut account = Account::decode(&pending.bytes).unwrap();
-        Before::ID.clone_into(&mut account.ids[0].name);
-        let body = (account.epoch, account.ids);
+        let mut state = SinkState::decode(&pending.bytes).unwrap();
+        Before::ID.clone_into(&mut state.ids[0].name);
+        let body = (state.epoch, state.ids);
         let bytes = crate::versioned::encode(b'K', 1, &body).unwrap();
         Pending { bytes, ..pending.clone() }
     };
@@ -80,9 +80,9 @@ fn the_ids_and_marks_of_the_version_before_are_taken_over() {
     for was_committed in [false, true] {
         let mut bench = Bench::ready();
         let pending = as_before(&bench.epoch(1, &["a"]));
-        let account = Account::decode(&pending[0].bytes).unwrap();
+        let state = SinkState::decode(&pending[0].bytes).unwrap();
         // The earlier version has sent the output. Its transaction is still open, or committed.
-        let mut before = Before::new(&bench, account.ids[0].lineage);
+        let mut before = Before::new(&bench, state.ids[0].lineage);
         before.send("a");
         if was_committed {
             assert_eq!(before.commit(1), Reply::Done);

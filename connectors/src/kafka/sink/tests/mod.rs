@@ -50,7 +50,7 @@ struct Task {
 #[derive(Clone, Debug)]
 struct Prepared {
     epoch: u64,
-    account: Vec<u8>,
+    state: Vec<u8>,
     objects: Vec<ObjectRef>,
     mark: Token,
 }
@@ -145,9 +145,9 @@ impl Task {
     }
 
     fn prepare(&mut self, epoch: u64, clock: Clock) {
-        let account = self.with(clock, |writer, cx| writer.prepare(Epoch(epoch), false, cx));
+        let state = self.with(clock, |writer, cx| writer.prepare(Epoch(epoch), false, cx));
         let (objects, mark) = (self.writer.objects(), self.io.mark());
-        self.prepared.push_back(Prepared { epoch, account, objects, mark });
+        self.prepared.push_back(Prepared { epoch, state, objects, mark });
     }
 
     fn commit(&mut self, epoch: u64, clock: Clock) {
@@ -161,10 +161,10 @@ impl Task {
         prepared.is_some_and(|prepared| self.io.is_done(prepared.mark))
     }
 
-    fn account(&self, epoch: u64) -> (Vec<u8>, Vec<ObjectRef>) {
+    fn state(&self, epoch: u64) -> (Vec<u8>, Vec<ObjectRef>) {
         let prepared = self.prepared.iter().find(|prepared| prepared.epoch == epoch);
         let prepared = prepared.expect("it was prepared");
-        (prepared.account.clone(), prepared.objects.clone())
+        (prepared.state.clone(), prepared.objects.clone())
     }
 
     /// Carries out a request to the cluster.

@@ -18,7 +18,7 @@ struct Record {
     epoch: u64,
     /// How many records the source had read.
     position: u64,
-    accounts: Vec<(Vec<u8>, Vec<ObjectRef>)>,
+    states: Vec<(Vec<u8>, Vec<ObjectRef>)>,
 }
 
 struct TestJob {
@@ -93,7 +93,7 @@ impl TestJob {
         self.unheard = vec![VecDeque::new(); parallelism];
         self.tasks.clear();
         for index in 0..parallelism {
-            let ours = self.last.accounts.iter().enumerate();
+            let ours = self.last.states.iter().enumerate();
             let ours = ours.filter(|(old, _)| old % parallelism == index);
             let pending: Vec<_> = ours
                 .map(|(old, (bytes, objects))| Pending {
@@ -158,9 +158,9 @@ impl TestJob {
         let Some(&(epoch, position)) = self.positions.front() else { return };
         if self.tasks.iter().all(|task| task.is_reported(epoch)) {
             self.positions.pop_front();
-            let accounts = self.tasks.iter().map(|task| task.account(epoch)).collect();
-            self.last = Record { epoch, position, accounts };
-            for (_, objects) in &self.last.accounts {
+            let states = self.tasks.iter().map(|task| task.state(epoch)).collect();
+            self.last = Record { epoch, position, states };
+            for (_, objects) in &self.last.states {
                 let is_kept = |object: &ObjectRef| self.store.contains_key(&object.name);
                 assert!(objects.iter().all(is_kept), "the record names what is not stored");
             }

@@ -38,10 +38,10 @@ use gear_core::message::{ObjectRef, Pending};
 use gear_core::time::Time;
 
 use super::Choices;
-use super::account::{Account, AccountWriter};
 use super::client::{BACKOFF_MAX, Client, call, unexpected_reply};
 use super::command::{Command, Reply, Session, decode};
 use super::output::{Id, Output, spill};
+use super::state::{SinkState, StateWriter};
 use crate::faults::{Fault, Faults};
 use crate::kit::sink::batches::segment_bytes;
 use crate::segment::{Segment, sizes};
@@ -140,12 +140,12 @@ impl<T: Record, F: Faults> Transactional<T, F> {
     ) -> Result<(), String> {
         let mut others = Vec::new();
         let mut own = None;
-        for account in pending {
-            let (ids, writer) = Id::of_account(&account.bytes, &account.objects, cx.now)?;
+        for state in pending {
+            let (ids, writer) = Id::of_state(&state.bytes, &state.objects, cx.now)?;
             // Attempts of one app rise. An app that starts from a savepoint has its first one.
-            let is_ours = |writer: &AccountWriter| writer.attempt < self.attempt.0;
+            let is_ours = |writer: &StateWriter| writer.attempt < self.attempt.0;
             let is_ours = writer.as_ref().map(is_ours);
-            let is_own = account.index == self.index && is_ours == Some(true);
+            let is_own = state.index == self.index && is_ours == Some(true);
             let spared_until = (is_ours == Some(false)).then_some(cx.now + SPARED);
             for (place, mut id) in ids.into_iter().enumerate() {
                 if is_own && place == 0 {
@@ -197,13 +197,13 @@ impl<T: Record, F: Faults> Transactional<T, F> {
             self.commit(epoch, cx);
         }
         let named = |id: &Id| {
-            let mut account = id.account();
-            account.outputs.drain(..Self::unnamed(id));
-            account
+            let mut state = id.state();
+            state.outputs.drain(..Self::unnamed(id));
+            state
         };
         let cluster = self.client.cluster.as_ref().or(self.cluster.as_ref()).cloned();
-        let writer = Some(AccountWriter { attempt: self.attempt.0, cluster });
-        Account { epoch: epoch.0, ids: self.ids.iter().map(named).collect(), writer }.encode()
+        let writer = Some(StateWriter { attempt: self.attempt.0, cluster });
+        SinkState { epoch: epoch.0, ids: self.ids.iter().map(named).collect(), writer }.encode()
     }
 
     pub(super) fn objects(&self) -> Vec<ObjectRef> {

@@ -197,7 +197,7 @@ impl Source for Reader {
 
 struct Sum(Shared);
 
-/// Its account has the totals of its task, and a commit makes them visible.
+/// Its sink state has the totals of its task, and a commit makes them visible.
 struct Adder {
     shared: Shared,
     task: u32,
@@ -231,7 +231,7 @@ impl Sink for Adder {
     fn open(&mut self, pending: &[Pending], _: &mut SinkContext<'_>) -> Result<(), String> {
         for pending in pending {
             let ([count, sum], []) = pending.bytes.as_chunks() else {
-                return Err("an invalid account".into());
+                return Err("an invalid sink state".into());
             };
             self.totals = (u64::from_le_bytes(*count), u64::from_le_bytes(*sum));
         }

@@ -28,7 +28,7 @@ const EPOCH_DIGITS: usize = 6;
 
 /// What a task's sink had staged at the barrier.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Account {
+pub(crate) struct SinkState {
     pub(crate) epoch: Epoch,
     pub(crate) names: Names,
     /// Increases with each start of the task, so that no two starts write to the same staged file.
@@ -64,7 +64,7 @@ pub(crate) struct Open {
     pub(crate) since: WallTime,
 }
 
-impl Account {
+impl SinkState {
     pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
         versioned::encode(TAG, VERSION, self)
     }
@@ -78,9 +78,9 @@ impl Account {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Divided {
     /// The sink's own folder.
-    pub(crate) root: Account,
+    pub(crate) root: SinkState,
     /// The folders below it that have files which may not be visible yet.
-    pub(crate) folders: BTreeMap<String, Account>,
+    pub(crate) folders: BTreeMap<String, SinkState>,
 }
 
 impl Divided {
@@ -88,10 +88,10 @@ impl Divided {
         versioned::encode(TAG_DIVIDED, VERSION, self)
     }
 
-    /// Also decodes the account of a sink whose records did not choose yet.
+    /// Also decodes the state of a sink whose records did not choose yet.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         if bytes.first() == Some(&TAG) {
-            return Ok(Self { root: Account::decode(bytes)?, folders: BTreeMap::new() });
+            return Ok(Self { root: SinkState::decode(bytes)?, folders: BTreeMap::new() });
         }
         versioned::decode(TAG_DIVIDED, VERSION, WHAT, bytes)
     }
@@ -235,23 +235,23 @@ pub struct Written {
 /// # Errors
 /// [`IoError`] if a saved state is damaged, or if a folder cannot be listed.
 pub fn written<'a>(
-    accounts: impl IntoIterator<Item = &'a [u8]>,
+    states: impl IntoIterator<Item = &'a [u8]>,
     files: &mut dyn Files,
 ) -> Result<Written, IoError> {
     let mut visible = BTreeSet::new();
     let mut staged = BTreeSet::new();
-    for bytes in accounts {
+    for bytes in states {
         let damaged = |reason| io_error("commit log", reason, IoErrorKind::Damaged);
-        let (account, is_divided, is_whole) = match bytes.first() {
+        let (state, is_divided, is_whole) = match bytes.first() {
             Some(&tag @ (TAG | TAG_DIVIDED)) => {
                 (Divided::decode(bytes).map_err(damaged)?.root, tag == TAG_DIVIDED, false)
             }
-            _ => match batched::account_of(bytes) {
-                Some((account, is_divided)) => (account, is_divided, true),
+            _ => match batched::state_of(bytes) {
+                Some((state, is_divided)) => (state, is_divided, true),
                 None => continue,
             },
         };
-        let names = &account.names;
+        let names = &state.names;
         let mut found = Vec::new();
         // Folders are listed without hidden names, so `.staged` is listed separately, and so are
         // the files of a sink with a hidden prefix.
@@ -269,8 +269,8 @@ pub fn written<'a>(
             let beside = is_divided.then(|| names.beside(&file.path));
             let own = beside.as_ref().unwrap_or(names);
             let is_visible = match is_whole {
-                true => own.is_whole(&file.path, account.epoch),
-                false => own.is_visible(&file.path, account.epoch),
+                true => own.is_whole(&file.path, state.epoch),
+                false => own.is_visible(&file.path, state.epoch),
             };
             if is_visible {
                 visible.insert(file.path);

@@ -12,13 +12,13 @@ pub(super) const WHAT: &str = "the saved state of a sink";
 
 /// The batches of a task that may not have been delivered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Account {
+pub(crate) struct SinkState {
     pub(crate) epoch: Epoch,
     /// Where they go.
     pub(crate) place: String,
     /// The layout of the task's own batches.
     pub(crate) layout: Vec<u8>,
-    /// How many objects at the front of those beside this account belong to no batch any more.
+    /// How many objects at the front of those beside this sink state belong to no batch any more.
     pub(super) forgotten: u32,
     /// In the order of delivery, so the sealed ones come first.
     pub(super) batches: Vec<SavedBatch>,
@@ -28,13 +28,13 @@ pub(crate) struct Account {
 pub(super) struct SavedBatch {
     /// `None` if it is not sealed yet.
     pub(super) id: Option<BatchId>,
-    /// `None` stands for that of the account.
+    /// `None` stands for that of the sink state.
     pub(super) layout: Option<Vec<u8>>,
-    /// How many of the objects beside the account have its records.
+    /// How many of the objects beside the sink state have its records.
     pub(super) segments: u32,
 }
 
-impl Account {
+impl SinkState {
     pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
         versioned::encode(TAG, VERSION, self)
     }
@@ -43,24 +43,24 @@ impl Account {
         versioned::decode(TAG, VERSION, WHAT, bytes)
     }
 
-    /// The account of an epoch whose sealed batches have all been delivered.
+    /// The sink state of an epoch whose sealed batches have all been delivered.
     pub(crate) fn without_sealed(bytes: &[u8]) -> Result<Vec<u8>, String> {
-        let mut account = Self::decode(bytes)?;
-        for batch in account.batches.extract_if(.., |batch| batch.id.is_some()) {
-            account.forgotten = account.forgotten.saturating_add(batch.segments);
+        let mut state = Self::decode(bytes)?;
+        for batch in state.batches.extract_if(.., |batch| batch.id.is_some()) {
+            state.forgotten = state.forgotten.saturating_add(batch.segments);
         }
-        account.encode()
+        state.encode()
     }
 
-    /// What an app that delivers to `place` takes over from the account in a savepoint. Batches for
-    /// another place stay with the other app.
+    /// What an app that delivers to `place` takes over from the sink state in a savepoint. Batches
+    /// for another place stay with the other app.
     pub(crate) fn inherit(
         bytes: &[u8],
         place: &str,
         visible: bool,
     ) -> Result<Option<Vec<u8>>, String> {
         match Self::decode(bytes)? {
-            account if account.place != place => Ok(None),
+            state if state.place != place => Ok(None),
             _ if visible => Self::without_sealed(bytes).map(Some),
             _ => Ok(Some(bytes.to_vec())),
         }
