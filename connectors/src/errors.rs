@@ -24,10 +24,10 @@ pub fn missing(service: &str) -> IoError {
 }
 
 /// The error for an operator's request that came to a driver of files.
-pub(crate) fn misdirected(question: &Question) -> IoError {
+pub(crate) fn misdirected(request: &Question) -> IoError {
     let reason = "its request came to the driver of files; this is a defect of Gear: please \
                   report it";
-    question.failed(reason.to_owned())
+    request.failed(reason.to_owned())
 }
 
 /// An error with its causes, in one line. Clients of HTTP name the reason only in the last one.

@@ -348,7 +348,7 @@ pub struct IoQueue {
     later: BTreeMap<Token, (Time, Request)>,
     outstanding: BTreeSet<Token>,
     /// Requests without an answer. No epoch waits for them.
-    questions: BTreeSet<Token>,
+    service_requests: BTreeSet<Token>,
     /// Deliveries of committed output. No epoch waits for them either.
     deliveries: BTreeSet<Token>,
     sizes: BTreeMap<Token, usize>,
@@ -407,7 +407,7 @@ impl IoQueue {
     pub(crate) fn ask(&mut self, question: Question) -> Token {
         self.last += 1;
         let token = Token(self.last);
-        self.questions.insert(token);
+        self.service_requests.insert(token);
         self.requests.push((token, IoRequest::Ask(question)));
         token
     }
@@ -474,7 +474,7 @@ impl IoQueue {
     pub fn done(&mut self, token: Token) -> bool {
         self.bytes -= self.sizes.remove(&token).unwrap_or(0);
         self.outstanding.remove(&token)
-            || self.questions.remove(&token)
+            || self.service_requests.remove(&token)
             || self.deliveries.remove(&token)
     }
 
@@ -540,7 +540,7 @@ impl IoQueue {
     #[must_use]
     pub fn is_outstanding(&self, token: Token) -> bool {
         self.outstanding.contains(&token)
-            || self.questions.contains(&token)
+            || self.service_requests.contains(&token)
             || self.is_delivery(token)
     }
 

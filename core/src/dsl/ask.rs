@@ -43,8 +43,8 @@ impl<T: Record, O: Record> Flow for Asked<T, O> {
 struct FnService<F>(F);
 
 impl<F: Fn(&Blob) -> Answering + Send + Sync> Service for FnService<F> {
-    fn begin(&self, question: &Blob) -> Answering {
-        (self.0)(question)
+    fn begin(&self, request: &Blob) -> Answering {
+        (self.0)(request)
     }
 }
 
@@ -57,10 +57,10 @@ where
     F: AsyncFn(Q::View<'_>) -> Result<U, E> + Send + Sync + 'static,
 {
     let f = Arc::new(f);
-    Arc::new(FnService(move |question: &Blob| {
-        let (f, question) = (Arc::clone(&f), question.clone());
+    Arc::new(FnService(move |request: &Blob| {
+        let (f, request) = (Arc::clone(&f), request.clone());
         Answering::Future(Box::pin(async move {
-            let mut bytes: &[u8] = &question;
+            let mut bytes: &[u8] = &request;
             let view = Q::decode(&mut bytes).map_err(|malformed| malformed.to_string())?;
             let answer = (*f)(view).await.map_err(|error| error.to_string())?;
             Ok::<_, String>(encoded::<U>(&answer))
@@ -79,16 +79,16 @@ where
     F: Fn(&mut D, Q::View<'_>) -> Result<U, E> + Send + Sync + 'static,
 {
     let (connect, f) = (Arc::new(connect), Arc::new(f));
-    Arc::new(FnService(move |question: &Blob| {
+    Arc::new(FnService(move |request: &Blob| {
         let (connect, f) = (Arc::clone(&connect), Arc::clone(&f));
-        let question = question.clone();
+        let request = request.clone();
         Answering::Call(Box::new(move |kept: &mut Option<Kept>| {
             let open = kept.take().and_then(|kept| kept.downcast::<D>().ok());
             let mut connection = match open {
                 Some(open) => *open,
                 None => (*connect)().map_err(|error| error.to_string())?,
             };
-            let mut bytes: &[u8] = &question;
+            let mut bytes: &[u8] = &request;
             let view = Q::decode(&mut bytes).map_err(|malformed| malformed.to_string())?;
             // After an error the connection may be broken, so the next request opens another one.
             let answer = (*f)(&mut connection, view).map_err(|error| error.to_string())?;
@@ -246,7 +246,7 @@ impl<T: Record, C: Flow<Out = T>, Q: Owned> AboutStream<T, C, Q> {
         E: Display + 'static,
         F: Fn(Q::View<'_>) -> Result<U, E> + Send + Sync + 'static,
     {
-        self.ask_with(name, || Ok(()), move |_: &mut (), question| f(question))
+        self.ask_with(name, || Ok(()), move |_: &mut (), request| f(request))
     }
 
     /// As [`Stream::ask_with`]. Emits each record with the answer to its request.
@@ -272,8 +272,8 @@ impl<T: Record, O: Record> Stream<O, Asked<T, O>> {
     /// The most requests that each task has under way; 100 unless set. Further records wait, and
     /// if there are many of them, so does the stream.
     #[must_use]
-    pub fn at_once(mut self, questions: usize) -> Self {
-        self.flow.ask.at_once = questions.max(1);
+    pub fn at_once(mut self, requests: usize) -> Self {
+        self.flow.ask.at_once = requests.max(1);
         self
     }
 

@@ -38,7 +38,7 @@ pub enum Answering {
 /// The function of a job that talks to a service.
 pub trait Service: Send + Sync {
     /// Begins to answer an encoded request. The answer is encoded, too.
-    fn begin(&self, question: &Blob) -> Answering;
+    fn begin(&self, request: &Blob) -> Answering;
 }
 
 /// A request of an operator to a service.
@@ -111,8 +111,8 @@ const POLLS_MAX: u32 = 1_000;
 ///
 /// # Errors
 /// The error of the service, or that its answer does not come at once.
-pub(crate) fn answer_now(service: &dyn Service, question: &Blob) -> Result<Vec<u8>, String> {
-    let mut future = match service.begin(question) {
+pub(crate) fn answer_now(service: &dyn Service, request: &Blob) -> Result<Vec<u8>, String> {
+    let mut future = match service.begin(request) {
         Answering::Future(future) => future,
         Answering::Call(call) => return call(&mut None),
     };

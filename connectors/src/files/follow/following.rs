@@ -15,7 +15,7 @@ use super::fingerprint::is_younger;
 use super::listing::{ListingCache, LogFile};
 use super::names::LogName;
 use super::patterns::Patterns;
-use super::plan::{Probe, Question, Situation, Step, Warning, plan};
+use super::plan::{Probe, Request, Situation, Step, Warning, plan};
 use super::tail::{Next, PendingListing, Scope, Tail, TailState};
 use super::unchanged::check;
 use crate::faults::{Fault, Faults};
@@ -66,8 +66,8 @@ impl<F: Faults> Following<'_, F> {
         let here = look(&tail.cursor.path, cx.files).map_err(failed)?;
         if capabilities(&tail.cursor.path).keeps_identity {
             let had_file = tail.cursor.identity.is_some();
-            let question = if had_file { Question::Find } else { Question::Begin };
-            self.decide(question, here.as_ref(), cx).map_err(failed)?;
+            let request = if had_file { Request::Find } else { Request::Begin };
+            self.decide(request, here.as_ref(), cx).map_err(failed)?;
         } else if let Some(here) = here {
             check(&mut tail.cursor, &here, None, cx.files)?;
             tail.state = TailState::Reading;
@@ -100,8 +100,8 @@ impl<F: Faults> Following<'_, F> {
             tail.state.reach_end(here.is_none());
             return Ok(Fill::Nothing);
         }
-        let question = Question::Leave { known, unfinished: buffer.len() };
-        if self.decide(question, here.as_ref(), cx).map_err(failed)? {
+        let request = Request::Leave { known, unfinished: buffer.len() };
+        if self.decide(request, here.as_ref(), cx).map_err(failed)? {
             return Ok(Fill::Again);
         }
         // The unfinished last line of a partition that ends is a line, and the end comes after it.
@@ -114,13 +114,13 @@ impl<F: Faults> Following<'_, F> {
     /// if there is a file to read on in.
     fn decide(
         &mut self,
-        question: Question,
+        request: Request,
         here: Option<&FileInfo>,
         cx: &mut SourceContext<'_>,
     ) -> Result<bool, IoError> {
         let Self { tail, patterns, folders, .. } = self;
-        // The question stays the same as long as the log's present file does, so that one new list
-        // of a folder answers the questions about all logs in it.
+        // The request stays the same as long as the log's present file does, so that one new list
+        // of a folder answers the requests about all logs in it.
         let new = PendingListing { lists: folders.lists(), here: here.map(|here| here.identity) };
         let asked = tail.missed.filter(|asked| asked.here == new.here).unwrap_or(new);
         let log = folders.log(&tail.cursor.path, here, cx.now, cx.files);
@@ -142,7 +142,7 @@ impl<F: Faults> Following<'_, F> {
                 now,
                 probes: &probes,
             };
-            let steps = plan::<F>(question, &situation);
+            let steps = plan::<F>(request, &situation);
             let [Step::Probe(probe)] = &steps[..] else { break steps };
             probes.push((probe.clone(), self.probe(probe, cx.files)?));
         };
@@ -171,7 +171,7 @@ impl<F: Faults> Following<'_, F> {
             Probe::HasItsName => {
                 let here = look(&cursor.path, files)?.map(|here| here.identity);
                 if here != cursor.identity {
-                    // This is a new question, which the present list cannot answer.
+                    // This is a new request, which the present list cannot answer.
                     self.wait(PendingListing { lists: self.folders.lists(), here })?;
                 }
                 true
@@ -184,7 +184,7 @@ impl<F: Faults> Following<'_, F> {
         match step {
             Step::Probe(_) | Step::Stay => {}
             Step::AwaitListing(asked) => self.wait(asked)?,
-            Step::KeepQuestion(asked) => tail.missed = Some(asked),
+            Step::KeepRequest(asked) => tail.missed = Some(asked),
             Step::GoOnIn(file) => self.go_on_in(file, cx)?,
             Step::Begin(file, before) => {
                 let len = file.file.len;
@@ -211,7 +211,7 @@ impl<F: Faults> Following<'_, F> {
         Ok(())
     }
 
-    /// Leaves a question to the next list of the folder. The error makes the reader come back then.
+    /// Leaves a request to the next list of the folder. The error makes the reader come back then.
     fn wait(&mut self, asked: PendingListing) -> Result<(), IoError> {
         self.tail.missed = Some(asked);
         let reason = "its folder has to be listed again".to_owned();
@@ -358,7 +358,7 @@ impl<F: Faults> Following<'_, F> {
                 // Each answer needs a new list of the folder. If each read of a turn asked, a line
                 // that takes two reads would never be complete.
                 Some(_) if tail.is_compared => true,
-                Some(here) => self.decide(Question::IsCopied, Some(&here), cx).map_err(failed)?,
+                Some(here) => self.decide(Request::IsCopied, Some(&here), cx).map_err(failed)?,
                 None => !is_shared,
             }
         };

@@ -285,7 +285,7 @@ struct Begun {
     asked: Time,
 }
 
-/// A longer time between two questions for a list is a pause.
+/// A longer time between two requests for a list is a pause.
 const ASKED_AGAIN: Duration = Duration::from_secs(1);
 
 impl ListingCache {

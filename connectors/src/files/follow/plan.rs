@@ -26,7 +26,7 @@ const TRUNCATED_WITHIN: Duration = Duration::from_secs(5);
 
 /// Why a tail needs a plan.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Question {
+pub(crate) enum Request {
     /// Only the name of the log is known. Which file comes first?
     Begin,
     /// The file was missing or has changed. Where is it?
@@ -68,8 +68,8 @@ pub(crate) enum Step {
     Probe(Probe),
     /// Plan again after the next list of the folder.
     AwaitListing(PendingListing),
-    /// The next plan has the same question, so the same list answers it.
-    KeepQuestion(PendingListing),
+    /// The next plan has the same request, so the same list answers it.
+    KeepRequest(PendingListing),
     /// Read on in the open file.
     Stay,
     /// Read on in this file, behind what was read.
@@ -129,13 +129,13 @@ enum Place {
 /// A result, or the step that has to come before it can be known.
 type Known<T> = Result<T, Box<Step>>;
 
-/// The steps that answer a question.
-pub(crate) fn plan<F: Faults>(question: Question, situation: &Situation<'_>) -> Vec<Step> {
-    let steps = match question {
-        Question::Begin => situation.begin_log(),
-        Question::Find => situation.find::<F>(),
-        Question::Leave { known, unfinished } => situation.leave::<F>(known, unfinished),
-        Question::IsCopied => situation.check_copied::<F>(),
+/// The steps that answer a request.
+pub(crate) fn plan<F: Faults>(request: Request, situation: &Situation<'_>) -> Vec<Step> {
+    let steps = match request {
+        Request::Begin => situation.begin_log(),
+        Request::Find => situation.find::<F>(),
+        Request::Leave { known, unfinished } => situation.leave::<F>(known, unfinished),
+        Request::IsCopied => situation.check_copied::<F>(),
     };
     steps.unwrap_or_else(|first| vec![*first])
 }
@@ -164,7 +164,7 @@ impl Situation<'_> {
     }
 
     /// Accepts an answer from the list of a folder if it `is_clear` and the list has the log's
-    /// present file. Any other answer counts only if the list was begun after the question, because
+    /// present file. Any other answer counts only if the list was begun after the request, because
     /// files may have been renamed since.
     fn settle(&self, is_clear: bool) -> Known<()> {
         let path = &self.tail.cursor.path;
@@ -353,7 +353,7 @@ impl Situation<'_> {
             _ => false,
         };
         let Some(here) = self.here.filter(is_it) else {
-            return Ok(vec![Step::KeepQuestion(self.asked)]);
+            return Ok(vec![Step::KeepRequest(self.asked)]);
         };
         // The copy may be younger than the list of its folder. A log that has not been rotated yet
         // does not wait for the next list if it has lines.

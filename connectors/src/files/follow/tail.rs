@@ -15,7 +15,7 @@ use crate::files::text::cursor::Cursor;
 use crate::files::text::error::ReadError;
 use crate::files::text::kind::Form;
 
-/// A question for the files of a log, which only a later list of its folder can answer.
+/// A request for the files of a log, which only a later list of its folder can answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PendingListing {
     /// How many lists had been begun.
@@ -158,7 +158,7 @@ pub(crate) struct Tail {
     pub(crate) warned_of_denial: bool,
     /// True once the user knows that the last line has no end.
     pub(crate) warned_of_last_line: bool,
-    /// The question that waits for the next list of the folder.
+    /// The request that waits for the next list of the folder.
     pub(crate) missed: Option<PendingListing>,
     pub(crate) polling: Polling,
 }

@@ -23,7 +23,7 @@ pub const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// brokers within this time.
 pub const TOPIC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a request to the cluster; it is then sent again.
-pub(super) const QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A client that has known no broker for this long is replaced.
 ///
 /// The library forgets all brokers if an answer names none. A broker with ZooKeeper gives such
@@ -198,7 +198,7 @@ pub(super) fn count(
         }
         errors.of(code, &what, began.elapsed().as_secs(), &client.context().said())
     };
-    let metadata = client.fetch_metadata(Some(topic), QUESTION_TIMEOUT);
+    let metadata = client.fetch_metadata(Some(topic), LOOKUP_TIMEOUT);
     let metadata = metadata.map_err(|error| of(code_of(&error)))?;
     let found = metadata.topics().iter().find(|it| it.name() == topic);
     let Some(found) = found else { return Err(errors.unknown_topic(topic)) };

@@ -254,8 +254,8 @@ impl Reader {
                 let count = |it: &String| count(self.client(), &self.settings, it, began);
                 Event::Topics(topics.iter().map(count).collect())
             }
-            Request::Offsets(questions) => {
-                let mut found = look_up(self.client(), &self.settings, &questions);
+            Request::Offsets(requests) => {
+                let mut found = look_up(self.client(), &self.settings, &requests);
                 self.learn_cluster();
                 self.listen();
                 if let Some((at, said)) = &self.broken

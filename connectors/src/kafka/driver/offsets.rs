@@ -11,7 +11,7 @@ use rdkafka::consumer::Consumer as _;
 use rdkafka::error::{KafkaError as Client, RDKafkaErrorCode as Code};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use super::connection::{QUESTION_TIMEOUT, RdConsumer, code_of, count};
+use super::connection::{LOOKUP_TIMEOUT, RdConsumer, code_of, count};
 use super::errors::{Errors, is_unknown, may_pass, with_advice};
 use crate::kafka::error::KafkaError;
 use crate::kafka::port::{FoundOffset, OffsetSpec, TopicPartition};
@@ -25,11 +25,11 @@ type Answer = Result<Option<u64>, Code>;
 pub(super) fn look_up(
     client: &RdConsumer,
     settings: &ClientSettings,
-    questions: &[(OffsetSpec, Vec<TopicPartition>)],
+    requests: &[(OffsetSpec, Vec<TopicPartition>)],
 ) -> Vec<Vec<FoundOffset>> {
     let mut failed: BTreeMap<&TopicPartition, KafkaError> = BTreeMap::new();
-    let mut answers = Vec::with_capacity(questions.len());
-    for (place, of) in questions {
+    let mut answers = Vec::with_capacity(requests.len());
+    for (place, of) in requests {
         let asked: Vec<&TopicPartition> = of.iter().filter(|it| !failed.contains_key(it)).collect();
         let found = offsets(client, settings, *place, &asked);
         let found: BTreeMap<&TopicPartition, FoundOffset> = asked.into_iter().zip(found).collect();
@@ -61,7 +61,7 @@ fn offsets(
     of: &[&TopicPartition],
 ) -> Vec<FoundOffset> {
     let began = Instant::now();
-    let found = match ask(client, place, of, QUESTION_TIMEOUT) {
+    let found = match ask(client, place, of, LOOKUP_TIMEOUT) {
         Ok(found) => found,
         Err(code) if may_pass(code) => ask_each_leader(client, place, of, code),
         Err(code) => vec![Err(code); of.len()],
@@ -131,7 +131,7 @@ fn ask_each_leader(
     // If all partitions have the same leader, the next request goes to it.
     for numbers in leaders.into_values().filter(|numbers| numbers.len() < of.len()) {
         let asked: Vec<&TopicPartition> = numbers.iter().map(|number| of[*number]).collect();
-        let found = ask(client, place, &asked, QUESTION_TIMEOUT);
+        let found = ask(client, place, &asked, LOOKUP_TIMEOUT);
         let found = found.unwrap_or_else(|code| vec![Err(code); asked.len()]);
         for (number, answer) in numbers.into_iter().zip(found) {
             answers[number] = answer;
@@ -145,7 +145,7 @@ fn by_leader(client: &RdConsumer, of: &[&TopicPartition]) -> Option<BTreeMap<i32
     let mut leaders = BTreeMap::new();
     let topics: BTreeSet<&str> = of.iter().map(|it| it.topic.as_str()).collect();
     for topic in topics {
-        let metadata = client.fetch_metadata(Some(topic), QUESTION_TIMEOUT).ok()?;
+        let metadata = client.fetch_metadata(Some(topic), LOOKUP_TIMEOUT).ok()?;
         let partitions = metadata.topics().iter().flat_map(|found| found.partitions());
         leaders.extend(partitions.map(|found| ((topic, found.id()), found.leader())));
     }
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unanswered_question_says_which_connection_is_broken() {
+    fn an_unanswered_request_says_which_connection_is_broken() {
         let settings = crate::kafka::source("localhost:9092", ["t"]).settings().unwrap();
         let of = TopicPartition { topic: "t".to_owned(), partition: 3 };
         let error = reason_for(&settings, &of, Code::OperationTimedOut, None, Instant::now());
@@ -233,10 +233,10 @@ mod tests {
         let client = client(&settings).unwrap();
         let of = [0, 1].map(|partition| TopicPartition { topic: "t".to_owned(), partition });
         let places = [OffsetSpec::Latest, OffsetSpec::Earliest];
-        let questions = places.map(|place| (place, of.to_vec()));
+        let requests = places.map(|place| (place, of.to_vec()));
         // Whether all requests about a partition have an answer, for each of them.
         let ask = || {
-            let found = look_up(&client, &settings, &questions);
+            let found = look_up(&client, &settings, &requests);
             [0, 1].map(|partition: usize| found.iter().all(|answers| answers[partition].is_ok()))
         };
         let wait_for_all = || {

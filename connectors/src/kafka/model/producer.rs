@@ -49,11 +49,11 @@ impl Coordinator {
     /// The mark that a client reads.
     fn read_mark(&mut self, group: String, topic: String) -> Result<Option<Mark>, IoError> {
         let key = (group, topic);
-        if let Some((mark, questions)) = self.coming.remove(&key) {
-            if questions == 0 {
+        if let Some((mark, requests)) = self.coming.remove(&key) {
+            if requests == 0 {
                 self.marks.insert(key.clone(), mark);
             } else {
-                self.coming.insert(key.clone(), (mark, questions - 1));
+                self.coming.insert(key.clone(), (mark, requests - 1));
                 if !self.reads_old_marks {
                     return Err(unavailable("a transaction with a new offset is being completed"));
                 }
@@ -148,8 +148,8 @@ impl ModelCluster {
 
     /// From now on, the mark of a transaction can be read a little after the transaction has
     /// committed, as with real brokers: this many requests for it have no answer.
-    pub fn show_marks_late(&self, questions: u32) {
-        self.state().coordinator.unanswered = questions;
+    pub fn show_marks_late(&self, requests: u32) {
+        self.state().coordinator.unanswered = requests;
     }
 
     /// A seeded bug: clients read the mark before the last one instead of waiting for that, as if

@@ -240,13 +240,13 @@ impl ModelConsumer {
             Request::Topics(topics) => {
                 Some(Event::Topics(topics.iter().map(|topic| state.count(topic)).collect()))
             }
-            Request::Offsets(questions) => {
+            Request::Offsets(requests) => {
                 let committed = self.committed;
                 let mut find = |(place, partitions): &(OffsetSpec, Vec<TopicPartition>)| {
                     let found = partitions.iter();
                     found.map(|it| offset(&mut state, *place, it, committed)).collect()
                 };
-                Some(Event::Offsets(questions.iter().map(&mut find).collect()))
+                Some(Event::Offsets(requests.iter().map(&mut find).collect()))
             }
             Request::Fetch { round, from, ends } => {
                 (self.round, self.ends, self.topics_seen) = (round, ends, 0);

@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// A request that is repeated until it has an answer. An answer that is not empty is the reason
 /// for which the job stops.
 pub(super) struct Prerequisite {
-    question: Question,
+    request: Question,
     token: Option<Token>,
     outage: Outage,
 }
@@ -24,13 +24,13 @@ pub(super) struct Prerequisite {
 impl Prerequisite {
     pub(super) fn new(service: Arc<dyn Service>) -> Self {
         let (operator, content) = ("".into(), Blob::default());
-        let question =
+        let request =
             Question { operator, content, timeout: TIMEOUT, failures: 0, is_last: false, service };
-        Self { question, token: None, outage: Outage::default() }
+        Self { request, token: None, outage: Outage::default() }
     }
 
     pub(super) fn ask(&mut self, cx: &mut SinkContext<'_>) {
-        self.token = Some(cx.io.submit(IoRequest::Ask(self.question.clone())));
+        self.token = Some(cx.io.submit(IoRequest::Ask(self.request.clone())));
     }
 
     pub(super) fn has_asked(&self, token: Token) -> bool {
@@ -50,7 +50,7 @@ impl Prerequisite {
                 if warns {
                     cx.io.warn(format!("{reason}; the sink keeps trying, and records wait"));
                 }
-                Ok(Answered::Again { request: IoRequest::Ask(self.question.clone()).into(), at })
+                Ok(Answered::Again { request: IoRequest::Ask(self.request.clone()).into(), at })
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The drivers of a job's process: clock, files, checkpoint store, and the I/O of connectors.
 
 pub(crate) mod allocator;
-pub(super) mod questions;
+pub(super) mod requests;
 pub mod store;
 pub(crate) mod transport;
 
@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 use crate::job::process::advice::for_cluster;
 use crate::job::process::protocol::CHILD;
 use crate::job::process::{WatchedFiles, WatchedGuard};
-use questions::Questions;
+use requests::ServiceRequests;
 use store::{CACHE_FOLDER, CheckpointStore, JobStore};
 use transport::ProcessTransport;
 
@@ -131,7 +131,7 @@ impl Store for RemoteStore {
 #[derive(Clone)]
 pub(crate) struct IoThread {
     threads: IoThreads,
-    questions: Questions,
+    requests: ServiceRequests,
     pub(super) registry: Registry,
     /// Declared after `threads`, so that it is dropped last: it waits until the threads have ended.
     _end: Arc<IoEnd>,
@@ -141,7 +141,7 @@ impl IoThread {
     /// Starts the threads.
     pub(crate) fn start(registry: Registry) -> std::io::Result<Self> {
         let (end, threads) = IoThreads::start_with(registry.clone(), notice)?;
-        Ok(Self { threads, questions: Questions::default(), registry, _end: Arc::new(end) })
+        Ok(Self { threads, requests: ServiceRequests::default(), registry, _end: Arc::new(end) })
     }
 
     /// Performs a request, and then calls `answer`. Returns it instead if the threads have ended.
@@ -152,7 +152,7 @@ impl IoThread {
         answer: Answer,
     ) -> Result<(), Answer> {
         match request {
-            IoRequest::Ask(question) => self.questions.ask(task, question, answer),
+            IoRequest::Ask(question) => self.requests.ask(task, question, answer),
             request => self.threads.perform(task, request, answer)?,
         }
         Ok(())

@@ -19,7 +19,7 @@ use gear_core::time::{Duration, EventTime, Time, WallTime};
 
 use crate::job::clock::Simulated;
 use crate::job::command::{self, NoOptions, Result};
-use crate::job::drivers::questions::Questions;
+use crate::job::drivers::requests::ServiceRequests;
 use crate::job::embedded::{self, CatchPanic};
 use crate::job::options::{BadRecord, RuntimeOptions};
 
@@ -47,7 +47,7 @@ pub struct Harness {
     mail: VecDeque<(Place, Input)>,
     pub(super) store: BTreeMap<String, Vec<u8>>,
     disk: ModelDisk,
-    questions: Questions,
+    requests: ServiceRequests,
     guard: CatchPanic,
     now: Time,
     wall: WallTime,
@@ -124,7 +124,7 @@ impl<O: Clone + 'static, F: Fn(&mut App<O>) -> Result<()> + 'static> Setup<O, F>
             mail: VecDeque::new(),
             store: BTreeMap::new(),
             disk,
-            questions: Questions::default(),
+            requests: ServiceRequests::default(),
             guard: CatchPanic::new(),
             now: Time::ZERO,
             wall,
@@ -402,7 +402,7 @@ impl Harness {
                 Effect::Io { task, token, request } => {
                     let result = match request {
                         // Nothing else happens meanwhile, so that each run is the same.
-                        IoRequest::Ask(question) => self.questions.wait(task, question),
+                        IoRequest::Ask(question) => self.requests.wait(task, question),
                         request => self.disk.answer(self.starts, task, &request),
                     };
                     self.mail.push_back((from, Input::IoDone { task, token, result }));

@@ -60,7 +60,7 @@ pub struct Client {
     /// The number of the last read.
     reads: u64,
     /// The open request and its id.
-    question: Option<(RequestId, Request)>,
+    open_request: Option<(RequestId, Request)>,
     master: usize,
     asked: Asked,
     answers: Vec<Answer>,
@@ -85,7 +85,7 @@ impl Client {
             deadline: Time::ZERO,
             connections: 0,
             reads: 0,
-            question: None,
+            open_request: None,
             master: 0,
             asked: Asked::default(),
             answers: Vec::new(),
@@ -95,7 +95,7 @@ impl Client {
 
     /// Chooses the next request: first a spec that is not acknowledged yet, then a wish that is
     /// due, then sometimes a repeated submission, and otherwise a read of all apps.
-    fn next_question(&mut self, now: Time) -> (RequestId, Request) {
+    fn next_request(&mut self, now: Time) -> (RequestId, Request) {
         let open = (0..self.specs.len()).find(|place| !self.apps.contains_key(place));
         let wanted = self.wishes.iter().enumerate().find_map(|(number, later)| {
             let due = now >= Time::ZERO + later.after && !self.answered.contains(&number);
@@ -117,8 +117,8 @@ impl Client {
     }
 
     fn begin(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
-        if self.question.is_none() {
-            self.question = Some(self.next_question(now));
+        if self.open_request.is_none() {
+            self.open_request = Some(self.next_request(now));
             self.asked = Asked::now(self.apps.values().copied());
             self.master = self.random.place(self.masters.len());
         }
@@ -186,7 +186,7 @@ impl Client {
                     let mut decoder = Decoder::new();
                     decoder.admit();
                     self.stage = Stage::Asks(connection, decoder);
-                    let (id, request) = self.question.clone().expect("it has a question");
+                    let (id, request) = self.open_request.clone().expect("it has a request");
                     let message = ControlMessage::Request { id, request };
                     out.push(written(connection, kind::CONTROL, &message));
                 }
@@ -201,12 +201,12 @@ impl Client {
     }
 
     fn replied(&mut self, now: Time, id: RequestId, reply: Reply, out: &mut Vec<ProcessEffect>) {
-        let Some((asked, request)) = self.question.take_if(|(asked, _)| *asked == id) else {
+        let Some((asked, request)) = self.open_request.take_if(|(asked, _)| *asked == id) else {
             return;
         };
         match (request, reply) {
             (request, Reply::NotLeader { leader }) => {
-                self.question = Some((asked, request));
+                self.open_request = Some((asked, request));
                 return self.pause(now, leader, out);
             }
             (Request::Submit(spec), Reply::Submitted { app }) => {

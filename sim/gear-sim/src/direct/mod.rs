@@ -9,7 +9,7 @@ mod growth;
 mod guard;
 mod logs;
 mod process;
-mod questions;
+mod requests;
 mod retention;
 mod store;
 pub(crate) mod trace;
@@ -37,7 +37,7 @@ use backfill::Backfill;
 pub use config::{Config, FaultPlan};
 pub use disk::{Disk, Lost};
 pub use guard::{Catch, catch};
-pub(crate) use questions::{ASKED, answer};
+pub(crate) use requests::{ASKED, answer};
 pub use store::Store;
 use world::World;
 

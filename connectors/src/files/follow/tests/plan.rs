@@ -9,14 +9,14 @@ use super::rotation::LOG;
 use crate::faults::NoFaults;
 use crate::files::follow::listing::ListingCache;
 use crate::files::follow::patterns::Patterns;
-use crate::files::follow::plan::{Probe, Question, Situation, Step, plan};
+use crate::files::follow::plan::{Probe, Request, Situation, Step, plan};
 use crate::files::follow::tail::{PendingListing, Tail};
 use crate::model::ModelDisk;
 
 /// The steps for a tail that has read 100 bytes. `folder` has the names of files of 200 bytes: `*`
 /// marks the one with the tail's identity, and `=` those with the bytes that it has read. The list
-/// of the folder `is_young` if it was begun after the question.
-fn steps(question: &str, folder: &str, is_young: bool) -> String {
+/// of the folder `is_young` if it was begun after the request.
+fn steps(request: &str, folder: &str, is_young: bool) -> String {
     let (mut disk, mut tail, mut same) = (ModelDisk::new(0), Tail::new("log#0-", LOG), Vec::new());
     tail.read.note_read(&tail.cursor, &[b'x'; 100]);
     (tail.cursor.offset, tail.cursor.identity) = (100, Some(u64::MAX));
@@ -35,17 +35,17 @@ fn steps(question: &str, folder: &str, is_young: bool) -> String {
     let log = folders.log(LOG, here.as_ref(), now, &mut disk).unwrap();
     let asked =
         PendingListing { lists: u64::from(!is_young), here: here.as_ref().map(|it| it.identity) };
-    let question = match question {
-        "find" => Question::Find,
-        "leave" => Question::Leave { known: tail.cursor.identity, unfinished: 0 },
-        _ => Question::IsCopied,
+    let request = match request {
+        "find" => Request::Find,
+        "leave" => Request::Leave { known: tail.cursor.identity, unfinished: 0 },
+        _ => Request::IsCopied,
     };
     let (patterns, earlier) = (&Patterns::new(&["logs".to_owned()]), &BTreeSet::new());
     let (tail, here, log, folders, mut probes) = (&tail, here.as_ref(), &log, &folders, Vec::new());
     loop {
         let situation =
             Situation { tail, here, log, asked, folders, patterns, earlier, now, probes: &probes };
-        let steps = plan::<NoFaults>(question, &situation);
+        let steps = plan::<NoFaults>(request, &situation);
         let [Step::Probe(probe)] = &steps[..] else {
             return steps.iter().map(in_words).collect::<Vec<_>>().join(", ").replace("logs/", "");
         };
@@ -70,7 +70,7 @@ fn in_words(step: &Step) -> String {
         Step::Lose => "search".to_owned(),
         Step::Stay => "stay".to_owned(),
         Step::AwaitListing(_) => "wait".to_owned(),
-        Step::KeepQuestion(_) => "ask again".to_owned(),
+        Step::KeepRequest(_) => "ask again".to_owned(),
         Step::ReachEnd { is_gone } => if *is_gone { "gone" } else { "at end" }.to_owned(),
         other => panic!("no case has {other:?}"),
     }
@@ -78,7 +78,7 @@ fn in_words(step: &Step) -> String {
 
 #[test]
 fn a_file_continues_a_tail_by_its_identity_or_else_by_its_bytes() {
-    for (question, folder, expected) in [
+    for (request, folder, expected) in [
         ("find", "app.log*=", "go on in app.log"),
         ("find", "app.log app.log.1*", "go on in app.log.1"),
         ("find", "app.log other*", "go on in other"),
@@ -100,12 +100,12 @@ fn a_file_continues_a_tail_by_its_identity_or_else_by_its_bytes() {
         ("copied", "app.log*=", "stay"),
         ("copied", "app.log* app.log.1=", "ask again"),
     ] {
-        assert_eq!(steps(question, folder, true), expected, "{question}: {folder}");
+        assert_eq!(steps(request, folder, true), expected, "{request}: {folder}");
     }
 }
 
 #[test]
-fn only_a_list_that_is_younger_than_the_question_shows_that_a_file_is_gone() {
+fn only_a_list_that_is_younger_than_the_request_shows_that_a_file_is_gone() {
     for (folder, expected) in
         [("app.log app.log.1*", "go on in app.log.1"), ("app.log*", "wait"), ("", "wait")]
     {

@@ -2,7 +2,7 @@
 //! if the cluster does not carry out a command in time, the sink gets an error and sends the
 //! command again.
 
-mod questions;
+mod requests;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,7 +16,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::{KafkaError as Client, RDKafkaErrorCode as Code};
 use rdkafka::producer::{BaseProducer, NoCustomPartitioner, Producer as _};
 
-use self::questions::{MarkClient, TopicClient};
+use self::requests::{MarkClient, TopicClient};
 use super::client_events::ClientEvents;
 use super::errors::{
     build_advice, is_refusal, is_unknown, refused_for_id, refused_setting, refused_value,

@@ -66,7 +66,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             // The requests to the old client remain without an answer.
             self.consumer = None;
             self.discovering = false;
-            self.question.wanted.extend(self.question.asked.take().unwrap_or_default());
+            self.offset_request.wanted.extend(self.offset_request.asked.take().unwrap_or_default());
             self.look_again(now);
         }
         Ok(())

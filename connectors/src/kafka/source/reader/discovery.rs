@@ -29,7 +29,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             let is_gone = is_other && is_begun && !part.done;
             if is_gone && !F::has(Fault::OverlookNewTopic) {
                 part.state = State::Asking(LastKnown::Recreated(progress.clone()));
-                self.question.wanted.insert(number);
+                self.offset_request.wanted.insert(number);
                 self.plain = NO_PARTITION;
             } else {
                 part.topic_id = Some(id.clone());
@@ -71,7 +71,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
     fn found(&mut self, partition: TopicPartition) {
         let name = name(&partition.topic, partition.partition);
         self.pending.push_back(Advance::NewPartition(name.clone()));
-        self.question.wanted.insert(self.parts.len());
+        self.offset_request.wanted.insert(self.parts.len());
         let known = if self.skips { LastKnown::Found.or_more() } else { LastKnown::Found };
         self.parts.push(Part::new(name, partition, State::Asking(known), false));
     }

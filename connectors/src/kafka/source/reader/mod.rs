@@ -67,7 +67,7 @@ pub struct KafkaReader<S: Shape, F: Faults = NoFaults> {
     plain: u32,
     plain_before: u64,
     round: u64,
-    question: Question,
+    offset_request: OffsetRequest,
     discover_at: Time,
     discovering: bool,
     /// Events to return before the next record.
@@ -87,7 +87,7 @@ pub struct KafkaReader<S: Shape, F: Faults = NoFaults> {
 
 /// The requests about the offsets of partitions.
 #[derive(Debug, Default)]
-struct Question {
+struct OffsetRequest {
     /// The partitions of the request that was sent, in its order.
     asked: Option<Vec<usize>>,
     /// The partitions for the next request.
@@ -116,7 +116,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             plain: NO_PARTITION,
             plain_before: 0,
             round: 0,
-            question: Question::default(),
+            offset_request: OffsetRequest::default(),
             discover_at: Time::ZERO,
             discovering: false,
             pending: VecDeque::new(),
@@ -151,7 +151,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             }
             _ if part.done => {}
             _ => {
-                self.question.wanted.insert(number);
+                self.offset_request.wanted.insert(number);
             }
         }
         part.state = match part.state {
@@ -243,7 +243,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             let Parts { key, value, .. } = self.batch.parts(&entry);
             if verify != fingerprint(entry.offset, entry.timestamp, key, value) {
                 part.state = State::Asking(LastKnown::Replaced(progress.clone()));
-                self.question.wanted.insert(number);
+                self.offset_request.wanted.insert(number);
             }
             return Ok(Check::Skip);
         }
@@ -329,9 +329,12 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
     /// Sends the requests that are due.
     fn ask(&mut self, now: Time) {
         let Some(consumer) = &mut self.consumer else { return };
-        let question = &mut self.question;
-        if question.asked.is_none() && !question.wanted.is_empty() && now >= question.at {
-            let asked: Vec<_> = std::mem::take(&mut question.wanted).into_iter().collect();
+        let offset_request = &mut self.offset_request;
+        if offset_request.asked.is_none()
+            && !offset_request.wanted.is_empty()
+            && now >= offset_request.at
+        {
+            let asked: Vec<_> = std::mem::take(&mut offset_request.wanted).into_iter().collect();
             let of: Vec<_> = asked.iter().map(|it| self.parts[*it].partition.clone()).collect();
             // The end comes first. Records that arrive between the answers are then after it, so
             // none of them is skipped.
@@ -341,7 +344,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
                 places.push((OffsetSpec::At(time), of));
             }
             consumer.ask(Request::Offsets(places));
-            question.asked = Some(asked);
+            offset_request.asked = Some(asked);
         }
         if !self.growing.is_empty() && !self.discovering && now >= self.discover_at {
             consumer.ask(Request::Topics(self.growing.keys().cloned().collect()));
@@ -428,11 +431,11 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
                 let read = LastKnown::Read(progress.clone());
                 let forgets = F::has(Fault::BeginAnewOutOfRange);
                 part.state = State::Asking(if forgets { LastKnown::Nothing } else { read });
-                self.question.wanted.insert(number);
+                self.offset_request.wanted.insert(number);
             }
         }
         self.plain = NO_PARTITION;
-        self.question.at = now + BACK_OFF.pause(0);
+        self.offset_request.at = now + BACK_OFF.pause(0);
     }
 
     /// Tells the user about a temporary problem, but not too often.
@@ -445,7 +448,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
     }
 
     fn answered(&mut self, found: Vec<Vec<FoundOffset>>, now: Time) -> Result<(), String> {
-        let asked = self.question.asked.take().unwrap_or_default();
+        let asked = self.offset_request.asked.take().unwrap_or_default();
         let mut found = found.into_iter().map(Vec::into_iter);
         let (mut high, mut low, mut at) = (found.next(), found.next(), found.next());
         let next = |of: &mut Option<std::vec::IntoIter<FoundOffset>>| of.as_mut()?.next();
@@ -464,12 +467,12 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             decided |= settled;
             if !settled {
                 failed = true;
-                self.question.wanted.insert(number);
+                self.offset_request.wanted.insert(number);
             }
         }
-        self.question.failures = if failed { self.question.failures + 1 } else { 0 };
+        self.offset_request.failures = if failed { self.offset_request.failures + 1 } else { 0 };
         if failed {
-            self.question.at = now + BACK_OFF.pause(self.question.failures);
+            self.offset_request.at = now + BACK_OFF.pause(self.offset_request.failures);
         }
         if decided {
             self.fetch();

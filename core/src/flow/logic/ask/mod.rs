@@ -4,8 +4,8 @@
 //! the records without an answer, and after a restore it asks again. So a service is asked at least
 //! once about each record, and each record goes on once.
 
-mod questions;
 mod remembered;
+mod requests;
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -28,7 +28,7 @@ use crate::limits::{
 };
 use crate::request::{Blob, IoError, Service, answer_now};
 use crate::time::{Duration, EventTime};
-use questions::{Done, Questions};
+use requests::{Done, Requests};
 
 /// Makes the encoded request about an encoded record.
 pub(crate) type Subject = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
@@ -66,7 +66,7 @@ impl Ask {
     }
 
     /// The encoded request about a record.
-    fn question(&self, record: &Blob) -> Blob {
+    fn request(&self, record: &Blob) -> Blob {
         self.subject.as_ref().map_or_else(|| record.clone(), |subject| subject(record).into())
     }
 
@@ -81,7 +81,7 @@ impl Ask {
 
     /// The output for a record if the service answers at once, for the reference model.
     pub(crate) fn model(&self, record: &[u8]) -> Result<Vec<u8>, String> {
-        let answer = answer_now(&*self.service, &self.question(&record.to_vec().into()))?;
+        let answer = answer_now(&*self.service, &self.request(&record.to_vec().into()))?;
         Ok(self.output(record, answer.into()).to_vec())
     }
 }
@@ -92,7 +92,7 @@ enum Running {
     /// Nothing that can be left out.
     Other,
     /// The function that makes the request about this record.
-    Question(u64),
+    Request(u64),
     /// The chain behind the operator.
     Chain,
 }
@@ -100,7 +100,7 @@ enum Running {
 /// An operator that asks a service, and the chain behind it.
 pub(crate) struct AskLogic<T: Record, O, P> {
     name: Arc<str>,
-    questions: Questions<T>,
+    requests: Requests<T>,
     /// Output that the chain has not taken yet.
     output: Batch,
     /// Bytes of it that the chain has taken.
@@ -118,7 +118,7 @@ impl<T: Record, O: Record, P: Push<O>> AskLogic<T, O, P> {
     /// and the number of those of the app.
     pub(crate) fn new(name: Arc<str>, ask: Ask, groups: (Range<u32>, u32), next: P) -> Self {
         Self {
-            questions: Questions::new(Arc::clone(&name), ask, groups),
+            requests: Requests::new(Arc::clone(&name), ask, groups),
             name,
             output: Batch::new(Vec::new(), true),
             taken: 0,
@@ -139,11 +139,11 @@ impl<T: Record, O: Record, P: Push<O>> AskLogic<T, O, P> {
 
     /// Sends the requests for which there is room.
     fn ask(&mut self, cx: &mut Cx<'_>) {
-        while let Some(number) = self.questions.next_to_ask() {
-            self.running = Running::Question(number);
-            let question = self.questions.question(number);
+        while let Some(number) = self.requests.next_to_ask() {
+            self.running = Running::Request(number);
+            let request = self.requests.request(number);
             self.running = Running::Other;
-            self.questions.send(number, question, cx.now, cx.io);
+            self.requests.send(number, request, cx.now, cx.io);
         }
     }
 
@@ -152,7 +152,7 @@ impl<T: Record, O: Record, P: Push<O>> AskLogic<T, O, P> {
     fn collect(&mut self) -> Result<bool, String> {
         let mut is_found = false;
         while self.output.len() < BATCH_BYTES
-            && let Some(Done { at, channel, record, output }) = self.questions.next_done()
+            && let Some(Done { at, channel, record, output }) = self.requests.next_done()
         {
             is_found = true;
             match output {
@@ -181,22 +181,22 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
     }
 
     fn run_at_most_once(&mut self) {
-        self.questions.run_at_most_once();
+        self.requests.run_at_most_once();
     }
 
     /// The task itself passes no watermark on: [`Self::drain`] does, behind the records that are
     /// held.
     fn advance_to(&mut self, at: EventTime) -> Option<EventTime> {
-        self.questions.advance(at);
+        self.requests.advance(at);
         None
     }
 
     fn reached(&self, at: EventTime) -> EventTime {
-        self.questions.reached(at)
+        self.requests.reached(at)
     }
 
     fn is_held_back(&self) -> bool {
-        !self.questions.is_empty()
+        !self.requests.is_empty()
     }
 
     fn goes_on(&self) -> bool {
@@ -205,11 +205,11 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
     }
 
     fn held_bytes(&self) -> usize {
-        self.questions.held_bytes()
+        self.requests.held_bytes()
     }
 
     fn start(&mut self, assignment: &Assignment, _: &mut Cx<'_>) -> Result<(), String> {
-        if !self.questions.has_key_groups() {
+        if !self.requests.has_key_groups() {
             return Err(format!(
                 "{} has more tasks than the app has key groups, whose number is fixed with the \
                  first epoch: lower its parallelism, or start over with --fresh",
@@ -217,10 +217,10 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
             ));
         }
         if self.chain.next.outputs().has_dead_letters(&self.name) {
-            self.questions.refuse_at_once();
+            self.requests.refuse_at_once();
         }
         if !assignment.forgets_questions {
-            self.questions.resume();
+            self.requests.resume();
         }
         Ok(())
     }
@@ -238,12 +238,12 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
                 break;
             }
         }
-        let watermark = self.questions.next_watermark();
+        let watermark = self.requests.next_watermark();
         let outputs = self.chain.next.outputs();
         if let Some(at) = watermark {
             outputs.watermark(at);
         }
-        let is_complete = !self.has_ended || self.questions.is_empty();
+        let is_complete = !self.has_ended || self.requests.is_empty();
         if !is_complete {
             outputs.flush();
         }
@@ -256,7 +256,7 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
         while let Some((at, view)) =
             reader.next::<T>().map_err(|malformed| malformed.to_string())?
         {
-            self.questions.take(at, work.channel, encoded::<T>(&view));
+            self.requests.take(at, work.channel, encoded::<T>(&view));
         }
         work.cursor = work.batch.len();
         Ok(())
@@ -272,8 +272,8 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
         match core::mem::replace(&mut self.running, Running::Other) {
             Running::Other => Err(panic),
             Running::Chain => self.chain.rerun(&self.output, &mut self.taken, 0, guard),
-            Running::Question(number) => {
-                self.questions.finish(number, Err(panic));
+            Running::Request(number) => {
+                self.requests.finish(number, Err(panic));
                 Ok(())
             }
         }
@@ -293,12 +293,12 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
 
     fn on_end(&mut self, cx: &mut Cx<'_>) -> Result<(), String> {
         self.has_ended = true;
-        self.questions.end(cx.now);
+        self.requests.end(cx.now);
         Ok(())
     }
 
     fn restore(&mut self, object: &SnapshotReader<'_>, epoch: Epoch) -> Result<(), String> {
-        self.questions.restore(object, epoch)
+        self.requests.restore(object, epoch)
     }
 
     fn begin_snapshot(
@@ -307,15 +307,15 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
         _: &mut Cx<'_>,
     ) -> Result<Captured, String> {
         self.is_stopped |= snapshot.stop;
-        Ok(self.questions.begin_snapshot(snapshot))
+        Ok(self.requests.begin_snapshot(snapshot))
     }
 
     fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {
-        self.questions.write_snapshot(entries, out)
+        self.requests.write_snapshot(entries, out)
     }
 
     fn committed(&mut self, epoch: Epoch, _: &mut Cx<'_>) -> Result<(), String> {
-        self.questions.committed(epoch);
+        self.requests.committed(epoch);
         Ok(())
     }
 
@@ -325,20 +325,20 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
         result: Result<Vec<u8>, IoError>,
         cx: &mut Cx<'_>,
     ) -> Result<Answered, String> {
-        Ok(self.questions.answered(token, result, cx.now, cx.io))
+        Ok(self.requests.answered(token, result, cx.now, cx.io))
     }
 
     fn state_bytes(&self) -> usize {
-        self.questions.allocated() + self.output.allocated()
+        self.requests.allocated() + self.output.allocated()
     }
 
     fn figures(&self) -> Vec<ConnectorFigure> {
-        let (records, questions) = self.questions.counts();
+        let (records, requests) = self.requests.counts();
         let figure = |name: &str, value: usize| ConnectorFigure {
             name: name.to_string(),
             of: self.name.to_string(),
             value: value as u64,
         };
-        [figure("waiting_records", records), figure("open_questions", questions)].into()
+        [figure("waiting_records", records), figure("open_questions", requests)].into()
     }
 }

@@ -21,8 +21,8 @@ pub(super) struct Remembered {
     bytes: usize,
 }
 
-fn size(question: &[u8], answer: &Blob) -> usize {
-    question.len() + answer.len() + OVERHEAD
+fn size(request: &[u8], answer: &Blob) -> usize {
+    request.len() + answer.len() + OVERHEAD
 }
 
 impl Remembered {
@@ -31,18 +31,18 @@ impl Remembered {
     }
 
     /// The answer to this request, if it is recent.
-    pub(super) fn find(&self, question: &[u8], now: Time) -> Option<Blob> {
+    pub(super) fn find(&self, request: &[u8], now: Time) -> Option<Blob> {
         let (_, age) = self.limits?;
-        let (at, answer) = self.answers.get(question)?;
+        let (at, answer) = self.answers.get(request)?;
         (now.since(*at) < age).then(|| answer.clone())
     }
 
-    pub(super) fn add(&mut self, question: &[u8], answer: &Blob, now: Time) {
+    pub(super) fn add(&mut self, request: &[u8], answer: &Blob, now: Time) {
         let Some((most, age)) = self.limits else { return };
-        let key: Arc<[u8]> = question.into();
-        self.bytes += size(question, answer);
+        let key: Arc<[u8]> = request.into();
+        self.bytes += size(request, answer);
         if let Some((_, before)) = self.answers.insert(Arc::clone(&key), (now, answer.clone())) {
-            self.bytes -= size(question, &before);
+            self.bytes -= size(request, &before);
         }
         self.order.push_back((now, key));
         while self.order.len() > most
@@ -53,12 +53,12 @@ impl Remembered {
     }
 
     fn forget_oldest(&mut self) {
-        let Some((at, question)) = self.order.pop_front() else { return };
+        let Some((at, request)) = self.order.pop_front() else { return };
         // A later answer to the same request stays.
-        if self.answers.get(&question).is_some_and(|(newest, _)| *newest == at)
-            && let Some((_, answer)) = self.answers.remove(&question)
+        if self.answers.get(&request).is_some_and(|(newest, _)| *newest == at)
+            && let Some((_, answer)) = self.answers.remove(&request)
         {
-            self.bytes -= size(&question, &answer);
+            self.bytes -= size(&request, &answer);
         }
     }
 
@@ -95,14 +95,14 @@ mod tests {
     #[test]
     fn the_oldest_answers_go_first_unless_they_came_again() {
         let mut answers = Remembered::new(Some((3, seconds(100))));
-        for (second, question) in [(1, "a"), (2, "b"), (3, "a"), (4, "c")] {
-            answers.add(question.as_bytes(), &blob(question), at(second));
+        for (second, request) in [(1, "a"), (2, "b"), (3, "a"), (4, "c")] {
+            answers.add(request.as_bytes(), &blob(request), at(second));
         }
         // The first answer to `a` was pushed out, and the second one is still there.
-        let found = |question: &str| answers.find(question.as_bytes(), at(4)).is_some();
+        let found = |request: &str| answers.find(request.as_bytes(), at(4)).is_some();
         assert!(found("a") && found("b") && found("c"));
         answers.add(b"d", &blob("d"), at(5));
-        let found = |question: &str| answers.find(question.as_bytes(), at(5)).is_some();
+        let found = |request: &str| answers.find(request.as_bytes(), at(5)).is_some();
         assert!(found("a") && !found("b") && found("c") && found("d"));
         assert_eq!(answers.allocated(), 3 * (OVERHEAD + 2));
     }

@@ -36,7 +36,7 @@ pub(crate) struct KnownActivity(Mutex<(Option<Instant>, BTreeMap<u64, AppActivit
 impl KnownActivity {
     /// What these apps do, which are all apps. Nodes that do not answer are left out.
     async fn of(&self, api: &Api, apps: &[AppStatus]) -> BTreeMap<u64, AppActivity> {
-        // Requests that wait together share one round of questions (request coalescing). A result
+        // Requests that wait together share one round of requests (request coalescing). A result
         // from before a request could contradict what its sender has just read about one app.
         let came = Instant::now();
         let mut last = self.0.lock().await;

@@ -97,7 +97,7 @@ struct Held<T> {
 struct Open {
     /// The number of its record.
     number: u64,
-    question: Question,
+    request: Question,
     /// When it was asked, or will be.
     asked_at: Time,
     /// How many answers the service had given when this request failed for the first time.
@@ -119,7 +119,7 @@ pub(super) struct Done {
 }
 
 /// The records of a task that wait for answers, and its requests.
-pub(super) struct Questions<T: Record> {
+pub(super) struct Requests<T: Record> {
     operator: Arc<str>,
     ask: Ask,
     /// All records, with numbers that rise in the order in which they came.
@@ -168,7 +168,7 @@ fn pause(failures: u32) -> Duration {
     Backoff::new(QUESTION_BACKOFF_MIN, QUESTION_BACKOFF_MAX).pause(failures)
 }
 
-impl<T: Record> Questions<T> {
+impl<T: Record> Requests<T> {
     pub(super) fn new(operator: Arc<str>, ask: Ask, groups: (Range<u32>, u32)) -> Self {
         Self {
             operator,
@@ -296,9 +296,9 @@ impl<T: Record> Questions<T> {
     }
 
     /// The request about a record. This may call a function of the job.
-    pub(super) fn question(&self, number: u64) -> Blob {
+    pub(super) fn request(&self, number: u64) -> Blob {
         let held = self.held.get(&number).expect("a record is held until it goes on");
-        self.ask.question(&held.record.bytes)
+        self.ask.request(&held.record.bytes)
     }
 
     /// Asks, unless the answer is known.
@@ -308,7 +308,7 @@ impl<T: Record> Questions<T> {
         {
             return self.finish(number, Ok(answer));
         }
-        let question = Question {
+        let request = Question {
             operator: Arc::clone(&self.operator),
             content,
             timeout: self.ask.timeout,
@@ -316,8 +316,8 @@ impl<T: Record> Questions<T> {
             is_last: self.ask.retries == 0,
             service: Arc::clone(&self.ask.service),
         };
-        let token = io.ask(question.clone());
-        let open = Open { number, question, asked_at: now, answers: 0, is_put_off: false };
+        let token = io.ask(request.clone());
+        let open = Open { number, request, asked_at: now, answers: 0, is_put_off: false };
         self.asked.insert(token, open);
     }
 
@@ -353,22 +353,22 @@ impl<T: Record> Questions<T> {
                 }
                 self.answers += 1;
                 self.failed_in_a_row = 0;
-                self.remembered.add(&open.question.content, &answer, now);
+                self.remembered.add(&open.request.content, &answer, now);
                 self.finish(open.number, Ok(answer));
                 return Answered::Done;
             }
             Err(error) => error.reason,
         };
         self.note_failure(&reason, now, io);
-        if let Some(answer) = self.remembered.find(&open.question.content, now) {
+        if let Some(answer) = self.remembered.find(&open.request.content, now) {
             self.finish(open.number, Ok(answer));
             return Answered::Done;
         }
-        if open.question.failures == 0 {
+        if open.request.failures == 0 {
             open.answers = self.answers;
         }
-        if !open.question.is_last {
-            let (at, failures) = (now + pause(open.question.failures), open.question.failures + 1);
+        if !open.request.is_last {
+            let (at, failures) = (now + pause(open.request.failures), open.request.failures + 1);
             return self.repeat(token, open, failures, at);
         }
         if !self.waits_for_service(&open, now) {
@@ -387,9 +387,9 @@ impl<T: Record> Questions<T> {
     /// Asks again at this time. `failures` is how often the request has failed before.
     fn repeat(&mut self, token: Token, mut open: Open, failures: u32, at: Time) -> Answered {
         open.asked_at = at;
-        open.question.failures = failures;
-        open.question.is_last = failures >= self.ask.retries;
-        let request = IoRequest::Ask(open.question.clone()).into();
+        open.request.failures = failures;
+        open.request.is_last = failures >= self.ask.retries;
+        let request = IoRequest::Ask(open.request.clone()).into();
         self.asked.insert(token, open);
         Answered::Again { request, at }
     }

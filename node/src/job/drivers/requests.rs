@@ -30,32 +30,32 @@ const THREADS_MAX: usize = 512;
 /// Asks services. The thread begins with the first request, and ends when the last clone is
 /// dropped. Answers that have not come by then are given up.
 #[derive(Clone, Default)]
-pub(crate) struct Questions(Arc<OnceLock<UnboundedSender<Asked>>>);
+pub(crate) struct ServiceRequests(Arc<OnceLock<UnboundedSender<Asked>>>);
 
 struct Asked {
-    question: Question,
+    request: Question,
     asker: Asker,
     answer: Answer,
 }
 
-impl Questions {
+impl ServiceRequests {
     /// Asks, and calls `answer` exactly once, unless the driver ends before. Call it on the thread
     /// of the task.
-    pub(crate) fn ask(&self, task: TaskId, question: Question, answer: Answer) {
+    pub(crate) fn ask(&self, task: TaskId, request: Question, answer: Answer) {
         let thread = self.0.get_or_init(start);
         // Operators limit the number of their open requests.
-        if let Err(unsent) = thread.send(Asked { question, asker: Asker::new(task), answer }) {
-            let Asked { question, answer, .. } = unsent.0;
+        if let Err(unsent) = thread.send(Asked { request, asker: Asker::new(task), answer }) {
+            let Asked { request, answer, .. } = unsent.0;
             let reason = "the thread that asks services could not be started";
-            answer(Err(question.failed(reason.to_owned())));
+            answer(Err(request.failed(reason.to_owned())));
         }
     }
 
     /// Asks, and waits for the answer.
-    pub(crate) fn wait(&self, task: TaskId, question: Question) -> Result<Vec<u8>, IoError> {
-        let gone = question.failed("the thread that asks services has ended".to_owned());
+    pub(crate) fn wait(&self, task: TaskId, request: Question) -> Result<Vec<u8>, IoError> {
+        let gone = request.failed("the thread that asks services has ended".to_owned());
         let (asker, answered) = mpsc::channel();
-        self.ask(task, question, Box::new(move |answer| drop(asker.send(answer))));
+        self.ask(task, request, Box::new(move |answer| drop(asker.send(answer))));
         answered.recv().unwrap_or(Err(gone))
     }
 }
@@ -76,14 +76,14 @@ fn serve(mut incoming: UnboundedReceiver<Asked>, threads: usize) {
     let local = LocalSet::new();
     local.block_on(&runtime, async move {
         let connections = Connections::default();
-        while let Some(Asked { question, asker, answer }) = incoming.recv().await {
+        while let Some(Asked { request, asker, answer }) = incoming.recv().await {
             let connections = connections.clone();
             spawn_local(async move {
-                let answered = caught(&asker, answered(&question, &asker, &connections));
-                let answered = timeout(question.timeout, answered).await.unwrap_or_else(|_| {
-                    Err(format!("no answer came within {} ms", question.timeout.as_millis()))
+                let answered = caught(&asker, answered(&request, &asker, &connections));
+                let answered = timeout(request.timeout, answered).await.unwrap_or_else(|_| {
+                    Err(format!("no answer came within {} ms", request.timeout.as_millis()))
                 });
-                answer(answered.map_err(|reason| question.failed(reason)));
+                answer(answered.map_err(|reason| request.failed(reason)));
             });
         }
     });
@@ -96,13 +96,13 @@ fn serve(mut incoming: UnboundedReceiver<Asked>, threads: usize) {
 }
 
 async fn answered(
-    question: &Question,
+    request: &Question,
     asker: &Asker,
     connections: &Connections,
 ) -> Result<Vec<u8>, String> {
-    match question.begin() {
+    match request.begin() {
         Answering::Future(future) => future.await,
-        Answering::Call(call) => connections.call(&question.operator, asker, call).await,
+        Answering::Call(call) => connections.call(&request.operator, asker, call).await,
     }
 }
 
@@ -168,8 +168,8 @@ mod tests {
     struct Echo;
 
     impl Service for Echo {
-        fn begin(&self, question: &Blob) -> Answering {
-            let text = String::from_utf8_lossy(question).into_owned();
+        fn begin(&self, request: &Blob) -> Answering {
+            let text = String::from_utf8_lossy(request).into_owned();
             Answering::Future(Box::pin(async move {
                 match &*text {
                     "panic" => panic!("it panics"),
@@ -186,20 +186,20 @@ mod tests {
     struct Blocking(Arc<AtomicU32>);
 
     impl Service for Blocking {
-        fn begin(&self, question: &Blob) -> Answering {
-            let (opened, question) = (Arc::clone(&self.0), question.to_vec());
+        fn begin(&self, request: &Blob) -> Answering {
+            let (opened, request) = (Arc::clone(&self.0), request.to_vec());
             Answering::Call(Box::new(move |kept: &mut Option<Kept>| {
                 if kept.take().is_none() {
                     opened.fetch_add(1, Ordering::Relaxed);
                 }
-                assert!(question != b"panic", "it panics");
+                assert!(request != b"panic", "it panics");
                 *kept = Some(Box::new(()));
-                Ok(question)
+                Ok(request)
             }))
         }
     }
 
-    fn question(service: Arc<dyn Service>, text: &str) -> Question {
+    fn request(service: Arc<dyn Service>, text: &str) -> Question {
         Question {
             operator: "prices".into(),
             content: text.as_bytes().to_vec().into(),
@@ -210,17 +210,21 @@ mod tests {
         }
     }
 
-    fn ask(questions: &Questions, service: Arc<dyn Service>, text: &str) -> Result<String, String> {
-        let answer = questions
-            .wait(TaskId::default(), question(service, text))
+    fn ask(
+        requests: &ServiceRequests,
+        service: Arc<dyn Service>,
+        text: &str,
+    ) -> Result<String, String> {
+        let answer = requests
+            .wait(TaskId::default(), request(service, text))
             .map_err(|error| error.to_string());
         answer.map(|answer| String::from_utf8(answer).expect("it is text"))
     }
 
     #[test]
-    fn a_question_has_one_answer_whatever_its_function_does() {
-        let questions = Questions::default();
-        let ask = |text| ask(&questions, Arc::new(Echo), text);
+    fn a_request_has_one_answer_whatever_its_function_does() {
+        let requests = ServiceRequests::default();
+        let ask = |text| ask(&requests, Arc::new(Echo), text);
         assert_eq!(ask("one"), Ok("one".to_owned()));
         assert_eq!(ask("wrong"), Err("prices: it is wrong".to_owned()));
         assert_eq!(ask("panic"), Err("prices: it panics".to_owned()));
@@ -230,8 +234,8 @@ mod tests {
 
     #[test]
     fn a_blocking_function_gets_its_connection_again_unless_it_panics() {
-        let (questions, opened) = (Questions::default(), Arc::new(AtomicU32::new(0)));
-        let ask = |text| ask(&questions, Arc::new(Blocking(Arc::clone(&opened))), text);
+        let (requests, opened) = (ServiceRequests::default(), Arc::new(AtomicU32::new(0)));
+        let ask = |text| ask(&requests, Arc::new(Blocking(Arc::clone(&opened))), text);
         assert_eq!(ask("one"), Ok("one".to_owned()));
         assert_eq!(ask("two"), Ok("two".to_owned()));
         assert_eq!(opened.load(Ordering::Relaxed), 1);
@@ -247,34 +251,34 @@ mod tests {
     }
 
     impl Service for Locked {
-        fn begin(&self, question: &Blob) -> Answering {
+        fn begin(&self, request: &Blob) -> Answering {
             let (lock, calls) = (Arc::clone(&self.lock), Arc::clone(&self.calls));
-            let question = question.to_vec();
+            let request = request.to_vec();
             Answering::Call(Box::new(move |_: &mut Option<Kept>| {
                 calls.fetch_add(1, Ordering::Relaxed);
                 drop(lock.lock());
-                Ok(question)
+                Ok(request)
             }))
         }
     }
 
     #[test]
-    fn a_question_that_fails_while_it_waits_for_a_thread_is_not_asked_later() {
+    fn a_request_that_fails_while_it_waits_for_a_thread_is_not_asked_later() {
         let (sender, incoming) = unbounded_channel();
         std::thread::spawn(move || serve(incoming, 1));
-        let questions = Questions(Arc::new(OnceLock::from(sender)));
+        let requests = ServiceRequests(Arc::new(OnceLock::from(sender)));
         let (lock, calls) = (Arc::new(Mutex::new(())), Arc::new(AtomicU32::new(0)));
         let service: Arc<dyn Service> =
             Arc::new(Locked { lock: Arc::clone(&lock), calls: Arc::clone(&calls) });
         let held = lock.lock().expect("nothing has panicked");
         let (asker, answered) = mpsc::channel();
         let answer = Box::new(move |answer| drop(asker.send(answer)));
-        questions.ask(TaskId::default(), question(Arc::clone(&service), "first"), answer);
-        let late = ask(&questions, Arc::clone(&service), "slow");
+        requests.ask(TaskId::default(), request(Arc::clone(&service), "first"), answer);
+        let late = ask(&requests, Arc::clone(&service), "slow");
         assert_eq!(late, Err("prices: no answer came within 20 ms".to_owned()));
         drop(held);
         assert_eq!(answered.recv().expect("it is answered"), Ok(b"first".to_vec()));
-        assert_eq!(ask(&questions, service, "last"), Ok("last".to_owned()));
+        assert_eq!(ask(&requests, service, "last"), Ok("last".to_owned()));
         assert_eq!(calls.load(Ordering::Relaxed), 2);
     }
 
@@ -301,16 +305,12 @@ mod tests {
     }
 
     #[test]
-    fn a_question_that_is_given_up_at_the_end_still_has_the_runtime() {
+    fn a_request_that_is_given_up_at_the_end_still_has_the_runtime() {
         let (teller, told) = mpsc::channel();
-        let questions = Questions::default();
-        questions.ask(
-            TaskId::default(),
-            question(Arc::new(Silent(teller)), "one"),
-            Box::new(|_| ()),
-        );
+        let requests = ServiceRequests::default();
+        requests.ask(TaskId::default(), request(Arc::new(Silent(teller)), "one"), Box::new(|_| ()));
         assert_eq!(told.recv(), Ok(None));
-        drop(questions);
+        drop(requests);
         assert_eq!(told.recv(), Ok(Some(true)));
     }
 }
