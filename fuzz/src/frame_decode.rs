@@ -12,9 +12,9 @@ pub fn run(bytes: &[u8]) {
     frames(bytes);
     if bytes.len() >= CRC_AT + 4 {
         let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[..CRC_AT]), &bytes[CRC_AT + 4..]);
-        let mut mended = bytes.to_vec();
-        mended[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_le_bytes());
-        frames(&mended);
+        let mut repaired = bytes.to_vec();
+        repaired[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_le_bytes());
+        frames(&repaired);
     }
 }
 

@@ -9,13 +9,13 @@ use gear_core::wire::message::{decode_message, encode_message, message_kind};
 pub fn run(bytes: &[u8]) {
     message(bytes);
     // The header of an empty message. Its checksum is corrected for the new content.
-    let mut mended = encode_message(3, &()).expect("nothing encodes");
-    let header = mended.len();
-    mended.extend_from_slice(bytes);
-    let crc = crc32c::crc32c_append(crc32c::crc32c(&mended[..4]), &mended[header..]);
-    mended[4..8].copy_from_slice(&crc.to_le_bytes());
-    assert_eq!(message_kind(&mended), Ok(3), "the checksum is correct");
-    message(&mended);
+    let mut repaired = encode_message(3, &()).expect("nothing encodes");
+    let header = repaired.len();
+    repaired.extend_from_slice(bytes);
+    let crc = crc32c::crc32c_append(crc32c::crc32c(&repaired[..4]), &repaired[header..]);
+    repaired[4..8].copy_from_slice(&crc.to_le_bytes());
+    assert_eq!(message_kind(&repaired), Ok(3), "the checksum is correct");
+    message(&repaired);
 }
 
 fn message(bytes: &[u8]) {

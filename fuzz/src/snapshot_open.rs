@@ -8,9 +8,9 @@ use gear_core::id::Epoch;
 pub fn run(bytes: &[u8]) {
     open(bytes);
     if let Some((body, _)) = bytes.split_last_chunk::<4>() {
-        let mut mended = body.to_vec();
-        mended.extend(crc32c::crc32c(body).to_le_bytes());
-        open(&mended);
+        let mut repaired = body.to_vec();
+        repaired.extend(crc32c::crc32c(body).to_le_bytes());
+        open(&repaired);
     }
 }
 

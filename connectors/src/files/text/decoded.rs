@@ -416,7 +416,7 @@ impl Coded {
             return Ok(());
         }
         Err(format!(
-            "the row at byte {begun} has a quote that is not closed within {max} bytes; mend the \
+            "the row at byte {begun} has a quote that is not closed within {max} bytes; repair the \
              file; if quotes are text, call `.quote(None)` of the source, and if rows are so long, \
              raise its `.line_bytes_max(..)`"
         ))
@@ -465,7 +465,7 @@ impl Coded {
             format!("at byte {begun}")
         };
         format!(
-            "the record that begins {place} {what} (byte {at} of the text); mend the file, or \
+            "the record that begins {place} {what} (byte {at} of the text); repair the file, or \
              leave it out of the source's pattern, and start over with --fresh"
         )
     }

@@ -257,13 +257,13 @@ pub trait Logic: Send {
     /// tree.
     fn before_layers(&mut self) {}
 
-    /// True if [`Self::mend`] has to see every restored entry, although their types are the same.
-    fn has_gap_to_mend(&self) -> bool {
+    /// True if [`Self::repair`] has to see every restored entry, although their types are the same.
+    fn has_gap_to_repair(&self) -> bool {
         false
     }
 
     /// Changes the entries that were loaded last, if they are not right for this run.
-    fn mend(&mut self) {}
+    fn repair(&mut self) {}
 
     /// The task's watermark has advanced.
     fn on_watermark(&mut self, _at: EventTime, _cx: &mut Cx<'_>) -> Result<(), String> {

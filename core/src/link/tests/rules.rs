@@ -525,9 +525,9 @@ proptest! {
         }
         let mut input = vec![magic];
         input.extend(&bytes);
-        let mut mended = Vec::new();
-        encode_entry(kind, &bytes, &mut mended).expect("short");
-        for input in [input, mended] {
+        let mut repaired = Vec::new();
+        encode_entry(kind, &bytes, &mut repaired).expect("short");
+        for input in [input, repaired] {
             let _ = link.received(Time::ZERO, &input);
             link.handle_timeout(Time::ZERO + Duration::from_millis(1));
             while link.poll_event().is_some() {}

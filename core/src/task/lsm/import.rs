@@ -1,5 +1,5 @@
 //! Entries that have to be written again before the task can go on: those of sorted runs with other
-//! types, those that the operator has to mend, and those that lie in the window tables.
+//! types, those that the operator has to repair, and those that lie in the window tables.
 //!
 //! They come in any order, so a key may be in memory only in part. No record and no timer runs
 //! meanwhile. Whenever the memory is full, a flush writes all of it, and all of it is dropped.
@@ -64,7 +64,7 @@ impl LsmBackend {
                     let types = SnapshotReader::open(&source.types)
                         .map_err(|it| unreadable(&it.to_string()))?;
                     cx.cache().load(&entries, Some(&types)).map_err(undecodable)?;
-                    cx.logic.mend();
+                    cx.logic.repair();
                     source.next = last.checked_add(1);
                 }
                 if let Some(next) = source.next.filter(|_| !self.load.is_open()) {

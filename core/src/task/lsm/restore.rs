@@ -43,7 +43,7 @@ impl Large {
 
     /// All chains have been read. True if the state is in an LSM tree.
     pub(crate) fn restored(&mut self, logic: &mut dyn Logic) -> bool {
-        let has_gap = logic.has_gap_to_mend();
+        let has_gap = logic.has_gap_to_repair();
         let (Some(manifests), Some(cache)) = (self.manifests.take(), logic.cache()) else {
             return self.backend.is_some();
         };

@@ -50,7 +50,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
         consumers(files)?.consumer(&settings)
     }
 
-    /// Handles an error that the client cannot mend.
+    /// Handles an error that the client cannot repair.
     pub(super) fn give_up(&mut self, error: &KafkaError, now: Time) -> Result<(), String> {
         let may_pass = match error {
             KafkaError::Refused { .. } => self.access.has_worked,

@@ -156,14 +156,14 @@ pub(crate) trait StatefulOperator: Send {
     /// A seeded bug spoils what the operator has restored. Comes before [`Self::start`].
     fn spoil(&mut self, _fault: Fault) {}
 
-    /// True if [`Self::mend`] has to see every entry, although their types are the same.
-    fn has_gap_to_mend(&self) -> bool {
+    /// True if [`Self::repair`] has to see every entry, although their types are the same.
+    fn has_gap_to_repair(&self) -> bool {
         false
     }
 
     /// Changes restored entries that are not right for this run. Comes before [`Self::start`], and
     /// again for each range of entries if all are read from an LSM tree.
-    fn mend(&mut self) {}
+    fn repair(&mut self) {}
 
     /// As [`Logic::start`].
     fn start(&mut self, _out: &mut Emitted<Self::Out, Self::Side>, _cx: &Cx<'_>) {}
@@ -481,7 +481,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
             self.step.spoil(fault);
         }
         self.step.store_mut().start();
-        self.step.mend();
+        self.step.repair();
         self.step.start(&mut self.emitted, cx);
         Ok(())
     }
@@ -593,12 +593,12 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
         self.step.before_layers();
     }
 
-    fn has_gap_to_mend(&self) -> bool {
-        self.step.has_gap_to_mend()
+    fn has_gap_to_repair(&self) -> bool {
+        self.step.has_gap_to_repair()
     }
 
-    fn mend(&mut self) {
-        self.step.mend();
+    fn repair(&mut self) {
+        self.step.repair();
     }
 
     fn on_watermark(&mut self, at: EventTime, cx: &mut Cx<'_>) -> Result<(), String> {

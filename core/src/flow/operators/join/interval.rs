@@ -491,12 +491,12 @@ where
         }
     }
 
-    fn has_gap_to_mend(&self) -> bool {
+    fn has_gap_to_repair(&self) -> bool {
         M::KIND != JoinKind::Inner && self.rows.has_gap()
     }
 
-    fn mend(&mut self) {
-        if self.has_gap_to_mend() {
+    fn repair(&mut self) {
+        if self.has_gap_to_repair() {
             // A partner may have come since, and the pair may have been emitted.
             self.rows.change_all(|row| row.value.meet_all());
         }

@@ -317,11 +317,11 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
         self.forgotten = Forgotten::at_start(self.states.store.clocks().furthest());
     }
 
-    fn has_gap_to_mend(&self) -> bool {
+    fn has_gap_to_repair(&self) -> bool {
         self.states.store.has_gap()
     }
 
-    fn mend(&mut self) {
+    fn repair(&mut self) {
         let store = &mut self.states.store;
         // An object with values of these states ends the chain: see `DeclaredType::conversion`.
         if !self.removed.is_empty() && !store.continues_chain() {

@@ -461,12 +461,12 @@ where
         }
     }
 
-    fn has_gap_to_mend(&self) -> bool {
+    fn has_gap_to_repair(&self) -> bool {
         matches!(self.bounds, Bounds::Records(_)) && self.rows.has_gap()
     }
 
-    fn mend(&mut self) {
-        if self.has_gap_to_mend() {
+    fn repair(&mut self) {
+        if self.has_gap_to_repair() {
             // A window with these records may have become full, and may have been emitted.
             self.rows.discard_where(|_| true);
         }

@@ -98,7 +98,7 @@ pub(crate) struct Keyed<S: Storage, M = (), T: Key = u8> {
     lazy_expiry: Option<LazyExpiry>,
     /// When the entries of the present flush that have something to show will show it.
     unseen_at: Option<WallTime>,
-    /// The entries that the operator has to mend, if not all restored ones.
+    /// The entries that the operator has to repair, if not all restored ones.
     loaded: Option<Vec<EntryId>>,
     /// The key of an entry that is being moved.
     encoded: Vec<u8>,
