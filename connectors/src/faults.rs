@@ -44,7 +44,7 @@ pub enum Fault {
     PositionOfReadAhead,
     /// A file source gives an incomplete line if the rest of the file is unavailable.
     CutLines,
-    /// A source that follows a log goes on at its offset in whatever file has the log's name.
+    /// A source that follows a log continues at its offset in whatever file has the log's name.
     FollowName,
     /// A source that follows a log does not notice that it was truncated.
     OverlookTruncation,
@@ -90,7 +90,7 @@ pub enum Fault {
     /// A Kafka source that continues from an epoch counts new partitions from the number that there
     /// were when the job first started, so it reads the ones found since then again.
     FindPartitionsAgain,
-    /// A Kafka source does not notice that a topic was deleted and made again, and goes on at its
+    /// A Kafka source does not notice that a topic was deleted and made again, and continues at its
     /// offset.
     OverlookNewTopic,
 }

@@ -20,7 +20,7 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
     builder.build().expect("the process can start the threads of its connectors")
 });
 
-/// Notes that a future can go on, and wakes the thread that may wait for that.
+/// Notes that a future can continue, and wakes the thread that may wait for that.
 struct Signal {
     is_set: AtomicBool,
     thread: Option<Thread>,

@@ -268,7 +268,7 @@ impl<T: Record> Sink for Printer<T> {
             self.print_now(cx);
         } else if cx.io.is_stopping() && self.objects().is_empty() {
             // The epoch waits until this is printed. What is printed after the last epoch would be
-            // printed again when the job goes on.
+            // printed again when the job continues.
             self.due.extend(self.waiting.drain(..).map(|(_, piece)| piece));
             let bytes = self.take();
             if !bytes.is_empty() {

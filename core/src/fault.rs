@@ -77,7 +77,7 @@ pub enum Fault {
     /// committed.
     ReplayLeavesBeforeCommit,
     /// The last epoch before a stop leaves the files of sinks open, so that their output stays
-    /// hidden until the same sink goes on.
+    /// hidden until the same sink continues.
     HideOpenFiles,
     /// An app master gives its app another parallelism without a record in the commit log, so that
     /// its successor takes over tasks that pause, or new tasks for old ones.
@@ -88,22 +88,23 @@ pub enum Fault {
     /// After a failed update, the masters return to the version before it, even if that one has
     /// never worked.
     ReturnToAny,
-    /// Executors that go on in the next version of their app also run what this version replaces.
+    /// Executors that continue in the next version of their app also run what this version
+    /// replaces.
     RunReplacedCode,
-    /// A new version goes on with the state that its executors read while the version before ran,
+    /// A new version continues with the state that its executors read while the version before ran,
     /// and does not read what has changed since.
     ForgetLastChanges,
-    /// Tasks work on behind the barrier at which they have to pause, and then go on with what they
-    /// hold.
+    /// Tasks work on behind the barrier at which they have to pause, and then continue with what
+    /// they hold.
     WorkBehindLastBarrier,
-    /// An executor lets each task go on that the app master names, whatever the task holds.
+    /// An executor lets each task continue that the app master names, whatever the task holds.
     KeepAnyTask,
-    /// A task that goes on in a new attempt stores its objects under the names of the old one.
+    /// A task that continues in a new attempt stores its objects under the names of the old one.
     KeepOldNames,
-    /// A task that goes on in a new attempt stays paused.
+    /// A task that continues in a new attempt stays paused.
     StayPaused,
-    /// If a region rolls back alone, the partitions of its sources are dealt again. Other tasks go
-    /// on with the old deal.
+    /// If a region rolls back alone, the partitions of its sources are dealt again. Other tasks
+    /// continue with the old deal.
     DealAgain,
     /// Each new leader returns from all updates that have ever failed.
     ReturnTwice,
@@ -128,9 +129,9 @@ pub enum Fault {
     ForgetSlides,
     /// The credit of small batches is lost on its way back to their sender.
     LoseSmallCredits,
-    /// A source that goes on in a new attempt does not tell its readers how far event time is.
+    /// A source that continues in a new attempt does not tell its readers how far event time is.
     KeepClockSecret,
-    /// A task that goes on in a new attempt reads the channels that it had before.
+    /// A task that continues in a new attempt reads the channels that it had before.
     KeepOldInputs,
     /// A new version begins as soon as the one before has been told to stop.
     BeginBeforeEnd,
@@ -255,7 +256,7 @@ pub enum Rare {
     ReplacementWait,
     /// Which executors get the tasks of a region.
     Placement,
-    /// Whether a task goes on with the input that it has just served.
+    /// Whether a task continues with the input that it has just served.
     NextInput,
     /// The largest random time for which a master without a leader waits before it stands for
     /// election.

@@ -161,8 +161,8 @@ pub(crate) const PACE_INTERVAL: Duration = WATERMARK_INTERVAL;
 pub(crate) const PACE_REPEAT: Duration = Duration::from_millis(500);
 /// The user is warned when sources have waited this long for a partition that has nothing to read.
 pub(crate) const STALL_NOTICE_AFTER: Duration = Duration::from_secs(5);
-/// Event time that goes on with the machine's clock moves in such steps, so a window closes at most
-/// this much later. The watermarks of an idle job then cost almost no processor time.
+/// Event time that continues with the machine's clock moves in such steps, so a window closes at
+/// most this much later. The watermarks of an idle job then cost almost no processor time.
 pub const CLOCK_STEP: Duration = Duration::from_millis(100);
 /// A record that is further ahead of all others of its partition does not move event time by
 /// itself, unless the author sets another span. Half an hour is less than the error of a clock that
@@ -371,8 +371,8 @@ pub const FIGURES_INTERVAL: Duration = Duration::from_secs(1);
 /// up.
 pub const SAVEPOINT_DEADLINE: Duration = Duration::from_secs(300);
 /// Time in which tasks have to pause for a change of the parallelism, including the wait for open
-/// epochs. Then they go on, and the change is given up. An app that needs more tasks is slow, and
-/// so are its epochs, so it gets as much time as one that is restarted.
+/// epochs. Then they continue, and the change is given up. An app that needs more tasks is slow,
+/// and so are its epochs, so it gets as much time as one that is restarted.
 pub const PAUSE_DEADLINE: Duration = Duration::from_secs(30);
 /// Time in which the first epoch with another parallelism has to commit. Then the app returns to
 /// the one before.

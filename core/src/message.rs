@@ -246,7 +246,7 @@ pub enum Message {
         attempt: Attempt,
         /// The number of tasks of each processor, in the order of their ids.
         tasks: Vec<u32>,
-        /// Paused tasks that go on with what they hold, each with its attempt until now.
+        /// Paused tasks that continue with what they hold, each with its attempt until now.
         kept: BTreeMap<TaskId, Attempt>,
     },
     /// App master to the executors of sources: as `StartEpoch`, but these sources read nothing

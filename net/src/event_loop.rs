@@ -63,7 +63,7 @@ impl Default for Limits {
 /// Maximum number of inputs between two turns, so that neither the peers nor the process's own work
 /// have to wait long.
 const INPUTS_PER_TURN: usize = 64;
-/// After a turn of at least this length, peers can go on before the next one. A handshake takes
+/// After a turn of at least this length, peers can continue before the next one. A handshake takes
 /// several messages, and its time limit is over if each of them waits for such a turn.
 const LONG_TURN: Duration = Duration::from_millis(100);
 /// The next turn begins if no peer has sent anything for this time: a bit more than a peer in the
@@ -141,7 +141,7 @@ pub struct EventLoop<P: Process, E: Platform> {
     began: Time,
     /// How many turns in a row were not short, apart from those in which there was nothing to do.
     slow_turns: u32,
-    /// Until when peers can go on after a long turn; none after a short one.
+    /// Until when peers can resume after a long turn; none after a short one.
     hears_until: Option<Time>,
     /// When the process last had something to do in its turn.
     worked: Time,
@@ -274,7 +274,7 @@ impl<P: Process, E: Platform> EventLoop<P, E> {
         self.exit.unwrap_or_default()
     }
 
-    /// Lets peers go on after a long turn. True if something has come, so that more may follow.
+    /// Lets peers resume after a long turn. True if something has come, so that more may follow.
     async fn hear_out(&mut self) -> bool {
         let Some(until) = self.hears_until else { return false };
         let now = self.drivers.clock.now();

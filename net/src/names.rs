@@ -1,9 +1,10 @@
 //! The addresses of hosts, also while a name server is down.
 //!
 //! If the first name server does not answer, many resolvers ask the next one only after five
-//! seconds, and do so for each request. A dial has only [`DIAL_TIMEOUT`]. So a lookup goes on when
-//! its dial has been given up, and all later dials of the process can use its answer. Until then,
-//! they use the earlier addresses of the host at once: each further request would occupy a thread.
+//! seconds, and do so for each request. A dial has only [`DIAL_TIMEOUT`]. So a lookup continues
+//! when its dial has been given up, and all later dials of the process can use its answer. Until
+//! then, they use the earlier addresses of the host at once: each further request would occupy a
+//! thread.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};

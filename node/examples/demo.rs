@@ -66,7 +66,7 @@ fn job(app: &mut App<Options>) -> Result<()> {
     Ok(())
 }
 
-/// An error quarantines the click, and the job goes on.
+/// An error quarantines the click, and the job continues.
 fn check(click: &Click) -> std::result::Result<Click, String> {
     if click.product >= PRODUCTS {
         return Err(format!("product {} is unknown; the demo does this on purpose", click.product));

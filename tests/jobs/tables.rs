@@ -83,7 +83,7 @@ struct Options {
     password: String,
     #[arg(long)]
     ca: Option<String>,
-    /// Goes on after rows that are refused, `TRUNCATE`, and changed schemas
+    /// Resumes after rows that are refused, `TRUNCATE`, and changed schemas
     #[arg(long)]
     lenient: bool,
     /// A second table with the same columns
@@ -92,7 +92,7 @@ struct Options {
     /// Microseconds for each record
     #[arg(long, default_value_t = 0)]
     cost: u64,
-    /// Goes on only after rows that are refused
+    /// Continues only after rows that are refused
     #[arg(long)]
     rejects: bool,
     /// Writes as a replica

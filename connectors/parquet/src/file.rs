@@ -43,7 +43,7 @@ pub(crate) struct Position {
 
 /// Why a range has not returned a row.
 pub(crate) enum Pause {
-    /// It has done a step, and can go on at once.
+    /// It has done a step, and can continue at once.
     Busy,
     End,
     /// Reading has failed.

@@ -116,8 +116,8 @@ impl<T: Decodable> ParquetReader<T> {
         let Some(unfinished) = (self.unfinished..self.partitions.len()).find(is_open) else {
             return Ok(Some(Advance::End));
         };
-        let may_go_on = !self.pauses_others || self.order.contains(&(self.number as u32));
-        if self.range.is_none() || !may_go_on {
+        let may_continue = !self.pauses_others || self.order.contains(&(self.number as u32));
+        if self.range.is_none() || !may_continue {
             let first = self.order.iter().map(|number| *number as usize).find(is_open);
             let Some(next) = first.or((!self.pauses_others).then_some(unfinished)) else {
                 return Ok(Some(Advance::Wait(cx.now + POLL)));

@@ -1,5 +1,5 @@
 //! A Kafka source whose values are Avro. It looks at a record before it takes it, so one that waits
-//! for its schema is in no position yet, and epochs go on.
+//! for its schema is in no position yet, and epochs continue.
 
 use std::cell::Cell;
 use std::fmt;

@@ -41,8 +41,8 @@ pub trait Consumer: Send {
     fn give_back(&mut self, batch: Batch);
 
     /// Fetches nothing more of these partitions of the [`Request::Fetch`] with this `round`, and
-    /// goes on with all others where they were. Records that are on their way still come, and none
-    /// is left out. It takes effect after the requests before it.
+    /// continues with all others where they were. Records that are on their way still come, and
+    /// none is left out. It takes effect after the requests before it.
     ///
     /// A consumer that cannot pause does nothing. The source then reads records ahead of their
     /// event time, and the job keeps more state.

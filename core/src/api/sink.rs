@@ -82,7 +82,7 @@ pub trait SinkConnector: Send + Sync + 'static {
         Ok((!visible).then(|| sink_state.to_vec()))
     }
 
-    /// Called when the app itself goes on from an epoch whose whole output is visible. Returns the
+    /// Called when the app itself resumes from an epoch whose whole output is visible. Returns the
     /// sink state with which the sink opens. It should not name this output any more: by now,
     /// others may have removed it, or what shows that it is there.
     ///

@@ -163,8 +163,8 @@ pub enum TimeOrder {
     Any,
     /// The records of a partition are in any order, as in a file that is sorted by key. It holds
     /// the watermark back until it has been read, or as far as it goes if it has no end. If the job
-    /// runs short of memory, the engine asks [`Source::scan`] where each partition begins, and goes
-    /// on as for [`Self::Sorted`].
+    /// runs short of memory, the engine asks [`Source::scan`] where each partition begins, and
+    /// continues as for [`Self::Sorted`].
     Unsorted,
 }
 
@@ -252,7 +252,7 @@ pub trait Source: Send + 'static {
     /// The records that it reads.
     type Out: Record;
 
-    /// Called before [`Self::open`] if the job runs at most once, goes on after a failure, and its
+    /// Called before [`Self::open`] if the job runs at most once, resumes after a failure, and its
     /// input grows without end ([`SourceConnector::discovers`]). A source that can skip everything
     /// that its partitions hold now returns true, and begins with the next new record. Otherwise
     /// the engine reads and drops records until [`Self::is_caught_up`].
@@ -344,7 +344,7 @@ pub trait Source: Send + 'static {
     /// empty list unless partitions are paused, and may read those of a list side by side.
     ///
     /// If [`ReadOrder::pauses_others`] is set and no partition of the list has a record, return
-    /// [`Advance::Wait`]; never [`Advance::End`] while a paused partition has not ended. Go on
+    /// [`Advance::Wait`]; never [`Advance::End`] while a paused partition has not ended. Continue
     /// looking for new partitions. The engine sees to it that a paused partition does not become
     /// idle, and that an idle one is not paused.
     ///

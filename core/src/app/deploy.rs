@@ -367,7 +367,7 @@ impl<F: Faults> AppMaster<F> {
     }
 
     /// Sends a deployment to an executor, and before it what the executor cannot know from its job:
-    /// the graph of this version, and the numbers of tasks. The tasks in `kept` go on with what
+    /// the graph of this version, and the numbers of tasks. The tasks in `kept` continue with what
     /// they hold.
     pub(super) fn send_deployment(
         &self,

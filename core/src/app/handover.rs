@@ -1,6 +1,6 @@
-//! How an app master goes on with executors of the version of its app before it. Their tasks have
-//! paused with the last epoch of that version. They go on with what they hold, unless this version
-//! replaces them.
+//! How an app master continues with executors of the version of its app before it. Their tasks have
+//! paused with the last epoch of that version. They continue with what they hold, unless this
+//! version replaces them.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -23,8 +23,9 @@ pub(super) struct Inheritance {
     is_left: bool,
     /// The executors that run the program of the version before.
     executors: BTreeMap<ExecutorId, Inherited>,
-    /// The processors whose tasks have gone on with what they held. If one of these tasks has to be
-    /// restored before the next epoch, it gets its own part of the last one, and not a new share.
+    /// The processors whose tasks have continued with what they held. If one of these tasks has to
+    /// be restored before the next epoch, it gets its own part of the last one, and not a new
+    /// share.
     went_on: BTreeSet<ProcessorId>,
     /// True after a wait for an executor that can run what this version has replaced.
     has_waited: bool,
@@ -48,7 +49,7 @@ pub(super) enum Room {
 }
 
 impl Inheritance {
-    /// True if the executors go on after this end.
+    /// True if the executors resume after this end.
     pub(super) const fn leaves(&self, outcome: &Outcome) -> bool {
         self.is_left && matches!(outcome, Outcome::Stopped { .. })
     }
@@ -62,7 +63,7 @@ impl Inheritance {
         self.executors.contains_key(&executor)
     }
 
-    /// True if tasks of this processor have gone on with what they held.
+    /// True if tasks of this processor have continued with what they held.
     pub(super) fn went_on(&self, processor: &ProcessorPlan) -> bool {
         self.went_on.contains(&processor.id)
     }
@@ -120,7 +121,7 @@ impl Inheritance {
         Room::Lacking
     }
 
-    /// Lets paused tasks go on with the next deployment if it is the first one.
+    /// Lets paused tasks continue with the next deployment if it is the first one.
     pub(super) fn keep_paused(
         &mut self,
         plan: &AppPlan,
@@ -163,7 +164,7 @@ impl Inheritance {
     }
 }
 
-/// The task of this version that can go on with what a paused task holds: its part of the last
+/// The task of this version that can continue with what a paused task holds: its part of the last
 /// committed epoch.
 fn fitting(plan: &AppPlan, run: &Run, paused: &PausedTask) -> Option<TaskId> {
     let PausedTask { uid, index, parallelism, attempt } = paused;

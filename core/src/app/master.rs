@@ -318,7 +318,7 @@ impl<F: Faults> AppMaster<F> {
         if self.outcome.is_none() {
             self.run.iter_mut().for_each(Run::give_up_epochs);
             self.spread(now, out);
-            self.go_on_scaling(now, out);
+            self.continue_scaling(now, out);
             self.start_all_ready(out);
             self.bring_up(now, out);
         }
@@ -373,7 +373,7 @@ impl<F: Faults> AppMaster<F> {
             }
             Message::Progress(report) => {
                 self.paces.add_report(&self.plan, executor, report, out);
-                // Until it is known which tasks go on, the orders of the last app master stand.
+                // Until it is known which tasks continue, the orders of the last app master stand.
                 if run.reports.is_none() {
                     self.paces.answer(now, &self.plan, &self.tasks, own, executor, out);
                 }

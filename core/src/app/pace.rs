@@ -134,7 +134,7 @@ impl Paces {
     /// An executor whose sources read gets the watermarks of the others when it reports its own. So
     /// the number of messages does not grow with the square of the executors. High pressure is told
     /// at once: a task whose lowest partition has nothing to read has nothing new to report, and
-    /// would go on reading its other partitions.
+    /// would continue reading its other partitions.
     fn send_orders(
         &mut self,
         term: AppTerm,

@@ -42,7 +42,7 @@ pub const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// Longest wait before one of the first [`TASK_RETRIES_MAX`] tries.
 pub const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Longest wait before a later try. Each try reads the state of the region's tasks again, and an
-/// app should still go on soon after a long outage.
+/// app should still continue soon after a long outage.
 pub const OUTAGE_BACKOFF_MAX: Duration = Duration::from_secs(240);
 const _: () = assert!(
     FORGOTTEN_AFTER.as_secs() > OUTAGE_BACKOFF_MAX.as_secs() + BUSY_MAX.as_secs(),

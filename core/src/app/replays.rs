@@ -234,7 +234,7 @@ impl Replays {
         }
     }
 
-    /// Remembers what the present request has ordered, because its tasks go on with that.
+    /// Remembers what the present request has ordered, because its tasks continue with that.
     fn keep_orders(&mut self) {
         let Some(open) = &self.open else { return };
         let kind = open.kind();
@@ -326,7 +326,7 @@ impl Replays {
 
     /// Counts further objects, and creates the reply if everything is done. Asks for an epoch if
     /// the request only waits for the commit.
-    fn go_on(&mut self, out: &mut Vec<Effect>) -> Option<Step> {
+    fn continue_replay(&mut self, out: &mut Vec<Effect>) -> Option<Step> {
         let open = self.open.as_mut()?;
         while self.requests.len() < COUNTS_AT_ONCE
             && let Some((name, why)) = open.to_count.pop_front()
@@ -360,7 +360,7 @@ impl Replays {
             }
             (Purpose::Count(object, why), reply) => self.open.as_mut()?.count(object, why, &reply),
         }
-        self.go_on(out).filter(|_| self.requests.len() == 0)
+        self.continue_replay(out).filter(|_| self.requests.len() == 0)
     }
 
     /// The content of the quarantine is known: finds the task of each object, if there is one.
@@ -443,7 +443,7 @@ impl Replays {
         } else if let Some(order) = open.orders.get_mut(&object) {
             order.done = true;
         }
-        self.go_on(out)
+        self.continue_replay(out)
     }
 
     /// An epoch has committed, and the objects that it removes have left the quarantine.
@@ -479,7 +479,7 @@ impl Replays {
         if open.left.objects > before {
             open.left.epoch = Some(record.epoch);
         }
-        self.go_on(out).or_else(|| self.list(run, out))
+        self.continue_replay(out).or_else(|| self.list(run, out))
     }
 }
 

@@ -162,10 +162,10 @@ impl<F: Faults> AppMaster<F> {
             return self.scaling.refuse(id, why);
         }
         self.coordinate(out, |coordinator, _| coordinator.hold());
-        self.go_on_scaling(now, out);
+        self.continue_scaling(now, out);
     }
 
-    pub(super) fn go_on_scaling(&mut self, now: Time, out: &mut Vec<Effect>) {
+    pub(super) fn continue_scaling(&mut self, now: Time, out: &mut Vec<Effect>) {
         let Some(run) = self.run.as_mut().filter(|_| self.scaling.is_under_way()) else { return };
         let fits =
             |fleet: &Fleet| fleet.is_ready() && self.inheritance.can_place(fleet, &self.plan);

@@ -289,7 +289,7 @@ impl Scaling {
         // The record names all that are left. Sources may have forgotten others since the start.
         app.plan.processors.iter_mut().for_each(|it| it.partitions.clear());
         if change.id.is_some() {
-            app.tasks.kept = change.tasks_that_go_on(app);
+            app.tasks.kept = change.tasks_that_resume(app);
         }
         self.replace_tasks(&mut change, app);
         change.phase = Phase::Try(epoch);
@@ -430,10 +430,10 @@ impl Change {
         Step::Coordinate(steps)
     }
 
-    /// The paused tasks that go on with what they hold, each with its attempt: those of the
+    /// The paused tasks that continue with what they hold, each with its attempt: those of the
     /// processors that keep their number of tasks. Sinks are not among them, because what they
     /// write belongs to an attempt.
-    fn tasks_that_go_on(&self, app: &ScaledApp<'_>) -> BTreeMap<TaskId, Attempt> {
+    fn tasks_that_resume(&self, app: &ScaledApp<'_>) -> BTreeMap<TaskId, Attempt> {
         let mut going_on = self.replaced.clone();
         for (it, tasks) in app.plan.processors.iter().zip(&self.other) {
             let has_ended =
@@ -446,7 +446,7 @@ impl Change {
         kept.map(|(task, attempt)| (*task, *attempt)).collect()
     }
 
-    /// The old tasks stay, and go on if they pause.
+    /// The old tasks stay, and continue if they pause.
     fn abandon<F: Faults>(&self, now: Time, app: &mut ScaledApp<'_>) -> Step {
         if matches!(self.phase, Phase::Pause(_)) && app.run.coordinator.ending().is_none() {
             self.take_down::<F>(app);

@@ -18,7 +18,8 @@ pub(super) struct Tasks {
     /// The attempt of each deployed task. Messages about any other attempt are ignored.
     pub(super) attempts: BTreeMap<TaskId, Attempt>,
     pub(super) regions: Vec<Region>,
-    /// Tasks of the next deployment that go on with what they hold, with their attempts until now.
+    /// Tasks of the next deployment that continue with what they hold, with their attempts until
+    /// now.
     pub(super) kept: BTreeMap<TaskId, Attempt>,
 }
 

@@ -215,7 +215,7 @@ impl Retention {
         let named: BTreeSet<_> = named.map(|by| (by.folder, by.attempt)).collect();
         aside.forget_attempts(|object| {
             let Some(by) = written(object, QUARANTINE) else { return false };
-            // A task that goes on in a later attempt may still name what it wrote in this one.
+            // A task that resumes in a later attempt may still name what it wrote in this one.
             let present = parts.get(by.folder).map_or(last, |part| part.attempt);
             by.attempt < present && !named.contains(&(by.folder, by.attempt))
         });
@@ -490,7 +490,7 @@ mod tests {
     fn state_that_came_after_one_roll_back_is_found_after_the_next() {
         const LATE: &str = "state/count-0/t1-a1-e3";
         let mut retention = Retention::new(&History::default(), Epoch(0));
-        // The second attempt goes on from epoch 2, and epoch 3 was given up.
+        // The second attempt resumes from epoch 2, and epoch 3 was given up.
         let chain = ["state/count-0/t1-a1-e2", "state/count-0/t1-a2-e4"];
         assert!(commit(&mut retention, 4, &chain).is_empty());
         let mut out = Vec::new();

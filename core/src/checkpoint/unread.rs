@@ -73,8 +73,8 @@ impl Unread {
         self.now.pop_front()
     }
 
-    /// Goes on with earlier records. `read` are all that have been read, and no answer is missing.
-    /// False if no other record counts.
+    /// Continues with earlier records. `read` are all that have been read, and no answer is
+    /// missing. False if no other record counts.
     fn go_back(&mut self, read: &Records) -> bool {
         let floor = floor(read);
         if self.earlier.first().is_some_and(|first| *first < floor) {

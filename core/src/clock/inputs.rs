@@ -184,7 +184,7 @@ impl InputClock {
 
     fn advance(&mut self) -> Option<EventTime> {
         // Hundreds of channels can hold the clock at the same time, and let it go one by one. So
-        // each search goes on where the last one has ended.
+        // each search resumes where the last one has ended.
         let holds = |it: &Channel| it.state == State::Active && it.watermark <= self.current;
         if let Some(further) = self.channels[self.behind..].iter().position(holds) {
             self.behind += further;
@@ -291,7 +291,7 @@ mod tests {
     #[test]
     fn a_clock_that_begins_again_returns_to_its_time_if_all_channels_are_idle() {
         for (sent, expected) in [(30, 30), (60, 40)] {
-            // The task may go on once more before it has heard of any channel.
+            // The task may continue once more before it has heard of any channel.
             let mut clock = InputClock::starting_at(1, at(40)).begun_again(3).begun_again(2);
             assert_eq!((clock.observe(0, at(sent)), clock.idle(0)), (None, None));
             assert_eq!(clock.clone().ended(1), Some(at(expected)));

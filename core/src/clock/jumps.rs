@@ -6,7 +6,7 @@
 //! * Enough records are as late: [`JUMP_RECORDS`], not counting one for each record that came
 //!   meanwhile and is not.
 //! * It is not later than the machine's clock, and the partition's event time has stood still: the
-//!   partition was silent, or has nothing else to say. So a live stream goes on after a pause.
+//!   partition was silent, or has nothing else to say. So a live stream resumes after a pause.
 //! * The partition ends.
 //!
 //! A partition begins without event time, so its first records wait, too, until there are enough or

@@ -1,4 +1,4 @@
-//! Event time that goes on with the machine's clock: that of records which have the time of their
+//! Event time that continues with the machine's clock: that of records which have the time of their
 //! arrival, and that of a source in which nothing comes any more.
 
 use crate::limits::CLOCK_STEP;
@@ -7,7 +7,7 @@ use crate::time::{Duration, EventTime, Time, WallTime};
 /// The time of records that arrive now.
 ///
 /// It never goes back, also not after a restart on another machine: a record would be late. So if
-/// the machine's clock is set back, this one goes on at half its pace until the other has caught
+/// the machine's clock is set back, this one continues at half its pace until the other has caught
 /// up. If it stood still instead, windows would stay open for as long.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ArrivalClock {
@@ -53,10 +53,10 @@ impl ArrivalClock {
 /// [`CLOCK_STEP`] in microseconds.
 const STEP: i64 = CLOCK_STEP.as_micros() as i64;
 
-/// How far event time has gone on since all partitions of a source became silent.
+/// How far event time has continued since all partitions of a source became silent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Silence {
-    /// After how long it goes on; none if it stands still.
+    /// After how long it continues; none if it stands still.
     after: Option<Duration>,
     /// When the last record came, as far as its partition is idle or has ended.
     since: Time,
@@ -79,14 +79,14 @@ impl Silence {
         self.since = self.since + span;
     }
 
-    /// By how much event time has gone on, in whole steps; none if it does not yet.
+    /// By how much event time has continued, in whole steps; none if it does not yet.
     pub(super) fn passed(&self, now: Time) -> Option<Duration> {
         let begin = self.since + self.after?;
         let micros = now.since(begin).as_micros() as u64;
         (now >= begin).then(|| Duration::from_micros(micros - micros % STEP as u64))
     }
 
-    /// When it goes on next.
+    /// When it continues next.
     pub(super) fn next_step(&self, now: Time) -> Option<Time> {
         let begin = self.since + self.after?;
         Some(self.passed(now).map_or(begin, |passed| begin + passed + CLOCK_STEP))

@@ -162,8 +162,8 @@ impl Watermarks {
     }
 
     /// For windows in processing time: a record gets the time at which the source reads it, by the
-    /// machine's clock. Its own event time, if it has one, does not count. Event time goes on when
-    /// no record comes, so each window is over when the clock says so.
+    /// machine's clock. Its own event time, if it has one, does not count. Event time continues
+    /// when no record comes, so each window is over when the clock says so.
     ///
     /// The source decides once what the time of a record is, and the record keeps it in windows,
     /// state and quarantine. Records that are read again after a crash get a new time: nothing of
@@ -233,7 +233,7 @@ impl Watermarks {
         self
     }
 
-    /// When no partition has had a record for this time, event time goes on from the latest one at
+    /// When no partition has had a record for this time, event time resumes from the latest one at
     /// the pace of the machine's clock. So the last windows emit their results although nothing
     /// comes any more. A partition that has been silent for this time is also idle, as with
     /// [`Self::idle_after`].

@@ -1,5 +1,5 @@
-//! Versions of an app that replace only a part of it, while executors of the version before go on
-//! with the rest.
+//! Versions of an app that replace only a part of it, while executors of the version before
+//! continue with the rest.
 //!
 //! The masters store what a user has submitted, and earlier builds read it. So its fields stay as
 //! they are, and the part stands in front of the job's own arguments.

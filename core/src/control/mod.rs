@@ -187,7 +187,7 @@ pub enum ControlMessage {
         /// For how many milliseconds this has been so.
         millis: u64,
     },
-    /// App master to every master, instead of `AppReport`: the app does not go on.
+    /// App master to every master, instead of `AppReport`: the app does not continue.
     TroubledReport {
         /// The report.
         report: AppReport,

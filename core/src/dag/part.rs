@@ -64,7 +64,7 @@ fn sources(graph: &Graph, of: ProcessorId) -> impl Iterator<Item = InputEdge<'_>
 }
 
 /// True if a processor reads and writes the same streams in two graphs. Otherwise its tasks cannot
-/// go on from one to the other.
+/// resume from one to the other.
 #[must_use]
 pub fn has_same_streams(old: (&Graph, ProcessorId), new: (&Graph, ProcessorId)) -> bool {
     sources(old.0, old.1).eq(sources(new.0, new.1))
@@ -170,8 +170,8 @@ fn others(old: &Graph, new: &Graph, part: &BTreeSet<String>) -> BTreeSet<String>
     others
 }
 
-/// The processors whose tasks go on with what they hold if this part is replaced: all others, but
-/// for the sinks, because what they write belongs to an attempt.
+/// The processors whose tasks continue with what they hold if this part is replaced: all others,
+/// but for the sinks, because what they write belongs to an attempt.
 #[must_use]
 pub fn going_on(graph: &Graph, part: &BTreeSet<String>) -> BTreeSet<String> {
     let others = graph.processors.iter().filter(|it| !part.contains(&it.uid));

@@ -277,7 +277,7 @@ impl<T: Record, O: Record> Stream<O, Asked<T, O>> {
         self
     }
 
-    /// Lets each record go on as soon as its answer is there. Otherwise the records keep their
+    /// Lets each record continue as soon as its answer is there. Otherwise the records keep their
     /// order, and wait for the answers of those before them.
     #[must_use]
     pub fn unordered(mut self) -> Self {

@@ -84,7 +84,7 @@ type Exchange<T, C> = Box<dyn FnOnce(Stream<T, C>) -> (Shared, Upstream, Draft)>
 /// kept epoch names them.
 ///
 /// - **Timers keep their order for each key, but not between keys** that are not in memory. All
-///   that are due by event time still run before the watermark goes on. Those of the wall clock
+///   that are due by event time still run before the watermark continues. Those of the wall clock
 ///   take turns with the records of other keys, so they are late if more come due than the disk can
 ///   load.
 /// - **A task writes and evicts a whole key group at a time.** With far fewer than the usual 1,024,

@@ -230,7 +230,8 @@ impl Zone {
         if at < end {
             return Ok(Window { start, end });
         }
-        // Shortly after midnight, the clocks were set back to the day before. The new day goes on.
+        // Shortly after midnight, the clocks were set back to the day before. The new day
+        // continues.
         Ok(Window { start: end, end: self.begin(self.next(next)?)? })
     }
 }

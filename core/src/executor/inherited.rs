@@ -1,4 +1,4 @@
-//! An executor that goes on in another version of its app. Its program runs the processors that
+//! An executor that resumes in another version of its app. Its program runs the processors that
 //! this version has not replaced.
 
 use alloc::boxed::Box;
@@ -36,7 +36,7 @@ pub(super) struct Shape {
 
 impl<F: Faults> Executor<F> {
     /// From now on, the executor works for another version of the app. Its tasks wait until the app
-    /// master of that version says which of them go on.
+    /// master of that version says which of them continue.
     pub(crate) fn leave_version(&mut self) {
         let program = match self.heritage.take() {
             Some(heritage) => heritage.program,
@@ -87,7 +87,7 @@ impl<F: Faults> Executor<F> {
     }
 }
 
-/// Gives a task that has paused its number in another graph. False if it cannot go on there.
+/// Gives a task that has paused its number in another graph. False if it cannot continue there.
 fn renumber<F: Faults>(task: &mut Task<F>, before: &Graph, now: &Graph) -> bool {
     let TaskInfo { uid, task: was, .. } = task.info();
     let Some(processor) = now.find(uid) else { return false };

@@ -469,7 +469,7 @@ impl<F: Faults> Executor<F> {
         self.placement.extend(placed);
         for task in deployment.tasks {
             if let Some(there) = kept.remove(&task.task) {
-                self.go_on(there, deployment.term, attempt, fx);
+                self.resume_task(there, deployment.term, attempt, fx);
                 continue;
             }
             self.serials += 1;

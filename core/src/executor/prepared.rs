@@ -63,8 +63,8 @@ impl PreparedState {
         chain
     }
 
-    /// Gives a task's operators the next object of their chain. False if they cannot go on with it:
-    /// then the task has to read its state itself.
+    /// Gives a task's operators the next object of their chain. False if they cannot continue with
+    /// it: then the task has to read its state itself.
     pub(crate) fn read(&mut self, task: TaskId, object: ObjectRef, bytes: &[u8]) -> bool {
         if !object.is_intact(bytes) {
             return false;

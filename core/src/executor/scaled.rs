@@ -1,4 +1,4 @@
-//! Tasks in other numbers than the job asks for, and tasks that go on while others are replaced.
+//! Tasks in other numbers than the job asks for, and tasks that continue while others are replaced.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -17,14 +17,14 @@ pub(super) struct Parallelism {
     pub(super) attempt: Attempt,
     /// The number of tasks of each processor, in the order of their ids.
     pub(super) tasks: Vec<u32>,
-    /// Paused tasks that go on with what they hold, each with its attempt until now.
+    /// Paused tasks that continue with what they hold, each with its attempt until now.
     pub(super) kept: BTreeMap<TaskId, Attempt>,
 }
 
 impl<F: Faults> Executor<F> {
-    /// Takes out the tasks that go on in this deployment. A task that holds anything else than its
-    /// part of the last epoch is not among them, and is restored. `is_first` is true if they come
-    /// from another version of the app.
+    /// Takes out the tasks that continue in this deployment. A task that holds anything else than
+    /// its part of the last epoch is not among them, and is restored. `is_first` is true if they
+    /// come from another version of the app.
     pub(super) fn take_kept(
         &mut self,
         deployment: &Deployment,
@@ -76,8 +76,8 @@ impl<F: Faults> Executor<F> {
         });
     }
 
-    /// Lets a task go on in this attempt. Its neighbours may be other tasks than before.
-    pub(super) fn go_on(
+    /// Lets a task continue in this attempt. Its neighbours may be other tasks than before.
+    pub(super) fn resume_task(
         &mut self,
         mut there: Deployed<F>,
         term: AppTerm,
@@ -91,7 +91,7 @@ impl<F: Faults> Executor<F> {
         };
         let prefix = store_prefix(&info.uid, info.task, of_term, of_attempt);
         let (graph, task) = (&self.program.graph, info.task);
-        there.task.go_on(attempt, prefix, inputs(graph, task), outputs(graph, task), fx);
+        there.task.resume(attempt, prefix, inputs(graph, task), outputs(graph, task), fx);
         (there.attempt, there.term) = (attempt, term);
         self.tasks.push(there);
     }

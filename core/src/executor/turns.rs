@@ -58,7 +58,7 @@ struct Step {
     turn: Turn,
     /// False if the task waits or has to pause, and if it has sent anything else than batches. Such
     /// items need no credit, and hundreds of them in one turn could overflow a link.
-    may_go_on: bool,
+    may_continue: bool,
 }
 
 impl<F: Faults> Executor<F> {
@@ -141,7 +141,8 @@ impl<F: Faults> Executor<F> {
     /// One step, or several of a task with many channels.
     ///
     /// The batches of such a task are small, and hundreds of other tasks have their turns between
-    /// two of its own. So it goes on while its state and its buffers are in the processor's cache.
+    /// two of its own. So it continues while its state and its buffers are in the processor's
+    /// cache.
     fn usual_turn(&mut self, place: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
         let steps = self.tasks[place].task.most_channels().div_ceil(CHANNELS_PER_STEP);
         if steps <= 1 {
@@ -153,10 +154,10 @@ impl<F: Faults> Executor<F> {
         let mut has_worked = false;
         loop {
             let before = self.tasks[place].task.taken();
-            let Step { turn, may_go_on } = self.step(place, world, fx);
+            let Step { turn, may_continue } = self.step(place, world, fx);
             left = left.saturating_sub(self.tasks[place].task.cost_of_step(before));
             // A source bounds its waits for a server in each step, so they must not add up.
-            if !may_go_on || left == 0 || world.now >= until || world.files.waited() != waited {
+            if !may_continue || left == 0 || world.now >= until || world.files.waited() != waited {
                 return if has_worked { Turn::Busy } else { turn };
             }
             has_worked = true;
@@ -168,14 +169,14 @@ impl<F: Faults> Executor<F> {
         let began = world.now;
         let mut turn = self.tasks[place].call(world, fx, Task::step);
         self.slow.longest_step = self.slow.longest_step.max(world.now.since(began));
-        let mut may_go_on = turn == Turn::Busy;
+        let mut may_continue = turn == Turn::Busy;
         if world.guard.pause().is_some_and(Pause::is_asked) {
             // It may have left some of its input.
-            (turn, may_go_on) = (Turn::Busy, false);
+            (turn, may_continue) = (Turn::Busy, false);
         }
         let attempt = self.tasks[place].attempt;
         while let Some((slot, item)) = self.tasks[place].task.take_ready() {
-            may_go_on &= matches!(item, Item::Batch(_));
+            may_continue &= matches!(item, Item::Batch(_));
             match self.tasks[place].routes[slot] {
                 Route::Local { task, input } => {
                     self.tasks[task].task.receive(input, item);
@@ -207,6 +208,6 @@ impl<F: Faults> Executor<F> {
                 fx.push(Effect::Send { to: Place::Executor(to), message });
             }
         }
-        Step { turn, may_go_on }
+        Step { turn, may_continue }
     }
 }

@@ -80,7 +80,7 @@ pub struct AppProcess<F: Faults> {
     up: BTreeSet<ExecutorId>,
     /// Executors that are lost for good.
     lost: BTreeSet<ExecutorId>,
-    /// Executors that have to end although the app goes on, and when they are given up.
+    /// Executors that have to end although the app continues, and when they are given up.
     ending: BTreeMap<ExecutorId, Time>,
     /// The last metrics of each executor that is not lost.
     figures: BTreeMap<ExecutorId, ProcessFigures>,
@@ -563,8 +563,8 @@ fn shortened(warning: &str) -> String {
     warning.chars().take(TROUBLE_CHARS_MAX).collect()
 }
 
-/// Why an app cannot go on, if the reason advises options of its job, such as `--drop-state`: with
-/// how an app of a cluster gets them. Another version of it may run again by now.
+/// Why an app cannot continue, if the reason advises options of its job, such as `--drop-state`:
+/// with how an app of a cluster gets them. Another version of it may run again by now.
 pub(super) fn advised(failure: &Failure, name: &str) -> String {
     format!(
         "{failure}. On a cluster, give the job an option with `gear-node update {name} BINARY -- \

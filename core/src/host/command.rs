@@ -76,7 +76,7 @@ pub enum Command {
 impl Command {
     /// The first version of the protocol that has [`Self::Scale`].
     pub const SCALE_SINCE: u16 = 6;
-    /// The first version of the protocol whose executors can go on after [`Self::Leave`]. Those of
+    /// The first version of the protocol whose executors can resume after [`Self::Leave`]. Those of
     /// versions 7 to 9 know the command, but cannot give a task other senders.
     pub const LEAVE_SINCE: u16 = 10;
     /// The first version of the protocol that has [`Self::ReplayGroup`] and [`Self::DropGroup`].

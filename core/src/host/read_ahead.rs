@@ -297,8 +297,8 @@ impl ReadAhead {
         self.open.remove(place)
     }
 
-    /// Gives an object to the operators of its task. If they cannot go on with it, they forget what
-    /// they have read.
+    /// Gives an object to the operators of its task. If they cannot continue with it, they forget
+    /// what they have read.
     fn read(&mut self, open: OpenObject) {
         let OpenObject { task, object, reply, .. } = open;
         if let Some(StoreReply::Bytes(bytes)) = &reply

@@ -28,9 +28,9 @@ use crate::id::AppTerm;
 /// one that cannot read them, so version 2 is still read.
 ///
 /// Version 6 adds [`ProgressReport`](crate::control::ControlMessage::ProgressReport). With
-/// version 10, an executor can let a task go on whose senders are replaced. Version 11 adds
-/// [`OriginReport`](crate::control::ControlMessage::OriginReport). With version 12, sources
-/// [wait for each other](crate::pace). With version 13, readers send
+/// version 10, an executor can let a task continue whose senders are replaced. Version 11 adds
+/// [`OriginReport`](crate::control::ControlMessage::OriginReport). With version 12, sources [wait
+/// for each other](crate::pace). With version 13, readers send
 /// [receipts](crate::message::Message::Receipts), processes [complain](crate::control::Complaint)
 /// about what they cannot reach, masters answer
 /// [`Request::Health`](crate::control::Request::Health), and tasks read state in an LSM tree. With

@@ -127,7 +127,7 @@ pub enum LinkEvent {
         /// What arrived.
         came: Audit,
     },
-    /// A message was too large to be sent. The link goes on.
+    /// A message was too large to be sent. The link continues.
     TooLarge {
         /// For the user.
         reason: String,
@@ -189,7 +189,7 @@ pub struct Link<F: Faults = NoFaults> {
     connected: Time,
     /// When the peer's watchdog last said that a call of the job holds the peer up.
     busy: Time,
-    /// When this process last went on after it had been held up.
+    /// When this process last continued after it had been held up.
     woke: Option<Time>,
     /// When the peer's watchdog was last asked; none if it has none.
     asked: Option<Time>,

@@ -1,7 +1,7 @@
 //! Reads the committed state of an operator from the checkpoint store, and asks no task.
 //!
 //! It goes through the key groups, and reads the objects that the last record of the commit log
-//! names. If the app has deleted one of them meanwhile, it goes on with the newest record.
+//! names. If the app has deleted one of them meanwhile, it continues with the newest record.
 
 mod lsm;
 
@@ -415,7 +415,7 @@ impl<F: Faults> Lookup<F> {
         Ok(())
     }
 
-    /// Goes on with the newest epoch, because an object is gone. False if that cannot help.
+    /// Continues with the newest epoch, because an object is gone. False if that cannot help.
     fn restart(&mut self) -> bool {
         let helps = self.savepoint.is_none() && self.restarts < RESTARTS_MAX;
         if helps {

@@ -74,7 +74,7 @@ impl HeldWindow {
         is_silent && WallTime(since) + span <= wall
     }
 
-    /// The beginning of a sentence that goes on with what it waits for.
+    /// The beginning of a sentence that continues with what it waits for.
     #[must_use]
     pub fn waits_for(&self) -> String {
         let Self { processor, end, .. } = self;

@@ -18,7 +18,7 @@ pub(super) struct Alignment {
     inputs: Vec<Progress>,
     /// All inputs before this one have delivered their next barrier, or have ended. Most barriers
     /// are not the last ones of their epoch, and a task can have hundreds of inputs. So each search
-    /// goes on where the last one has ended.
+    /// resumes where the last one has ended.
     complete_before: usize,
     /// True if an input has ended, because an epoch may have waited for it.
     has_new_end: bool,

@@ -211,7 +211,7 @@ impl<F: Faults> Task<F> {
         }
         let Some(mut at_hand) = self.replays.at_hand.take() else { return Ok(()) };
         if let Some(entry) = at_hand.entries.pop_front() {
-            // The record is not in a batch with which the task could go on after a pause.
+            // The record is not in a batch with which the task could resume after a pause.
             let pause = self.logic.outputs().pause.take();
             let given = self.give_again(entry, &mut at_hand, world);
             self.logic.outputs().pause = pause;

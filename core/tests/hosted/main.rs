@@ -405,7 +405,7 @@ fn a_sink_shows_its_last_records_while_executors_are_held_up() {
 }
 
 /// Replaces a running app by a new version: the whole app, or only what counts by key. Then the
-/// executors of the old version go on.
+/// executors of the old version continue.
 fn update(machine: &mut Machine, old: AppId, in_part: bool) -> AppId {
     let mut spec = AppSpec { binary: b"second".to_vec(), ..spec() };
     if in_part {

@@ -129,7 +129,7 @@ fn an_epoch_waits_for_no_answer_and_after_a_crash_the_service_is_asked_again() {
     let mut rig = plane.task("a", 1);
     give(&mut rig, &[1, 2, 3, 4]);
     reply(&mut rig, 0);
-    // This one has its answer, but cannot go on before the second.
+    // This one has its answer, but cannot continue before the second.
     reply(&mut rig, 1);
     rig.barrier(0, 1, None);
     rig.settle();
@@ -142,7 +142,7 @@ fn an_epoch_waits_for_no_answer_and_after_a_crash_the_service_is_asked_again() {
     (0..3).for_each(|_| reply(&mut again, 0));
     assert_eq!(again.records::<u64>(0), [(2, 4), (3, 6), (4, 8)]);
 
-    // What went on meanwhile is in the next, incremental snapshot.
+    // What continued meanwhile is in the next, incremental snapshot.
     rig.committed(1);
     reply(&mut rig, 0);
     give(&mut rig, &[5]);

@@ -437,7 +437,7 @@ fn a_source_that_waits_for_an_epoch_rests_and_goes_on_with_its_commit() {
     let restore = Restore { partitions: ["pipe", "file"].map(new).into(), ..Restore::default() };
     let mut rig = at_most_once(Plane { job }).start("source", 0, restore);
     assert_eq!(rig.records::<u64>(0).len(), 2, "no epoch has claimed the file");
-    // The second epoch says that all has been read. No time passes before the source goes on.
+    // The second epoch says that all has been read. No time passes before the source continues.
     for (epoch, records) in [(1, 10), (2, 0)] {
         let turns = rig.turns_in(seconds(10));
         assert!(turns < 30, "{turns} turns before epoch {epoch}");

@@ -1,4 +1,4 @@
-//! Event time that goes on with the machine's clock.
+//! Event time that continues with the machine's clock.
 
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{Stream, Tumbling};

@@ -93,7 +93,7 @@ fn give(rig: &mut Rig, numbers: &[u64]) {
     rig.settle();
 }
 
-/// A task of one version gets numbers, and a task of another version goes on with its state.
+/// A task of one version gets numbers, and a task of another version continues with its state.
 fn change(before: &Plane, now: &Plane, numbers: &[u64]) -> Rig {
     let mut rig = before.task("s", 1);
     give(&mut rig, numbers);
@@ -246,7 +246,8 @@ fn sums_and_numbers<S: Total>(join: impl FnOnce(Stream<S>, Stream<u64>)) -> Plan
     Plane { job: app.finish().unwrap_or_else(|errors| panic!("{errors:?}")) }
 }
 
-/// A task of one version gets a record at 3, and a task of another version goes on with its state.
+/// A task of one version gets a record at 3, and a task of another version continues with its
+/// state.
 fn hold<T: Owned>(before: &Plane, now: &Plane, record: T) -> Rig {
     let mut rig = before.task("s", 1);
     rig.batch::<T>(0, &[(3, record)]);

@@ -599,7 +599,7 @@ fn an_open_window_follows_the_new_rules_of_its_calendar() {
     assert_eq!(rig.records::<Result>(0), [(29, (1, window(30), vec![1]))]);
     rig.end();
     assert_eq!(rig.records::<Result>(0), []);
-    // By the new rules, it goes on, although it was emitted.
+    // By the new rules, it continues, although it was emitted.
     let mut before = saved(30);
     assert_eq!(before.records::<Result>(0), [(29, (1, window(30), vec![1]))]);
     let mut rig = of(50).start("w", 1, restore(1, &[&before]));

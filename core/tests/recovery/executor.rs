@@ -320,8 +320,8 @@ fn with_readers(tasks: u32) -> Vec<(TaskId, ExecutorId)> {
     readers.map(|task| (task, ELSEWHERE)).chain([(task(0, 0), HERE)]).collect()
 }
 
-/// Lets a source pause with an epoch, and go on after this time with two readers instead of one.
-fn go_on_after(rig: &mut Rig, pause: Duration) {
+/// Lets a source pause with an epoch, and resume after this time with two readers instead of one.
+fn resume_after(rig: &mut Rig, pause: Duration) {
     let source = task(0, 0);
     let start = EpochStart { epoch: Epoch(1), base: None, stop: false };
     rig.say(Message::PauseEpoch { term: AppTerm(1), start, sources: vec![source] });
@@ -346,7 +346,7 @@ fn a_source_that_pauses_goes_on_with_more_readers() {
     let mut rig = Rig::of(app.finish().expect("a job"), Pause::default());
     rig.place(1, 1, with_readers(1));
     rig.run(1);
-    go_on_after(&mut rig, seconds(1));
+    resume_after(&mut rig, seconds(1));
     let mut sent = rig.turns();
     // The source sends a batch, waits, and sends the next one to the other reader.
     rig.now = rig.now + seconds(1);
@@ -373,7 +373,7 @@ impl Operator for Times {
     }
 }
 
-/// Lets an operator pause with an epoch, perhaps get another item, and go on with two senders
+/// Lets an operator pause with an epoch, perhaps get another item, and continue with two senders
 /// instead of one. Returns it when it runs again, and whether it had anything to restore.
 fn with_more_senders(after_barrier: Option<Item>) -> (Rig, bool) {
     let mut app = App::new("behind", (), Settings { parallelism: 1, key_groups: 16 });
@@ -409,7 +409,7 @@ fn with_more_senders(after_barrier: Option<Item>) -> (Rig, bool) {
     let Message::Deploy(mut next) = rig.order(1, 2, placement(2)) else { panic!("it is one") };
     next.epoch = Epoch(1);
     rig.say(Message::Deploy(next));
-    // Only a task that goes on is ready before its first turn.
+    // Only a task that continues is ready before its first turn.
     let is_restored = rig.fx.is_empty();
     rig.run(2);
     (rig, is_restored)
@@ -449,7 +449,7 @@ fn a_pause_of_a_source_is_not_the_silence_of_its_partitions() {
     rig.say(Message::Deploy(first));
     rig.run(1);
     rig.turns();
-    go_on_after(&mut rig, seconds(10));
+    resume_after(&mut rig, seconds(10));
     // It reads four records, each from another partition, and then waits.
     rig.turns();
     let figures = rig.executor.task_figures().remove(&task(0, 0)).expect("it runs here");

@@ -198,7 +198,7 @@ fn bell() -> io::Result<AsyncFd<OwnedFd>> {
 }
 
 impl State {
-    /// True if only a system call lets the ring go on.
+    /// True if only a system call lets the ring continue.
     fn needs_call(&mut self) -> bool {
         let queue = self.uring.submission();
         !self.backlog.is_empty() || !queue.is_empty() || queue.taskrun() || queue.cq_overflow()
@@ -298,7 +298,7 @@ impl Drop for State {
     }
 }
 
-/// The claim to the result of an operation. Without it, the operation goes on until it ends.
+/// The claim to the result of an operation. Without it, the operation continues until it ends.
 pub(super) struct Ticket {
     ring: Rc<Ring>,
     /// None once the result has been taken.

@@ -15,11 +15,11 @@ thread_local! {
 /// `.timed("now", Watermarks::monotonic(), |_| now())`.
 ///
 /// It is the time at which a record is processed. So a job that reads the same input again gives
-/// the records other times, and a job that goes on after a crash does so for the records that it
+/// the records other times, and a job that resumes after a crash does so for the records that it
 /// reads again. In a [`Harness`](crate::job::testing::Harness), it is the time of the harness.
 ///
 /// For windows in processing time, write `.watermarks(Watermarks::wall_clock())` instead: event
-/// time then also goes on when no record comes.
+/// time then also continues when no record comes.
 #[must_use]
 pub fn now() -> EventTime {
     EventTime(SIMULATED.get().unwrap_or_else(wall).0)

@@ -389,7 +389,7 @@ const SAVEPOINTS: &str = "savepoints";
 
 /// Again and again, an operator takes a savepoint of an app, and sometimes submits the same job
 /// from there. Soon after some of these commands, a process of an app is lost. If the user has
-/// stopped the app, another one goes on from its last epoch, in the same place.
+/// stopped the app, another one resumes from its last epoch, in the same place.
 fn from_savepoints(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let swarm = Swarm::draw_heirs::<Seeded>(seed);
     scripted_with::<Seeded>(SAVEPOINTS, seed, swarm, wanted, options, |setup, random| {

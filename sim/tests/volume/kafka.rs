@@ -10,7 +10,7 @@ use gear_sim::scenario;
 const SEEDS: u64 = 400;
 /// How many seeds in one process are checked.
 const EMBEDDED_SEEDS: u64 = 1_000;
-/// How many seeds are checked in which apps are killed and others go on in the same topics.
+/// How many seeds are checked in which apps are killed and others resume in the same topics.
 const HEIR_SEEDS: u64 = 30;
 /// The state that these must reach.
 const GOES_ON: &str = "an app started from a savepoint and went on in the same place";

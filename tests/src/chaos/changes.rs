@@ -64,7 +64,7 @@ impl Bench {
         self.settle();
     }
 
-    /// The longest pause of the output until a command has ended and the output goes on.
+    /// The longest pause of the output until a command has ended and the output continues.
     fn pause_during(&self, command: Child) -> Duration {
         let [longest] = self.pauses_during(command, [&self.out]);
         longest

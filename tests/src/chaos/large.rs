@@ -21,7 +21,7 @@ const NUMBER_BYTES: u64 = 40;
 const BUCKETS: u64 = 64;
 /// The job reports its progress in this many steps.
 const STEPS: u64 = 1_000;
-/// The input lasts at least this many seconds, so that it goes on during the disturbances.
+/// The input lasts at least this many seconds, so that it continues during the disturbances.
 const SECONDS_MIN: u64 = 10;
 /// The job has failed if it commits no progress for this long.
 const PATIENCE: Duration = Duration::from_secs(600);

@@ -1,4 +1,4 @@
-//! A job that runs at most once goes on with what is new when one of its processes is killed.
+//! A job that runs at most once continues with what is new when one of its processes is killed.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! An app on a cluster of real processes gets versions with defects. It goes on, and loses nothing.
+//! An app on a cluster of real processes gets versions with defects. It continues, and loses
+//! nothing.
 
 use std::path::Path;
 

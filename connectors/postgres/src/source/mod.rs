@@ -3,8 +3,8 @@
 //! The slot that keeps the changes exists before the snapshot begins. The snapshot reads each table
 //! in the order of its key, and after a crash it continues behind the last key, as of a later place
 //! in the log. So each range of keys has its *cut*, and a change is dropped if it has committed
-//! before the cut of its key: the snapshot has it. Before a snapshot goes on, the source catches up
-//! with the changes of the ranges that it has read, so that all ranges are as of one moment.
+//! before the cut of its key: the snapshot has it. Before a snapshot continues, the source catches
+//! up with the changes of the ranges that it has read, so that all ranges are as of one moment.
 
 mod advice;
 mod catalog;
@@ -137,10 +137,10 @@ impl Database {
 /// compares that at each start and every two seconds. It also notices what happened while the job
 /// was stopped.
 ///
-/// - A column is added, or the job's type gets a field: the job goes on. Values in older rows cause
-///   no changes, so the source warns unless they are all null.
+/// - A column is added, or the job's type gets a field: the job continues. Values in older rows
+///   cause no changes, so the source warns unless they are all null.
 /// - A column that the job reads gets a wider integer, a longer `varchar` or `numeric`, or `text`:
-///   the job goes on. If that rewrites the table, it warns: `USING` could have computed other
+///   the job continues. If that rewrites the table, it warns: `USING` could have computed other
 ///   values.
 /// - Such a column is dropped, renamed, replaced by another one, made narrower, or converted with
 ///   `USING`; a label of its enum is renamed; the primary key gets other columns: the job stops,
@@ -197,7 +197,7 @@ impl<Out: Owned> Changes<Out> {
         self
     }
 
-    /// Goes on after `TRUNCATE`, although no change says which rows are gone. Otherwise it stops
+    /// Resumes after `TRUNCATE`, although no change says which rows are gone. Otherwise it stops
     /// the job.
     #[must_use]
     pub const fn ignore_truncate(mut self) -> Self {

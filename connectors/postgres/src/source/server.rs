@@ -260,7 +260,7 @@ impl<'a, Out: Owned> Server<'a, Out> {
     }
 
     /// Makes sure that all that was received so far is of the position's timeline. The connections
-    /// to a standby outlast its promotion, and would go on in the next one.
+    /// to a standby outlast its promotion, and would continue in the next one.
     pub(super) async fn check_timeline(&mut self) -> Result<()> {
         let Some((connection, known)) = &mut self.standby else { return Ok(()) };
         let identity = connection.row("IDENTIFY_SYSTEM").await?;

@@ -161,7 +161,7 @@ impl DiscoveredFiles {
         self.followers.remove(&log);
     }
 
-    /// A new partition goes on with this file.
+    /// A new partition continues with this file.
     pub(crate) fn resume(&mut self, identity: u64) {
         self.read.remove(&identity);
     }
@@ -500,8 +500,8 @@ impl DiscoveredFiles {
         let is_sure = order
             .windows(2)
             .all(|pair| !is_written_after(&pair[0].file.path, &pair[1].file.path, files));
-        // The partition of the log lists the folder before it goes on with the log's present file.
-        // It leaves out what gets a name there after that.
+        // The partition of the log lists the folder before it continues with the log's present
+        // file. It leaves out what gets a name there after that.
         let created = files.times(path).and_then(|times| times.created);
         let mut is_in_time = |log: &LogFile| {
             let named = files.times(&log.file.path).map(|times| times.changed);
@@ -538,7 +538,7 @@ impl DiscoveredFiles {
         match here {
             Some(_) if old.are_dated && is_new_name => None,
             Some(_) => Some(Owner::Itself),
-            // The partition of this name may go on with the file.
+            // The partition of this name may continue with the file.
             None => {
                 let is_apart = is_new_name || self.paths.has(of_path(&file.path), Fact::BesideLog);
                 is_apart.then_some(Owner::Itself)

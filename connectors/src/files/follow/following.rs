@@ -150,7 +150,7 @@ impl<F: Faults> Following<'_, F> {
         let mut reads_on = false;
         for step in steps {
             reads_on |=
-                matches!(step, Step::Stay | Step::GoOnIn(_) | Step::Drain(_) | Step::Begin(..));
+                matches!(step, Step::Stay | Step::ContinueIn(_) | Step::Drain(_) | Step::Begin(..));
             self.carry_out(step, cx)?;
         }
         Ok(reads_on)
@@ -185,7 +185,7 @@ impl<F: Faults> Following<'_, F> {
             Step::Probe(_) | Step::Stay => {}
             Step::AwaitListing(asked) => self.wait(asked)?,
             Step::KeepRequest(asked) => tail.missed = Some(asked),
-            Step::GoOnIn(file) => self.go_on_in(file, cx)?,
+            Step::ContinueIn(file) => self.continue_in(file, cx)?,
             Step::Begin(file, before) => {
                 let len = file.file.len;
                 tail.restart(file, before);
@@ -241,7 +241,7 @@ impl<F: Faults> Following<'_, F> {
         let tail = &mut *self.tail;
         if std::mem::take(&mut next.may_be_copy) {
             if tail.read.is_copied_to(&tail.cursor, &next.file, cx.files)? {
-                tail.go_on_in(next.file);
+                tail.continue_in(next.file);
                 return Ok(Fill::Again);
             }
             // Both files had the same name, so the look at the new one has closed the old one.
@@ -366,14 +366,14 @@ impl<F: Faults> Following<'_, F> {
         Ok(is_same)
     }
 
-    /// Goes on behind what was read in another file, or under another name.
-    fn go_on_in(&mut self, file: LogFile, cx: &mut SourceContext<'_>) -> Result<(), IoError> {
+    /// Continues behind what was read in another file, or under another name.
+    fn continue_in(&mut self, file: LogFile, cx: &mut SourceContext<'_>) -> Result<(), IoError> {
         let tail = &mut *self.tail;
         if !is_at(&file.file, cx.files)? {
             tail.state.lose();
             return Ok(());
         }
-        tail.go_on_in(file);
+        tail.continue_in(file);
         tail.read.renew_fingerprint(&tail.cursor, cx.files)
     }
 }

@@ -1,4 +1,4 @@
-//! Decides where a tail goes on when its log has changed. Nothing here reads a file.
+//! Decides where a tail continues when its log has changed. Nothing here reads a file.
 //!
 //! One rule leads: a file continues a partition if it has the partition's identity, or else the
 //! bytes that the partition has read. Names choose the candidates and order them. They decide alone
@@ -73,7 +73,7 @@ pub(crate) enum Step {
     /// Read on in the open file.
     Stay,
     /// Read on in this file, behind what was read.
-    GoOnIn(LogFile),
+    ContinueIn(LogFile),
     /// Read this file from its beginning.
     Begin(LogFile, Vec<u64>),
     /// Read the current file to its end once more, and then the next one.
@@ -202,15 +202,15 @@ impl Situation<'_> {
         }
         let in_doubt = matches!(tail.scope, Scope::BesideLog { in_doubt: true, .. });
         Ok(match place {
-            Place::In(file, _) if !in_doubt => vec![Step::GoOnIn(file)],
+            Place::In(file, _) if !in_doubt => vec![Step::ContinueIn(file)],
             // An earlier version of Gear has begun the file under another name.
             Place::In(file, _) if is_among(self.earlier, &file.file) => {
                 vec![Step::EndDoubt, Step::End]
             }
             Place::In(file, _) => {
-                vec![Step::EndDoubt, Step::Warn(Warning::MayComeTwice), Step::GoOnIn(file)]
+                vec![Step::EndDoubt, Step::Warn(Warning::MayComeTwice), Step::ContinueIn(file)]
             }
-            // Its folder may be away, as before a disk is mounted. Then the file goes on.
+            // Its folder may be away, as before a disk is mounted. Then the file continues.
             Place::Gone(next) if self.here.is_none() && next == self.log.files.len() => {
                 vec![Step::Lose]
             }
@@ -218,7 +218,7 @@ impl Situation<'_> {
         })
     }
 
-    /// Goes on without the current file. `next` is the place of the file that followed it.
+    /// Continues without the current file. `next` is the place of the file that followed it.
     fn replace(&self, next: usize) -> Known<Vec<Step>> {
         let tail = self.tail;
         // A file that was restored from a backup has another identity.
@@ -227,7 +227,7 @@ impl Situation<'_> {
             && !tail.is_alone()
             && self.has_read_bytes(&same)?
         {
-            return Ok(vec![Step::GoOnIn(same)]);
+            return Ok(vec![Step::ContinueIn(same)]);
         }
         let is_here = self.own_here().is_some();
         let warning = if is_here { Warning::Truncated } else { Warning::Removed };
@@ -256,7 +256,7 @@ impl Situation<'_> {
             Place::In(file, _)
                 if file.file.path != tail.cursor.at || tail.cursor.identity != known =>
             {
-                steps.push(Step::GoOnIn(file))
+                steps.push(Step::ContinueIn(file))
             }
             // Another partition reads the file that has this name now, or those that follow.
             _ if tail.is_alone() && is_gone && self.here.is_some() || self.belongs_to_log()? => {
@@ -276,7 +276,7 @@ impl Situation<'_> {
         Ok(steps)
     }
 
-    /// The file at this place in the log, if it is time to go on with it.
+    /// The file at this place in the log, if it is time to continue with it.
     fn next_file(&self, next: usize) -> Known<Option<&LogFile>> {
         let Some(file) = self.log.files.get(next).filter(|_| !self.tail.is_alone()) else {
             return Ok(None);

@@ -239,8 +239,8 @@ impl Tail {
         (self.end_len, self.read) = (0, ReadBytes::default());
     }
 
-    /// Goes on behind what was read in the file that now has the data.
-    pub(crate) fn go_on_in(&mut self, log: LogFile) {
+    /// Continues behind what was read in the file that now has the data.
+    pub(crate) fn continue_in(&mut self, log: LogFile) {
         let is_other = self.cursor.identity != Some(log.file.identity);
         if is_other {
             self.cursor.forget_text();
@@ -260,7 +260,7 @@ impl Tail {
         (self.is_compressed, self.state) = (log.is_compressed, TailState::Reading);
     }
 
-    /// Goes on where an earlier partition has ended, or at the beginning if the file was truncated
+    /// Resumes where an earlier partition has ended, or at the beginning if the file was truncated
     /// since. False if the file cannot be read now.
     pub(crate) fn resume(&mut self, file: &FileInfo, read: WasRead, files: &mut dyn Files) -> bool {
         if !is_at(file, files).unwrap_or(false) {

@@ -1,8 +1,8 @@
 //! Which folders records may choose.
 //!
 //! A folder is made only when its first file becomes visible, after the commit. If that failed, the
-//! job could neither go on nor go back. So a record whose folder cannot be made is refused before
-//! it is written.
+//! job could neither continue nor go back. So a record whose folder cannot be made is refused
+//! before it is written.
 
 use std::time::Duration;
 

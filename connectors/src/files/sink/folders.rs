@@ -238,10 +238,10 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
                 folders.entry(folder).or_default().push((pending.index, state));
             }
         }
-        self.root.go_on(roots, cx);
+        self.root.resume(roots, cx);
         for (folder, states) in folders {
             let mut chosen = self.begin(&folder);
-            chosen.writer.go_on(states, cx);
+            chosen.writer.resume(states, cx);
             self.writers.insert(folder, chosen);
         }
         Ok(())

@@ -131,7 +131,7 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
             .map(|pending| Ok((pending.index, SinkState::decode(&pending.bytes)?)))
             .collect::<Result<Vec<_>, String>>()?;
         self.clear_after(states.iter().map(|(_, state)| state), cx);
-        self.go_on(states, cx);
+        self.resume(states, cx);
         Ok(())
     }
 
@@ -317,7 +317,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
     }
 
     /// Continues from what the tasks with these numbers have saved.
-    pub(super) fn go_on(&mut self, states: Vec<(u32, SinkState)>, cx: &mut SinkContext<'_>) {
+    pub(super) fn resume(&mut self, states: Vec<(u32, SinkState)>, cx: &mut SinkContext<'_>) {
         let before = states.iter().map(|(_, state)| state.generation.saturating_add(1));
         let wall = u64::try_from(cx.wall.0).unwrap_or(0);
         self.generation = before.max().unwrap_or(0).max(wall).max(self.generation);

@@ -221,7 +221,7 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     /// # Files that overlap in time
     /// - A task reads files that overlap in time in pieces of 16 to 256 KiB, and at least a few
     ///   hundred records of each. So the memory that a job needs grows with the number of such
-    ///   files, and a hundred can exceed a small budget. The job then goes on more slowly.
+    ///   files, and a hundred can exceed a small budget. The job then continues more slowly.
     /// - A task decompresses up to 1,024 gzip files at once, or 32 zstd or bzip2 files. That takes
     ///   about 128 MiB beside the budget. If more overlap, it reads some to their end ahead of
     ///   their time, and warns once.

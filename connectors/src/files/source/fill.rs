@@ -295,7 +295,7 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
         }
     }
 
-    /// Skips a followed file that is not text. After a rotated one, the log goes on.
+    /// Skips a followed file that is not text. After a rotated one, the log continues.
     fn skip_refused(&mut self, kind: &str, cx: &mut SourceContext<'_>) -> Result<Fill, ReadError> {
         let cursor = self.parts.current_mut().cursor_mut();
         let path = &cursor.at;

@@ -32,7 +32,7 @@ const LARGE_DECODER_BYTES: usize = 4 * 1_024 * 1_024;
 pub(crate) struct Order {
     first: Vec<u32>,
     pauses_others: bool,
-    /// The partition with which the reader goes on if those of the list have no lines.
+    /// The partition with which the reader continues if those of the list have no lines.
     resume: usize,
     /// The partitions that had lines at the last look, by their numbers.
     half_read: BTreeMap<usize, HalfRead>,

@@ -113,7 +113,7 @@ impl Parts {
     }
 
     /// True if the current file is a followed one that the user has not named: it is in a folder,
-    /// or it is a rotated one. If it cannot be read, the job goes on with the others.
+    /// or it is a rotated one. If it cannot be read, the job continues with the others.
     pub(crate) fn may_skip(&self) -> bool {
         let cursor = self.current().tail().map(|tail| &tail.cursor);
         cursor.is_some_and(|it| it.at != it.path || !self.patterns.name(&it.path))

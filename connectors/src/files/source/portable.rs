@@ -1,5 +1,5 @@
 //! The file source has identities of its own, which `follow::identity` describes. Other sources
-//! share its driver, and must go on seeing those that they have stored.
+//! share its driver, and must continue seeing those that they have stored.
 
 use gear_core::api::Files;
 use gear_core::api::source::SourceContext;

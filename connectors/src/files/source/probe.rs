@@ -78,7 +78,7 @@ enum Left {
     Enough,
     /// The partition has no more records.
     AtEnd,
-    /// The probe cannot go on now.
+    /// The probe cannot continue now.
     Stopped(Probed),
 }
 
@@ -106,7 +106,7 @@ impl<R: Sampled> Prober<R> {
         Self { reader, folders: ListingCache::default(), waiting: None }
     }
 
-    /// Gives samples of the partition with this number, or goes on with them. If it `scans`, all
+    /// Gives samples of the partition with this number, or continues with them. If it `scans`, all
     /// records are samples.
     pub(crate) fn probe(
         &mut self,

@@ -1,4 +1,4 @@
-//! What the partitions of a source tell each other before a job goes on.
+//! What the partitions of a source tell each other before a job continues.
 //!
 //! One task reads a log, and another one looks for new files. Each of them saves what it has seen,
 //! and in the same epoch one may have seen a rotation that the other one has not. Both then have to

@@ -29,7 +29,7 @@ pub(crate) fn name_at_start(
     files: &mut dyn Files,
 ) -> String {
     let file = &new.file;
-    // Earlier versions gave the same names, so a job goes on with its positions.
+    // Earlier versions gave the same names, so a job continues with its positions.
     let name = name(&file.path, 0, (file.len == ONCE).then_some(ONCE));
     if file.len == ONCE || !capabilities(&file.path).keeps_identity {
         return name;

@@ -15,7 +15,7 @@ use crate::files::{CHUNK_BYTES, COUNTED_BYTES_MAX};
 
 /// A line that is too long and is being skipped.
 pub(crate) struct Passing {
-    /// Where to go on in the file.
+    /// Where to continue in the file.
     pub(crate) at: u64,
     /// The beginning of the line, for the report.
     pub(crate) kept: Vec<u8>,

@@ -409,8 +409,8 @@ impl Coded {
         self.searched = self.searched.saturating_sub(len);
     }
 
-    /// Refuses a file that tasks share if a row that is too long goes on behind this line. Another
-    /// task could take the lines of that row for rows.
+    /// Refuses a file that tasks share if a row that is too long continues behind this line.
+    /// Another task could take the lines of that row for rows.
     fn check_long_row(&self, begun: u64, line: u64, max: usize) -> Result<(), String> {
         if self.window.is_none() || self.breaks < line {
             return Ok(());
@@ -534,7 +534,8 @@ impl Coded {
         if !decoder.knows_format(self.ended) {
             return Ok(true);
         }
-        // A followed file may go on in the middle of a character, so it is never decoded to an end.
+        // A followed file may continue in the middle of a character, so it is never decoded to an
+        // end.
         let (before, is_whole) = (self.text.len(), self.ended && !is_followed);
         let advised = |error: CodedError| if self.is_stream { error } else { error.with_advice() };
         self.finished = !decoder.decode(is_whole, &mut self.text).map_err(advised)?;

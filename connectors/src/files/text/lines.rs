@@ -260,8 +260,9 @@ impl Lines {
     }
 }
 
-/// How many bytes in front of a line are not text. A program that goes on writing behind the end of
-/// a truncated file leaves zeros there, and `cat` leaves the byte-order mark of each further file.
+/// How many bytes in front of a line are not text. A program that continues writing behind the end
+/// of a truncated file leaves zeros there, and `cat` leaves the byte-order mark of each further
+/// file.
 fn marks(line: &[u8]) -> usize {
     let zeros = if line.first() == Some(&0) { zeros(line) } else { 0 };
     let mark = "\u{feff}".as_bytes();

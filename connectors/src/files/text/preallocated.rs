@@ -86,7 +86,7 @@ mod tests {
         let mut reader = start(&source(["logs"]).follow(), &[], &mut disk);
         assert_eq!(more(&mut reader, &mut disk), lines("one"));
         disk.rename(LOG, "logs/app.log.1");
-        // Its program was truncated before, and goes on at its old place.
+        // Its program was truncated before, and continues at its old place.
         disk.put(LOG, [&[0; 300_000][..], b"two\n"].concat());
         assert_eq!(more(&mut reader, &mut disk), lines("two"));
     }

@@ -175,7 +175,7 @@ enum Row {
     Start,
     /// In front of a row, after this many bytes of a byte-order mark.
     Mark(usize),
-    /// After an [`END_MARK`], which is a letter if the text goes on.
+    /// After an [`END_MARK`], which is a letter if the text continues.
     EndMark,
     FieldStart,
     Field,

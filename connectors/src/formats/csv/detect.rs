@@ -140,7 +140,8 @@ impl<'s> Sample<'s> {
         Ok(Some(plan.into_layout(is_guess, notice)))
     }
 
-    /// True if the file goes on with the table of another one, as the parts do that `split` makes.
+    /// True if the file continues with the table of another one, as the parts do that `split`
+    /// makes.
     fn continues(&self, other: &Plan) -> bool {
         let first =
             whole_records(self.text, Framing::Csv(other.style.dialect), self.rest == Rest::Nothing)

@@ -18,7 +18,7 @@ pub(super) struct OpenText {
     rows_bytes: Option<usize>,
     /// How many bytes the text has so far.
     bytes: usize,
-    /// The file that it is in, if that is known. A text does not go on in another one.
+    /// The file that it is in, if that is known. A text does not continue in another one.
     pub(super) file: Option<u64>,
 }
 

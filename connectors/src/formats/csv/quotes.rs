@@ -21,7 +21,7 @@ pub(super) fn without_spaces(row: &[u8], dialect: Dialect) -> Vec<u8> {
     trimmed
 }
 
-/// The quoted texts of a row behind which their field goes on, with their quotes. In `"a \"b\""`,
+/// The quoted texts of a row behind which their field continues, with their quotes. In `"a \"b\""`,
 /// a backslash has marked the quote as text. In `"C:\dir\"` the field ends, so it has not.
 pub(super) fn before_text(mut rest: &[u8], dialect: Dialect) -> Vec<&[u8]> {
     let mut found = Vec::new();

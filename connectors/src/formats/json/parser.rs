@@ -38,7 +38,7 @@ pub(super) struct Parser<'de> {
     tokens: Tokens<'de>,
     plans: Box<Plans>,
     depth: u8,
-    /// A type may catch an error and go on. Two parsers would then go on at different places.
+    /// A type may catch an error and continue. Two parsers would then continue at different places.
     has_failed: bool,
     takes_fractions: bool,
     lender: Option<Lender<'de>>,

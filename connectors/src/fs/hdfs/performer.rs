@@ -130,7 +130,7 @@ impl HdfsPerformer {
     }
 
     /// Removes the files that an earlier start of the task has left behind, for the path of such a
-    /// request. Their folder can hold very many others, so this goes on in the background. If it
+    /// request. Their folder can hold very many others, so this continues in the background. If it
     /// fails, they stay there.
     fn remove_like(&mut self, path: &str, common: &str) -> Result<(), IoError> {
         let at = Location::parse(common)?;

@@ -138,7 +138,7 @@ fn leads_up(link: &Path) -> bool {
         .any(|above| folder(if above == Path::new("") { Path::new(".") } else { above }) == target)
 }
 
-/// What was found in a folder. `None` if the search goes on without that folder.
+/// What was found in a folder. `None` if the search continues without that folder.
 pub(super) fn unless_passed<T>(found: Result<T, IoError>) -> Result<Option<T>, IoError> {
     match found {
         // It was removed after the folder above it had been read.

@@ -451,7 +451,7 @@ impl IoPerformer {
                 let result = out.write_all(bytes).and_then(|()| out.flush());
                 if result.as_ref().is_err_and(is_unread) {
                     // As in `job | head`: the reader has seen enough. The job ends like any other
-                    // program in a pipe, and can go on from its last epoch.
+                    // program in a pipe, and can resume from its last epoch.
                     std::process::exit(BROKEN_PIPE);
                 }
                 result.map_err(|error| failed("standard output", &error))
@@ -572,8 +572,8 @@ fn sync_parent(path: &str) -> Result<(), IoError> {
     result.map_err(|error| failed(&folder.to_string_lossy(), &error))
 }
 
-/// Lets the disk write each full piece of a file while the job goes on, so that the sync at the end
-/// of an epoch has little left to do. Linux takes this advice for dirty pages as
+/// Lets the disk write each full piece of a file while the job continues, so that the sync at the
+/// end of an epoch has little left to do. Linux takes this advice for dirty pages as
 /// `sync_file_range`, and keeps them in its cache.
 #[cfg(target_os = "linux")]
 fn start_write_back(file: &File, written: std::ops::Range<u64>) {

@@ -88,7 +88,7 @@ impl Read {
         self.pieces.push_back(Piece { start, end, content: Err(asked) });
     }
 
-    /// Makes the piece at `offset` the first one, and fetches ahead of a reader that goes on.
+    /// Makes the piece at `offset` the first one, and fetches ahead of a reader that continues.
     fn seek(&mut self, bucket: &Bucket, offset: u64, wanted: u64) {
         let place = self.pieces.iter().position(|it| (it.start..it.end).contains(&offset));
         let last = self.pieces.back().map(|last| (last.end, last.end - last.start));

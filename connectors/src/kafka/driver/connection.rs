@@ -101,7 +101,8 @@ impl ConsumerContext for ConsumerEvents {}
 /// The topic and its new id, if that is what the library has logged.
 ///
 /// The library offers no other way to learn in time that a topic was deleted and made again: it
-/// goes on at the same offset of the new topic. It logs the id before it fetches the first record.
+/// continues at the same offset of the new topic. It logs the id before it fetches the first
+/// record.
 fn topic_id(said: &str) -> Option<(&str, &str)> {
     let (_, said) = said.split_once("Topic ")?;
     let (topic, ids) = said.split_once(" changed id from ")?;

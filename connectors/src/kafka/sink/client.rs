@@ -159,7 +159,7 @@ impl<T: Record> Client<T> {
         self.is_refresh_due
     }
 
-    /// The cluster has not described the topic. True if the task can go on with what it knows.
+    /// The cluster has not described the topic. True if the task can continue with what it knows.
     pub(super) fn keeps_topic(&mut self, now: Time) -> bool {
         let is_kept = self.is_described();
         if is_kept {

@@ -20,7 +20,7 @@ pub(super) enum LastKnown {
     Elsewhere(Progress, String),
     /// The same, but in a topic that was deleted and made again since.
     Recreated(Progress),
-    /// The job runs at most once and goes on after a failure. What the partition holds now may have
+    /// The job runs at most once and resumes after a failure. What the partition holds now may have
     /// been read, also after this progress.
     MayBeRead(Progress),
 }

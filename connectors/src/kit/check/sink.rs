@@ -131,7 +131,7 @@ impl Sealed {
         retry(|| writer.deliver(&batch));
     }
 
-    /// Delivers until the writer waits for the `waits`-th time. Then calls `paused`, and goes on
+    /// Delivers until the writer waits for the `waits`-th time. Then calls `paused`, and continues
     /// only if that returns true. True if the delivery had ended before.
     fn interrupt(&self, writer: &impl Writer, waits: usize, paused: impl FnOnce() -> bool) -> bool {
         within(|| {

@@ -297,11 +297,11 @@ impl<F: Faults> Batches<F> {
                 batch.due = Some((cx.io.reserve_delivery(), cx.now));
             }
         }
-        self.go_on(cx);
+        self.deliver_next(cx);
     }
 
     /// Begins the next delivery, unless one is under way.
-    fn go_on(&mut self, cx: &mut SinkContext<'_>) {
+    fn deliver_next(&mut self, cx: &mut SinkContext<'_>) {
         let due = || self.queue.iter().take_while(|batch| batch.due.is_some());
         let bytes_max = self.batching.bytes.saturating_mul(DUE_BATCHES_MAX).max(DUE_BYTES_MIN);
         self.has_room = due().map(Staged::bytes).sum::<u64>() <= bytes_max
@@ -351,7 +351,7 @@ impl<F: Faults> Batches<F> {
             _ if is_delivery => {
                 self.queue.pop_front();
                 (self.delivery, self.inherited) = (None, self.inherited.saturating_sub(1));
-                self.go_on(cx);
+                self.deliver_next(cx);
             }
             _ => self.kept(token, part_of_memory(cx.io)),
         }

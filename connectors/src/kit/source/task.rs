@@ -111,7 +111,7 @@ impl<R: Reader> KitReader<R> {
         None
     }
 
-    /// Lets the reader of the present partition go on. True if the partition has just ended.
+    /// Lets the reader of the present partition continue. True if the partition has just ended.
     fn poll(&mut self, now: Time) -> Result<bool, String> {
         let part = &mut self.parts[self.turn];
         if let Some(released) = part.releasing.as_mut().and_then(Polled::poll) {

@@ -1,4 +1,4 @@
-//! Versions that replace only a part of an app: which executors and tasks go on.
+//! Versions that replace only a part of an app: which executors and tasks continue.
 
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;

@@ -322,7 +322,7 @@ impl Led {
         said
     }
 
-    /// The numbers of tasks that these messages announce first, and the tasks that go on then.
+    /// The numbers of tasks that these messages announce first, and the tasks that continue then.
     pub(super) fn kept(said: &[Message]) -> Option<(Vec<u32>, BTreeMap<TaskId, Attempt>)> {
         said.iter().find_map(|message| match message {
             Message::Parallelism { tasks, kept, .. } => Some((tasks.clone(), kept.clone())),

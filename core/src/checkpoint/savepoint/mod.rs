@@ -152,11 +152,11 @@ impl Copier {
     ) -> bool {
         let distinct: BTreeMap<_, _> = objects.map(written).collect();
         self.left = distinct.into_iter().map(|(name, it)| (name.to_string(), Some(it))).collect();
-        self.go_on(out)
+        self.continue_copy(out)
     }
 
     /// Sends as many requests as allowed; true if nothing is left to copy.
-    fn go_on(&mut self, out: &mut Vec<Effect>) -> bool {
+    fn continue_copy(&mut self, out: &mut Vec<Effect>) -> bool {
         while self.requests.len() < COPIES_AT_ONCE {
             let Some((name, written)) = self.left.pop_front() else { break };
             let [from, to] = [&self.from, &self.to].map(|folder| [&**folder, &*name].concat());
@@ -182,7 +182,7 @@ impl Copier {
                     let reason = "it is not what was written".to_string();
                     return Err(SavepointError::Damaged { object: name, reason });
                 }
-                Ok(self.go_on(out))
+                Ok(self.continue_copy(out))
             }
             (Purpose::Copy { name: object, written: None }, StoreReply::Missing) => {
                 let reason = "it has just left the quarantine: try again".to_string();
@@ -415,7 +415,7 @@ impl Making {
                 let named: BTreeMap<_, _> = quarantine.map(written).collect();
                 let held = names.iter().map(|name| (name.clone(), named.get(&**name).copied()));
                 self.copier.left.extend(held);
-                if self.copier.go_on(out) {
+                if self.copier.continue_copy(out) {
                     self.copied(out);
                 }
                 Ok(None)

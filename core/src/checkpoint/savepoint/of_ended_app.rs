@@ -1,8 +1,8 @@
 //! A savepoint of an app that has ended: a copy of the last epoch in its log.
 //!
 //! No app master leads the app any more. So the node that makes the savepoint reads the log,
-//! without writing to it. If the app goes on meanwhile, it may delete objects that are still to be
-//! copied. Each copy is checked, so the savepoint then fails and nothing is kept under its name.
+//! without writing to it. If the app continues meanwhile, it may delete objects that are still to
+//! be copied. Each copy is checked, so the savepoint then fails and nothing is kept under its name.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;

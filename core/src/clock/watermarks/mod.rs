@@ -321,9 +321,9 @@ impl PartitionClocks {
         Emit::Advance(self.current)
     }
 
-    /// The watermark of a source in which nothing comes any more, if event time goes on there. Each
-    /// is returned once. The task is still idle, so say that again behind it: where other inputs go
-    /// on, event time must not wait for this task. Call it after [`Self::watermark`].
+    /// The watermark of a source in which nothing comes any more, if event time continues there.
+    /// Each is returned once. The task is still idle, so say that again behind it: where other
+    /// inputs continue, event time must not wait for this task. Call it after [`Self::watermark`].
     pub fn advance_in_silence(&mut self, now: Time) -> Option<EventTime> {
         let passed = self.silence.passed(now).filter(|_| self.told == Announced::Idle)?;
         let numbers = 0..self.maxima.len() as u32;
@@ -337,7 +337,7 @@ impl PartitionClocks {
         Some(at)
     }
 
-    /// When event time goes on next if no record comes until then; none if it stands still.
+    /// When event time continues next if no record comes until then; none if it stands still.
     #[must_use]
     pub fn next_step(&self, now: Time) -> Option<Time> {
         match self.arrival {
@@ -439,8 +439,8 @@ impl PartitionClocks {
     /// machine's clock if records have the time of their arrival. None if there is no such
     /// partition.
     ///
-    /// If event time has gone on in a silence, it is the one that leads to the present watermark.
-    /// So after a restart event time goes on from there.
+    /// If event time has continued in a silence, it is the one that leads to the present watermark.
+    /// So after a restart event time resumes from there.
     #[must_use]
     pub fn latest(&self, partition: u32) -> Option<EventTime> {
         let maximum = self.time_of(*self.maxima.get(partition as usize)?);
@@ -450,7 +450,7 @@ impl PartitionClocks {
             Strategy::Bounded(lateness) => self.current + lateness,
             Strategy::None | Strategy::Custom(_) => return Some(maximum),
         };
-        // A partition without records has nothing to go on from.
+        // A partition without records has nothing to resume from.
         Some(if goes_on && maximum > EventTime::MIN { maximum.max(reached) } else { maximum })
     }
 

@@ -25,7 +25,7 @@ pub trait LookupFn<T: Record, K, V>: Clone + Send + Sync + 'static {
     );
 }
 
-/// A function that says whether a record goes on.
+/// A function that says whether a record continues.
 #[derive(Clone)]
 pub struct Keeps<F>(pub(crate) F);
 

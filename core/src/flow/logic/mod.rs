@@ -156,7 +156,7 @@ pub trait Logic: Send {
         false
     }
 
-    /// True if it can go on after a snapshot with [`SnapshotOrder::stop`].
+    /// True if it can resume after a snapshot with [`SnapshotOrder::stop`].
     fn goes_on(&self) -> bool {
         true
     }
@@ -409,7 +409,7 @@ pub struct SnapshotOrder {
     pub base: Option<Epoch>,
     /// The stream ends here, so that the state is not needed any more.
     pub last: bool,
-    /// The user stops the app with this epoch. The state is needed when the app goes on, but no
+    /// The user stops the app with this epoch. The state is needed when the app continues, but no
     /// record follows before that.
     pub stop: bool,
 }

@@ -122,7 +122,7 @@ pub(crate) struct OrderStep<T, K: Key, KF> {
     rows: Rows<Place<K>, Together>,
     /// The record at hand, encoded.
     encoded: Vec<u8>,
-    /// Where to go on in a row of which only a part has been emitted.
+    /// Where to continue in a row of which only a part has been emitted.
     from: usize,
     /// A seeded bug: restored records do not wait for the clock.
     passes_before_clock: bool,

@@ -1,4 +1,4 @@
-//! Other channels for a task that goes on while its readers are replaced.
+//! Other channels for a task that continues while its readers are replaced.
 
 use super::{Lane, Outputs};
 use crate::message::Item;

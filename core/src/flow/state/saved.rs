@@ -82,7 +82,7 @@ pub(crate) trait Snapshotted {
     }
 }
 
-/// Why an operator cannot go on with what another kind of operator has saved.
+/// Why an operator cannot continue with what another kind of operator has saved.
 pub(crate) const OTHER_KIND: &str = "the saved state is that of another kind of operator; take \
                                      that kind again, or give the operator another name and start \
                                      with --drop-state";
@@ -104,7 +104,7 @@ pub(crate) trait Format<K: Key, V>: Send {
     /// Reads the meta data of an object, and restores the clocks in it.
     ///
     /// # Errors
-    /// The message for the user, if the operator cannot go on with this state.
+    /// The message for the user, if the operator cannot continue with this state.
     fn load(
         &self,
         _operator: &str,

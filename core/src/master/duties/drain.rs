@@ -124,7 +124,7 @@ pub(super) fn move_to(place: Place, process: ProcessId, app: &App, change: &mut 
         }
         Role::Executor(executor) => {
             let fresh = u32::try_from(app.executors.next()).unwrap_or(u32::MAX);
-            // Without an app master, the app has no tasks that would have to go on.
+            // Without an app master, the app has no tasks that would have to continue.
             let replaces = app.master.is_some().then_some(executor);
             if replaces.is_none() {
                 remove(process.app, executor, change);

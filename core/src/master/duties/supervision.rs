@@ -55,7 +55,7 @@ pub const RESTART_BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// Longest wait before a process is started again.
 pub const RESTART_BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// The same in a long outage. An app master that is refused at once would otherwise fill the disk
-/// with its logs, and an app should still go on soon after the outage.
+/// with its logs, and an app should still continue soon after the outage.
 pub const OUTAGE_BACKOFF: Duration = Duration::from_secs(30);
 /// If a node has been unable to run a process, others are preferred for this time. An operator
 /// hardly makes room on a disk sooner.
@@ -445,7 +445,7 @@ fn next(
             Some(Assignment { place: None, avoid: None, ..assignment.clone() })
         }
         Fate::Failed(reason) => {
-            // The executor that this one is to replace still runs, so the app can go on.
+            // The executor that this one is to replace still runs, so the app can continue.
             let is_spare = assignment.replaces.is_some();
             let failures = if is_spare || ReasonKind::of(&reason) == ReasonKind::NodeNotReady {
                 failures.min(LONG_LIVED_FAILURES_MAX).min(budget.most)

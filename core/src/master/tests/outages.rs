@@ -157,7 +157,7 @@ fn the_version_before_returns_if_the_tasks_of_the_new_one_fail_in_each_try() {
     assert_eq!(why_failed(&world, new), full_disk());
     let back = AppId(new.0 + 1);
     assert!(world.is_complete(back), "{:?}", world.app(back));
-    // Its disk is full, too, and it goes on as soon as there is room.
+    // Its disk is full, too, and it continues as soon as there is room.
     world.app_master(back).trouble = full_disk();
     world.run(3 * SECOND);
     assert_eq!((binary(&world, back), world.app(back).outcome()), (Some(&b"binary"[..]), None));

@@ -1,4 +1,4 @@
-//! New versions that replace only a part of an app: which executors go on.
+//! New versions that replace only a part of an app: which executors continue.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -53,7 +53,7 @@ fn the_executors_of_the_version_before_go_on() {
     assert_eq!(granted(&mut world, new), [1, 2, 3]);
     // Two of them were launched for the old version.
     assert_eq!((world.executors(old), world.executors(new)), (vec![1, 2], vec![3]));
-    // Those that run the first binary go on once more, and the other one is replaced.
+    // Those that run the first binary continue once more, and the other one is replaced.
     let next = update(&mut world, new, 2);
     world.run(2 * SECOND);
     assert!(world.is_complete(next), "{:?}", world.app(next));
@@ -88,7 +88,7 @@ fn executors_also_go_on_if_the_old_version_has_stopped_without_a_leader() {
     assert_eq!((world.executors(old), world.executors(new)), (vec![1, 2], vec![3]));
 }
 
-/// The next leader hears of the end before it knows all executors that can go on.
+/// The next leader hears of the end before it knows all executors that can continue.
 #[test]
 fn an_executor_that_has_exited_at_the_end_of_the_old_version_is_not_replaced_there() {
     let (mut world, old) = with_app(2, 2);

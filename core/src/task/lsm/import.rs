@@ -1,5 +1,5 @@
-//! Entries that have to be written again before the task can go on: those of sorted runs with other
-//! types, those that the operator has to repair, and those that lie in the window tables.
+//! Entries that have to be written again before the task can continue: those of sorted runs with
+//! other types, those that the operator has to repair, and those that lie in the window tables.
 //!
 //! They come in any order, so a key may be in memory only in part. No record and no timer runs
 //! meanwhile. Whenever the memory is full, a flush writes all of it, and all of it is dropped.

@@ -7,7 +7,7 @@ use super::super::error::TaskError;
 use super::{Context, LsmBackend, Next};
 use crate::fault::Fault;
 
-/// Why a job stops that has a key of this size, and is short of memory; none if it can go on.
+/// Why a job stops that has a key of this size, and is short of memory; none if it can continue.
 pub(super) fn too_large(key: usize, budget: usize) -> Option<String> {
     (budget > 0 && key > budget / 2).then(|| {
         format!(

@@ -80,7 +80,7 @@ struct LsmBackend {
     asked: ByClock<i64>,
     /// When keys that are not in memory may have a timer of the wall clock.
     next_timer: Option<WallTime>,
-    /// The hash from which a pass goes on; none if it has ended.
+    /// The hash from which a pass continues; none if it has ended.
     pass: Option<u64>,
     is_at_end: bool,
     /// The last pass begins with an empty memory, as soon as a flush has written it.

@@ -22,7 +22,7 @@ impl LsmBackend {
         let mut done = self.tree.done();
         done[EVENT] = done[EVENT].max(horizon.saturating_sub(1).min(self.asked[EVENT]));
         if let Some(next) = self.tree.next_wall_timer().filter(|_| self.due_timers.is_empty()) {
-            // A restart during a backlog goes on from here.
+            // A restart during a backlog resumes from here.
             done[WALL] = done[WALL].max(next.saturating_sub(1).min(self.asked[WALL]));
         }
         self.tree.skip(done);

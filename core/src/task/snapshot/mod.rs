@@ -180,8 +180,8 @@ impl Snapshots {
         self.task = task;
     }
 
-    /// The task goes on in a later attempt. What it stores from now on is in this folder.
-    pub(crate) fn go_on(&mut self, attempt: Attempt, prefix: String) {
+    /// The task resumes in a later attempt. What it stores from now on is in this folder.
+    pub(crate) fn resume(&mut self, attempt: Attempt, prefix: String) {
         (self.attempt, self.prefix) = (attempt, prefix);
         self.began_at = self.last_epoch;
     }

@@ -355,7 +355,7 @@ async fn a_new_version_is_waited_for_until_it_has_worked_or_failed() {
     let list = ask(&served, &["versions", "1"]).await.expect("they are listed");
     assert_eq!(list.lines().count(), 3, "{list}");
     assert!(list.lines().nth(2).is_some_and(|new| new.contains("Z by ")), "{list}");
-    // An app that has ended can go on only if its state is there.
+    // An app that has ended can continue only if its state is there.
     double.write_log(AppId(1), Epoch(9));
     {
         let mut apps = double.apps.lock().expect("not poisoned");

@@ -367,7 +367,7 @@ fn sessions(layout: &Layout<'_>, input: &mut &[u8]) -> Option<Vec<Session>> {
     (0..count).map(session).collect()
 }
 
-/// A session that has grown goes on with the value of the first earlier one that lies in it.
+/// A session that has grown continues with the value of the first earlier one that lies in it.
 fn grow_sessions(mut before: Vec<Session>, mut now: Vec<Session>) -> Option<Vec<Session>> {
     for session in now.iter_mut().filter(|session| session.is_growth) {
         let earlier = before.iter_mut().find(|earlier| earlier.first >= session.first)?;

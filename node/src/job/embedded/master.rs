@@ -169,7 +169,7 @@ struct SlowCallWatch {
     slow_calls: u64,
     /// When it looked last.
     looked: Time,
-    /// When the process went on after it had stood still.
+    /// When the process continued after it had stood still.
     went_on: Time,
 }
 

@@ -27,7 +27,7 @@ pub(crate) fn stop_on_interrupt() {
     static LISTENS: Once = Once::new();
     LISTENS.call_once(|| {
         let (listens, begun) = mpsc::channel::<()>();
-        // If this fails, a signal ends the process at once, and the job can go on later.
+        // If this fails, a signal ends the process at once, and the job can continue later.
         let _ = std::thread::Builder::new().name("gear-signals".into()).spawn(move || {
             if let Ok((runtime, signals)) = listen() {
                 drop(listens);

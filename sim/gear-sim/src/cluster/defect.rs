@@ -32,7 +32,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const STALE: &str = "Stale file handle";
 /// How long the defect lasts.
 const LASTS: Duration = Duration::from_secs(45);
-/// The run goes on for this long after the defect: the probation of a host, and the moves back.
+/// The run continues for this long after the defect: the probation of a host, and the moves back.
 const HEALED_FOR: Duration = Duration::from_secs(60);
 /// An app that stands still says within this time what it lacks.
 const NAMED_WITHIN: Duration = Duration::from_secs(15);

@@ -1,6 +1,6 @@
 //! Apps that start from a savepoint of another app: its heirs. An operator submits the same job
 //! once more. The new app writes to a place of its own if the other one runs on. If that one has
-//! stopped or was killed, the new app goes on in the same place.
+//! stopped or was killed, the new app resumes in the same place.
 
 use gear_core::checkpoint::savepoint::SavepointError;
 use gear_core::checkpoint::savepoint::of_ended_app::LastEpoch;
@@ -77,8 +77,8 @@ impl World<'_> {
         })
     }
 
-    /// The operator keeps the last epoch of an app that has ended, and goes on from there.
-    pub(super) fn go_on_after_end(&mut self, app: AppId) {
+    /// The operator keeps the last epoch of an app that has ended, and resumes from there.
+    pub(super) fn resume_after_end(&mut self, app: AppId) {
         let Some(services) = self.services.get_mut(&app) else { return };
         let judged = match keep_last(&mut services.store) {
             Ok(epoch) => savepoints::judge(LAST, epoch, &services.store),

@@ -37,7 +37,7 @@ pub(crate) struct Driven {
     thread: Thread,
     /// The watchdog of such an executor.
     pub(super) watchdog: Option<usize>,
-    /// What it will hear when it goes on.
+    /// What it will hear when it continues.
     pub(super) backlog: Vec<Event>,
     /// It hears what it has missed, and does not know all of its connections yet.
     catches_up: bool,
@@ -278,7 +278,7 @@ impl World<'_> {
         self.hear(process, ProcessInput::Timeout);
     }
 
-    /// A paused process goes on, and hears all it has missed.
+    /// A paused process continues, and hears all it has missed.
     pub(crate) fn resume(&mut self, process: usize) {
         if self.processes[process].defers(self.now) {
             return;
@@ -291,7 +291,7 @@ impl World<'_> {
         self.processes[process].backend.catches_up = false;
     }
 
-    /// Everything that stands still goes on at once.
+    /// Everything that stands still continues at once.
     pub(crate) fn resume_all(&mut self) {
         for process in 0..self.processes.len() {
             if self.processes[process].defers(self.now) {

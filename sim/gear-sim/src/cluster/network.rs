@@ -3,7 +3,7 @@
 //!
 //! What is sent over a shut link arrives when the link opens, because a transport repeats what was
 //! not acknowledged. A machine without power does not answer. After its boot it knows none of its
-//! old connections, and resets them if the other end goes on using them.
+//! old connections, and resets them if the other end continues using them.
 
 use gear_core::control::Address;
 use gear_core::host::process::{ACCEPTED, ProcessInput};
@@ -381,7 +381,7 @@ impl World<'_> {
         }
     }
 
-    /// A machine has booted. It resets connections from before the boot when others go on using
+    /// A machine has booted. It resets connections from before the boot when others continue using
     /// them.
     pub(crate) fn forget_connections(&mut self, machine: usize) {
         for conn in 0..self.backend.conns.len() {

@@ -148,7 +148,7 @@ impl World<'_> {
                 let apps: Vec<AppId> = apps.filter(|app| !self.heirs.contains_key(app)).collect();
                 let app = (!apps.is_empty()).then(|| apps[random.place(apps.len())]);
                 if let Some(app) = app.filter(|app| self.work.has_heirs() && self.has_ended(*app)) {
-                    return self.go_on_after_end(app);
+                    return self.resume_after_end(app);
                 }
                 app.map(|app| Order::Savepoint { app })
             }

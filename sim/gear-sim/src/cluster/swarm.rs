@@ -260,7 +260,7 @@ impl Swarm {
     }
 
     /// Draws a job from Kafka to Kafka that a user kills. An operator starts the same job from the
-    /// last epoch, and the new app goes on in the same topics. `F` are the bugs in the connectors.
+    /// last epoch, and the new app resumes in the same topics. `F` are the bugs in the connectors.
     #[must_use]
     pub fn draw_killed<F: Faults>(seed: u64) -> Self {
         let mut swarm = Self::draw_from_kafka::<F>(seed, false).undisturbed(Some(1));

@@ -37,7 +37,7 @@ pub(crate) enum Event {
     Timeout { process: usize },
     /// A step that took time ends with these effects.
     StepEnds { process: usize, effects: Vec<ProcessEffect> },
-    /// A paused process goes on.
+    /// A paused process continues.
     Resume { process: usize },
     /// A dial reaches the other machine.
     Syn { conn: usize },

@@ -98,7 +98,7 @@ impl<F: Faults> World<'_, F> {
         self.start_process();
     }
 
-    /// Goes on after the end of the job: processes that are thought dead act until they really die,
+    /// Resumes after the end of the job: processes that are thought dead act until they really die,
     /// and the store carries out what lost processes have asked for. Neither may change the output.
     pub(crate) fn outlive(&mut self) {
         if !Generation::CommitSteps.applies_to(self.config.seed)

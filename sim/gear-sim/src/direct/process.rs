@@ -36,7 +36,7 @@ pub(crate) struct Process<F: Faults> {
     /// When the master's deadline is, if one is settled.
     pub(crate) timeout: Option<Time>,
     pub(crate) alive: bool,
-    /// It was thought dead, and goes on.
+    /// It was thought dead, and continues.
     pub(crate) zombie: bool,
     /// When the last message on its way between two places arrives.
     pub(crate) arrivals: BTreeMap<(Place, Place), Time>,

@@ -19,7 +19,7 @@ pub struct Said {
     pub of: TopicPartition,
     /// The offset up to which the job has read it.
     pub read: u64,
-    /// The offset at which it goes on. `None` if the job fails.
+    /// The offset at which it continues. `None` if the job fails.
     pub next: Option<u64>,
 }
 

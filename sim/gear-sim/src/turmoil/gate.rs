@@ -1,5 +1,5 @@
-//! Pauses a process, as an operating system does when it stops one: its sockets and timers go on,
-//! and the process gets everything at once when it continues.
+//! Pauses a process, as an operating system does when it stops one: its sockets and timers
+//! continue, and the process gets everything at once when it continues.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;

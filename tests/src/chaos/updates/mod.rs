@@ -32,7 +32,7 @@ const OPERATOR: &str = "numbers";
 /// What is killed during the changes, in turn.
 const VICTIMS: [Fault; 3] = [Fault::KillExecutor, Fault::KillAppMaster, Fault::KillLeader];
 /// How often a change is tried. A process may be lost while a change needs it, and then the command
-/// fails and the job goes on as it was. Nothing is killed during the last try.
+/// fails and the job continues as it was. Nothing is killed during the last try.
 const TRIES: u32 = 3;
 /// The longest time between a command and the kill, in milliseconds. Most changes take less.
 const MOMENT_MS: u64 = 1_500;

@@ -266,7 +266,7 @@ impl Task {
         self.open()
     }
 
-    /// Goes on from the positions of the task with another source.
+    /// Resumes from the positions of the task with another source.
     pub(crate) fn change(&mut self, source: KafkaSource<Whole>) {
         self.stop();
         self.source = source;

@@ -45,7 +45,7 @@ fn each_record_is_in_the_bucket_once_whatever_is_killed() {
             (room.last_record("lake") + 4 + dice.below(9), write(Input::ENDLESS, tasks));
         assert!(job.wait_until(|| room.last_record("lake") >= until), "{}", job.err());
         if tasks == 1 {
-            // Epochs go on while files wait.
+            // Epochs continue while files wait.
             place.kill();
             assert!(job.wait_until(|| room.last_record("lake") >= until + 30), "{}", job.err());
             let said = job.err();

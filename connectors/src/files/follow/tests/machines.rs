@@ -1,4 +1,4 @@
-//! A job goes on in its files on another machine, and with the positions of another release.
+//! A job resumes in its files on another machine, and with the positions of another release.
 
 use gear_core::api::Files;
 use gear_core::api::source::{Source, SourceConnector};

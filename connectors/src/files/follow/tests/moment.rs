@@ -28,7 +28,7 @@ enum Event {
     Read,
     /// The job is stopped after this many records, and started again later.
     Stop(usize),
-    /// The job is killed after this many records, and goes on from its last epoch.
+    /// The job is killed after this many records, and resumes from its last epoch.
     Kill(usize),
 }
 
@@ -133,7 +133,7 @@ impl<'a> Job<'a> {
         self.epoch = (readers.flat_map(saved).collect(), self.found.len());
     }
 
-    /// The job goes on from its last epoch, on another machine.
+    /// The job resumes from its last epoch, on another machine.
     fn restart(&mut self, disk: &mut ModelDisk) {
         disk.mount_again();
         self.found.truncate(self.epoch.1);

@@ -400,7 +400,7 @@ fn old_files_that_are_followed_can_be_left_out_later() {
     disk.put(LOG, "two\n");
     let mut reader = start(&source(["logs/*.log"]).follow(), &[], &mut disk);
     assert_eq!(sorted(&mut reader, &mut disk), lines("one two"));
-    // The job goes on with the new pattern, and reads no file again.
+    // The job continues with the new pattern, and reads no file again.
     let connector = source(["logs/*[!0-9].log"]).follow();
     let mut reader = start(&connector, &saved(&reader), &mut disk);
     for text in ["three\n", "four\n"] {
@@ -461,8 +461,8 @@ fn a_log_that_has_a_number_itself_is_read_once_if_its_old_files_are_left_out() {
     }
 }
 
-/// The tasks of a job that goes on, on another machine. The first one looks for new files, and the
-/// second one has all other partitions.
+/// The tasks of a job that continues, on another machine. The first one looks for new files, and
+/// the second one has all other partitions.
 fn two_tasks(connector: &FilesSource, old: &[Partition], disk: &mut ModelDisk) -> [FilesReader; 2] {
     disk.mount_again();
     let partitions = recovered(connector, old, disk).into_iter();

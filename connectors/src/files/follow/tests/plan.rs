@@ -62,7 +62,7 @@ fn steps(request: &str, folder: &str, is_young: bool) -> String {
 
 fn in_words(step: &Step) -> String {
     match step {
-        Step::GoOnIn(file) => format!("go on in {}", file.file.path),
+        Step::ContinueIn(file) => format!("go on in {}", file.file.path),
         Step::Begin(file, _) => format!("begin {}", file.file.path),
         Step::Drain(next) => format!("drain before {}", next.file.file.path),
         Step::Warn(warning) => format!("warn {warning:?}"),

@@ -276,7 +276,7 @@ impl Objects {
     }
 }
 
-/// Starts a call on the clients' runtime. The call goes on if its caller stops waiting.
+/// Starts a call on the clients' runtime. The call continues if its caller stops waiting.
 fn start<T, F>(hdfs: &Hdfs, call: F) -> impl Future<Output = Result<T, Fault>> + Send + use<T, F>
 where
     T: Send + 'static,

@@ -1,4 +1,4 @@
-//! Tests of a sink that goes on from what another version of its job has left.
+//! Tests of a sink that resumes from what another version of its job has left.
 
 use super::by_hand::Bench;
 use super::*;

@@ -2,7 +2,7 @@
 //!
 //! What it has asked is not part of an epoch, so no epoch waits for an answer. Its snapshot holds
 //! the records without an answer, and after a restore it asks again. So a service is asked at least
-//! once about each record, and each record goes on once.
+//! once about each record, and each record continues once.
 
 mod remembered;
 mod requests;
@@ -42,7 +42,7 @@ pub(crate) struct Ask {
     pub(crate) subject: Option<Subject>,
     /// The most requests that a task has under way.
     pub(crate) at_once: usize,
-    /// True if records go on in the order in which they came.
+    /// True if records continue in the order in which they came.
     pub(crate) in_order: bool,
     /// How long the service has to answer.
     pub(crate) timeout: Duration,
@@ -109,7 +109,7 @@ pub(crate) struct AskLogic<T: Record, O, P> {
     running: Running,
     /// The inputs have ended.
     has_ended: bool,
-    /// The app has been stopped. What comes now comes again when it goes on.
+    /// The app has been stopped. What comes now comes again when it continues.
     is_stopped: bool,
 }
 

@@ -1,5 +1,5 @@
 //! What an operator decides about its requests: when to send one, what to do without an answer, and
-//! in which order the answers go on.
+//! in which order the answers continue.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
@@ -78,12 +78,12 @@ impl<T: Record> State for AskedRecord<T> {
     }
 }
 
-/// A record that has not gone on yet.
+/// A record that has not continued yet.
 struct Held<T> {
     record: AskedRecord<T>,
     /// Its place in the table, if a snapshot has it.
     saved: Option<EntryId>,
-    /// The watermark must not pass this time before the record goes on.
+    /// The watermark must not pass this time before the record continues.
     floor: EventTime,
     /// The input channel from which it came; 0 after a restart.
     channel: u32,
@@ -106,7 +106,7 @@ struct Open {
     is_put_off: bool,
 }
 
-/// A record that goes on.
+/// A record that continues.
 pub(super) struct Done {
     /// Its event time.
     pub(super) at: EventTime,
@@ -126,9 +126,9 @@ pub(super) struct Requests<T: Record> {
     held: BTreeMap<u64, Held<T>>,
     /// The last of these numbers.
     last: u64,
-    /// Those that a snapshot has. Most records go on before their epoch ends, and never get here.
-    /// Each has a number of its own, whose key group belongs to the task: so the records go to
-    /// other tasks with their groups if the parallelism changes.
+    /// Those that a snapshot has. Most records continue before their epoch ends, and never get
+    /// here. Each has a number of its own, whose key group belongs to the task: so the records go
+    /// to other tasks with their groups if the parallelism changes.
     records: Table<u64, AskedRecord<T>>,
     /// The last number in the table.
     last_saved: u64,
@@ -447,7 +447,7 @@ impl<T: Record> Requests<T> {
         }
     }
 
-    /// The next record that goes on.
+    /// The next record that continues.
     pub(super) fn next_done(&mut self) -> Option<Done> {
         let number = if self.ask.in_order {
             let (number, first) = self.held.first_key_value()?;
@@ -510,7 +510,7 @@ impl<T: Record> Requests<T> {
     }
 
     pub(super) fn begin_snapshot(&mut self, snapshot: SnapshotOrder) -> Captured {
-        // A job that runs at most once goes on with these records only if nothing has failed.
+        // A job that runs at most once continues with these records only if nothing has failed.
         if self.at_most_once && !snapshot.stop {
             return Captured::default();
         }

@@ -6,8 +6,8 @@
 //! then: as much as the task probably does until the next epoch commits. After a failure, a task
 //! treats everything that the last epoch claims as done. That is the gap.
 //!
-//! - Sources claim records: [`ReadClaims`]. Where an input grows without end, a source goes on with
-//!   what is new instead.
+//! - Sources claim records: [`ReadClaims`]. Where an input grows without end, a source continues
+//!   with what is new instead.
 //! - Windows and timers claim event time: [`ClockClaims`].
 //! - Count windows and joins give results when a record comes, so event time says nothing about
 //!   them. After a failure they leave out each result that could repeat a record: see

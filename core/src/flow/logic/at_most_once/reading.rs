@@ -204,7 +204,7 @@ impl ReadClaims {
         }
         for _ in 0..DROPPED_MAX {
             let found = match self.held.take() {
-                Some(held) if !self.may_go_on(&held) => {
+                Some(held) if !self.may_continue(&held) => {
                     self.held = Some(held);
                     return Ok(wait);
                 }
@@ -280,7 +280,7 @@ impl ReadClaims {
         self.held.is_some() || (self.grows && !self.is_claimed)
     }
 
-    fn may_go_on(&self, held: &Held) -> bool {
+    fn may_continue(&self, held: &Held) -> bool {
         match held.partition {
             Some(number) => self.parts[number].read < self.parts[number].limit,
             None => self.has_ended,

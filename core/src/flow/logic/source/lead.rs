@@ -31,7 +31,7 @@ impl Lead {
     /// sources together: what was sent up to there does not count any more.
     ///
     /// From the allowance on, the partitions that have used it up are paused, and those behind them
-    /// go on side by side. From twice the allowance on, only the lowest go on.
+    /// continue side by side. From twice the allowance on, only the lowest continue.
     pub(super) fn horizon(&mut self, lowest: EventTime, allowance: u64) -> EventTime {
         self.steps.drain(..self.steps.partition_point(|(at, _)| *at <= lowest));
         let (mut sum, mut horizon) = (0, EventTime::MAX);

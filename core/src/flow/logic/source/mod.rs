@@ -584,7 +584,7 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
         // records since the last one.
         self.watermark(self.watermark_at, true);
         if order.stop {
-            // If the task goes on later, its partitions were not silent in the meantime.
+            // If the task continues later, its partitions were not silent in the meantime.
             self.busy.get_or_insert((cx.now, Duration::ZERO));
         }
         let mut partitions = self.source.positions();

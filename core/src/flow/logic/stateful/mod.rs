@@ -115,7 +115,7 @@ pub(crate) trait StatefulOperator: Send {
     /// closed, a final value. False if nothing is due.
     ///
     /// # Errors
-    /// If that would go on for ever.
+    /// If that would continue for ever.
     #[inline(always)]
     fn due(
         &mut self,
@@ -558,7 +558,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
                     self.quarantine::<S::In>(Meta { at, partition: 0 }, &view, panic);
                     return Ok(());
                 }
-                // The timer is gone, and what it did is undone: its key goes on without it.
+                // The timer is gone, and what it did is undone: its key continues without it.
                 let panic = ["timer: ", &panic].concat();
                 self.quarantine::<()>(Meta { at, partition: 0 }, &(), panic);
                 Ok(())

@@ -226,7 +226,7 @@ pub(crate) struct AsOfStep<T, U, K: Key, KF, M> {
     ties: Option<Ties>,
     /// The record at hand, or the key of the row at hand, encoded.
     encoded: Vec<u8>,
-    /// Where to go on in a row of which only a part of the left records has been emitted.
+    /// Where to continue in a row of which only a part of the left records has been emitted.
     from: usize,
     types: PhantomData<fn(T, U) -> M>,
 }

@@ -218,7 +218,7 @@ pub(crate) struct Lookup<F, P, T, U, O> {
     /// The newest right row, and its time.
     other: ValueState<(EventTime, U)>,
     arrivals: Arrivals<U>,
-    /// The keys of the left rows that the timer at hand emits, encoded, and where to go on.
+    /// The keys of the left rows that the timer at hand emits, encoded, and where to continue.
     changed: (Vec<u8>, usize),
     types: PhantomData<fn() -> F>,
 }

@@ -293,7 +293,8 @@ pub(crate) struct JoinStep<T, U, K: Key, KF, M> {
     encoded: Vec<u8>,
     /// Records that need no result of their own any more: the slice, and the position in its row.
     met: Vec<(EventTime, Position)>,
-    /// Where to go on in a row of which only a part has been looked at, and when that part is due.
+    /// Where to continue in a row of which only a part has been looked at, and when that part is
+    /// due.
     looking: Option<(Position, EventTime)>,
     types: PhantomData<fn(T, U) -> M>,
 }

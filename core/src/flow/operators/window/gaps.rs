@@ -119,7 +119,7 @@ impl Bounds {
 
 /// What has become of a record.
 enum Added<V> {
-    /// It is in a window that goes on.
+    /// It is in a window that continues.
     Kept,
     /// It came too late.
     Late,
@@ -203,7 +203,7 @@ where
     let added = if matches!(bounds, Bounds::Gap { .. }) && window.end <= clock {
         Added::Shown(window, value.clone(), open.emission.fire())
     } else {
-        // A session that was emitted goes on if its end has moved behind the clock.
+        // A session that was emitted continues if its end has moved behind the clock.
         open.emission.fired = false;
         let is_shown = R::IS_EARLY && open.emission.count(is_due);
         if is_shown { Added::Shown(window, value.clone(), Firing::Early) } else { Added::Kept }

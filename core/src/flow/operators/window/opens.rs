@@ -225,7 +225,7 @@ impl<V: State> State for Opens<V> {
         for open in self.iter_mut().filter(|open| open.emission.is_growth) {
             open.emission.is_growth = false;
             // A session only gets longer. If it meets later ones, it adds their values to its own.
-            // So it goes on with the value of the first one that lies in it.
+            // So it continues with the value of the first one that lies in it.
             let first = before.since_mut(open.first).find(|earlier| earlier.first >= open.first);
             let value = first.and_then(|earlier| earlier.value.take());
             let (Some(mut value), Some(added)) = (value, open.value.take()) else {

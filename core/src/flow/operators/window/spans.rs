@@ -140,7 +140,7 @@ impl Spans {
             Self::Calendar { calendar, .. } => {
                 let next = calendar.window(at);
                 if let Some(window) = next {
-                    // The end of time is in a window that goes on for ever.
+                    // The end of time is in a window that continues for ever.
                     let is_last = at == EventTime::MAX && window.end == at;
                     assert!(
                         window.contains(at) || is_last,

@@ -77,7 +77,7 @@ pub(crate) struct Keyed<S: Storage, M = (), T: Key = u8> {
     time_index: TimeIndex,
     pace: Pace,
     undo: UndoLog<S::Value, M>,
-    /// The entry with which the next call goes on, because one call was not enough.
+    /// The entry with which the next call continues, because one call was not enough.
     half_done: Option<EntryId>,
     /// How far a pass over all entries has come.
     pass: Option<Cursor>,
@@ -453,7 +453,7 @@ impl<S: Storage, M, T: Key> Snapshotted for Keyed<S, M, T> {
             return Captured::default();
         }
         self.meta.clear();
-        // After a stop, no record follows before the job goes on.
+        // After a stop, no record follows before the job continues.
         self.format.save(&self.clocks, self.at_most_once && !snapshot.stop, &mut self.meta);
         if self.is_lsm {
             return Captured { state: true, ..Captured::default() };

@@ -102,7 +102,7 @@ impl<V> Row<V> {
     }
 }
 
-/// A store whose entries wake by event time. A row that is woken too early goes on waiting.
+/// A store whose entries wake by event time. A row that is woken too early continues waiting.
 pub(crate) type Rows<K, V, M = ()> = PerKey<K, Row<V>, M>;
 
 impl<K: Key, V: State, M> Rows<K, V, M> {

@@ -170,7 +170,7 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
     }
 
     /// Gives the next panes of a window to `each`. Returns true after the last ones; until then the
-    /// operator has to go on with this window.
+    /// operator has to continue with this window.
     #[inline]
     pub(crate) fn visit(
         &mut self,

@@ -231,7 +231,7 @@ impl Residents {
         self.len = self.len + after.1 - before.1;
         self.bytes = self.bytes + after.2 - before.2;
         if self.is_whole() {
-            // The operator goes on without looking at them.
+            // The operator continues without looking at them.
             self.ahead.clear();
         }
         result

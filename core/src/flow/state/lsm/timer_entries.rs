@@ -131,8 +131,8 @@ impl LsmTree {
     }
 
     /// A clock has gone back to this time. Keys that a later time has woken may be evicted before
-    /// that time comes again, so their timer entries are repeated. A backlog of earlier ones goes
-    /// on.
+    /// that time comes again, so their timer entries are repeated. A backlog of earlier ones
+    /// continues.
     pub(crate) fn rewind(&mut self, clock: usize, now: i64) {
         let has_later = |file: &SstFile| file.taken[clock].is_some_and(|(at, _)| at > now);
         if self.done[clock] > now || self.files.iter().flatten().any(has_later) {

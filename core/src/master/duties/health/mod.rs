@@ -41,7 +41,7 @@ const COMPARED_WITH: usize = 3;
 const CASES_MAX: usize = 64;
 /// A complaint is shown for this long after it came. App masters repeat it five times a second.
 const SHOWN_FOR: Duration = seconds(1);
-/// Checks go on for this long after a complaint, whose process may have been replaced meanwhile.
+/// Checks continue for this long after a complaint, whose process may have been replaced meanwhile.
 const CHECKED_FOR: Duration = seconds(10);
 /// How long a blocklisted node has to pass its checks before it gets work. Each relapse doubles
 /// this, because each move costs a restore.

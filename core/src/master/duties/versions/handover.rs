@@ -1,4 +1,4 @@
-//! Executors that go on in the next version of their app, which replaces only a part of it.
+//! Executors that continue in the next version of their app, which replaces only a part of it.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -17,7 +17,7 @@ pub(super) fn takes_over(app: &App, before: &App) -> bool {
 
 /// The numbers of the executors of a new app. If it replaces only a part of another one, those with
 /// the highest numbers start early. No version with the same token may have used these numbers,
-/// because workers know by the token and the number which executors go on.
+/// because workers know by the token and the number which executors continue.
 pub(in crate::master::duties) fn numbers(spec: &AppSpec, token: u64, state: &State) -> Vec<u64> {
     let whole = spec.part().map_or(spec.executors, |part| part.executors.min(spec.executors));
     let (whole, all) = (u64::from(whole), u64::from(spec.executors));
@@ -99,9 +99,9 @@ pub(super) fn hand_over(view: &View<'_>, id: AppId, app: &App, change: &mut Chan
     true
 }
 
-/// The executors of an app that can go on in its next version, and where they run.
+/// The executors of an app that can resume in its next version, and where they run.
 fn able(view: &View<'_>, old: AppId, before: &App) -> BTreeMap<ExecutorId, Place> {
-    // If it has taken over executors itself, only those go on once more: the binaries of two
+    // If it has taken over executors itself, only those continue once more: the binaries of two
     // versions run at a time, and not more.
     let first = before.submission().after.and_then(|first| view.state.app(first));
     let first = first.filter(|first| takes_over(before, first));

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `update` | apps that replace another version of their job, and the return to that version |
 //! | `prepare` | executors of a new version that start while the old one runs on |
-//! | `handover` | executors that go on in the next version of their app |
+//! | `handover` | executors that continue in the next version of their app |
 //! | `restart` | apps that continue from the state of another app |
 //! | `history` | what the versions of each app have committed, and which have worked |
 //! | `attribution` | which version of an app has committed an epoch |

@@ -45,7 +45,7 @@ pub(in crate::master::duties) fn update<F: Faults>(
     let before = app.spec().clone();
     let mut spec = AppSpec { name: before.name, state: before.state, from: before.from, ..spec };
     if app.outcome.is_some() {
-        // No executor is left that could go on.
+        // No executor is left that could continue.
         spec = spec.whole();
     }
     let hindrance = hindrance(old, app, view.state, change)

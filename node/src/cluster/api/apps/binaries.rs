@@ -180,7 +180,7 @@ pub(crate) async fn spread(api: &Api, digest: Digest) -> Result<(), Problem> {
     let mut reasons = Vec::new();
     let begin = |&node: &NodeId| {
         let api = api.clone();
-        // The copy goes on if the request ends first, so that a repeated one finds it.
+        // The copy continues if the request ends first, so that a repeated one finds it.
         tokio::spawn(async move { (node, push(&api, node, digest).await) })
     };
     let others = status.voters.keys().filter(|&&it| it != here);

@@ -337,7 +337,7 @@ async fn keep_last(store: &dyn ObjectStore, name: String) -> Result<Epoch, Probl
 pub(super) async fn note_on(api: &Api, savepoint: &str) -> Result<String, Problem> {
     let state = savepoint.split_once(&format!("/{FOLDER}")).map_or("", |(state, _)| state);
     let (apps, _) = api.apps().await?;
-    // An app that was restarted goes on in the same folder, and shows what was hidden.
+    // An app that was restarted resumes in the same folder, and shows what was hidden.
     let apps = apps.iter().filter(|app| app.spec.state == state);
     let last = apps.max_by_key(|app| precedence(app));
     Ok(last.map(hidden_output).unwrap_or_default())

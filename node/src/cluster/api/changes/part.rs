@@ -40,7 +40,7 @@ pub(super) async fn leave_executors(
     }
 }
 
-/// Lets the executors of an app go on in the version that replaces it next. Nodes ask each other
+/// Lets the executors of an app continue in the version that replaces it next. Nodes ask each other
 /// for this when an update names a part of the app.
 #[utoipa::path(post, path = "/apps/{app}/executors/leave", operation_id = "leave_executors",
     tag = TAG, params(("app" = String, Path)),

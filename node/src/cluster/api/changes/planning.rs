@@ -21,7 +21,7 @@ use crate::job::process::Description;
 
 /// How many objects of the state are looked at together: a cloud's store takes a while for each.
 const OBJECTS_AT_ONCE: usize = 8;
-/// Why an earlier build cannot go on with a state in an LSM tree.
+/// Why an earlier build cannot continue with a state in an LSM tree.
 const IN_LSM: &str = "this binary was built with an earlier version of Gear, and cannot read \
                          the format in which the present version stores a large state. Build the \
                          program with the present version, or start this binary from a savepoint \
@@ -179,7 +179,7 @@ async fn in_newer_formats(
     protocol: u16,
 ) -> [BTreeSet<String>; 2] {
     // The first object of a chain has no growth, and the last one says whether there are sorted
-    // runs. The last epoch may have just begun a chain, and the next one goes on as the epochs
+    // runs. The last epoch may have just begun a chain, and the next one continues as the epochs
     // before it.
     let tasks = log.epochs.iter().flat_map(|(_, record)| &record.tasks);
     let telling = tasks.flat_map(|(key, task)| {

@@ -182,7 +182,7 @@ pub(crate) async fn keep_open(request: Request, next: Next) -> Response {
     if busy.is_none() || response.body().size_hint().exact().is_some() {
         return response;
     }
-    // Events and downloads go on after their handler has returned.
+    // Events and downloads continue after their handler has returned.
     response.map(|body| {
         Body::from_stream(body.into_data_stream().map(move |chunk| {
             let _until_the_end = &busy;

@@ -104,7 +104,7 @@ async fn an_app_that_the_masters_have_lost_is_kept_under_the_name_of_its_folder(
         assert_eq!(taken["from"], format!("app-9/savepoints/{name}"));
         assert!(taken["note"].to_string().contains("it has the state of"), "{taken}");
     }
-    // The masters grant lower terms than this app has had, so it cannot go on in its folder.
+    // The masters grant lower terms than this app has had, so it cannot resume in its folder.
     let body = json!({"binary": "0".repeat(64)});
     let (status, problem) = send(&router, "POST", "/api/v1/apps/9/continue", &body).await;
     assert_eq!(status, StatusCode::CONFLICT, "{problem}");

@@ -20,8 +20,8 @@ use super::{AppLook, INTERVAL, Phase, Plan, Stage};
 const PHASE: Duration = Duration::from_secs(6);
 /// And for as long as this many records take.
 const PHASE_RECORDS: u32 = 120;
-/// After a change, senders can go on filling their windows for this time. A window that
-/// is not full keeps its earlier width for up to two seconds.
+/// After a change, senders can continue filling their windows for this time. A window that is not
+/// full keeps its earlier width for up to two seconds.
 const FILLS: Duration = Duration::from_millis(2_600);
 /// Even an epoch that is excepted commits within the time of this many records, and ten minutes.
 const LATE_RECORDS: u32 = 20_000;

@@ -31,7 +31,7 @@ const READS_WITHIN: Duration = Duration::from_secs(20);
 const GOSSIP_INTERVAL: Duration = Duration::from_secs(60);
 /// The rare state in which the masters have given up a new version of an app.
 const GIVEN_UP: &str = "a new version of an app was given up";
-/// The rare state in which a new version has gone on with the input of the one before.
+/// The rare state in which a new version has continued with the input of the one before.
 const READ_ON: &str = "a new version of an app read on";
 
 /// Which machines have to finish the apps.
@@ -247,7 +247,7 @@ impl<B: Backend> Simulation<B> {
     }
 
     /// True if the leader knows all apps, and each has ended, or has processed its whole input and
-    /// goes on.
+    /// continues.
     pub(crate) fn all_done(&mut self, work: &dyn Work) -> bool {
         let Some(known) = self.known() else { return false };
         if let Err(violation) = self.watch.updates.leader(&known) {

@@ -1,5 +1,5 @@
-//! How a task goes on with what it holds while other tasks of its region are replaced, or with what
-//! was read for it before it was deployed.
+//! How a task continues with what it holds while other tasks of its region are replaced, or with
+//! what was read for it before it was deployed.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -78,9 +78,9 @@ impl<F: Faults> Task<F> {
         self.snapshots.renumber(task);
     }
 
-    /// Lets a task that pauses go on in a later attempt, with these channels and in this folder of
+    /// Lets a task that pauses resume in a later attempt, with these channels and in this folder of
     /// the store. Like a task that was restored, it waits for the order to run.
-    pub(crate) fn go_on(
+    pub(crate) fn resume(
         &mut self,
         attempt: Attempt,
         store_prefix: String,
@@ -90,7 +90,7 @@ impl<F: Faults> Task<F> {
     ) {
         self.info.attempt = attempt;
         self.restored = self.snapshots.last_epoch();
-        self.snapshots.go_on(attempt, store_prefix);
+        self.snapshots.resume(attempt, store_prefix);
         self.logic.outputs().rewire(outputs);
         self.outgoing = self.logic.outputs().channels().collect();
         if !self.is_source && !F::has(Fault::KeepOldInputs) {
