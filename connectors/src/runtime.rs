@@ -78,7 +78,7 @@ pub(crate) fn within<T>(call: impl FnOnce() -> T) -> T {
     call()
 }
 
-/// A future that a task polls in its turns, and never waits for.
+/// A future that a task polls in its time slices, and never waits for.
 pub struct Polled<T> {
     /// `None` only while it is dropped.
     future: Option<Pin<Box<dyn Future<Output = T> + Send>>>,

@@ -109,7 +109,7 @@ pub const RECORDS_PER_SLICE: usize = 256;
 /// A source reads this many slices in one step. Then the other tasks of the thread get their turn,
 /// unless it has more readers than [`CHANNELS_PER_STEP`].
 pub const SLICES_PER_TURN: usize = 16;
-/// In its turn, a task does the work of one full batch for each group of this many channels.
+/// In its time slice, a task does the work of one full batch for each group of this many channels.
 pub const CHANNELS_PER_STEP: usize = 64;
 /// Time between two watermarks of a busy source: each watermark sends the batches before it.
 pub const WATERMARK_INTERVAL: Duration = Duration::from_millis(20);
@@ -127,8 +127,8 @@ pub const WATERMARK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 pub(crate) const SAMPLES_FIRST: usize = 32;
 /// And this many from each further place.
 pub(crate) const SAMPLES_FURTHER: usize = 8;
-/// Partitions that a source probes in one turn. Each takes a few small reads.
-pub(crate) const PROBED_PER_TURN: usize = 8;
+/// Partitions that a source probes in one time slice. Each takes a few small reads.
+pub(crate) const PROBED_PER_SLICE: usize = 8;
 /// A source in time order is told this many of its lowest partitions. It needs more than one only
 /// if that has no record ready.
 pub(crate) const READ_FIRST_MAX: usize = 8;

@@ -26,13 +26,13 @@ pub(crate) const LINGER: Duration = Duration::from_secs(1);
 /// which a link gives up a connection, so that a slow one does not seem silent.
 const PAYLOAD_PATIENCE: Duration = Duration::from_millis(10);
 
-/// While the turns of the process are short, no more is read from a connection if this much waits
-/// for the loop. A batch is longer, and some messages together are shorter.
+/// While the time slices of the process are short, no more is read from a connection if this much
+/// waits for the loop. A batch is longer, and some messages together are shorter.
 const WAITING_BYTES: usize = 16 * 1_024;
-/// After this many waits for the loop, the process gets one more turn before the next read. Most
-/// tasks take one item in a turn, and watermarks and barriers are items, too. Without such turns,
-/// more and more batches would wait behind them.
-const WAITS_PER_TURN: u32 = 32;
+/// After this many waits for the loop, the process gets one more time slice before the next read.
+/// Most tasks take one item in a time slice, and watermarks and barriers are items, too. Without
+/// such turns, more and more batches would wait behind them.
+const WAITS_PER_SLICE: u32 = 32;
 
 /// What was read from a connection, and waits for the loop.
 #[derive(Debug)]
@@ -48,13 +48,14 @@ impl Waiting {
         Self { bytes: Cell::new(0), most: Cell::new(WAITING_BYTES), taken: Notify::new() }
     }
 
-    /// The loop takes a piece of this length. `is_quick` means that the turns of its process are
-    /// short.
+    /// The loop takes a piece of this length. `is_quick` means that the time slices of its process
+    /// are short.
     ///
-    /// Most tasks take one batch a turn. If more came between two turns, the others would pile up
-    /// until the sender has no credit left, and each batch would leave the cache before its turn.
-    /// If turns are long, this costs little in comparison. Then everything is read as soon as it
-    /// comes, because the window of a channel depends on how long its batches wait for the task.
+    /// Most tasks take one batch a time slice. If more came between two time slices, the others
+    /// would pile up until the sender has no credit left, and each batch would leave the cache
+    /// before its turn. If time slices are long, this costs little in comparison. Then everything
+    /// is read as soon as it comes, because the window of a channel depends on how long its batches
+    /// wait for the task.
     pub(crate) fn take(&self, bytes: usize, is_quick: bool) {
         self.bytes.set(self.bytes.get() - bytes);
         // Otherwise only the queue of the loop limits what is read.
@@ -122,7 +123,7 @@ pub(crate) async fn read<R: ReadHalf, T: crate::Transport>(
         if !waiting.has_room() {
             waiting.room().await;
             waits = waits.wrapping_add(1);
-            if waits.is_multiple_of(WAITS_PER_TURN) {
+            if waits.is_multiple_of(WAITS_PER_SLICE) {
                 requeue().await;
             }
         }
@@ -288,7 +289,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_quick_process_sometimes_gets_a_turn_without_a_new_batch() {
-        const WAITS: usize = WAITS_PER_TURN as usize;
+        const WAITS: usize = WAITS_PER_SLICE as usize;
         let (events, mut queue) = channel::<SocketEvent<Tcp>>(16);
         let (pool, waiting) = (Rc::new(Pool::new(256 * 1_024)), Rc::new(Waiting::new()));
         let half = Reads(vec![BATCH_BYTES; 2 * WAITS].into());

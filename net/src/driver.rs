@@ -192,9 +192,9 @@ pub trait Clock: 'static {
     fn wall(&self) -> WallTime;
 
     /// Lets all other tasks of the thread run, and serves the sockets. A busy process calls this
-    /// between two turns, but only once in the time of [`alert`](Self::alert). In a simulation,
-    /// where turns take no time, this must let some time pass; otherwise a process that is always
-    /// busy would stop the simulated clock.
+    /// between two time slices, but only once in the time of [`alert`](Self::alert). In a
+    /// simulation, where turns take no time, this must let some time pass; otherwise a process that
+    /// is always busy would stop the simulated clock.
     fn breathe(&self) -> impl Future<Output = ()>;
 
     /// How long a thread polls before it sleeps, if its last event came within this time, or if it

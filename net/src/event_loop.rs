@@ -60,22 +60,24 @@ impl Default for Limits {
     }
 }
 
-/// Maximum number of inputs between two turns, so that neither the peers nor the process's own work
-/// have to wait long.
-const INPUTS_PER_TURN: usize = 64;
-/// After a turn of at least this length, peers can continue before the next one. A handshake takes
-/// several messages, and its time limit is over if each of them waits for such a turn.
-const LONG_TURN: Duration = Duration::from_millis(100);
-/// The next turn begins if no peer has sent anything for this time: a bit more than a peer in the
-/// same network needs for its answer.
+/// Maximum number of inputs between two time slices, so that neither the peers nor the process's
+/// own work have to wait long.
+const INPUTS_PER_SLICE: usize = 64;
+/// After a time slice of at least this length, peers can continue before the next one. A handshake
+/// takes several messages, and its time limit is over if each of them waits for such a time slice.
+const LONG_SLICE: Duration = Duration::from_millis(100);
+/// The next time slice begins if no peer has sent anything for this time: a bit more than a peer in
+/// the same network needs for its answer.
 const QUIET: Duration = Duration::from_millis(2);
-/// Peers get at most a 32nd of the time that a long turn took, so that the process loses little.
+/// Peers get at most a 32nd of the time that a long time slice took, so that the process loses
+/// little.
 const HEARING_PART: u32 = 32;
-/// A turn that takes less is short. It takes up to twice as long if its batch has left the cache.
-const SHORT_TURN: Duration = Duration::from_micros(15);
-/// A process is slow after this many turns in a row that were not short. A single one may be an
-/// interruption by the operating system.
-const SLOW_TURNS: u32 = 2;
+/// A time slice that takes less is short. It takes up to twice as long if its batch has left the
+/// cache.
+const SHORT_SLICE: Duration = Duration::from_micros(15);
+/// A process is slow after this many time slices in a row that were not short. A single one may be
+/// an interruption by the operating system.
+const SLOW_SLICES: u32 = 2;
 /// Minimum time between two notices about connections whose peers failed to authenticate.
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(1);
 /// If a process names a deadline in the past this many times in a row, the loop panics: the process
@@ -137,19 +139,20 @@ pub struct EventLoop<P: Process, E: Platform> {
     idle_since: Option<Time>,
     /// True if the last wait was short, because something came.
     alert: bool,
-    /// When the last turn began.
+    /// When the last time slice began.
     began: Time,
-    /// How many turns in a row were not short, apart from those in which there was nothing to do.
-    slow_turns: u32,
-    /// Until when peers can resume after a long turn; none after a short one.
+    /// How many time slices in a row were not short, apart from those in which there was nothing to
+    /// do.
+    slow_slices: u32,
+    /// Until when peers can resume after a long time slice; none after a short one.
     hears_until: Option<Time>,
-    /// When the process last had something to do in its turn.
+    /// When the process last had something to do in its time slice.
     worked: Time,
-    /// When the loop last let the sockets be served between two turns.
+    /// When the loop last let the sockets be served between two time slices.
     served: Time,
-    /// True if the present turn, or an input before it, has written a full batch.
+    /// True if the present time slice, or an input before it, has written a full batch.
     wrote_batch: bool,
-    /// When the first of the turns began whose batches wait to be written together.
+    /// When the first of the time slices began whose batches wait to be written together.
     gathers_since: Option<Time>,
     /// When the last notice about a refused connection was given.
     refusal_at: Option<Time>,
@@ -205,7 +208,7 @@ impl<P: Process, E: Platform> EventLoop<P, E> {
             idle_since: None,
             alert: false,
             began: Time::ZERO,
-            slow_turns: 0,
+            slow_slices: 0,
             hears_until: None,
             worked: Time::ZERO,
             served: Time::ZERO,
@@ -249,15 +252,15 @@ impl<P: Process, E: Platform> EventLoop<P, E> {
             if activity == Activity::Busy {
                 self.worked = now;
                 let took = now.since(self.began);
-                let is_short = took < SHORT_TURN;
-                self.slow_turns = if is_short { 0 } else { self.slow_turns.saturating_add(1) };
-                self.hears_until = (took >= LONG_TURN).then(|| now + took / HEARING_PART);
+                let is_short = took < SHORT_SLICE;
+                self.slow_slices = if is_short { 0 } else { self.slow_slices.saturating_add(1) };
+                self.hears_until = (took >= LONG_SLICE).then(|| now + took / HEARING_PART);
             }
             if self.gathers(now, activity) {
                 self.idle_since = None;
             } else if until <= now {
                 self.idle_since = None;
-                self.yield_between_turns(now).await;
+                self.yield_between_slices(now).await;
             } else if self.is_alert(now, until) {
                 // Other threads may use this core in the meantime.
                 std::thread::yield_now();
@@ -274,7 +277,8 @@ impl<P: Process, E: Platform> EventLoop<P, E> {
         self.exit.unwrap_or_default()
     }
 
-    /// Lets peers resume after a long turn. True if something has come, so that more may follow.
+    /// Lets peers resume after a long time slice. True if something has come, so that more may
+    /// follow.
     async fn hear_out(&mut self) -> bool {
         let Some(until) = self.hears_until else { return false };
         let now = self.drivers.clock.now();
@@ -285,8 +289,9 @@ impl<P: Process, E: Platform> EventLoop<P, E> {
         has_come
     }
 
-    /// True if the next turn follows before anything is written. A process that fills a batch in
-    /// each short turn then needs one system call for several, and wakes its peer less often.
+    /// True if the next time slice follows before anything is written. A process that fills a batch
+    /// in each short time slice then needs one system call for several, and wakes its peer less
+    /// often.
     fn gathers(&mut self, now: Time, activity: Activity) -> bool {
         let since = self.gathers_since.unwrap_or(self.began);
         let is_early = now.since(since) < self.drivers.clock.alert();
@@ -295,9 +300,9 @@ impl<P: Process, E: Platform> EventLoop<P, E> {
         gathers
     }
 
-    /// Lets the other tasks of the thread run. This does not serve the sockets after each turn,
-    /// because that takes system calls, and a turn often takes only some microseconds.
-    async fn yield_between_turns(&mut self, now: Time) {
+    /// Lets the other tasks of the thread run. This does not serve the sockets after each time
+    /// slice, because that takes system calls, and a time slice often takes only some microseconds.
+    async fn yield_between_slices(&mut self, now: Time) {
         if now.since(self.served) < self.drivers.clock.alert() {
             settle().await;
         } else {
@@ -326,7 +331,7 @@ impl<P: Process, E: Platform> EventLoop<P, E> {
         while let Some(joined) = self.writers.try_join_next() {
             check(joined);
         }
-        for _ in 0..INPUTS_PER_TURN {
+        for _ in 0..INPUTS_PER_SLICE {
             if self.exit.is_some() {
                 return;
             }
@@ -347,8 +352,8 @@ impl<P: Process, E: Platform> EventLoop<P, E> {
             return;
         }
         self.handle_input(ProcessInput::Timeout);
-        // If the turns of a process are long, another deadline passes during each of them, which is
-        // not a defect. So only a deadline counts that was over before this input.
+        // If the time slices of a process are long, another deadline passes during each of them,
+        // which is not a defect. So only a deadline counts that was over before this input.
         self.deadlines = if self.is_due(now) { self.deadlines + 1 } else { 0 };
         assert!(self.deadlines < DEADLINES_IN_A_ROW, "a process's deadline stays in the past");
     }
@@ -482,7 +487,7 @@ impl<P: Process, E: Platform> EventLoop<P, E> {
             SocketEvent::Received { connection, bytes } => {
                 let open = self.connections.get(&connection);
                 if let Some(ConnectionState::Established { waiting, .. }) = open {
-                    waiting.take(bytes.len(), self.slow_turns < SLOW_TURNS);
+                    waiting.take(bytes.len(), self.slow_slices < SLOW_SLICES);
                     self.handle_input(ProcessInput::Received { connection, bytes });
                     if let Some(buffer) = self.process.take_spent() {
                         self.pool.give_read(buffer);

@@ -16,8 +16,8 @@ use crate::either::Either;
 use crate::tcp::Tcp;
 use crate::uring::{Mode, Ring, Uring};
 
-/// Maximum number of times that the ring is served between two turns. Each time, every connection
-/// can write one chunk of its outbox, and read one buffer.
+/// Maximum number of times that the ring is served between two time slices. Each time, every
+/// connection can write one chunk of its outbox, and read one buffer.
 const ROUNDS_MAX: usize = 256;
 
 /// The transport of processes in production.
@@ -252,11 +252,11 @@ pub(crate) async fn breathe() {
 }
 
 /// Serves the ring until the tasks that it wakes have nothing urgent left. Otherwise a connection
-/// would move only one buffer in a turn, however long that is.
+/// would move only one buffer in a time slice, however long that is.
 async fn serve(ring: &Ring) {
     for _ in 0..ROUNDS_MAX {
         ring.serve();
-        // Also the tasks that the ring's own task has woken run before the next turn.
+        // Also the tasks that the ring's own task has woken run before the next time slice.
         requeue().await;
         if !ring.is_urgent() {
             return;

@@ -19,7 +19,7 @@ const TAG: u8 = b'Q';
 const VERSION: u8 = 1;
 /// Interval between looks for the answer of a server, or for the end of a pause.
 const POLL: Duration = Duration::from_millis(10);
-/// The rows that a scan gives in one turn.
+/// The rows that a scan gives in one time slice.
 const SCANNED_ROWS: usize = 4_096;
 
 pub(crate) fn encode(position: &Position) -> Vec<u8> {

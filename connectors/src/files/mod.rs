@@ -41,13 +41,13 @@ pub const ONCE_POLL: std::time::Duration = std::time::Duration::from_millis(5);
 pub const QUIET_POLL: std::time::Duration = std::time::Duration::from_secs(1);
 /// How many quiet files a task looks at in a second. This takes a few hundredths of a processor.
 pub const QUIET_POLLS_PER_SECOND: usize = 5_000;
-/// How many files a task looks at in one turn if they have no lines.
+/// How many files a task looks at in one time slice if they have no lines.
 pub const POLLS_PER_TURN: usize = 500;
-/// How long a task waits for servers in one turn before other tasks have theirs. The last answer
-/// comes on top, so it is far less than [`SLOW_CALL`](gear_core::limits::SLOW_CALL).
+/// How long a task waits for servers in one time slice before other tasks have theirs. The last
+/// answer comes on top, so it is far less than [`SLOW_CALL`](gear_core::limits::SLOW_CALL).
 pub const WAITED_PER_TURN: std::time::Duration = std::time::Duration::from_millis(100);
-/// How many bytes of a file are decoded or skipped in one turn if there is no record in them. An
-/// executor that is silent for seconds counts as lost.
+/// How many bytes of a file are decoded or skipped in one time slice if there is no record in them.
+/// An executor that is silent for seconds counts as lost.
 pub const PASSED_PER_TURN: u64 = 8 * 1_024 * 1_024;
 /// A task that looks for new files keeps reading this many if they are quiet. Of the others it
 /// remembers how far it has read them, in about 30 bytes each, and continues when they have grown.
@@ -57,7 +57,7 @@ pub const FOLLOWED_FILES_KEPT: usize = if cfg!(test) { 20 } else { 100_000 };
 /// How much of a file is read again to find the number of a malformed line. Beyond that the message
 /// names the byte at which the line begins.
 pub const COUNTED_BYTES_MAX: u64 = 64 * 1_024 * 1_024;
-/// How many files of a log a partition passes in one turn if they have no lines.
+/// How many files of a log a partition passes in one time slice if they have no lines.
 pub const FILES_PER_TURN: usize = 8;
 /// Interval between attempts to read files that are unavailable.
 pub const UNAVAILABLE_POLL: std::time::Duration = std::time::Duration::from_millis(100);

@@ -84,7 +84,7 @@ pub trait Files {
     }
 
     /// How long calls have waited for servers, since the driver was made. A source that looks at
-    /// many files on a server ends its turn after some time.
+    /// many files on a server ends its time slice after some time.
     fn waited(&self) -> Duration {
         Duration::ZERO
     }

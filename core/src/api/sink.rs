@@ -189,9 +189,9 @@ pub trait Sink: Send + 'static {
     }
 
     /// Return false while too much output waits. The sink then gets no records and no barrier, and
-    /// its task and those before it wait. The engine asks again in each turn, and every answer
-    /// causes a turn. Return false only while output drains that needs no further barrier;
-    /// otherwise the job deadlocks.
+    /// its task and those before it wait. The engine asks again in each time slice, and every
+    /// answer causes a time slice. Return false only while output drains that needs no further
+    /// barrier; otherwise the job deadlocks.
     fn has_room(&self) -> bool {
         true
     }

@@ -12,7 +12,7 @@ mod prepared;
 mod pressure;
 mod scaled;
 mod states;
-mod turns;
+mod time_slices;
 mod watch;
 mod windows;
 mod wiring;
@@ -24,7 +24,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use self::turns::SlowStep;
+use self::time_slices::SlowStep;
 use crate::dag::Graph;
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults, NoFaults};
@@ -139,7 +139,8 @@ pub struct Executor<F: Faults = NoFaults> {
     receivers: Ends,
     /// Where each task of the app runs, and since which attempt.
     placement: BTreeMap<TaskId, (ExecutorId, Attempt)>,
-    /// Executors that do not acknowledge what they are sent. Tasks that send to them get no turn.
+    /// Executors that do not acknowledge what they are sent. Tasks that send to them get no time
+    /// slice.
     crowded: BTreeSet<ExecutorId>,
     /// Executors of an earlier version, which do not say promptly what they have processed.
     without_receipts: BTreeSet<ExecutorId>,
@@ -566,7 +567,7 @@ impl<F: Faults> Executor<F> {
     }
 
     /// Checks the memory in use from time to time, and reports if it is short. For a driver that
-    /// gives the turns itself.
+    /// gives the time slices itself.
     pub fn end_round(&mut self, fx: &mut Vec<Effect>) {
         self.rounds = self.rounds.wrapping_add(1);
         let checks = self.rounds.is_multiple_of(MEMORY_ROUNDS);
@@ -576,8 +577,8 @@ impl<F: Faults> Executor<F> {
         }
     }
 
-    /// The name of the task at this index. A driver uses it to name a task whose turn takes too
-    /// long.
+    /// The name of the task at this index. A driver uses it to name a task whose time slice takes
+    /// too long.
     #[must_use]
     pub fn task_name(&self, place: usize) -> Option<String> {
         self.tasks.get(place).map(|there| {

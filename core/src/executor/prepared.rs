@@ -163,7 +163,7 @@ mod tests {
         }
     }
 
-    /// Outside of a turn, an executor that takes long to drop state seems to be lost.
+    /// Outside of a time slice, an executor that takes long to drop state seems to be lost.
     #[test]
     fn what_no_task_uses_is_dropped_within_a_turn() {
         let turns = Arc::new(Turns::default());

@@ -37,7 +37,7 @@ pub(super) struct Pacing {
     look_at: Time,
     /// As in [`PaceOrder`].
     unordered: Option<String>,
-    /// The time of the last turn.
+    /// The time of the last time slice.
     pub(super) now: Time,
 }
 

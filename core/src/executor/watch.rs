@@ -1,7 +1,7 @@
 //! Finds turns of tasks that last too long.
 //!
 //! A call of the job can hold up the thread of an executor, which can do nothing else meanwhile. So
-//! a driver looks at the turns from another thread.
+//! a driver looks at the time slices from another thread.
 
 use alloc::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use crate::id::TaskId;
 use crate::limits::{SLOW_CALL, STANDSTILL};
 use crate::time::{Duration, Time};
 
-/// A task whose turns are slow is named again after this time.
+/// A task whose time slices are slow is named again after this time.
 const NAMED_AGAIN: Duration = Duration::from_secs(10 * 60);
 
-/// A turn that lasts too long. The driver asks the task to end it.
+/// A time slice that lasts too long. The driver asks the task to end it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlowTurn {
     /// The task whose turn it is.
@@ -21,10 +21,10 @@ pub struct SlowTurn {
     pub warns: bool,
 }
 
-/// Watches the turns of an executor's tasks.
+/// Watches the time slices of an executor's tasks.
 #[derive(Clone, Debug)]
 pub struct TurnWatch {
-    /// The number of the last turn that was seen, and when it was seen first.
+    /// The number of the last time slice that was seen, and when it was seen first.
     seen: (u64, Time),
     /// When the driver looked last.
     looked: Time,
@@ -33,16 +33,17 @@ pub struct TurnWatch {
 }
 
 impl TurnWatch {
-    /// Begins to watch. The first turn has another number than 0.
+    /// Begins to watch. The first time slice has another number than 0.
     #[must_use]
     pub const fn new(now: Time) -> Self {
         Self { seen: (0, now), looked: now, named: BTreeMap::new() }
     }
 
-    /// Looks at the turn that has this number now. `task` is the task whose turn it is, or none
-    /// between turns. Returns the turn if it has lasted for [`SLOW_CALL`].
+    /// Looks at the time slice that has this number now. `task` is the task whose turn it is, or
+    /// none between time slices. Returns the time slice if it has lasted for [`SLOW_CALL`].
     pub fn look(&mut self, now: Time, number: u64, task: Option<TaskId>) -> Option<SlowTurn> {
-        // If the driver itself was held up, the machine was busy, and the turn need not be slow.
+        // If the driver itself was held up, the machine was busy, and the time slice need not be
+        // slow.
         if number != self.seen.0 || now.since(self.looked) >= STANDSTILL {
             self.seen = (number, now);
         }

@@ -24,7 +24,7 @@ use crate::time::Time;
 pub struct PulseProcess {
     sockets: Sockets,
     control: Control,
-    /// The number of the last turn that was seen, and when it was seen first.
+    /// The number of the last time slice that was seen, and when it was seen first.
     turn: (u64, Time),
     /// When it looks again whose turn it is.
     looks_at: Time,

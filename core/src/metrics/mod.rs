@@ -173,7 +173,7 @@ impl TaskFigures {
         }
     }
 
-    /// The time that the task has spent in its turns: in its operators, its connector and its
+    /// The time that the task has spent in its time slices: in its operators, its connector and its
     /// snapshots, also while one of their calls waits. Tasks that share a thread share its time.
     /// Tasks of earlier builds do not measure it.
     #[must_use]

@@ -10,7 +10,8 @@ use crate::limits::{BATCH_BYTES, BATCH_BYTES_MIN};
 use crate::message::Item;
 use crate::time::Time;
 
-/// Each item counts as this many bytes besides its records, so that watermarks also end a turn.
+/// Each item counts as this many bytes besides its records, so that watermarks also end a time
+/// slice.
 const ITEM_COST: usize = 128;
 
 /// What a task has taken from its inputs so far.

@@ -67,7 +67,7 @@ struct Host {
     /// The folder of its app in the store.
     folder: String,
     inbox: VecDeque<ProcessInput>,
-    /// When it gets its next turn.
+    /// When it gets its next time slice.
     due: Option<Time>,
     wires: BTreeMap<ConnectionId, (u64, ConnectionId)>,
     accepted: u64,

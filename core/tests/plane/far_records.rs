@@ -20,9 +20,9 @@ use crate::rig::{Plane, Restore, Rig, drain};
 /// The time of the first record, in seconds.
 pub(crate) const BEGIN: i64 = 1_700_000_000;
 
-/// Stands for a turn in which the source is busy and finds no record.
+/// Stands for a time slice in which the source is busy and finds no record.
 const BUSY: i64 = 0;
-/// Stands for a turn in which the source has read everything that there is.
+/// Stands for a time slice in which the source has read everything that there is.
 const PAUSE: i64 = 1;
 
 /// A source whose records are their own event times, in seconds. It waits at their end.

@@ -216,7 +216,7 @@ impl Process {
         self.perform(fx);
     }
 
-    /// Gives each task a turn; false if all of them wait.
+    /// Gives each task a time slice; false if all of them wait.
     fn turn(&mut self) -> bool {
         let (mut files, mut fx) = (NoFiles, Vec::new());
         let (now, wall) = (Time::ZERO, WallTime(0));
@@ -388,7 +388,7 @@ fn a_task_sends_one_watermark_in_a_turn_to_each_of_many_readers() {
         process.say(Message::Item { channel, attempt: ATTEMPT, item });
     }
     process.turn();
-    // They need no credit, and the driver sees only between two turns that a link is crowded.
+    // They need no credit, and the driver sees only between two time slices that a link is crowded.
     assert_eq!(process.watermarks, READERS as usize);
     process.settle();
     assert_eq!(process.watermarks, 500 * READERS as usize);

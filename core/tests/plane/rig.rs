@@ -29,7 +29,7 @@ use gear_core::task::{
 };
 use gear_core::time::{Duration, EventTime, Time, WallTime};
 
-/// More turns than any task should need in the time of a test.
+/// More time slices than any task should need in the time of a test.
 const TURNS_MAX: u32 = 10_000;
 
 thread_local! {
@@ -441,8 +441,9 @@ impl Rig {
         (turn, has_acted)
     }
 
-    /// How many turns the task takes in this time if nothing comes to it. Like an executor, this
-    /// gives it the next turn at once if it may have more to do, and otherwise at its deadline.
+    /// How many time slices the task takes in this time if nothing comes to it. Like an executor,
+    /// this gives it the next time slice at once if it may have more to do, and otherwise at its
+    /// deadline.
     pub(crate) fn turns_in(&mut self, span: Duration) -> u32 {
         let end = self.now + span;
         for turns in 1..=TURNS_MAX {

@@ -1,5 +1,5 @@
-//! How many turns the task of a source takes while it can read nothing. A task that takes turns
-//! without end keeps a whole core busy.
+//! How many time slices the task of a source takes while it can read nothing. A task that takes
+//! turns without end keeps a whole core busy.
 
 use gear_core::api::files::Files;
 use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};

@@ -34,7 +34,7 @@ pub(crate) struct Node<F: Faults> {
     pub(crate) machine: Machine<F>,
     /// Answers of the store and messages of the masters, in their order.
     inbox: VecDeque<Input>,
-    /// When it gets its next turn; none if it waits for something.
+    /// When it gets its next time slice; none if it waits for something.
     due: Option<Time>,
 }
 

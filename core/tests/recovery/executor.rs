@@ -218,7 +218,7 @@ fn the_guard_learns_whose_turn_it_is() {
     let (now, wall) = (Time::ZERO, WallTime(0));
     let mut world = World { now, wall, files: &mut files, guard: &mut guard };
     rig.executor.run(&mut world, &mut rig.fx);
-    // A sink makes its output visible outside of its turn, which may take long, too.
+    // A sink makes its output visible outside of its time slice, which may take long, too.
     let message = Message::Committed { term: AppTerm(1), epoch: Epoch(1) };
     let input = Input::Message { from: Place::AppMaster, message };
     rig.executor.handle(input, &mut world, &mut rig.fx);
@@ -409,7 +409,7 @@ fn with_more_senders(after_barrier: Option<Item>) -> (Rig, bool) {
     let Message::Deploy(mut next) = rig.order(1, 2, placement(2)) else { panic!("it is one") };
     next.epoch = Epoch(1);
     rig.say(Message::Deploy(next));
-    // Only a task that continues is ready before its first turn.
+    // Only a task that continues is ready before its first time slice.
     let is_restored = rig.fx.is_empty();
     rig.run(2);
     (rig, is_restored)

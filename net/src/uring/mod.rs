@@ -1,7 +1,7 @@
 //! TCP over io_uring. Connections are established over epoll; the ring then transfers their data.
 //!
 //! It must run in a [`Runtime`](crate::runtime::Runtime) that has chosen io_uring. The reads and
-//! writes of all connections reach the kernel together, in one system call between two turns.
+//! writes of all connections reach the kernel together, in one system call between two time slices.
 //!
 //! A read starts when epoll has seen data, and never waits in the ring. A socket that both watch
 //! costs its sender two wake-ups for each packet. The kernel receives into the buffer of the

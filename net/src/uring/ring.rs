@@ -39,7 +39,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(1);
 /// When the kernel does the work of an operation that had to wait for its socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// When the thread asks for completions, so a turn is never interrupted. Needs Linux 6.1.
+    /// When the thread asks for completions, so a time slice is never interrupted. Needs Linux 6.1.
     Deferred,
     /// At once, for which it interrupts the thread. Needs Linux 5.6.
     Interrupting,
@@ -139,7 +139,7 @@ impl Ring {
         driver.into_iter().for_each(Waker::wake);
     }
 
-    /// True if an operation has to reach the kernel before the next turn.
+    /// True if an operation has to reach the kernel before the next time slice.
     pub(crate) fn is_urgent(&self) -> bool {
         self.state.borrow().is_urgent
     }
@@ -161,7 +161,7 @@ impl Ring {
     }
 
     /// Serves the ring whenever there is something to do. An event loop that is busy does that
-    /// itself between its turns.
+    /// itself between its time slices.
     pub(crate) async fn drive(self: Rc<Self>) -> Infallible {
         loop {
             poll_fn(|context| self.poll_work(context)).await;

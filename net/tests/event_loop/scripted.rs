@@ -25,12 +25,12 @@ pub(crate) struct Scripted {
     due: Due,
     last: Time,
     busy: bool,
-    /// How long each turn takes.
+    /// How long each time slice takes.
     slow: Duration,
-    /// True if each deadline brings work for a turn.
+    /// True if each deadline brings work for a time slice.
     works: bool,
     has_work: bool,
-    /// After its first connection was accepted, each turn has one of these effects.
+    /// After its first connection was accepted, each time slice has one of these effects.
     effects: Vec<ProcessEffect>,
     heard: Rc<RefCell<Vec<ProcessInput>>>,
     turns: Rc<Cell<u64>>,
@@ -68,7 +68,7 @@ impl Scripted {
         Self { busy: true, ..self }
     }
 
-    /// As if an operator of the job took this long in each turn.
+    /// As if an operator of the job took this long in each time slice.
     pub(crate) fn slow(self, turn: Duration) -> Self {
         Self { slow: turn, ..self }
     }

@@ -1,7 +1,7 @@
 //! Work that takes simulated time.
 //!
 //! A function of a job calls [`spend`]. The guard of its executor then shows a later time, and asks
-//! for a pause if the turn lasts too long, as the watching thread of production does.
+//! for a pause if the time slice lasts too long, as the watching thread of production does.
 
 use std::cell::RefCell;
 
@@ -16,7 +16,7 @@ use crate::random::{Generation, Part};
 /// Of 1,000 runs, those whose executors have a clock for their steps, as in production. The others
 /// keep no windows by delay and give no receipts, like executors of earlier versions.
 const TIMED: u64 = 600;
-/// The watching thread looks ten times a second, so it finds a long turn this late at worst.
+/// The watching thread looks ten times a second, so it finds a long time slice this late at worst.
 const PAUSE_AFTER: Duration = SLOW_CALL.saturating_add(Duration::from_millis(200));
 
 /// True if the executors of this seed have a clock for their steps.
@@ -28,8 +28,8 @@ pub(crate) fn is_timed(seed: u64) -> bool {
 #[derive(Default)]
 struct Step {
     spent: Duration,
-    /// What had been spent when the present turn of a task began.
-    turn_began: Duration,
+    /// What had been spent when the present time slice of a task began.
+    slice_began: Duration,
     pause: Option<Pause>,
 }
 
@@ -41,7 +41,7 @@ thread_local! {
 pub(crate) fn spend(time: Duration) {
     STEP.with_borrow_mut(|step| {
         step.spent += time;
-        if step.spent - step.turn_began >= PAUSE_AFTER {
+        if step.spent - step.slice_began >= PAUSE_AFTER {
             step.pause.iter().for_each(Pause::ask);
         }
     });
@@ -51,7 +51,7 @@ pub(crate) fn spend(time: Duration) {
 #[derive(Debug, Default)]
 pub(crate) struct Thread {
     pause: Pause,
-    /// Counts the turns of tasks and the times between them.
+    /// Counts the time slices of tasks and the times between them.
     number: u64,
     /// Those of the last step that took time, and the last one: when each began, by the clock of
     /// the machine.
@@ -92,7 +92,7 @@ impl Guard for Timed<'_> {
     }
 
     fn turn_of(&mut self, task: Option<TaskId>) {
-        STEP.with_borrow_mut(|step| step.turn_began = step.spent);
+        STEP.with_borrow_mut(|step| step.slice_began = step.spent);
         let (now, thread) = (self.began + Self::spent(), &mut *self.thread);
         thread.pause.end();
         thread.number += 1;

@@ -70,7 +70,7 @@ impl Fingerprint {
     fn is_of_compressed(self, path: &str, files: &mut dyn Files) -> Result<bool, IoError> {
         let mut coded = Coded::new(Encoding::Utf8, Framing::Lines);
         let first = expand(&mut coded, path, 0, self.len.into(), files)?;
-        // If the text does not begin within one turn, the last bytes alone decide.
+        // If the text does not begin within one time slice, the last bytes alone decide.
         Ok(first.is_none_or(|first| self.fits(&first)))
     }
 }

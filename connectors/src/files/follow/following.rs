@@ -35,7 +35,7 @@ pub(crate) enum Fill {
     Nothing,
     /// The partition continues in another file, or at another place.
     Again,
-    /// There is more to do before the next line, and other tasks should have a turn.
+    /// There is more to do before the next line, and other tasks should have a time slice.
     Later,
     /// There was a line longer than the limit; it has been skipped.
     Passed(Advance),
@@ -355,8 +355,8 @@ impl<F: Faults> Following<'_, F> {
         } else {
             let here = look(&tail.cursor.path, cx.files).map_err(failed)?;
             match here.filter(|here| Some(here.identity) == tail.cursor.identity) {
-                // Each answer needs a new list of the folder. If each read of a turn asked, a line
-                // that takes two reads would never be complete.
+                // Each answer needs a new list of the folder. If each read of a time slice asked, a
+                // line that takes two reads would never be complete.
                 Some(_) if tail.is_compared => true,
                 Some(here) => self.decide(Request::IsCopied, Some(&here), cx).map_err(failed)?,
                 None => !is_shared,

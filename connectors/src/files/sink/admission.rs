@@ -30,7 +30,7 @@ pub(super) struct Admission {
     names: Names,
     /// How the names of files begin that this sink writes, and others that share its folder.
     prefixes: Vec<String>,
-    /// The time of the present turn, and how long calls had waited for servers before it.
+    /// The time of the present time slice, and how long calls had waited for servers before it.
     turn: (Time, Duration),
     /// The first folder that was noted.
     first: Option<String>,

@@ -345,7 +345,7 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
     }
 
     /// Skips a line that is too long, and keeps its beginning for the report. This may take several
-    /// turns.
+    /// time slices.
     fn pass_line(
         &mut self,
         buffer: &mut Vec<u8>,

@@ -1,11 +1,11 @@
-//! Ends the turns of a source that waits for servers.
+//! Ends the time slices of a source that waits for servers.
 
 use gear_core::api::source::SourceContext;
 use gear_core::time::{Duration, Time};
 
 use crate::files::WAITED_PER_TURN;
 
-/// The present turn of a source's task.
+/// The present time slice of a source's task.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Turn {
     /// When it began.
@@ -20,7 +20,7 @@ pub(super) struct Turn {
 
 impl Turn {
     /// True if other tasks should have their turns, because this one has waited for long. After
-    /// that, the next turn begins.
+    /// that, the next time slice begins.
     pub(super) fn is_over(&mut self, cx: &SourceContext<'_>) -> bool {
         let waited = cx.files.waited();
         self.before = waited;

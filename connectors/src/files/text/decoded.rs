@@ -264,7 +264,8 @@ impl Coded {
         }
     }
 
-    /// Finds the state of the cutter at the beginning of a window. False if that needs more turns.
+    /// Finds the state of the cutter at the beginning of a window. False if that needs more time
+    /// slices.
     fn find_entry(
         &mut self,
         path: &str,

@@ -17,7 +17,7 @@ use crate::kit::call;
 use crate::kit::{KitReader, Reader, source};
 use crate::runtime::within;
 
-/// The records between two steps of the test. More than a reader pushes in one turn.
+/// The records between two steps of the test. More than a reader pushes in one time slice.
 const RECORDS: u64 = 1_500;
 /// A reader that is silent for this long lacks a record.
 const SILENCE_MAX: Duration = Duration::from_secs(10);

@@ -13,7 +13,7 @@ use gear_core::limits::QUARANTINED_BYTES_MAX;
 use super::Reader;
 use super::reporter::Reporter;
 
-/// A reader pauses when it has pushed this many bytes, or [`ITEMS_MAX`] items, in one turn.
+/// A reader pauses when it has pushed this many bytes, or [`ITEMS_MAX`] items, in one time slice.
 const BYTES_MAX: usize = 256 * 1_024;
 const ITEMS_MAX: usize = 1_024;
 
@@ -26,7 +26,7 @@ pub(super) enum Item {
     Nothing,
 }
 
-/// What a reader has pushed in one turn.
+/// What a reader has pushed in one time slice.
 pub(super) struct Queue<P> {
     pub(super) items: VecDeque<(P, Item)>,
     pub(super) records: Vec<u8>,

@@ -108,8 +108,8 @@ pub trait Guard {
     /// The message of the panic.
     fn run(&mut self, call: &mut dyn FnMut()) -> Result<(), String>;
 
-    /// The turn of this task begins; with `None`, the last turn has ended. A driver can use it to
-    /// name a task whose turn takes too long.
+    /// The time slice of this task begins; with `None`, the last time slice has ended. A driver can
+    /// use it to name a task whose time slice takes too long.
     fn turn_of(&mut self, _task: Option<TaskId>) {}
 
     /// From now on, the processors have these names, in the order of their ids: the executor works
@@ -135,7 +135,7 @@ pub trait Guard {
         false
     }
 
-    /// How the driver asks a task to end a turn that takes too long; none if it never does.
+    /// How the driver asks a task to end a time slice that takes too long; none if it never does.
     fn pause(&self) -> Option<&Pause> {
         None
     }
@@ -162,7 +162,7 @@ impl Pause {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    /// Another turn begins.
+    /// Another time slice begins.
     pub fn end(&self) {
         // Most turns are short, and a read is cheaper than a write.
         if self.is_asked() {
@@ -170,7 +170,7 @@ impl Pause {
         }
     }
 
-    /// True if the turn has to end.
+    /// True if the time slice has to end.
     #[inline(always)]
     #[must_use]
     pub fn is_asked(&self) -> bool {
@@ -181,9 +181,9 @@ impl Pause {
 /// What the thread of an executor does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CurrentTurn {
-    /// Counts the turns of tasks and the times between them.
+    /// Counts the time slices of tasks and the times between them.
     pub number: u64,
-    /// The task that has its turn; none between turns.
+    /// The task that has its turn; none between time slices.
     pub task: Option<TaskId>,
     /// True if it waits for a file of this machine. Each read has a number of its own.
     pub reads_file: bool,

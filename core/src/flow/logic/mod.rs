@@ -95,7 +95,7 @@ pub(crate) fn run_alone<T: Record, L: Logic>(
 /// The name of an input channel in the quarantine; its number follows.
 pub(crate) const CHANNEL: &str = "input ";
 
-/// The result of one turn of a source.
+/// The result of one time slice of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Polled {
     /// It has more to read.

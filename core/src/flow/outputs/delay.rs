@@ -335,8 +335,8 @@ mod tests {
         assert!(channels.windows[0].records > RECORDS_MAX / 4);
     }
 
-    /// The window after a minute with a reader that gets a turn only after each `pause`, and then
-    /// processes all that waits.
+    /// The window after a minute with a reader that gets a time slice only after each `pause`, and
+    /// then processes all that waits.
     fn window_of_reader_that_waits(pause: Duration, cost: Duration) -> u64 {
         let (mut window, mut now) = (DelayWindow::new(LOCAL), Time::ZERO);
         while now.since(Time::ZERO) < Duration::from_secs(60) {

@@ -413,7 +413,7 @@ impl Outputs {
         !self.ready.is_empty()
     }
 
-    /// True if every channel may take another batch, and the turn of the task may continue.
+    /// True if every channel may take another batch, and the time slice of the task may continue.
     #[inline(always)]
     #[must_use]
     pub fn has_room(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The metrics that the functions of a job record: counters, gauges and histograms.
 //!
-//! Each task has a table of them, which its executor lends to the driver for each turn. The job can
-//! only write to it, so nothing that it computes depends on a metric.
+//! Each task has a table of them, which its executor lends to the driver for each time slice. The
+//! job can only write to it, so nothing that it computes depends on a metric.
 
 mod report;
 #[cfg(test)]

@@ -37,12 +37,13 @@ pub(crate) struct ExecutorStatus {
     figures: Mutex<Vec<(TaskId, Figures)>>,
     /// The same with the metrics of connectors and windows.
     all_figures: Mutex<BTreeMap<TaskId, TaskFigures>>,
-    /// When the current turn began, in nanoseconds of the monotonic time; 0 between turns.
-    turn_since: AtomicU64,
+    /// When the current time slice began, in nanoseconds of the monotonic time; 0 between time
+    /// slices.
+    slice_since: AtomicU64,
     /// The index of the task whose turn it is; its name is in `names`.
     turn_of: AtomicU32,
     names: Mutex<Vec<String>>,
-    /// Asks this task to end its turn.
+    /// Asks this task to end its time slice.
     pub(super) pause: Pause,
     /// What operators have refused and the job reads itself, as of the end.
     dead_letters: Mutex<Vec<DeadLetters>>,
@@ -62,9 +63,9 @@ impl ExecutorStatus {
         self.dead_letters.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The task whose turn has lasted longer than `limit`, and when the turn began.
+    /// The task whose time slice has lasted longer than `limit`, and when the time slice began.
     pub(crate) fn slow(&self, now: Time, limit: Duration) -> Option<(String, u64)> {
-        let since = self.turn_since.load(Ordering::Relaxed);
+        let since = self.slice_since.load(Ordering::Relaxed);
         if since == 0 || now.since(Time(since)) < limit {
             return None;
         }
@@ -99,13 +100,14 @@ pub(crate) fn run(
             perform(&executor, channels, inbox, &mut fx);
         }
         if has_mail {
-            // The first task's turn did not take this time.
+            // The first task's time slice did not take this time.
             (idle_since, world.now) = (None, clock::now());
         }
         if executor.is_stopped() {
             break;
         }
-        // The names must be known before the first turn, because that may already be a slow one.
+        // The names must be known before the first time slice, because that may already be a slow
+        // one.
         if tasks != executor.task_count() {
             tasks = executor.task_count();
             show(&mut executor, status);
@@ -133,7 +135,7 @@ pub(crate) fn run(
     *status.dead_letters.lock().unwrap_or_else(PoisonError::into_inner) = letters;
 }
 
-/// Gives each task a turn. Returns true if one of them has more to do at once, and the next
+/// Gives each task a time slice. Returns true if one of them has more to do at once, and the next
 /// deadline.
 fn turns(
     executor: &mut Executor,
@@ -147,7 +149,7 @@ fn turns(
     let mut until: Option<Time> = None;
     for place in 0..executor.task_count() {
         status.turn_of.store(place as u32, Ordering::Relaxed);
-        status.turn_since.store(world.now.0.max(1), Ordering::Relaxed);
+        status.slice_since.store(world.now.0.max(1), Ordering::Relaxed);
         status.pause.end();
         match executor.turn(place, world, fx) {
             Turn::Busy => busy = true,
@@ -159,7 +161,7 @@ fn turns(
             world.now = clock::now();
         }
     }
-    status.turn_since.store(0, Ordering::Relaxed);
+    status.slice_since.store(0, Ordering::Relaxed);
     executor.end_round(fx);
     perform(executor, channels, inbox, fx);
     (busy, until)

@@ -164,7 +164,7 @@ fn perform(channels: &ThreadChannels, fx: &mut Vec<Effect>, progress: &mut Progr
 /// Detects calls of the user's code that take too long, and asks their tasks to pause.
 #[derive(Default)]
 struct SlowCallWatch {
-    /// For each thread, the start of the turn that was last reported as slow.
+    /// For each thread, the start of the time slice that was last reported as slow.
     named: Vec<u64>,
     slow_calls: u64,
     /// When it looked last.

@@ -1,6 +1,7 @@
 //! Where the metrics of a job's functions go: to the table that their thread has at the moment.
 //!
-//! An executor lends its thread the table of a task for each turn, so recording takes no lock.
+//! An executor lends its thread the table of a task for each time slice, so recording takes no
+//! lock.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

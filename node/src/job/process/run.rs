@@ -318,9 +318,9 @@ impl ProcessDrivers {
             let listener = at.listen(&transport).await.map_err(|error| cannot_listen(&error))?;
             let address = Listener::<ProcessTransport>::address(&listener);
             let drivers = of_job(transport, store, io, guard);
-            // Credit bounds what a link sends. A turn of a source may still emit 256 records that
-            // are larger than this limit together, and a new connection would have to carry them
-            // again.
+            // Credit bounds what a link sends. A time slice of a source may still emit 256 records
+            // that are larger than this limit together, and a new connection would have to carry
+            // them again.
             let limits = Limits { outgoing_bytes: usize::MAX, ..Limits::default() };
             let running = EventLoop::new(process, listener, drivers, limits);
             worker.running(address, running.handle());

@@ -23,15 +23,16 @@ use crate::job::embedded::{CatchPanic, TICK, now, warn_of_slow_call};
 /// Stands for no task.
 const IDLE: u64 = u64::MAX;
 
-/// The turn of a task, as its thread publishes it. It reads no clock, because a turn may be short.
+/// The time slice of a task, as its thread publishes it. It reads no clock, because a time slice
+/// may be short.
 struct CurrentTurn {
-    /// Counts the turns.
+    /// Counts the time slices.
     number: AtomicU64,
     /// The task: its processor in the upper half, its index in the lower one.
     task: AtomicU64,
     /// The number of the read of a local file that is under way; 0 if there is none.
     read: AtomicU64,
-    /// Asks the task to end its turn.
+    /// Asks the task to end its time slice.
     pause: Pause,
     /// The names of the processors, in the order of their ids.
     names: Mutex<Vec<String>>,
@@ -49,8 +50,8 @@ impl CurrentTurn {
         format!("`{name}` (task {})", task.index)
     }
 
-    /// Asks the task to end its turn if that lasts too long. Returns the task if a warning has to
-    /// name it.
+    /// Asks the task to end its time slice if that lasts too long. Returns the task if a warning
+    /// has to name it.
     fn look(&self, watch: &mut TurnWatch, now: Time) -> Option<TaskId> {
         let task = task_of(self.task.load(Ordering::Relaxed));
         let slow = watch.look(now, self.number.load(Ordering::Relaxed), task)?;
@@ -116,7 +117,7 @@ impl Guard for WatchedGuard {
 
     fn turn_of(&mut self, task: Option<TaskId>) {
         let task = task.map_or(IDLE, |it| u64::from(it.processor.0) << 32 | u64::from(it.index));
-        // Only this thread writes, so no turn is lost between the two steps.
+        // Only this thread writes, so no time slice is lost between the two steps.
         let number = self.turn.number.load(Ordering::Relaxed).wrapping_add(1);
         self.turn.number.store(number, Ordering::Relaxed);
         self.turn.task.store(task, Ordering::Relaxed);

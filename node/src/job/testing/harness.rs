@@ -344,7 +344,7 @@ impl Harness {
         }
     }
 
-    /// Delivers all messages and gives each task a turn; false if there was nothing to do.
+    /// Delivers all messages and gives each task a time slice; false if there was nothing to do.
     fn round(&mut self) -> bool {
         let mut busy = false;
         while let Some((to, input)) = self.mail.pop_front() {

@@ -45,11 +45,11 @@ pub(crate) struct Driven {
     pub(super) conns: BTreeMap<ConnectionId, (usize, Side)>,
     /// Connections that it has accepted.
     pub(super) accepted: u64,
-    /// When its next turn is, if one is settled.
+    /// When its next time slice is, if one is settled.
     turn: Option<Time>,
     /// When its sources may read again, by the clock of its machine.
     pub(super) reads_at: Time,
-    /// One of them has found in this turn that it may read.
+    /// One of them has found in this time slice that it may read.
     pub(super) has_read: Cell<bool>,
     /// When its deadline comes, if one is settled.
     timeout: Option<Time>,
@@ -193,7 +193,7 @@ impl World<'_> {
         activity
     }
 
-    /// A turn comes.
+    /// A time slice comes.
     pub(crate) fn turn(&mut self, process: usize) {
         let hosted = &mut self.processes[process];
         if !hosted.alive || hosted.backend.turn.is_none_or(|due| due > self.now) {

@@ -9,14 +9,14 @@ use super::world::World;
 /// What the sources of a process may read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reads {
-    /// The most records in one turn.
+    /// The most records in one time slice.
     pub(crate) records: usize,
     /// Until when they read nothing, if they pause.
     pub(crate) pauses_until: Option<Time>,
 }
 
 impl Reads {
-    /// This many records in each turn.
+    /// This many records in each time slice.
     pub(crate) const fn up_to(records: usize) -> Self {
         Self { records, pauses_until: None }
     }
@@ -37,8 +37,9 @@ impl World<'_> {
         Reads { records: pace.records(0, turn).min(most), pauses_until }
     }
 
-    /// Gives an executor its turn. If one of its sources has read, they all pause after it. A turn
-    /// for a barrier must not count, or frequent epochs could take every turn between two pauses.
+    /// Gives an executor its turn. If one of its sources has read, they all pause after it. A time
+    /// slice for a barrier must not count, or frequent epochs could take every time slice between
+    /// two pauses.
     pub(super) fn give_turn(&mut self, process: usize) -> Activity {
         let activity = self.step(process, |subject, world, fx| subject.turn(world, fx));
         let (now, pause) = (self.local(process), self.work.pace().pause(self.setup.slow.turn));

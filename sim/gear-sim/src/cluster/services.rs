@@ -41,7 +41,7 @@ pub(crate) struct AppServices {
     pub(crate) brokers: Option<Brokers>,
 }
 
-/// The file system of an app, with a limit on how much a source reads in one turn.
+/// The file system of an app, with a limit on how much a source reads in one time slice.
 pub(crate) struct Paced<'a> {
     /// The files.
     pub(crate) disk: &'a mut ModelDisk,

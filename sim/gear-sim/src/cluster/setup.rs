@@ -44,7 +44,7 @@ pub struct Setup {
 pub struct Slow {
     /// A message between two machines.
     pub network: u64,
-    /// An executor's turn.
+    /// An executor's time slice.
     pub turn: u64,
     /// A request to the checkpoint store, and its answer.
     pub store: u64,
@@ -134,7 +134,7 @@ pub struct Wanted {
     pub without: BTreeSet<usize>,
     /// For how long faults happen.
     pub safety: Option<Duration>,
-    /// The longest time that an executor's turn takes.
+    /// The longest time that an executor's time slice takes.
     pub turn: Option<Duration>,
 }
 

@@ -402,7 +402,7 @@ pub trait Work {
         None
     }
 
-    /// The most records that a source reads in one turn.
+    /// The most records that a source reads in one time slice.
     fn records_per_turn(&self) -> usize {
         usize::MAX
     }

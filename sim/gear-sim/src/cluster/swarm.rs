@@ -84,7 +84,7 @@ impl Swarm {
         let mut random = Part::Apps.random(seed);
         let gate = Gate::default();
         // A source that waits for more input looks for it again after this time. Each look is a
-        // turn of all tasks of its executor, and most find nothing.
+        // time slice of all tasks of its executor, and most find nothing.
         let gaps = if Generation::CrashPairs.applies_to(seed) { [10, 20, 30] } else { [2, 10, 30] };
         for rows in &mut config.sources {
             rows.gate = gate.clone();

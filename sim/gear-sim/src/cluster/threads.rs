@@ -1,5 +1,6 @@
-//! The two threads of an executor whose steps take time. The first one hears nothing during a turn,
-//! and its effects follow at the end of the turn. The second one runs the watchdog meanwhile.
+//! The two threads of an executor whose steps take time. The first one hears nothing during a time
+//! slice, and its effects follow at the end of the time slice. The second one runs the watchdog
+//! meanwhile.
 //!
 //! A watchdog has a number and connections like a process. No fault hits it alone: it stands still
 //! and ends with its executor.

@@ -30,7 +30,7 @@ const SPAN: u64 = 400_000;
 const GAP: i64 = 31_556_952_000_000;
 /// This many rows at the beginning of a file are always among its samples.
 const SAMPLED: usize = 32;
-/// Of 1,000 turns, those after which the job is judged. That takes longer than a turn.
+/// Of 1,000 turns, those after which the job is judged. That takes longer than a time slice.
 const LOOKS: u64 = 100;
 /// A stall ends at this time if nothing waits for it. The user has been warned by then.
 const STALL_MAX: Time = Time(8_000_000_000);
@@ -45,7 +45,7 @@ pub(super) struct Backfill {
     /// The most bytes of state that all executors may hold together; none if the input is such that
     /// it cannot be read in the order of its time.
     state_max: Option<u64>,
-    /// The most records that a source reads in one turn.
+    /// The most records that a source reads in one time slice.
     records_per_turn: usize,
 }
 
@@ -195,7 +195,7 @@ impl<F: Faults> World<'_, F> {
         Reads::up_to(self.backfill.map_or_else(usual, |backfill| backfill.records_per_turn))
     }
 
-    /// Judges the present process after a turn, and ends a stall when its time has come.
+    /// Judges the present process after a time slice, and ends a stall when its time has come.
     pub(super) fn watch_backfill(&mut self) {
         let Some(backfill) = self.backfill else { return };
         if !self.random.permille(LOOKS) {

@@ -59,7 +59,7 @@ pub struct Config {
 pub struct Slow {
     /// A message between the app master and an executor, or two executors.
     pub message: u64,
-    /// An executor's turn.
+    /// An executor's time slice.
     pub turn: u64,
     /// A request to the store, and its answer.
     pub store: u64,

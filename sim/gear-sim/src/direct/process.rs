@@ -31,7 +31,7 @@ pub(crate) struct Process<F: Faults> {
     threads: Option<Vec<Thread>>,
     /// What the machine's clock showed when the run began.
     calendar: WallTime,
-    /// When each executor takes its next turn, if one is settled.
+    /// When each executor takes its next time slice, if one is settled.
     pub(crate) turns: Vec<Option<Time>>,
     /// When the master's deadline is, if one is settled.
     pub(crate) timeout: Option<Time>,
@@ -133,7 +133,7 @@ impl<F: Faults> Process<F> {
         }
     }
 
-    /// An executor's turn: all of its tasks, or only one of them.
+    /// An executor's time slice: all of its tasks, or only one of them.
     pub(crate) fn turn(
         &mut self,
         now: Time,

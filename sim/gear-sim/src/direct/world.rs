@@ -405,7 +405,7 @@ impl<'c, F: Faults> World<'c, F> {
         }
     }
 
-    /// Plans the next turn of an executor: soon, or at a given time.
+    /// Plans the next time slice of an executor: soon, or at a given time.
     fn settle_turn(&mut self, number: u64, executor: usize, until: Option<Time>) {
         let soon = self.soon(self.config.slow.turn);
         let at = until.map_or(soon, |until| until.max(soon));

@@ -32,7 +32,7 @@ pub(crate) struct Wanted {
 pub(crate) struct Shared {
     pub(crate) setup: Rc<Setup>,
     pub(crate) jobs: UnboundedSender<Job>,
-    /// The most records that a source reads in one turn.
+    /// The most records that a source reads in one time slice.
     pub(crate) records_per_turn: usize,
     /// The time at the last step, for code that runs outside of all machines.
     pub(crate) time: Cell<Time>,

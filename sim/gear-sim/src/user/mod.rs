@@ -50,8 +50,8 @@ use work::UserWork;
 const NAME: &str = "job";
 /// For how long faults happen.
 const SAFETY: Duration = Duration::from_secs(2);
-/// The longest time that an executor's turn takes. It is long, so that the job still reads its
-/// input while faults happen.
+/// The longest time that an executor's time slice takes. It is long, so that the job still reads
+/// its input while faults happen.
 const TURN: Duration = Duration::from_millis(10);
 /// The most runs for shrinking a failure.
 const SHRINK_RUNS: u32 = 60;

@@ -11,7 +11,7 @@ use super::expect::{Expect, Lines, all_differences, differences, lines, modelled
 use super::{Cluster, Describe, NAME};
 use crate::cluster::{Jobs, Output, Work, spec};
 
-/// A source spreads its input over this many turns.
+/// A source spreads its input over this many time slices.
 const TURNS: usize = 150;
 /// The binary of the version that replaces the job.
 const NEXT: &[u8] = b"next";

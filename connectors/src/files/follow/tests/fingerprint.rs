@@ -181,7 +181,7 @@ fn the_search_in_a_compressed_file_survives_other_files_and_an_outage() {
 
 #[test]
 fn the_search_in_a_compressed_file_expands_only_what_it_compares() {
-    // One line of 2 GB. To expand it would take hundreds of turns.
+    // One line of 2 GB. To expand it would take hundreds of time slices.
     let mut disk = ModelDisk::new(0);
     disk.put("log.1.gz", gzip(&b"x".repeat(1_000_000)).repeat(2_000));
     let old = LogFile::named(disk.stat("log.1.gz").unwrap());

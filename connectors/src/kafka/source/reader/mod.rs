@@ -45,7 +45,7 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 /// Interval between notices about the same problem.
 const NOTICE_EVERY: Duration = Duration::from_secs(60);
 /// How many events a task takes before it looks at other work.
-const EVENTS_PER_TURN: usize = 16;
+const EVENTS_PER_SLICE: usize = 16;
 /// The number of no partition.
 const NO_PARTITION: u32 = u32::MAX;
 
@@ -175,7 +175,8 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
                 return Ok(advance);
             }
             let Some(&entry) = self.batch.entries().get(self.cursor) else {
-                // Limits the length of a turn, even if none of the events has a record for the job.
+                // Limits the length of a time slice, even if none of the events has a record for
+                // the job.
                 events += 1;
                 match self.refill(cx, events)? {
                     Some(advance) => return Ok(advance),
@@ -292,7 +293,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             self.consumer = None;
             return Ok(Some(Advance::End));
         }
-        if events > EVENTS_PER_TURN {
+        if events > EVENTS_PER_SLICE {
             return Ok(Some(Advance::Wait(cx.now)));
         }
         if let Some(at) = self.renew_client(cx) {

@@ -57,8 +57,8 @@ pub(crate) struct SourceLogic<S, P> {
     /// When the task last ran.
     ran_at: Time,
     idle: bool,
-    /// When the last turn was, if the source had more to read then, and how long the pause after it
-    /// has to be to count. The partitions were not silent in this pause.
+    /// When the last time slice was, if the source had more to read then, and how long the pause
+    /// after it has to be to count. The partitions were not silent in this pause.
     busy: Option<(Time, Duration)>,
     /// There may be more partitions later.
     discovers: bool,
@@ -79,7 +79,8 @@ pub(crate) struct SourceLogic<S, P> {
     committed: Epoch,
 }
 
-/// A pause between two turns of a busy source counts as back-pressure if it is longer than this.
+/// A pause between two time slices of a busy source counts as back-pressure if it is longer than
+/// this.
 const BACK_PRESSURE_MIN: Duration = Duration::from_millis(10);
 
 impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
@@ -334,7 +335,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
     fn rest(&mut self, until: Time, now: Time) -> Polled {
         let is_busy = until <= now || self.waits_for_epoch();
         if is_busy {
-            // It can be busy for long in many short turns, so each pause counts.
+            // It can be busy for long in many short time slices, so each pause counts.
             self.busy = Some((now, Duration::ZERO));
         }
         self.note_slice();
@@ -580,8 +581,8 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
         order: SnapshotOrder,
         cx: &mut Cx<'_>,
     ) -> Result<Captured, String> {
-        // Only a turn finds out whether a partition is silent: there may have been no room for its
-        // records since the last one.
+        // Only a time slice finds out whether a partition is silent: there may have been no room
+        // for its records since the last one.
         self.watermark(self.watermark_at, true);
         if order.stop {
             // If the task continues later, its partitions were not silent in the meantime.

@@ -8,7 +8,7 @@ use crate::api::source::{Probed, Samples, Source, SourceContext};
 use crate::clock::{PartitionClocks, Probe};
 use crate::flow::chain::push::{Guard, Push, guarded};
 use crate::flow::logic::Polled;
-use crate::limits::{PROBED_PER_TURN, SAMPLES_FIRST, SAMPLES_FURTHER};
+use crate::limits::{PROBED_PER_SLICE, SAMPLES_FIRST, SAMPLES_FURTHER};
 
 /// How far the probes of a task are.
 #[derive(Debug, Default)]
@@ -74,7 +74,7 @@ impl Probes {
         let is_needed =
             if self.scans { PartitionClocks::needs_scan } else { PartitionClocks::needs_probe };
         let look = if self.scans { S::scan } else { S::probe };
-        for _ in 0..PROBED_PER_TURN {
+        for _ in 0..PROBED_PER_SLICE {
             let clocks = chain.clocks()?;
             let partition = (self.next..clocks.count()).find(|it| is_needed(clocks, *it))?;
             let new = || Sampled { probe: clocks.probe(), place: (0, 0) };
@@ -90,7 +90,7 @@ impl Probes {
                 }
             }
             self.next = partition + 1;
-            // Waits for a server must not add up in one turn.
+            // Waits for a server must not add up in one time slice.
             if cx.files.waited() != waited || !chain.outputs().has_room() {
                 break;
             }

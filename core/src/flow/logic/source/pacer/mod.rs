@@ -62,7 +62,7 @@ pub(super) struct Pacer {
     waits_since: Option<Time>,
     /// All of them are.
     pauses_all: bool,
-    /// The source had no record ready at the end of its last turn.
+    /// The source had no record ready at the end of its last time slice.
     is_dry: bool,
     /// The lowest partition, if it has had no record since the source was dry.
     starved: Option<u32>,
@@ -151,8 +151,8 @@ impl Pacer {
         is_due
     }
 
-    /// The turn has ended; with `is_dry`, because the source had no record ready. True if this lets
-    /// it read partitions that were paused.
+    /// The time slice has ended; with `is_dry`, because the source had no record ready. True if
+    /// this lets it read partitions that were paused.
     pub(super) fn end_turn(&mut self, is_dry: bool) -> bool {
         self.is_dry = is_dry;
         if !is_dry || !self.is_active() {

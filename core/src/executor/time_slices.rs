@@ -1,4 +1,4 @@
-//! The turns of an executor's tasks, and the delivery of what they send.
+//! The time slices of an executor's tasks, and the delivery of what they send.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -28,17 +28,17 @@ fn is_too_large(item: &Item) -> bool {
 /// After a step of this length, the other tasks of the thread may take as long. A fast job's steps
 /// are far shorter, and its tasks take one batch at a time, which then stays in the cache.
 const SLOW_STEP: Duration = Duration::from_millis(1);
-/// The most steps of such a turn. Watermarks and barriers need no credit, so this also limits how
-/// many of them one turn adds to a link.
+/// The most steps of such a time slice. Watermarks and barriers need no credit, so this also limits
+/// how many of them one time slice adds to a link.
 const CATCH_UP_STEPS: usize = 32;
 
 /// The last slow step of an executor's tasks.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SlowStep {
     took: Duration,
-    /// How many further turns follow it in the same round.
+    /// How many further time slices follow it in the same round.
     turns: usize,
-    /// The longest step of the present turn.
+    /// The longest step of the present time slice.
     longest_step: Duration,
 }
 
@@ -46,7 +46,7 @@ impl SlowStep {
     pub(super) const NONE: Self =
         Self { took: Duration::ZERO, turns: 0, longest_step: Duration::ZERO };
 
-    /// How long it took, if the turn that begins now is in its round.
+    /// How long it took, if the time slice that begins now is in its round.
     fn take_turn(&mut self) -> Option<Duration> {
         self.turns = self.turns.checked_sub(1)?;
         Some(self.took)
@@ -57,7 +57,7 @@ impl SlowStep {
 struct Step {
     turn: Turn,
     /// False if the task waits or has to pause, and if it has sent anything else than batches. Such
-    /// items need no credit, and hundreds of them in one turn could overflow a link.
+    /// items need no credit, and hundreds of them in one time slice could overflow a link.
     may_continue: bool,
 }
 
@@ -74,7 +74,7 @@ impl<F: Faults> Executor<F> {
         !self.crowded.is_empty() && self.tasks[place].routes.iter().any(leads_there)
     }
 
-    /// Gives each task a turn.
+    /// Gives each task a time slice.
     pub fn run(&mut self, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Activity {
         if self.pauses() {
             return Activity::Idle(None);
@@ -97,8 +97,8 @@ impl<F: Faults> Executor<F> {
         if busy { Activity::Busy } else { Activity::Idle(until) }
     }
 
-    /// One task's turn. It is one step, unless the task has many channels, or shares its thread
-    /// with a slow one.
+    /// One task's time slice. It is one step, unless the task has many channels, or shares its
+    /// thread with a slow one.
     pub fn turn(&mut self, place: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
         let began = world.now;
         self.pacing.now = began;
@@ -114,8 +114,9 @@ impl<F: Faults> Executor<F> {
         turn
     }
 
-    /// A turn after a slow step of another task. With one item in each round, a quick task would
-    /// fall behind its senders, and a barrier would wait a round for each item in front of it.
+    /// A time slice after a slow step of another task. With one item in each round, a quick task
+    /// would fall behind its senders, and a barrier would wait a round for each item in front of
+    /// it.
     fn catch_up(
         &mut self,
         place: usize,
