@@ -64,7 +64,7 @@ pub struct ExecutorProcess<F: Faults> {
     /// Where its watchdog listens, if it has one.
     watchdog: Option<Address>,
     /// When the app master gets the next metrics.
-    figures_at: Time,
+    metrics_at: Time,
     heard: Vec<(Peer, LinkEvent)>,
     effects: Vec<Effect>,
     /// The buffer of the bytes that were read last.
@@ -98,7 +98,7 @@ impl<F: Faults> ExecutorProcess<F> {
             failure: None,
             exits: false,
             watchdog: None,
-            figures_at: Time::ZERO,
+            metrics_at: Time::ZERO,
             heard: Vec::new(),
             effects: Vec::new(),
             spent: None,
@@ -445,8 +445,8 @@ impl<F: Faults> Process for ExecutorProcess<F> {
             Some(ProcessInput::Timeout) => {
                 self.sockets.handle_timeout(now, out);
                 self.links.handle_timeout(now, &mut self.sockets, out);
-                if self.app_master.is_some() && self.figures_at <= now {
-                    self.figures_at = now + FIGURES_INTERVAL;
+                if self.app_master.is_some() && self.metrics_at <= now {
+                    self.metrics_at = now + FIGURES_INTERVAL;
                     let figures = self.figures(now);
                     self.tell_app_master(now, Message::Figures(Box::new(figures)));
                     self.complain(now);
@@ -476,7 +476,7 @@ impl<F: Faults> Process for ExecutorProcess<F> {
     }
 
     fn next_timeout(&self) -> Option<Time> {
-        let figures = self.app_master.filter(|_| !self.exits).map(|_| self.figures_at);
+        let figures = self.app_master.filter(|_| !self.exits).map(|_| self.metrics_at);
         let all = [self.sockets.next_timeout(), self.links.next_timeout(), figures];
         all.into_iter().flatten().min()
     }

@@ -25,13 +25,13 @@ use crate::time::{Duration, EventTime};
 pub const BUSY: &str = "busy_microseconds";
 /// The name under which [`TaskFigures::connector`] has [`TaskFigures::sampled`], as for [`BUSY`].
 pub const SAMPLED: &str = "sampled_microseconds";
-/// The figure of a task whose state is in an LSM tree that says how many bytes that has.
+/// The metric of a task whose state is in an LSM tree that says how many bytes that has.
 pub const STATE_STORED_BYTES: &str = "state_stored_bytes";
-/// The figure that says how many sorted runs there are.
+/// The metric that says how many sorted runs there are.
 pub const STATE_LAYERS: &str = "state_layers";
-/// The figure that counts the keys that a task has looked up in its LSM tree.
+/// The metric that counts the keys that a task has looked up in its LSM tree.
 pub const STATE_LOADS: &str = "state_loads";
-/// The figure that says for how many microseconds the records of a task have waited for state.
+/// The metric that says for how many microseconds the records of a task have waited for state.
 pub const STATE_WAITED: &str = "state_waited_microseconds";
 
 /// The metrics of an executor.

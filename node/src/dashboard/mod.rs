@@ -1,4 +1,4 @@
-//! What the dashboard of a job and that of a cluster share: the pages, and the figures they show.
+//! What the dashboard of a job and that of a cluster share: the pages, and the metrics they show.
 
 pub(crate) mod activity;
 mod bundle;

@@ -216,7 +216,7 @@ impl<F: Faults> Task<F> {
     }
 
     /// The metrics of a state in an LSM tree.
-    pub(in crate::task) fn lsm_figures(&self) -> Vec<ConnectorFigure> {
+    pub(in crate::task) fn lsm_metrics(&self) -> Vec<ConnectorFigure> {
         let Some(backend) = &self.large.backend else { return Vec::new() };
         let waited =
             u64::try_from(self.large.waited.until(self.now).as_micros()).unwrap_or(u64::MAX);

@@ -12,8 +12,8 @@ use super::rates::Rates;
 use super::view::sum;
 use super::{AppActivity, AppHistory, AppView, EpochInfo, Halt, ProcessorView, Rescaled};
 
-/// Figures of a point.
-pub(crate) const POINT_FIGURES: usize = 9;
+/// Metrics of a point.
+pub(crate) const POINT_METRICS: usize = 9;
 /// Points of the last two minutes: a node gets one report per second.
 const FINE_POINTS: usize = 120;
 /// Points of the last two hours, and the time between them.
@@ -43,9 +43,9 @@ pub(crate) struct RollBack {
     pub(crate) epoch: Epoch,
 }
 
-/// Figures in the order of the lists of [`AppHistory`]; `NAN` stands for an unknown one.
-type Point = [f32; POINT_FIGURES];
-const UNKNOWN: Point = [f32::NAN; POINT_FIGURES];
+/// Metrics in the order of the lists of [`AppHistory`]; `NAN` stands for an unknown one.
+type Point = [f32; POINT_METRICS];
+const UNKNOWN: Point = [f32::NAN; POINT_METRICS];
 
 /// What an app and its processors did at one moment.
 #[derive(Debug)]
@@ -403,9 +403,9 @@ fn total(of: &AppView) -> Point {
     ]
 }
 
-/// The mean of each figure over the points in which it is known.
+/// The mean of each metric over the points in which it is known.
 fn mean<'a>(points: impl Iterator<Item = &'a Point>) -> Point {
-    let mut sums = [(0.0, 0_u32); POINT_FIGURES];
+    let mut sums = [(0.0, 0_u32); POINT_METRICS];
     for point in points {
         for ((sum, count), figure) in sums.iter_mut().zip(point) {
             if !figure.is_nan() {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::figures::{clock_holder, epoch, kind_name, open_epoch, region_name, stage_name};
 use super::rates::{ProcessorRates, longest_epoch};
-use super::recorder::POINT_FIGURES;
+use super::recorder::POINT_METRICS;
 use super::{
     Audit, ClockHolder, EpochInfo, Halt, OpenEpoch, TaskInfo, moment, seconds, since_epoch,
 };
@@ -296,12 +296,12 @@ impl ProcessorView {
 }
 
 /// What an app did during the last two hours: a point every 15 seconds, and one every second for
-/// the last two minutes. All lists have the same length, and begin with the oldest point. A figure
+/// the last two minutes. All lists have the same length, and begin with the oldest point. A metric
 /// is null if it is not known, and if the app master did not report then.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
 pub struct AppHistory {
-    /// The processor; null if these are the figures of the whole app.
+    /// The processor; null if these are the metrics of the whole app.
     pub processor: Option<String>,
     /// The times of the points, in seconds since 1970.
     pub at: Vec<f64>,
@@ -351,8 +351,8 @@ pub struct Rescaled {
 }
 
 impl AppHistory {
-    /// The lists of figures, in the order of a point.
-    const fn lists(&mut self) -> [&mut Vec<Option<f32>>; POINT_FIGURES] {
+    /// The lists of metrics, in the order of a point.
+    const fn lists(&mut self) -> [&mut Vec<Option<f32>>; POINT_METRICS] {
         [
             &mut self.records_in_per_second,
             &mut self.records_out_per_second,
@@ -366,8 +366,8 @@ impl AppHistory {
         ]
     }
 
-    /// Adds a point; `NAN` stands for an unknown figure.
-    pub(crate) fn push(&mut self, at: f64, point: &[f32; POINT_FIGURES]) {
+    /// Adds a point; `NAN` stands for an unknown metric.
+    pub(crate) fn push(&mut self, at: f64, point: &[f32; POINT_METRICS]) {
         self.at.push(at);
         for (list, figure) in self.lists().into_iter().zip(point) {
             list.push((!figure.is_nan()).then_some(*figure));
@@ -391,7 +391,7 @@ impl AppHistory {
         let mut last = None;
         for (at, node, point) in points {
             if let Some((before, _)) = last.replace((at, node)).filter(|(_, it)| *it != node) {
-                joined.push(at.midpoint(before), &[f32::NAN; POINT_FIGURES]);
+                joined.push(at.midpoint(before), &[f32::NAN; POINT_METRICS]);
             }
             joined.push(at, &point);
         }

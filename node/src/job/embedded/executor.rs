@@ -29,14 +29,14 @@ const SLEEP_MAX: Duration = Duration::from_millis(500);
 /// Time between two updates of the tasks' metrics.
 const FIGURES_INTERVAL: Duration = Duration::from_millis(100);
 /// The same for those of their connectors and windows, which are more.
-const ALL_FIGURES_INTERVAL: Duration = Duration::from_secs(1);
+const ALL_METRICS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a thread publishes for the others.
 #[derive(Default)]
 pub(crate) struct ExecutorStatus {
     figures: Mutex<Vec<(TaskId, Figures)>>,
     /// The same with the metrics of connectors and windows.
-    all_figures: Mutex<BTreeMap<TaskId, TaskFigures>>,
+    all_metrics: Mutex<BTreeMap<TaskId, TaskFigures>>,
     /// When the current time slice began, in nanoseconds of the monotonic time; 0 between time
     /// slices.
     slice_since: AtomicU64,
@@ -54,8 +54,8 @@ impl ExecutorStatus {
         self.figures.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(crate) fn all_figures(&self) -> BTreeMap<TaskId, TaskFigures> {
-        self.all_figures.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(crate) fn all_metrics(&self) -> BTreeMap<TaskId, TaskFigures> {
+        self.all_metrics.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The dead letters of an executor that has ended.
@@ -87,7 +87,7 @@ pub(crate) fn run(
     let mut guard = TimedGuard::new(status.pause.clone());
     let mut mail = Vec::new();
     let mut fx = Vec::new();
-    let (mut figures_at, mut all_figures_at) = (Time::ZERO, Time::ZERO);
+    let (mut metrics_at, mut all_metrics_at) = (Time::ZERO, Time::ZERO);
     let mut tasks = 0;
     let mut idle_since: Option<Time> = None;
     loop {
@@ -113,14 +113,14 @@ pub(crate) fn run(
             show(&mut executor, status);
         }
         let (busy, until) = turns(&mut executor, channels, inbox, status, &mut world, &mut fx);
-        if now.since(figures_at) > FIGURES_INTERVAL {
-            figures_at = now;
+        if now.since(metrics_at) > FIGURES_INTERVAL {
+            metrics_at = now;
             show(&mut executor, status);
         }
-        if now.since(all_figures_at) > ALL_FIGURES_INTERVAL {
-            all_figures_at = now;
+        if now.since(all_metrics_at) > ALL_METRICS_INTERVAL {
+            all_metrics_at = now;
             let all = executor.task_figures();
-            *status.all_figures.lock().unwrap_or_else(PoisonError::into_inner) = all;
+            *status.all_metrics.lock().unwrap_or_else(PoisonError::into_inner) = all;
         }
         if busy {
             idle_since = None;
@@ -130,7 +130,7 @@ pub(crate) fn run(
         rest(inbox, since, until);
     }
     show(&mut executor, status);
-    *status.all_figures.lock().unwrap_or_else(PoisonError::into_inner) = executor.task_figures();
+    *status.all_metrics.lock().unwrap_or_else(PoisonError::into_inner) = executor.task_figures();
     let letters = executor.dead_letters();
     *status.dead_letters.lock().unwrap_or_else(PoisonError::into_inner) = letters;
 }

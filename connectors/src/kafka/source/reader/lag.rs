@@ -12,7 +12,7 @@ use crate::kafka::source::decide::LastKnown;
 use crate::kafka::source::part::{Part, State};
 use crate::kafka::source::position::name;
 
-/// A task with more partitions shows the lag of each topic. The engine keeps 1,000 figures of a
+/// A task with more partitions shows the lag of each topic. The engine keeps 1,000 metrics of a
 /// task, which are not only these, and a sum over the partitions would leave out the others.
 const SHOWN_MAX: usize = 900;
 
@@ -37,7 +37,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
         Some(end.saturating_sub(next))
     }
 
-    pub(super) fn lag_figures(&self) -> Vec<ConnectorFigure> {
+    pub(super) fn lag_metrics(&self) -> Vec<ConnectorFigure> {
         // The output of the job may be blocked.
         let later = self.consumer.as_ref().map(|consumer| consumer.later_ends());
         let later: BTreeMap<u32, u64> = later.unwrap_or_default().into_iter().collect();

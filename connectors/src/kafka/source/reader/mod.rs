@@ -644,7 +644,7 @@ impl<S: Shape, F: Faults> Source for KafkaReader<S, F> {
     }
 
     fn figures(&self) -> Vec<ConnectorFigure> {
-        self.lag_figures()
+        self.lag_metrics()
     }
 }
 

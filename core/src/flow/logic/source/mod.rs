@@ -647,7 +647,7 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
     }
 
     fn clock_figures(&mut self) -> Vec<ConnectorFigure> {
-        self.partition_figures()
+        self.partition_metrics()
     }
 }
 

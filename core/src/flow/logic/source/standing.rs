@@ -50,7 +50,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         u64::try_from(self.wall_at_zero.0.saturating_add(micros(time)) / 1_000_000).unwrap_or(0)
     }
 
-    pub(super) fn partition_figures(&mut self) -> Vec<ConnectorFigure> {
+    pub(super) fn partition_metrics(&mut self) -> Vec<ConnectorFigure> {
         let Some(clocks) = self.next.clocks().filter(|clocks| clocks.has_watermarks()) else {
             return Vec::new();
         };

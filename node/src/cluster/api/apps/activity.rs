@@ -122,7 +122,7 @@ pub(super) async fn answer<T: DeserializeOwned + Serialize>(
         }
         _ => not_reported(app),
     };
-    let (recorder, figures) = (api.backend().recorder(), api.figures_here(app));
+    let (recorder, figures) = (api.backend().recorder(), api.metrics_here(app));
     let answer = query.answer(app.app, recorder, figures, edges(api.describer(), app), word);
     Ok(([(CONTENT_TYPE, "application/json")], answer.await?).into_response())
 }

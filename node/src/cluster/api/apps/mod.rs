@@ -47,12 +47,12 @@ const STATUS_TIME_MAX: Duration = Duration::from_secs(3);
 
 impl Api {
     /// The metrics of an app from its app master, which runs on this node.
-    pub(super) async fn figures_here(&self, app: &AppStatus) -> Result<Arc<AppFigures>, Problem> {
-        self.figures_within(app, STATUS_TIME_MAX).await
+    pub(super) async fn metrics_here(&self, app: &AppStatus) -> Result<Arc<AppFigures>, Problem> {
+        self.metrics_within(app, STATUS_TIME_MAX).await
     }
 
     /// The same, with this time limit for an app master that has not reported yet.
-    async fn figures_within(
+    async fn metrics_within(
         &self,
         app: &AppStatus,
         most: Duration,
@@ -77,7 +77,7 @@ impl Api {
         if let Some(live) = ask_node_of(self, app, Forwarded(forwarded), "live").await? {
             return Ok(live);
         }
-        Ok(query::live(&*self.figures_here(app).await?, self.backend().recorder()))
+        Ok(query::live(&*self.metrics_here(app).await?, self.backend().recorder()))
     }
 }
 
@@ -340,9 +340,9 @@ mod tests {
     async fn an_app_master_that_is_starting_does_not_hold_up_an_answer() {
         let double = Arc::new(Double::new(1));
         let (api, app) = (api(&double, Access::everybody(), None), running(NodeId(1)));
-        assert!(api.figures_here(&app).await.is_ok());
+        assert!(api.metrics_here(&app).await.is_ok());
         double.master_starts.store(true, Ordering::Relaxed);
-        let asked = api.figures_within(&app, Duration::from_millis(1)).await;
+        let asked = api.metrics_within(&app, Duration::from_millis(1)).await;
         let problem = asked.expect_err("it answers nothing yet");
         assert_eq!(problem.code, Code::Refused);
         assert!(problem.detail.contains("`gear-node logs 1`"), "{problem}");

@@ -308,7 +308,7 @@ impl<'a> Reporter<'a> {
             .zip(shown)
             .map(|(number, shown)| {
                 let figures =
-                    ProcessFigures { tasks: shown.all_figures(), ..ProcessFigures::default() };
+                    ProcessFigures { tasks: shown.all_metrics(), ..ProcessFigures::default() };
                 (ExecutorId(number), figures)
             })
             .collect();

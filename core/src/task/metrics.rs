@@ -18,7 +18,7 @@ use crate::time::Duration;
 
 /// Most metrics of its connector that a task reports: enough for the partitions of a topic, and few
 /// enough for a report.
-const CONNECTOR_FIGURES_MAX: usize = 1_000;
+const CONNECTOR_METRICS_MAX: usize = 1_000;
 
 impl<F: Faults> Task<F> {
     /// Shows the notices of its connector to the user.
@@ -39,9 +39,9 @@ impl<F: Faults> Task<F> {
         if self.logic.outputs().is_idle() {
             figures.push(ConnectorFigure { name: IDLE.into(), of: String::new(), value: 1 });
         }
-        figures.extend(self.lsm_figures());
+        figures.extend(self.lsm_metrics());
         figures.extend(self.logic.figures());
-        figures.truncate(CONNECTOR_FIGURES_MAX);
+        figures.truncate(CONNECTOR_METRICS_MAX);
         figures
     }
 
