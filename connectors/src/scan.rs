@@ -8,14 +8,14 @@ use wide::u8x16;
 
 const LANES: usize = 16;
 
-/// The place of the first of these three bytes from `from` on; the length of `bytes` without one.
+/// The offset of the first of these three bytes from `from` on; the length of `bytes` without one.
 #[inline(always)]
 pub(crate) fn any_of(bytes: &[u8], from: usize, [one, two, three]: [u8; 3]) -> usize {
     let is = |block: u8x16, byte| block.simd_eq(u8x16::splat(byte));
     first(bytes, from, |block| is(block, one) | is(block, two) | is(block, three))
 }
 
-/// Calls `found` with the place of each `delimiter` from `from` on, while it returns true. Ends at
+/// Calls `found` with the offset of each `delimiter` from `from` on, while it returns true. Ends at
 /// the first of the `stops`, or up to 15 bytes before the end.
 #[cfg(feature = "csv")]
 #[inline(always)]
@@ -43,7 +43,7 @@ pub(crate) fn delimiters(
     }
 }
 
-/// The place of the first quote, backslash or control character from `from` on: a string of JSON
+/// The offset of the first quote, backslash or control character from `from` on: a string of JSON
 /// cannot have them as they are. The length of `bytes` without one.
 #[cfg(feature = "json")]
 #[inline(always)]
@@ -53,9 +53,9 @@ pub(crate) fn special_in_json(bytes: &[u8], from: usize) -> usize {
     first(bytes, from, |block| is(block, b'"') | is(block, b'\\') | is_control(block))
 }
 
-/// A bit for each place of a byte in a block.
+/// A bit for each offset of a byte in a block.
 #[inline(always)]
-pub(crate) fn places(block: &[u8; 64], byte: u8) -> u64 {
+pub(crate) fn bitmask_of(block: &[u8; 64], byte: u8) -> u64 {
     let mut bits = 0;
     for number in 0..4 {
         let lanes = u8x16::from_array(block.as_chunks().0[number]);
@@ -64,7 +64,7 @@ pub(crate) fn places(block: &[u8; 64], byte: u8) -> u64 {
     bits
 }
 
-/// The place of the first line break from `from` on; the length of `bytes` without one.
+/// The offset of the first line break from `from` on; the length of `bytes` without one.
 #[inline(always)]
 pub(crate) fn line_end(bytes: &[u8], mut from: usize) -> usize {
     let is_end = |block: u8x16| block.simd_eq(u8x16::splat(b'\n'));
@@ -106,7 +106,7 @@ pub(crate) fn chunk<const N: usize>(bytes: &[u8], at: usize) -> Option<&[u8; N]>
     bytes.get(at..at.wrapping_add(N))?.first_chunk()
 }
 
-/// The place of the first byte from `from` on that `marks` marks.
+/// The offset of the first byte from `from` on that `marks` marks.
 #[inline(always)]
 fn first(bytes: &[u8], mut from: usize, marks: impl Fn(u8x16) -> u8x16) -> usize {
     let found = |block: &[u8; LANES]| marks(u8x16::from_array(*block)).to_bitmask();

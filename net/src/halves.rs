@@ -83,8 +83,8 @@ pub(crate) fn behind<'a>(frames: &'a [Framed], bytes: usize, parts: &mut [IoSlic
         let rest = frame.behind(skip);
         skip = skip.saturating_sub(frame.len());
         for part in rest.into_iter().filter(|part| !part.is_empty()) {
-            let Some(place) = parts.get_mut(count) else { return count };
-            *place = IoSlice::new(part);
+            let Some(slot) = parts.get_mut(count) else { return count };
+            *slot = IoSlice::new(part);
             count += 1;
         }
     }

@@ -112,10 +112,10 @@ impl Files {
 /// a reader would also have to know of NaN. Nor do decimals, whose bounds have another encoding.
 fn columns(footer: &ParquetMetaData) -> Vec<Column> {
     let described = footer.file_metadata().schema_descr().columns().iter().enumerate();
-    let column = |(place, column): (usize, &parquet::schema::types::ColumnDescPtr)| {
+    let column = |(index, column): (usize, &parquet::schema::types::ColumnDescPtr)| {
         let (mut nulls, mut kind, mut bounds) = (0, Kind::Text, Some(Vec::new()));
         for group in footer.row_groups() {
-            let statistics = group.column(place).statistics()?;
+            let statistics = group.column(index).statistics()?;
             nulls += statistics.null_count_opt()? as i64;
             let own = match statistics {
                 _ if column.converted_type() == ConvertedType::DECIMAL => [None, None],

@@ -117,8 +117,8 @@ impl<'a> Format<'a> {
         let content = container::write(&self.schema, &self.header, files, |file, out| {
             self.put_file(file, out);
         });
-        let summary = |(place, partition): (usize, &Partition)| {
-            let parts = || files.iter().map(|file| file.partition[place]);
+        let summary = |(index, partition): (usize, &Partition)| {
+            let parts = || files.iter().map(|file| file.partition[index]);
             Summary {
                 contains_null: parts().any(|part| part.is_none()),
                 contains_nan: Some(false),
@@ -165,11 +165,11 @@ impl<'a> Format<'a> {
                 }
                 out.extend(file);
             });
-        let summaries = |place| manifests.iter().map(move |it| it.partitions.as_ref()?.get(place));
+        let summaries = |index| manifests.iter().map(move |it| it.partitions.as_ref()?.get(index));
         let all: Vec<Vec<&Summary>> =
             (0..self.partitions.len()).map(|it| summaries(it).collect()).collect::<Option<_>>()?;
-        let summary = |(place, Partition { kind, .. }): (usize, &Partition)| {
-            let all = || all[place].iter();
+        let summary = |(index, Partition { kind, .. }): (usize, &Partition)| {
+            let all = || all[index].iter();
             let bounds = || all().flat_map(|it| [&it.lower_bound, &it.upper_bound]).flatten();
             Summary {
                 contains_null: all().any(|it| it.contains_null),

@@ -108,7 +108,7 @@ pub(crate) struct Partition {
     pub(crate) kind: Kind,
     /// True for a time with a zone.
     is_utc: bool,
-    /// The place of its source among the fields of the type, if the type has it.
+    /// The index of its source among the fields of the type, if the type has it.
     source: Option<usize>,
 }
 
@@ -140,8 +140,8 @@ impl Partition {
     /// Its name and its type in a manifest. Other characters than those of Avro's names are escaped
     /// as Iceberg's own library does.
     pub(crate) fn avro(&self) -> (String, Value) {
-        let escaped = |(place, it): (usize, char)| match it {
-            '0'..='9' if place == 0 => format!("_{it}"),
+        let escaped = |(index, it): (usize, char)| match it {
+            '0'..='9' if index == 0 => format!("_{it}"),
             _ if it == '_' || it.is_ascii_alphanumeric() => it.to_string(),
             _ => format!("_x{:X}", u32::from(it)),
         };

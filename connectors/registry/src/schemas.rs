@@ -73,7 +73,7 @@ impl<'a> Framed<'a> {
     }
 }
 
-/// The place of a topic, and an id in it.
+/// The index of a topic, and an id in it.
 type Key = (usize, SchemaId);
 
 pub(crate) struct Schemas {
@@ -118,8 +118,8 @@ impl Schemas {
     /// True if it is known what becomes of this value. Otherwise the registry is being asked.
     #[inline]
     pub(crate) fn prepare(&mut self, topic: &str, framed: Framed<'_>, now: Time) -> bool {
-        let is_present = |((place, id), _, until): &(Key, _, Time)| {
-            *id == framed.id && now < *until && self.topics[*place] == topic
+        let is_present = |((index, id), _, until): &(Key, _, Time)| {
+            *id == framed.id && now < *until && self.topics[*index] == topic
         };
         self.present.as_ref().is_some_and(is_present) || self.change(topic, framed.id, now)
     }
@@ -214,11 +214,11 @@ impl Schemas {
     /// this id must have the same one.
     fn of_all_topics(&self, id: SchemaId) -> Found {
         let mut all = Vec::new();
-        for place in 0..self.topics.len().max(1) {
-            let topic = self.topics.get(place).map_or("", String::as_str);
+        for index in 0..self.topics.len().max(1) {
+            let topic = self.topics.get(index).map_or("", String::as_str);
             let ask =
                 async { self.registry.schema(topic, id).await.map_err(|it| it.failure(true)) };
-            all.push(match self.known.get(&(place, id)) {
+            all.push(match self.known.get(&(index, id)) {
                 Some((found @ Ok(_), _)) => found.clone(),
                 _ => gear_connectors::internal::call(REPLAY_PATIENCE, ask)
                     .map_err(|failure: Failure| format!("{}: {failure}", self.registry.shown()))?,

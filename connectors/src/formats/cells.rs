@@ -74,13 +74,13 @@ impl<C> Selection<C> {
         fields: &[&'static str],
         columns: impl IntoIterator<Item = (N, C)>,
     ) -> Self {
-        let place = |name: &str| fields.iter().position(|field| *field == name);
+        let index = |name: &str| fields.iter().position(|field| *field == name);
         let mut found: Vec<_> = columns
             .into_iter()
-            .filter_map(|(name, it)| Some((place(name.as_ref())?, it)))
+            .filter_map(|(name, it)| Some((index(name.as_ref())?, it)))
             .collect();
-        found.sort_by_key(|(place, _)| *place);
-        let names: Vec<_> = found.iter().map(|(place, _)| fields[*place]).collect();
+        found.sort_by_key(|(index, _)| *index);
+        let names: Vec<_> = found.iter().map(|(index, _)| fields[*index]).collect();
         let columns = found.into_iter().map(|(_, column)| column).collect();
         Self { columns, names: (names != fields).then_some(names) }
     }

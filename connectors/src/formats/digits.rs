@@ -16,7 +16,7 @@ const TENS: [u64; EXACT_DIGITS + 1] = {
     tens
 };
 
-/// The digits at a place of a text.
+/// The digits at an offset of a text.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Digits {
     /// It wraps around if there are more than [`DIGITS_THAT_FIT`].

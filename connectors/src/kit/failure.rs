@@ -52,9 +52,9 @@ impl Failure {
     }
 
     /// The answer of a driver that talks to this place.
-    pub(crate) fn at(self, place: &str) -> IoError {
+    pub(crate) fn at(self, location: &str) -> IoError {
         let kind = if self.is_final { IoErrorKind::Other } else { IoErrorKind::Unavailable };
-        IoError { path: place.to_owned(), reason: self.reason, kind }
+        IoError { path: location.to_owned(), reason: self.reason, kind }
     }
 }
 

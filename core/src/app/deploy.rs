@@ -63,16 +63,16 @@ impl<F: Faults> AppMaster<F> {
         if let Some(reports) = &mut run.reports {
             reports.remove(&executor);
         }
-        let here = self.tasks.placement.iter().filter(|(_, place)| **place == executor);
+        let here = self.tasks.placement.iter().filter(|(_, runs_on)| **runs_on == executor);
         let lost: BTreeSet<TaskId> = here
             .map(|(task, _)| *task)
             .filter(|task| self.tasks.attempts.contains_key(task))
             .collect();
         let hit: Vec<usize> = (0..self.tasks.regions.len())
-            .filter(|place| !self.tasks.regions[*place].tasks.is_disjoint(&lost))
+            .filter(|index| !self.tasks.regions[*index].tasks.is_disjoint(&lost))
             .collect();
-        for place in &hit {
-            self.tasks.take_down::<F>(run, *place, not_before, &lost);
+        for index in &hit {
+            self.tasks.take_down::<F>(run, *index, not_before, &lost);
         }
         (lost.len(), hit.len())
     }
@@ -100,7 +100,7 @@ impl<F: Faults> AppMaster<F> {
         reason: String,
         out: &mut Vec<Effect>,
     ) {
-        let (Some(uid), Some(place)) = (self.plan.uid(task), self.tasks.region_of(task)) else {
+        let (Some(uid), Some(number)) = (self.plan.uid(task), self.tasks.region_of(task)) else {
             return;
         };
         let host = self.tasks.placement.get(&task).and_then(|it| self.address_of(*it));
@@ -109,8 +109,8 @@ impl<F: Faults> AppMaster<F> {
         self.scaling.note_trouble(&failure_text);
         // If a new task fails before its first epoch, the tasks before it come back.
         let kind = if self.scaling.tries(task.processor) { ErrorKind::Retry } else { kind };
-        let reached = self.reached(now, task, place);
-        let region = &mut self.tasks.regions[place];
+        let reached = self.reached(now, task, number);
+        let region = &mut self.tasks.regions[number];
         let again = match kind {
             ErrorKind::Retry => region.fail(reached),
             ErrorKind::Unavailable => region.miss_server(reached, self.stop_asked),
@@ -141,12 +141,12 @@ impl<F: Faults> AppMaster<F> {
                 if moves { ", on another node if one has room" } else { "" }
             )
         };
-        self.tasks.regions[place].last_failure =
+        self.tasks.regions[number].last_failure =
             Some(LastFailure { task, reached, text: failure_text });
         self.last_warning.give(Topic::Failure(task), text, out);
         let executor = self.tasks.placement[&task];
         let run = self.run.as_mut().expect("the log has been read");
-        self.tasks.take_down::<F>(run, place, Some(now + wait), &[task].into());
+        self.tasks.take_down::<F>(run, number, Some(now + wait), &[task].into());
         if moves {
             self.replace(now, executor, out);
         }
@@ -160,9 +160,9 @@ impl<F: Faults> AppMaster<F> {
     /// Why a task has failed last whose region has not made progress since. None if `warning`,
     /// the last one, is about this failure.
     pub(crate) fn last_failure(&self, now: Time, warning: Option<&str>) -> Option<&str> {
-        let without_progress = |place: usize| {
-            let failure = self.tasks.regions[place].last_failure.as_ref()?;
-            let reached = self.reached(now, failure.task, place);
+        let without_progress = |index: usize| {
+            let failure = self.tasks.regions[index].last_failure.as_ref()?;
+            let reached = self.reached(now, failure.task, index);
             (!reached.is_progress_since(failure.reached)).then_some(failure)
         };
         let failures = (0..self.tasks.regions.len()).filter_map(without_progress);
@@ -171,12 +171,12 @@ impl<F: Faults> AppMaster<F> {
         (topic != Some(Topic::Failure(last.task))).then_some(last.text.as_str())
     }
 
-    /// What the region at this place has reached. The records are those of the task if it is a
+    /// What the region at this index has reached. The records are those of the task if it is a
     /// source, and otherwise those of all sources of the region.
-    fn reached(&self, now: Time, task: TaskId, place: usize) -> Reached {
+    fn reached(&self, now: Time, task: TaskId, index: usize) -> Reached {
         let Some(run) = &self.run else { return Reached::default() };
         let is_source = self.plan.processor(task.processor).is_some_and(|it| it.source);
-        let tasks = self.tasks.regions[place].tasks.iter().filter(|it| !is_source || **it == task);
+        let tasks = self.tasks.regions[index].tasks.iter().filter(|it| !is_source || **it == task);
         let last = run.last.as_deref();
         let part = |task: &TaskId| last?.tasks.get(&self.plan.key(*task)?);
         Reached {
@@ -194,7 +194,7 @@ impl<F: Faults> AppMaster<F> {
         if !run.lost.is_empty() || run.closing.is_some() {
             return;
         }
-        let is_due = |place: &usize| self.tasks.regions[*place].is_due() && self.is_needed(*place);
+        let is_due = |index: &usize| self.tasks.regions[*index].is_due() && self.is_needed(*index);
         let due: Vec<usize> = (0..self.tasks.regions.len()).filter(is_due).collect();
         if due.is_empty() || !self.has_executors(now, out) || !self.record(&due, out) {
             return;
@@ -227,7 +227,7 @@ impl<F: Faults> AppMaster<F> {
             // Without a fleet, no other app master takes over running tasks.
             return true;
         }
-        let tasks = due.iter().flat_map(|place| &self.tasks.regions[*place].tasks);
+        let tasks = due.iter().flat_map(|index| &self.tasks.regions[*index].tasks);
         let tasks: BTreeSet<TaskKey> = tasks.filter_map(|task| self.plan.key(*task)).collect();
         let run = self.run.as_mut().expect("the log has been read");
         if tasks.is_subset(&run.recorded) {
@@ -242,12 +242,12 @@ impl<F: Faults> AppMaster<F> {
 
     /// True if a region has to run. At the end of the app, only the regions run whose sinks still
     /// have output to make visible.
-    fn is_needed(&self, place: usize) -> bool {
+    fn is_needed(&self, index: usize) -> bool {
         let Some(run) = &self.run else { return true };
         let mut silent = run.coordinator.silent_sinks();
         run.coordinator.ending().is_none()
             || self.fleet.is_none()
-            || silent.any(|sink| self.tasks.regions[place].tasks.contains(&sink))
+            || silent.any(|sink| self.tasks.regions[index].tasks.contains(&sink))
     }
 
     /// Every task, as it was at the last committed epoch. The regions `due` continue from there.
@@ -283,7 +283,7 @@ impl<F: Faults> AppMaster<F> {
         {
             let mut silent = read_out::end(&self.plan, failed, &mut tasks);
             silent.retain(|task| {
-                self.tasks.region_of(*task).is_some_and(|place| due.contains(&place))
+                self.tasks.region_of(*task).is_some_and(|index| due.contains(&index))
             });
             notices::silent(&self.plan, &silent, out);
         }
@@ -304,8 +304,8 @@ impl<F: Faults> AppMaster<F> {
         let (attempt, restored) = (run.attempt, run.coordinator.committed());
         let kept = core::mem::take(&mut self.tasks.kept);
         let mut named = BTreeSet::new();
-        for place in due {
-            let region = &mut self.tasks.regions[*place];
+        for number in due {
+            let region = &mut self.tasks.regions[*number];
             let State::Down { tasks, .. } = &region.state else { continue };
             let unready = tasks.clone();
             named.extend(&unready);
@@ -317,12 +317,12 @@ impl<F: Faults> AppMaster<F> {
             // before.
             shares.extend(fleet.usable().map(|executor| (executor, Vec::new())));
             let shift = F::choose(Rare::Placement, 0, &[1, 2]);
-            let place = |task: &TaskId| {
+            let executor_of = |task: &TaskId| {
                 let task = TaskId { index: task.index + shift, ..*task };
                 self.inheritance.place(fleet, &self.plan, task)
             };
             let placed = named.iter().filter(|task| !kept.contains_key(*task));
-            self.tasks.placement.extend(placed.map(|task| (*task, place(task))));
+            self.tasks.placement.extend(placed.map(|task| (*task, executor_of(task))));
         }
         for task in tasks.into_iter().filter(|task| named.contains(&task.task)) {
             self.tasks.attempts.insert(task.task, attempt);
@@ -390,8 +390,8 @@ impl<F: Faults> AppMaster<F> {
     }
 
     pub(super) fn on_ready(&mut self, task: TaskId, out: &mut Vec<Effect>) {
-        let Some(place) = self.tasks.region_of(task) else { return };
-        if let State::Deploying { unready } = &mut self.tasks.regions[place].state {
+        let Some(index) = self.tasks.region_of(task) else { return };
+        if let State::Deploying { unready } = &mut self.tasks.regions[index].state {
             unready.remove(&task);
         }
         self.start_ready(self.tasks.attempts[&task], out);
@@ -413,7 +413,7 @@ impl<F: Faults> AppMaster<F> {
     pub(super) fn start_ready(&mut self, attempt: Attempt, out: &mut Vec<Effect>) {
         let run = self.run.as_mut().expect("the log has been read");
         let mut starting = Vec::new();
-        for (place, region) in self.tasks.regions.iter().enumerate() {
+        for (index, region) in self.tasks.regions.iter().enumerate() {
             let State::Deploying { unready } = &region.state else { continue };
             if !region.tasks.iter().any(|task| self.tasks.is_current(*task, attempt)) {
                 continue;
@@ -421,13 +421,13 @@ impl<F: Faults> AppMaster<F> {
             if !unready.is_empty() {
                 return;
             }
-            starting.push(place);
+            starting.push(index);
         }
         if starting.is_empty() {
             return;
         }
-        for place in starting {
-            self.tasks.regions[place].enter(State::Running);
+        for index in starting {
+            self.tasks.regions[index].enter(State::Running);
         }
         // After the last epoch of a stopped app, sources read nothing, and sinks only commit.
         let has_stopped = run.coordinator.ending().is_some_and(|ending| !ending.finished);
@@ -444,7 +444,7 @@ impl<F: Faults> AppMaster<F> {
         if run.coordinator.is_running() || !run.lost.is_empty() || waits {
             return;
         }
-        let runs = |place: usize| self.tasks.regions[place].is_running() || !self.is_needed(place);
+        let runs = |index: usize| self.tasks.regions[index].is_running() || !self.is_needed(index);
         if !(0..self.tasks.regions.len()).all(runs) {
             return;
         }

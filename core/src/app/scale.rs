@@ -209,7 +209,7 @@ impl Scaling {
         let mut other = plan.parallelism();
         for (uid, tasks) in wanted {
             match plan.processors.iter().position(|processor| processor.uid == *uid) {
-                Some(place) if *tasks > 0 => other[place] = *tasks,
+                Some(index) if *tasks > 0 => other[index] = *tasks,
                 Some(_) => return Err(format!("`{uid}` needs at least one task")),
                 None => return Err(format!("there is no processor `{uid}`")),
             }
@@ -460,9 +460,9 @@ impl Change {
 
     /// Takes down the regions whose tasks are replaced.
     fn take_down<F: Faults>(&self, app: &mut ScaledApp<'_>) {
-        for place in 0..app.tasks.regions.len() {
-            if self.replaces(&app.tasks.regions[place]) && !app.tasks.regions[place].is_down() {
-                app.tasks.take_down::<F>(app.run, place, None, &BTreeSet::new());
+        for index in 0..app.tasks.regions.len() {
+            if self.replaces(&app.tasks.regions[index]) && !app.tasks.regions[index].is_down() {
+                app.tasks.take_down::<F>(app.run, index, None, &BTreeSet::new());
             }
         }
         app.run.give_up_epochs();

@@ -53,7 +53,7 @@ impl Tasks {
     pub(super) fn take_down<F: Faults>(
         &mut self,
         run: &mut Run,
-        place: usize,
+        index: usize,
         not_before: Option<Time>,
         lost: &BTreeSet<TaskId>,
     ) {
@@ -63,7 +63,7 @@ impl Tasks {
             // whole.
             Layout::Foreign => 0..self.regions.len(),
             _ if F::choose(Rare::RollBackAll, false, &[true]) => 0..self.regions.len(),
-            Layout::Own | Layout::Record => place..place + 1,
+            Layout::Own | Layout::Record => index..index + 1,
         };
         run.roll_backs += 1;
         for region in &mut self.regions[regions] {

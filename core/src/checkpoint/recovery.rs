@@ -340,8 +340,8 @@ fn share(partitions: Vec<Partition>, parallelism: u32) -> Vec<Vec<Partition>> {
     let mut shares = vec![Vec::new(); parallelism as usize];
     let (done, open): (Vec<_>, Vec<_>) =
         partitions.into_iter().partition(|partition| partition.done);
-    for (place, partition) in open.into_iter().chain(done).enumerate() {
-        shares[place % parallelism as usize].push(partition);
+    for (index, partition) in open.into_iter().chain(done).enumerate() {
+        shares[index % parallelism as usize].push(partition);
     }
     shares
 }

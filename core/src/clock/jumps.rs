@@ -140,8 +140,8 @@ impl Jumps {
     }
 
     /// A batch of the partition begins now; the one before came at `last`.
-    pub(super) fn on_batch(&mut self, place: usize, maximum: EventTime, last: Time, now: Time) {
-        let Ahead { free, records, stands, alone } = &mut self.partitions[place];
+    pub(super) fn on_batch(&mut self, index: usize, maximum: EventTime, last: Time, now: Time) {
+        let Ahead { free, records, stands, alone } = &mut self.partitions[index];
         // Until one of its records says more. The closer look at the first one finds that out, so
         // that nothing has to be noted for each record.
         alone.get_or_insert(now);
@@ -199,15 +199,15 @@ impl Jumps {
         maximum: &mut EventTime,
         now: Time,
     ) {
-        let (place, others) = (partition as usize, *maximum);
+        let (index, others) = (partition as usize, *maximum);
         // A record without an event time says nothing about those that wait.
-        if at == EventTime::MIN && !self.partitions[place].records.is_empty() {
+        if at == EventTime::MIN && !self.partitions[index].records.is_empty() {
             return;
         }
-        let alone = &mut self.partitions[place].alone;
+        let alone = &mut self.partitions[index].alone;
         let since = alone.take();
         let is_jump = self.is_jump(others, at);
-        let records = &mut self.partitions[place].records;
+        let records = &mut self.partitions[index].records;
         let latest = records.last().map_or(at, |latest| latest.at);
         if is_jump && ahead(at, latest) > ahead(others, at) {
             // Where records are far apart, each of them is a jump. This one is still closer to the
@@ -216,18 +216,18 @@ impl Jumps {
         }
         if !is_jump {
             // It speaks against those that are far ahead, and most against the latest.
-            let records = &mut self.partitions[place].records;
+            let records = &mut self.partitions[index].records;
             if let Some(Waiting { at, number }) = records.pop()
                 && records.is_empty()
             {
                 self.tell(FarRecord { partition, number, at, others });
             }
             *maximum = at.max(others);
-        } else if at <= self.present && self.stood(place, others, now) >= JUMP_STANDSTILL {
+        } else if at <= self.present && self.stood(index, others, now) >= JUMP_STANDSTILL {
             *maximum = at;
         } else {
-            self.partitions[place].alone = since.or(Some(now));
-            let records = &mut self.partitions[place].records;
+            self.partitions[index].alone = since.or(Some(now));
+            let records = &mut self.partitions[index].records;
             let before = records.partition_point(|other| other.at <= at);
             records.insert(before, Waiting { at, number: None });
             self.unnumbered = Some((partition, at));
@@ -238,12 +238,12 @@ impl Jumps {
                 self.tell(FarRecord { partition, number: None, at, others });
             }
         }
-        self.follow(place, maximum);
+        self.follow(index, maximum);
         if *maximum != others {
             // More records have agreed, so the partition is not alone with them any more.
-            self.partitions[place].alone = None;
+            self.partitions[index].alone = None;
         }
-        let Ahead { free, records, .. } = &mut self.partitions[place];
+        let Ahead { free, records, .. } = &mut self.partitions[index];
         *free = if records.is_empty() { self.free } else { 0 };
     }
 

@@ -44,11 +44,11 @@ pub(crate) struct Builder {
     /// The sources whose records have an order.
     pub(super) sequential: BTreeMap<ProcessorId, Sequential>,
     half_timed: Vec<HalfTimed>,
-    /// The places in the model of streams whose event time does not move before they end.
+    /// The indexes in the model of streams whose event time does not move before they end.
     standing: BTreeSet<usize>,
-    /// The places in the model of the operators that set event times.
+    /// The indexes in the model of the operators that set event times.
     sets_times: BTreeSet<usize>,
-    /// The places of operators that emit the value of a key after each record, as far as the model
+    /// The indexes of operators that emit the value of a key after each record, as far as the model
     /// does not know what they do.
     updating: BTreeSet<usize>,
     /// The names that the author has given to operators.
@@ -58,9 +58,9 @@ pub(crate) struct Builder {
 
 /// A union of which only one side has watermarks.
 struct HalfTimed {
-    /// Its place in the model.
+    /// Its index in the model.
     union: usize,
-    /// The name of the stream without watermarks, and its place in the model.
+    /// The name of the stream without watermarks, and its index in the model.
     without: (String, usize),
 }
 
@@ -104,7 +104,7 @@ pub(crate) struct Draft {
     pub(crate) timed: bool,
     /// Its records may have event times.
     pub(crate) has_times: bool,
-    /// The place of the stream in the model.
+    /// The index of the stream in the model.
     pub(crate) node: (usize, u32),
 }
 
@@ -145,14 +145,14 @@ impl Builder {
             return;
         }
         let nodes = &self.model.nodes;
-        let place = |before: Option<(usize, u32)>| match before {
+        let index = |before: Option<(usize, u32)>| match before {
             Some((node, _)) => alloc::format!("behind `{}`", nodes[node].name),
             None => "as a source".to_string(),
         };
         let first = nodes.iter().find(|node| node.name == name);
-        let first = first.map(|node| place(node.inputs.first().copied()));
+        let first = first.map(|node| index(node.inputs.first().copied()));
         let first = first.unwrap_or_else(|| "that Gear has added".to_string());
-        let both = alloc::format!("`{name}`, one {first} and one {}", place(before));
+        let both = alloc::format!("`{name}`, one {first} and one {}", index(before));
         self.errors.push(JobError::DuplicateName(both));
     }
 
@@ -404,11 +404,11 @@ impl Builder {
     /// stands between, the author may have chosen among them.
     fn table_before(&self, stream: (usize, u32)) -> Option<String> {
         let (mut found, mut next) = (BTreeSet::new(), Vec::from([stream]));
-        while let Some((place, port)) = next.pop() {
-            if !found.insert((place, port)) {
+        while let Some((index, port)) = next.pop() {
+            if !found.insert((index, port)) {
                 continue;
             }
-            let ModelNode { name, inputs, op, .. } = &self.model.nodes[place];
+            let ModelNode { name, inputs, op, .. } = &self.model.nodes[index];
             let is_table = match op {
                 ModelOp::Union => {
                     next.extend(inputs);
@@ -416,7 +416,7 @@ impl Builder {
                 }
                 ModelOp::Aggregate { updates, .. } => updates.load(Ordering::Relaxed),
                 ModelOp::Changes(_) | ModelOp::Foreign { .. } => true,
-                _ => self.updating.contains(&place),
+                _ => self.updating.contains(&index),
             };
             // The other ports have late records and dead letters.
             if is_table && port == 0 {
@@ -500,8 +500,8 @@ impl Builder {
             ModelOp::Aggregate { updates, .. } => !updates.load(Ordering::Relaxed),
             _ => false,
         });
-        let warnings = waiting.filter_map(|(place, node)| {
-            let source_name = self.endless_source(place)?.to_string();
+        let warnings = waiting.filter_map(|(index, node)| {
+            let source_name = self.endless_source(index)?.to_string();
             Some(GraphWarning::NeverEmitted { aggregate: node.name.clone(), source_name })
         });
         warnings.collect()
@@ -575,11 +575,11 @@ impl Builder {
     /// The final number of a processor, after some of them were left out. For one of these, it is a
     /// number that no processor has.
     pub(crate) fn final_number(&self, id: ProcessorId) -> ProcessorId {
-        let place = id.0 as usize;
-        if self.slots[place].is_none() {
+        let index = id.0 as usize;
+        if self.slots[index].is_none() {
             return ProcessorId(u32::MAX);
         }
-        let before = self.slots[..place].iter().filter(|slot| slot.is_some()).count();
+        let before = self.slots[..index].iter().filter(|slot| slot.is_some()).count();
         ProcessorId(before as u32)
     }
 }
@@ -594,8 +594,8 @@ pub(crate) fn left_out(model: &Model, given: &BTreeSet<String>, graph: &Graph) -
     let readers = model.nodes.iter().filter(|node| is_left_out(node));
     let read: BTreeSet<usize> =
         readers.flat_map(|node| &node.inputs).map(|(node, _)| *node).collect();
-    let last = model.nodes.iter().enumerate().filter(|(place, node)| {
-        given.contains(&node.name) && is_left_out(node) && !read.contains(place)
+    let last = model.nodes.iter().enumerate().filter(|(index, node)| {
+        given.contains(&node.name) && is_left_out(node) && !read.contains(index)
     });
     last.map(|(_, node)| node.name.clone()).collect()
 }

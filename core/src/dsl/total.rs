@@ -134,8 +134,8 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> ExpiringStream<K, T, 
 /// values of an aggregate: each has the time of its last record, which can be an early one.
 fn is_ordered_by_time(model: &Model, node: usize) -> bool {
     let (mut found, mut next) = (BTreeSet::new(), Vec::from([node]));
-    while let Some(place) = next.pop() {
-        let node = &model.nodes[place];
+    while let Some(index) = next.pop() {
+        let node = &model.nodes[index];
         match node.op {
             ModelOp::Source | ModelOp::Join { .. } | ModelOp::Foreign { .. } => {}
             ModelOp::Step(_) | ModelOp::Union | ModelOp::Arrival | ModelOp::Distinct { .. } => {

@@ -110,12 +110,12 @@ mod tests {
             let mut ends = if sends { Ends::senders() } else { Ends::receivers() };
             let mut expected = BTreeMap::new();
             // The channels of the third owner end elsewhere.
-            for place in 0..2 {
-                let own = (0..32).filter(|n| owners[*n as usize] == place);
+            for index in 0..2 {
+                let own = (0..32).filter(|n| owners[*n as usize] == index);
                 let mut own: Vec<ChannelId> = own.map(channel).collect();
                 own.sort_by_key(|it| ends.seen(*it));
-                expected.extend(own.iter().enumerate().map(|(at, it)| (*it, (place, at))));
-                ends.add(place, own);
+                expected.extend(own.iter().enumerate().map(|(at, it)| (*it, (index, at))));
+                ends.add(index, own);
             }
             let mut all: Vec<ChannelId> = ends.channels().collect();
             all.sort();

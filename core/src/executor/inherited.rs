@@ -104,9 +104,9 @@ fn renumber<F: Faults>(task: &mut Task<F>, before: &Graph, now: &Graph) -> bool 
 fn shaped(own: &Program, shape: Shape) -> Program {
     let (mut processors, mut factories) = (Vec::new(), Vec::new());
     for (uid, parallelism) in shape.processors {
-        let place = own.graph.find(&uid).map(|id| id.0 as usize);
-        processors.push(match place {
-            Some(place) => Processor { parallelism, ..own.graph.processors[place].clone() },
+        let index = own.graph.find(&uid).map(|id| id.0 as usize);
+        processors.push(match index {
+            Some(index) => Processor { parallelism, ..own.graph.processors[index].clone() },
             None => Processor {
                 uid,
                 kind: Kind::Operator,
@@ -116,7 +116,7 @@ fn shaped(own: &Program, shape: Shape) -> Program {
                 outputs: Vec::new(),
             },
         });
-        factories.push(place.map_or_else(unknown, |place| Arc::clone(&own.factories[place])));
+        factories.push(index.map_or_else(unknown, |index| Arc::clone(&own.factories[index])));
     }
     let graph = Graph { processors, edges: shape.edges, ..own.graph.clone() };
     Program { graph, factories, options: own.options }

@@ -40,7 +40,7 @@ impl<F: Faults> Executor<F> {
         {
             return;
         }
-        let largest = (0..held.len()).max_by_key(|place| held[*place]).unwrap_or(0);
+        let largest = (0..held.len()).max_by_key(|index| held[*index]).unwrap_or(0);
         let advice = self.advice_on_order();
         let key = self.tasks[largest].task.oversized_key();
         let info = self.tasks[largest].task.info();
@@ -61,10 +61,10 @@ impl<F: Faults> Executor<F> {
 
     /// Says why a job gets slower, once for each task whose state has outgrown the memory.
     fn tell_outgrown(&mut self, fx: &mut Vec<Effect>) {
-        for place in 0..self.tasks.len() {
-            if self.tasks[place].task.take_outgrown() {
+        for index in 0..self.tasks.len() {
+            if self.tasks[index].task.take_outgrown() {
                 let (name, advice) =
-                    (self.task_name(place).unwrap_or_default(), self.advice_on_order());
+                    (self.task_name(index).unwrap_or_default(), self.advice_on_order());
                 let text = format!(
                     "the state of {name} does not fit into the memory budget of its executor, {} \
                      MiB. The job goes on more slowly, and reads keys from the checkpoint store \
@@ -73,12 +73,12 @@ impl<F: Faults> Executor<F> {
                 );
                 fx.push(Effect::Notice(Notice { level: Level::Warning, text }));
             }
-            if let Some(bytes) = self.tasks[place].task.take_thrashing() {
+            if let Some(bytes) = self.tasks[index].task.take_thrashing() {
                 let text = format!(
                     "{} is slow because it loads large keys again and again, of about {} KiB each: \
                      a record needs all state of its key in memory. Give the job more with \
                      --memory, or choose a key with more values",
-                    self.task_name(place).unwrap_or_default(),
+                    self.task_name(index).unwrap_or_default(),
                     bytes >> 10
                 );
                 fx.push(Effect::Notice(Notice { level: Level::Warning, text }));

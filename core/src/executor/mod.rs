@@ -132,7 +132,7 @@ pub struct Executor<F: Faults = NoFaults> {
     /// How many tasks there have ever been.
     serials: u64,
     /// The index of each task, by its serial number.
-    places: BTreeMap<u64, usize>,
+    task_indexes: BTreeMap<u64, usize>,
     /// The task and the slot that send on a channel.
     senders: Ends,
     /// The task and input that receive on a channel.
@@ -187,7 +187,7 @@ impl<F: Faults> Executor<F> {
             term: AppTerm(0),
             tasks: Vec::new(),
             serials: 0,
-            places: BTreeMap::new(),
+            task_indexes: BTreeMap::new(),
             senders: Ends::senders(),
             receivers: Ends::receivers(),
             placement: BTreeMap::new(),
@@ -265,17 +265,17 @@ impl<F: Faults> Executor<F> {
         match input {
             Input::Message { message, .. } => self.message(message, world, fx),
             Input::Stored { token, reply } => {
-                if let Some(&place) = self.places.get(&(token.0 >> TASK_TOKEN_BITS)) {
-                    self.tasks[place].begin_call(world);
-                    self.tasks[place].task.stored(token, reply, world, fx);
+                if let Some(&index) = self.task_indexes.get(&(token.0 >> TASK_TOKEN_BITS)) {
+                    self.tasks[index].begin_call(world);
+                    self.tasks[index].task.stored(token, reply, world, fx);
                     world.guard.turn_of(None);
                 }
             }
             Input::IoDone { token, result, .. } => {
-                if let Some(&place) = self.places.get(&(token.0 >> TASK_TOKEN_BITS)) {
-                    self.tasks[place].begin_call(world);
-                    self.tasks[place].collect_metrics(world);
-                    self.tasks[place].call(world, fx, |task, world, fx| {
+                if let Some(&index) = self.task_indexes.get(&(token.0 >> TASK_TOKEN_BITS)) {
+                    self.tasks[index].begin_call(world);
+                    self.tasks[index].collect_metrics(world);
+                    self.tasks[index].call(world, fx, |task, world, fx| {
                         task.io_done(token, result, world, fx);
                     });
                     world.guard.turn_of(None);
@@ -405,8 +405,8 @@ impl<F: Faults> Executor<F> {
 
     /// The task that sends on a channel in this attempt, and its slot, if it runs here.
     fn sender(&mut self, channel: ChannelId, attempt: Attempt) -> Option<(&mut Task<F>, usize)> {
-        let (place, slot) = self.senders.get(channel)?;
-        let there = &mut self.tasks[place];
+        let (index, slot) = self.senders.get(channel)?;
+        let there = &mut self.tasks[index];
         (there.attempt == attempt).then_some((&mut there.task, slot))
     }
 
@@ -532,18 +532,18 @@ impl<F: Faults> Executor<F> {
 
     /// Records which task sends and which receives on each channel.
     fn connect(&mut self) {
-        self.places.clear();
+        self.task_indexes.clear();
         self.senders.clear();
         self.receivers.clear();
-        for (place, there) in self.tasks.iter().enumerate() {
-            self.places.insert(there.serial, place);
+        for (index, there) in self.tasks.iter().enumerate() {
+            self.task_indexes.insert(there.serial, index);
             let inputs = inputs(&self.program.graph, there.task.id());
-            self.receivers.add(place, inputs.into_iter().map(|(channel, _)| channel));
-            self.senders.add(place, there.task.output_channels().iter().copied());
+            self.receivers.add(index, inputs.into_iter().map(|(channel, _)| channel));
+            self.senders.add(index, there.task.output_channels().iter().copied());
         }
-        for place in 0..self.tasks.len() {
-            let attempt = self.tasks[place].attempt;
-            let routes = self.tasks[place].task.output_channels().iter().map(|&channel| match self
+        for index in 0..self.tasks.len() {
+            let attempt = self.tasks[index].attempt;
+            let routes = self.tasks[index].task.output_channels().iter().map(|&channel| match self
                 .receivers
                 .get(channel)
             {
@@ -552,7 +552,7 @@ impl<F: Faults> Executor<F> {
                 }
                 _ => Route::Remote(self.placed(self.receiver(channel))),
             });
-            self.tasks[place].routes = routes.collect();
+            self.tasks[index].routes = routes.collect();
         }
     }
 
@@ -580,8 +580,8 @@ impl<F: Faults> Executor<F> {
     /// The name of the task at this index. A driver uses it to name a task whose time slice takes
     /// too long.
     #[must_use]
-    pub fn task_name(&self, place: usize) -> Option<String> {
-        self.tasks.get(place).map(|there| {
+    pub fn task_name(&self, index: usize) -> Option<String> {
+        self.tasks.get(index).map(|there| {
             let info = there.task.info();
             format!("`{}` (task {})", info.uid, info.task.index)
         })

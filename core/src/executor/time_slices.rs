@@ -68,10 +68,10 @@ impl<F: Faults> Executor<F> {
         self.crowded = crowded;
     }
 
-    fn is_held(&self, place: usize) -> bool {
+    fn is_held(&self, index: usize) -> bool {
         let leads_there =
             |route: &Route| matches!(route, Route::Remote(to) if self.crowded.contains(to));
-        !self.crowded.is_empty() && self.tasks[place].routes.iter().any(leads_there)
+        !self.crowded.is_empty() && self.tasks[index].routes.iter().any(leads_there)
     }
 
     /// Gives each task a time slice.
@@ -81,12 +81,12 @@ impl<F: Faults> Executor<F> {
         }
         let mut until: Option<Time> = None;
         let mut busy = false;
-        for place in 0..self.tasks.len() {
-            if self.is_held(place) {
+        for index in 0..self.tasks.len() {
+            if self.is_held(index) {
                 continue;
             }
-            self.tasks[place].begin_call(world);
-            match self.turn(place, world, fx) {
+            self.tasks[index].begin_call(world);
+            match self.turn(index, world, fx) {
                 Turn::Busy => busy = true,
                 Turn::Waits(Some(at)) => until = Some(until.map_or(at, |until| until.min(at))),
                 Turn::Waits(None) => {}
@@ -99,12 +99,12 @@ impl<F: Faults> Executor<F> {
 
     /// One task's time slice. It is one step, unless the task has many channels, or shares its
     /// thread with a slow one.
-    pub fn turn(&mut self, place: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
+    pub fn turn(&mut self, index: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
         let began = world.now;
         self.pacing.now = began;
         let turn = match self.slow.take_turn() {
-            Some(took) => self.catch_up(place, began + took.min(STEP_TARGET), world, fx),
-            None => self.usual_turn(place, world, fx),
+            Some(took) => self.catch_up(index, began + took.min(STEP_TARGET), world, fx),
+            None => self.usual_turn(index, world, fx),
         };
         // The tasks that catch up must not keep each other at it.
         let took = core::mem::take(&mut self.slow.longest_step);
@@ -119,14 +119,14 @@ impl<F: Faults> Executor<F> {
     /// it.
     fn catch_up(
         &mut self,
-        place: usize,
+        index: usize,
         until: Time,
         world: &mut World<'_>,
         fx: &mut Vec<Effect>,
     ) -> Turn {
         let waited = world.files.waited();
         for earlier in 0..CATCH_UP_STEPS {
-            let turn = self.usual_turn(place, world, fx);
+            let turn = self.usual_turn(index, world, fx);
             let is_over = turn != Turn::Busy
                 || world.now >= until
                 || self.slow.longest_step >= SLOW_STEP
@@ -144,19 +144,19 @@ impl<F: Faults> Executor<F> {
     /// The batches of such a task are small, and hundreds of other tasks have their turns between
     /// two of its own. So it continues while its state and its buffers are in the processor's
     /// cache.
-    fn usual_turn(&mut self, place: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
-        let steps = self.tasks[place].task.most_channels().div_ceil(CHANNELS_PER_STEP);
+    fn usual_turn(&mut self, index: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
+        let steps = self.tasks[index].task.most_channels().div_ceil(CHANNELS_PER_STEP);
         if steps <= 1 {
-            return self.step(place, world, fx).turn;
+            return self.step(index, world, fx).turn;
         }
         let (waited, until) = (world.files.waited(), world.now + STEP_TARGET);
         // Small batches, watermarks and barriers count for what they take, and not as whole steps.
         let mut left = steps * BATCH_BYTES;
         let mut has_worked = false;
         loop {
-            let before = self.tasks[place].task.taken();
-            let Step { turn, may_continue } = self.step(place, world, fx);
-            left = left.saturating_sub(self.tasks[place].task.cost_of_step(before));
+            let before = self.tasks[index].task.taken();
+            let Step { turn, may_continue } = self.step(index, world, fx);
+            left = left.saturating_sub(self.tasks[index].task.cost_of_step(before));
             // A source bounds its waits for a server in each step, so they must not add up.
             if !may_continue || left == 0 || world.now >= until || world.files.waited() != waited {
                 return if has_worked { Turn::Busy } else { turn };
@@ -166,30 +166,30 @@ impl<F: Faults> Executor<F> {
     }
 
     /// One step of a task. Passes on what it has sent, and its credit.
-    fn step(&mut self, place: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Step {
+    fn step(&mut self, number: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Step {
         let began = world.now;
-        let mut turn = self.tasks[place].call(world, fx, Task::step);
+        let mut turn = self.tasks[number].call(world, fx, Task::step);
         self.slow.longest_step = self.slow.longest_step.max(world.now.since(began));
         let mut may_continue = turn == Turn::Busy;
         if world.guard.pause().is_some_and(Pause::is_asked) {
             // It may have left some of its input.
             (turn, may_continue) = (Turn::Busy, false);
         }
-        let attempt = self.tasks[place].attempt;
-        while let Some((slot, item)) = self.tasks[place].task.take_ready() {
+        let attempt = self.tasks[number].attempt;
+        while let Some((slot, item)) = self.tasks[number].task.take_ready() {
             may_continue &= matches!(item, Item::Batch(_));
-            match self.tasks[place].routes[slot] {
+            match self.tasks[number].routes[slot] {
                 Route::Local { task, input } => {
                     self.tasks[task].task.receive(input, item);
                     turn = Turn::Busy;
                 }
                 Route::Remote(_) if is_too_large(&item) => {
                     // Another try would emit it again.
-                    self.tasks[place].task.fail(TaskError::lasting(TOO_LARGE.into()), fx);
+                    self.tasks[number].task.fail(TaskError::lasting(TOO_LARGE.into()), fx);
                     break;
                 }
                 Route::Remote(to) => {
-                    let channel = self.tasks[place].task.channel(slot);
+                    let channel = self.tasks[number].task.channel(slot);
                     let message = Message::Item { channel, attempt, item };
                     fx.push(Effect::Send { to: Place::Executor(to), message });
                     // There is room again for items that it could not emit.
@@ -197,7 +197,7 @@ impl<F: Faults> Executor<F> {
                 }
             }
         }
-        while let Some((channel, bytes, buffer)) = self.tasks[place].task.take_credit() {
+        while let Some((channel, bytes, buffer)) = self.tasks[number].task.take_credit() {
             if let Some((task, slot)) = self.sender(channel, attempt) {
                 task.credit(slot, bytes, buffer);
                 task.processed(slot, bytes, world.now);

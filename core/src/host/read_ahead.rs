@@ -289,12 +289,12 @@ impl ReadAhead {
 
     /// The next object that has come and can be read: those of a task are read in their order.
     fn next_read(&mut self) -> Option<OpenObject> {
-        let is_next = |place: &usize| {
-            let open = &self.open[*place];
-            open.reply.is_some() && self.open.iter().take(*place).all(|it| it.task != open.task)
+        let is_next = |index: &usize| {
+            let open = &self.open[*index];
+            open.reply.is_some() && self.open.iter().take(*index).all(|it| it.task != open.task)
         };
-        let place = (0..self.open.len()).find(is_next)?;
-        self.open.remove(place)
+        let index = (0..self.open.len()).find(is_next)?;
+        self.open.remove(index)
     }
 
     /// Gives an object to the operators of its task. If they cannot continue with it, they forget

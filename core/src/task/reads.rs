@@ -38,7 +38,7 @@ impl Reads {
             // Only their manifest is read before the task starts.
             chain.retain(|object| !is_sst_file(&object.name));
             let last = chain.len().saturating_sub(1);
-            chain.into_iter().enumerate().map(move |(place, object)| (object, place == last))
+            chain.into_iter().enumerate().map(move |(index, object)| (object, index == last))
         });
         Self { left: objects.collect(), open: VecDeque::new() }
     }

@@ -68,14 +68,14 @@ impl<F: Faults> Task<F> {
     fn overtake(&mut self, input: usize, batch: Batch) -> Batch {
         let waiting = self.gate.channels[input].queue.iter_mut();
         let mut of_epoch = waiting.take_while(|item| !matches!(item, Item::Barrier(_)));
-        let Some(place) = of_epoch.find(|item| matches!(item, Item::Batch(_))) else {
+        let Some(slot) = of_epoch.find(|item| matches!(item, Item::Batch(_))) else {
             return batch;
         };
-        self.gate.queued.remove(place);
-        let Item::Batch(later) = core::mem::replace(place, Item::Batch(batch)) else {
+        self.gate.queued.remove(slot);
+        let Item::Batch(later) = core::mem::replace(slot, Item::Batch(batch)) else {
             unreachable!("a batch was found")
         };
-        self.gate.queued.add(place);
+        self.gate.queued.add(slot);
         later
     }
 

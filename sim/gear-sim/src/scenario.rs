@@ -250,8 +250,8 @@ fn scripted_with<F: gear_core::host::Faults>(
     };
     let mut setup = Setup::draw(seed, swarm.slots(), &plain);
     script(&mut setup, &mut Part::Script.random(seed));
-    let place = setup.planned.iter().enumerate();
-    let left = place.filter(|(place, _)| !wanted.without.contains(place));
+    let numbered = setup.planned.iter().enumerate();
+    let left = numbered.filter(|(index, _)| !wanted.without.contains(index));
     setup.planned = left.map(|(_, planned)| *planned).collect();
     if Generation::ChangeSteps.applies_to(seed) {
         swarm = swarm.at_intervals_from(setup.safety / EPOCHS_MAX);

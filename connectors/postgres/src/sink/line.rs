@@ -149,8 +149,8 @@ impl Value<'_, '_> {
             })?,
             Some(Typed::Record(_, fields)) => {
                 self.out.push(b'{');
-                for (place, (name, typed)) in fields.iter().enumerate() {
-                    self.out.extend((place > 0).then_some(b','));
+                for (index, (name, typed)) in fields.iter().enumerate() {
+                    self.out.extend((index > 0).then_some(b','));
                     serde_json::to_writer(&mut *self.out, name).ok()?;
                     self.out.push(b':');
                     self.json(typed)?;

@@ -19,7 +19,7 @@ const DATA_EXCEPTION: &str = "22000";
 pub(super) struct Upsert {
     sql: String,
     mode: Mode,
-    /// How many values a line has, and the places of those of the key.
+    /// How many values a line has, and the indexes of those of the key.
     width: usize,
     key: Vec<usize>,
 }
@@ -29,22 +29,22 @@ impl Upsert {
     /// These lines are written in their order, after the deletes.
     pub(super) fn new(table: &Table, layout: &Layout) -> Result<Self> {
         let first = usize::from(layout.mode == Mode::Apply);
-        let place = |column: &Column| layout.columns.iter().position(|it| *it == column.name);
-        let key: Option<Vec<_>> = table.key().iter().map(|it| Some(first + place(it)?)).collect();
+        let index = |column: &Column| layout.columns.iter().position(|it| *it == column.name);
+        let key: Option<Vec<_>> = table.key().iter().map(|it| Some(first + index(it)?)).collect();
         let Some(key) = key.filter(|key| !key.is_empty()) else {
             return stop("an upsert needs a primary key, and a field for each of its columns");
         };
         let width = first + layout.columns.len();
-        let value = |place: usize| format!("v{place}");
-        let values = |places: &mut dyn Iterator<Item = usize>| {
-            places.map(value).collect::<Vec<_>>().join(", ")
+        let value = |index: usize| format!("v{index}");
+        let values = |indexes: &mut dyn Iterator<Item = usize>| {
+            indexes.map(value).collect::<Vec<_>>().join(", ")
         };
-        let cast = |(place, name): (usize, &String)| {
+        let cast = |(index, name): (usize, &String)| {
             // If the column is gone, the server says so.
             let (kind, collation) =
                 table.column(name).map_or(("text", ""), |it| (&*it.cast_sql, &*it.collation_sql));
             let collate = if collation.is_empty() { "" } else { "COLLATE" };
-            format!("v{place}::{kind} {collate} {collation} AS v{place}")
+            format!("v{index}::{kind} {collate} {collation} AS v{index}")
         };
         let casts: Vec<_> = (first..).zip(&layout.columns).map(cast).collect();
         let arrays: Vec<_> = (1..=width).map(|number| format!("${number}::text[]")).collect();
@@ -58,7 +58,7 @@ impl Upsert {
             values(&mut (0..width))
         );
         let names = || table.key().iter().map(|column| &column.name);
-        let own: Vec<_> = key.iter().map(|place| format!("l.v{place}")).collect();
+        let own: Vec<_> = key.iter().map(|index| format!("l.v{index}")).collect();
         let same_key = format!("({}) = ({})", list("t.", names()), own.join(", "));
         let (delete, condition) = match layout.mode {
             Mode::Apply => (
@@ -88,11 +88,11 @@ impl Upsert {
             list("", names())
         );
         let differs = |name: &String| {
-            let place = first + layout.columns.iter().take_while(|it| *it != name).count();
+            let index = first + layout.columns.iter().take_while(|it| *it != name).count();
             let (shown, column) = (escape_literal(name), escape_identifier(name));
             format!(
-                "SELECT {shown}, t.{column}::text, l.v{place}::text FROM {target} t, gear_lines l \
-                 WHERE NOT l.deletes AND {same_key} AND t.{column} IS DISTINCT FROM l.v{place}"
+                "SELECT {shown}, t.{column}::text, l.v{index}::text FROM {target} t, gear_lines l \
+                 WHERE NOT l.deletes AND {same_key} AND t.{column} IS DISTINCT FROM l.v{index}"
             )
         };
         let checks: Vec<_> = fixed.into_iter().map(differs).collect();

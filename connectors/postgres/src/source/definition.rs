@@ -57,7 +57,7 @@ pub(super) enum Difference {
 
 impl Definition {
     pub(super) fn heap(&self, oid: u32) -> Option<&Heap> {
-        self.heaps.binary_search_by_key(&oid, |it| it.oid).ok().map(|place| &self.heaps[place])
+        self.heaps.binary_search_by_key(&oid, |it| it.oid).ok().map(|index| &self.heaps[index])
     }
 
     /// What has become of the columns. `matters` is true for the name of an old column that the

@@ -11,14 +11,14 @@ const EPOCH: i64 = 946_684_800_000_000;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Message<'a> {
-    /// All transactions that have committed before this place were sent.
+    /// All transactions that have committed before this LSN were sent.
     KeepAlive(Lsn),
-    /// A transaction begins that has committed at this place and time.
+    /// A transaction begins that has committed at this LSN and time.
     Begin {
         commit: Lsn,
         at: i64,
     },
-    /// The transaction is complete, and the next one commits at this place or later.
+    /// The transaction is complete, and the next one commits at this LSN or later.
     Commit(Lsn),
     /// The columns of the rows that follow for a table. A partition is described behind its root.
     Relation {
@@ -104,10 +104,10 @@ fn relation<'a>(input: &mut &'a [u8]) -> Option<Message<'a>> {
 fn values<'a>(input: &mut &'a [u8], old: Option<&Values<'a>>) -> Option<Values<'a>> {
     let (_kind, count) = (input.try_get_u8().ok()?, usize::from(input.try_get_u16().ok()?));
     let mut values = Vec::with_capacity(count.min(input.len()));
-    for place in 0..count {
+    for index in 0..count {
         values.push(match input.try_get_u8().ok()? {
             b'n' => None,
-            b'u' => old?.get(place)?.clone(),
+            b'u' => old?.get(index)?.clone(),
             b't' => {
                 let len = input.try_get_u32().ok()? as usize;
                 Some(str::from_utf8(input.split_off(..len)?).ok()?.into())

@@ -127,12 +127,12 @@ impl<'a, Out: Owned> Server<'a, Out> {
     }
 
     /// True if the catalog of a table is not as it was at the last look.
-    pub(super) async fn has_changed(&mut self, place: usize) -> Result<bool> {
-        Ok(self.catalog(place).await? != self.tables[place].catalog)
+    pub(super) async fn has_changed(&mut self, index: usize) -> Result<bool> {
+        Ok(self.catalog(index).await? != self.tables[index].catalog)
     }
 
-    async fn catalog(&mut self, place: usize) -> Result<Catalog> {
-        let (oid, name) = (self.tables[place].table.oid, &self.changes.tables[place].name);
+    async fn catalog(&mut self, index: usize) -> Result<Catalog> {
+        let (oid, name) = (self.tables[index].table.oid, &self.changes.tables[index].name);
         Catalog::read(&mut self.connection, oid, name).await
     }
 
@@ -141,29 +141,29 @@ impl<'a, Out: Owned> Server<'a, Out> {
     /// has new definitions.
     pub(super) async fn compare_altered(&mut self, origin: &mut Arc<Origin>) -> Result<bool> {
         let mut has_news = false;
-        for place in 0..self.tables.len() {
-            let is_altered = &self.is_altered[place];
+        for index in 0..self.tables.len() {
+            let is_altered = &self.is_altered[index];
             let has_begun = |oid| origin.tables.iter().any(|it| it.oid == oid);
-            if is_altered.load(Ordering::Relaxed) && has_begun(self.tables[place].table.oid) {
+            if is_altered.load(Ordering::Relaxed) && has_begun(self.tables[index].table.oid) {
                 is_altered.store(false, Ordering::Relaxed);
-                has_news |= self.compare(place, origin).await?;
+                has_news |= self.compare(index, origin).await?;
             }
         }
         Ok(has_news)
     }
 
     #[cold]
-    async fn compare(&mut self, place: usize, origin: &mut Arc<Origin>) -> Result<bool> {
-        let (now, oids) = (self.catalog(place).await?, self.oids());
-        let earlier = std::mem::replace(&mut self.tables[place].catalog, now);
-        let (published, wanted) = (&self.tables[place], &self.changes.tables[place]);
+    async fn compare(&mut self, index: usize, origin: &mut Arc<Origin>) -> Result<bool> {
+        let (now, oids) = (self.catalog(index).await?, self.oids());
+        let earlier = std::mem::replace(&mut self.tables[index].catalog, now);
+        let (published, wanted) = (&self.tables[index], &self.changes.tables[index]);
         let (catalog, name) = (&published.catalog, &wanted.name);
         if catalog.members.is_empty() || catalog.named.is_some_and(|it| it != catalog.oid()) {
             return replaced(name);
         }
         let new = published.definition(wanted);
         let known = origin.definitions.0.iter().position(|it| it.oid == new.oid);
-        let old = known.map(|place| &origin.definitions.0[place]);
+        let old = known.map(|index| &origin.definitions.0[index]);
         if let Some(old) = old {
             let columns: Vec<_> = old.columns.iter().map(|it| it.sent.clone()).collect();
             for difference in old.differences(&new, |it| wanted.field(it, &columns).is_some()) {
@@ -189,7 +189,7 @@ impl<'a, Out: Owned> Server<'a, Out> {
         }
         let definitions = &mut Arc::make_mut(origin).definitions.0;
         match known {
-            Some(place) => definitions[place] = new,
+            Some(index) => definitions[index] = new,
             None => definitions.push(new),
         }
         Ok(true)
@@ -233,7 +233,7 @@ impl<'a, Out: Owned> Server<'a, Out> {
         };
         let mut is_same = system == position.origin.system;
         if is_same && timeline != position.origin.timeline {
-            // Each line names a timeline, and the place where the server has left it.
+            // Each line names a timeline, and the LSN where the server has left it.
             let sql = format!("TIMELINE_HISTORY {timeline}");
             let found = if timeline > 1 { replication.row(&sql).await? } else { None };
             let [_, history] = found.unwrap_or_default();
@@ -241,7 +241,7 @@ impl<'a, Out: Owned> Server<'a, Out> {
             let fork = history.lines().find_map(|it| it.strip_prefix(&own)?.split('\t').next());
             is_same = fork.and_then(|it| it.parse().ok()) >= Some(position.newest());
         }
-        // Asked for a place beyond the end of its log, a server would skip all that comes before.
+        // Asked for an LSN beyond the end of its log, a server would skip all that comes before.
         let is_behind = number::<Lsn>(&end)? < position.newest();
         if is_same {
             self.wait_for_standby(is_behind).await?;
@@ -290,8 +290,8 @@ impl<'a, Out: Owned> Server<'a, Out> {
     /// been published all the time.
     fn follow_tables(&self, position: &mut Position) -> Result<()> {
         let now = |name: &str| {
-            let place = self.changes.tables.iter().position(|wanted| wanted.name == name)?;
-            Some(&self.tables[place])
+            let index = self.changes.tables.iter().position(|wanted| wanted.name == name)?;
+            Some(&self.tables[index])
         };
         let Origin { tables, definitions, .. } = Arc::make_mut(&mut position.origin);
         position.key.take_if(|_| tables.last().is_none_or(|it| now(&it.name).is_none()));
@@ -317,12 +317,12 @@ impl<'a, Out: Owned> Server<'a, Out> {
         Ok(())
     }
 
-    /// Makes sure that the slot has all changes since this place.
+    /// Makes sure that the slot has all changes since this LSN.
     pub(super) async fn check_slot(&mut self, lsn: Lsn) -> Result<()> {
         slot::check(slot::find(&mut self.connection, &self.changes.slot).await?, lsn).map(drop)
     }
 
-    /// Begins the [`Watch`] of a read from this place. It ends only if it fails.
+    /// Begins the [`Watch`] of a read from this LSN. It ends only if it fails.
     pub(super) async fn watch(&mut self, begun: Lsn) -> Result<AbortHandle> {
         let Changes { database, publication, slot, released, tables, .. } = self.changes;
         let watch = Watch {
@@ -357,12 +357,12 @@ impl<'a, Out: Owned> Server<'a, Out> {
         keys: &[Vec<&str>],
     ) -> Result<Vec<usize>> {
         let key = self.tables[table].table.key();
-        let names: Vec<_> = (0..key.len()).map(|place| format!("k{place}")).collect();
+        let names: Vec<_> = (0..key.len()).map(|index| format!("k{index}")).collect();
         let own = typed(key, names.iter().cloned());
         let beyond = |bound: &Key| format!("({own} > {})::int", literal(key, bound));
-        let line = |(place, values): (usize, &Vec<&str>)| {
+        let line = |(index, values): (usize, &Vec<&str>)| {
             let values: Vec<_> = values.iter().map(|value| escape_literal(value)).collect();
-            format!("({place}, {})", values.join(", "))
+            format!("({index}, {})", values.join(", "))
         };
         let sql = format!(
             "{}; SELECT {} FROM (VALUES {}) v (n, {}) ORDER BY n",

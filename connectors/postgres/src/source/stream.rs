@@ -34,11 +34,11 @@ const IN_USE: &str = "the server frees the slot of a silent process after 20 s. 
 
 /// The columns that the rows of a table have at present.
 struct Relation {
-    /// The place of the table in the job, and in the position.
+    /// The index of the table in the job, and in the position.
     table: usize,
     snapshot: usize,
     columns: Vec<Mapped>,
-    /// The places of the primary key's columns; empty if one had another name then.
+    /// The indexes of the primary key's columns; empty if one had another name then.
     key: Vec<usize>,
     /// True once its columns were compared with those in the position.
     is_compared: AtomicBool,
@@ -46,13 +46,13 @@ struct Relation {
 
 impl Relation {
     fn key_of<'a>(&self, values: &'a Values<'_>) -> impl Iterator<Item = &'a str> {
-        self.key.iter().map(|place| values.get(*place).and_then(Option::as_deref).unwrap_or(""))
+        self.key.iter().map(|index| values.get(*index).and_then(Option::as_deref).unwrap_or(""))
     }
 }
 
 /// What the job has to hear of.
 enum Event<'a> {
-    /// All before this place is read.
+    /// All before this LSN is read.
     Reached(Lsn),
     Changed(Changed<'a>),
     /// A table has other columns from the next change on.
@@ -126,7 +126,7 @@ struct Decoder {
     open: Option<((Lsn, u64), i64)>,
 }
 
-/// Begins to receive the changes behind a place. The task confirms them, until it is dropped.
+/// Begins to receive the changes behind an LSN. The task confirms them, until it is dropped.
 async fn start<Out: Owned>(
     server: &mut Server<'_, Out>,
     lsn: Lsn,
@@ -325,7 +325,7 @@ impl Decoder {
             Message::Partial { oid } => refuse(self, oid, &lacks_identity()),
             Message::Row { oid, old: Some(old), .. } if self.is_partial(oid, &old) => {
                 refuse(self, oid, &lacks_identity());
-                // Later changes keep their places in the transaction.
+                // Later changes keep their indexes in the transaction.
                 self.row(server.changes, None, (None, None), message, events)?;
             }
             Message::Row { oid, old, new } => {
@@ -362,8 +362,8 @@ impl Decoder {
     ) -> Option<Relation> {
         let table = server.tables.iter().position(|it| it.table.oid == oid)?;
         let snapshot = self.origin.tables.iter().position(|it| it.oid == oid)?;
-        let place = |name: &String| columns.iter().position(|it| it.name == *name);
-        let key = server.tables[table].table.key().iter().map(|column| place(&column.name));
+        let index = |name: &String| columns.iter().position(|it| it.name == *name);
+        let key = server.tables[table].table.key().iter().map(|column| index(&column.name));
         let key = key.collect::<Option<_>>().unwrap_or_default();
         let columns = Mapped::all(columns, server.changes.tables[table].shape);
         Some(Relation { table, snapshot, columns, key, is_compared: AtomicBool::new(false) })
@@ -382,7 +382,7 @@ impl Decoder {
         let Snapshot { name, columns: old, .. } = &self.origin.tables[relation.snapshot];
         let wanted = &changes.tables[relation.table];
         let new: Vec<_> = relation.columns.iter().map(|it| it.column.clone()).collect();
-        let is_key = |name: &str| relation.key.iter().any(|place| new[*place].name == name);
+        let is_key = |name: &str| relation.key.iter().any(|index| new[*index].name == name);
         let now = |was: &Sent| new.iter().find(|it| it.name == was.name);
         let mut read =
             old.iter().filter(|it| wanted.field(&it.name, old).is_some() || is_key(&it.name));

@@ -153,7 +153,7 @@ impl Log {
         self.is_dated() || self.is_followed(patterns)
     }
 
-    /// The place of the file with which a new partition begins, if no other one has read a file of
+    /// The index of the file with which a new partition begins, if no other one has read a file of
     /// this log. `here` is the file that has the log's name.
     pub(crate) fn first(&self, patterns: &Patterns, here: Option<&FileInfo>) -> usize {
         let is_first = |log: &LogFile| {
@@ -174,9 +174,9 @@ impl Log {
     /// times of files do not always tell it: they change when a person saves an old one.
     pub(crate) fn keep_order(&mut self, read: impl IntoIterator<Item = u64>) {
         let numbered = &mut self.files[self.dated..self.rotated];
-        let place = |identity: u64| numbered.iter().position(|log| log.file.identity == identity);
-        let places: Vec<usize> = read.into_iter().filter_map(place).collect();
-        if let [.., before, last] = places[..]
+        let index = |identity: u64| numbered.iter().position(|log| log.file.identity == identity);
+        let indexes: Vec<usize> = read.into_iter().filter_map(index).collect();
+        if let [.., before, last] = indexes[..]
             && before > last
         {
             numbered.reverse();

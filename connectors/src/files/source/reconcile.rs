@@ -21,9 +21,9 @@ use crate::fs::identity::{file_system, identity, is_same, same_in};
 /// Lets each partition know what the others have seen.
 pub(crate) fn reconcile(partitions: &mut [Partition]) {
     let is_search = |partition: &Partition| parse_discovery_name(&partition.name).is_some();
-    let Some(place) = partitions.iter().position(is_search) else { return };
+    let Some(index) = partitions.iter().position(is_search) else { return };
     // If a position cannot be read, the task that gets it tells the user.
-    let Ok(Part::Discovery(discovery)) = Part::saved(&partitions[place]) else { return };
+    let Ok(Part::Discovery(discovery)) = Part::saved(&partitions[index]) else { return };
     let mut known = discovery.known;
     let (mut read, mut begun) = (BTreeSet::new(), Vec::new());
     for partition in partitions.iter_mut() {
@@ -40,7 +40,7 @@ pub(crate) fn reconcile(partitions: &mut [Partition]) {
         }
     }
     add_begun(&mut known, &begun, &read);
-    partitions[place].position = Some(discovery_position(&known));
+    partitions[index].position = Some(discovery_position(&known));
 }
 
 /// Forgets the follower of a log if the partition of the log had not noticed it. If the log was

@@ -460,13 +460,13 @@ impl Coded {
     #[cold]
     fn broken(&self, what: &str, at: u64) -> String {
         let (begun, line) = self.begun.unwrap_or((at, self.breaks + 1));
-        let place = if self.lines_before().is_some() {
+        let location = if self.lines_before().is_some() {
             format!("in line {line}")
         } else {
             format!("at byte {begun}")
         };
         format!(
-            "the record that begins {place} {what} (byte {at} of the text); repair the file, or \
+            "the record that begins {location} {what} (byte {at} of the text); repair the file, or \
              leave it out of the source's pattern, and start over with --fresh"
         )
     }

@@ -95,9 +95,9 @@ pub struct Lines {
     /// How many bytes of the buffer come from the file. The buffer is one byte longer if a missing
     /// line break was added.
     len: usize,
-    /// The places of the records, if they may have several lines, and how many have been given.
+    /// The ranges of the records, if they may have several lines, and how many have been given.
     records: (Vec<(usize, usize)>, usize),
-    /// A place in the buffer, and how many line breaks are before it.
+    /// An offset in the buffer, and how many line breaks are before it.
     breaks: (usize, u64),
     /// Set while the buffer has lines to give.
     listed: Option<Listed>,
@@ -243,7 +243,7 @@ impl Lines {
         self.line = (0, len);
     }
 
-    /// Sets the places of the records that [`Self::put`] has put back.
+    /// Sets the ranges of the records that [`Self::put`] has put back.
     pub(crate) fn set_records(&mut self, records: Vec<(usize, usize)>) {
         if let Some((_, end)) = records.last() {
             self.owned = *end;

@@ -3,7 +3,7 @@
 
 use super::lines::END_MARK;
 use super::records::Dialect;
-use crate::scan::{chunk, places};
+use crate::scan::{bitmask_of, chunk};
 
 /// Tells which bytes are inside of quotes, by counting these. That is right if each quote opens a
 /// field, closes it or is doubled. Its fields say what the last byte of the block before was.
@@ -68,13 +68,13 @@ pub(super) fn usual_rows(
 ) -> (usize, u64) {
     let (mut begin, mut lines, mut at, mut quotes) = (from, 0, from, Quotes::new());
     while let Some(block) = chunk(text, at) {
-        let breaks = places(block, b'\n');
-        let (mut ends, mut wrong) = (breaks | places(block, b'\r'), 0);
-        let marks = dialect.quote.map_or(0, |quote| places(block, quote));
+        let breaks = bitmask_of(block, b'\n');
+        let (mut ends, mut wrong) = (breaks | bitmask_of(block, b'\r'), 0);
+        let marks = dialect.quote.map_or(0, |quote| bitmask_of(block, quote));
         if marks != 0 || quotes.is_open() {
             let inside;
-            (inside, wrong) = quotes.look(marks, ends | places(block, dialect.delimiter));
-            wrong |= inside & breaks | dialect.escape.map_or(0, |escape| places(block, escape));
+            (inside, wrong) = quotes.look(marks, ends | bitmask_of(block, dialect.delimiter));
+            wrong |= inside & breaks | dialect.escape.map_or(0, |escape| bitmask_of(block, escape));
             ends &= !inside & wrong.wrapping_sub(1) & !wrong;
         } else {
             quotes.pass(ends >> 63 == 1 || block[63] == dialect.delimiter);

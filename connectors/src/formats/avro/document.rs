@@ -23,7 +23,7 @@ pub(super) fn parse(schema: &str, referenced: &[&str]) -> Result<Schema, String>
     types.push(Document::new(schema)?.json);
     let fields = types.into_iter().enumerate();
     let fields: Vec<Value> =
-        fields.map(|(place, it)| json!({"name": format!("_{place}"), "type": it})).collect();
+        fields.map(|(index, it)| json!({"name": format!("_{index}"), "type": it})).collect();
     Schema::parse(&json!({"type": "record", "name": "_Schemas", "fields": fields})).map_err(reason)
 }
 

@@ -51,8 +51,8 @@ impl Logical {
 pub(super) fn uuid(bytes: &[u8]) -> Result<String, String> {
     let bytes = bytes.try_into().map_err(|_| "is not a UUID of 16 bytes")?;
     let mut text = format!("{:032x}", u128::from_be_bytes(bytes));
-    for place in [8, 13, 18, 23] {
-        text.insert(place, '-');
+    for index in [8, 13, 18, 23] {
+        text.insert(index, '-');
     }
     Ok(text)
 }

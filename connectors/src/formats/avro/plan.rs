@@ -191,17 +191,17 @@ impl Builder {
             let found = self.named.get(name.as_ref()).copied();
             return found.ok_or_else(|| undefined(&name));
         }
-        let place = self.parts.len();
-        // Reserves the place first, so that a recursive type can refer to itself.
+        let index = self.parts.len();
+        // Reserves the index first, so that a recursive type can refer to itself.
         self.parts.push((Part::Null, Logical::of(schema)));
         let mut within = namespace.map(str::to_owned);
         if let Some(name) = schema.name() {
             let name = name.fully_qualified_name(namespace).into_owned();
             within = name.namespace().map(str::to_owned);
-            self.named.insert(name, place);
+            self.named.insert(name, index);
         }
-        self.parts[place].0 = self.part(schema, within.as_deref())?;
-        Ok(place)
+        self.parts[index].0 = self.part(schema, within.as_deref())?;
+        Ok(index)
     }
 
     fn part(&mut self, schema: &Schema, within: Option<&str>) -> Result<Part, String> {

@@ -188,7 +188,7 @@ impl<'s> Sample<'s> {
         found.map(|(reading, header)| self.plan_of(reading, header)).transpose()
     }
 
-    /// The plan and the place of a row that the quarantine has kept, behind its header if it had
+    /// The plan and the range of a row that the quarantine has kept, behind its header if it had
     /// one.
     pub(super) fn last_row(&self) -> Result<(Plan, Range<usize>), String> {
         let rank = |reading: &&Reading| {
@@ -210,7 +210,7 @@ impl<'s> Sample<'s> {
     }
 
     fn bytes(&self, reading: &Reading, row: usize) -> &'s [u8] {
-        reading.rows.get(row).map_or(&[], |(place, _)| &self.text[place.clone()])
+        reading.rows.get(row).map_or(&[], |(range, _)| &self.text[range.clone()])
     }
 
     /// The first row that the type takes in the order of its fields.
@@ -350,9 +350,9 @@ impl<'s> Sample<'s> {
             usual: OnceLock::new(),
         };
         // `sort` moves a header below other rows. A title has few values.
-        let is_record = |(place, row): &&(Range<usize>, Row)| {
+        let is_record = |(range, row): &&(Range<usize>, Row)| {
             2 * row.iter().filter(|text| !text.is_empty()).count() > row.len()
-                && (self.trial)(plan.table(), &self.text[place.clone()]).fits
+                && (self.trial)(plan.table(), &self.text[range.clone()]).fits
         };
         if let Some(header) = header {
             let first = reading.rows[..header].iter().find(is_record);
@@ -404,15 +404,15 @@ fn readings(options: &Csv, text: &[u8], rest: Rest, shape: Shape) -> Vec<Reading
             style.numbers = Numbers::Unknown { is_point_likely: false };
         }
         let framing = Framing::Csv(style.dialect);
-        let rows = whole_records(text, framing, rest == Rest::Nothing).filter_map(|place| {
+        let rows = whole_records(text, framing, rest == Rest::Nothing).filter_map(|range| {
             let mut row = Row::default();
             // A row of separators is blank, whichever of them the file has.
-            let bytes = names_in(&text[place.clone()], Framing::Lines)?;
+            let bytes = names_in(&text[range.clone()], Framing::Lines)?;
             row.split(names_in(bytes, framing)?, style.dialect).ok()?;
             if ends_with_delimiter {
                 row.pop_empty();
             }
-            Some((place, row))
+            Some((range, row))
         });
         let rows = rows.take(most).collect();
         Reading { style, rows }

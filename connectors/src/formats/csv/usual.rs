@@ -18,7 +18,7 @@ use crate::formats::digits::{DIGITS_THAT_FIT, Digits};
 use crate::formats::doubts::note_bare_time;
 use crate::formats::lending::Lender;
 use crate::formats::shape::Shape;
-use crate::scan::{any_of, chunk, places};
+use crate::scan::{any_of, bitmask_of, chunk};
 
 /// What the rows of a file have in common with one that the type has accepted.
 #[derive(Clone)]
@@ -109,8 +109,8 @@ impl Usual {
             // The last block overlaps what has been searched.
             let left = row.len() - at;
             let (block, shift) = chunk(row, at).map_or_else(|| (last, 64 - left), |it| (it, 0));
-            let mut ends = places(block, delimiter) >> shift;
-            let marks = quote.map_or(0, |quote| places(block, quote) >> shift);
+            let mut ends = bitmask_of(block, delimiter) >> shift;
+            let marks = quote.map_or(0, |quote| bitmask_of(block, quote) >> shift);
             if marks != 0 || quotes.is_open() {
                 let end = if left < 64 { 1 << left } else { 0 };
                 let (inside, 0) = quotes.look(marks, ends | end) else { return None };

@@ -95,12 +95,12 @@ impl Writer<'_> {
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
         let own: Vec<&str> = cells.iter().filter_map(|cell| cell.name).collect();
-        let place = |names: &Row, field: &str| names.iter().position(|name| name == field);
-        let has_all = |names: &Row| own.iter().all(|field| place(names, field).is_some());
+        let index = |names: &Row, field: &str| names.iter().position(|name| name == field);
+        let has_all = |names: &Row| own.iter().all(|field| index(names, field).is_some());
         let alike = if has_all(columns) { None } else { names::matched(columns, &own).ok() };
         let names = alike.as_ref().unwrap_or(columns);
         let mut fields = Fields::new(self, out);
-        let stays = |(at, field): (usize, &&str)| place(names, field).is_none_or(|it| it == at);
+        let stays = |(at, field): (usize, &&str)| index(names, field).is_none_or(|it| it == at);
         if !own.is_empty() && own.len() == cells.len() && has_all(names) {
             for name in names.iter() {
                 match cells.iter().find(|cell| cell.name == Some(name)) {

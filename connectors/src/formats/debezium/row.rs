@@ -311,8 +311,8 @@ struct Columns<'a, 'de, A> {
 impl<A> Columns<'_, '_, A> {
     /// False if the field has got a column before.
     fn claim(&mut self, field: &str) -> bool {
-        let place = self.cx.fields.get().iter().position(|it| *it == field);
-        let bit = place.and_then(|place| 1_u128.checked_shl(place as u32)).unwrap_or(0);
+        let index = self.cx.fields.get().iter().position(|it| *it == field);
+        let bit = index.and_then(|index| 1_u128.checked_shl(index as u32)).unwrap_or(0);
         let before = self.seen;
         self.seen |= bit;
         before & bit == 0

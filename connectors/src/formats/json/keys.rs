@@ -23,11 +23,11 @@ pub(super) fn renamed(text: &str, fields: &[&str]) -> Option<String> {
         tokens.skip()?;
     }
     let (mut renamed, mut done, mut given) = (String::new(), 0, Vec::new());
-    for (key, place) in &keys {
+    for (key, range) in &keys {
         let field = field_of(key, fields, |field| keys.iter().any(|it| it.0 == field));
         if let Some(field) = field.filter(|field| field != key && !given.contains(field)) {
-            renamed.extend([&text[done..place.start], &serde_json::to_string(field).ok()?]);
-            done = place.end;
+            renamed.extend([&text[done..range.start], &serde_json::to_string(field).ok()?]);
+            done = range.end;
             given.push(field);
         }
     }

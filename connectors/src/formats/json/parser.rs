@@ -38,7 +38,8 @@ pub(super) struct Parser<'de> {
     tokens: Tokens<'de>,
     plans: Box<Plans>,
     depth: u8,
-    /// A type may catch an error and continue. Two parsers would then continue at different places.
+    /// A type may catch an error and continue. Two parsers would then continue at different
+    /// offsets.
     has_failed: bool,
     takes_fractions: bool,
     lender: Option<Lender<'de>>,
@@ -51,7 +52,7 @@ pub(super) struct Parser<'de> {
 /// What the parser has accepted, and serde_json would not.
 #[derive(Debug, Default)]
 pub(super) struct Taken {
-    /// The places of `.0` behind integers, and of quotes around numbers.
+    /// The ranges of `.0` behind integers, and of quotes around numbers.
     pub(super) fractions: Vec<Range<usize>>,
     pub(super) has_alike_key: bool,
     pub(super) has_lent: bool,
@@ -212,8 +213,8 @@ impl<'de> Parser<'de> {
     fn integer<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value, Error> {
         self.read(|parser| {
             let number = parser.digits()?;
-            if number.point < number.place.end {
-                parser.take_fraction(number.point..number.place.end)?;
+            if number.point < number.range.end {
+                parser.take_fraction(number.point..number.range.end)?;
             }
             Some(visit_integer(parser.magnitude(&number)?, number.is_negative, visitor))
         })
@@ -221,18 +222,18 @@ impl<'de> Parser<'de> {
 
     /// Takes an integer of 128 bits.
     fn wide<N: std::str::FromStr>(&mut self) -> Option<N> {
-        let Number { place, point, .. } = self.digits()?;
-        if point < place.end {
-            self.take_fraction(point..place.end)?;
+        let Number { range, point, .. } = self.digits()?;
+        if point < range.end {
+            self.take_fraction(point..range.end)?;
         }
-        self.tokens.text(place.start..point)?.parse().ok()
+        self.tokens.text(range.start..point)?.parse().ok()
     }
 
     /// Accepts what follows the digits of an integer, if it is a point and zeros.
-    fn take_fraction(&mut self, place: Range<usize>) -> Option<()> {
-        let digits = self.tokens.text(place.clone())?.strip_prefix('.')?;
+    fn take_fraction(&mut self, range: Range<usize>) -> Option<()> {
+        let digits = self.tokens.text(range.clone())?.strip_prefix('.')?;
         let is_whole = digits.bytes().all(|digit| digit == b'0');
-        (is_whole && self.takes_fractions).then(|| self.taken.fractions.push(place))
+        (is_whole && self.takes_fractions).then(|| self.taken.fractions.push(range))
     }
 
     /// Reads any number. `float` reads one that is not an integer of 64 bits.
@@ -244,7 +245,7 @@ impl<'de> Parser<'de> {
     ) -> Result<V::Value, Error> {
         self.read(|parser| {
             let number = parser.digits()?;
-            if number.point == number.place.end
+            if number.point == number.range.end
                 && let Some(magnitude) = parser.magnitude(&number)
             {
                 return Some(visit_integer(magnitude, number.is_negative, visitor));
@@ -340,7 +341,7 @@ impl<'de> Deserializer<'de> for &mut Parser<'de> {
     #[inline]
     fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         self.number(visitor, |number, tokens| {
-            tokens.text(number.place.clone())?.parse::<f32>().ok().map(f64::from)
+            tokens.text(number.range.clone())?.parse::<f32>().ok().map(f64::from)
         })
     }
 
@@ -349,7 +350,7 @@ impl<'de> Deserializer<'de> for &mut Parser<'de> {
         self.number(visitor, |number, tokens| {
             match number.whole.with_fraction(number.fraction).filter(|_| !number.has_exponent) {
                 Some(float) => Some(if number.is_negative { -float } else { float }),
-                None => tokens.text(number.place.clone())?.parse().ok(),
+                None => tokens.text(number.range.clone())?.parse().ok(),
             }
         })
     }

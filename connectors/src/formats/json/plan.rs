@@ -36,7 +36,7 @@ thread_local! {
 pub(super) struct Plans {
     structs: Vec<Struct>,
     keys: Vec<Key>,
-    /// The places of keys, by their struct and their name.
+    /// The indexes of keys, by their struct and their name.
     index: HashTable<usize>,
     /// For the open objects: the values whose keys are only like the name of a field. They wait for
     /// the end of their object, because a key with the exact name can follow.
@@ -48,7 +48,7 @@ pub(super) struct Plans {
 struct Struct {
     /// The addresses of its visitor's name and of its fields.
     identity: (usize, usize),
-    /// The place of a key that stands for the beginning of an object. The next one stands for all
+    /// The index of a key that stands for the beginning of an object. The next one stands for all
     /// keys that are not learnt.
     begin: usize,
     learnt: usize,
@@ -73,7 +73,7 @@ enum Role {
 }
 
 struct Key {
-    /// What has followed its value the last time, and the place and the role of the key in that.
+    /// What has followed its value the last time, and the index and the role of the key in that.
     literal: Literal,
     next: usize,
     next_role: Role,
@@ -87,7 +87,7 @@ pub(super) struct Object {
     plan: usize,
     fields: Fields,
     takes_alike_keys: bool,
-    /// The place of the key that was read last.
+    /// The index of the key that was read last.
     last: usize,
     seen: u64,
     /// How many deferred values belong to the objects around it.
@@ -130,8 +130,8 @@ fn hash(owner: usize, name: &str) -> u64 {
 
 fn role(name: &str, fields: Fields) -> Role {
     let field = field_of(name, fields, |_| false).map(|name| {
-        let place = fields.iter().take_while(|it| **it != name).count();
-        Field { name, bit: 1_u64.checked_shl(place as u32).unwrap_or(0) }
+        let index = fields.iter().take_while(|it| **it != name).count();
+        Field { name, bit: 1_u64.checked_shl(index as u32).unwrap_or(0) }
     });
     field.filter(|field| field.name == name).map_or(Role::Shown(field), Role::Field)
 }

@@ -1,5 +1,5 @@
 //! The tokens of a JSON text: marks, strings and numbers. `None` means that the text is not what
-//! was asked for; the place is then unspecified.
+//! was asked for; the offset is then unspecified.
 
 use std::ops::Range;
 
@@ -22,7 +22,7 @@ static HEX: [i8; 256] = {
     values
 };
 
-/// A place in a text.
+/// An offset in a text.
 #[derive(Clone, Copy)]
 pub(super) struct Tokens<'de> {
     text: &'de str,
@@ -39,7 +39,7 @@ pub(super) enum Text<'de, 'b> {
 /// A number, as far as the grammar tells.
 pub(super) struct Number {
     /// Where it is, and where its whole digits end.
-    pub(super) place: Range<usize>,
+    pub(super) range: Range<usize>,
     pub(super) point: usize,
     pub(super) is_negative: bool,
     pub(super) whole: Digits,
@@ -97,8 +97,8 @@ impl<'de> Tokens<'de> {
     }
 
     #[inline]
-    pub(super) fn text(&self, place: Range<usize>) -> Option<&'de str> {
-        self.text.get(place)
+    pub(super) fn text(&self, range: Range<usize>) -> Option<&'de str> {
+        self.text.get(range)
     }
 
     /// Takes these bytes if they come next.
@@ -213,7 +213,7 @@ impl<'de> Tokens<'de> {
         let is_negative = self.peek()? == b'-';
         let begin = self.at;
         self.at += usize::from(is_negative);
-        self.unsigned().map(|it| Number { place: begin..it.place.end, is_negative, ..it })
+        self.unsigned().map(|it| Number { range: begin..it.range.end, is_negative, ..it })
     }
 
     #[inline(always)]
@@ -233,7 +233,7 @@ impl<'de> Tokens<'de> {
             self.at += usize::from(matches!(self.byte(), Some(b'+' | b'-')));
             self.digits()?;
         }
-        Some(Number { place: begin..self.at, point, is_negative, whole, fraction, has_exponent })
+        Some(Number { range: begin..self.at, point, is_negative, whole, fraction, has_exponent })
     }
 
     /// The value of a number's whole digits, without the sign; `None` if it is too large.

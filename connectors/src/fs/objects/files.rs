@@ -90,11 +90,11 @@ impl Read {
 
     /// Makes the piece at `offset` the first one, and fetches ahead of a reader that continues.
     fn seek(&mut self, bucket: &Bucket, offset: u64, wanted: u64) {
-        let place = self.pieces.iter().position(|it| (it.start..it.end).contains(&offset));
+        let index = self.pieces.iter().position(|it| (it.start..it.end).contains(&offset));
         let last = self.pieces.back().map(|last| (last.end, last.end - last.start));
-        self.pieces.drain(..place.unwrap_or(self.pieces.len()));
-        let goes_on = match (place, last) {
-            (Some(place), _) => place > 0,
+        self.pieces.drain(..index.unwrap_or(self.pieces.len()));
+        let goes_on = match (index, last) {
+            (Some(index), _) => index > 0,
             (None, Some((end, len))) if end == offset => {
                 self.ask(bucket, offset, wanted.max(2 * len));
                 true

@@ -237,12 +237,12 @@ impl<'a> Fetched<'a> {
         if unsafe { rd_kafka_message_headers(self.message, &raw mut headers) } != OK {
             return;
         }
-        for place in 0.. {
+        for index in 0.. {
             let (mut name, mut value, mut len) = (null(), null(), 0);
             // SAFETY: the headers live as long as their message, and so do their names and values.
             let found = unsafe {
                 let (name, value) = (&raw mut name, &raw mut value);
-                rd_kafka_header_get_all(headers, place, name, value, &raw mut len)
+                rd_kafka_header_get_all(headers, index, name, value, &raw mut len)
             };
             if found != OK {
                 return;

@@ -70,24 +70,24 @@ impl<'o> Encoder<'o> {
     ) -> Done {
         let name = core::any::type_name::<I>().split('<').next().unwrap_or_default();
         let is_hashed = HASH_TABLES.iter().any(|it| name.ends_with(it));
-        let (begin, mut places) = (self.out.len(), Vec::new());
+        let (begin, mut ranges) = (self.out.len(), Vec::new());
         for member in all {
             let from = self.out.len() - begin;
             write(self, member)?;
             if is_hashed {
-                places.push(from..self.out.len() - begin);
+                ranges.push(from..self.out.len() - begin);
             }
         }
-        if places.len() > 1 {
-            self.sort_members(begin, places);
+        if ranges.len() > 1 {
+            self.sort_members(begin, ranges);
         }
         self.record::<u8>(tag::END)
     }
 
-    fn sort_members(&mut self, begin: usize, mut places: Vec<Range<usize>>) {
+    fn sort_members(&mut self, begin: usize, mut ranges: Vec<Range<usize>>) {
         let bytes = self.out.drain(begin..).collect::<Vec<_>>();
-        places.sort_unstable_by_key(|place| &bytes[place.clone()]);
-        places.into_iter().for_each(|place| self.out.extend_from_slice(&bytes[place]));
+        ranges.sort_unstable_by_key(|range| &bytes[range.clone()]);
+        ranges.into_iter().for_each(|range| self.out.extend_from_slice(&bytes[range]));
     }
 
     /// The name of a field or a variant, which takes no memory.

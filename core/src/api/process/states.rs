@@ -137,8 +137,8 @@ impl States {
             saved = Vec::<String>::decode(rest).map_err(|error| error.to_string())?;
         }
         let mut conversions = Vec::new();
-        for (place, ((name, was), state)) in before.iter().zip(&self.types).enumerate() {
-            let saved = saved.get(place).map(String::as_str);
+        for (index, ((name, was), state)) in before.iter().zip(&self.types).enumerate() {
+            let saved = saved.get(index).map(String::as_str);
             let Some(conversion) = state.conversion(was, saved) else {
                 let with = |fields: &str| [" with the fields ", fields].concat();
                 let saved = saved.map(with).unwrap_or_default();

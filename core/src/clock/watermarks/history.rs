@@ -67,10 +67,10 @@ impl PartitionClocks {
 
     /// True if nothing is known about the event time of a partition that has not ended.
     pub(crate) fn needs_probe(&self, partition: u32) -> bool {
-        let place = partition as usize;
-        self.activity[place] != Activity::Done
-            && self.maxima[place] == EventTime::MIN
-            && self.outlooks[place] == Outlook::UNKNOWN
+        let index = partition as usize;
+        self.activity[index] != Activity::Done
+            && self.maxima[index] == EventTime::MIN
+            && self.outlooks[index] == Outlook::UNKNOWN
     }
 
     /// A probe without samples.
@@ -192,8 +192,8 @@ mod tests {
         let mut clocks = PartitionClocks::new(watermarks, samples.len() as u32, Time::ZERO);
         for (partition, times) in (0..).zip(samples) {
             let mut probe = clocks.probe();
-            for (place, at) in times.iter().enumerate() {
-                probe.take(EventTime::from_seconds(*at), place < 2);
+            for (index, at) in times.iter().enumerate() {
+                probe.take(EventTime::from_seconds(*at), index < 2);
             }
             clocks.learn(partition, &probe);
         }

@@ -140,15 +140,15 @@ impl PartitionClocks {
 
     /// Gives the number of a partition that is done to another one, of which nothing has been read.
     pub fn restart(&mut self, partition: u32, now: Time) {
-        let place = partition as usize;
+        let index = partition as usize;
         self.silence.forgotten = self.silence.forgotten.max(self.watermark_of(partition));
-        self.maxima[place] = EventTime::MIN;
-        self.outlooks[place] = self.assumed;
-        self.jumps.restart(place, now);
-        self.activity[place] = Activity::Since(now);
-        self.were_idle[place] = false;
+        self.maxima[index] = EventTime::MIN;
+        self.outlooks[index] = self.assumed;
+        self.jumps.restart(index, now);
+        self.activity[index] = Activity::Since(now);
+        self.were_idle[index] = false;
         if let Strategy::Custom(generator) = &self.watermarks.strategy {
-            self.generators[place] = generator.clone();
+            self.generators[index] = generator.clone();
         }
     }
 
@@ -195,13 +195,13 @@ impl PartitionClocks {
     /// Records were read. So the partition is not idle, unless it has only had records for a while
     /// of which none was given to [`Self::on_record`]. A partition that was done is read again.
     pub fn on_batch(&mut self, partition: u32, now: Time) {
-        let place = partition as usize;
-        let last = match core::mem::replace(&mut self.activity[place], Activity::Since(now)) {
+        let index = partition as usize;
+        let last = match core::mem::replace(&mut self.activity[index], Activity::Since(now)) {
             Activity::Since(last) => last,
             Activity::Idle | Activity::Done => now,
         };
-        self.were_idle[place] = false;
-        self.jumps.on_batch(place, self.maxima[place], last, now);
+        self.were_idle[index] = false;
+        self.jumps.on_batch(index, self.maxima[index], last, now);
     }
 
     /// Time passes: call it before records are read. `wall` is what the machine's clock shows.
@@ -233,13 +233,13 @@ impl PartitionClocks {
     /// ahead, if the machine's clock agrees. Call it before [`Self::watermark`]. `waits` says that
     /// the source has read everything that there is.
     pub fn settle(&mut self, now: Time, waits: bool) {
-        for (place, activity) in self.activity.iter_mut().enumerate() {
+        for (index, activity) in self.activity.iter_mut().enumerate() {
             let last = match *activity {
                 Activity::Since(last) => last,
                 Activity::Idle => Time::ZERO,
                 Activity::Done => continue,
             };
-            if self.jumps.settle(place, &mut self.maxima[place], last, now, waits) {
+            if self.jumps.settle(index, &mut self.maxima[index], last, now, waits) {
                 // It has news, so it is not idle.
                 *activity = Activity::Since(now);
             }
@@ -249,9 +249,9 @@ impl PartitionClocks {
     /// When [`Self::settle`] has something to do if no record comes until then.
     #[must_use]
     pub fn next_settle(&self, now: Time) -> Option<Time> {
-        let due = self.activity.iter().enumerate().filter_map(|(place, activity)| match activity {
-            Activity::Since(last) => self.jumps.due(place, self.maxima[place], *last, now),
-            Activity::Idle => self.jumps.due(place, self.maxima[place], Time::ZERO, now),
+        let due = self.activity.iter().enumerate().filter_map(|(index, activity)| match activity {
+            Activity::Since(last) => self.jumps.due(index, self.maxima[index], *last, now),
+            Activity::Idle => self.jumps.due(index, self.maxima[index], Time::ZERO, now),
             Activity::Done => None,
         });
         due.min()
@@ -353,18 +353,18 @@ impl PartitionClocks {
     pub fn next_idle(&self) -> Option<Time> {
         let silence = self.watermarks.idleness()?;
         let activity = self.activity.iter().enumerate();
-        let idle = activity.filter_map(|(place, activity)| match activity {
-            Activity::Since(time) => Some(self.idle_at(place, *time, silence)),
+        let idle = activity.filter_map(|(index, activity)| match activity {
+            Activity::Since(time) => Some(self.idle_at(index, *time, silence)),
             Activity::Idle | Activity::Done => None,
         });
         idle.min()
     }
 
     /// When a partition becomes idle whose last batch came at `last`.
-    fn idle_at(&self, place: usize, last: Time, silence: Duration) -> Time {
-        let is_again = self.were_idle[place] && self.is_caught_up;
+    fn idle_at(&self, index: usize, last: Time, silence: Duration) -> Time {
+        let is_again = self.were_idle[index] && self.is_caught_up;
         let silence = if is_again { silence.min(IDLE_AGAIN_AFTER) } else { silence };
-        self.jumps.heard(place, last) + silence
+        self.jumps.heard(index, last) + silence
     }
 
     /// The watermark that was emitted last.
@@ -546,9 +546,9 @@ impl PartitionClocks {
 
     /// A partition does not take part any more.
     fn leave(&mut self, partition: u32, activity: Activity) {
-        let place = partition as usize;
-        if let Activity::Since(last) = core::mem::replace(&mut self.activity[place], activity) {
-            self.silence.begin(self.jumps.heard(place, last));
+        let index = partition as usize;
+        if let Activity::Since(last) = core::mem::replace(&mut self.activity[index], activity) {
+            self.silence.begin(self.jumps.heard(index, last));
         }
     }
 

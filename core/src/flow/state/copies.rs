@@ -68,10 +68,10 @@ impl<V: State> Copies<V> {
     #[inline]
     pub(super) fn keep(&mut self, id: EntryId, offset: usize, value: &V) {
         if self.last.replace(id) != Some(id)
-            && let Entry::Vacant(place) = self.values.entry(id)
+            && let Entry::Vacant(slot) = self.values.entry(id)
         {
             self.bytes += size_of::<V>() + value.heap_bytes();
-            place.insert((offset, value.clone()));
+            slot.insert((offset, value.clone()));
         }
     }
 

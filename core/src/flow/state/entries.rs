@@ -73,7 +73,7 @@ struct Runs {
     is_timer: bool,
     /// It replaces all that the objects before it have.
     is_full: bool,
-    /// The number of entries of each key group, and their place.
+    /// The number of entries of each key group, and their range.
     groups: BTreeMap<u32, (u32, Range<usize>)>,
 }
 
@@ -91,7 +91,7 @@ impl ChainObject {
             is_full: section.base.is_none(),
             groups: section
                 .runs()
-                .map(|(group, entries, place)| (group, (entries, place)))
+                .map(|(group, entries, range)| (group, (entries, range)))
                 .collect(),
         });
         let sections = sections.collect();
@@ -101,8 +101,8 @@ impl ChainObject {
     /// The key of the first entry of each key group, with the number of that group.
     pub fn first_keys(&self, lengths: &dyn Lengths) -> Vec<(u32, bool, &[u8])> {
         let runs = self.sections.iter().flat_map(|it| it.groups.iter().map(move |run| (it, run)));
-        let first = |(runs, (group, (_, place))): (&Runs, (&u32, &(u32, Range<usize>)))| {
-            let entry = self.bytes[place.clone()].get(1..)?;
+        let first = |(runs, (group, (_, range))): (&Runs, (&u32, &(u32, Range<usize>)))| {
+            let entry = self.bytes[range.clone()].get(1..)?;
             Some((*group, runs.is_timer, entry.get(..lengths.key(runs.is_timer, entry)?)?))
         };
         runs.filter_map(first).collect()
@@ -119,8 +119,8 @@ pub fn entries(chain: &[ChainObject], group: u32, lengths: &dyn Lengths) -> Opti
             if *is_full {
                 all.retain(|(other, _), _| other != is_timer);
             }
-            let Some((count, place)) = groups.get(&group) else { continue };
-            let mut input = &object.bytes[place.clone()];
+            let Some((count, range)) = groups.get(&group) else { continue };
+            let mut input = &object.bytes[range.clone()];
             for _ in 0..*count {
                 let flag = *input.split_off_first()?;
                 let key = (*is_timer, input.split_off(..lengths.key(*is_timer, input)?)?);

@@ -44,11 +44,11 @@ impl Lengths {
         }
     }
 
-    /// True if the next snapshot may leave out what stands at this place, because an earlier one
+    /// True if the next snapshot may leave out what stands at this index, because an earlier one
     /// has it.
-    pub(crate) fn has_stored(&self, place: usize) -> bool {
+    pub(crate) fn has_stored(&self, index: usize) -> bool {
         let last = self.0.as_ref().and_then(|lengths| lengths.last());
-        last.is_some_and(|(_, last)| *last > place)
+        last.is_some_and(|(_, last)| *last > index)
     }
 
     /// The length at the end of `epoch`, if the value has only grown since. None if that is not

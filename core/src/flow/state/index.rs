@@ -1,4 +1,4 @@
-//! From a hash to the place of an entry in its group.
+//! From a hash to the slot of an entry in its group.
 //!
 //! A look-up mostly waits for memory. So what it reads of the index is in one cache line, whose
 //! address follows from the hash: it can be requested before it is needed.
@@ -10,24 +10,24 @@ use hashbrown::HashTable;
 
 use crate::batch::prefetch;
 
-/// Entries below this place are near: a line has the bits for them. With 1,024 groups, that is
+/// Entries below this slot are near: a line has the bits for them. With 1,024 groups, that is
 /// enough for a billion keys. A look-up of any other entry waits for memory four times in a row.
 const NEAR: usize = 1 << (u16::BITS as usize + HIGH_BITS);
-/// The bits of a place that a line keeps apart from the lower 16.
+/// The bits of a slot that a line keeps apart from the lower 16.
 const HIGH_BITS: usize = 4;
 const HIGH_MASK: u64 = (1 << HIGH_BITS) - 1;
 
-/// Places in a line.
+/// Slots in a line.
 const WIDTH: usize = 16;
 /// Entries for each line at which the index gets more lines. Then 2 % of them do not fit into their
 /// line.
 const CROWDED: usize = 12;
 /// Entries for each line after that.
 const SPREAD: usize = 8;
-/// The tag of a place that is not used.
+/// The tag of a slot that is not used.
 const FREE: u8 = 0;
 
-/// The places of a group's entries by the hashes of their keys.
+/// The slots of a group's entries by the hashes of their keys.
 #[derive(Debug, Default)]
 pub(super) struct Index {
     /// The hash chooses the line. Entries that are near are in their line, unless it is full.
@@ -40,11 +40,11 @@ pub(super) struct Index {
 #[derive(Clone, Copy, Debug)]
 #[repr(align(64))]
 struct Line {
-    /// A byte of the hash for each place, the first one in the lowest bits.
+    /// A byte of the hash for each slot, the first one in the lowest bits.
     tags: u128,
-    /// The high bits of each place, the first one in the lowest bits.
+    /// The high bits of each slot, the first one in the lowest bits.
     high: u64,
-    /// The other bits of each place.
+    /// The other bits of each slot.
     low: [u16; WIDTH],
     /// Entries that belong to this line and are in the other table.
     far: u32,
@@ -55,14 +55,14 @@ const _: () = assert!(size_of::<Line>() == 64, "a look-up reads one cache line o
 impl Line {
     const EMPTY: Self = Self { tags: 0, high: 0, low: [0; WIDTH], far: 0 };
 
-    /// The place with this number.
+    /// The slot with this number.
     #[inline(always)]
-    fn place(&self, number: usize) -> u32 {
+    fn slot(&self, number: usize) -> u32 {
         let high = (self.high >> (HIGH_BITS * number)) & HIGH_MASK;
         ((high as u32) << u16::BITS) | u32::from(self.low[number])
     }
 
-    /// Which places have this tag, as the highest bit of a byte for each of them.
+    /// Which slots have this tag, as the highest bit of a byte for each of them.
     #[inline(always)]
     fn tagged(&self, tag: u8) -> u128 {
         const LOW: u128 = u128::from_ne_bytes([0x7f; WIDTH]);
@@ -73,25 +73,25 @@ impl Line {
         !(((other & LOW) + LOW) | other | LOW)
     }
 
-    /// Adds a place. False if the line is full.
+    /// Adds a slot. False if the line is full.
     #[inline]
-    fn put(&mut self, tag: u8, place: u32) -> bool {
+    fn put(&mut self, tag: u8, slot: u32) -> bool {
         let free = self.tagged(FREE);
         if free != 0 {
             let number = first(free);
             self.tags |= u128::from(tag) << (8 * number);
             self.high &= !(HIGH_MASK << (HIGH_BITS * number));
-            self.high |= u64::from(place >> u16::BITS) << (HIGH_BITS * number);
-            self.low[number] = place as u16;
+            self.high |= u64::from(slot >> u16::BITS) << (HIGH_BITS * number);
+            self.low[number] = slot as u16;
         }
         free != 0
     }
 
-    /// Removes a place. False if the line does not have it.
+    /// Removes a slot. False if the line does not have it.
     #[inline]
-    fn remove(&mut self, tag: u8, place: u32) -> bool {
+    fn remove(&mut self, tag: u8, slot: u32) -> bool {
         let mut found = self.tagged(tag);
-        while found != 0 && self.place(first(found)) != place {
+        while found != 0 && self.slot(first(found)) != slot {
             found &= found - 1;
         }
         if found != 0 {
@@ -100,14 +100,14 @@ impl Line {
         found != 0
     }
 
-    /// The places that are used.
+    /// The slots that are used.
     fn used(&self) -> impl Iterator<Item = u32> {
         let tags = self.tags.to_le_bytes().into_iter().enumerate();
-        tags.filter(|(_, tag)| *tag != FREE).map(|(number, _)| self.place(number))
+        tags.filter(|(_, tag)| *tag != FREE).map(|(number, _)| self.slot(number))
     }
 }
 
-/// The first of the places that [`Line::tagged`] gives.
+/// The first of the slots that [`Line::tagged`] gives.
 #[inline(always)]
 const fn first(found: u128) -> usize {
     found.trailing_zeros() as usize / 8 % WIDTH
@@ -153,41 +153,41 @@ impl Index {
         prefetch::for_reading(self.lines.as_ptr().wrapping_add(self.home(hash)));
     }
 
-    /// The near place with this hash for which `matches` holds, if it is in its line.
+    /// The near slot with this hash for which `matches` holds, if it is in its line.
     #[inline(always)]
     pub(super) fn find_near(&self, hash: u64, mut matches: impl FnMut(u32) -> bool) -> Option<u32> {
         let line = self.line(hash)?;
         let mut found = line.tagged(tag(hash));
         while found != 0 {
-            let place = line.place(first(found));
-            if matches(place) {
-                return Some(place);
+            let slot = line.slot(first(found));
+            if matches(slot) {
+                return Some(slot);
             }
             found &= found - 1;
         }
         None
     }
 
-    /// A near place that may be the one with this hash. Only the index is read: the caller looks at
+    /// A near slot that may be the one with this hash. Only the index is read: the caller looks at
     /// the entry later.
     #[inline(always)]
     pub(super) fn guess(&self, hash: u64) -> Option<u32> {
         self.find_near(hash, |_| true)
     }
 
-    /// The place with this hash for which `matches` holds.
+    /// The slot with this hash for which `matches` holds.
     #[inline(always)]
     pub(super) fn find(&self, hash: u64, mut matches: impl FnMut(u32) -> bool) -> Option<u32> {
-        if let Some(place) = self.find_near(hash, &mut matches) {
-            return Some(place);
+        if let Some(slot) = self.find_near(hash, &mut matches) {
+            return Some(slot);
         }
         if self.line(hash)?.far == 0 {
             return None;
         }
-        self.far.as_ref()?.find(turn(hash), |place| matches(*place)).copied()
+        self.far.as_ref()?.find(turn(hash), |slot| matches(*slot)).copied()
     }
 
-    /// Makes room for the entries below the place `end`; `hash_of` gives the hash of any entry of
+    /// Makes room for the entries below the slot `end`; `hash_of` gives the hash of any entry of
     /// the group.
     pub(super) fn reserve(&mut self, end: usize, hash_of: impl Fn(u32) -> u64) {
         let near = end.min(NEAR);
@@ -197,44 +197,44 @@ impl Index {
         let lines = alloc::vec![Line::EMPTY; near / SPREAD + 1].into_boxed_slice();
         let lines = mem::replace(&mut self.lines, lines);
         let far = self.far.take();
-        for place in lines.iter().flat_map(Line::used) {
-            self.add(hash_of(place), place, &hash_of);
+        for slot in lines.iter().flat_map(Line::used) {
+            self.add(hash_of(slot), slot, &hash_of);
         }
         if let Some(far) = far {
-            far.iter().for_each(|place| self.add(hash_of(*place), *place, &hash_of));
+            far.iter().for_each(|slot| self.add(hash_of(*slot), *slot, &hash_of));
         }
     }
 
     /// Adds an entry that the index does not have.
-    pub(super) fn insert(&mut self, hash: u64, place: u32, hash_of: impl Fn(u32) -> u64) {
-        self.reserve(place as usize + 1, &hash_of);
-        self.add(hash, place, &hash_of);
+    pub(super) fn insert(&mut self, hash: u64, slot: u32, hash_of: impl Fn(u32) -> u64) {
+        self.reserve(slot as usize + 1, &hash_of);
+        self.add(hash, slot, &hash_of);
     }
 
     /// Adds an entry for which there are lines.
-    fn add(&mut self, hash: u64, place: u32, hash_of: &impl Fn(u32) -> u64) {
+    fn add(&mut self, hash: u64, slot: u32, hash_of: &impl Fn(u32) -> u64) {
         let home = self.home(hash);
         let line = &mut self.lines[home];
-        if (place as usize) < NEAR && line.put(tag(hash), place) {
+        if (slot as usize) < NEAR && line.put(tag(hash), slot) {
             return;
         }
         line.far += 1;
         let far = self.far.get_or_insert_default();
-        far.insert_unique(turn(hash), place, |place| turn(hash_of(*place)));
+        far.insert_unique(turn(hash), slot, |slot| turn(hash_of(*slot)));
     }
 
     /// Removes an entry that the index has.
     #[inline]
-    pub(super) fn remove(&mut self, hash: u64, place: u32) {
+    pub(super) fn remove(&mut self, hash: u64, slot: u32) {
         const THERE: &str = "invariant: an entry is in its group's index";
         let home = self.home(hash);
         let line = &mut self.lines[home];
-        if (place as usize) < NEAR && line.remove(tag(hash), place) {
+        if (slot as usize) < NEAR && line.remove(tag(hash), slot) {
             return;
         }
         line.far -= 1;
         let far = self.far.as_mut().expect(THERE);
-        far.find_entry(turn(hash), |other| *other == place).expect(THERE).remove();
+        far.find_entry(turn(hash), |other| *other == slot).expect(THERE).remove();
     }
 }
 
@@ -246,24 +246,24 @@ mod tests {
     /// An index of the entries below `end`.
     fn filled(end: u32, hash_of: fn(u32) -> u64) -> Index {
         let mut index = Index::default();
-        (0..end).for_each(|place| index.insert(hash_of(place), place, hash_of));
+        (0..end).for_each(|slot| index.insert(hash_of(slot), slot, hash_of));
         index
     }
 
     /// The hash of a key in the same one of 1,024 groups.
-    fn hash(place: u32) -> u64 {
-        (u64::hash(&u64::from(place), 0) >> 10) | (341 << 54)
+    fn hash(slot: u32) -> u64 {
+        (u64::hash(&u64::from(slot), 0) >> 10) | (341 << 54)
     }
 
     #[test]
     fn each_entry_is_found_until_it_is_removed() {
         const END: u32 = NEAR as u32 + 40_000;
-        let find = |index: &Index, place| index.find(hash(place), |other| other == place);
+        let find = |index: &Index, slot| index.find(hash(slot), |other| other == slot);
         let mut index = filled(END, hash);
-        (0..END).for_each(|place| assert_eq!(find(&index, place), Some(place)));
-        (0..END).step_by(2).for_each(|place| index.remove(hash(place), place));
-        for place in 0..END {
-            assert_eq!(find(&index, place), (place % 2 == 1).then_some(place));
+        (0..END).for_each(|slot| assert_eq!(find(&index, slot), Some(slot)));
+        (0..END).step_by(2).for_each(|slot| index.remove(hash(slot), slot));
+        for slot in 0..END {
+            assert_eq!(find(&index, slot), (slot % 2 == 1).then_some(slot));
         }
     }
 
@@ -272,17 +272,17 @@ mod tests {
         let mut index = Index::default();
         index.reserve(1_000, hash);
         let allocated = index.allocated();
-        (0..500).for_each(|place| index.insert(hash(place), place, hash));
+        (0..500).for_each(|slot| index.insert(hash(slot), slot, hash));
         assert_eq!(index.allocated(), allocated);
-        assert_eq!(index.find(hash(77), |place| place == 77), Some(77));
+        assert_eq!(index.find(hash(77), |slot| slot == 77), Some(77));
     }
 
     #[test]
     fn entries_that_do_not_fit_into_their_line_are_found() {
         let mut index = filled(100, |_| 7);
-        (0..100).for_each(|place| assert_eq!(index.find(7, |other| other == place), Some(place)));
+        (0..100).for_each(|slot| assert_eq!(index.find(7, |other| other == slot), Some(slot)));
         assert_eq!(index.find(7, |_| false), None);
-        (0..100).for_each(|place| index.remove(7, place));
+        (0..100).for_each(|slot| index.remove(7, slot));
         assert_eq!(index.find(7, |_| true), None);
         index.insert(7, 3, |_| 7);
         assert_eq!(index.guess(7), Some(3));
@@ -293,7 +293,7 @@ mod tests {
         // The second group is one of a task with 100 million keys.
         for end in [1_000, 100_000] {
             let index = filled(end, hash);
-            let right = (0..end).filter(|place| index.guess(hash(*place)) == Some(*place)).count();
+            let right = (0..end).filter(|slot| index.guess(hash(*slot)) == Some(*slot)).count();
             assert!(right >= end as usize / 100 * 94, "{right} of {end}");
         }
     }

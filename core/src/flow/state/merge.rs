@@ -83,8 +83,8 @@ pub(crate) fn merge<'a>(objects: impl Iterator<Item = &'a [u8]>) -> Option<Snaps
         let first = parts.iter().rposition(|(_, part)| part.base.is_none()).unwrap_or(0);
         let mut runs: BTreeMap<u32, Vec<(u32, &[u8])>> = BTreeMap::new();
         for (bytes, part) in &parts[first..] {
-            for (group, entries, place) in part.runs() {
-                runs.entry(group).or_default().push((entries, &bytes[place]));
+            for (group, entries, range) in part.runs() {
+                runs.entry(group).or_default().push((entries, &bytes[range]));
             }
         }
         let mut merged = section.clone();

@@ -9,7 +9,7 @@ use crate::api::state::State;
 /// The most bytes that count this way. A snapshot may have counted them already.
 const GROWTH_MAX: usize = 4 * 1_024;
 
-/// The place of the value that was inserted last, and what it had on the heap then.
+/// The slot of the value that was inserted last, and what it had on the heap then.
 pub(super) struct Newest<P>(Option<(P, Counted)>);
 
 #[derive(Clone, Copy)]
@@ -20,8 +20,8 @@ impl<P> Newest<P> {
 
     /// Notes a value, and returns the one before. A type without a heap costs nothing.
     #[inline(always)]
-    pub(super) fn replace<V>(&mut self, place: P, heap: usize) -> Option<(P, Counted)> {
-        core::mem::needs_drop::<V>().then(|| self.0.replace((place, Counted(heap)))).flatten()
+    pub(super) fn replace<V>(&mut self, slot: P, heap: usize) -> Option<(P, Counted)> {
+        core::mem::needs_drop::<V>().then(|| self.0.replace((slot, Counted(heap)))).flatten()
     }
 }
 

@@ -83,15 +83,15 @@ impl<K: Key, V: State> Table<K, V> {
         if section.base.is_none() {
             self.clear(section);
         }
-        for (number, entries, place) in section.runs() {
+        for (number, entries, range) in section.runs() {
             let at = number.wrapping_sub(self.first) as usize;
             if at >= self.groups.len() {
                 continue;
             }
-            let mut input = &reader.bytes()[place.clone()];
+            let mut input = &reader.bytes()[range.clone()];
             self.measured(at, |group| group.reserve((entries as usize).min(RESERVED_MAX)));
             for _ in 0..entries {
-                let (begin, mut unread) = (place.end - input.len(), None);
+                let (begin, mut unread) = (range.end - input.len(), None);
                 let applied = self.apply(at, &mut input, |key, input| {
                     let value = conversion.load(input).and_then(|value| change(key, value));
                     value.inspect_err(|malformed| unread = Some(*malformed))
@@ -102,7 +102,7 @@ impl<K: Key, V: State> Table<K, V> {
                 })?;
             }
             if !input.is_empty() {
-                let at = place.end - input.len();
+                let at = range.end - input.len();
                 return Err(
                     SnapshotError::Malformed { at, what: "a run has bytes left over" }.into()
                 );

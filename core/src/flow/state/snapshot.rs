@@ -599,29 +599,29 @@ fn check_runs(
     end: usize,
 ) -> Result<usize, SnapshotError> {
     let mut last = None;
-    for (group, entries, place) in section.runs() {
+    for (group, entries, range) in section.runs() {
         let malformed = |what| SnapshotError::Malformed { at, what };
-        if place.start != at.saturating_add(RUN_HEADER)
-            || place.end > end
-            || place.end < place.start
+        if range.start != at.saturating_add(RUN_HEADER)
+            || range.end > end
+            || range.end < range.start
         {
             return Err(malformed("a run is out of place"));
         }
-        let mut header = &bytes[at..place.start];
+        let mut header = &bytes[at..range.start];
         let header =
             (u32::decode(&mut header), u32::decode(&mut header), usize::decode(&mut header));
-        if header != (Ok(group), Ok(entries), Ok(place.len())) {
+        if header != (Ok(group), Ok(entries), Ok(range.len())) {
             return Err(malformed("a run differs from its index"));
         }
         if !section.groups.contains(&group) || last.is_some_and(|last| last >= group) {
             return Err(malformed("a run's group is out of order"));
         }
         // A flag and a key have at least a byte each.
-        if (entries as usize).saturating_mul(2) > place.len() {
+        if (entries as usize).saturating_mul(2) > range.len() {
             return Err(malformed("a run has more entries than bytes"));
         }
         last = Some(group);
-        at = place.end;
+        at = range.end;
     }
     Ok(at)
 }

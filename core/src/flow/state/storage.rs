@@ -22,9 +22,9 @@ pub(crate) trait Storage: Send {
 
     fn new(groups: Range<u32>, total_groups: u32) -> Self;
     fn len(&self) -> usize;
-    /// True if a place has a value. It may be one from before an eviction.
+    /// True if a slot has a value. It may be one from before an eviction.
     fn has(&self, id: EntryId) -> bool;
-    /// All places, also those without a value.
+    /// All slots, also those without a value.
     fn ids(&self) -> impl Iterator<Item = EntryId>;
     fn key(&self, id: EntryId) -> <Self::Key as Record>::View<'_>;
     fn key_group(&self, id: EntryId) -> u32;

@@ -15,14 +15,14 @@ use crate::id::Epoch;
 /// in flight.
 pub(crate) const AHEAD: usize = 32;
 
-/// The place of an entry. It does not change until the entry is removed, so that windows and timers
+/// The slot of an entry. It does not change until the entry is removed, so that windows and timers
 /// can keep it. It is used for another entry only after the removal has been committed, or at once
 /// if the operator discards the entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EntryId {
     /// The key group. For the pane of a window, it is the number of that window instead.
     pub group: u32,
-    /// The place within the group.
+    /// The slot within the group.
     pub index: u32,
 }
 
@@ -310,7 +310,7 @@ impl<K: Key, V: State> Table<K, V> {
         self.remove_at(self.place(id), id.index)
     }
 
-    /// Removes an entry for good. One that no snapshot has needs no tombstone, so its place is free
+    /// Removes an entry for good. One that no snapshot has needs no tombstone, so its slot is free
     /// at once.
     pub(crate) fn discard(&mut self, id: EntryId) {
         let (at, open) = (self.place(id), self.epochs.open);

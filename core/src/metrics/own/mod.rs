@@ -290,8 +290,8 @@ impl OwnMetrics {
         // Before the slower checks: from now on, each record may come here.
         demand(self.has_room(name, value.series()), Refusal::Full)?;
         demand(is_name(name), Refusal::Name)?;
-        for (place, (label, _)) in pairs(labels).enumerate() {
-            let is_new = pairs(labels).take(place).all(|(other, _)| other != label);
+        for (index, (label, _)) in pairs(labels).enumerate() {
+            let is_new = pairs(labels).take(index).all(|(other, _)| other != label);
             demand(is_label(label) && is_new, Refusal::Label)?;
         }
         let rises = bounds.is_sorted_by(|a, b| a < b) && bounds.iter().all(|it| it.is_finite());

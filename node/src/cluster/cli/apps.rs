@@ -214,7 +214,7 @@ fn text(
     line("state", spec.state.clone());
     line("from", spec.from.clone().unwrap_or_default());
     line("binary", spec.binary.clone());
-    output.iter().for_each(|(sink, place)| line("output", format!("{place} (`{sink}`)")));
+    output.iter().for_each(|(sink, location)| line("output", format!("{location} (`{sink}`)")));
     match (&detail.live, &detail.live_missing) {
         (Some(live), _) => {
             line("stage", live.stage.clone());

@@ -77,23 +77,23 @@ pub(super) async fn run(client: &Client, what: &State, mut out: Output<'_>) -> C
 }
 
 /// The store of a job in one process. It is only read, so the job may be running.
-fn store_of(place: &str) -> CliResult<Arc<dyn ObjectStore>> {
-    if place.contains("://") {
-        let Some((url, job)) = place.trim_end_matches('/').rsplit_once("/jobs/") else {
+fn store_of(location: &str) -> CliResult<Arc<dyn ObjectStore>> {
+    if location.contains("://") {
+        let Some((url, job)) = location.trim_end_matches('/').rsplit_once("/jobs/") else {
             let what =
-                format!("`{place}` names no job: put /jobs/NAME behind the URL of the store");
+                format!("`{location}` names no job: put /jobs/NAME behind the URL of the store");
             return Err(CliError::Usage(what));
         };
         let store = CheckpointStore::open(url);
         return Ok(store.map_err(|error| CliError::Failed(error.to_string()))?.job(job));
     }
-    if !Path::new(place).join("log").is_dir() {
+    if !Path::new(location).join("log").is_dir() {
         return Err(refused(StateError::NotFound(format!(
-            "`{place}` is not the state folder of a job, because it has no folder `log`. A job \
+            "`{location}` is not the state folder of a job, because it has no folder `log`. A job \
              keeps its state in gear-state/NAME, unless it is started with --state"
         ))));
     }
-    local(Path::new(place)).map_err(|error| CliError::Failed(format!("{place}: {error}")))
+    local(Path::new(location)).map_err(|error| CliError::Failed(format!("{location}: {error}")))
 }
 
 /// Prints whole lines as they arrive.

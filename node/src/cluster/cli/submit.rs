@@ -171,8 +171,9 @@ pub(super) async fn run(client: &Client, what: &Submit, mut out: Output<'_>) -> 
     out.show(&submitted, || {
         let Submitted { app, name, output, note, .. } = &submitted;
         let head = Lines::from(format!("`{name}` is app {app}; `gear-node app {app}` shows it"));
-        let places = output.iter().map(|(sink, place)| format!("output of `{sink}`: {place}"));
-        head + &places.collect::<Lines>() + &Lines::message(note)
+        let locations =
+            output.iter().map(|(sink, location)| format!("output of `{sink}`: {location}"));
+        head + &locations.collect::<Lines>() + &Lines::message(note)
     })?;
     if what.wait {
         return apps::show_end(&ended(client, submitted.app).await?, &mut out);

@@ -32,10 +32,10 @@ pub(super) fn split(
     }
     let parts = message.chunks(room - HEAD_BYTES);
     let count = parts.len();
-    let part = |(place, content): (usize, &[u8])| {
+    let part = |(index, content): (usize, &[u8])| {
         let [high, low] = number.map(u64::to_le_bytes);
-        let place = [place as u8, count as u8];
-        Cow::Owned([&MAGIC[..], &high, &low, &place, content].concat())
+        let numbers = [index as u8, count as u8];
+        Cow::Owned([&MAGIC[..], &high, &low, &numbers, content].concat())
     };
     (count <= PARTS_MAX).then(|| parts.enumerate().map(part).collect())
 }
@@ -61,7 +61,7 @@ impl Joiner {
         from: SocketAddr,
         datagram: &'a [u8],
     ) -> Option<Cow<'a, [u8]>> {
-        let Some((number, place, count, content)) = parse(datagram) else {
+        let Some((number, index, count, content)) = parse(datagram) else {
             return Some(Cow::Borrowed(datagram));
         };
         let is_same =
@@ -75,7 +75,7 @@ impl Joiner {
             self.incomplete.len() - 1
         });
         let parts = &mut self.incomplete[at].parts;
-        parts[place] = Some(content.to_vec());
+        parts[index] = Some(content.to_vec());
         if parts.iter().any(Option::is_none) {
             return None;
         }
@@ -84,13 +84,13 @@ impl Joiner {
     }
 }
 
-/// The number of its message, its place, the number of parts, and its content. `None` if the
+/// The number of its message, its index, the number of parts, and its content. `None` if the
 /// datagram is not a part.
 fn parse(datagram: &[u8]) -> Option<([u8; 16], usize, usize, &[u8])> {
     let (number, rest) = datagram.strip_prefix(&MAGIC)?.split_first_chunk::<16>()?;
-    let ([place, count], content) = rest.split_first_chunk::<2>()?;
-    let (place, count) = (usize::from(*place), usize::from(*count));
-    (place < count && count <= PARTS_MAX).then_some((*number, place, count, content))
+    let ([index, count], content) = rest.split_first_chunk::<2>()?;
+    let (index, count) = (usize::from(*index), usize::from(*count));
+    (index < count && count <= PARTS_MAX).then_some((*number, index, count, content))
 }
 
 #[cfg(test)]
@@ -120,9 +120,9 @@ mod tests {
         let of_other = split(&other, [1, 7], 100).unwrap();
         assert!(of_one.len() == 4 && of_one.iter().all(|part| part.len() <= 100));
         let mut joiner = Joiner::default();
-        for place in [3, 0, 2] {
-            assert_eq!(joiner.join(from(1), &of_one[place]), None);
-            assert_eq!(joiner.join(from(2), &of_other[place]), None);
+        for index in [3, 0, 2] {
+            assert_eq!(joiner.join(from(1), &of_one[index]), None);
+            assert_eq!(joiner.join(from(2), &of_other[index]), None);
         }
         assert_eq!(joiner.join(from(2), &of_other[1]).unwrap(), other);
         assert_eq!(joiner.join(from(1), &of_one[1]).unwrap(), one);

@@ -262,14 +262,14 @@ pub(super) struct Rates {
 impl Rates {
     /// Takes a report. Returns what each processor does, in the order of the graph.
     pub(super) fn take(&mut self, figures: &AppFigures, now: Instant) -> Vec<ProcessorRates> {
-        let places = figures.processors.iter().enumerate().map(|(place, it)| (it.id, place));
-        let places: BTreeMap<_, _> = places.collect();
+        let indexes = figures.processors.iter().enumerate().map(|(index, it)| (it.id, index));
+        let indexes: BTreeMap<_, _> = indexes.collect();
         let mut all = vec![ProcessorRates::default(); figures.processors.len()];
         let mut before = mem::take(&mut self.tracks);
         let mut shares: BTreeMap<ExecutorId, BTreeMap<usize, f64>> = BTreeMap::new();
         for (executor, task, of) in current_tasks(figures) {
-            let Some(&place) = places.get(&task.processor) else { continue };
-            let (rates, counters, arrived) = (&mut all[place], Counters::new(of), arrived(of));
+            let Some(&index) = indexes.get(&task.processor) else { continue };
+            let (rates, counters, arrived) = (&mut all[index], Counters::new(of), arrived(of));
             let known = before.remove(&task).filter(|track| track.attempt == of.attempt);
             let mut track = known.unwrap_or(Track {
                 attempt: of.attempt,
@@ -285,7 +285,7 @@ impl Rates {
                 if let Some((busy, earlier)) = counters.busy.zip(earlier.busy) {
                     let share = share(busy.saturating_sub(earlier), span);
                     *rates.busy.get_or_insert(0.0) += share;
-                    *shares.entry(executor).or_default().entry(place).or_default() += share;
+                    *shares.entry(executor).or_default().entry(index).or_default() += share;
                 }
             }
             let (span, earlier) = track.arrived.advance(read, arrived, LONG_SPAN);
@@ -303,14 +303,14 @@ fn share(part: Duration, whole: Duration) -> f64 {
     part.div_duration_f64(whole).min(1.0)
 }
 
-/// Notes what share of one executor's time each processor takes, by its place in the graph. The
+/// Notes what share of one executor's time each processor takes, by its index in the graph. The
 /// tasks of an executor take turns on one thread, so their shares add up.
 fn note_shares(shares: &BTreeMap<usize, f64>, figures: &AppFigures, all: &mut [ProcessorRates]) {
     let crowding = shares.iter().find(|(_, share)| **share > CROWDING_MIN);
-    for (place, share) in shares {
-        let rates = &mut all[*place];
+    for (index, share) in shares {
+        let rates = &mut all[*index];
         rates.busy_most = rates.busy_most.max(share.min(1.0));
-        if let Some((other, most)) = crowding.filter(|(other, _)| *other != place)
+        if let Some((other, most)) = crowding.filter(|(other, _)| *other != index)
             && rates.crowded_by.is_none_or(|(known, _)| known < *most)
         {
             rates.crowded_by = Some((*most, figures.processors[*other].id));

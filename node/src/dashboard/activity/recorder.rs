@@ -269,7 +269,7 @@ impl Recorded {
         let rows: Vec<&Row> = self.fine.range(self.fine.len() - fresh..).collect();
         let Some(last) = rows.last() else { return };
         let of_processor =
-            |place: usize| rows.iter().filter_map(move |row| row.processors.get(place));
+            |index: usize| rows.iter().filter_map(move |row| row.processors.get(index));
         let row = Row {
             at: last.at,
             app: mean(rows.iter().map(|row| &row.app)),
@@ -332,9 +332,9 @@ impl Recorded {
     }
 
     fn history(&self, processor: Option<&str>) -> Option<AppHistory> {
-        let place = |name: &str| self.view.processors.iter().position(|it| it.name == name);
-        let place = match processor {
-            Some(name) => Some(place(name)?),
+        let index = |name: &str| self.view.processors.iter().position(|it| it.name == name);
+        let index = match processor {
+            Some(name) => Some(index(name)?),
             None => None,
         };
         let first = self.fine.front().map_or(f64::MAX, |row| row.at);
@@ -343,8 +343,8 @@ impl Recorded {
         let rescaled = self.rescaled.iter().cloned().collect();
         let mut history = AppHistory { processor, rescaled, ..AppHistory::default() };
         for row in older.chain(&self.fine) {
-            let point = match place {
-                Some(place) => row.processors.get(place),
+            let point = match index {
+                Some(index) => row.processors.get(index),
                 None => Some(&row.app),
             };
             history.push(row.at, point.unwrap_or(&UNKNOWN));

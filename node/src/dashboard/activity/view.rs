@@ -379,8 +379,8 @@ impl AppHistory {
     pub(crate) fn joined(parts: Vec<Self>) -> Self {
         let (mut joined, mut points) = (Self::default(), Vec::new());
         for (node, mut part) in parts.into_iter().enumerate() {
-            for (place, at) in std::mem::take(&mut part.at).into_iter().enumerate() {
-                let figure = |list: &mut Vec<Option<f32>>| *list.get(place)?;
+            for (index, at) in std::mem::take(&mut part.at).into_iter().enumerate() {
+                let figure = |list: &mut Vec<Option<f32>>| *list.get(index)?;
                 points.push((at, node, part.lists().map(|it| figure(it).unwrap_or(f32::NAN))));
             }
             joined.rescaled.append(&mut part.rescaled);

@@ -82,9 +82,9 @@ fn states_of(mut meta: &[u8]) -> Option<Vec<(String, &str, Option<Layout<'_>>)>>
     decode::<EventTime>(&mut meta)?;
     let declared = list::<(Ref<str>, Ref<str>)>(&mut meta)?;
     let fields = list::<Ref<str>>(&mut meta).unwrap_or_default();
-    let states = declared.into_iter().enumerate().map(|(place, (name, declared))| {
+    let states = declared.into_iter().enumerate().map(|(index, (name, declared))| {
         let (kind, type_name) = declared.split_once(' ').unwrap_or((declared, ""));
-        (name.to_owned(), kind, Layout::parse(fields.get(place).copied().unwrap_or(type_name)))
+        (name.to_owned(), kind, Layout::parse(fields.get(index).copied().unwrap_or(type_name)))
     });
     Some(states.collect())
 }

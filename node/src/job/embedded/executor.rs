@@ -69,9 +69,9 @@ impl ExecutorStatus {
         if since == 0 || now.since(Time(since)) < limit {
             return None;
         }
-        let place = self.turn_of.load(Ordering::Relaxed) as usize;
+        let index = self.turn_of.load(Ordering::Relaxed) as usize;
         let names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
-        names.get(place).map(|name| (name.clone(), since))
+        names.get(index).map(|name| (name.clone(), since))
     }
 }
 
@@ -147,11 +147,11 @@ fn turns(
 ) -> (bool, Option<Time>) {
     let mut busy = false;
     let mut until: Option<Time> = None;
-    for place in 0..executor.task_count() {
-        status.turn_of.store(place as u32, Ordering::Relaxed);
+    for index in 0..executor.task_count() {
+        status.turn_of.store(index as u32, Ordering::Relaxed);
         status.slice_since.store(world.now.0.max(1), Ordering::Relaxed);
         status.pause.end();
-        match executor.turn(place, world, fx) {
+        match executor.turn(index, world, fx) {
             Turn::Busy => busy = true,
             Turn::Waits(Some(at)) => until = Some(until.map_or(at, |until| until.min(at))),
             Turn::Waits(None) => {}
@@ -191,7 +191,7 @@ fn rest(inbox: &Inbox, since: Time, until: Option<Time>) {
 }
 
 fn show(executor: &mut Executor, status: &ExecutorStatus) {
-    let names = (0..executor.task_count()).filter_map(|place| executor.task_name(place)).collect();
+    let names = (0..executor.task_count()).filter_map(|index| executor.task_name(index)).collect();
     *status.names.lock().unwrap_or_else(PoisonError::into_inner) = names;
     *status.figures.lock().unwrap_or_else(PoisonError::into_inner) = executor.figures();
 }

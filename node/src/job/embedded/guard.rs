@@ -108,15 +108,15 @@ impl Guard for TimedGuard {
 /// the message, and a function that is wrong can panic at each record.
 fn name_place(panic: &PanicHookInfo<'_>) {
     static NAMED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    let Some(place) = panic.location().map(ToString::to_string) else { return };
+    let Some(location) = panic.location().map(ToString::to_string) else { return };
     let is_new = {
         let mut named = NAMED.lock().unwrap_or_else(PoisonError::into_inner);
-        named.len() < PLACES_MAX && named.insert(place.clone())
+        named.len() < PLACES_MAX && named.insert(location.clone())
     };
     if is_new {
         let why = message(panic.payload());
         let what = "a function of the job has panicked for the first time at";
-        notice(Level::Warning, &format!("{what} {place}: {why}"));
+        notice(Level::Warning, &format!("{what} {location}: {why}"));
     }
 }
 

@@ -70,9 +70,9 @@ pub(crate) fn tell_panics() {
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();
         let thread = thread.name().unwrap_or("<unnamed>");
-        let place = panic.location().map(ToString::to_string).unwrap_or_default();
+        let location = panic.location().map(ToString::to_string).unwrap_or_default();
         let why = panic.payload_as_str().unwrap_or("without a message");
-        tell(format_args!("thread '{thread}' panicked at {place}: {why}"));
+        tell(format_args!("thread '{thread}' panicked at {location}: {why}"));
         let calls = Backtrace::capture();
         if calls.status() == BacktraceStatus::Captured {
             tell(format_args!("stack backtrace:\n{calls}"));

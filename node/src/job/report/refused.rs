@@ -103,15 +103,15 @@ impl fmt::Display for RefusedRecords {
             _ => (format!("{count} "), "the first "),
         };
         write!(f, "{number}{what} of `{operator}`")?;
-        let place = match line {
+        let location = match line {
             // The reason names the place.
             Some(line) if reason.starts_with(&format!("line {line} of ")) => String::new(),
             Some(line) => format!("at line {line} of {origin}"),
             None if origin.is_empty() => String::new(),
             None => format!("in {origin}"),
         };
-        if !place.is_empty() {
-            write!(f, ", {first}{place}")?;
+        if !location.is_empty() {
+            write!(f, ", {first}{location}")?;
         }
         if line.is_none() && !text.is_empty() {
             write!(f, ", `{text}`")?;

@@ -109,8 +109,8 @@ impl World<'_> {
 
     /// Hits the process right after the present event: it may be the one that is at work.
     fn spring_ambush(&mut self, is_it: impl Fn(&Ambush) -> bool) {
-        let Some(place) = self.changed.waiting.iter().position(is_it) else { return };
-        let ambush = self.changed.waiting.swap_remove(place);
+        let Some(index) = self.changed.waiting.iter().position(is_it) else { return };
+        let ambush = self.changed.waiting.swap_remove(index);
         self.push(self.now, Event::Ambush(ambush));
     }
 
@@ -192,10 +192,10 @@ mod tests {
         let log = [runs, stopped, closed, fenced, committed];
         let steps =
             [ChangeStep::Stopped, ChangeStep::Closed, ChangeStep::Fenced, ChangeStep::Committed];
-        for (place, step) in steps.into_iter().enumerate() {
+        for (index, step) in steps.into_iter().enumerate() {
             let met: Vec<usize> =
                 (0..steps.len()).filter(|at| comes(step, log[*at], log[at + 1])).collect();
-            assert_eq!(met, [place], "{step:?}");
+            assert_eq!(met, [index], "{step:?}");
         }
         let again = Progress { term: AppTerm(2), ..runs };
         assert!(!comes(ChangeStep::Fenced, runs, again), "that is the version before");

@@ -106,8 +106,8 @@ impl NodeDisk {
         }
         let name = &filled[random.place(filled.len())];
         let bytes = self.entries.get_mut(name).expect("the name was just seen");
-        let place = random.place(bytes.len());
-        bytes[place] ^= 1 << random.below(8);
+        let index = random.place(bytes.len());
+        bytes[index] ^= 1 << random.below(8);
         self.damaged = true;
         true
     }

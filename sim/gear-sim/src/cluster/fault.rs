@@ -507,7 +507,7 @@ pub(super) fn plan(
     let mut planned: Vec<Planned> = (0..count)
         .map(|_| {
             let mut draw = random.below(total);
-            let place = weights.iter().position(|weight| match draw.checked_sub(*weight) {
+            let index = weights.iter().position(|weight| match draw.checked_sub(*weight) {
                 Some(left) => {
                     draw = left;
                     false
@@ -516,7 +516,7 @@ pub(super) fn plan(
             });
             Planned {
                 at: Duration::from_nanos(random.below(nanos)),
-                kind: kinds[place.expect("the draw is below the sum of the weights")],
+                kind: kinds[index.expect("the draw is below the sum of the weights")],
                 lasts: Duration::from_millis(random.pick(&[50, 400, 1_500, 4_000, 9_000])),
                 salt: random.next(),
             }

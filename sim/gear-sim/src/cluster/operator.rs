@@ -243,8 +243,8 @@ impl World<'_> {
         if !self.work.has_groups() || self.services.is_empty() || !random.permille(GROUPS) {
             return;
         }
-        let place = random.place(self.services.len());
-        let Some((app, services)) = self.services.iter_mut().nth(place) else { return };
+        let index = random.place(self.services.len());
+        let Some((app, services)) = self.services.iter_mut().nth(index) else { return };
         let records = services.commits.quarantine_entries(&services.store).unwrap_or_default();
         let groups: BTreeSet<QuarantineGroup> = records.iter().map(QuarantineGroup::of).collect();
         let groups: Vec<QuarantineGroup> = groups.into_iter().collect();

@@ -130,7 +130,7 @@ pub struct Wanted {
     /// Kinds that are removed after the seed has drawn the faults, so that nothing else in the run
     /// changes.
     pub off: Faults,
-    /// Planned faults that are left out, by their places in the list.
+    /// Planned faults that are left out, by their indexes in the list.
     pub without: BTreeSet<usize>,
     /// For how long faults happen.
     pub safety: Option<Duration>,
@@ -258,8 +258,8 @@ impl Setup {
         let plan = |group: &FaultGroup| plan(group, drawn, safety, &mut group.part.random(seed));
         let mut planned: Vec<Planned> = PLANS.iter().flat_map(plan).collect();
         planned.sort_by_key(|planned| planned.at);
-        let keep = |(place, planned): (usize, Planned)| {
-            let kept = !wanted.without.contains(&place) && faults.has(planned.kind);
+        let keep = |(index, planned): (usize, Planned)| {
+            let kept = !wanted.without.contains(&index) && faults.has(planned.kind);
             kept.then_some(planned)
         };
         Self {
@@ -325,7 +325,7 @@ impl Setup {
 
     /// The machines that have slots.
     pub fn workers(&self) -> impl Iterator<Item = usize> {
-        (0..self.machines.len()).filter(|place| self.machines[*place].slots > 0)
+        (0..self.machines.len()).filter(|index| self.machines[*index].slots > 0)
     }
 }
 

@@ -68,10 +68,10 @@ impl Disk {
 
     /// The request is answered next, so its effect becomes durable.
     pub fn settle(&mut self, change: u64) {
-        let Some(place) = self.unsettled.iter().position(|(number, _)| *number == change) else {
+        let Some(index) = self.unsettled.iter().position(|(number, _)| *number == change) else {
             return;
         };
-        let (_, change) = self.unsettled.remove(place);
+        let (_, change) = self.unsettled.remove(index);
         self.make_durable(&change);
     }
 

@@ -31,7 +31,7 @@ struct Table<'a> {
     /// In the order of time. Of several at one time, the one that came last counts.
     rows: &'a [Record],
     within: Option<Duration>,
-    /// The place of the newest row that a left record is known to have got.
+    /// The index of the newest row that a left record is known to have got.
     reached: usize,
     /// True if one has got a row.
     has_row: bool,
@@ -49,19 +49,19 @@ impl<'a> Table<'a> {
         let end = rows.partition_point(|(since, _)| since <= at);
         let is_sure =
             |(since, row): &Record| *at == LAST || !reported.behind.has(operator, *since, row);
-        let oldest = (reached..end).rev().find(|place| is_sure(&rows[*place]));
-        let is_near = |place: &usize| within.is_none_or(|span| rows[*place].0 + span >= *at);
+        let oldest = (reached..end).rev().find(|index| is_sure(&rows[*index]));
+        let is_near = |index: &usize| within.is_none_or(|span| rows[*index].0 + span >= *at);
         let newest = end.checked_sub(1)?;
         if oldest == Some(newest) {
             return is_near(&newest).then(|| rows[newest].1.as_slice());
         }
         let mut possible = oldest.unwrap_or(reached)..end;
-        let is_seen = |place: &usize| reported.seen.has(operator, rows[*place].0, left);
-        if let Some(place) = possible.clone().rev().filter(is_near).find(is_seen) {
-            (self.reached, self.has_row) = (place, true);
-            return Some(&rows[place].1);
+        let is_seen = |index: &usize| reported.seen.has(operator, rows[*index].0, left);
+        if let Some(index) = possible.clone().rev().filter(is_near).find(is_seen) {
+            (self.reached, self.has_row) = (index, true);
+            return Some(&rows[index].1);
         }
-        let is_none = |place| !is_near(&place) || deletes(&decode(&rows[place].1));
+        let is_none = |index| !is_near(&index) || deletes(&decode(&rows[index].1));
         let may_lack = oldest.is_none() && !self.has_row || possible.any(is_none);
         (!may_lack).then(|| rows[newest].1.as_slice())
     }

@@ -65,9 +65,9 @@ fn expired(results: Vec<Record>, records: &[Record], after: Duration) -> Vec<Rec
 /// The records that are among this many highest when they come.
 fn highest(records: &[Record], most: usize) -> Vec<Record> {
     let rank = |record: &Record| decode(&record.1).0 % RANKS;
-    let is_high = |(place, record): &(usize, &Record)| {
+    let is_high = |(index, record): &(usize, &Record)| {
         let as_high = |other: &&Record| rank(other) >= rank(record);
-        records[..*place].iter().filter(as_high).count() < most
+        records[..*index].iter().filter(as_high).count() < most
     };
     records.iter().enumerate().filter(is_high).map(|(_, record)| record.clone()).collect()
 }
@@ -83,21 +83,21 @@ fn forgotten(key: u64, records: &[Record], what: Forgetting) -> Vec<Record> {
         Forgetting::DistinctCount { updates } => return different(key, records, updates),
     };
     let first = if updates { 0 } else { records.len() - 1 };
-    let result = |place: usize| {
-        let (count, mut bytes) = (place as u64 + 1, Vec::new());
+    let result = |index: usize| {
+        let (count, mut bytes) = (index as u64 + 1, Vec::new());
         match what {
             Forgetting::Count { .. } => <(u64, u64)>::encode(&(key, count), &mut bytes),
             Forgetting::Reduce { .. } => {
-                let rows = records[..=place].iter().map(|(_, bytes)| decode(bytes));
+                let rows = records[..=index].iter().map(|(_, bytes)| decode(bytes));
                 let highest = rows.max().expect("there is a record");
                 <(u64, Row)>::encode(&(key, highest), &mut bytes);
             }
             _ => {
-                let (_, _, at, _) = decode(&records[place].1);
+                let (_, _, at, _) = decode(&records[index].1);
                 Row::encode(&(count, key, at, String::new()), &mut bytes);
             }
         }
-        (records[place].0, bytes)
+        (records[index].0, bytes)
     };
     (first..records.len()).map(result).collect()
 }

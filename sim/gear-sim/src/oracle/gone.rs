@@ -94,16 +94,16 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// The place of the first record at this offset or after it.
+    /// The index of the first record at this offset or after it.
     fn place(&self, offset: u64) -> usize {
         self.records.partition_point(|(at, _)| *at < offset)
     }
 
-    /// True if the record at this place may be missing.
+    /// True if the record at this index may be missing.
     #[must_use]
-    pub fn may_miss(&self, place: usize) -> bool {
-        let is_in = |(from, to): &(u64, u64)| (self.place(*from)..self.place(*to)).contains(&place);
-        place < self.unread || self.told.iter().any(is_in)
+    pub fn may_miss(&self, index: usize) -> bool {
+        let is_in = |(from, to): &(u64, u64)| (self.place(*from)..self.place(*to)).contains(&index);
+        index < self.unread || self.told.iter().any(is_in)
     }
 
     /// Missing records must have been removed before the job had read anything, or lie in gaps that
@@ -120,7 +120,7 @@ impl Outcome {
                 run.start == 0 || self.told.iter().any(|(from, _)| self.place(*from) == run.start);
             let ends = run.start == 0 && run.end <= self.unread
                 || self.told.iter().any(|(_, to)| self.place(*to) == run.end);
-            let told = run.clone().all(|place| self.may_miss(place));
+            let told = run.clone().all(|index| self.may_miss(index));
             if !(begins && ends && told) {
                 let (first, last) = (self.records[run.start].0, self.records[run.end - 1].0);
                 violations.push(format!(
@@ -167,7 +167,7 @@ mod tests {
     /// Judges records at every other offset. In `read`, an `x` is a record that was read, and a dot
     /// a missing one.
     fn judged(read: &str, unread: usize, told: &[(u64, u64)], part: bool) -> usize {
-        let records = read.chars().zip(0..).map(|(read, place)| (2 * place, read == 'x'));
+        let records = read.chars().zip(0..).map(|(read, index)| (2 * index, read == 'x'));
         let told = told.to_vec();
         Outcome { records: records.collect(), unread, told, part }.judge(&of()).len()
     }

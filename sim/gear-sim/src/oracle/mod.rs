@@ -53,13 +53,13 @@ pub(crate) fn once<T: Ord + Clone>(found: Vec<T>, wanted: &[T]) -> Vec<T> {
     once
 }
 
-/// The longest ranges of places at which `hold` is true.
+/// The longest ranges of indexes at which `hold` is true.
 pub(crate) fn runs(hold: impl Iterator<Item = bool>) -> Vec<Range<usize>> {
     let mut runs: Vec<Range<usize>> = Vec::new();
-    for (place, _) in hold.enumerate().filter(|(_, holds)| *holds) {
+    for (index, _) in hold.enumerate().filter(|(_, holds)| *holds) {
         match runs.last_mut() {
-            Some(run) if run.end == place => run.end += 1,
-            _ => runs.push(place..place + 1),
+            Some(run) if run.end == index => run.end += 1,
+            _ => runs.push(index..index + 1),
         }
     }
     runs

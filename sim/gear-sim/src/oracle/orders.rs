@@ -44,8 +44,8 @@ impl<T: PartialEq + Debug> Ordered<T> {
 
     /// An operator gives up a request. It may still take effect at any time.
     pub fn given_up(&mut self, value: T) {
-        if let Some(place) = self.possible.iter().rposition(|possible| *possible == value) {
-            self.possible.remove(place);
+        if let Some(index) = self.possible.iter().rposition(|possible| *possible == value) {
+            self.possible.remove(index);
         }
         self.late.push(value);
     }

@@ -40,7 +40,7 @@ impl Random {
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// A random place in a list of `len` entries.
+    /// A random index in a list of `len` entries.
     pub fn place(&mut self, len: usize) -> usize {
         self.below(len as u64) as usize
     }
@@ -68,8 +68,8 @@ impl Random {
     /// The numbers below `len`, in a random order.
     pub(crate) fn shuffled(&mut self, len: usize) -> Vec<usize> {
         let mut order: Vec<usize> = (0..len).collect();
-        for place in (1..len).rev() {
-            order.swap(place, self.place(place + 1));
+        for index in (1..len).rev() {
+            order.swap(index, self.place(index + 1));
         }
         order
     }

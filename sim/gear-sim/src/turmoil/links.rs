@@ -37,22 +37,22 @@ impl Links {
 
     /// Loses the messages from one machine to another until this time.
     pub(crate) fn cut(&mut self, from: usize, to: usize, until: Time) {
-        let place = self.place(from, to);
-        self.cut[place] = self.cut[place].max(until);
+        let index = self.place(from, to);
+        self.cut[index] = self.cut[index].max(until);
     }
 
     /// Delays the messages between two machines until this time.
     pub(crate) fn keep(&mut self, one: usize, other: usize, until: Time) {
-        for place in [self.place(one, other), self.place(other, one)] {
-            self.kept[place] = self.kept[place].max(until);
+        for index in [self.place(one, other), self.place(other, one)] {
+            self.kept[index] = self.kept[index].max(until);
         }
     }
 
     /// Opens the link between two machines.
     pub(crate) fn heal(&mut self, one: usize, other: usize) {
-        for place in [self.place(one, other), self.place(other, one)] {
-            self.cut[place] = Time::ZERO;
-            self.kept[place] = Time::ZERO;
+        for index in [self.place(one, other), self.place(other, one)] {
+            self.cut[index] = Time::ZERO;
+            self.kept[index] = Time::ZERO;
         }
     }
 
@@ -63,7 +63,7 @@ impl Links {
         }
         [self.place(one, other), self.place(other, one)]
             .iter()
-            .any(|place| self.cut[*place] > self.now || self.kept[*place] > self.now)
+            .any(|index| self.cut[*index] > self.now || self.kept[*index] > self.now)
     }
 
     /// Applies all changes that are due by now to the simulated network.

@@ -202,7 +202,7 @@ impl Programs {
         let is_down = self.is_down;
         let is_looking = self.first_look.is_some_and(|first| self.now < first + FIRST_LOOKS);
         let mut programs: Vec<&mut Program> = self.programs.iter_mut().flatten().collect();
-        let is_busy = |place: &usize| !programs[*place].is_through();
+        let is_busy = |index: &usize| !programs[*index].is_through();
         let busy: Vec<usize> = (0..programs.len()).filter(is_busy).collect();
         if busy.is_empty() {
             return None;
@@ -390,8 +390,8 @@ impl Program {
                     Rotation::RenameToAny => self.removed.max(1),
                     _ => self.removed,
                 };
-                for (place, file) in self.files[..last].iter_mut().enumerate().skip(from) {
-                    let to = old(count - place);
+                for (index, file) in self.files[..last].iter_mut().enumerate().skip(from) {
+                    let to = old(count - index);
                     disk.rename(&file.path, &to);
                     file.path = to;
                 }

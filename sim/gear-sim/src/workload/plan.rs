@@ -18,7 +18,7 @@ pub struct Plan {
 /// A step: an operator on a stream of the pool.
 #[derive(Clone, Copy, Debug)]
 pub struct Step {
-    /// The place of the stream. The result replaces it, and a second result is added to the pool.
+    /// The index of the stream. The result replaces it, and a second result is added to the pool.
     pub stream: usize,
     /// The operator.
     pub op: Op,
@@ -66,7 +66,7 @@ pub enum Op {
     PartitionBy,
     Branch,
     Fork,
-    /// Joins the stream with another one of the pool, given by its place.
+    /// Joins the stream with another one of the pool, given by its index.
     Union(usize),
     /// Sends each row to every task. A `distinct` behind it removes the copies.
     Broadcast,
@@ -103,7 +103,7 @@ pub enum Op {
     Records,
     Scan,
     DistinctCount,
-    /// Joins the stream with another one of the pool, given by its place, if both have event times
+    /// Joins the stream with another one of the pool, given by its index, if both have event times
     /// that do not depend on the schedule.
     Join(usize),
     /// The same as of a time.
@@ -120,7 +120,7 @@ pub enum Op {
     Expiring,
     /// Another operator with a time to live, behind `.in_order`.
     Forgetting,
-    /// Brings the stream and another one of the pool, given by its place, to one operator.
+    /// Brings the stream and another one of the pool, given by its index, to one operator.
     Either(usize),
     /// Asks a service about each row.
     Ask,
@@ -133,7 +133,7 @@ pub enum Op {
 }
 
 impl Op {
-    /// The place of the second stream that the operator takes.
+    /// The index of the second stream that the operator takes.
     const fn other(self) -> Option<usize> {
         match self {
             Self::Union(other)
@@ -238,7 +238,7 @@ impl Plan {
         let mut pool = vec![Known { timed: true, ended: false }; sources];
         let steps = random.pick(&[1, 2, 2, 3, 3, 4, 6]);
         for _ in 0..steps {
-            let open: Vec<usize> = (0..pool.len()).filter(|place| !pool[*place].ended).collect();
+            let open: Vec<usize> = (0..pool.len()).filter(|index| !pool[*index].ended).collect();
             if open.is_empty() {
                 break;
             }
@@ -279,7 +279,7 @@ impl Plan {
         let mut plan = Self { sources, steps: Vec::new(), punctual: random.permille(400) };
         let mut pool = vec![Known { timed: true, ended: false }; sources];
         for _ in 0..random.between(1, 4) {
-            let open: Vec<usize> = (0..pool.len()).filter(|place| !pool[*place].ended).collect();
+            let open: Vec<usize> = (0..pool.len()).filter(|index| !pool[*index].ended).collect();
             let Some(stream) = random.pick_any(&open) else { break };
             let (op, bits) = plan.draw_any_op(random, &pool, stream);
             let (salt, own_parallelism) = (random.next() | bits, random.permille(200));
@@ -369,11 +369,11 @@ impl Plan {
             let is_exact = self.punctual && pool[stream].timed;
             if is_exact && (is_aggregate(op) || op == Op::Expiring) {
                 let later = &self.steps[number + 1..];
-                let is_free = |place: &usize| {
+                let is_free = |index: &usize| {
                     let is_needed =
-                        |step: &Step| [Some(step.stream), step.op.other()].contains(&Some(*place));
-                    let Known { timed, ended } = pool[*place];
-                    *place != stream && timed && !ended && !later.iter().any(is_needed)
+                        |step: &Step| [Some(step.stream), step.op.other()].contains(&Some(*index));
+                    let Known { timed, ended } = pool[*index];
+                    *index != stream && timed && !ended && !later.iter().any(is_needed)
                 };
                 let free: Vec<usize> = (0..pool.len()).filter(is_free).collect();
                 if !free.is_empty() && random.permille(TWO_INPUTS) {

@@ -24,9 +24,9 @@ impl<'r, 'p> Input<'r, 'p> {
 
     pub(super) fn long(&mut self) -> Result<i64, DecodeError> {
         let mut zigzag = 0_u64;
-        for place in 0..VARINT_BYTES_MAX {
+        for index in 0..VARINT_BYTES_MAX {
             let [byte] = self.array()?;
-            let shift = 7 * place;
+            let shift = 7 * index;
             if shift == 63 && byte > 1 {
                 break;
             }

@@ -147,8 +147,8 @@ impl<T: Record, F: Faults> Transactional<T, F> {
             let is_ours = writer.as_ref().map(is_ours);
             let is_own = state.index == self.index && is_ours == Some(true);
             let spared_until = (is_ours == Some(false)).then_some(cx.now + SPARED);
-            for (place, mut id) in ids.into_iter().enumerate() {
-                if is_own && place == 0 {
+            for (index, mut id) in ids.into_iter().enumerate() {
+                if is_own && index == 0 {
                     own = Some(id);
                 } else if !id.outputs.is_empty() {
                     (id.spared_until, id.is_foreign) = (spared_until, spared_until.is_some());

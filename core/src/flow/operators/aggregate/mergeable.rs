@@ -284,13 +284,13 @@ impl<F> Top<F> {
         // Records of one rank are in the order of their bytes, so that the order in which they come
         // does not matter.
         let rank = (self.rank)(&record);
-        let place = value.partition_point(|other| {
+        let index = value.partition_point(|other| {
             let by_rank = rank.cmp(&(self.rank)(other));
             by_rank.then_with(|| encoded::<T>(other).cmp(&encoded::<T>(&record)))
                 != Ordering::Greater
         });
-        if place < self.most {
-            value.insert(place, record);
+        if index < self.most {
+            value.insert(index, record);
             value.truncate(self.most);
         }
     }

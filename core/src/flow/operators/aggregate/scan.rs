@@ -142,12 +142,12 @@ impl<K, T, R: Clone, F: Clone> Clone for Highest<K, T, R, F> {
 
 /// Adds a rank to the `most` highest ones; false if it is not one of them.
 fn add<R: Ord>(ranks: &mut Vec<R>, rank: R, most: usize) -> bool {
-    let place = ranks.partition_point(|other| *other < rank);
+    let index = ranks.partition_point(|other| *other < rank);
     if ranks.len() < most {
-        ranks.insert(place, rank);
-    } else if place > 0 {
-        ranks[..place].rotate_left(1);
-        ranks[place - 1] = rank;
+        ranks.insert(index, rank);
+    } else if index > 0 {
+        ranks[..index].rotate_left(1);
+        ranks[index - 1] = rank;
     } else {
         return false;
     }

@@ -89,20 +89,20 @@ impl<V> Opens<V> {
 
     /// Where [`Self::since`] begins: in the list, and in the tree.
     fn start(&self, at: EventTime) -> (usize, EventTime) {
-        let place = self.few.partition_point(|open| open.first <= at).saturating_sub(1);
-        (place, self.many.range(..=at).next_back().map_or(at, |(first, _)| *first))
+        let index = self.few.partition_point(|open| open.first <= at).saturating_sub(1);
+        (index, self.many.range(..=at).next_back().map_or(at, |(first, _)| *first))
     }
 
     /// The last window that begins at this time or before, and all that follow.
     pub(super) fn since(&self, at: EventTime) -> impl Iterator<Item = &Open<V>> {
-        let (place, first) = self.start(at);
-        self.few[place..].iter().chain(self.many.range(first..).map(|(_, open)| open))
+        let (index, first) = self.start(at);
+        self.few[index..].iter().chain(self.many.range(first..).map(|(_, open)| open))
     }
 
     /// As [`Self::since`] and [`Self::iter_mut`].
     pub(super) fn since_mut(&mut self, at: EventTime) -> impl Iterator<Item = &mut Open<V>> {
-        let (place, first) = self.start(at);
-        self.few[place..].iter_mut().chain(self.many.range_mut(first..).map(|(_, open)| open))
+        let (index, first) = self.start(at);
+        self.few[index..].iter_mut().chain(self.many.range_mut(first..).map(|(_, open)| open))
     }
 
     /// The window that begins at this time.
@@ -125,7 +125,7 @@ impl<V> Opens<V> {
     /// Removes the window that begins at this time.
     pub(super) fn remove(&mut self, first: EventTime) -> Option<Open<V>> {
         match self.few.iter().position(|open| open.first == first) {
-            Some(place) => Some(self.few.remove(place)),
+            Some(index) => Some(self.few.remove(index)),
             None => self.many.remove(&first),
         }
     }
@@ -206,9 +206,9 @@ impl<V: State> State for Opens<V> {
     fn growth_since(&self, epoch: u32) -> Option<Self> {
         let mut growths = self.iter().map(|open| open.value.as_ref()?.growth_since(epoch));
         // Most values are saved as a whole, and then nothing is copied here.
-        let known = growths.by_ref().enumerate().find_map(|(place, it)| Some((place, it?)));
-        let (place, growth) = known?;
-        let growths = (0..place).map(|_| None).chain([Some(growth)]).chain(growths);
+        let known = growths.by_ref().enumerate().find_map(|(index, it)| Some((index, it?)));
+        let (index, growth) = known?;
+        let growths = (0..index).map(|_| None).chain([Some(growth)]).chain(growths);
         let opens = self.iter().zip(growths).map(|(open, growth)| {
             if growth.is_none() {
                 return open.clone();

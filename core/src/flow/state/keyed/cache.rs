@@ -1,5 +1,5 @@
-//! The keyed store as a [`Cache`] of its sorted runs. It owns every list of places, so it is the
-//! one that corrects them when entries come, move and go.
+//! The keyed store as a [`Cache`] of its sorted runs. It owns every list of slots, so it is the one
+//! that corrects them when entries come, move and go.
 
 use alloc::vec::Vec;
 

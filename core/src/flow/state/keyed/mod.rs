@@ -203,7 +203,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
         self.storage.value(id).map(|_| handle(id))
     }
 
-    /// As [`Self::live`], for a place from a list that may be out of date.
+    /// As [`Self::live`], for a slot from a list that may be out of date.
     #[inline(always)]
     fn still_live(&self, id: EntryId) -> Option<Handle> {
         self.storage.has(id).then(|| handle(id))

@@ -181,7 +181,7 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
         }
         loop {
             let (at, row) = self.next_woken()?;
-            // Otherwise the timer entry is that of a row that has had this place before.
+            // Otherwise the timer entry is that of a row that has had this slot before.
             if self.value(row).wake == at {
                 self.value_mut(row).wake = EventTime::MAX;
                 return Some(row);

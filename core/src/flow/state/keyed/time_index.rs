@@ -120,7 +120,7 @@ impl Pace {
         }
     }
 
-    /// An entry has another place, or has been evicted.
+    /// An entry has another slot, or has been evicted.
     pub(super) fn moved(&mut self, from: EntryId, to: Option<EntryId>) {
         if self.changed.remove(&from) {
             self.changed.extend(to);

@@ -149,7 +149,7 @@ impl<K: Key, V: State> Table<K, V> {
     }
 
     /// Builds a group again with the entries that stay. This returns the memory of the
-    /// others, but changes places. `moved` gets each value with its place before and afterwards; no
+    /// others, but changes slots. `moved` gets each value with its slot before and afterwards; no
     /// place gets higher.
     pub(in crate::flow::state) fn retain(
         &mut self,

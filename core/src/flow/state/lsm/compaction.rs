@@ -64,10 +64,10 @@ impl LsmTree {
             && (is_much(newer.bytes, oldest.bytes) || is_much(newer.entries, oldest.entries))
     }
 
-    /// The place of the oldest sorted run that is newer than all of these compactions.
+    /// The index of the oldest sorted run that is newer than all of these compactions.
     fn first_free<'a>(&self, running: impl Iterator<Item = &'a Compaction> + Clone) -> usize {
         let is_used = |id| running.clone().any(|it| it.output == id || it.inputs.contains(&id));
-        self.runs.iter().rposition(|it| is_used(it.id)).map_or(0, |place| place + 1)
+        self.runs.iter().rposition(|it| is_used(it.id)).map_or(0, |index| index + 1)
     }
 
     /// True if records have to wait for compactions: a write stall. The inputs of a compaction do
@@ -105,12 +105,12 @@ impl LsmTree {
     /// The oldest sorted run from `free` on that is at most half as large as all newer ones. So an
     /// entry is written again only when the size of its sorted run triples.
     fn first_of_compaction(&self, free: usize, rules: CompactionPolicy) -> Option<usize> {
-        let newer = |place: usize| self.runs[place + 1..].iter().map(|it| it.size).sum::<Size>();
-        let mut places = free..(self.count() + 1).saturating_sub(rules.fewest);
+        let newer = |index: usize| self.runs[index + 1..].iter().map(|it| it.size).sum::<Size>();
+        let mut indexes = free..(self.count() + 1).saturating_sub(rules.fewest);
         // The inputs of other compactions do not count: each flush would rewrite the last result.
         let is_crowded = self.count().saturating_sub(free) > rules.crowded();
         let crowded = is_crowded.then(|| self.count().saturating_sub(rules.fewest).max(free));
-        places.find(|place| self.runs[*place].size.bytes <= newer(*place).bytes / 2).or(crowded)
+        indexes.find(|index| self.runs[*index].size.bytes <= newer(*index).bytes / 2).or(crowded)
     }
 }
 
@@ -166,11 +166,11 @@ impl Compaction {
         if !self.has_ended() && !self.writer.is_full(lengths) {
             return None;
         }
-        let place = tree.runs.iter().position(|run| self.inputs.contains(&run.id));
+        let index = tree.runs.iter().position(|run| self.inputs.contains(&run.id));
         let add = |file: Written| {
-            let place = place.expect("invariant: its entries are still in the inputs");
+            let index = index.expect("invariant: its entries are still in the inputs");
             let taken = tree.taken_from(&self.inputs, file.info.hashes.1);
-            tree.add_at((self.output, place), name(), file, taken)
+            tree.add_at((self.output, index), name(), file, taken)
         };
         let stored = self.writer.finish(self.has_oldest, lengths).map(add);
         for run in tree.runs.iter_mut().filter(|run| self.inputs.contains(&run.id)) {

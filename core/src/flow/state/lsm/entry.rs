@@ -21,7 +21,7 @@ const ENTRY: &str = "entry";
 
 /// Something for event time, and the same for the wall clock.
 pub(crate) type ByClock<T> = [T; 2];
-/// The places in a [`ByClock`].
+/// The indexes in a [`ByClock`].
 pub(crate) const EVENT: usize = 0;
 pub(crate) const WALL: usize = 1;
 
@@ -124,7 +124,7 @@ pub(crate) fn for_each_key<'a>(
     Ok(())
 }
 
-/// Begins a block at the end of `out`. Gives its place for [`end_block`].
+/// Begins a block at the end of `out`. Gives its offset for [`end_block`].
 pub(super) fn begin_block(out: &mut Vec<u8>) -> usize {
     out.extend_from_slice(&[0; FRAME]);
     out.len() - FRAME

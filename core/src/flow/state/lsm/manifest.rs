@@ -49,7 +49,7 @@ pub(crate) struct Manifest {
     /// The timer entries up to these times have run.
     pub(crate) done: ByClock<i64>,
     files: Vec<SstInfo>,
-    /// The oldest first. A span names its SST file by its place in `files`.
+    /// The oldest first. A span names its SST file by its index in `files`.
     runs: Vec<Vec<Span>>,
     /// Only for a task whose keys expire lazily.
     pub(crate) history: Option<History>,
@@ -86,13 +86,13 @@ impl LsmTree {
         done: ByClock<i64>,
         history: Option<History>,
     ) -> Vec<u8> {
-        let (mut files, mut places) = (Vec::new(), Vec::new());
+        let (mut files, mut indexes) = (Vec::new(), Vec::new());
         for file in &self.files {
-            places.push(files.len());
+            indexes.push(files.len());
             files.extend(file.as_ref().map(|file| SstInfo::clone(&file.info)));
         }
         let spans = |run: &SortedRun| {
-            run.spans.iter().map(|span| Span { file: places[span.file], ..*span }).collect()
+            run.spans.iter().map(|span| Span { file: indexes[span.file], ..*span }).collect()
         };
         let runs = self.runs.iter().map(spans).collect();
         let manifest = Manifest { snapshot, groups, done, files, runs, history };
@@ -118,13 +118,13 @@ impl LsmTree {
             None => self.insert(info),
         });
         let slots: Vec<usize> = slots.collect();
-        for (place, spans) in manifest.runs.into_iter().enumerate() {
-            if place == self.runs.len() {
+        for (index, spans) in manifest.runs.into_iter().enumerate() {
+            if index == self.runs.len() {
                 let id = self.new_run();
                 self.runs.push(SortedRun::new(id));
             }
             let own = spans.into_iter().filter(|span| span.first <= last && first <= span.last);
-            let spans = &mut self.runs[place].spans;
+            let spans = &mut self.runs[index].spans;
             spans.extend(own.map(|span| Span {
                 file: slots[span.file],
                 first: span.first.max(first),

@@ -124,7 +124,7 @@ impl SstFile {
 /// The sorted runs of a task.
 #[derive(Default)]
 pub(crate) struct LsmTree {
-    /// A free place is used again.
+    /// A free slot is used again.
     files: Vec<Option<SstFile>>,
     /// The oldest first.
     runs: Vec<SortedRun>,
@@ -177,7 +177,7 @@ impl LsmTree {
         RunId(self.last_id)
     }
 
-    fn place(&self, id: RunId) -> Option<usize> {
+    fn index_of(&self, id: RunId) -> Option<usize> {
         self.runs.iter().position(|run| run.id == id)
     }
 
@@ -205,7 +205,7 @@ impl LsmTree {
         added
     }
 
-    /// Adds an SST file behind the others of its sorted run, which gets the place `at` if it is
+    /// Adds an SST file behind the others of its sorted run, which gets the index `at` if it is
     /// new. Until [`Self::stored`], the SST file is read from memory. [`Self::tidy`] has to follow.
     fn add_at(
         &mut self,
@@ -223,11 +223,11 @@ impl LsmTree {
             (file.index, file.filter) = (Some(index), Some(filter));
             file.content = Some(content.clone());
         }
-        let place = self.place(id).unwrap_or_else(|| {
+        let number = self.index_of(id).unwrap_or_else(|| {
             self.runs.insert(at, SortedRun::new(id));
             at
         });
-        self.runs[place].spans.push(Span { file: slot, first, last });
+        self.runs[number].spans.push(Span { file: slot, first, last });
         (object, content)
     }
 
@@ -248,13 +248,13 @@ impl LsmTree {
         self.revision += 1;
         self.runs.retain(|run| !run.spans.is_empty());
         let mut hulls: Vec<Option<(u64, u64)>> = alloc::vec![None; self.files.len()];
-        for place in 0..self.runs.len() {
-            let spans = &self.runs[place].spans;
+        for index in 0..self.runs.len() {
+            let spans = &self.runs[index].spans;
             for span in spans {
                 let (first, last) = hulls[span.file].unwrap_or((span.first, span.last));
                 hulls[span.file] = Some((first.min(span.first), last.max(span.last)));
             }
-            self.runs[place].size = spans.iter().map(|it| self.file(it.file).size(it)).sum();
+            self.runs[index].size = spans.iter().map(|it| self.file(it.file).size(it)).sum();
         }
         for (slot, hull) in self.files.iter_mut().zip(hulls) {
             match (&mut *slot, hull) {

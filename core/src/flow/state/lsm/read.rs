@@ -188,7 +188,7 @@ impl LsmTree {
     /// Reads all entries of the first of these hashes: of at least one, and of as many as need
     /// about this number of bytes.
     pub(crate) fn read_keys(&self, hashes: &[u64], bytes: u64) -> Read {
-        // The sorted run, the hash, its place in `hashes`, the SST file and the bytes of the block.
+        // The sorted run, the hash, its index in `hashes`, the SST file and the bytes of the block.
         let mut blocks = Vec::new();
         let (mut unprepared, mut needs) = (Vec::new(), alloc::vec![0; hashes.len()]);
         let mut sorted: Vec<(u64, usize)> = hashes.iter().copied().zip(0..).collect();

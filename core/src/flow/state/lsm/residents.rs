@@ -26,7 +26,7 @@ const AGED_PER_ENTRY: usize = 16;
 type Present = ([u8; 8], u8);
 
 #[inline(always)]
-fn place(hash: &[u8; 8]) -> u64 {
+fn table_hash(hash: &[u8; 8]) -> u64 {
     spread(u64::from_le_bytes(*hash))
 }
 
@@ -182,7 +182,7 @@ impl Residents {
     pub(crate) fn has(&self, hash: u64) -> bool {
         let Some(Some(present)) = self.groups.get(self.at(hash)) else { return true };
         let hash = hash.to_le_bytes();
-        present.find(place(&hash), |it| it.0 == hash).is_some()
+        present.find(table_hash(&hash), |it| it.0 == hash).is_some()
     }
 
     /// How many of the next records have their keys in memory, up to `most`. These count as used.
@@ -192,7 +192,8 @@ impl Residents {
             let at = self.at(needed.first);
             if let Some(Some(present)) = self.groups.get_mut(at) {
                 for hash in needed.hashes().map(u64::to_le_bytes) {
-                    let Some((_, uses)) = present.find_mut(place(&hash), |it| it.0 == hash) else {
+                    let Some((_, uses)) = present.find_mut(table_hash(&hash), |it| it.0 == hash)
+                    else {
                         return count;
                     };
                     *uses = USES_MAX.min(*uses + 1);
@@ -313,7 +314,9 @@ const fn are_many(keys: usize, all: usize, is_urgent: bool) -> bool {
 
 fn add(present: &mut HashTable<Present>, hash: u64, uses: u8) {
     let hash = hash.to_le_bytes();
-    present.entry(place(&hash), |it| it.0 == hash, |it| place(&it.0)).or_insert((hash, uses));
+    present
+        .entry(table_hash(&hash), |it| it.0 == hash, |it| table_hash(&it.0))
+        .or_insert((hash, uses));
 }
 
 fn sweep(
@@ -323,7 +326,7 @@ fn sweep(
     is_urgent: bool,
 ) -> Swept {
     for hash in changed.iter().map(|hash| hash.to_le_bytes()) {
-        if let Some((_, uses)) = present.find_mut(place(&hash), |it| it.0 == hash) {
+        if let Some((_, uses)) = present.find_mut(table_hash(&hash), |it| it.0 == hash) {
             *uses |= IS_CHANGED;
         }
     }
@@ -341,7 +344,7 @@ fn sweep(
         stays
     });
     if evicts {
-        present.shrink_to(present.len() + present.len() / 4, |it| place(&it.0));
+        present.shrink_to(present.len() + present.len() / 4, |it| table_hash(&it.0));
     }
     Swept { seen, evicts, has_aged, needs_flush: unstored > unused && is_many(unstored) }
 }

@@ -279,7 +279,7 @@ impl SstWriter {
 pub struct Unsorted {
     bytes: Vec<u8>,
     /// The hash of each, and where it begins.
-    places: Vec<(u64, usize)>,
+    offsets: Vec<(u64, usize)>,
     /// The key and the value of the next entry.
     pub(crate) scratch: Vec<u8>,
 }
@@ -288,15 +288,15 @@ impl Unsorted {
     /// Adds an entry with the key and the value in `scratch`, where the key has this length.
     pub(crate) fn add(&mut self, entry: Entry<'_>, key_len: usize) {
         let (key, value) = self.scratch.split_at(key_len);
-        self.places.push((entry.hash, self.bytes.len()));
+        self.offsets.push((entry.hash, self.bytes.len()));
         Entry { key, value, ..entry }.put(&mut self.bytes);
         self.scratch.clear();
     }
 
     /// The entries, sorted by their hashes.
     pub(crate) fn sorted(&mut self) -> impl Iterator<Item = (Entry<'_>, Encoded<'_>)> {
-        self.places.sort_unstable_by_key(|(hash, _)| *hash);
-        self.places.iter().map(|(_, at)| {
+        self.offsets.sort_unstable_by_key(|(hash, _)| *hash);
+        self.offsets.iter().map(|(_, at)| {
             let encoded = Encoded::take(&mut &self.bytes[*at..]);
             let both = encoded.and_then(|encoded| Ok((encoded.decode()?, encoded)));
             both.expect("invariant: it was encoded just now")
@@ -305,7 +305,7 @@ impl Unsorted {
 
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
-        self.places.clear();
+        self.offsets.clear();
     }
 
     pub(crate) const fn bytes(&self) -> usize {
@@ -313,6 +313,6 @@ impl Unsorted {
     }
 
     pub(crate) const fn allocated(&self) -> usize {
-        self.bytes.capacity() + self.places.capacity() * size_of::<(u64, usize)>()
+        self.bytes.capacity() + self.offsets.capacity() * size_of::<(u64, usize)>()
     }
 }

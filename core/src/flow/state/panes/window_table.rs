@@ -8,11 +8,11 @@ use crate::batch::prefetch;
 use crate::flow::state::group::{CHUNK, Stamp};
 use crate::time::EventTime;
 
-/// Places of the smallest index. A job can have very many windows with one key each.
+/// Slots of the smallest index. A job can have very many windows with one key each.
 const INDEX_MIN: usize = 4;
 /// A list with fewer entries doubles when it is full. A longer one grows by a quarter.
 const DOUBLES_BELOW: usize = 256;
-/// A place of the index that is not used.
+/// A slot of the index that is not used.
 const FREE: u64 = 0;
 
 pub(super) struct Entry<K: Key, V> {
@@ -21,7 +21,7 @@ pub(super) struct Entry<K: Key, V> {
     pub(super) stamp: Stamp,
     /// The key group, counted from the task's first one.
     pub(super) group: u16,
-    /// None if the pane was removed. Its key keeps its place.
+    /// None if the pane was removed. Its key keeps its entry.
     pub(super) value: Option<V>,
 }
 
@@ -45,7 +45,7 @@ pub(super) enum Use {
 pub(super) struct WindowTable<K: Key, V> {
     pub(super) start: EventTime,
     pub(super) usage: Use,
-    /// Open addressing with linear probing. A place has the lower half of a key's hash, and below
+    /// Open addressing with linear probing. A slot has the lower half of a key's hash, and below
     /// that the number of its entry, from 1. So the index grows without reading an entry.
     index: Vec<u64>,
     pub(super) entries: Vec<Entry<K, V>>,
@@ -71,14 +71,14 @@ const fn home(tag: u32, len: usize) -> usize {
     ((tag as u128 * len as u128) >> u32::BITS) as usize
 }
 
-/// Puts a place into an index that has room.
+/// Puts a slot into an index that has room.
 #[inline(always)]
-fn put(index: &mut [u64], place: u64) {
-    let mut at = home((place >> u32::BITS) as u32, index.len());
+fn put(index: &mut [u64], slot: u64) {
+    let mut at = home((slot >> u32::BITS) as u32, index.len());
     while index[at] != FREE {
         at = (at + 1) & (index.len() - 1);
     }
-    index[at] = place;
+    index[at] = slot;
 }
 
 impl<K: Key, V> WindowTable<K, V> {
@@ -102,9 +102,9 @@ impl<K: Key, V> WindowTable<K, V> {
     fn search(&self, hash: u64, mut matches: impl FnMut(u32) -> bool) -> Option<u32> {
         let mut at = home(tag(hash), self.index.len());
         loop {
-            let place = *self.index.get(at).filter(|place| **place != FREE)?;
-            let number = place as u32 - 1;
-            if (place >> u32::BITS) as u32 == tag(hash) && matches(number) {
+            let slot = *self.index.get(at).filter(|slot| **slot != FREE)?;
+            let number = slot as u32 - 1;
+            if (slot >> u32::BITS) as u32 == tag(hash) && matches(number) {
                 return Some(number);
             }
             at = (at + 1) & (self.index.len() - 1);
@@ -160,8 +160,8 @@ impl<K: Key, V> WindowTable<K, V> {
         }
         if 3 * len >= 2 * self.index.len().saturating_sub(1) {
             let larger = alloc::vec![FREE; INDEX_MIN.max(2 * self.index.len())];
-            let places = mem::replace(&mut self.index, larger).into_iter();
-            places.filter(|place| *place != FREE).for_each(|place| put(&mut self.index, place));
+            let slots = mem::replace(&mut self.index, larger).into_iter();
+            slots.filter(|slot| *slot != FREE).for_each(|slot| put(&mut self.index, slot));
         }
     }
 

@@ -362,7 +362,7 @@ fn a_place_is_used_again_only_after_the_commit() {
     assert_eq!(entries(&mut table), 2);
     assert_ne!(set(&mut table, 3, 3), first);
     table.committed(Epoch(2));
-    // A barrier that was started before the commit may still come, so the place waits for one.
+    // A barrier that was started before the commit may still come, so the slot waits for one.
     assert_ne!(set(&mut table, 4, 4), first);
     table.begin_snapshot(Epoch(3), Some(Epoch(2)));
     assert_eq!(set(&mut table, 5, 5), first);

@@ -113,8 +113,8 @@ impl Plan {
         planned.sort_by_key(|(at, _)| *at);
         let plan = |(at, kind)| Planned { at, kind, lasts: Duration::ZERO, salt: random.next() };
         let planned = planned.into_iter().map(plan).enumerate();
-        let is_kept = |(place, it): &(usize, Planned)| {
-            !wanted.without.contains(place) && !wanted.off.has(it.kind)
+        let is_kept = |(index, it): &(usize, Planned)| {
+            !wanted.without.contains(index) && !wanted.off.has(it.kind)
         };
         setup.planned = planned.filter(is_kept).map(|(_, it)| it).collect();
         setup

@@ -102,8 +102,8 @@ impl<B: Backend> Simulation<B> {
         } else {
             COMMITS_EARLIER
         };
-        let place = mix(self.setup.seed ^ self.ambushes) as usize % steps;
-        let (step, seen) = COMMITS[place];
+        let index = mix(self.setup.seed ^ self.ambushes) as usize % steps;
+        let (step, seen) = COMMITS[index];
         // Two losses are a pair only if no other one comes between them, so the second is certain.
         let home = |it: usize| self.home(self.processes[it].app());
         let is_second = self

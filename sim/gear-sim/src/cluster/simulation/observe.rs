@@ -203,9 +203,9 @@ impl<B: Backend> Simulation<B> {
     /// take over the tasks.
     fn is_troubled(&self, machine: usize, down: bool) -> bool {
         let voting = self.voting();
-        let unfit = |(place, there): (usize, &Machine)| {
-            let is_down = place != machine && (!there.up || there.node.is_none());
-            let spoilt = voting.contains(&place) && there.disk.damaged;
+        let unfit = |(index, there): (usize, &Machine)| {
+            let is_down = index != machine && (!there.up || there.node.is_none());
+            let spoilt = voting.contains(&index) && there.disk.damaged;
             is_down || spoilt || there.disk.failed
         };
         let alone = voting.len() == 1 && voting.contains(&machine);
@@ -215,7 +215,7 @@ impl<B: Backend> Simulation<B> {
 
     /// True if the other machines have enough slots for all apps.
     fn fits_without(&self, machine: usize) -> bool {
-        let others = self.setup.machines.iter().enumerate().filter(|(place, _)| *place != machine);
+        let others = self.setup.machines.iter().enumerate().filter(|(index, _)| *index != machine);
         let slots: u32 = others.map(|(_, resources)| resources.slots).sum();
         slots >= self.slots_needed()
     }

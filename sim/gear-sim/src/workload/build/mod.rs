@@ -130,15 +130,15 @@ type Plain = Stream<Row, FromInput<Row>>;
 struct Builder<'a> {
     build: &'a Build,
     pool: Vec<Option<Plain>>,
-    /// Windows with a late output: the places of their values and of their late records in the
+    /// Windows with a late output: the indexes of their values and of their late records in the
     /// pool, and the operator.
     late: Vec<(usize, usize, String)>,
     tallies: Vec<(String, u64)>,
     stamps: Vec<String>,
     by_time: Vec<(String, ByTime)>,
-    /// Operators with timers of the wall clock: the places of their output in the pool.
+    /// Operators with timers of the wall clock: the indexes of their output in the pool.
     alarms: Vec<(usize, String)>,
-    /// Count windows: the places of their output in the pool.
+    /// Count windows: the indexes of their output in the pool.
     parts: Vec<usize>,
     /// The same for windows with early results, after how many records each of these comes, and
     /// whether two of the windows can become one.
@@ -204,12 +204,12 @@ pub(crate) fn build_reading(plan: &Plan, build: &Build, manners: &[Manner]) -> B
     let mut sinks: Vec<Judged> = ordered.iter().chain(&arrivals).map(exact).collect();
     let Builder { pool, late, tallies, stamps, by_time, alarms, parts, early, .. } = builder;
     let is_files = build.topics.is_none() && build.folders.is_none();
-    for (place, stream) in pool.into_iter().enumerate() {
+    for (index, stream) in pool.into_iter().enumerate() {
         if let Some(stream) = stream {
-            let name = format!("sink-{place}");
-            let sums = parts.contains(&place) || alarms.iter().any(|(alarms, _)| *alarms == place);
-            let is_late = late.iter().any(|(values, late, ..)| *values == place || *late == place);
-            let early = early.iter().find(|(early, ..)| *early == place);
+            let name = format!("sink-{index}");
+            let sums = parts.contains(&index) || alarms.iter().any(|(alarms, _)| *alarms == index);
+            let is_late = late.iter().any(|(values, late, ..)| *values == index || *late == index);
+            let early = early.iter().find(|(early, ..)| *early == index);
             let is_plain = build.plain && is_files && !sums && !is_late && early.is_none();
             let repeats = is_plain || build.at_least_once;
             if sums {
