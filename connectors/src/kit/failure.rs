@@ -52,7 +52,7 @@ impl Failure {
     }
 
     /// The answer of a driver that talks to this place.
-    pub(crate) fn at(self, location: &str) -> IoError {
+    pub(crate) fn into_io_error(self, location: &str) -> IoError {
         let kind = if self.is_final { IoErrorKind::Other } else { IoErrorKind::Unavailable };
         IoError { path: location.to_owned(), reason: self.reason, kind }
     }

@@ -45,7 +45,7 @@ pub(super) struct Verdict(pub(super) Option<Failure>);
 
 impl AllRefused {
     /// Begins the check of an app that has finished, unless its counts rule this out.
-    pub(super) fn begin(plan: &AppPlan, run: &Run, out: &mut Vec<Effect>) -> Option<Self> {
+    pub(super) fn begin_check(plan: &AppPlan, run: &Run, out: &mut Vec<Effect>) -> Option<Self> {
         let suspect = |source: &ProcessorPlan| {
             let counts = || run.counts.iter().filter(|(task, _)| task.processor == source.id);
             let records = counts().map(|(_, it)| it.records).sum();
@@ -75,7 +75,7 @@ impl AllRefused {
         run: &Run,
         out: &mut Vec<Effect>,
     ) -> Option<Verdict> {
-        match self.requests.answer(now, token, reply, out)?.1 {
+        match self.requests.take_answer(now, token, reply, out)?.1 {
             StoreReply::Names(mut names) => {
                 let is_suspect =
                     |it: &ProcessorPlan| self.suspects.iter().any(|s| s.name == it.uid);

@@ -39,12 +39,12 @@ impl<F: Faults> AppMaster<F> {
             let reason = reason.into();
             return self.fail(Failure::Executor { executor, reason }, out);
         };
-        if !fleet.lose(now, executor) {
+        if !fleet.mark_lost(now, executor) {
             return;
         }
         let Some(run) = &self.run else { return };
         self.scaling.note_trouble(reason);
-        self.inheritance.lose(executor);
+        self.inheritance.remove_executor(executor);
         let committed = run.coordinator.committed();
         let wait = F::choose(Rare::DeployDelay, None, &[Some(RETRY_BACKOFF_MIN)]);
         let (lost, hit) = self.take_down_all(executor, wait.map(|wait| now + wait));
@@ -80,10 +80,10 @@ impl<F: Faults> AppMaster<F> {
     /// Ends an executor on which a task keeps failing. It says why when it exits, and the masters
     /// start another one, on another node if one has room. If that takes too long, the other
     /// executors run its tasks.
-    fn replace(&mut self, now: Time, executor: ExecutorId, out: &mut Vec<Effect>) {
+    fn replace_executor(&mut self, now: Time, executor: ExecutorId, out: &mut Vec<Effect>) {
         let Some(fleet) = &mut self.fleet else { return };
-        if fleet.lose(now, executor) {
-            self.inheritance.lose(executor);
+        if fleet.mark_lost(now, executor) {
+            self.inheritance.remove_executor(executor);
             out.push(send(executor, Message::Shutdown { term: self.log.term() }));
             self.take_down_all(executor, None);
         }
@@ -108,8 +108,12 @@ impl<F: Faults> AppMaster<F> {
         let mut failure_text = format!("{host}`{uid}` (task {}) has failed: {reason}", task.index);
         self.scaling.note_trouble(&failure_text);
         // If a new task fails before its first epoch, the tasks before it come back.
-        let kind = if self.scaling.tries(task.processor) { ErrorKind::Retry } else { kind };
-        let reached = self.reached(now, task, number);
+        let kind = if self.scaling.has_uncommitted_tasks(task.processor) {
+            ErrorKind::Retry
+        } else {
+            kind
+        };
+        let reached = self.progress_of_region(now, task, number);
         let region = &mut self.tasks.regions[number];
         let again = match kind {
             ErrorKind::Retry => region.fail(reached),
@@ -143,12 +147,12 @@ impl<F: Faults> AppMaster<F> {
         };
         self.tasks.regions[number].last_failure =
             Some(LastFailure { task, reached, text: failure_text });
-        self.last_warning.give(Topic::Failure(task), text, out);
+        self.last_warning.give_warning(Topic::Failure(task), text, out);
         let executor = self.tasks.placement[&task];
         let run = self.run.as_mut().expect("the log has been read");
         self.tasks.take_down::<F>(run, number, Some(now + wait), &[task].into());
         if moves {
-            self.replace(now, executor, out);
+            self.replace_executor(now, executor, out);
         }
     }
 
@@ -162,7 +166,7 @@ impl<F: Faults> AppMaster<F> {
     pub(crate) fn last_failure(&self, now: Time, warning: Option<&str>) -> Option<&str> {
         let without_progress = |index: usize| {
             let failure = self.tasks.regions[index].last_failure.as_ref()?;
-            let reached = self.reached(now, failure.task, index);
+            let reached = self.progress_of_region(now, failure.task, index);
             (!reached.is_progress_since(failure.reached)).then_some(failure)
         };
         let failures = (0..self.tasks.regions.len()).filter_map(without_progress);
@@ -173,7 +177,7 @@ impl<F: Faults> AppMaster<F> {
 
     /// What the region at this index has reached. The records are those of the task if it is a
     /// source, and otherwise those of all sources of the region.
-    fn reached(&self, now: Time, task: TaskId, index: usize) -> Reached {
+    fn progress_of_region(&self, now: Time, task: TaskId, index: usize) -> Reached {
         let Some(run) = &self.run else { return Reached::default() };
         let is_source = self.plan.processor(task.processor).is_some_and(|it| it.source);
         let tasks = self.tasks.regions[index].tasks.iter().filter(|it| !is_source || **it == task);
@@ -196,7 +200,7 @@ impl<F: Faults> AppMaster<F> {
         }
         let is_due = |index: &usize| self.tasks.regions[*index].is_due() && self.is_needed(*index);
         let due: Vec<usize> = (0..self.tasks.regions.len()).filter(is_due).collect();
-        if due.is_empty() || !self.has_executors(now, out) || !self.record(&due, out) {
+        if due.is_empty() || !self.has_executors(now, out) || !self.log_deployment(&due, out) {
             return;
         }
         if let (Some(run), Some(fleet)) = (&self.run, &self.fleet) {
@@ -211,9 +215,9 @@ impl<F: Faults> AppMaster<F> {
     /// True if there is an executor for each task.
     fn has_executors(&mut self, now: Time, out: &mut Vec<Effect>) -> bool {
         let Some(fleet) = &mut self.fleet else { return true };
-        let room = self.inheritance.room(now, fleet, &self.plan);
+        let room = self.inheritance.check_capacity(now, fleet, &self.plan);
         if let Room::After(executor) = room {
-            self.replace(now, executor, out);
+            self.replace_executor(now, executor, out);
         }
         room == Room::Enough
     }
@@ -222,7 +226,7 @@ impl<F: Faults> AppMaster<F> {
     /// there. An app master that was fenced cannot write it, and so deploys nothing. If this one is
     /// fenced later, its successor reads the record, and does not take over tasks that run in an
     /// earlier attempt.
-    fn record(&mut self, due: &[usize], out: &mut Vec<Effect>) -> bool {
+    fn log_deployment(&mut self, due: &[usize], out: &mut Vec<Effect>) -> bool {
         if self.fleet.is_none() || F::has(Fault::DeployUnrecorded) {
             // Without a fleet, no other app master takes over running tasks.
             return true;
@@ -260,7 +264,7 @@ impl<F: Faults> AppMaster<F> {
         let visible = run.coordinator.visible();
         let mut record = run.last.as_deref().cloned();
         if let Some(record) = &mut record {
-            self.plan.heirs.reconcile(record);
+            self.plan.heirs.reconcile_partitions(record);
         }
         if let Some(record) = record.as_mut().filter(|record| record.epoch <= visible) {
             self.plan.heirs.forget_visible(record);
@@ -281,7 +285,7 @@ impl<F: Faults> AppMaster<F> {
         if self.plan.guarantee == Guarantee::AtMostOnce
             && let Some(failed) = record.filter(|record| !record.stopped)
         {
-            let mut silent = read_out::end(&self.plan, failed, &mut tasks);
+            let mut silent = read_out::end_finished_tasks(&self.plan, failed, &mut tasks);
             silent.retain(|task| {
                 self.tasks.region_of(*task).is_some_and(|index| due.contains(&index))
             });
@@ -309,17 +313,17 @@ impl<F: Faults> AppMaster<F> {
             let State::Down { tasks, .. } = &region.state else { continue };
             let unready = tasks.clone();
             named.extend(&unready);
-            region.enter(State::Deploying { unready });
+            region.set_state(State::Deploying { unready });
         }
         let mut shares: BTreeMap<ExecutorId, Vec<TaskDeployment>> = BTreeMap::new();
         if let Some(fleet) = &self.fleet {
             // Executors that run none of these tasks also need the message: they may have run some
             // before.
-            shares.extend(fleet.usable().map(|executor| (executor, Vec::new())));
+            shares.extend(fleet.usable_executors().map(|executor| (executor, Vec::new())));
             let shift = F::choose(Rare::Placement, 0, &[1, 2]);
             let executor_of = |task: &TaskId| {
                 let task = TaskId { index: task.index + shift, ..*task };
-                self.inheritance.place(fleet, &self.plan, task)
+                self.inheritance.executor_of(fleet, &self.plan, task)
             };
             let placed = named.iter().filter(|task| !kept.contains_key(*task));
             self.tasks.placement.extend(placed.map(|task| (*task, executor_of(task))));
@@ -339,13 +343,13 @@ impl<F: Faults> AppMaster<F> {
             run.retention.list(out);
         }
         for (executor, tasks) in shares {
-            let deployment = self.deployment(attempt, named.iter().copied(), tasks);
+            let deployment = self.deployment_message(attempt, named.iter().copied(), tasks);
             self.send_deployment(executor, deployment, &kept, out);
         }
     }
 
     /// The message that tells an executor about the regions of these tasks.
-    pub(super) fn deployment(
+    pub(super) fn deployment_message(
         &self,
         attempt: Attempt,
         named: impl Iterator<Item = TaskId>,
@@ -377,7 +381,7 @@ impl<F: Faults> AppMaster<F> {
         out: &mut Vec<Effect>,
     ) {
         let Deployment { term, attempt, .. } = deployment;
-        if self.inheritance.has(to) {
+        if self.inheritance.is_inherited(to) {
             let processors = self.plan.processors.iter().map(|it| (it.uid.clone(), it.parallelism));
             let (processors, edges) = (processors.collect(), self.plan.edges.clone());
             out.push(send(to, Message::Shape { term, attempt, processors, edges }));
@@ -427,7 +431,7 @@ impl<F: Faults> AppMaster<F> {
             return;
         }
         for index in starting {
-            self.tasks.regions[index].enter(State::Running);
+            self.tasks.regions[index].set_state(State::Running);
         }
         // After the last epoch of a stopped app, sources read nothing, and sinks only commit.
         let has_stopped = run.coordinator.ending().is_some_and(|ending| !ending.finished);
@@ -467,6 +471,6 @@ impl<F: Faults> AppMaster<F> {
             // The earlier app master may have died while it waited for their acknowledgement.
             self.broadcast(&Message::Committed { term: self.log.term(), epoch }, out);
         }
-        self.perform(steps, out);
+        self.perform_steps(steps, out);
     }
 }

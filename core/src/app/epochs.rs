@@ -26,7 +26,7 @@ use crate::time::{Duration, Time, millis};
 pub(super) const FIRST_EPOCH_WAIT: Duration = millis(500);
 
 impl<F: Faults> AppMaster<F> {
-    pub(super) fn perform(&mut self, steps: Vec<Step>, out: &mut Vec<Effect>) {
+    pub(super) fn perform_steps(&mut self, steps: Vec<Step>, out: &mut Vec<Effect>) {
         let term = self.log.term();
         for step in steps {
             match step {
@@ -35,13 +35,13 @@ impl<F: Faults> AppMaster<F> {
                         out.push(send(executor, Message::StartEpoch { term, start }));
                     }
                 }
-                Step::Append(collected) => self.append(collected, out),
+                Step::Append(collected) => self.append_epoch(collected, out),
                 Step::Committed(epoch) => self.broadcast(&Message::Committed { term, epoch }, out),
                 Step::Over(ending) => self.on_over(ending, out),
                 Step::Aged(aged) => {
-                    self.last_warning.give(
+                    self.last_warning.give_warning(
                         Topic::Overdue,
-                        notices::overdue(&self.plan, &aged),
+                        notices::overdue_warning(&self.plan, &aged),
                         out,
                     );
                 }
@@ -50,19 +50,19 @@ impl<F: Faults> AppMaster<F> {
     }
 
     /// Calls the coordinator, and carries out its steps.
-    pub(super) fn coordinate(
+    pub(super) fn call_coordinator(
         &mut self,
         out: &mut Vec<Effect>,
         call: impl FnOnce(&mut Coordinator, &mut Vec<Step>),
     ) {
         let (Some(run), mut steps) = (&mut self.run, Vec::new()) else { return };
         call(&mut run.coordinator, &mut steps);
-        self.perform(steps, out);
+        self.perform_steps(steps, out);
     }
 
     /// Starts an epoch as soon as the coordinator allows it.
     pub(super) fn start_epoch_now(&mut self, now: Time, out: &mut Vec<Effect>) {
-        self.coordinate(out, |coordinator, steps| coordinator.start_epoch_now(now, steps));
+        self.call_coordinator(out, |coordinator, steps| coordinator.start_epoch_now(now, steps));
     }
 
     /// True if the last epoch is from a savepoint, or if another version of the app has committed
@@ -88,7 +88,7 @@ impl<F: Faults> AppMaster<F> {
         }
     }
 
-    fn append(&mut self, collected: Collected, out: &mut Vec<Effect>) {
+    fn append_epoch(&mut self, collected: Collected, out: &mut Vec<Effect>) {
         let key = |task| self.plan.key(task).expect("only tasks of the plan are collected");
         let run = self.run.as_mut().expect("only a deployed app appends");
         let mut aside = run.last.as_ref().map(|last| last.aside.clone()).unwrap_or_default();
@@ -170,15 +170,15 @@ impl<F: Faults> AppMaster<F> {
     pub(super) fn finish(&mut self, ending: Ending, out: &mut Vec<Effect>) {
         let epoch = ending.epoch;
         if !ending.finished {
-            return self.end(Outcome::Stopped { epoch: Some(epoch) }, out);
+            return self.end_app(Outcome::Stopped { epoch: Some(epoch) }, out);
         }
         // A job in one process has a report of its quarantine, and judges by that.
         if let Some(run) = self.run.as_mut().filter(|_| self.fleet.is_some()) {
             (self.all_refused, run.closing) =
-                (AllRefused::begin(&self.plan, run, out), Some(ending));
+                (AllRefused::begin_check(&self.plan, run, out), Some(ending));
         }
         if self.all_refused.is_none() {
-            self.end(Outcome::Finished { epoch }, out);
+            self.end_app(Outcome::Finished { epoch }, out);
         }
     }
 
@@ -193,13 +193,13 @@ impl<F: Faults> AppMaster<F> {
         let (Some(check), Some(run)) = (&mut self.all_refused, &self.run) else { return };
         let verdict = check.handle_stored(now, token, reply, &self.plan, run, out);
         if let Some((Verdict(failure), Ending { epoch, .. })) = verdict.zip(run.closing) {
-            self.end(failure.map_or(Outcome::Finished { epoch }, Outcome::Failed), out);
+            self.end_app(failure.map_or(Outcome::Finished { epoch }, Outcome::Failed), out);
         }
     }
 }
 
 /// What the coordinator has to know about the tasks, and about the epoch from which they start.
-pub(super) fn config(plan: &AppPlan, record: Option<&EpochRecord>) -> Config {
+pub(super) fn coordinator_config(plan: &AppPlan, record: Option<&EpochRecord>) -> Config {
     let sinks = plan.tasks().filter(|(_, processor)| processor.sink);
     Config {
         tasks: plan.tasks().map(|(task, processor)| (task, processor.source)).collect(),

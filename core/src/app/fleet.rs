@@ -54,12 +54,12 @@ impl Fleet {
         }
     }
 
-    pub(super) fn grant(&mut self, granted: BTreeSet<ExecutorId>) {
+    pub(super) fn set_granted(&mut self, granted: BTreeSet<ExecutorId>) {
         self.granted = Some(granted);
     }
 
     /// The link with an executor is up; false if this was known.
-    pub(super) fn up(&mut self, executor: ExecutorId, address: Address) -> bool {
+    pub(super) fn mark_up(&mut self, executor: ExecutorId, address: Address) -> bool {
         let is_new = !self.lost.contains(&executor) && !self.up.contains_key(&executor);
         if is_new {
             self.up.insert(executor, Up { address, reported: false });
@@ -68,7 +68,7 @@ impl Fleet {
     }
 
     /// An executor is lost; false if this was known.
-    pub(super) fn lose(&mut self, now: Time, executor: ExecutorId) -> bool {
+    pub(super) fn mark_lost(&mut self, now: Time, executor: ExecutorId) -> bool {
         if !self.lost.insert(executor) {
             return false;
         }
@@ -85,7 +85,7 @@ impl Fleet {
 
     /// An executor has reported what it runs, and can be used from now on. False if it is not up,
     /// or has reported before.
-    pub(super) fn reported(&mut self, executor: ExecutorId) -> bool {
+    pub(super) fn mark_reported(&mut self, executor: ExecutorId) -> bool {
         let Some(up) = self.up.get_mut(&executor) else { return false };
         let is_first = !core::mem::replace(&mut up.reported, true);
         self.sit_down();
@@ -95,7 +95,7 @@ impl Fleet {
     /// Gives the free seats to executors without one, in the order of their ids.
     fn sit_down(&mut self) {
         let sits = |executor: &ExecutorId| self.seats.contains(&Some(*executor));
-        let standing: Vec<_> = self.usable().filter(|executor| !sits(executor)).collect();
+        let standing: Vec<_> = self.usable_executors().filter(|executor| !sits(executor)).collect();
         let vacant = self.seats.iter_mut().filter(|seat| seat.is_none());
         for (seat, executor) in vacant.zip(standing) {
             *seat = Some(executor);
@@ -110,12 +110,12 @@ impl Fleet {
     }
 
     /// Starts to wait for executors.
-    pub(super) fn wait(&mut self, now: Time) {
+    pub(super) fn begin_wait(&mut self, now: Time) {
         self.until = Some(now + self.executors_wait);
     }
 
     /// When the wait ends, if it has not.
-    pub(super) const fn until(&self) -> Option<Time> {
+    pub(super) const fn wait_deadline(&self) -> Option<Time> {
         self.until
     }
 
@@ -142,42 +142,42 @@ impl Fleet {
     /// least one executor.
     pub(super) fn is_ready(&self) -> bool {
         self.seats.iter().all(Option::is_some)
-            || (self.until.is_none() && self.usable().next().is_some())
+            || (self.until.is_none() && self.usable_executors().next().is_some())
     }
 
     /// The executor that runs a task: the one on the task's seat, or one of the others if this seat
     /// is free. `parallelism` is that of its processor.
-    pub(super) fn place(&self, task: TaskId, parallelism: u32) -> ExecutorId {
+    pub(super) fn executor_of(&self, task: TaskId, parallelism: u32) -> ExecutorId {
         let seats = self.seats.len();
         let number = number_of(task, parallelism, seats);
         self.seats[number % seats].unwrap_or_else(|| {
-            let left: Vec<_> = self.usable().collect();
+            let left: Vec<_> = self.usable_executors().collect();
             left[(number / seats + number % seats) % left.len()]
         })
     }
 
-    /// As [`Self::place`], on an executor that may run the task. There has to be one.
+    /// As [`Self::executor_of`], on an executor that may run the task. There has to be one.
     pub(super) fn place_among(
         &self,
         task: TaskId,
         parallelism: u32,
         may: impl Fn(ExecutorId) -> bool,
     ) -> ExecutorId {
-        let first = self.place(task, parallelism);
+        let first = self.executor_of(task, parallelism);
         if may(first) {
             return first;
         }
-        let left: Vec<_> = self.usable().filter(|executor| may(*executor)).collect();
+        let left: Vec<_> = self.usable_executors().filter(|executor| may(*executor)).collect();
         left[number_of(task, parallelism, self.seats.len()) % left.len()]
     }
 
     /// The executors that can get tasks.
-    pub(super) fn usable(&self) -> impl Iterator<Item = ExecutorId> + '_ {
+    pub(super) fn usable_executors(&self) -> impl Iterator<Item = ExecutorId> + '_ {
         self.up.iter().filter(|(_, up)| up.reported).map(|(executor, _)| *executor)
     }
 
     /// All executors whose links are up.
-    pub(super) fn everybody(&self) -> impl Iterator<Item = ExecutorId> + '_ {
+    pub(super) fn connected_executors(&self) -> impl Iterator<Item = ExecutorId> + '_ {
         self.up.keys().copied()
     }
 
@@ -220,17 +220,17 @@ mod tests {
 
     fn fleet(wanted: u32, there: u32) -> Fleet {
         let mut fleet = Fleet::new(wanted, EXECUTORS_WAIT, REPLACEMENT_WAIT);
-        fleet.wait(Time::ZERO);
+        fleet.begin_wait(Time::ZERO);
         for executor in (0..there).map(ExecutorId) {
-            assert!(fleet.up(executor, Address::default()));
-            assert!(fleet.reported(executor));
+            assert!(fleet.mark_up(executor, Address::default()));
+            assert!(fleet.mark_reported(executor));
         }
         fleet
     }
 
     fn places(fleet: &Fleet) -> Vec<u32> {
         let task = |index| TaskId { processor: ProcessorId(1), index };
-        (0..8).map(|index| fleet.place(task(index), 11).0).collect()
+        (0..8).map(|index| fleet.executor_of(task(index), 11).0).collect()
     }
 
     #[test]
@@ -238,13 +238,13 @@ mod tests {
         let mut fleet = fleet(4, 4);
         assert!(fleet.is_ready());
         assert_eq!(places(&fleet), [1, 2, 3, 0, 1, 2, 3, 0]);
-        assert!(fleet.lose(Time::ZERO, ExecutorId(2)));
+        assert!(fleet.mark_lost(Time::ZERO, ExecutorId(2)));
         assert!(!fleet.is_ready());
         fleet.handle_timeout(Time::ZERO + EXECUTORS_WAIT);
         assert!(fleet.is_ready());
         assert_eq!(places(&fleet), [1, 3, 3, 0, 1, 0, 3, 0]);
-        assert!(fleet.up(ExecutorId(7), Address::default()));
-        assert!(fleet.reported(ExecutorId(7)));
+        assert!(fleet.mark_up(ExecutorId(7), Address::default()));
+        assert!(fleet.mark_reported(ExecutorId(7)));
         assert_eq!(places(&fleet), [1, 7, 3, 0, 1, 7, 3, 0]);
     }
 
@@ -253,10 +253,10 @@ mod tests {
         let mut fleet = fleet(3, 3);
         let places = |fleet: &Fleet, processor| -> Vec<u32> {
             let task = |index| TaskId { processor: ProcessorId(processor), index };
-            (0..6).map(|index| fleet.place(task(index), 6).0).collect()
+            (0..6).map(|index| fleet.executor_of(task(index), 6).0).collect()
         };
         assert_eq!([1, 2].map(|it| places(&fleet, it)), [[0, 1, 2, 0, 1, 2]; 2]);
-        assert!(fleet.lose(Time::ZERO, ExecutorId(1)));
+        assert!(fleet.mark_lost(Time::ZERO, ExecutorId(1)));
         assert_eq!([1, 2].map(|it| places(&fleet, it)), [[0, 2, 2, 0, 0, 2]; 2]);
     }
 
@@ -264,7 +264,7 @@ mod tests {
     fn executors_sit_in_the_order_of_their_ids() {
         let mut fleet = Fleet::new(3, EXECUTORS_WAIT, REPLACEMENT_WAIT);
         for executor in [5, 1, 2].map(ExecutorId) {
-            assert!(fleet.up(executor, Address::default()) && fleet.reported(executor));
+            assert!(fleet.mark_up(executor, Address::default()) && fleet.mark_reported(executor));
         }
         assert_eq!(places(&fleet)[..3], [1, 2, 5]);
         fleet.seat_again();
@@ -275,24 +275,24 @@ mod tests {
     #[test]
     fn who_is_lost_stays_lost() {
         let mut fleet = fleet(1, 1);
-        assert!(fleet.lose(Time::ZERO, ExecutorId(0)));
-        assert!(!fleet.lose(Time::ZERO, ExecutorId(0)));
-        assert!(!fleet.up(ExecutorId(0), Address::default()));
-        assert!(!fleet.reported(ExecutorId(0)));
+        assert!(fleet.mark_lost(Time::ZERO, ExecutorId(0)));
+        assert!(!fleet.mark_lost(Time::ZERO, ExecutorId(0)));
+        assert!(!fleet.mark_up(ExecutorId(0), Address::default()));
+        assert!(!fleet.mark_reported(ExecutorId(0)));
         // Without executors, no tasks can be placed, however long it takes.
         fleet.handle_timeout(Time::ZERO + seconds(100));
-        assert!(!fleet.is_ready() && fleet.until().is_none());
+        assert!(!fleet.is_ready() && fleet.wait_deadline().is_none());
     }
 
     #[test]
     fn everybody_who_was_granted_is_heard_or_lost() {
         let mut fleet = Fleet::new(2, EXECUTORS_WAIT, REPLACEMENT_WAIT);
         assert!(fleet.is_unheard());
-        fleet.grant([ExecutorId(0), ExecutorId(1)].into());
-        fleet.up(ExecutorId(0), Address::default());
-        fleet.reported(ExecutorId(0));
+        fleet.set_granted([ExecutorId(0), ExecutorId(1)].into());
+        fleet.mark_up(ExecutorId(0), Address::default());
+        fleet.mark_reported(ExecutorId(0));
         assert!(fleet.is_unheard());
-        fleet.lose(Time::ZERO, ExecutorId(1));
+        fleet.mark_lost(Time::ZERO, ExecutorId(1));
         assert!(!fleet.is_unheard());
     }
 }

@@ -50,16 +50,16 @@ pub(super) enum Room {
 
 impl Inheritance {
     /// True if the executors resume after this end.
-    pub(super) const fn leaves(&self, outcome: &Outcome) -> bool {
+    pub(super) const fn keeps_executors(&self, outcome: &Outcome) -> bool {
         self.is_left && matches!(outcome, Outcome::Stopped { .. })
     }
 
-    pub(super) fn lose(&mut self, executor: ExecutorId) {
+    pub(super) fn remove_executor(&mut self, executor: ExecutorId) {
         self.executors.remove(&executor);
     }
 
     /// True if this executor runs the program of the version before.
-    pub(super) fn has(&self, executor: ExecutorId) -> bool {
+    pub(super) fn is_inherited(&self, executor: ExecutorId) -> bool {
         self.executors.contains_key(&executor)
     }
 
@@ -70,12 +70,13 @@ impl Inheritance {
 
     /// True if there is an executor for each processor.
     pub(super) fn can_place(&self, fleet: &Fleet, plan: &AppPlan) -> bool {
-        let has_one = |it: &ProcessorPlan| fleet.usable().any(|one| self.may_run(one, it, plan));
+        let has_one =
+            |it: &ProcessorPlan| fleet.usable_executors().any(|one| self.may_run(one, it, plan));
         self.executors.is_empty() || plan.processors.iter().all(has_one)
     }
 
     /// The executor that runs a task. There has to be one.
-    pub(super) fn place(&self, fleet: &Fleet, plan: &AppPlan, task: TaskId) -> ExecutorId {
+    pub(super) fn executor_of(&self, fleet: &Fleet, plan: &AppPlan, task: TaskId) -> ExecutorId {
         let processor = plan.processor(task.processor);
         fleet.place_among(task, processor.map_or(1, |it| it.parallelism), |executor| {
             processor.is_none_or(|processor| self.may_run(executor, processor, plan))
@@ -91,7 +92,7 @@ impl Inheritance {
     }
 
     /// When the app stops next, its executors stay.
-    pub(super) const fn leave(&mut self) {
+    pub(super) const fn keep_executors(&mut self) {
         self.is_left = true;
     }
 
@@ -102,7 +103,7 @@ impl Inheritance {
 
     /// Whether there is an executor for each task. If the executors of the version before are the
     /// only ones, there may be no room for others. So one of them ends after a while.
-    pub(super) fn room(&mut self, now: Time, fleet: &mut Fleet, plan: &AppPlan) -> Room {
+    pub(super) fn check_capacity(&mut self, now: Time, fleet: &mut Fleet, plan: &AppPlan) -> Room {
         if !fleet.is_ready() {
             return Room::Lacking;
         }
@@ -110,10 +111,10 @@ impl Inheritance {
             self.has_waited = false;
             return Room::Enough;
         }
-        if fleet.until().is_none() {
+        if fleet.wait_deadline().is_none() {
             if !core::mem::replace(&mut self.has_waited, true) {
-                fleet.wait(now);
-            } else if let Some(last) = fleet.usable().last() {
+                fleet.begin_wait(now);
+            } else if let Some(last) = fleet.usable_executors().last() {
                 self.has_waited = false;
                 return Room::After(last);
             }
@@ -133,9 +134,9 @@ impl Inheritance {
             return;
         }
         let mut paused = BTreeMap::new();
-        for executor in fleet.usable() {
+        for executor in fleet.usable_executors() {
             for task in self.take_paused(executor) {
-                if let Some(id) = fitting(plan, run, &task) {
+                if let Some(id) = matching_task(plan, run, &task) {
                     paused.insert(id, (executor, task.attempt));
                 }
             }
@@ -166,7 +167,7 @@ impl Inheritance {
 
 /// The task of this version that can continue with what a paused task holds: its part of the last
 /// committed epoch.
-fn fitting(plan: &AppPlan, run: &Run, paused: &PausedTask) -> Option<TaskId> {
+fn matching_task(plan: &AppPlan, run: &Run, paused: &PausedTask) -> Option<TaskId> {
     let PausedTask { uid, index, parallelism, attempt } = paused;
     let key = TaskKey { uid: uid.clone(), index: *index, parallelism: *parallelism };
     let part = run.last.as_ref()?.tasks.get(&key)?;

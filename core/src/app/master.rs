@@ -23,7 +23,7 @@ use super::savepoints::Savepoints;
 use super::scale::{ENDS, Scaling};
 use super::spread::Spreading;
 use super::tails::Tails;
-use super::takeover::subject;
+use super::takeover::task_of_message;
 use super::tasks::Tasks;
 use super::{epochs, notices};
 use crate::api::sink::ObjectRef;
@@ -234,7 +234,7 @@ impl<F: Faults> AppMaster<F> {
         let log = self.log.next_timeout().map(|at| (at, Timer::LogRetry));
         let retention = run.and_then(|run| run.retention.next_timeout());
         let retention = retention.map(|at| (at, Timer::RetentionRetry));
-        let executors = self.fleet.as_ref().and_then(Fleet::until);
+        let executors = self.fleet.as_ref().and_then(Fleet::wait_deadline);
         let executors = executors.filter(|_| run.is_some_and(|run| self.waits_for_executors(run)));
         let executors = executors.map(|at| (at, Timer::Executors));
         let regions = self.tasks.regions.iter().filter_map(Region::not_before).min();
@@ -271,19 +271,21 @@ impl<F: Faults> AppMaster<F> {
                     if let Some(event) = self.log.handle_stored(now, token, reply, out) {
                         self.on_log_event(now, event, out);
                     }
-                } else if self.savepoints.owns(token) {
+                } else if self.savepoints.owns_token(token) {
                     let started = self.run.as_ref().map(|run| run.coordinator.started());
                     let step = self.savepoints.handle_stored(now, token, reply, started, out);
                     self.carry_out(now, step, out);
-                } else if self.replays.owns(token) {
+                } else if self.replays.owns_token(token) {
                     let (plan, run) = (&self.plan, self.run.as_ref());
                     let step = self.replays.handle_stored(now, token, reply, plan, run, out);
                     self.carry_out(now, step, out);
-                } else if self.all_refused.as_ref().is_some_and(|it| it.requests.owns(token)) {
+                } else if self.all_refused.as_ref().is_some_and(|it| it.requests.owns_token(token))
+                {
                     self.on_quarantine_read(now, token, reply, out);
                 } else if let Some(run) = &mut self.run {
                     let Run { coordinator, retention, .. } = run;
-                    let named = names(coordinator.named().chain(self.savepoints.named()));
+                    let named =
+                        object_names(coordinator.named().chain(self.savepoints.pinned_objects()));
                     retention.handle_stored(now, token, reply, named, out);
                 }
             }
@@ -292,15 +294,16 @@ impl<F: Faults> AppMaster<F> {
             Input::Executors { granted } => {
                 if let Some(fleet) = &mut self.fleet {
                     if !fleet.is_granted() {
-                        fleet.wait(now);
+                        fleet.begin_wait(now);
                     }
-                    fleet.grant(granted);
+                    fleet.set_granted(granted);
                 }
             }
             Input::ExecutorUp { executor, address } => {
-                let is_new = self.fleet.as_mut().is_some_and(|fleet| fleet.up(executor, address));
+                let is_new =
+                    self.fleet.as_mut().is_some_and(|fleet| fleet.mark_up(executor, address));
                 if is_new && self.run.is_some() {
-                    self.ask(executor, out);
+                    self.request_report(executor, out);
                 }
             }
             Input::ExecutorLost { executor, reason } => self.on_lost(now, executor, &reason, out),
@@ -312,12 +315,12 @@ impl<F: Faults> AppMaster<F> {
 
     /// Does everything that can be done now. A second call changes nothing.
     fn advance(&mut self, now: Time, out: &mut Vec<Effect>) {
-        if self.run.is_none() || !self.decide(now, out) {
+        if self.run.is_none() || !self.decide_takeover(now, out) {
             return;
         }
         if self.outcome.is_none() {
             self.run.iter_mut().for_each(Run::give_up_epochs);
-            self.spread(now, out);
+            self.rebalance_tasks(now, out);
             self.continue_scaling(now, out);
             self.start_all_ready(out);
             self.bring_up(now, out);
@@ -327,7 +330,7 @@ impl<F: Faults> AppMaster<F> {
             self.replays.send_orders(&self.tasks, self.log.term(), out);
         }
         if let Some(run) = &self.run {
-            self.savepoints.visible(run.coordinator.visible(), out);
+            self.savepoints.on_visible(run.coordinator.visible(), out);
         }
     }
 
@@ -342,22 +345,22 @@ impl<F: Faults> AppMaster<F> {
         self.tasks.regions.iter_mut().for_each(|region| region.handle_timeout(now));
         let Some(run) = &mut self.run else { return };
         run.retention.handle_timeout(now, out);
-        self.coordinate(out, |coordinator, steps| coordinator.handle_timeout(now, steps));
+        self.call_coordinator(out, |coordinator, steps| coordinator.handle_timeout(now, steps));
         self.start_first_epoch(now, out);
     }
 
     fn on_stop(&mut self, now: Time, out: &mut Vec<Effect>) {
         self.stop_asked = true;
-        self.tasks.regions.iter_mut().for_each(Region::hurry);
+        self.tasks.regions.iter_mut().for_each(Region::shorten_backoff);
         let is_idle = match &self.run {
             // Executors may still run tasks that an earlier app master has deployed.
             None => self.fleet.is_none(),
             Some(run) => run.reports.is_none() && run.is_at_rest(),
         };
         if is_idle {
-            self.end(Outcome::Stopped { epoch: self.recovered() }, out);
+            self.end_app(Outcome::Stopped { epoch: self.recovered() }, out);
         } else {
-            self.coordinate(out, |coordinator, steps| coordinator.handle_stop(now, steps));
+            self.call_coordinator(out, |coordinator, steps| coordinator.handle_stop(now, steps));
         }
     }
 
@@ -375,16 +378,16 @@ impl<F: Faults> AppMaster<F> {
                 self.paces.add_report(&self.plan, executor, report, out);
                 // Until it is known which tasks continue, the orders of the last app master stand.
                 if run.reports.is_none() {
-                    self.paces.answer(now, &self.plan, &self.tasks, own, executor, out);
+                    self.paces.answer_report(now, &self.plan, &self.tasks, own, executor, out);
                 }
                 return;
             }
             Message::Report { term, tasks } => return self.on_report(executor, term, tasks, out),
-            message if run.reports.is_some() => return self.amend(executor, message),
+            message if run.reports.is_some() => return self.update_report(executor, message),
             message => message,
         };
         // Other messages are not for an app master. A sender with a defect must not end the app.
-        let Some((task, attempt)) = subject(&message) else { return };
+        let Some((task, attempt)) = task_of_message(&message) else { return };
         // Where tasks are never rolled back, any failure ends the app.
         let has_failed = matches!(message, Message::Failed { .. } | Message::FailedForGood { .. });
         let ends = self.fleet.is_none() && has_failed;
@@ -400,7 +403,7 @@ impl<F: Faults> AppMaster<F> {
                     // The task did not know that yet. Its next snapshot may name this state again,
                     // and keeps it then. Output is different: the next epoch of a sink that runs on
                     // always names it again.
-                    run.retention.give_up(snapshot.chain, names(run.coordinator.named()));
+                    run.retention.give_up(snapshot.chain, object_names(run.coordinator.named()));
                     return;
                 }
                 run.coordinator.handle_snapshot(now, task, epoch, snapshot, &mut steps);
@@ -424,11 +427,11 @@ impl<F: Faults> AppMaster<F> {
             }
             _ => {}
         }
-        self.perform(steps, out);
+        self.perform_steps(steps, out);
     }
 
     /// Asks an executor what it runs. From then on, the executor ignores earlier app masters.
-    fn ask(&self, executor: ExecutorId, out: &mut Vec<Effect>) {
+    fn request_report(&self, executor: ExecutorId, out: &mut Vec<Effect>) {
         out.push(send(executor, Message::TakeOver { term: self.log.term() }));
     }
 
@@ -450,7 +453,7 @@ impl<F: Faults> AppMaster<F> {
         };
         let record = choice.record.as_deref();
         let scaled = record.filter(|_| self.fleet.is_some());
-        self.scaling.follow(history, scaled, &mut self.plan, &mut self.tasks);
+        self.scaling.restore_parallelism(history, scaled, &mut self.plan, &mut self.tasks);
         if let Some(damaged) = &choice.passed_over {
             let text = format!(
                 "the last record of the commit log, `{}`, is damaged ({}) and passed over",
@@ -465,7 +468,7 @@ impl<F: Faults> AppMaster<F> {
             let (epoch, app) = (*epoch, &self.plan.identity.app);
             let text = format!("`{app}` had finished before, with {epoch}: nothing is left to do");
             notice(Level::Info, text, out);
-            return self.end(Outcome::AlreadyFinished { epoch }, out);
+            return self.end_app(Outcome::AlreadyFinished { epoch }, out);
         }
         if let (None, Some(folder)) = (record, &self.plan.from) {
             return self.savepoints.begin_from(folder, history.clone(), out);
@@ -473,17 +476,17 @@ impl<F: Faults> AppMaster<F> {
         // A record that does not fit the job is found now, and not only when the executors are
         // there.
         match recovery::deploy(record, &self.plan) {
-            Ok(_) => self.begin(now, choice, history, out),
+            Ok(_) => self.begin_run(now, choice, history, out),
             Err(error) => self.fail(error.into(), out),
         }
     }
 
-    fn begin(&mut self, now: Time, choice: Choice, history: &History, out: &mut Vec<Effect>) {
+    fn begin_run(&mut self, now: Time, choice: Choice, history: &History, out: &mut Vec<Effect>) {
         let Choice { record, passed_over } = choice;
         let found = record.as_ref().map(|it| FoundEpoch { epoch: it.epoch, term: it.term });
         let found = found.unwrap_or_default();
         let only_sinks = record.as_ref().is_some_and(|record| record.finished);
-        let config = epochs::config(&self.plan, record.as_deref());
+        let config = epochs::coordinator_config(&self.plan, record.as_deref());
         let mut retention = Retention::new(history, found.epoch);
         if self.fleet.is_none() {
             retention.start(self.log.term(), true, out);
@@ -525,14 +528,17 @@ impl<F: Faults> AppMaster<F> {
             first_epoch_at: None,
         });
         if let Some(fleet) = &mut self.fleet {
-            fleet.wait(now);
+            fleet.begin_wait(now);
         }
-        self.fleet.iter().flat_map(Fleet::everybody).for_each(|executor| self.ask(executor, out));
+        self.fleet
+            .iter()
+            .flat_map(Fleet::connected_executors)
+            .for_each(|executor| self.request_report(executor, out));
     }
 
     fn on_appended(&mut self, now: Time, number: LogNumber, out: &mut Vec<Effect>) {
         let Some(run) = &mut self.run else {
-            let history = self.savepoints.adopted(number);
+            let history = self.savepoints.on_adopted(number);
             return self.on_opened(now, &history, out);
         };
         match run.writing.take().expect("it was being written") {
@@ -541,15 +547,16 @@ impl<F: Faults> AppMaster<F> {
                 run.note_epoch(now, &record);
                 run.coordinator.handle_appended(now, &mut steps);
                 let Run { coordinator, retention, .. } = run;
-                self.savepoints.committed(&record, retention, out);
-                let named = names(coordinator.named().chain(self.savepoints.named()));
+                self.savepoints.on_committed(&record, retention, out);
+                let named =
+                    object_names(coordinator.named().chain(self.savepoints.pinned_objects()));
                 let mut collected = Vec::new();
                 let base = coordinator.oldest_base();
                 retention.handle_committed(number, &record, base, named, &mut collected);
                 run.last = Some(Box::new(record));
                 run.layout = Layout::Record;
-                self.perform(steps, out);
-                let step = self.run.as_ref().and_then(|run| self.replays.committed(run, out));
+                self.perform_steps(steps, out);
+                let step = self.run.as_ref().and_then(|run| self.replays.on_committed(run, out));
                 self.carry_out(now, step, out);
                 if F::choose(Rare::EpochAfterCommit, false, &[true]) {
                     self.start_epoch_now(now, out);
@@ -570,7 +577,7 @@ impl<F: Faults> AppMaster<F> {
     }
 
     /// Ends the app before it starts, because its job cannot run anywhere.
-    pub(crate) fn refuse(&mut self, reason: String) {
+    pub(crate) fn refuse_job(&mut self, reason: String) {
         self.outcome = Some(Outcome::Failed(Failure::Job { reason }));
     }
 
@@ -593,25 +600,27 @@ impl<F: Faults> AppMaster<F> {
         };
         if let Some(why) = why.filter(|_| self.fleet.is_some()) {
             let why = format!("{why}: ask again");
-            self.savepoints.over(&why);
-            self.replays.over(&why);
-            self.scaling.over(&why);
+            self.savepoints.fail_savepoint(&why);
+            self.replays.fail_request(&why);
+            self.scaling.fail_change(&why);
             self.outcome = Some(Outcome::Failed(failure));
             return;
         }
-        self.end(Outcome::Failed(failure), out);
+        self.end_app(Outcome::Failed(failure), out);
     }
 
-    pub(super) fn end(&mut self, outcome: Outcome, out: &mut Vec<Effect>) {
+    pub(super) fn end_app(&mut self, outcome: Outcome, out: &mut Vec<Effect>) {
         assert!(self.outcome.is_none(), "an app ends once");
-        self.savepoints.over(super::ENDED_MEANWHILE);
-        self.scaling.over(ENDS);
-        self.replays.over("the app has ended before it was done");
+        self.savepoints.fail_savepoint(super::ENDED_MEANWHILE);
+        self.scaling.fail_change(ENDS);
+        self.replays.fail_request("the app has ended before it was done");
         let message = Message::Shutdown { term: self.log.term() };
         match &self.fleet {
             // They may run tasks that an earlier app master has left.
-            Some(fleet) if !self.inheritance.leaves(&outcome) => {
-                out.extend(fleet.everybody().map(|executor| send(executor, message.clone())));
+            Some(fleet) if !self.inheritance.keeps_executors(&outcome) => {
+                out.extend(
+                    fleet.connected_executors().map(|executor| send(executor, message.clone())),
+                );
             }
             None if self.run.is_some() => self.broadcast(&message, out),
             _ => {}
@@ -622,7 +631,7 @@ impl<F: Faults> AppMaster<F> {
     /// Sends a message to every executor in use.
     pub(super) fn broadcast(&self, message: &Message, out: &mut Vec<Effect>) {
         let executors: BTreeSet<ExecutorId> = match &self.fleet {
-            Some(fleet) => fleet.usable().collect(),
+            Some(fleet) => fleet.usable_executors().collect(),
             None => self.tasks.placement.values().copied().collect(),
         };
         out.extend(executors.into_iter().map(|executor| send(executor, message.clone())));
@@ -642,7 +651,7 @@ impl Run {
     pub(super) fn give_up_epochs(&mut self) {
         if !self.lost.is_empty() && !self.coordinator.is_appending() {
             let objects = self.coordinator.roll_back(&core::mem::take(&mut self.lost));
-            self.retention.give_up(objects, names(self.coordinator.named()));
+            self.retention.give_up(objects, object_names(self.coordinator.named()));
         }
     }
 
@@ -654,7 +663,7 @@ impl Run {
     }
 }
 
-fn names<'a>(objects: impl Iterator<Item = &'a ObjectRef>) -> impl Iterator<Item = &'a str> {
+fn object_names<'a>(objects: impl Iterator<Item = &'a ObjectRef>) -> impl Iterator<Item = &'a str> {
     objects.map(|object| object.name.as_str())
 }
 

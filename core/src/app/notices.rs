@@ -30,7 +30,7 @@ pub(super) enum Topic {
 pub(super) struct LastWarning(Option<(String, Topic)>);
 
 impl LastWarning {
-    pub(super) fn give(&mut self, topic: Topic, text: String, out: &mut Vec<Effect>) {
+    pub(super) fn give_warning(&mut self, topic: Topic, text: String, out: &mut Vec<Effect>) {
         self.0 = Some((text.clone(), topic));
         notice(Level::Warning, text, out);
     }
@@ -80,7 +80,7 @@ pub(super) fn silent(plan: &AppPlan, tasks: &[TaskId], out: &mut Vec<Effect>) {
 }
 
 /// The warning about an epoch that is overdue.
-pub(super) fn overdue(plan: &AppPlan, aged: &Aged) -> String {
+pub(super) fn overdue_warning(plan: &AppPlan, aged: &Aged) -> String {
     let name = |it: &TaskId| format!("`{}` (task {})", plan.uid(*it).unwrap_or_default(), it.index);
     let mut names: Vec<String> = aged.waiting.iter().take(NAMED_MAX).map(name).collect();
     let more = aged.waiting.len() - names.len();

@@ -47,7 +47,7 @@ struct Group<'a> {
 
 impl Paces {
     /// This executor cannot read orders about the pace of sources.
-    pub(super) fn exempt(&mut self, executor: ExecutorId) {
+    pub(super) fn exempt_executor(&mut self, executor: ExecutorId) {
         self.exempt.insert(executor);
     }
 
@@ -76,7 +76,7 @@ impl Paces {
     }
 
     /// Answers the report of an executor, and tells the executors that wait for what it says.
-    pub(super) fn answer(
+    pub(super) fn answer_report(
         &mut self,
         now: Time,
         plan: &AppPlan,
@@ -89,7 +89,7 @@ impl Paces {
         reports.retain(|_, report| keep_current(tasks, report));
         let groups = self.groups(plan, tasks, &reports);
         self.warn_of_stalls(now, plan, &groups, out);
-        let orders = orders(plan, tasks, &groups);
+        let orders = pace_orders(plan, tasks, &groups);
         self.reports = reports;
         self.send_orders(term, from, orders, out);
     }
@@ -184,7 +184,7 @@ impl Paces {
                     "{} has nothing to read and holds the watermark back. The partitions that are \
                      ahead of it are paused, because `{}` is short of memory. If they may go on \
                      without it, add `.idle_after(..)` to the watermarks; or raise --memory",
-                    holder(plan, *task, lowest),
+                    describe_holder(plan, *task, lowest),
                     plan.processor(*state).map_or("", |it| &it.uid),
                 );
                 notice(Level::Warning, text, out);
@@ -204,7 +204,7 @@ fn keep_current(tasks: &Tasks, report: &mut PaceReport) -> bool {
 }
 
 /// What holds a task's watermark back, for people.
-fn holder(plan: &AppPlan, task: TaskId, standing: &Standing) -> String {
+fn describe_holder(plan: &AppPlan, task: TaskId, standing: &Standing) -> String {
     let source = plan.uid(task).unwrap_or_default();
     match standing.partition.as_str() {
         "" => format!("task {} of {source}", task.index),
@@ -212,7 +212,11 @@ fn holder(plan: &AppPlan, task: TaskId, standing: &Standing) -> String {
     }
 }
 
-fn orders(plan: &AppPlan, tasks: &Tasks, groups: &[Group<'_>]) -> BTreeMap<ExecutorId, PaceOrder> {
+fn pace_orders(
+    plan: &AppPlan,
+    tasks: &Tasks,
+    groups: &[Group<'_>],
+) -> BTreeMap<ExecutorId, PaceOrder> {
     let mut orders: BTreeMap<ExecutorId, PaceOrder> = BTreeMap::new();
     let mut limits: BTreeMap<TaskId, Limit> = BTreeMap::new();
     for Group { budgets, is_high, members, .. } in groups {
@@ -223,7 +227,9 @@ fn orders(plan: &AppPlan, tasks: &Tasks, groups: &[Group<'_>]) -> BTreeMap<Execu
             let lowest = counting.iter().find(|(other, _)| other != task);
             let mut limit = Limit {
                 others: lowest.and_then(|(_, it)| it.watermark).unwrap_or(EventTime::MAX),
-                holder: lowest.map(|(task, it)| holder(plan, *task, it)).unwrap_or_default(),
+                holder: lowest
+                    .map(|(task, it)| describe_holder(plan, *task, it))
+                    .unwrap_or_default(),
                 is_starved: lowest.is_some_and(|(_, it)| it.is_starved),
                 is_high: *is_high,
                 allowance,

@@ -99,7 +99,7 @@ impl EarlierRuns {
     ) -> Result<NextRun, Refused> {
         let Some(finished) = &self.finished else { return Ok(NextRun::Continue) };
         if job.sources.iter().all(|source| source.connector.rewinds()) {
-            return match finished.changes(job, at, files)? {
+            return match finished.describe_changes(job, at, files)? {
                 Some(changes) => Err(Refused::InputChanged(changes)),
                 None => Ok(NextRun::Continue),
             };
@@ -117,7 +117,7 @@ impl EarlierRuns {
 
 impl Finished {
     /// How the input has changed since then: the end of a sentence.
-    fn changes(
+    fn describe_changes(
         &self,
         job: &Job,
         at: WallTime,

@@ -146,7 +146,7 @@ impl Region {
 
     /// The app is to stop. In a long outage the next try is minutes away, so it is made now. If it
     /// fails as well, the app ends.
-    pub(super) fn hurry(&mut self) {
+    pub(super) fn shorten_backoff(&mut self) {
         if self.failures > TASK_RETRIES_MAX
             && let State::Down { not_before, .. } = &mut self.state
         {
@@ -160,7 +160,7 @@ impl Region {
         }
     }
 
-    pub(super) fn enter(&mut self, state: State) {
+    pub(super) fn set_state(&mut self, state: State) {
         self.state = state;
     }
 

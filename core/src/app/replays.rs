@@ -190,7 +190,7 @@ impl Replays {
     }
 
     /// This app master has taken over tasks that run.
-    pub(super) const fn follow(&mut self) {
+    pub(super) const fn on_takeover(&mut self) {
         self.follows = true;
     }
 
@@ -218,15 +218,15 @@ impl Replays {
         waits && open.orders.values().all(|order| order.done)
     }
 
-    pub(super) fn owns(&self, token: Token) -> bool {
-        self.requests.owns(token)
+    pub(super) fn owns_token(&self, token: Token) -> bool {
+        self.requests.owns_token(token)
     }
 
     pub(super) fn handle_timeout(&mut self, now: Time, out: &mut Vec<Effect>) {
         self.requests.handle_timeout(now, out);
         if self.open.as_ref().is_some_and(|open| open.deadline <= now) {
             self.keep_orders();
-            self.over(&format!(
+            self.fail_request(&format!(
                 "the request was not complete after {} s. What it has started continues, and each \
                  record still counts once: list the quarantine, and ask again for what is left",
                 REPLAY_DEADLINE.as_secs()
@@ -249,7 +249,11 @@ impl Replays {
     }
 
     /// Why a request of this kind has to wait for an earlier one, if it has to.
-    pub(super) fn hindrance(&mut self, kind: RequestKind, tasks: &Tasks) -> Option<&'static str> {
+    pub(super) fn reason_to_wait(
+        &mut self,
+        kind: RequestKind,
+        tasks: &Tasks,
+    ) -> Option<&'static str> {
         if let Some(late) = &mut self.late {
             // A task that was rolled back has forgotten its orders.
             late.orders.retain(|_, (task, attempt)| tasks.is_current(*task, *attempt));
@@ -266,11 +270,11 @@ impl Replays {
     }
 
     /// Ends the present request with an error.
-    pub(super) fn over(&mut self, why: &str) {
+    pub(super) fn fail_request(&mut self, why: &str) {
         if let Some(open) = self.open.take() {
             // Later answers of the store belong to no request.
-            self.requests = Requests::above(LANE, self.requests.issued());
-            self.refuse(open.id, open.leave, why);
+            self.requests = Requests::continuing_after(LANE, self.requests.issued());
+            self.refuse_request(open.id, open.leave, why);
         }
     }
 
@@ -283,7 +287,7 @@ impl Replays {
     }
 
     /// Answers a request with an error.
-    pub(super) fn refuse(&mut self, id: u64, leave: QuarantineRequest, why: &str) {
+    pub(super) fn refuse_request(&mut self, id: u64, leave: QuarantineRequest, why: &str) {
         self.replies.push((id, leave, Err(why.to_string())));
     }
 
@@ -291,8 +295,8 @@ impl Replays {
         core::mem::take(&mut self.replies)
     }
 
-    /// Accepts a request. [`Self::list`] is its first step.
-    pub(super) fn begin(&mut self, now: Time, id: u64, kind: RequestKind) {
+    /// Accepts a request. [`Self::list_quarantine`] is its first step.
+    pub(super) fn accept_request(&mut self, now: Time, id: u64, kind: RequestKind) {
         self.open = Some(OpenRequest {
             id,
             leave: kind.0,
@@ -311,7 +315,7 @@ impl Replays {
 
     /// Lists the quarantine for a new request, as soon as no epoch in flight can have the results
     /// of an earlier one.
-    pub(super) fn list(&mut self, run: &Run, out: &mut Vec<Effect>) -> Option<Step> {
+    pub(super) fn list_quarantine(&mut self, run: &Run, out: &mut Vec<Effect>) -> Option<Step> {
         // Before it is known which tasks run on, they may still process records for an earlier app
         // master.
         let open = self.open.as_mut().filter(|it| it.before.is_none() && run.reports.is_none())?;
@@ -353,10 +357,10 @@ impl Replays {
         run: Option<&Run>,
         out: &mut Vec<Effect>,
     ) -> Option<Step> {
-        match self.requests.answer(now, token, reply, out)? {
+        match self.requests.take_answer(now, token, reply, out)? {
             (Purpose::List, StoreReply::Names(names)) => self.on_listed(names, plan, run?),
             (Purpose::List, reply) => {
-                self.over(&format!("the quarantine cannot be listed ({reply})"))
+                self.fail_request(&format!("the quarantine cannot be listed ({reply})"))
             }
             (Purpose::Count(object, why), reply) => self.open.as_mut()?.count(object, why, &reply),
         }
@@ -447,7 +451,7 @@ impl Replays {
     }
 
     /// An epoch has committed, and the objects that it removes have left the quarantine.
-    pub(super) fn committed(&mut self, run: &Run, out: &mut Vec<Effect>) -> Option<Step> {
+    pub(super) fn on_committed(&mut self, run: &Run, out: &mut Vec<Effect>) -> Option<Step> {
         let record = run.last.as_deref()?;
         let Self { open, late, repeats, follows, .. } = self;
         if core::mem::take(follows) {
@@ -479,7 +483,7 @@ impl Replays {
         if open.left.objects > before {
             open.left.epoch = Some(record.epoch);
         }
-        self.continue_replay(out).or_else(|| self.list(run, out))
+        self.continue_replay(out).or_else(|| self.list_quarantine(run, out))
     }
 }
 

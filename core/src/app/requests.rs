@@ -46,10 +46,10 @@ impl<F: Faults> AppMaster<F> {
         match step {
             None => {}
             Some(Step::StartEpoch) => self.start_epoch_now(now, out),
-            Some(Step::Coordinate(steps)) => self.perform(steps, out),
+            Some(Step::Coordinate(steps)) => self.perform_steps(steps, out),
             Some(Step::RecordAttempt(tasks)) => self.write_attempt(tasks, out),
             Some(Step::Adopt(record)) => {
-                let adopted = self.savepoints.adopt(*record, &self.plan, &mut self.log, out);
+                let adopted = self.savepoints.adopt_epoch(*record, &self.plan, &mut self.log, out);
                 adopted.unwrap_or_else(|failure| self.fail(failure, out));
             }
             Some(Step::Fail(failure)) => self.fail(failure, out),
@@ -59,7 +59,7 @@ impl<F: Faults> AppMaster<F> {
     /// Makes a savepoint of the next epoch. [`Self::savepoints_made`] returns the result under `id`
     /// within [`SAVEPOINT_DEADLINE`](crate::limits::SAVEPOINT_DEADLINE).
     pub fn make_savepoint(&mut self, now: Time, id: u64, name: String, out: &mut Vec<Effect>) {
-        self.savepoints.make(now, id, name, self.stage(), out);
+        self.savepoints.begin_savepoint(now, id, name, self.stage(), out);
     }
 
     /// The savepoints that were finished or have failed since the last call.
@@ -101,7 +101,7 @@ impl<F: Faults> AppMaster<F> {
         out: &mut Vec<Effect>,
     ) {
         let (leave, is_at_most_once) = (kind.0, self.plan.guarantee == Guarantee::AtMostOnce);
-        let why = match (self.stage(), self.replays.hindrance(kind, &self.tasks)) {
+        let why = match (self.stage(), self.replays.reason_to_wait(kind, &self.tasks)) {
             (Stage::Ended, _) => "the app has ended",
             (Stage::New | Stage::Opening, _) => STARTING,
             (_, Some(why)) => why,
@@ -113,15 +113,15 @@ impl<F: Faults> AppMaster<F> {
                  second time: download them, and add them to its input"
             }
             _ => {
-                self.replays.begin(now, id, kind);
+                self.replays.accept_request(now, id, kind);
                 return self.list_quarantine(now, out);
             }
         };
-        self.replays.refuse(id, leave, why);
+        self.replays.refuse_request(id, leave, why);
     }
 
     pub(super) fn list_quarantine(&mut self, now: Time, out: &mut Vec<Effect>) {
-        let step = self.run.as_ref().and_then(|run| self.replays.list(run, out));
+        let step = self.run.as_ref().and_then(|run| self.replays.list_quarantine(run, out));
         self.carry_out(now, step, out);
     }
 
@@ -156,12 +156,12 @@ impl<F: Faults> AppMaster<F> {
         ];
         let begun = match hindrances.into_iter().find(|(hinders, _)| *hinders) {
             Some((_, why)) => Err(why.into()),
-            None => self.scaling.begin::<F>(now, id, tasks, &self.plan),
+            None => self.scaling.begin_change::<F>(now, id, tasks, &self.plan),
         };
         if let Err(why) = begun {
-            return self.scaling.refuse(id, why);
+            return self.scaling.refuse_request(id, why);
         }
-        self.coordinate(out, |coordinator, _| coordinator.hold());
+        self.call_coordinator(out, |coordinator, _| coordinator.hold());
         self.continue_scaling(now, out);
     }
 
@@ -172,7 +172,7 @@ impl<F: Faults> AppMaster<F> {
         let can_place = self.fleet.as_ref().is_some_and(fits);
         let (plan, tasks, stop_asked) = (&mut self.plan, &mut self.tasks, self.stop_asked);
         let mut app = ScaledApp { plan, run, tasks, term: self.log.term(), can_place, stop_asked };
-        let step = self.scaling.advance::<F>(now, &mut app, out);
+        let step = self.scaling.advance_change::<F>(now, &mut app, out);
         self.carry_out(now, step, out);
     }
 
@@ -184,7 +184,7 @@ impl<F: Faults> AppMaster<F> {
     /// When the app stops next, its executors stay, and the next version of the app takes them
     /// over.
     pub(crate) const fn leave_executors(&mut self) {
-        self.inheritance.leave();
+        self.inheritance.keep_executors();
     }
 
     /// The next version of the app prepares to take over, and reads the state of the tasks.
@@ -194,6 +194,6 @@ impl<F: Faults> AppMaster<F> {
 
     /// This executor cannot read orders about the pace of sources.
     pub(crate) fn exempt_from_pace(&mut self, executor: ExecutorId) {
-        self.paces.exempt(executor);
+        self.paces.exempt_executor(executor);
     }
 }

@@ -48,12 +48,12 @@ impl Savepoints {
         making.chain(self.beginning.iter().filter_map(|it| it.0.next_timeout())).min()
     }
 
-    pub(super) fn owns(&self, token: Token) -> bool {
+    pub(super) fn owns_token(&self, token: Token) -> bool {
         matches!(token.0 % LANES, MAKING | BEGINNING)
     }
 
     /// The objects that must not be deleted.
-    pub(super) fn named(&self) -> impl Iterator<Item = &ObjectRef> {
+    pub(super) fn pinned_objects(&self) -> impl Iterator<Item = &ObjectRef> {
         self.making.iter().flat_map(|(_, _, making)| making.named())
     }
 
@@ -64,7 +64,7 @@ impl Savepoints {
 
     /// An epoch has committed. Until the epoch of a savepoint is copied, `retention` keeps the
     /// quarantine of that one.
-    pub(super) fn committed(
+    pub(super) fn on_committed(
         &mut self,
         record: &EpochRecord,
         retention: &mut Retention,
@@ -78,7 +78,7 @@ impl Savepoints {
     }
 
     /// All sinks have made this epoch visible.
-    pub(super) fn visible(&mut self, epoch: Epoch, out: &mut Vec<Effect>) {
+    pub(super) fn on_visible(&mut self, epoch: Epoch, out: &mut Vec<Effect>) {
         if let Some((_, _, making)) = &mut self.making {
             making.visible(epoch, out);
         }
@@ -87,7 +87,7 @@ impl Savepoints {
     pub(super) fn handle_timeout(&mut self, now: Time, out: &mut Vec<Effect>) {
         if self.making.as_ref().is_some_and(|(_, deadline, _)| *deadline <= now) {
             let seconds = SAVEPOINT_DEADLINE.as_secs();
-            self.over(&format!(
+            self.fail_savepoint(&format!(
                 "the savepoint was not done within {seconds} s: look at the age of the open epoch \
                  and at what it waits for, then try again"
             ));
@@ -101,7 +101,7 @@ impl Savepoints {
     }
 
     /// Ends the present savepoint with an error.
-    pub(super) fn over(&mut self, why: &str) {
+    pub(super) fn fail_savepoint(&mut self, why: &str) {
         self.finish(Err(why.to_string()));
     }
 
@@ -113,7 +113,7 @@ impl Savepoints {
     }
 
     /// Makes a savepoint of the next epoch, if the app is at a stage that allows it.
-    pub(super) fn make(
+    pub(super) fn begin_savepoint(
         &mut self,
         now: Time,
         id: u64,
@@ -176,14 +176,14 @@ impl Savepoints {
 
     /// All objects are copied: the epoch becomes the first of this app's log. If this app master
     /// dies before that, the next one starts again from the beginning.
-    pub(super) fn adopt(
+    pub(super) fn adopt_epoch(
         &mut self,
         mut record: EpochRecord,
         plan: &AppPlan,
         log: &mut Log,
         out: &mut Vec<Effect>,
     ) -> Result<(), Failure> {
-        inherit(plan, &mut record).map_err(refusal)?;
+        inherit_sink_states(plan, &mut record).map_err(refusal)?;
         // An epoch that does not fit the job is found before anything is written.
         recovery::deploy(Some(&record), plan)?;
         let text = format!("the app starts from a savepoint of {}", record.epoch);
@@ -204,7 +204,7 @@ impl Savepoints {
     }
 
     /// The savepoint's epoch is the record with this number. Returns what the log now contains.
-    pub(super) fn adopted(&mut self, number: LogNumber) -> History {
+    pub(super) fn on_adopted(&mut self, number: LogNumber) -> History {
         let (_, mut history) = *self.beginning.take().expect("a savepoint is being adopted");
         if let Some((stands, _)) = history.epochs.last_mut() {
             *stands = number;
@@ -215,7 +215,7 @@ impl Savepoints {
 
 /// Leaves only those sink states in the record that this app's sinks continue. The other app may
 /// still use the rest.
-fn inherit(plan: &AppPlan, record: &mut EpochRecord) -> Result<(), SavepointError> {
+fn inherit_sink_states(plan: &AppPlan, record: &mut EpochRecord) -> Result<(), SavepointError> {
     let visible = record.sinks_committed >= record.epoch;
     for (key, task) in record.tasks.iter_mut().filter(|(_, task)| !task.pending.is_empty()) {
         let inherited = plan.heirs.inherit(&key.uid, &task.pending, visible);

@@ -136,13 +136,13 @@ impl Scaling {
     }
 
     /// True if this processor has new tasks that have not committed an epoch.
-    pub(super) fn tries(&self, processor: ProcessorId) -> bool {
+    pub(super) fn has_uncommitted_tasks(&self, processor: ProcessorId) -> bool {
         self.is_on_trial() && self.change.iter().any(|change| change.replaced.contains(&processor))
     }
 
     /// True if the log allows that this task runs in this attempt. Otherwise its processor was
     /// about to get another number of tasks: the task may be one of these, or pause for them.
-    pub(super) fn counts(&self, task: &TaskKey, attempt: Attempt) -> bool {
+    pub(super) fn allows_attempt(&self, task: &TaskKey, attempt: Attempt) -> bool {
         let logged = self.logged.get(&task.uid);
         logged.is_none_or(|(tasks, since)| *tasks == task.parallelism && attempt >= *since)
     }
@@ -155,7 +155,7 @@ impl Scaling {
     }
 
     /// Ends the present change with an error.
-    pub(super) fn over(&mut self, why: &str) {
+    pub(super) fn fail_change(&mut self, why: &str) {
         self.finish(Err(why.to_string()));
     }
 
@@ -166,7 +166,7 @@ impl Scaling {
     }
 
     /// Answers a request with an error.
-    pub(super) fn refuse(&mut self, id: u64, why: String) {
+    pub(super) fn refuse_request(&mut self, id: u64, why: String) {
         self.scaled.push((id, Err(why)));
     }
 
@@ -180,7 +180,7 @@ impl Scaling {
     }
 
     /// Leads as many tasks as the last epoch had, if they were changed while this job ran.
-    pub(super) fn follow(
+    pub(super) fn restore_parallelism(
         &mut self,
         history: &History,
         last: Option<&EpochRecord>,
@@ -199,7 +199,7 @@ impl Scaling {
 
     /// Begins to give processors, by their names, other numbers of tasks. The caller then holds the
     /// coordinator. An error says why these numbers are not possible.
-    pub(super) fn begin<F: Faults>(
+    pub(super) fn begin_change<F: Faults>(
         &mut self,
         now: Time,
         id: u64,
@@ -217,7 +217,7 @@ impl Scaling {
         if other == plan.parallelism() {
             return Err("it has this parallelism already".to_string());
         }
-        if let Some(edge) = plan.edges.iter().find(|edge| !fits(plan, &other, edge)) {
+        if let Some(edge) = plan.edges.iter().find(|edge| !allows_parallelism(plan, &other, edge)) {
             let uid = plan.processor(edge.to).map_or("", |processor| &processor.uid);
             return Err(format!("`{uid}` needs as many tasks as another processor of its stream"));
         }
@@ -240,7 +240,7 @@ impl Scaling {
     }
 
     /// Moves a change to its next phase, if that is possible now.
-    pub(super) fn advance<F: Faults>(
+    pub(super) fn advance_change<F: Faults>(
         &mut self,
         now: Time,
         app: &mut ScaledApp<'_>,
@@ -249,7 +249,7 @@ impl Scaling {
         let change = self.change.as_mut()?;
         change.deadline = change.deadline.filter(|at| *at > now);
         let committed = app.run.coordinator.committed();
-        match (change.phase, change.disturbance(app)) {
+        match (change.phase, change.reason_to_abandon(app)) {
             (Phase::Try(from), _) if committed > from => {
                 let new = if change.id.is_some() { "parallelism" } else { "places of the tasks" };
                 self.finish(Ok(committed));
@@ -257,19 +257,19 @@ impl Scaling {
                 notice(Level::Info, text, out);
             }
             (Phase::Try(_), _) => {
-                let fails = |region: &Region| region.is_down() && change.replaces(region);
+                let fails = |region: &Region| region.is_down() && change.replaces_region(region);
                 let has_failed = change.deadline.is_none() || app.tasks.regions.iter().any(fails);
                 if has_failed && !app.run.coordinator.is_appending() {
-                    self.take_back::<F>(app, out);
+                    self.roll_back_change::<F>(app, out);
                 }
             }
             (Phase::Record, _) if app.run.writing.is_some() => {}
             (_, Some(why)) => {
-                let step = change.abandon::<F>(now, app);
-                self.over(why);
+                let step = change.abandon_change::<F>(now, app);
+                self.fail_change(why);
                 return Some(step);
             }
-            (Phase::Drain, None) => return change.record::<F>(now, app, out),
+            (Phase::Drain, None) => return change.log_parallelism::<F>(now, app, out),
             (Phase::Record, None) => return Some(change.pause_tasks(now, app, out)),
             (Phase::Pause(epoch), None) => self.exchange_tasks::<F>(now, epoch, app),
         }
@@ -299,7 +299,7 @@ impl Scaling {
     }
 
     /// The new tasks are given up before their first epoch, and the old ones come back.
-    fn take_back<F: Faults>(&mut self, app: &mut ScaledApp<'_>, out: &mut Vec<Effect>) {
+    fn roll_back_change<F: Faults>(&mut self, app: &mut ScaledApp<'_>, out: &mut Vec<Effect>) {
         let Some(mut change) = self.change.take() else { return };
         change.take_down::<F>(app);
         app.tasks.kept.clear();
@@ -314,7 +314,7 @@ impl Scaling {
             "the app has its earlier parallelism again: {why}; when the cause is gone, try again"
         );
         notice(Level::Warning, why.clone(), out);
-        self.refuse(id, why);
+        self.refuse_request(id, why);
     }
 
     /// Swaps the present numbers of tasks with the other ones of the change. The replaced tasks are
@@ -325,7 +325,7 @@ impl Scaling {
         self.set_parallelism(plan, tasks, &next, replaced);
         tasks.attempts.retain(|task, _| !replaced.contains(&task.processor));
         tasks.placement.retain(|task, _| plan.key(*task).is_some());
-        let Config { tasks, sinks, .. } = epochs::config(plan, None);
+        let Config { tasks, sinks, .. } = epochs::coordinator_config(plan, None);
         run.coordinator.pause();
         run.coordinator.replace(tasks, sinks, replaced);
         run.counts.retain(|task, _| !replaced.contains(&task.processor));
@@ -365,12 +365,12 @@ impl Change {
         Self { id: None, phase, other: plan.parallelism(), replaced, deadline, trouble }
     }
 
-    fn replaces(&self, region: &Region) -> bool {
+    fn replaces_region(&self, region: &Region) -> bool {
         region.tasks.iter().any(|task| self.replaced.contains(&task.processor))
     }
 
     /// Why the old tasks have to stay, if they have not been replaced yet.
-    fn disturbance(&self, app: &ScaledApp<'_>) -> Option<&'static str> {
+    fn reason_to_abandon(&self, app: &ScaledApp<'_>) -> Option<&'static str> {
         if app.run.coordinator.ending().is_some() || app.stop_asked {
             return Some(ENDS);
         }
@@ -385,7 +385,7 @@ impl Change {
 
     /// Has the log record which tasks there will be, as soon as no epoch is open and all executors
     /// are there. So the tasks do not pause for longer than they have to.
-    fn record<F: Faults>(
+    fn log_parallelism<F: Faults>(
         &mut self,
         now: Time,
         app: &mut ScaledApp<'_>,
@@ -447,7 +447,7 @@ impl Change {
     }
 
     /// The old tasks stay, and continue if they pause.
-    fn abandon<F: Faults>(&self, now: Time, app: &mut ScaledApp<'_>) -> Step {
+    fn abandon_change<F: Faults>(&self, now: Time, app: &mut ScaledApp<'_>) -> Step {
         if matches!(self.phase, Phase::Pause(_)) && app.run.coordinator.ending().is_none() {
             self.take_down::<F>(app);
         }
@@ -461,7 +461,9 @@ impl Change {
     /// Takes down the regions whose tasks are replaced.
     fn take_down<F: Faults>(&self, app: &mut ScaledApp<'_>) {
         for index in 0..app.tasks.regions.len() {
-            if self.replaces(&app.tasks.regions[index]) && !app.tasks.regions[index].is_down() {
+            if self.replaces_region(&app.tasks.regions[index])
+                && !app.tasks.regions[index].is_down()
+            {
                 app.tasks.take_down::<F>(app.run, index, None, &BTreeSet::new());
             }
         }
@@ -502,7 +504,7 @@ pub fn changed_version<'a>(program: u64, asked: impl Iterator<Item = (&'a str, u
 }
 
 /// True if the readers of an edge can have these numbers of tasks.
-fn fits(plan: &AppPlan, next: &[u32], edge: &Edge) -> bool {
+fn allows_parallelism(plan: &AppPlan, next: &[u32], edge: &Edge) -> bool {
     let tasks = |id: ProcessorId| {
         let mut processors = plan.processors.iter().zip(next);
         processors.find(|(processor, _)| processor.id == id).map(|(_, tasks)| *tasks)

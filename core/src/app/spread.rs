@@ -33,7 +33,7 @@ pub(super) struct Spreading {
 
 impl<F: Faults> AppMaster<F> {
     /// Begins to move tasks, if two looks in a row find that more executors could have some.
-    pub(super) fn spread(&mut self, now: Time, out: &mut Vec<Effect>) {
+    pub(super) fn rebalance_tasks(&mut self, now: Time, out: &mut Vec<Effect>) {
         let Some(run) = &self.run else { return };
         let committed = run.coordinator.committed();
         let is_new = core::mem::replace(&mut self.spreading.committed, committed) < committed;
@@ -48,26 +48,26 @@ impl<F: Faults> AppMaster<F> {
         if !is_calm {
             return;
         }
-        let moving = self.misplaced();
+        let moving = self.misplaced_processors();
         let found = if moving.is_empty() { 0 } else { self.spreading.found.saturating_add(1) };
         let not_before = now + PAUSES.pause(found.saturating_sub(1));
         self.spreading = Spreading { committed, not_before, found };
         if found > 1 {
             notice(Level::Info, "tasks move to executors that have none".into(), out);
             self.scaling.begin_move::<F>(now, moving, &self.plan);
-            self.coordinate(out, |coordinator, _| coordinator.hold());
+            self.call_coordinator(out, |coordinator, _| coordinator.hold());
         }
     }
 
     /// The processors whose tasks would get other places now, if these are on more executors.
-    fn misplaced(&self) -> BTreeSet<ProcessorId> {
+    fn misplaced_processors(&self) -> BTreeSet<ProcessorId> {
         let fleet = self.fleet.as_ref();
         let fleet = fleet.filter(|it| it.is_ready() && self.inheritance.can_place(it, &self.plan));
         let Some(fleet) = fleet else { return BTreeSet::new() };
         let (mut used, mut possible, mut moving) =
             (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for (task, executor) in &self.tasks.placement {
-            let seat = self.inheritance.place(fleet, &self.plan, *task);
+            let seat = self.inheritance.executor_of(fleet, &self.plan, *task);
             used.insert(*executor);
             possible.insert(seat);
             moving.extend((seat != *executor).then_some(task.processor));

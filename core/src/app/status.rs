@@ -66,7 +66,10 @@ impl<F: Faults> AppMaster<F> {
         if self.last_warning.topic_of(warning) != Some(Topic::Overdue) {
             return Some(warning.into());
         }
-        Some(notices::overdue(&self.plan, &self.run.as_ref()?.coordinator.overdue(now)?))
+        Some(notices::overdue_warning(
+            &self.plan,
+            &self.run.as_ref()?.coordinator.overdue_epoch(now)?,
+        ))
     }
 
     /// [`Status::stage`].

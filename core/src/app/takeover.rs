@@ -30,7 +30,7 @@ impl<F: Faults> AppMaster<F> {
         out: &mut Vec<Effect>,
     ) {
         let (Some(fleet), Some(run)) = (&mut self.fleet, &mut self.run) else { return };
-        if term != self.log.term() || !fleet.reported(executor) {
+        if term != self.log.term() || !fleet.mark_reported(executor) {
             return;
         }
         match &mut run.reports {
@@ -44,8 +44,8 @@ impl<F: Faults> AppMaster<F> {
     /// Updates an executor's report with a message that a task sent after this report, and before
     /// the app master has decided which tasks it takes over. Messages about open epochs and commits
     /// can be ignored: open epochs will be given up, and commits are repeated.
-    pub(super) fn amend(&mut self, executor: ExecutorId, message: Message) {
-        let Some((task, attempt)) = subject(&message) else { return };
+    pub(super) fn update_report(&mut self, executor: ExecutorId, message: Message) {
+        let Some((task, attempt)) = task_of_message(&message) else { return };
         let reports = self.run.as_mut().and_then(|run| run.reports.as_mut());
         let Some(reports) = reports.and_then(|reports| reports.get_mut(&executor)) else { return };
         let mut reports = reports.iter_mut();
@@ -68,20 +68,24 @@ impl<F: Faults> AppMaster<F> {
 
     /// Decides which tasks are taken over, as soon as all executors have reported or the wait is
     /// over. True if this is decided.
-    pub(super) fn decide(&mut self, now: Time, out: &mut Vec<Effect>) -> bool {
+    pub(super) fn decide_takeover(&mut self, now: Time, out: &mut Vec<Effect>) -> bool {
         let (Some(fleet), Some(run)) = (&mut self.fleet, &mut self.run) else { return true };
         if run.reports.is_none() {
             return true;
         }
-        let is_waiting = fleet.is_unheard() && fleet.until().is_some();
-        let any = fleet.usable().next().is_some();
+        let is_waiting = fleet.is_unheard() && fleet.wait_deadline().is_some();
+        let any = fleet.usable_executors().next().is_some();
         if !fleet.is_granted() || (is_waiting && !(F::has(Fault::TakeOverWithoutReports) && any)) {
             return false;
         }
         let reports = run.reports.take().expect("it was just seen");
         fleet.seat_again();
-        let mut found: Vec<Option<Found<'_>>> =
-            self.tasks.regions.iter().map(|region| self.running(&region.tasks, &reports)).collect();
+        let mut found: Vec<Option<Found<'_>>> = self
+            .tasks
+            .regions
+            .iter()
+            .map(|region| self.running_tasks(&region.tasks, &reports))
+            .collect();
         let is_evident = found.iter().flatten().flat_map(BTreeMap::values);
         let is_evident = is_evident.into_iter().any(|(_, report)| self.took_part(report));
         let in_part = !is_evident && found.iter().any(Option::is_none);
@@ -94,14 +98,18 @@ impl<F: Faults> AppMaster<F> {
         for (executor, tasks) in &reports {
             self.drop_stale(*executor, tasks, out);
         }
-        self.confirm(out);
+        self.repeat_last_commit(out);
         // A request may have come while the executors reported.
         self.list_quarantine(now, out);
         true
     }
 
     /// The running tasks of a region, if all of them run and fit the last committed epoch.
-    fn running<'r>(&self, tasks: &BTreeSet<TaskId>, reports: &'r Reports) -> Option<Found<'r>> {
+    fn running_tasks<'r>(
+        &self,
+        tasks: &BTreeSet<TaskId>,
+        reports: &'r Reports,
+    ) -> Option<Found<'r>> {
         let all = reports
             .iter()
             .flat_map(|(executor, reports)| reports.iter().map(|report| (*executor, report)));
@@ -121,7 +129,7 @@ impl<F: Faults> AppMaster<F> {
         let restoring = phases(|phase| *phase == TaskPhase::Restoring);
         let fits = found.len() == tasks.len()
             && (begun == 0 || restoring == 0)
-            && found.values().all(|(_, report)| self.fits(report));
+            && found.values().all(|(_, report)| self.fits_last_epoch(report));
         fits.then_some(found)
     }
 
@@ -129,14 +137,15 @@ impl<F: Faults> AppMaster<F> {
     /// this epoch, or took part in it. If an earlier app master was about to deploy the task again,
     /// only the new attempt fits, because that app master may still deploy it. If the records of
     /// such attempts cannot be read, no task fits.
-    fn fits(&self, report: &TaskReport) -> bool {
+    fn fits_last_epoch(&self, report: &TaskReport) -> bool {
         let run = self.run.as_ref().expect("the log has been read");
         let is_whole = !matches!(report.phase, TaskPhase::Failed { .. });
         let Some(key) = self.plan.key(report.task) else { return false };
         let attempted = run.attempted.get(&key);
         is_whole
             && !run.blind
-            && (F::has(Fault::ForgetParallelism) || self.scaling.counts(&key, report.attempt))
+            && (F::has(Fault::ForgetParallelism)
+                || self.scaling.allows_attempt(&key, report.attempt))
             && attempted.is_none_or(|attempted| report.attempt >= *attempted)
             && (report.restored == run.coordinator.committed() || self.took_part(report))
     }
@@ -166,12 +175,12 @@ impl<F: Faults> AppMaster<F> {
             for (task, (executor, report)) in found {
                 attempts.insert(report.attempt);
                 least = least.min(report.term);
-                self.adopt(now, *task, *executor, report);
+                self.adopt_task(now, *task, *executor, report);
                 if report.phase == TaskPhase::Restoring {
                     unready.insert(*task);
                 }
             }
-            self.tasks.regions[place].enter(State::Deploying { unready });
+            self.tasks.regions[place].set_state(State::Deploying { unready });
         }
         let run = self.run.as_mut().expect("the log has been read");
         run.retention.start(least, false, out);
@@ -179,7 +188,7 @@ impl<F: Faults> AppMaster<F> {
             return;
         }
         run.has_run = true;
-        self.replays.follow();
+        self.replays.on_takeover();
         run.layout = if is_evident { Layout::Record } else { Layout::Foreign };
         let taken = found.iter().flatten().count();
         let text = format!(
@@ -194,7 +203,7 @@ impl<F: Faults> AppMaster<F> {
     }
 
     /// Takes over a running task.
-    fn adopt(&mut self, now: Time, task: TaskId, executor: ExecutorId, report: &TaskReport) {
+    fn adopt_task(&mut self, now: Time, task: TaskId, executor: ExecutorId, report: &TaskReport) {
         self.tasks.placement.insert(task, executor);
         self.tasks.attempts.insert(task, report.attempt);
         let run = self.run.as_mut().expect("the log has been read");
@@ -217,7 +226,7 @@ impl<F: Faults> AppMaster<F> {
 
     /// Repeats the last commit for tasks that may not know it. Ends an app that had to stop and
     /// does not run, unless its last output is still hidden: then its tasks run for one more epoch.
-    fn confirm(&mut self, out: &mut Vec<Effect>) {
+    fn repeat_last_commit(&mut self, out: &mut Vec<Effect>) {
         let run = self.run.as_ref().expect("the log has been read");
         let epoch = run.coordinator.committed();
         let some = (epoch > Epoch(0)).then_some(epoch);
@@ -226,7 +235,7 @@ impl<F: Faults> AppMaster<F> {
                 self.broadcast(&Message::Committed { term: self.log.term(), epoch }, out);
             }
         } else if self.stop_asked && run.is_at_rest() {
-            self.end(Outcome::Stopped { epoch: some }, out);
+            self.end_app(Outcome::Stopped { epoch: some }, out);
         }
     }
 
@@ -257,7 +266,8 @@ impl<F: Faults> AppMaster<F> {
         for place in regions {
             let region = &self.tasks.regions[place];
             let attempt = self.tasks.attempt_of(region).unwrap_or_default();
-            let deployment = self.deployment(attempt, region.tasks.iter().copied(), Vec::new());
+            let deployment =
+                self.deployment_message(attempt, region.tasks.iter().copied(), Vec::new());
             self.send_deployment(executor, deployment, &BTreeMap::new(), out);
         }
         if !down.is_empty() {
@@ -274,12 +284,12 @@ impl<F: Faults> AppMaster<F> {
         let run = self.run.as_mut().expect("the log has been read");
         let attempt = run.attempt.next();
         run.attempt = attempt;
-        self.deployment(attempt, core::iter::empty(), Vec::new())
+        self.deployment_message(attempt, core::iter::empty(), Vec::new())
     }
 }
 
 /// The task that a message is about, and its attempt.
-pub(super) fn subject(message: &Message) -> Option<(TaskId, Attempt)> {
+pub(super) fn task_of_message(message: &Message) -> Option<(TaskId, Attempt)> {
     match message {
         Message::Ready { task, attempt }
         | Message::Snapshot { task, attempt, .. }

@@ -78,7 +78,7 @@ impl Tasks {
                 self.attempts.remove(task);
             }
             run.lost.extend(&tasks);
-            region.enter(State::Down { not_before, tasks });
+            region.set_state(State::Down { not_before, tasks });
         }
     }
 }

@@ -132,7 +132,7 @@ impl Heirs {
     }
 
     /// Lets the partitions of each source know what the others had seen by this epoch.
-    pub(crate) fn reconcile(&self, record: &mut EpochRecord) {
+    pub(crate) fn reconcile_partitions(&self, record: &mut EpochRecord) {
         for (uid, reconcile) in &self.reconcile {
             let tasks = record.tasks.iter_mut().filter(|(key, _)| key.uid == *uid);
             reconcile(tasks.flat_map(|(_, task)| &mut task.partitions).collect());
@@ -376,7 +376,7 @@ mod tests {
             partitions.into_iter().for_each(|partition| partition.position = Some(vec![count]));
         };
         heirs.set_reconcile("a".into(), Arc::new(reconcile));
-        heirs.reconcile(&mut record);
+        heirs.reconcile_partitions(&mut record);
         let partitions = record.tasks.into_values().flat_map(|task| task.partitions);
         let positions: Vec<_> = partitions.map(|partition| partition.position).collect();
         assert_eq!(positions, [Some(vec![3]), Some(vec![3]), Some(vec![3]), None]);

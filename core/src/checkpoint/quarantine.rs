@@ -49,7 +49,7 @@ impl Span {
 impl QuarantineIndex {
     /// Adds an object that an epoch names which is being committed.
     pub fn put(&mut self, object: &str) {
-        let Some((by, epoch)) = parts(object) else { return };
+        let Some((by, epoch)) = parse_name(object) else { return };
         let span = self.kept.entry(by.to_string()).or_default();
         span.to = epoch.max(span.to);
     }
@@ -57,14 +57,14 @@ impl QuarantineIndex {
     /// Removes an object: its records leave with the epoch `with`. If they have left before, this
     /// changes nothing: a task that has ended repeats it in each epoch.
     pub fn take_out(&mut self, object: &str, with: Epoch) {
-        let Some((by, epoch)) = parts(object).filter(|_| self.holds(object)) else { return };
+        let Some((by, epoch)) = parse_name(object).filter(|_| self.holds(object)) else { return };
         self.gone.entry(by.to_string()).or_default().insert(epoch, with);
     }
 
     /// True if the records of this object are in the quarantine.
     #[must_use]
     pub fn holds(&self, object: &str) -> bool {
-        let Some((by, epoch)) = parts(object) else { return false };
+        let Some((by, epoch)) = parse_name(object) else { return false };
         let covers = |by| self.kept.get(by).is_some_and(|span: &Span| span.covers(epoch));
         (covers(by) || covers("")) && !self.is_out(object)
     }
@@ -73,7 +73,7 @@ impl QuarantineIndex {
     /// it has [forgotten the attempt](Self::forget_attempts).
     #[must_use]
     pub fn is_out(&self, object: &str) -> bool {
-        let Some((by, epoch)) = parts(object) else { return false };
+        let Some((by, epoch)) = parse_name(object) else { return false };
         let forgotten = self.kept.get(by).is_some_and(|span| epoch <= span.behind);
         forgotten || self.left(object).is_some()
     }
@@ -84,7 +84,7 @@ impl QuarantineIndex {
     #[must_use]
     pub fn emptied<'a>(&self, names: impl Iterator<Item = &'a str>) -> BTreeMap<String, Epoch> {
         let mut first: BTreeMap<&str, Epoch> = BTreeMap::new();
-        for (by, epoch) in names.filter_map(parts) {
+        for (by, epoch) in names.filter_map(parse_name) {
             let known = first.entry(by).or_insert(epoch);
             *known = epoch.min(*known);
         }
@@ -129,7 +129,7 @@ impl QuarantineIndex {
     /// The epoch with which the records of this object left; none if they have not left.
     #[must_use]
     pub fn left(&self, object: &str) -> Option<Epoch> {
-        let (by, epoch) = parts(object)?;
+        let (by, epoch) = parse_name(object)?;
         self.gone.get(by)?.get(&epoch).copied()
     }
 
@@ -151,7 +151,7 @@ fn name(by: &str, epoch: Epoch) -> String {
 }
 
 /// The attempt that wrote an object, as the name begins, and the epoch in the name.
-fn parts(object: &str) -> Option<(&str, Epoch)> {
+fn parse_name(object: &str) -> Option<(&str, Epoch)> {
     let (by, epoch) = object.rsplit_once("-e")?;
     Some((by, Epoch(epoch.parse().ok()?)))
 }

@@ -15,12 +15,12 @@ use crate::message::TaskDeployment;
 /// the end may have been written. They must not write it again.
 ///
 /// Returns those that had state: what they would have written at the end may be missing.
-pub(crate) fn end(
+pub(crate) fn end_finished_tasks(
     plan: &AppPlan,
     record: &EpochRecord,
     tasks: &mut [TaskDeployment],
 ) -> Vec<TaskId> {
-    let ended = ended(plan, record);
+    let ended = ended_inputs(plan, record);
     let has_ended = |TaskId { processor, index }: TaskId| {
         let is_source = plan.processor(processor).is_some_and(|it| it.source);
         ended.get(&processor).is_some_and(|tasks| match is_source {
@@ -45,7 +45,7 @@ pub(crate) fn end(
 }
 
 /// Whether the input of each task had ended, by processor.
-fn ended(plan: &AppPlan, record: &EpochRecord) -> BTreeMap<ProcessorId, Vec<bool>> {
+fn ended_inputs(plan: &AppPlan, record: &EpochRecord) -> BTreeMap<ProcessorId, Vec<bool>> {
     let sources = plan.processors.iter().filter(|processor| processor.source);
     let mut ended: BTreeMap<_, _> = sources.map(|it| (it.id, were_read(it, record))).collect();
     // Each of the others follows those that feed it.
@@ -141,11 +141,14 @@ mod tests {
             quarantined: 0,
         };
         let mut tasks: Vec<_> = plan.tasks().map(|(task, _)| deployment(task)).collect();
-        let silent = end(plan, record, &mut tasks);
+        let silent = end_finished_tasks(plan, record, &mut tasks);
         assert!(tasks.iter().all(|task| task.finished == task.restore.is_empty()));
         let ended: Vec<_> = tasks.iter().filter(|task| task.finished).collect();
         assert!(ended.iter().map(|task| &task.task).eq(&silent));
-        assert!(end(plan, record, &mut tasks).is_empty(), "they had finished before");
+        assert!(
+            end_finished_tasks(plan, record, &mut tasks).is_empty(),
+            "they had finished before"
+        );
         silent.into_iter().map(|task| (task.processor.0, task.index)).collect()
     }
 

@@ -298,7 +298,7 @@ fn deploy_processor(
             0
         },
     };
-    let shares = share(partitions, processor.parallelism);
+    let shares = assign_partitions(partitions, processor.parallelism);
     (0..processor.parallelism).zip(shares).map(new).collect()
 }
 
@@ -336,7 +336,7 @@ fn partitions_of(processor: &ProcessorPlan, old: &[&TaskSnapshot]) -> (Vec<Parti
 /// Distributes partitions to tasks in the order of their names. First come those that still have to
 /// be read, so that the numbers of two tasks differ by at most one. Then come those that are done,
 /// which are only remembered.
-fn share(partitions: Vec<Partition>, parallelism: u32) -> Vec<Vec<Partition>> {
+fn assign_partitions(partitions: Vec<Partition>, parallelism: u32) -> Vec<Vec<Partition>> {
     let mut shares = vec![Vec::new(); parallelism as usize];
     let (done, open): (Vec<_>, Vec<_>) =
         partitions.into_iter().partition(|partition| partition.done);

@@ -45,12 +45,12 @@ struct Open<P> {
 
 impl<P> Requests<P> {
     pub(crate) fn new(lane: u64) -> Self {
-        Self::above(lane, 0)
+        Self::continuing_after(lane, 0)
     }
 
     /// Continues after other requests of the same lane, of which `issued` were sent. Late answers
     /// to those are ignored.
-    pub(crate) fn above(lane: u64, issued: u64) -> Self {
+    pub(crate) fn continuing_after(lane: u64, issued: u64) -> Self {
         assert!(lane < LANES);
         Self { lane, issued, open: BTreeMap::new() }
     }
@@ -61,7 +61,7 @@ impl<P> Requests<P> {
     }
 
     /// True if the token belongs to this lane.
-    pub(crate) fn owns(&self, token: Token) -> bool {
+    pub(crate) fn owns_token(&self, token: Token) -> bool {
         token.0 % LANES == self.lane
     }
 
@@ -94,7 +94,7 @@ impl<P> Requests<P> {
 
     /// The purpose and the final answer of a request; none if the request will be repeated, or if
     /// the answer came twice.
-    pub(crate) fn answer(
+    pub(crate) fn take_answer(
         &mut self,
         now: Time,
         token: Token,
@@ -170,13 +170,13 @@ mod tests {
         requests.issue("why", request, Patience::Bounded, &mut out);
         let mut now = Time::ZERO;
         for _ in 1..STORE_RETRIES_MAX {
-            assert_eq!(requests.answer(now, token(&out), failed(), &mut Vec::new()), None);
+            assert_eq!(requests.take_answer(now, token(&out), failed(), &mut Vec::new()), None);
             // An answer that comes twice counts once.
-            assert_eq!(requests.answer(now, token(&out), failed(), &mut Vec::new()), None);
+            assert_eq!(requests.take_answer(now, token(&out), failed(), &mut Vec::new()), None);
             now = requests.next_timeout().expect("it waits");
             requests.handle_timeout(now, &mut out);
         }
-        let end = requests.answer(now, token(&out), failed(), &mut Vec::new());
+        let end = requests.take_answer(now, token(&out), failed(), &mut Vec::new());
         assert_eq!(end, Some(("why", failed())));
         assert_eq!(out.len(), STORE_RETRIES_MAX as usize);
         assert_eq!(requests.len(), 0);
@@ -190,9 +190,9 @@ mod tests {
         requests.issue((), request, Patience::Endless, &mut out);
         let mut now = Time::ZERO;
         for _ in 0..3 * STORE_RETRIES_MAX {
-            assert!(requests.owns(token(&out)));
+            assert!(requests.owns_token(token(&out)));
             let answered = token(&out);
-            assert_eq!(requests.answer(now, answered, failed(), &mut out), None);
+            assert_eq!(requests.take_answer(now, answered, failed(), &mut out), None);
             now = requests.next_timeout().expect("it waits");
             requests.handle_timeout(now, &mut out);
         }

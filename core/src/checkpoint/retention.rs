@@ -162,7 +162,7 @@ impl Retention {
     }
 
     fn list_quarantine(&mut self, out: &mut Vec<Effect>) {
-        let purpose = Purpose::ListQuarantine(self.last());
+        let purpose = Purpose::ListQuarantine(self.last_epoch());
         let request = StoreRequest::List { prefix: QUARANTINE.to_string() };
         self.requests.issue(purpose, request, Patience::Bounded, out);
     }
@@ -170,7 +170,7 @@ impl Retention {
     /// True if this request belongs to the collector.
     #[must_use]
     pub fn owns(&self, token: Token) -> bool {
-        self.requests.owns(token)
+        self.requests.owns_token(token)
     }
 
     /// When [`Self::handle_timeout`] is due.
@@ -211,10 +211,10 @@ impl Retention {
             aside.forget(&by, up_to);
         }
         let named = parts.values().flat_map(|part| &part.quarantine);
-        let named = named.filter_map(|object| written(&object.name, QUARANTINE));
+        let named = named.filter_map(|object| parse_name(&object.name, QUARANTINE));
         let named: BTreeSet<_> = named.map(|by| (by.folder, by.attempt)).collect();
         aside.forget_attempts(|object| {
-            let Some(by) = written(object, QUARANTINE) else { return false };
+            let Some(by) = parse_name(object, QUARANTINE) else { return false };
             // A task that resumes in a later attempt may still name what it wrote in this one.
             let present = parts.get(by.folder).map_or(last, |part| part.attempt);
             by.attempt < present && !named.contains(&(by.folder, by.attempt))
@@ -246,7 +246,7 @@ impl Retention {
             dropped.push(oldest.remove());
         }
         assert!(self.kept.len() >= EPOCHS_RETAINED.min(self.kept.len() + dropped.len()));
-        let protected = self.protected(named);
+        let protected = self.protected_objects(named);
         let mut old = core::mem::take(&mut self.suspects);
         for kept in dropped {
             self.doomed.push_back(object_name(kept.number));
@@ -276,26 +276,28 @@ impl Retention {
         named: impl Iterator<Item = &'a str>,
         out: &mut Vec<Effect>,
     ) {
-        let Some((purpose, reply)) = self.requests.answer(now, token, reply, out) else { return };
+        let Some((purpose, reply)) = self.requests.take_answer(now, token, reply, out) else {
+            return;
+        };
         match (purpose, reply) {
             (Purpose::List, StoreReply::Names(names)) => {
-                let protected = self.protected(named);
+                let protected = self.protected_objects(named);
                 let is_orphan = |name: &String| self.is_orphan(name) && !protected.contains(name);
                 let orphans: Vec<_> = names.into_iter().filter(is_orphan).collect();
-                self.suspect(orphans);
+                self.note_orphans(orphans);
             }
             (Purpose::ListQuarantine(committed), StoreReply::Names(names)) => {
                 let emptied = self.aside.emptied(names.iter().map(String::as_str)).into_iter();
                 self.emptied = emptied.map(|(by, up_to)| (by, up_to.min(committed))).collect();
                 let orphans = names.iter().filter(|name| self.is_quarantine_orphan(name)).cloned();
                 let orphans: Vec<String> = orphans.collect();
-                self.suspect(orphans);
+                self.note_orphans(orphans);
                 let left = |name: &String| Some((name.clone(), self.aside.left(name)?));
                 let left: Vec<_> = names.iter().filter_map(left).collect();
                 self.left.extend(left);
             }
             (Purpose::Delete, StoreReply::Done) => {}
-            (_, reply) => self.warn(&reply, out),
+            (_, reply) => self.warn_of_leftovers(&reply, out),
         }
         self.delete_on(out);
     }
@@ -311,7 +313,7 @@ impl Retention {
         self.lists_again |= self.doomed.len() > doomed;
     }
 
-    fn suspect(&mut self, orphans: Vec<String>) {
+    fn note_orphans(&mut self, orphans: Vec<String>) {
         if self.alone {
             self.doomed.extend(orphans);
         } else {
@@ -321,24 +323,24 @@ impl Retention {
 
     /// True if nothing needs this object of state or output, unless a record or a task names it.
     fn is_orphan(&self, name: &str) -> bool {
-        let state = written(name, STATE);
+        let state = parse_name(name, STATE);
         // A lost task may have stored it when others already ran in its place, or the store did not
         // delete it. If a task still builds on it, the next epoch names it, and it stays. Objects
         // of an app master that is alone do not wait for that epoch.
-        let is_past = state.as_ref().is_some_and(|by| !self.alone && by.epoch <= self.last());
-        let by = state.or_else(|| written(name, OUTPUT));
+        let is_past = state.as_ref().is_some_and(|by| !self.alone && by.epoch <= self.last_epoch());
+        let by = state.or_else(|| parse_name(name, OUTPUT));
         is_past || by.is_some_and(|by| by.term < self.least || self.is_given_up(&by))
     }
 
     /// The last committed epoch; 0 if none.
-    fn last(&self) -> Epoch {
+    fn last_epoch(&self) -> Epoch {
         self.kept.keys().next_back().copied().unwrap_or_default()
     }
 
     /// True if a task that no longer runs has written this object in an epoch that did not commit.
     /// Its records have been read again since then.
     fn is_quarantine_orphan(&self, name: &str) -> bool {
-        let Some(by) = written(name, QUARANTINE) else { return false };
+        let Some(by) = parse_name(name, QUARANTINE) else { return false };
         let kept = self.kept.get(&by.epoch);
         let is_unnamed = || kept.is_some_and(|kept| !kept.quarantine.contains(name));
         let is_past = by.term < self.least && (by.epoch > self.recovered || is_unnamed());
@@ -354,12 +356,12 @@ impl Retention {
 
     /// Objects of epochs that were given up. They are kept if `named` contains them.
     pub fn give_up<'a>(&mut self, objects: Vec<ObjectRef>, named: impl Iterator<Item = &'a str>) {
-        let protected = self.protected(named);
+        let protected = self.protected_objects(named);
         let names = objects.into_iter().map(|object| object.name);
         self.suspects.extend(names.filter(|name| !protected.contains(name)));
     }
 
-    fn protected<'a>(&self, named: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
+    fn protected_objects<'a>(&self, named: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
         let kept = self.kept.values().flat_map(|kept| kept.objects.iter().cloned());
         kept.chain(named.map(ToString::to_string)).collect()
     }
@@ -379,7 +381,7 @@ impl Retention {
     }
 
     /// Objects that could not be deleted only cost space. The next app master tries again.
-    fn warn(&mut self, reply: &StoreReply, out: &mut Vec<Effect>) {
+    fn warn_of_leftovers(&mut self, reply: &StoreReply, out: &mut Vec<Effect>) {
         if self.warned {
             return;
         }
@@ -404,7 +406,7 @@ struct Written<'a> {
 
 /// The task, attempt and epoch of an object in this folder; none if the name has another form,
 /// because then something else has written it.
-fn written<'a>(name: &'a str, folder: &str) -> Option<Written<'a>> {
+fn parse_name<'a>(name: &'a str, folder: &str) -> Option<Written<'a>> {
     let has_numbers = folder != QUARANTINE;
     let (folder, last) = name.strip_prefix(folder)?.rsplit_once('/')?;
     let (by, epoch) = last.strip_prefix('t')?.split_once("-e")?;
@@ -549,11 +551,11 @@ mod tests {
         let names = ["state/count-0/t2-e7", "state/a/b-0/t2-a1-e7", "state/count-0/t2-a5-e7"];
         assert_eq!(orphans(3, &[]), names);
         assert!(orphans(2, &[]).is_empty());
-        assert_eq!(written("quarantine/count-0/t2-e7", STATE), None);
-        assert_eq!(written("state/count-0/t2-e7-1", STATE).map(|by| by.epoch), Some(Epoch(7)));
+        assert_eq!(parse_name("quarantine/count-0/t2-e7", STATE), None);
+        assert_eq!(parse_name("state/count-0/t2-e7-1", STATE).map(|by| by.epoch), Some(Epoch(7)));
         assert!(is_sst_file("state/a-e1-0/t2-a1-e7-1") && !is_sst_file("state/a-e1-0/t2-a1-e7"));
-        assert_eq!(written("output/count-0/t2-a1-e7-x", OUTPUT), None);
-        let output = written("output/count-0/t2-a1-e7-12", OUTPUT);
+        assert_eq!(parse_name("output/count-0/t2-a1-e7-x", OUTPUT), None);
+        let output = parse_name("output/count-0/t2-a1-e7-12", OUTPUT);
         assert_eq!(output.map(|by| (by.term, by.epoch)), Some((AppTerm(2), Epoch(7))));
     }
 

@@ -37,7 +37,7 @@ pub(super) struct Unread {
 impl Unread {
     /// The store has listed these records, which are in their order. All that were listed before
     /// have been read or left out.
-    pub(super) fn list(&mut self, mut numbers: Vec<LogNumber>) {
+    pub(super) fn on_listed(&mut self, mut numbers: Vec<LogNumber>) {
         assert!(self.now.is_empty() && self.earlier.is_empty(), "one list is read at a time");
         numbers.retain(|number| *number >= self.begin);
         self.earlier = numbers;
@@ -157,7 +157,7 @@ mod tests {
 
     fn read(log: &Records) -> Records {
         let (mut unread, mut read) = (Unread::default(), Records::new());
-        unread.list(log.keys().copied().collect());
+        unread.on_listed(log.keys().copied().collect());
         loop {
             while let Some(number) = unread.pop() {
                 read.insert(number, log[&number].clone());

@@ -21,7 +21,7 @@ impl<F: Faults> Deployed<F> {
 
     /// Calls the task. What the job's functions record meanwhile goes to the metrics of the task.
     #[inline]
-    pub(super) fn call<R>(
+    pub(super) fn call_task<R>(
         &mut self,
         world: &mut World<'_>,
         fx: &mut Vec<Effect>,

@@ -48,7 +48,7 @@ impl<F: Faults> Executor<F> {
     }
 
     /// True while its tasks belong to the version before.
-    pub(super) fn pauses(&self) -> bool {
+    pub(super) fn is_paused(&self) -> bool {
         self.heritage.as_ref().is_some_and(|heritage| heritage.pauses)
     }
 
@@ -75,7 +75,7 @@ impl<F: Faults> Executor<F> {
             return false;
         };
         let Some(heritage) = &mut self.heritage else { return false };
-        let program = shaped(&heritage.program, shape);
+        let program = program_with_graph(&heritage.program, shape);
         let is_first = core::mem::replace(&mut heritage.pauses, false);
         if is_first {
             let before = &self.program.graph;
@@ -101,7 +101,7 @@ fn renumber<F: Faults>(task: &mut Task<F>, before: &Graph, now: &Graph) -> bool 
 
 /// A program with the processors and streams of another version. It can run those processors that
 /// it has itself.
-fn shaped(own: &Program, shape: Shape) -> Program {
+fn program_with_graph(own: &Program, shape: Shape) -> Program {
     let (mut processors, mut factories) = (Vec::new(), Vec::new());
     for (uid, parallelism) in shape.processors {
         let index = own.graph.find(&uid).map(|id| id.0 as usize);
@@ -116,13 +116,14 @@ fn shaped(own: &Program, shape: Shape) -> Program {
                 outputs: Vec::new(),
             },
         });
-        factories.push(index.map_or_else(unknown, |index| Arc::clone(&own.factories[index])));
+        factories
+            .push(index.map_or_else(unknown_factory, |index| Arc::clone(&own.factories[index])));
     }
     let graph = Graph { processors, edges: shape.edges, ..own.graph.clone() };
     Program { graph, factories, options: own.options }
 }
 
-fn unknown() -> Factory {
+fn unknown_factory() -> Factory {
     Arc::new(|task: &TaskInfo, _: Outputs| -> Box<dyn Logic> {
         unreachable!("`{}` runs in executors that know it", task.uid)
     })
@@ -163,10 +164,10 @@ mod tests {
 
     #[test]
     fn a_program_runs_what_it_knows_under_other_numbers() {
-        let own = program(&["read", "count"], &unknown());
+        let own = program(&["read", "count"], &unknown_factory());
         let (attempt, edges) = (Attempt(1), Vec::new());
         let processors = vec![("rank".into(), 2), ("count".into(), 3)];
-        let program = shaped(&own, Shape { attempt, processors, edges });
+        let program = program_with_graph(&own, Shape { attempt, processors, edges });
         let known = |it: &Processor| (it.parallelism, it.operators.len());
         let known: Vec<_> = program.graph.processors.iter().map(known).collect();
         assert_eq!((known, program.factories.len()), (vec![(2, 0), (3, 1)], 2));

@@ -20,7 +20,7 @@ const FREE_PARTS: usize = 4;
 
 /// The shares of tasks whose states have these sizes. Each may have an equal part of `available`.
 /// It may have more while others leave that unused, and gives it back when they need it.
-fn shares(sizes: &[usize], available: usize) -> impl Iterator<Item = usize> {
+fn memory_shares(sizes: &[usize], available: usize) -> impl Iterator<Item = usize> {
     let (used, tasks) = (sizes.iter().sum::<usize>(), sizes.len().max(1));
     let (equal, free) = (available / tasks, available.saturating_sub(used) / tasks.min(FREE_PARTS));
     let lacking = used.saturating_sub(available);
@@ -91,11 +91,11 @@ impl<F: Faults> Executor<F> {
         let held: Vec<usize> = self.tasks.iter_mut().map(|there| there.task.allocated()).collect();
         let tasks = self.tasks.iter_mut().map(|there| &mut there.task);
         let (sizes, tasks): (Vec<_>, Vec<_>) =
-            tasks.filter_map(|it| Some((it.evictable()?, it))).unzip();
+            tasks.filter_map(|it| Some((it.evictable_bytes()?, it))).unzip();
         let others = held.iter().sum::<usize>().saturating_sub(sizes.iter().sum());
         let planned = self.memory / 100 * PLANNED_PERCENT;
         let available = planned.saturating_sub(others).max(self.memory / STATE_PARTS_MIN);
-        for (task, share) in tasks.into_iter().zip(shares(&sizes, available)) {
+        for (task, share) in tasks.into_iter().zip(memory_shares(&sizes, available)) {
             task.set_share(share, self.memory);
         }
         // Keyed state makes do with what the sinks leave.
@@ -113,7 +113,9 @@ mod tests {
     #[test]
     fn a_task_has_what_others_leave_until_they_need_it() {
         let mib = |sizes: [usize; 2]| {
-            shares(&sizes.map(|it| it << 20), 100 << 20).map(|it| it >> 20).collect::<Vec<_>>()
+            memory_shares(&sizes.map(|it| it << 20), 100 << 20)
+                .map(|it| it >> 20)
+                .collect::<Vec<_>>()
         };
         assert_eq!(mib([0, 0]), [50, 50]);
         assert_eq!(mib([80, 0]), [90, 50]);

@@ -48,7 +48,7 @@ use inherited::{Heritage, Shape};
 use prepared::Prepared;
 use pressure::Pacing;
 use scaled::Parallelism;
-use wiring::{inputs, parts};
+use wiring::{input_channels, task_parts};
 
 /// What every executor of a job has: the graph, and the functions that create its tasks.
 #[derive(Clone)]
@@ -241,7 +241,7 @@ impl<F: Faults> Executor<F> {
     /// All metrics of the tasks.
     pub fn task_figures(&mut self) -> BTreeMap<TaskId, TaskFigures> {
         // Paused tasks have the numbers of the version before.
-        let pauses = self.pauses();
+        let pauses = self.is_paused();
         let figures = self.tasks.iter_mut().filter(|_| !pauses).map(|there| {
             let figures = there.task.figures();
             let mut connector = there.task.connector_figures();
@@ -263,7 +263,7 @@ impl<F: Faults> Executor<F> {
             return;
         }
         match input {
-            Input::Message { message, .. } => self.message(message, world, fx),
+            Input::Message { message, .. } => self.on_message(message, world, fx),
             Input::Stored { token, reply } => {
                 if let Some(&index) = self.task_indexes.get(&(token.0 >> TASK_TOKEN_BITS)) {
                     self.tasks[index].begin_call(world);
@@ -275,7 +275,7 @@ impl<F: Faults> Executor<F> {
                 if let Some(&index) = self.task_indexes.get(&(token.0 >> TASK_TOKEN_BITS)) {
                     self.tasks[index].begin_call(world);
                     self.tasks[index].collect_metrics(world);
-                    self.tasks[index].call(world, fx, |task, world, fx| {
+                    self.tasks[index].call_task(world, fx, |task, world, fx| {
                         task.io_done(token, result, world, fx);
                     });
                     world.guard.turn_of(None);
@@ -304,7 +304,7 @@ impl<F: Faults> Executor<F> {
         }
     }
 
-    fn message(&mut self, message: Message, world: &mut World<'_>, fx: &mut Vec<Effect>) {
+    fn on_message(&mut self, message: Message, world: &mut World<'_>, fx: &mut Vec<Effect>) {
         if let Some(term) = term_of(&message) {
             if term < self.term && !F::has(Fault::AcceptOldAppTerm) {
                 return;
@@ -332,17 +332,17 @@ impl<F: Faults> Executor<F> {
             Message::Committed { epoch, .. } => {
                 for there in &mut self.tasks {
                     there.begin_call(world);
-                    there.call(world, fx, |task, world, fx| task.committed(epoch, world, fx));
+                    there.call_task(world, fx, |task, world, fx| task.committed(epoch, world, fx));
                 }
                 world.guard.turn_of(None);
             }
             Message::Replay { task, attempt, objects, .. } => {
-                if let Some(there) = self.deployed(task, attempt) {
+                if let Some(there) = self.deployed_task(task, attempt) {
                     there.task.replay(objects, fx);
                 }
             }
             Message::ReplayGroup { task, attempt, objects, group, drops, .. } => {
-                if let Some(there) = self.deployed(task, attempt) {
+                if let Some(there) = self.deployed_task(task, attempt) {
                     there.task.replay_group(objects, group, drops, fx);
                 }
             }
@@ -353,7 +353,7 @@ impl<F: Faults> Executor<F> {
                 self.tasks.iter_mut().for_each(|there| there.task.forget_replays());
                 self.pacing.report_again();
                 self.tell_heritage(term, fx);
-                let tasks = self.tasks.iter().filter(|_| !self.pauses());
+                let tasks = self.tasks.iter().filter(|_| !self.is_paused());
                 let tasks = tasks.map(|there| there.task.report(there.term)).collect();
                 let message = Message::Report { term, tasks };
                 fx.push(Effect::Send { to: Place::AppMaster, message });
@@ -367,18 +367,20 @@ impl<F: Faults> Executor<F> {
             }
             Message::Pace { order, .. } => self.follow_pace(order),
             Message::Shutdown { .. } => self.stopped = true,
-            Message::Item { channel, attempt, item } => self.item(channel, attempt, item, fx),
+            Message::Item { channel, attempt, item } => {
+                self.deliver_item(channel, attempt, item, fx)
+            }
             Message::Credit { channel, attempt, bytes, buffer } => {
                 if let Some((task, slot)) = self.sender(channel, attempt) {
                     task.credit(slot, bytes, buffer);
-                    task.processed(slot, bytes, world.now);
+                    task.on_processed(slot, bytes, world.now);
                 }
             }
             Message::Receipts(receipts) => {
                 for Receipt { channel, attempt, processed, credit } in receipts {
                     if let Some((task, slot)) = self.sender(channel, attempt) {
                         task.credit(slot, credit, Vec::new());
-                        task.processed(slot, processed, world.now);
+                        task.on_processed(slot, processed, world.now);
                     }
                 }
             }
@@ -398,7 +400,7 @@ impl<F: Faults> Executor<F> {
     }
 
     /// This attempt of a task, if it runs here.
-    fn deployed(&mut self, task: TaskId, attempt: Attempt) -> Option<&mut Deployed<F>> {
+    fn deployed_task(&mut self, task: TaskId, attempt: Attempt) -> Option<&mut Deployed<F>> {
         let mut tasks = self.tasks.iter_mut();
         tasks.find(|there| there.task.id() == task && there.attempt == attempt)
     }
@@ -410,7 +412,13 @@ impl<F: Faults> Executor<F> {
         (there.attempt == attempt).then_some((&mut there.task, slot))
     }
 
-    fn item(&mut self, channel: ChannelId, attempt: Attempt, item: Item, fx: &mut Vec<Effect>) {
+    fn deliver_item(
+        &mut self,
+        channel: ChannelId,
+        attempt: Attempt,
+        item: Item,
+        fx: &mut Vec<Effect>,
+    ) {
         if let Some((task, input)) = self.receivers.get(channel)
             && self.tasks[task].attempt == attempt
         {
@@ -464,7 +472,7 @@ impl<F: Faults> Executor<F> {
         }
         let mut kept = self.take_kept(&deployment, is_first, world, fx);
         self.tasks.retain(|there| !is_first && !placed.contains_key(&there.task.id()));
-        self.scale(attempt);
+        self.apply_parallelism(attempt);
         // What no task uses now will never be used.
         let mut prepared = self.prepared.take();
         self.placement.extend(placed);
@@ -478,7 +486,7 @@ impl<F: Faults> Executor<F> {
             world.guard.turn_of(Some(task.task));
             let mut metrics = self.new_metrics();
             world.guard.swap_metrics(&mut metrics);
-            let mut parts = parts(
+            let mut parts = task_parts(
                 &self.program,
                 task.task,
                 deployment.term,
@@ -489,7 +497,8 @@ impl<F: Faults> Executor<F> {
             world.guard.swap_metrics(&mut metrics);
             parts.logic.outputs().pause = world.guard.pause().cloned();
             let state = prepared.as_mut();
-            let state = state.and_then(|it| it.take(&self.program, &task, deployment.key_groups));
+            let state =
+                state.and_then(|it| it.take_operators(&self.program, &task, deployment.key_groups));
             let mut task: Task<F> = Task::new(parts, task, deployment.epoch);
             if world.guard.reads_ranges() {
                 task.allow_lsm();
@@ -516,7 +525,7 @@ impl<F: Faults> Executor<F> {
             let task = there.task.id();
             (core::cmp::Reverse(rank.get(&task.processor).copied()), task)
         });
-        self.connect();
+        self.connect_channels();
         self.set_windows(deployment.addresses.is_empty());
         if world.guard.now().is_some() && !F::has(Fault::IgnoreDelay) {
             self.bound_delays(deployment.addresses.is_empty());
@@ -526,18 +535,18 @@ impl<F: Faults> Executor<F> {
             self.share_memory();
         }
         for (attempt, channel, item) in core::mem::take(&mut self.early) {
-            self.item(channel, attempt, item, fx);
+            self.deliver_item(channel, attempt, item, fx);
         }
     }
 
     /// Records which task sends and which receives on each channel.
-    fn connect(&mut self) {
+    fn connect_channels(&mut self) {
         self.task_indexes.clear();
         self.senders.clear();
         self.receivers.clear();
         for (index, there) in self.tasks.iter().enumerate() {
             self.task_indexes.insert(there.serial, index);
-            let inputs = inputs(&self.program.graph, there.task.id());
+            let inputs = input_channels(&self.program.graph, there.task.id());
             self.receivers.add(index, inputs.into_iter().map(|(channel, _)| channel));
             self.senders.add(index, there.task.output_channels().iter().copied());
         }
@@ -550,7 +559,7 @@ impl<F: Faults> Executor<F> {
                 Some((task, input)) if self.tasks[task].attempt == attempt => {
                     Route::Local { task, input }
                 }
-                _ => Route::Remote(self.placed(self.receiver(channel))),
+                _ => Route::Remote(self.executor_of(self.receiver(channel))),
             });
             self.tasks[index].routes = routes.collect();
         }
@@ -562,7 +571,7 @@ impl<F: Faults> Executor<F> {
         TaskId { processor, index: channel.to }
     }
 
-    fn placed(&self, task: TaskId) -> ExecutorId {
+    fn executor_of(&self, task: TaskId) -> ExecutorId {
         self.placement.get(&task).expect("every task of a region is placed").0
     }
 

@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::Program;
-use super::wiring::parts;
+use super::wiring::task_parts;
 use crate::api::sink::ObjectRef;
 use crate::flow::logic::Logic;
 use crate::flow::state::{LastObjects, SnapshotReader};
@@ -53,13 +53,17 @@ impl PreparedState {
 
     /// The objects of a chain that the task's operators have not read. If they have read others,
     /// these are forgotten.
-    pub(crate) fn missing<'a>(&mut self, task: TaskId, chain: &'a [ObjectRef]) -> &'a [ObjectRef] {
+    pub(crate) fn missing_objects<'a>(
+        &mut self,
+        task: TaskId,
+        chain: &'a [ObjectRef],
+    ) -> &'a [ObjectRef] {
         let read = self.tasks.get(&task).map_or(0, |it| it.objects.len());
         let begins = |it: &Prepared| chain.starts_with(&it.objects);
         if self.tasks.get(&task).is_none_or(begins) {
             return &chain[read..];
         }
-        self.forget(task);
+        self.discard_state(task);
         chain
     }
 
@@ -77,7 +81,7 @@ impl PreparedState {
         }
         let (program, key_groups) = (&self.program, self.key_groups);
         let prepared = self.tasks.entry(task).or_insert_with(|| {
-            let logic = parts(program, task, AppTerm(0), Attempt(0), key_groups, 0).logic;
+            let logic = task_parts(program, task, AppTerm(0), Attempt(0), key_groups, 0).logic;
             Prepared { logic, objects: Vec::new(), meta: 0, last: LastObjects::default() }
         });
         let is_read = prepared.logic.restore(&reader, Epoch(0)).is_ok();
@@ -92,7 +96,7 @@ impl PreparedState {
     }
 
     /// Drops what a task's operators have read.
-    pub(crate) fn forget(&mut self, task: TaskId) {
+    pub(crate) fn discard_state(&mut self, task: TaskId) {
         self.tasks.remove(&task);
     }
 
@@ -103,7 +107,7 @@ impl PreparedState {
 
     /// The operators of a task that is deployed, if its only chain begins with the objects that
     /// they have read.
-    pub(super) fn take(
+    pub(super) fn take_operators(
         &mut self,
         program: &Arc<Program>,
         task: &TaskDeployment,

@@ -124,10 +124,10 @@ impl<F: Faults> Executor<F> {
         let step = (self.pacing.budget / PRESSURE_CHECKS) as u64;
         if self.pacing.budget > 0 && (measures || taken.abs_diff(self.pacing.taken) > step) {
             self.pacing.taken = taken;
-            let pressure = self.measure();
+            let pressure = self.measure_pressure();
             if pressure != self.pacing.pressure {
                 self.pacing.pressure = pressure;
-                self.brake();
+                self.throttle_sources();
                 has_news = true;
             }
         }
@@ -135,11 +135,11 @@ impl<F: Faults> Executor<F> {
         let had_pressure = sent.as_ref().is_some_and(|(_, sent)| sent.pressure.is_some());
         let is_wanted = *is_asked || pressure.is_some() || had_pressure;
         if has_news || (is_wanted && now >= look_at) {
-            self.report(is_wanted, fx);
+            self.report_pressure(is_wanted, fx);
         }
     }
 
-    fn measure(&mut self) -> Option<Pressure> {
+    fn measure_pressure(&mut self) -> Option<Pressure> {
         let budget = self.pacing.budget;
         let held: Vec<usize> = self.tasks.iter().map(|there| there.task.waiting_state()).collect();
         let (waiting, largest) = (held.iter().sum(), held.iter().copied().max()?);
@@ -166,12 +166,12 @@ impl<F: Faults> Executor<F> {
 
     /// Limits the executor's own sources until the app master has answered. A fast source fills the
     /// rest of a small budget in less time than a busy machine needs for that.
-    fn brake(&mut self) {
+    fn throttle_sources(&mut self) {
         let Some(Pressure { budget, is_high, .. }) = self.pacing.pressure else { return };
         let upstream = self.pressed_by();
         let tasks = self.tasks.iter_mut().map(|there| &mut there.task);
         for task in tasks.filter(|it| it.is_source() && upstream.contains(&it.id().processor)) {
-            let limit = task.limit().cloned().unwrap_or_else(|| Limit {
+            let limit = task.limit_lead().cloned().unwrap_or_else(|| Limit {
                 others: EventTime::MIN,
                 holder: "an answer of the app master".into(),
                 is_starved: false,
@@ -183,7 +183,7 @@ impl<F: Faults> Executor<F> {
         }
     }
 
-    fn report(&mut self, is_wanted: bool, fx: &mut Vec<Effect>) {
+    fn report_pressure(&mut self, is_wanted: bool, fx: &mut Vec<Effect>) {
         let Pacing { now, look_at, pressure, sent, .. } = &mut self.pacing;
         *look_at = *now + PACE_INTERVAL;
         let sources = self.tasks.iter_mut().filter(|there| there.task.is_source());

@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::wiring::{inputs, outputs, store_prefix};
+use super::wiring::{input_channels, outputs, store_prefix};
 use super::{Deployed, Executor, Program};
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
@@ -56,7 +56,7 @@ impl<F: Faults> Executor<F> {
 
     /// Gives the processors the numbers of tasks that were announced for this attempt, or else
     /// those that the job asks for. Drops tasks that are not among them.
-    pub(super) fn scale(&mut self, attempt: Attempt) {
+    pub(super) fn apply_parallelism(&mut self, attempt: Attempt) {
         let next = self.parallelism.take_if(|next| next.attempt == attempt);
         if next.is_some() || self.asked.is_some() {
             let asked = self.asked.get_or_insert_with(|| Arc::clone(&self.program));
@@ -91,7 +91,7 @@ impl<F: Faults> Executor<F> {
         };
         let prefix = store_prefix(&info.uid, info.task, of_term, of_attempt);
         let (graph, task) = (&self.program.graph, info.task);
-        there.task.resume(attempt, prefix, inputs(graph, task), outputs(graph, task), fx);
+        there.task.resume(attempt, prefix, input_channels(graph, task), outputs(graph, task), fx);
         (there.attempt, there.term) = (attempt, term);
         self.tasks.push(there);
     }

@@ -6,7 +6,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::Program;
-use super::wiring::parts;
+use super::wiring::task_parts;
 use crate::api::files::NoFiles;
 use crate::api::sink::IoQueue;
 use crate::dag::Kind;
@@ -21,9 +21,10 @@ impl Program {
     /// processor. The snapshot names the types.
     #[must_use]
     pub fn empty_states(&self) -> BTreeMap<String, Vec<u8>> {
-        let alone = self.alone();
+        let alone = self.with_single_tasks();
         let processors = alone.graph.with_ids();
-        let states = processors.filter_map(|(id, it)| Some((it.uid.clone(), alone.empty(id)?)));
+        let states =
+            processors.filter_map(|(id, it)| Some((it.uid.clone(), alone.empty_snapshot(id)?)));
         states.collect()
     }
 
@@ -31,7 +32,7 @@ impl Program {
     /// empty states of that version.
     #[must_use]
     pub fn misfits(&self, saved: &BTreeMap<String, Vec<u8>>) -> BTreeMap<String, String> {
-        let alone = self.alone();
+        let alone = self.with_single_tasks();
         let misfit = |(uid, object): (&String, &Vec<u8>)| {
             let reason = alone.read(alone.graph.find(uid)?, object).err()?;
             Some((uid.clone(), reason))
@@ -40,7 +41,7 @@ impl Program {
     }
 
     /// The same program with one task of each processor, which has all key groups.
-    fn alone(&self) -> Self {
+    fn with_single_tasks(&self) -> Self {
         let mut alone = self.clone();
         alone.graph.processors.iter_mut().for_each(|processor| processor.parallelism = 1);
         alone
@@ -48,11 +49,11 @@ impl Program {
 
     fn logic(&self, processor: ProcessorId) -> Box<dyn Logic> {
         let task = TaskId { processor, index: 0 };
-        parts(self, task, AppTerm(1), Attempt(1), KEY_GROUPS_DEFAULT, 0).logic
+        task_parts(self, task, AppTerm(1), Attempt(1), KEY_GROUPS_DEFAULT, 0).logic
     }
 
     /// The snapshot of a processor while it holds nothing; `None` if it has no typed state.
-    fn empty(&self, id: ProcessorId) -> Option<Vec<u8>> {
+    fn empty_snapshot(&self, id: ProcessorId) -> Option<Vec<u8>> {
         self.graph.processor(id).filter(|processor| processor.kind == Kind::Operator)?;
         let mut logic = self.logic(id);
         let (mut files, mut io) = (NoFiles, IoQueue::default());

@@ -76,7 +76,7 @@ impl<F: Faults> Executor<F> {
 
     /// Gives each task a time slice.
     pub fn run(&mut self, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Activity {
-        if self.pauses() {
+        if self.is_paused() {
             return Activity::Idle(None);
         }
         let mut until: Option<Time> = None;
@@ -147,7 +147,7 @@ impl<F: Faults> Executor<F> {
     fn usual_turn(&mut self, index: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
         let steps = self.tasks[index].task.most_channels().div_ceil(CHANNELS_PER_STEP);
         if steps <= 1 {
-            return self.step(index, world, fx).turn;
+            return self.run_step(index, world, fx).turn;
         }
         let (waited, until) = (world.files.waited(), world.now + STEP_TARGET);
         // Small batches, watermarks and barriers count for what they take, and not as whole steps.
@@ -155,7 +155,7 @@ impl<F: Faults> Executor<F> {
         let mut has_worked = false;
         loop {
             let before = self.tasks[index].task.taken();
-            let Step { turn, may_continue } = self.step(index, world, fx);
+            let Step { turn, may_continue } = self.run_step(index, world, fx);
             left = left.saturating_sub(self.tasks[index].task.cost_of_step(before));
             // A source bounds its waits for a server in each step, so they must not add up.
             if !may_continue || left == 0 || world.now >= until || world.files.waited() != waited {
@@ -166,9 +166,9 @@ impl<F: Faults> Executor<F> {
     }
 
     /// One step of a task. Passes on what it has sent, and its credit.
-    fn step(&mut self, number: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Step {
+    fn run_step(&mut self, number: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Step {
         let began = world.now;
-        let mut turn = self.tasks[number].call(world, fx, Task::step);
+        let mut turn = self.tasks[number].call_task(world, fx, Task::step);
         self.slow.longest_step = self.slow.longest_step.max(world.now.since(began));
         let mut may_continue = turn == Turn::Busy;
         if world.guard.pause().is_some_and(Pause::is_asked) {
@@ -200,11 +200,11 @@ impl<F: Faults> Executor<F> {
         while let Some((channel, bytes, buffer)) = self.tasks[number].task.take_credit() {
             if let Some((task, slot)) = self.sender(channel, attempt) {
                 task.credit(slot, bytes, buffer);
-                task.processed(slot, bytes, world.now);
+                task.on_processed(slot, bytes, world.now);
                 turn = Turn::Busy;
             } else {
                 let processor = self.program.graph.edges[channel.edge as usize].from;
-                let to = self.placed(TaskId { processor, index: channel.from });
+                let to = self.executor_of(TaskId { processor, index: channel.from });
                 let message = Message::Credit { channel, attempt, bytes, buffer };
                 fx.push(Effect::Send { to: Place::Executor(to), message });
             }

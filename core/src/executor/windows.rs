@@ -18,7 +18,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec;
 
-use super::wiring::tasks;
+use super::wiring::task_count;
 use super::{Deployed, Executor, Route};
 use crate::dag::Graph;
 use crate::fault::{Faults, Rare};
@@ -95,7 +95,7 @@ impl<F: Faults> Executor<F> {
         let graph = &self.program.graph;
         let mut channels: BTreeMap<ExecutorId, usize> = BTreeMap::new();
         for edge in &graph.edges {
-            let mut inputs = vec![0_usize; tasks(graph, edge.to) as usize];
+            let mut inputs = vec![0_usize; task_count(graph, edge.to) as usize];
             graph.channels_of_edge(edge).for_each(|(_, to)| inputs[to as usize] += 1);
             for (index, inputs) in (0..).zip(inputs) {
                 let task = TaskId { processor: edge.to, index };
@@ -110,8 +110,8 @@ impl<F: Faults> Executor<F> {
 
 fn delay_bounds(graph: &Graph, channel: ChannelId, is_remote: bool) -> DelayBounds {
     let edge = &graph.edges[channel.edge as usize];
-    let readers = edge.partitioner.receivers(channel.from, tasks(graph, edge.to)).len();
-    let senders = tasks(graph, edge.from).max(1);
+    let readers = edge.partitioner.receivers(channel.from, task_count(graph, edge.to)).len();
+    let senders = task_count(graph, edge.from).max(1);
     let (shared, targets) = match readers {
         0 | 1 => (0, 1),
         _ => (READER_RECORDS_MIN, senders.div_ceil(CHANNELS_PER_STEP as u32)),

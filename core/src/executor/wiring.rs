@@ -12,7 +12,7 @@ use crate::id::{AppTerm, Attempt, ChannelId, ProcessorId, TaskId};
 use crate::task::TaskParts;
 
 /// The parts from which a task of this program is created.
-pub(super) fn parts(
+pub(super) fn task_parts(
     program: &Program,
     task: TaskId,
     term: AppTerm,
@@ -35,7 +35,7 @@ pub(super) fn parts(
     TaskParts {
         logic: factory(&info, outputs),
         options: program.options,
-        inputs: inputs(graph, task),
+        inputs: input_channels(graph, task),
         is_sink: processor.kind == Kind::Sink,
         store_prefix: store_prefix(&info.uid, task, term, attempt),
         tokens,
@@ -49,17 +49,17 @@ pub(super) fn store_prefix(uid: &str, task: TaskId, term: AppTerm, attempt: Atte
 }
 
 /// The number of tasks of a processor.
-pub(super) fn tasks(graph: &Graph, id: ProcessorId) -> u32 {
+pub(super) fn task_count(graph: &Graph, id: ProcessorId) -> u32 {
     graph.processor(id).map_or(0, |processor| processor.parallelism)
 }
 
 /// The channels that a task reads, each with its input.
-pub(super) fn inputs(graph: &Graph, task: TaskId) -> Vec<(ChannelId, u32)> {
+pub(super) fn input_channels(graph: &Graph, task: TaskId) -> Vec<(ChannelId, u32)> {
     let to = task.index;
     let mut inputs = Vec::new();
     for (number, edge) in graph.inputs_of(task.processor) {
-        let receivers = tasks(graph, edge.to);
-        let senders = (0..tasks(graph, edge.from))
+        let receivers = task_count(graph, edge.to);
+        let senders = (0..task_count(graph, edge.from))
             .filter(|from| edge.partitioner.receivers(*from, receivers).contains(&to));
         inputs.extend(senders.map(|from| (ChannelId { edge: number, from, to }, edge.input)));
     }
@@ -73,7 +73,7 @@ pub(super) fn outputs(graph: &Graph, task: TaskId) -> Outputs {
     let mut by_port: Vec<(bool, Vec<OutputEdge>)> = Vec::new();
     by_port.resize_with(ports, || (false, Vec::new()));
     for (number, edge) in graph.outputs_of(task.processor) {
-        let receivers = edge.partitioner.receivers(from, tasks(graph, edge.to));
+        let receivers = edge.partitioner.receivers(from, task_count(graph, edge.to));
         let channels = receivers.map(|to| ChannelId { edge: number, from, to }).collect();
         let (timed, edges) = &mut by_port[edge.output as usize];
         *timed |= edge.timed;

@@ -113,7 +113,7 @@ impl<F: Faults> AppProcess<F> {
         let local = Local { cluster, peer: Peer::AppMaster(app, term), token: order.token };
         let mut control = Control::default();
         for (node, address) in &masters {
-            control.know(Peer::Node(*node), address);
+            control.set_address(Peer::Node(*node), address);
         }
         plan.term = Some(term);
         plan.incarnation = incarnation.0;
@@ -160,7 +160,7 @@ impl<F: Faults> AppProcess<F> {
             config.plan.placement = Placement::Executors { wanted: 1, channels: Vec::new() };
         }
         let mut process = Self::new(config);
-        process.app_master.refuse(reason);
+        process.app_master.refuse_job(reason);
         process
     }
 
@@ -181,11 +181,11 @@ impl<F: Faults> AppProcess<F> {
         self.links.iter()
     }
 
-    fn tell(&mut self, now: Time, input: Input) {
+    fn tell_app_master(&mut self, now: Time, input: Input) {
         self.app_master.handle(now, input, &mut self.effects);
     }
 
-    fn command(&mut self, now: Time, id: u64, command: Command, out: &mut Vec<ProcessEffect>) {
+    fn on_command(&mut self, now: Time, id: u64, command: Command, out: &mut Vec<ProcessEffect>) {
         use QuarantineRequest::{Drop, Replay};
         let (master, fx) = (&mut self.app_master, &mut self.effects);
         let answer = match command {
@@ -247,7 +247,7 @@ impl<F: Faults> AppProcess<F> {
     }
 
     /// An executor is lost for good. The app continues without it.
-    fn lose(
+    fn lose_executor(
         &mut self,
         now: Time,
         executor: ExecutorId,
@@ -257,38 +257,38 @@ impl<F: Faults> AppProcess<F> {
         if !self.lost.insert(executor) {
             return;
         }
-        self.links.end(Peer::Executor(self.app, executor), &mut self.sockets, out);
+        self.links.end_link(Peer::Executor(self.app, executor), &mut self.sockets, out);
         self.reports.give_up(executor);
         self.addresses.remove(&executor);
         self.up.remove(&executor);
         self.watchdogs.remove(&executor);
         self.ending.remove(&executor);
         self.figures.remove(&executor);
-        self.tell(now, Input::ExecutorLost { executor, reason });
+        self.tell_app_master(now, Input::ExecutorLost { executor, reason });
     }
 
     /// Gives up the executors that have not ended in time: a call of the job may hold them up.
     fn give_up_late(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
         let late: Vec<_> = self.ending.extract_if(.., |_, at| *at <= now).collect();
         for (executor, _) in late {
-            self.lose(now, executor, "it did not end in time".into(), out);
+            self.lose_executor(now, executor, "it did not end in time".into(), out);
         }
     }
 
-    fn change(&mut self, now: Time, change: Change, out: &mut Vec<ProcessEffect>) {
+    fn on_change(&mut self, now: Time, change: Change, out: &mut Vec<ProcessEffect>) {
         match change {
             Change::Superseded => self.exit("another app master leads the app", out),
-            Change::Wish(Wish::Stop) => self.tell(now, Input::Stop),
+            Change::Wish(Wish::Stop) => self.tell_app_master(now, Input::Stop),
             Change::Wish(Wish::Kill) => self.exit("the app was killed", out),
             Change::Wish(Wish::Run) => {}
             Change::Voters(voters) => {
                 for (node, address) in &voters {
-                    self.control.know(Peer::Node(*node), address);
+                    self.control.set_address(Peer::Node(*node), address);
                 }
                 self.masters = voters.into_keys().collect();
             }
-            Change::Granted(granted) => self.tell(now, Input::Executors { granted }),
-            Change::Gone(executor, reason) => self.lose(now, executor, reason, out),
+            Change::Granted(granted) => self.tell_app_master(now, Input::Executors { granted }),
+            Change::Gone(executor, reason) => self.lose_executor(now, executor, reason, out),
             Change::Running(executor, address) => {
                 if !self.lost.contains(&executor) {
                     let peer = Peer::Executor(self.app, executor);
@@ -315,7 +315,7 @@ impl<F: Faults> AppProcess<F> {
                     self.links.watchdog_up(now, connection, to, &self.sockets, out);
                 }
                 Heard::Up { connection, to, purpose: Purpose::Control } => {
-                    self.control.dialed(now, connection, to, &self.sockets, out);
+                    self.control.on_dialed(now, connection, to, &self.sockets, out);
                 }
                 Heard::Up { connection, to, .. } => {
                     if let Peer::Executor(_, executor) = to
@@ -323,18 +323,18 @@ impl<F: Faults> AppProcess<F> {
                     {
                         self.app_master.exempt_from_pace(executor);
                     }
-                    self.links.connected(now, connection, to, &mut self.sockets, out);
+                    self.links.on_connected(now, connection, to, &mut self.sockets, out);
                 }
                 Heard::Bytes { connection, bytes } => {
                     let (sockets, said) = (&mut self.sockets, &mut self.said);
-                    if !self.control.received(now, connection, &bytes, sockets, said, out) {
-                        self.links.received(now, connection, &bytes, sockets, out);
+                    if !self.control.on_received(now, connection, &bytes, sockets, said, out) {
+                        self.links.on_received(now, connection, &bytes, sockets, out);
                     }
                     self.control_messages(now, out);
                 }
                 Heard::Down { connection, end, reason } => {
-                    if self.control.down(now, connection).is_none() {
-                        self.links.down(now, connection, end, &reason);
+                    if self.control.on_closed(now, connection).is_none() {
+                        self.links.on_closed(now, connection, end, &reason);
                     }
                 }
             }
@@ -347,7 +347,7 @@ impl<F: Faults> AppProcess<F> {
                 (Peer::Node(_), ControlMessage::AppOrders(orders)) => {
                     let mut changes = Vec::new();
                     self.reports.orders(orders, &mut changes);
-                    changes.into_iter().for_each(|change| self.change(now, change, out));
+                    changes.into_iter().for_each(|change| self.on_change(now, change, out));
                 }
                 (Peer::Node(_), ControlMessage::Successor) => self.expect_successor(now),
                 _ => {}
@@ -375,7 +375,7 @@ impl<F: Faults> AppProcess<F> {
                 // tell each new app master of those that were replaced long ago.
                 LinkEvent::Message(Message::PeerLost { executor: other, reason }) => {
                     if !self.lost.contains(&executor) && self.reports.has_executor(other) {
-                        self.lose(now, other, reason, out);
+                        self.lose_executor(now, other, reason, out);
                     }
                 }
                 LinkEvent::Message(Message::Pulses { addresses }) => {
@@ -383,22 +383,22 @@ impl<F: Faults> AppProcess<F> {
                     self.watchdogs.extend(addresses);
                 }
                 LinkEvent::Message(Message::Complaints(complaints)) => {
-                    self.complaints.hear(now, executor, complaints);
+                    self.complaints.on_complaints(now, executor, complaints);
                 }
                 LinkEvent::Message(Message::Figures(figures)) => {
                     self.figures.insert(executor, *figures);
                 }
                 LinkEvent::Message(message) => {
                     let from = Place::Executor(executor);
-                    self.tell(now, Input::Message { from, message });
+                    self.tell_app_master(now, Input::Message { from, message });
                 }
                 LinkEvent::Up if !self.lost.contains(&executor) && self.up.insert(executor) => {
                     let address = self.addresses.get(&executor).cloned().unwrap_or_default();
-                    self.tell(now, Input::ExecutorUp { executor, address });
+                    self.tell_app_master(now, Input::ExecutorUp { executor, address });
                 }
                 LinkEvent::Lost { reason } => {
                     let address = self.addresses.get(&executor).cloned().unwrap_or_default();
-                    self.lose(now, executor, format!("at {address}, {reason}"), out);
+                    self.lose_executor(now, executor, format!("at {address}, {reason}"), out);
                 }
                 LinkEvent::TooLarge { reason } => {
                     let reason = format!(
@@ -416,10 +416,10 @@ impl<F: Faults> AppProcess<F> {
 
     /// Carries out the effects of the app master, and sends and receives everything that is
     /// waiting.
-    fn settle(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
+    fn run_until_idle(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
         loop {
-            self.perform(now, out);
-            self.links.settle(now, &mut self.sockets, &mut self.heard, out);
+            self.perform_effects(now, out);
+            self.links.flush_links(now, &mut self.sockets, &mut self.heard, out);
             if self.heard.is_empty() {
                 break;
             }
@@ -464,7 +464,8 @@ impl<F: Faults> AppProcess<F> {
         let own =
             self.store.complaint(now, from).into_iter().chain(self.links.complaints(now, from));
         let address = |executor| self.app_master.address_of(executor);
-        let complaints = self.complaints.gather(now, own.collect(), &self.lost, address, out);
+        let complaints =
+            self.complaints.gather_complaints(now, own.collect(), &self.lost, address, out);
         if !complaints.is_empty() {
             let message = HealthMessage::Complaints { app, term, complaints };
             self.tell_masters(now, &ControlMessage::Health(message), out);
@@ -483,7 +484,7 @@ impl<F: Faults> AppProcess<F> {
         let warning = self.trouble.as_ref().map(|(text, _)| text.as_str());
         let failure = self.app_master.last_failure(now, warning).map(shortened);
         let warning = warning.and_then(|text| self.app_master.current_warning(text, now));
-        let trouble = shown(warning.as_deref().map(shortened), failure);
+        let trouble = describe_trouble(warning.as_deref().map(shortened), failure);
         let (trouble, found) = (trouble.unwrap_or_default(), self.app_master.found());
         let message = ControlMessage::OriginReport { report, records, trouble, found };
         self.tell_masters(now, &message, out);
@@ -505,14 +506,14 @@ impl<F: Faults> AppProcess<F> {
             Some(Outcome::Failed(
                 failure @ (Failure::Recovery(_) | Failure::Log(LogError::OtherJob { .. })),
             )) => {
-                let reason = advised(failure, &self.name);
+                let reason = with_advice(failure, &self.name);
                 self.reports.ended(AppOutcome::Failed { reason });
             }
             Some(outcome) => self.reports.ended(AppOutcome::from(outcome)),
         }
     }
 
-    fn perform(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
+    fn perform_effects(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
         let mut effects = core::mem::take(&mut self.effects);
         for effect in effects.drain(..) {
             match effect {
@@ -538,7 +539,7 @@ impl<F: Faults> AppProcess<F> {
                     }
                 }
                 Effect::Store { token, request } => {
-                    self.store.asked(now);
+                    self.store.on_request(now);
                     out.push(ProcessEffect::Store { token, request });
                 }
                 Effect::Notice(notice) => {
@@ -565,7 +566,7 @@ fn shortened(warning: &str) -> String {
 
 /// Why an app cannot continue, if the reason advises options of its job, such as `--drop-state`:
 /// with how an app of a cluster gets them. Another version of it may run again by now.
-pub(super) fn advised(failure: &Failure, name: &str) -> String {
+pub(super) fn with_advice(failure: &Failure, name: &str) -> String {
     format!(
         "{failure}. On a cluster, give the job an option with `gear-node update {name} BINARY -- \
          ARGS`; instead of `--fresh`, submit it again"
@@ -574,7 +575,7 @@ pub(super) fn advised(failure: &Failure, name: &str) -> String {
 
 /// What the masters show of an app in trouble: its last warning, and why a task has failed. Another
 /// warning, such as one about a slow epoch, must not hide the failure.
-pub(super) fn shown(warning: Option<String>, failure: Option<String>) -> Option<String> {
+pub(super) fn describe_trouble(warning: Option<String>, failure: Option<String>) -> Option<String> {
     match (warning, failure) {
         (Some(warning), Some(failure)) => Some(format!("{warning}; before that, {failure}")),
         (warning, failure) => warning.or(failure),
@@ -584,12 +585,12 @@ pub(super) fn shown(warning: Option<String>, failure: Option<String>) -> Option<
 impl<F: Faults> Process for AppProcess<F> {
     fn handle(&mut self, world: &mut World<'_>, input: ProcessInput, out: &mut Vec<ProcessEffect>) {
         let now = world.now;
-        self.links.wake(now);
+        self.links.before_input(now);
         match self.sockets.handle(now, input, out) {
-            Some(ProcessInput::Start) => self.tell(now, Input::Start),
+            Some(ProcessInput::Start) => self.tell_app_master(now, Input::Start),
             Some(ProcessInput::Stored { token, reply }) => {
-                self.store.answered(now, &reply);
-                self.tell(now, Input::Stored { token, reply });
+                self.store.on_reply(now, &reply);
+                self.tell_app_master(now, Input::Stored { token, reply });
             }
             Some(ProcessInput::Timeout) => {
                 self.sockets.handle_timeout(now, out);
@@ -597,17 +598,17 @@ impl<F: Faults> Process for AppProcess<F> {
                 self.links.handle_timeout(now, &mut self.sockets, out);
                 self.give_up_late(now, out);
                 if self.app_master.next_timeout().is_some_and(|(at, _)| at <= now) {
-                    self.tell(now, Input::Timeout);
+                    self.tell_app_master(now, Input::Timeout);
                 }
             }
             Some(ProcessInput::Known { node, address }) if self.masters.contains(&node) => {
-                self.control.know(Peer::Node(node), &address);
+                self.control.set_address(Peer::Node(node), &address);
             }
-            Some(ProcessInput::Command { id, command }) => self.command(now, id, command, out),
+            Some(ProcessInput::Command { id, command }) => self.on_command(now, id, command, out),
             _ => {}
         }
         self.socket_events(now, out);
-        self.settle(now, out);
+        self.run_until_idle(now, out);
     }
 
     fn next_timeout(&self) -> Option<Time> {

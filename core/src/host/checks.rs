@@ -10,7 +10,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::process::ProcessEffect;
-use super::sockets::{Heard, Sockets, written};
+use super::sockets::{Heard, Sockets, write_effect};
 use crate::control::health::{CHECK_TIMEOUT, brief};
 use crate::control::{Address, HealthMessage, Peer};
 use crate::id::{ConnectionId, NodeId, Token};
@@ -64,7 +64,7 @@ impl Checks {
     }
 
     /// Begins the checks that this message asks for. An earlier round is given up.
-    pub(super) fn begin(
+    pub(super) fn begin_round(
         &mut self,
         now: Time,
         leader: Peer,
@@ -73,10 +73,10 @@ impl Checks {
         out: &mut Vec<ProcessEffect>,
     ) {
         let HealthMessage::Check { round: number, store, peers } = message else { return };
-        self.end(sockets, out);
+        self.end_round(sockets, out);
         let write =
             || StoreRequest::Put { name: self.object.clone(), bytes: vec![0; CHECK_BYTES].into() };
-        let asked = store.then(write).map(|write| (self.ask(write, out), StoreStep::Write));
+        let asked = store.then(write).map(|write| (self.ask_store(write, out), StoreStep::Write));
         let dial = |(node, address): (&NodeId, &Address)| {
             (sockets.dial(now, Peer::Node(*node), address, Purpose::Control, out), *node)
         };
@@ -91,14 +91,14 @@ impl Checks {
         });
     }
 
-    fn ask(&mut self, request: StoreRequest, out: &mut Vec<ProcessEffect>) -> Token {
+    fn ask_store(&mut self, request: StoreRequest, out: &mut Vec<ProcessEffect>) -> Token {
         self.tokens += 1;
         out.push(ProcessEffect::Store { token: Token(self.tokens), request });
         Token(self.tokens)
     }
 
     /// The store has answered.
-    pub(super) fn stored(
+    pub(super) fn on_store_reply(
         &mut self,
         token: Token,
         reply: &StoreReply,
@@ -110,12 +110,12 @@ impl Checks {
             match (step, reply) {
                 (_, StoreReply::Failed { reason, .. }) => round.store = Some(Err(brief(reason))),
                 (StoreStep::Write, _) => {
-                    let token = self.ask(StoreRequest::Get { name }, out);
+                    let token = self.ask_store(StoreRequest::Get { name }, out);
                     round.asked = Some((token, StoreStep::Read));
                 }
                 (StoreStep::Read, _) => {
                     round.store = Some(Ok(()));
-                    self.ask(StoreRequest::Delete { name }, out);
+                    self.ask_store(StoreRequest::Delete { name }, out);
                 }
             }
         }
@@ -124,7 +124,7 @@ impl Checks {
 
     /// Handles an event of a connection with a probe port. Returns the event of any other
     /// connection.
-    pub(super) fn hear(
+    pub(super) fn on_socket_event(
         &mut self,
         heard: Heard,
         sockets: &mut Sockets,
@@ -135,7 +135,7 @@ impl Checks {
         let Some(node) = round.connections.get(&connection).copied() else { return Some(heard) };
         let result = match heard {
             Heard::Up { .. } => {
-                out.push(written(connection, kind::PING, &vec![0_u8; CHECK_BYTES]));
+                out.push(write_effect(connection, kind::PING, &vec![0_u8; CHECK_BYTES]));
                 round.peers.insert(node, Err(STALLS.into()));
                 return None;
             }
@@ -163,12 +163,12 @@ impl Checks {
         if now < round.ends && (round.asked.is_some() || !round.connections.is_empty()) {
             return None;
         }
-        let Round { leader, number, store, peers, .. } = self.end(sockets, out)?;
+        let Round { leader, number, store, peers, .. } = self.end_round(sockets, out)?;
         let store = store.map(|result| result.map_err(|error| format!("{}: {error}", self.store)));
         Some((leader, HealthMessage::Checked { round: number, store, peers }))
     }
 
-    fn end(&mut self, sockets: &mut Sockets, out: &mut Vec<ProcessEffect>) -> Option<Round> {
+    fn end_round(&mut self, sockets: &mut Sockets, out: &mut Vec<ProcessEffect>) -> Option<Round> {
         let round = self.round.take()?;
         round.connections.keys().for_each(|connection| sockets.close(*connection, out));
         Some(round)

@@ -30,19 +30,19 @@ pub(super) struct StoreWait {
 
 impl StoreWait {
     /// True while requests are under way, or while one that has failed may be repeated.
-    fn waits(&self, now: Time) -> bool {
+    fn is_waiting(&self, now: Time) -> bool {
         let is_recent = |(at, _): &(Time, String)| now.since(*at) <= STORE_BACKOFF_MAX * 2;
         self.open > 0 || self.failure.as_ref().is_some_and(is_recent)
     }
 
-    pub(super) fn asked(&mut self, now: Time) {
-        if !self.waits(now) {
+    pub(super) fn on_request(&mut self, now: Time) {
+        if !self.is_waiting(now) {
             (self.since, self.failure) = (now, None);
         }
         self.open += 1;
     }
 
-    pub(super) fn answered(&mut self, now: Time, reply: &StoreReply) {
+    pub(super) fn on_reply(&mut self, now: Time, reply: &StoreReply) {
         self.open = self.open.saturating_sub(1);
         match reply {
             StoreReply::Failed { reason, .. } => self.failure = Some((now, brief(reason))),
@@ -52,7 +52,7 @@ impl StoreWait {
 
     pub(super) fn complaint(&self, now: Time, from: Role) -> Option<Complaint> {
         let waited = now.since(self.since);
-        (self.waits(now) && waited >= COMPLAINT_AFTER).then(|| {
+        (self.is_waiting(now) && waited >= COMPLAINT_AFTER).then(|| {
             let error = self.failure.as_ref().map(|(_, error)| error.clone()).unwrap_or_default();
             Complaint { from, target: Target::Store, waited, error }
         })
@@ -69,14 +69,14 @@ pub(super) struct StoreWaits {
 }
 
 impl StoreWaits {
-    pub(super) fn asked(&mut self, now: Time, token: Token, request: &StoreRequest) {
+    pub(super) fn on_request(&mut self, now: Time, token: Token, request: &StoreRequest) {
         let is_ranges = Ranges::is(request) && self.tokens_of_ranges.insert(token);
-        if is_ranges { &mut self.ranges } else { &mut self.others }.asked(now);
+        if is_ranges { &mut self.ranges } else { &mut self.others }.on_request(now);
     }
 
-    pub(super) fn answered(&mut self, now: Time, token: Token, reply: &StoreReply) {
+    pub(super) fn on_reply(&mut self, now: Time, token: Token, reply: &StoreReply) {
         let is_ranges = self.tokens_of_ranges.remove(&token);
-        if is_ranges { &mut self.ranges } else { &mut self.others }.answered(now, reply);
+        if is_ranges { &mut self.ranges } else { &mut self.others }.on_reply(now, reply);
     }
 
     pub(super) fn complaint(&self, now: Time, from: Role) -> Option<Complaint> {
@@ -90,7 +90,13 @@ impl StoreWaits {
 pub(super) struct FolderWaits(BTreeMap<(TaskId, Token), (Time, String)>);
 
 impl FolderWaits {
-    pub(super) fn asked(&mut self, now: Time, task: TaskId, token: Token, request: &IoRequest) {
+    pub(super) fn on_request(
+        &mut self,
+        now: Time,
+        task: TaskId,
+        token: Token,
+        request: &IoRequest,
+    ) {
         let path = match request {
             IoRequest::Write { path, .. }
             | IoRequest::Sync { path }
@@ -102,7 +108,7 @@ impl FolderWaits {
         self.0.insert((task, token), (now, brief(folder)));
     }
 
-    pub(super) fn answered(&mut self, task: TaskId, token: Token) {
+    pub(super) fn on_reply(&mut self, task: TaskId, token: Token) {
         self.0.remove(&(task, token));
     }
 
@@ -132,13 +138,13 @@ impl PeerWait {
         self.opened.is_some_and(|opened| now.since(opened) >= STEADY_AFTER)
     }
 
-    pub(super) fn connected(&mut self, now: Time) {
-        self.failed(now, "");
+    pub(super) fn on_connected(&mut self, now: Time) {
+        self.on_failed(now, "");
         self.opened = Some(now);
     }
 
     /// A connection has ended, or could not be opened because of this error.
-    pub(super) fn failed(&mut self, now: Time, error: &str) {
+    pub(super) fn on_failed(&mut self, now: Time, error: &str) {
         if self.is_steady(now) {
             self.since = now;
             self.error.clear();
@@ -151,7 +157,7 @@ impl PeerWait {
     }
 
     /// A call of the job has held one of the two processes up, so this time is not the network's.
-    pub(super) fn excuse(&mut self, now: Time, span: Duration) {
+    pub(super) fn excuse_pause(&mut self, now: Time, span: Duration) {
         self.since = (self.since + span).min(now);
     }
 
@@ -173,13 +179,18 @@ pub(super) struct Complaints {
 }
 
 impl Complaints {
-    pub(super) fn hear(&mut self, now: Time, executor: ExecutorId, complaints: Vec<Complaint>) {
+    pub(super) fn on_complaints(
+        &mut self,
+        now: Time,
+        executor: ExecutorId,
+        complaints: Vec<Complaint>,
+    ) {
         self.heard.insert(executor, (now, complaints));
     }
 
     /// The complaints for the masters: the app master's `own`, and those of executors. New ones go
     /// to the log. Those of and about `lost` executors do not count.
-    pub(super) fn gather<'a>(
+    pub(super) fn gather_complaints<'a>(
         &mut self,
         now: Time,
         mut all: Vec<Complaint>,
@@ -230,12 +241,12 @@ mod tests {
         let refusal = StoreReply::Failed { reason: "clock skew".into(), retriable: true };
         let mut wait = StoreWait::default();
         assert_eq!(error(&wait, 9_000), None, "it has asked for nothing");
-        wait.asked(at(10_000));
+        wait.on_request(at(10_000));
         assert_eq!((error(&wait, 12_999), error(&wait, 13_000)), (None, Some(String::new())));
-        wait.answered(at(13_000), &refusal);
-        wait.asked(at(15_000));
+        wait.on_reply(at(13_000), &refusal);
+        wait.on_request(at(15_000));
         assert_eq!(error(&wait, 15_000), Some("clock skew".into()));
-        wait.answered(at(15_100), &StoreReply::Done);
+        wait.on_reply(at(15_100), &StoreReply::Done);
         assert_eq!(error(&wait, 20_000), None);
     }
 
@@ -243,27 +254,27 @@ mod tests {
     fn a_silent_folder_is_complained_about_to_peers_that_know_such_complaints() {
         let (mut waits, from) = (FolderWaits::default(), Role::Executor(ExecutorId(1)));
         let task = TaskId { processor: crate::id::ProcessorId(1), index: 0 };
-        waits.asked(at(0), task, Token(1), &IoRequest::Print { bytes: Vec::new() });
-        waits.asked(at(1_000), task, Token(2), &IoRequest::Sync { path: "/mnt/out/a".into() });
+        waits.on_request(at(0), task, Token(1), &IoRequest::Print { bytes: Vec::new() });
+        waits.on_request(at(1_000), task, Token(2), &IoRequest::Sync { path: "/mnt/out/a".into() });
         assert_eq!(waits.complaint(at(3_999), from), None);
         let complaint = waits.complaint(at(12_000), from).expect("it has waited");
         let text = "executor 1 has waited 11 s for the file system of `/mnt/out` (no answer)";
         assert_eq!(complaint.describe(""), text);
-        waits.answered(task, Token(2));
+        waits.on_reply(task, Token(2));
         assert_eq!(waits.complaint(at(12_000), from), None);
     }
 
     #[test]
     fn connections_that_open_and_stall_do_not_end_the_wait() {
         let mut wait = PeerWait::new(at(0));
-        wait.connected(at(10));
-        wait.failed(at(60_000), "the connection broke");
+        wait.on_connected(at(10));
+        wait.on_failed(at(60_000), "the connection broke");
         assert_eq!(wait.trouble(at(60_100)), None, "it has worked until now");
         for opened in (60_100..64_000).step_by(700) {
-            wait.connected(at(opened));
-            wait.failed(at(opened + 600), "the connection broke");
+            wait.on_connected(at(opened));
+            wait.on_failed(at(opened + 600), "the connection broke");
         }
-        wait.connected(at(64_300));
+        wait.on_connected(at(64_300));
         assert!(wait.trouble(at(64_400)).is_some_and(|(_, error)| error.contains("large packets")));
         assert_eq!(wait.trouble(at(64_300) + STEADY_AFTER), None);
     }

@@ -6,7 +6,7 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use super::process::ProcessEffect;
-use super::sockets::{Sockets, written};
+use super::sockets::{Sockets, write_effect};
 use crate::control::health::HEALTH_SINCE;
 use crate::control::{Address, ControlMessage, Peer};
 use crate::id::ConnectionId;
@@ -68,7 +68,7 @@ pub(crate) struct Control {
 
 impl Control {
     /// Sets the address of a peer. This process dials it when there is something to send.
-    pub(crate) fn know(&mut self, peer: Peer, address: &Address) {
+    pub(crate) fn set_address(&mut self, peer: Peer, address: &Address) {
         match self.known.get_mut(&peer) {
             Some(known) => known.address = address.clone(),
             None => {
@@ -91,7 +91,7 @@ impl Control {
     }
 
     /// Forgets a peer, and closes its connections.
-    pub(crate) fn forget(
+    pub(crate) fn forget_peer(
         &mut self,
         peer: Peer,
         sockets: &mut Sockets,
@@ -142,7 +142,7 @@ impl Control {
         if version < since {
             return;
         }
-        let Some(bytes) = encoded(to, message, version, out) else { return };
+        let Some(bytes) = encode_for(to, message, version, out) else { return };
         if bytes.len() > MESSAGE_BYTES_MAX_V2 {
             match version {
                 Some(version) if version > 2 => {}
@@ -191,7 +191,7 @@ impl Control {
     }
 
     /// A connection that this process dialled is open.
-    pub(crate) fn dialed(
+    pub(crate) fn on_dialed(
         &mut self,
         now: Time,
         connection: ConnectionId,
@@ -203,7 +203,7 @@ impl Control {
         if let Some(known) = self.known.get_mut(&peer) {
             known.failed_dials = 0;
             for message in known.waiting.drain(..) {
-                let bytes = encoded(peer, &message, sockets.version(connection), out);
+                let bytes = encode_for(peer, &message, sockets.version(connection), out);
                 out.extend(bytes.map(|bytes| ProcessEffect::Write { connection, bytes }));
             }
         }
@@ -226,7 +226,7 @@ impl Control {
         let is_known = is_served && hello.purpose == Purpose::Control;
         match door.judge(hello, if is_known { Standing::Known } else { Standing::Unknown }) {
             Ok(welcome) => {
-                self.welcomed(now, connection, hello.from);
+                self.on_welcomed(now, connection, hello.from);
                 sockets.welcome(connection, &welcome, out);
             }
             Err(refusal) => sockets.refuse(connection, &refusal, out),
@@ -234,13 +234,13 @@ impl Control {
     }
 
     /// A peer was accepted.
-    pub(super) fn welcomed(&mut self, now: Time, connection: ConnectionId, peer: Peer) {
+    pub(super) fn on_welcomed(&mut self, now: Time, connection: ConnectionId, peer: Peer) {
         self.lines.insert(connection, Line::new(now, peer, false));
         self.accepted.insert(peer, connection);
     }
 
     /// A connection has ended; none if it was not a control connection.
-    pub(crate) fn down(&mut self, now: Time, connection: ConnectionId) -> Option<Ended> {
+    pub(crate) fn on_closed(&mut self, now: Time, connection: ConnectionId) -> Option<Ended> {
         let line = self.lines.remove(&connection).map(|line| line.peer);
         let was_up = line.is_some();
         if let Some(peer) = line.filter(|peer| self.accepted.get(peer) == Some(&connection)) {
@@ -260,7 +260,7 @@ impl Control {
 
     /// Handles bytes of a connection; true if it is a control connection. If the bytes cannot be
     /// read, the connection is closed.
-    pub(crate) fn received(
+    pub(crate) fn on_received(
         &mut self,
         now: Time,
         connection: ConnectionId,
@@ -285,7 +285,7 @@ impl Control {
                 Err(error) => break format!("what {peer} sent cannot be read: {error}"),
             };
             match message_kind(entry) {
-                Ok(kind::PING) => out.push(written(connection, kind::PONG, &())),
+                Ok(kind::PING) => out.push(write_effect(connection, kind::PONG, &())),
                 Ok(kind::PONG) => {}
                 Ok(kind) => match decode_message(kind::CONTROL, entry) {
                     Ok(message) => heard.push((peer, message)),
@@ -296,7 +296,7 @@ impl Control {
         };
         out.push(ProcessEffect::Notice(Notice { level: Level::Warning, text: error }));
         sockets.close(connection, out);
-        self.down(now, connection);
+        self.on_closed(now, connection);
         true
     }
 
@@ -323,19 +323,19 @@ impl Control {
                 silent.push(*connection);
             } else {
                 line.asked = now;
-                out.push(written(*connection, kind::PING, &()));
+                out.push(write_effect(*connection, kind::PING, &()));
             }
         }
         for connection in silent {
             sockets.close(connection, out);
-            self.down(now, connection);
+            self.on_closed(now, connection);
         }
     }
 }
 
 /// The bytes of a message for a peer of this version, or of any version if it is not known. None,
 /// with a notice, if the message cannot be encoded.
-fn encoded(
+fn encode_for(
     to: Peer,
     message: &ControlMessage,
     version: Option<u16>,

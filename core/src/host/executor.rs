@@ -157,7 +157,7 @@ impl<F: Faults> ExecutorProcess<F> {
         self.links.iter()
     }
 
-    fn judge(&self, hello: &Hello) -> Result<Welcome, Refusal> {
+    fn check_hello(&self, hello: &Hello) -> Result<Welcome, Refusal> {
         let from_app = match hello.from {
             // One of another version of the app has the same token, which the door checks.
             Peer::AppMaster(..) => true,
@@ -176,7 +176,7 @@ impl<F: Faults> ExecutorProcess<F> {
             ..self.door
         };
         let welcome = door.judge(hello, standing)?;
-        self.links.judge(hello)?;
+        self.links.check_incarnation(hello)?;
         Ok(welcome)
     }
 
@@ -196,7 +196,7 @@ impl<F: Faults> ExecutorProcess<F> {
                 self.change_version(app, out);
             }
             if let Some(before) = self.app_master.filter(|before| *before != peer) {
-                self.links.end(before, &mut self.sockets, out);
+                self.links.end_link(before, &mut self.sockets, out);
             }
             self.door.term = self.door.term.max(term);
             self.app_master = Some(peer);
@@ -205,14 +205,14 @@ impl<F: Faults> ExecutorProcess<F> {
         self.links.open(now, peer, None);
         // The answer must be written before anything else from the link.
         self.sockets.welcome(connection, welcome, out);
-        self.links.connected(now, connection, peer, &mut self.sockets, out);
+        self.links.on_connected(now, connection, peer, &mut self.sockets, out);
     }
 
     /// Another version of the app takes this executor over, with the tasks that have paused. All
     /// links end, because the processes of that version have other names.
     fn change_version(&mut self, app: AppId, out: &mut Vec<ProcessEffect>) {
         let before: Vec<Peer> = self.links.iter().map(|(peer, _)| peer).collect();
-        before.into_iter().for_each(|peer| self.links.end(peer, &mut self.sockets, out));
+        before.into_iter().for_each(|peer| self.links.end_link(peer, &mut self.sockets, out));
         let here = Peer::Executor(app, self.id);
         (self.app, self.door.here, self.app_master) = (app, here, None);
         self.sockets.rename(here);
@@ -237,7 +237,7 @@ impl<F: Faults> ExecutorProcess<F> {
         let now = world.now;
         while let Some(heard) = self.sockets.next_heard() {
             match heard {
-                Heard::Asked { connection, hello } => match self.judge(&hello) {
+                Heard::Asked { connection, hello } => match self.check_hello(&hello) {
                     Ok(welcome) => {
                         self.let_in(now, connection, &hello, &welcome, out);
                         self.agree_on_receipts(world, hello.from, connection);
@@ -248,16 +248,16 @@ impl<F: Faults> ExecutorProcess<F> {
                     self.links.watchdog_up(now, connection, to, &self.sockets, out);
                 }
                 Heard::Up { connection, to, .. } => {
-                    self.links.connected(now, connection, to, &mut self.sockets, out);
+                    self.links.on_connected(now, connection, to, &mut self.sockets, out);
                     self.agree_on_receipts(world, to, connection);
                 }
                 Heard::Bytes { connection, mut bytes } => {
-                    self.links.adopt(connection, &mut bytes);
-                    self.links.received(now, connection, &bytes, &mut self.sockets, out);
+                    self.links.adopt_buffer(connection, &mut bytes);
+                    self.links.on_received(now, connection, &bytes, &mut self.sockets, out);
                     self.spent = Some(bytes);
                 }
                 Heard::Down { connection, end, reason } => {
-                    self.links.down(now, connection, end, &reason)
+                    self.links.on_closed(now, connection, end, &reason)
                 }
             }
         }
@@ -268,7 +268,7 @@ impl<F: Faults> ExecutorProcess<F> {
         let mut heard = core::mem::take(&mut self.heard);
         for (peer, event) in heard.drain(..) {
             match event {
-                LinkEvent::Message(message) => self.message(world, peer, message),
+                LinkEvent::Message(message) => self.on_message(world, peer, message),
                 LinkEvent::Up => {
                     if let Some(address) = self.watchdog.clone() {
                         let addresses = [(self.id, address)].into();
@@ -310,7 +310,7 @@ impl<F: Faults> ExecutorProcess<F> {
         self.heard = heard;
     }
 
-    fn message(&mut self, world: &mut World<'_>, peer: Peer, message: Message) {
+    fn on_message(&mut self, world: &mut World<'_>, peer: Peer, message: Message) {
         let from = match peer {
             Peer::Executor(_, executor) => Place::Executor(executor),
             _ if self.app_master == Some(peer) => Place::AppMaster,
@@ -359,7 +359,7 @@ impl<F: Faults> ExecutorProcess<F> {
     }
 
     /// Tells the app master what this process has waited for in vain.
-    pub(super) fn complain(&mut self, now: Time) {
+    pub(super) fn send_complaints(&mut self, now: Time) {
         let from = Role::Executor(self.id);
         let version = self.app_master.and_then(|peer| self.links.version(peer, &self.sockets));
         let all = self.store.complaint(now, from).into_iter();
@@ -379,10 +379,10 @@ impl<F: Faults> ExecutorProcess<F> {
     }
 
     /// Carries out the effects of the tasks, and sends and receives everything that is waiting.
-    fn settle(&mut self, world: &mut World<'_>, out: &mut Vec<ProcessEffect>) {
+    fn run_until_idle(&mut self, world: &mut World<'_>, out: &mut Vec<ProcessEffect>) {
         loop {
-            self.perform(world.now, out);
-            self.links.settle(world.now, &mut self.sockets, &mut self.heard, out);
+            self.perform_effects(world.now, out);
+            self.links.flush_links(world.now, &mut self.sockets, &mut self.heard, out);
             if self.heard.is_empty() {
                 break;
             }
@@ -397,7 +397,7 @@ impl<F: Faults> ExecutorProcess<F> {
         }
     }
 
-    fn perform(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
+    fn perform_effects(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
         let mut effects = core::mem::take(&mut self.effects);
         for effect in effects.drain(..) {
             match effect {
@@ -413,11 +413,11 @@ impl<F: Faults> ExecutorProcess<F> {
                     self.links.send(now, Peer::Executor(self.app, executor), message);
                 }
                 Effect::Store { token, request } => {
-                    self.store.asked(now, token, &request);
+                    self.store.on_request(now, token, &request);
                     out.push(ProcessEffect::Store { token, request });
                 }
                 Effect::Io { task, token, request } => {
-                    self.folders.asked(now, task, token, &request);
+                    self.folders.on_request(now, task, token, &request);
                     out.push(ProcessEffect::Io { task, token, request });
                 }
                 Effect::Notice(notice) => out.push(ProcessEffect::Notice(notice)),
@@ -430,15 +430,15 @@ impl<F: Faults> ExecutorProcess<F> {
 impl<F: Faults> Process for ExecutorProcess<F> {
     fn handle(&mut self, world: &mut World<'_>, input: ProcessInput, out: &mut Vec<ProcessEffect>) {
         let now = world.now;
-        self.links.wake(now);
+        self.links.before_input(now);
         match self.sockets.handle(now, input, out) {
             Some(ProcessInput::Stored { token, reply }) => {
-                self.store.answered(now, token, &reply);
+                self.store.on_reply(now, token, &reply);
                 let input = Input::Stored { token, reply };
                 self.executor.handle(input, world, &mut self.effects);
             }
             Some(ProcessInput::IoDone { task, token, result }) => {
-                self.folders.answered(task, token);
+                self.folders.on_reply(task, token);
                 let input = Input::IoDone { task, token, result };
                 self.executor.handle(input, world, &mut self.effects);
             }
@@ -449,7 +449,7 @@ impl<F: Faults> Process for ExecutorProcess<F> {
                     self.metrics_at = now + FIGURES_INTERVAL;
                     let figures = self.figures(now);
                     self.tell_app_master(now, Message::Figures(Box::new(figures)));
-                    self.complain(now);
+                    self.send_complaints(now);
                 }
             }
             Some(ProcessInput::Command { id, command }) => {
@@ -465,13 +465,13 @@ impl<F: Faults> Process for ExecutorProcess<F> {
             _ => {}
         }
         self.socket_events(world, out);
-        self.settle(world, out);
+        self.run_until_idle(world, out);
     }
 
     fn turn(&mut self, world: &mut World<'_>, out: &mut Vec<ProcessEffect>) -> Activity {
-        self.executor.hold_senders_to(self.links.crowded());
+        self.executor.hold_senders_to(self.links.congested_executors());
         let activity = self.executor.run(world, &mut self.effects);
-        self.settle(world, out);
+        self.run_until_idle(world, out);
         activity
     }
 

@@ -41,9 +41,9 @@ struct Linked<F: Faults> {
 }
 
 impl<F: Faults> Linked<F> {
-    fn disconnected(&mut self, now: Time, end: End, reason: &str) {
+    fn on_disconnected(&mut self, now: Time, end: End, reason: &str) {
         (self.connection, self.up) = (None, false);
-        self.wait.failed(now, reason);
+        self.wait.on_failed(now, reason);
         self.link.disconnected(now, end == End::Rejected || end == End::PortClosed && self.judges);
     }
 }
@@ -197,9 +197,14 @@ impl<F: Faults> Links<F> {
     }
 
     /// Ends a link for good.
-    pub(crate) fn end(&mut self, peer: Peer, sockets: &mut Sockets, out: &mut Vec<ProcessEffect>) {
+    pub(crate) fn end_link(
+        &mut self,
+        peer: Peer,
+        sockets: &mut Sockets,
+        out: &mut Vec<ProcessEffect>,
+    ) {
         self.over.insert(peer);
-        self.watchdogs.forget(peer, sockets, out);
+        self.watchdogs.forget_peer(peer, sockets, out);
         if let Some(connection) = self.links.remove(&peer).and_then(|linked| linked.connection) {
             self.connections.remove(&connection);
             sockets.close(connection, out);
@@ -212,7 +217,7 @@ impl<F: Faults> Links<F> {
             let peer = Peer::Executor(app, *executor);
             if let Some(linked) = self.links.get_mut(&peer) {
                 linked.link.has_pulse();
-                self.watchdogs.know(peer, address);
+                self.watchdogs.set_address(peer, address);
             }
         }
     }
@@ -226,7 +231,7 @@ impl<F: Faults> Links<F> {
         sockets: &Sockets,
         out: &mut Vec<ProcessEffect>,
     ) {
-        self.watchdogs.dialed(now, connection, peer, sockets, out);
+        self.watchdogs.on_dialed(now, connection, peer, sockets, out);
     }
 
     /// The watchdog of a peer has answered.
@@ -240,7 +245,7 @@ impl<F: Faults> Links<F> {
         let ControlMessage::Turn { task: Some(_), millis } = said else { return };
         let Some(linked) = self.links.get_mut(&peer) else { return };
         linked.link.busy(now);
-        linked.wait.excuse(now, HEARTBEAT_INTERVAL);
+        linked.wait.excuse_pause(now, HEARTBEAT_INTERVAL);
         if !linked.told && u128::from(*millis) >= GRACE.as_millis() {
             linked.told = true;
             let text = format!(
@@ -268,7 +273,7 @@ impl<F: Faults> Links<F> {
     }
 
     /// The executors to which tasks should send no more for now.
-    pub(crate) fn crowded(&self) -> BTreeSet<ExecutorId> {
+    pub(crate) fn congested_executors(&self) -> BTreeSet<ExecutorId> {
         let crowded = self.links.iter().filter(|(_, linked)| linked.link.is_crowded());
         let executors = crowded.filter_map(|(peer, _)| match peer {
             Peer::Executor(_, executor) => Some(*executor),
@@ -281,13 +286,13 @@ impl<F: Faults> Links<F> {
     ///
     /// # Errors
     /// The refusal if it is not.
-    pub(crate) fn judge(&self, hello: &Hello) -> Result<(), Refusal> {
+    pub(crate) fn check_incarnation(&self, hello: &Hello) -> Result<(), Refusal> {
         let Purpose::Link { session } = hello.purpose else { return Err(Refusal::Unknown) };
         self.links.get(&hello.from).map_or(Ok(()), |linked| linked.link.judge(session))
     }
 
     /// A connection is open, dialled by this process or by the peer. The link continues on it.
-    pub(crate) fn connected(
+    pub(crate) fn on_connected(
         &mut self,
         now: Time,
         connection: ConnectionId,
@@ -309,23 +314,29 @@ impl<F: Faults> Links<F> {
         }
         linked.up = true;
         linked.link.connected(now);
-        linked.wait.connected(now);
+        linked.wait.on_connected(now);
         self.connections.insert(connection, peer);
     }
 
     /// A connection has ended.
-    pub(crate) fn down(&mut self, now: Time, connection: ConnectionId, end: End, reason: &str) {
-        if self.watchdogs.down(now, connection).is_none()
+    pub(crate) fn on_closed(
+        &mut self,
+        now: Time,
+        connection: ConnectionId,
+        end: End,
+        reason: &str,
+    ) {
+        if self.watchdogs.on_closed(now, connection).is_none()
             && let Some(peer) = self.connections.remove(&connection)
             && let Some(linked) = self.links.get_mut(&peer)
         {
-            linked.disconnected(now, end, reason);
+            linked.on_disconnected(now, end, reason);
         }
     }
 
     /// Lets the link of a connection keep a buffer that begins with the payload of a frame. What is
-    /// left in `bytes`, even if it is nothing, has to be passed to [`received`](Self::received).
-    pub(crate) fn adopt(&mut self, connection: ConnectionId, bytes: &mut Vec<u8>) {
+    /// left in `bytes`, even if it is nothing, has to be passed to [`on_received`](Self::received).
+    pub(crate) fn adopt_buffer(&mut self, connection: ConnectionId, bytes: &mut Vec<u8>) {
         let peer = self.connections.get(&connection);
         if let Some(linked) = peer.and_then(|peer| self.links.get_mut(peer)) {
             let before = bytes.len();
@@ -335,7 +346,7 @@ impl<F: Faults> Links<F> {
     }
 
     /// Handles bytes of a connection with a peer or its watchdog.
-    pub(crate) fn received(
+    pub(crate) fn on_received(
         &mut self,
         now: Time,
         connection: ConnectionId,
@@ -345,7 +356,7 @@ impl<F: Faults> Links<F> {
     ) {
         let Some(peer) = self.connections.get(&connection).copied() else {
             let mut said = Vec::new();
-            self.watchdogs.received(now, connection, bytes, sockets, &mut said, out);
+            self.watchdogs.on_received(now, connection, bytes, sockets, &mut said, out);
             for (peer, said) in said {
                 self.watchdog_says(now, peer, &said, out);
             }
@@ -358,12 +369,12 @@ impl<F: Faults> Links<F> {
             let text = format!("the connection with {peer} is closed: {error}");
             out.push(ProcessEffect::Notice(Notice { level: Level::Warning, text }));
             sockets.close(connection, out);
-            self.down(now, connection, End::Broken, "it sent invalid data");
+            self.on_closed(now, connection, End::Broken, "it sent invalid data");
         }
     }
 
     /// When [`Self::handle_timeout`] is due: at least once in a [`HEARTBEAT_INTERVAL`], so that
-    /// [`Self::wake`] can tell a process that was held up from one that had nothing to do.
+    /// [`Self::before_input`] can tell a process that was held up from one that had nothing to do.
     pub(crate) fn next_timeout(&self) -> Option<Time> {
         let first = self.links.values().filter_map(|linked| linked.link.next_timeout()).min();
         first.map(|first| first.min(self.ran + HEARTBEAT_INTERVAL))
@@ -371,12 +382,12 @@ impl<F: Faults> Links<F> {
 
     /// The process is about to handle an input. If a call of the job has held it up, that time is
     /// not silence of its peers.
-    pub(crate) fn wake(&mut self, now: Time) {
+    pub(crate) fn before_input(&mut self, now: Time) {
         let late = now.since(core::mem::replace(&mut self.ran, now) + HEARTBEAT_INTERVAL);
         if late >= HEARTBEAT_INTERVAL {
             for linked in self.links.values_mut() {
                 linked.link.held_up(now, late);
-                linked.wait.excuse(now, late);
+                linked.wait.excuse_pause(now, late);
             }
         }
     }
@@ -404,11 +415,11 @@ impl<F: Faults> Links<F> {
     /// Takes back a buffer whose bytes have been written.
     pub(crate) fn give_spent(&mut self, mut buffer: Vec<u8>) {
         buffer.clear();
-        keep(&mut self.spare, buffer);
+        recycle_buffer(&mut self.spare, buffer);
     }
 
     /// Dials, sends, and hands over everything that is waiting.
-    pub(crate) fn settle(
+    pub(crate) fn flush_links(
         &mut self,
         now: Time,
         sockets: &mut Sockets,
@@ -423,7 +434,7 @@ impl<F: Faults> Links<F> {
             {
                 self.connections.remove(&connection);
                 sockets.close(connection, out);
-                linked.disconnected(now, End::Broken, "no answer");
+                linked.on_disconnected(now, End::Broken, "no answer");
             }
             if let Some(address) = &linked.address
                 && linked.connection.is_none()
@@ -466,17 +477,17 @@ impl<F: Faults> Links<F> {
                         out.push(ProcessEffect::WriteFrame { connection, frame });
                     }
                 }
-                keep(&mut self.spare, bytes);
+                recycle_buffer(&mut self.spare, bytes);
             }
         }
         for peer in lost {
-            self.end(peer, sockets, out);
+            self.end_link(peer, sockets, out);
         }
     }
 }
 
 /// Keeps an empty buffer, if it is worth keeping.
-fn keep(spare: &mut Vec<Vec<u8>>, buffer: Vec<u8>) {
+fn recycle_buffer(spare: &mut Vec<Vec<u8>>, buffer: Vec<u8>) {
     if (1..=SPARE_BYTES_MAX).contains(&buffer.capacity()) && spare.len() < SPARE_MAX {
         spare.push(buffer);
     }

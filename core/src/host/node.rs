@@ -89,7 +89,7 @@ impl<F: Faults> NodeProcess<F> {
         let local = Local { cluster, peer: Peer::Node(node), token: 0 };
         let mut control = Control::default();
         for (other, address) in masters.iter().filter(|(other, _)| **other != node) {
-            control.know(Peer::Node(*other), address);
+            control.set_address(Peer::Node(*other), address);
         }
         let voters = masters.clone();
         let seed = config.seed;
@@ -155,7 +155,7 @@ impl<F: Faults> NodeProcess<F> {
         self.worker.handle(now, input, &mut self.worker_effects);
     }
 
-    fn message(
+    fn on_message(
         &mut self,
         now: Time,
         from: Peer,
@@ -171,13 +171,13 @@ impl<F: Faults> NodeProcess<F> {
             }
             ControlMessage::Reply { id, reply } => {
                 if let Peer::Node(from) = from {
-                    self.requests.reply(now, from, id, reply, out);
+                    self.requests.on_reply(now, from, id, reply, out);
                 }
             }
             ControlMessage::Voters { voters } => self.know_voters(voters),
             ControlMessage::Health(check @ HealthMessage::Check { .. }) => {
                 if matches!(from, Peer::Node(_)) && self.probe_port.is_some() {
-                    self.checks.begin(now, from, check, &mut self.sockets, out);
+                    self.checks.begin_round(now, from, check, &mut self.sockets, out);
                 }
             }
             message => self.tell_master(now, MasterInput::Message { from, message }),
@@ -189,7 +189,7 @@ impl<F: Faults> NodeProcess<F> {
     fn know_voters(&mut self, voters: BTreeMap<NodeId, Address>) {
         for (node, address) in voters {
             if node != self.node {
-                self.control.know(Peer::Node(node), &address);
+                self.control.set_address(Peer::Node(node), &address);
             }
             self.masters.insert(node, address);
         }
@@ -209,7 +209,7 @@ impl<F: Faults> NodeProcess<F> {
         let state = self.master.as_ref().map(|master| master.quorum().state());
         let record = state.and_then(|state| state.worker(node));
         if let Some(record) = record.filter(|_| node != self.node) {
-            self.control.know(Peer::Node(node), &record.address);
+            self.control.set_address(Peer::Node(node), &record.address);
         }
     }
 
@@ -219,15 +219,15 @@ impl<F: Faults> NodeProcess<F> {
         if !voters.is_empty() && *voters != self.masters {
             self.masters.clone_from(voters);
             for (node, address) in self.masters.iter().filter(|(node, _)| **node != self.node) {
-                self.control.know(Peer::Node(*node), address);
+                self.control.set_address(Peer::Node(*node), address);
             }
         }
     }
 
-    fn command(&mut self, now: Time, id: u64, command: Command, out: &mut Vec<ProcessEffect>) {
+    fn on_command(&mut self, now: Time, id: u64, command: Command, out: &mut Vec<ProcessEffect>) {
         let answer = match command {
             Command::Request { id: name, request } => {
-                return self.requests.take(now, id, name, request, self.leader(now), out);
+                return self.requests.add_command(now, id, name, request, self.leader(now), out);
             }
             Command::Readmit => self.readmit(now),
             Command::Voters { voters } => {
@@ -247,7 +247,7 @@ impl<F: Faults> NodeProcess<F> {
 
     /// Sends a request to a master, if its version of Gear knows the request. Otherwise the request
     /// is refused if this master leads, and the next master is asked if not.
-    fn ask(&mut self, now: Time, ask: Ask, out: &mut Vec<ProcessEffect>) {
+    fn ask_master(&mut self, now: Time, ask: Ask, out: &mut Vec<ProcessEffect>) {
         let Ask { master, id, request } = ask;
         let known = match self.versions.get(&master) {
             _ if master == self.node => Some(VERSIONS.highest),
@@ -266,7 +266,7 @@ impl<F: Faults> NodeProcess<F> {
         } else {
             Reply::NotLeader { leader: None }
         };
-        self.requests.reply(now, master, id, reply, out);
+        self.requests.on_reply(now, master, id, reply, out);
     }
 
     /// Notes which version of the protocol another node speaks.
@@ -294,34 +294,36 @@ impl<F: Faults> NodeProcess<F> {
 
     fn socket_events(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
         while let Some(heard) = self.sockets.next_heard() {
-            let Some(heard) = self.checks.hear(heard, &mut self.sockets, out) else { continue };
+            let Some(heard) = self.checks.on_socket_event(heard, &mut self.sockets, out) else {
+                continue;
+            };
             match heard {
                 Heard::Asked { connection, hello } => {
                     self.control.accept(now, connection, &hello, &mut self.sockets, out);
                     self.learn_version(hello.from, connection);
                 }
                 Heard::Up { connection, to, .. } => {
-                    self.control.dialed(now, connection, to, &self.sockets, out);
+                    self.control.on_dialed(now, connection, to, &self.sockets, out);
                     self.learn_version(to, connection);
                 }
                 Heard::Bytes { connection, bytes } => {
                     let (sockets, heard) = (&mut self.sockets, &mut self.heard);
-                    self.control.received(now, connection, &bytes, sockets, heard, out);
+                    self.control.on_received(now, connection, &bytes, sockets, heard, out);
                     for (from, message) in core::mem::take(&mut self.heard) {
-                        self.message(now, from, message, out);
+                        self.on_message(now, from, message, out);
                     }
                 }
                 Heard::Down { connection, end, .. } => {
-                    self.down(now, connection, end != End::Broken)
+                    self.on_closed(now, connection, end != End::Broken)
                 }
             }
         }
     }
 
     /// Tells its master what the end of this connection says about another node.
-    fn down(&mut self, now: Time, connection: ConnectionId, gone: bool) {
+    fn on_closed(&mut self, now: Time, connection: ConnectionId, gone: bool) {
         let Some(Ended { peer: Peer::Node(node), dialed, was_up }) =
-            self.control.down(now, connection)
+            self.control.on_closed(now, connection)
         else {
             return;
         };
@@ -333,10 +335,10 @@ impl<F: Faults> NodeProcess<F> {
     }
 
     /// Carries out the effects of master and worker, until there are none left.
-    fn settle(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
+    fn run_until_idle(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
         loop {
-            for ask in self.requests.due(now, &self.masters, out) {
-                self.ask(now, ask, out);
+            for ask in self.requests.take_due(now, &self.masters, out) {
+                self.ask_master(now, ask, out);
             }
             if let Some((leader, results)) = self.checks.finish(now, &mut self.sockets, out) {
                 self.send(now, leader, ControlMessage::Health(results), out);
@@ -380,7 +382,7 @@ impl<F: Faults> NodeProcess<F> {
                 break;
             }
             for message in core::mem::take(&mut self.inbox) {
-                self.message(now, Peer::Node(self.node), message, out);
+                self.on_message(now, Peer::Node(self.node), message, out);
             }
         }
     }
@@ -451,15 +453,17 @@ impl<F: Faults> Process for NodeProcess<F> {
             }
             Some(ProcessInput::Known { node, address }) if node != self.node => {
                 self.forget_nodes();
-                self.control.know(Peer::Node(node), &address);
+                self.control.set_address(Peer::Node(node), &address);
             }
-            Some(ProcessInput::Command { id, command }) => self.command(now, id, command, out),
-            Some(ProcessInput::Stored { token, reply }) => self.checks.stored(token, &reply, out),
+            Some(ProcessInput::Command { id, command }) => self.on_command(now, id, command, out),
+            Some(ProcessInput::Stored { token, reply }) => {
+                self.checks.on_store_reply(token, &reply, out)
+            }
             // A node has no tasks.
             _ => {}
         }
         self.socket_events(now, out);
-        self.settle(now, out);
+        self.run_until_idle(now, out);
     }
 
     fn turned_away(&self) -> u64 {

@@ -182,7 +182,7 @@ impl ReadAhead {
         let next = Look::Due(now + READ_AHEAD_LOOK_INTERVAL);
         match core::mem::replace(&mut self.look, next) {
             Look::Listing(asked) if asked == token => self.choose_records(&reply),
-            Look::Reading(asked, older) if asked == token => self.consider(&reply, older),
+            Look::Reading(asked, older) if asked == token => self.on_record(&reply, older),
             look => {
                 self.look = look;
                 if let Some(open) = self.open.iter_mut().find(|it| it.token == token) {
@@ -236,7 +236,7 @@ impl ReadAhead {
     }
 
     /// Takes a record of the log. `older` are the records before it.
-    fn consider(&mut self, reply: &StoreReply, older: Vec<LogNumber>) {
+    fn on_record(&mut self, reply: &StoreReply, older: Vec<LogNumber>) {
         let record = match reply {
             StoreReply::Bytes(bytes) => Record::decode(bytes).ok(),
             _ => None,
@@ -245,7 +245,7 @@ impl ReadAhead {
             // The app master of the executor's own version waits for it.
             Some(record) if record.term() >= self.own_terms => self.is_done = true,
             Some(Record::Epoch(record)) if !record.stopped && !record.finished => {
-                self.plan(&record);
+                self.plan_reads(&record);
             }
             // The version before has ended.
             Some(Record::Epoch(_) | Record::Closed(_)) => self.is_done = true,
@@ -254,7 +254,7 @@ impl ReadAhead {
     }
 
     /// Finds what is left to be read of an epoch, unless it still reads an earlier one.
-    fn plan(&mut self, record: &EpochRecord) {
+    fn plan_reads(&mut self, record: &EpochRecord) {
         if !self.is_idle() {
             return;
         }
@@ -273,10 +273,10 @@ impl ReadAhead {
                 let Some(part) = record.tasks.get(&key) else { continue };
                 if part.chain.first().is_some_and(|object| is_sst_file(&object.name)) {
                     // A state in an LSM tree is ready as soon as its manifest has been read.
-                    self.state.forget(task);
+                    self.state.discard_state(task);
                     continue;
                 }
-                let missing = self.state.missing(task, &part.chain);
+                let missing = self.state.missing_objects(task, &part.chain);
                 let has_begun = missing.len() < part.chain.len();
                 let bytes: u64 = missing.iter().map(|object| object.len).sum();
                 if bytes >= self.least || (has_begun && missing.len() >= OBJECTS_MIN) {
@@ -312,7 +312,7 @@ impl ReadAhead {
         if reply != Some(StoreReply::Missing) {
             self.failed.insert(task);
         }
-        self.state.forget(task);
+        self.state.discard_state(task);
         self.left.retain(|(other, _)| *other != task);
         self.open.retain(|it| it.task != task);
     }

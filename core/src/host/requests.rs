@@ -34,7 +34,7 @@ struct Open {
 }
 
 impl Open {
-    fn due(&self) -> Time {
+    fn deadline(&self) -> Time {
         let stale = self.stale.as_ref().map_or(Time::MAX, |(_, at)| *at);
         self.again.min(self.deadline).min(stale)
     }
@@ -67,7 +67,7 @@ pub(super) struct Requests {
 
 impl Requests {
     /// Takes a command. `leader` is the master that seems to lead.
-    pub(super) fn take(
+    pub(super) fn add_command(
         &mut self,
         now: Time,
         command: u64,
@@ -87,13 +87,13 @@ impl Requests {
         self.open.insert(command, Open { id, request, deadline, asked, named, again, stale });
     }
 
-    /// When [`Self::due`] has a request or an answer.
+    /// When [`Self::take_due`] has a request or an answer.
     pub(super) fn next_timeout(&self) -> Option<Time> {
-        self.open.values().map(Open::due).min()
+        self.open.values().map(Open::deadline).min()
     }
 
     /// The requests that have to be sent now. Requests that have waited too long get an answer.
-    pub(super) fn due(
+    pub(super) fn take_due(
         &mut self,
         now: Time,
         masters: &BTreeMap<NodeId, Address>,
@@ -101,7 +101,7 @@ impl Requests {
     ) -> Vec<Ask> {
         let mut asks = Vec::new();
         self.open.retain(|command, open| {
-            if now >= open.due()
+            if now >= open.deadline()
                 && let Some((reply, _)) = open.stale.take_if(|(_, at)| *at <= now)
             {
                 out.push(ProcessEffect::Answer { id: *command, answer: Answer::Reply(reply) });
@@ -125,7 +125,7 @@ impl Requests {
     }
 
     /// A master has replied.
-    pub(super) fn reply(
+    pub(super) fn on_reply(
         &mut self,
         now: Time,
         from: NodeId,
@@ -201,7 +201,7 @@ mod tests {
             let mut requests = Requests::default();
             let mut answers = Vec::new();
             let now = Time(1_000_000_000);
-            requests.take(now, 7, ID, request, leader.map(NodeId), &mut answers);
+            requests.add_command(now, 7, ID, request, leader.map(NodeId), &mut answers);
             Self { requests, now, answers }
         }
 
@@ -211,7 +211,7 @@ mod tests {
                 let at = self.requests.next_timeout()?;
                 let waited = at.since(self.now);
                 self.now = self.now.max(at);
-                let asks = self.requests.due(self.now, &masters(), &mut self.answers);
+                let asks = self.requests.take_due(self.now, &masters(), &mut self.answers);
                 if let [Ask { master, id: ID, .. }] = &asks[..] {
                     return Some((master.0, waited));
                 }
@@ -220,7 +220,7 @@ mod tests {
         }
 
         fn reply(&mut self, from: u64, reply: Reply) {
-            self.requests.reply(self.now, NodeId(from), ID, reply, &mut self.answers);
+            self.requests.on_reply(self.now, NodeId(from), ID, reply, &mut self.answers);
         }
 
         fn answer(&self) -> &Answer {
@@ -296,10 +296,17 @@ mod tests {
         let mut bench = Bench::asked(wish(), None);
         for number in 1..REQUESTS_OPEN_MAX as u64 {
             let id = RequestId { client: 2, number };
-            bench.requests.take(bench.now, 100 + number, id, wish(), None, &mut bench.answers);
+            bench.requests.add_command(
+                bench.now,
+                100 + number,
+                id,
+                wish(),
+                None,
+                &mut bench.answers,
+            );
         }
         assert_eq!(bench.answers, vec![]);
-        bench.requests.take(bench.now, 7, ID, wish(), None, &mut bench.answers);
+        bench.requests.add_command(bench.now, 7, ID, wish(), None, &mut bench.answers);
         let Answer::Refused { reason } = bench.answer() else { panic!() };
         assert!(reason.contains("1024 requests"), "{reason}");
     }

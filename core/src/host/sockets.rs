@@ -192,7 +192,7 @@ impl Sockets {
         let Stage::Asked(rest) = &mut socket.stage else { return };
         let rest = core::mem::take(rest);
         socket.stage = Stage::Up(welcome.version);
-        out.push(written(connection, kind::WELCOME, welcome));
+        out.push(write_effect(connection, kind::WELCOME, welcome));
         if !rest.is_empty() {
             self.heard.push_back(Heard::Bytes { connection, bytes: rest });
         }
@@ -205,14 +205,14 @@ impl Sockets {
         refusal: &Refusal,
         out: &mut Vec<ProcessEffect>,
     ) {
-        out.push(written(connection, kind::REFUSAL, refusal));
+        out.push(write_effect(connection, kind::REFUSAL, refusal));
         self.turned_away += 1;
-        self.tell(refusal, format!("a connection was refused: {refusal}"), out);
+        self.show_refusal(refusal, format!("a connection was refused: {refusal}"), out);
         self.close(connection, out);
     }
 
     /// Shows a refusal to the user if only a person can solve it.
-    fn tell(&mut self, refusal: &Refusal, text: String, out: &mut Vec<ProcessEffect>) {
+    fn show_refusal(&mut self, refusal: &Refusal, text: String, out: &mut Vec<ProcessEffect>) {
         let of_operators = matches!(refusal, Refusal::Versions { .. } | Refusal::Cluster { .. });
         if of_operators && self.told.len() < REFUSALS_TOLD_MAX && self.told.insert(text.clone()) {
             out.push(ProcessEffect::Notice(Notice { level: Level::Warning, text }));
@@ -262,7 +262,7 @@ impl Sockets {
             ProcessInput::Dialed { connection } => {
                 let socket = self.sockets.get_mut(&connection)?;
                 if let Stage::Dialing(hello) = socket.stage {
-                    out.push(written(connection, kind::HELLO, &hello));
+                    out.push(write_effect(connection, kind::HELLO, &hello));
                     let deadline = now + HANDSHAKE_TIMEOUT;
                     *socket = Socket { stage: Stage::Greeting(hello, Decoder::new()), deadline };
                 }
@@ -282,25 +282,34 @@ impl Sockets {
                     self.heard.push_back(Heard::Down { connection, end: End::Broken, reason });
                 }
             }
-            ProcessInput::Received { connection, bytes } => self.received(connection, bytes, out),
+            ProcessInput::Received { connection, bytes } => {
+                self.on_received(connection, bytes, out)
+            }
             other => return Some(other),
         }
         None
     }
 
-    fn received(&mut self, connection: ConnectionId, bytes: Vec<u8>, out: &mut Vec<ProcessEffect>) {
+    fn on_received(
+        &mut self,
+        connection: ConnectionId,
+        bytes: Vec<u8>,
+        out: &mut Vec<ProcessEffect>,
+    ) {
         let Some(socket) = self.sockets.get_mut(&connection) else { return };
         let mut rest = bytes.as_slice();
         let next = match &mut socket.stage {
             Stage::Up(_) => return self.heard.push_back(Heard::Bytes { connection, bytes }),
             Stage::Asked(waiting) => return waiting.extend_from_slice(&bytes),
-            Stage::Accepted(decoder) => asked(decoder, &mut rest).map(|hello| {
+            Stage::Accepted(decoder) => read_hello(decoder, &mut rest).map(|hello| {
                 Some((Stage::Asked(rest.to_vec()), Heard::Asked { connection, hello: hello? }))
             }),
-            Stage::Greeting(hello, decoder) => answered(hello, decoder, &mut rest).map(|version| {
-                let Hello { to, purpose, .. } = *hello;
-                Some((Stage::Up(version?), Heard::Up { connection, to, purpose }))
-            }),
+            Stage::Greeting(hello, decoder) => {
+                read_answer(hello, decoder, &mut rest).map(|version| {
+                    let Hello { to, purpose, .. } = *hello;
+                    Some((Stage::Up(version?), Heard::Up { connection, to, purpose }))
+                })
+            }
             Stage::Dialing(_) => Err(unreadable("it sent data before it was connected")),
         };
         match next {
@@ -316,7 +325,7 @@ impl Sockets {
                 self.drop_socket(connection, End::Broken, &reason, out)
             }
             Err(Fault::Refused(to, refusal)) => {
-                self.tell(&refusal, format!("{to} refused the connection: {refusal}"), out);
+                self.show_refusal(&refusal, format!("{to} refused the connection: {refusal}"), out);
                 let reason = refusal.to_string();
                 let end = if refusal.is_final() { End::Rejected } else { End::Broken };
                 self.drop_socket(connection, end, &reason, out);
@@ -337,7 +346,7 @@ fn unreadable(error: impl core::fmt::Display) -> Fault {
 }
 
 /// The hello of a peer, as soon as it is complete.
-fn asked(decoder: &mut Decoder, bytes: &mut &[u8]) -> Result<Option<Hello>, Fault> {
+fn read_hello(decoder: &mut Decoder, bytes: &mut &[u8]) -> Result<Option<Hello>, Fault> {
     match decoder.next(bytes).map_err(unreadable)? {
         None => Ok(None),
         Some(Entry::Message(entry)) => {
@@ -348,7 +357,11 @@ fn asked(decoder: &mut Decoder, bytes: &mut &[u8]) -> Result<Option<Hello>, Faul
 }
 
 /// The version of the protocol that a peer has chosen, as soon as its answer is complete.
-fn answered(hello: &Hello, decoder: &mut Decoder, bytes: &mut &[u8]) -> Result<Option<u16>, Fault> {
+fn read_answer(
+    hello: &Hello,
+    decoder: &mut Decoder,
+    bytes: &mut &[u8],
+) -> Result<Option<u16>, Fault> {
     let entry = match decoder.next(bytes).map_err(unreadable)? {
         None => return Ok(None),
         Some(Entry::Message(entry)) => entry,
@@ -364,7 +377,7 @@ fn answered(hello: &Hello, decoder: &mut Decoder, bytes: &mut &[u8]) -> Result<O
 }
 
 /// A message on a connection.
-pub(crate) fn written<T: serde::Serialize>(
+pub(crate) fn write_effect<T: serde::Serialize>(
     connection: ConnectionId,
     kind: u16,
     value: &T,

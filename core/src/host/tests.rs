@@ -8,7 +8,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::mem::discriminant;
 
-use super::app::{AppConfig, AppProcess, advised, shown};
+use super::app::{AppConfig, AppProcess, describe_trouble, with_advice};
 use super::control::Control;
 use super::executor::{ExecutorConfig, ExecutorProcess};
 use super::node::{NodeConfig, NodeProcess};
@@ -191,14 +191,14 @@ fn strangers_are_only_so_many() {
 #[test]
 fn a_peer_that_stays_silent_is_asked_and_then_dialled_anew() {
     let (mut a, mut control) = (sockets(A), Control::default());
-    control.know(B, &address());
+    control.set_address(B, &address());
     let request = RequestId { client: 1, number: 1 };
     let message = ControlMessage::Request { id: request, request: Request::Apps };
     let mut out = Vec::new();
     control.send(Time(0), B, &message, &mut a, &mut out);
     let ProcessEffect::Dial { connection, .. } = out[0] else { panic!("it dials: {out:?}") };
     out.clear();
-    control.dialed(Time(0), connection, B, &a, &mut out);
+    control.on_dialed(Time(0), connection, B, &a, &mut out);
     assert!(!bytes_of(&out).is_empty(), "what waited is sent");
     out.clear();
     let mut now = Time(0);
@@ -224,13 +224,13 @@ fn a_peer_is_answered_where_it_was_heard_last() {
     let (mut a, mut control) = (sockets(A), Control::default());
     let [newer, older] = [ConnectionId(ACCEPTED | 2), ConnectionId(ACCEPTED | 1)];
     // The hello on the older connection was delayed.
-    control.welcomed(Time(0), newer, B);
-    control.welcomed(Time(0), older, B);
+    control.on_welcomed(Time(0), newer, B);
+    control.on_welcomed(Time(0), older, B);
     let mut ping = Vec::new();
     encode_entry(kind::PING, &(), &mut ping).expect("short");
     let mut out = Vec::new();
-    assert!(control.received(Time(1), newer, &ping, &mut a, &mut Vec::new(), &mut out));
-    control.down(Time(2), older);
+    assert!(control.on_received(Time(1), newer, &ping, &mut a, &mut Vec::new(), &mut out));
+    control.on_closed(Time(2), older);
     out.clear();
     let request = RequestId { client: 1, number: 1 };
     let message = ControlMessage::Request { id: request, request: Request::Apps };
@@ -329,12 +329,12 @@ fn welcome_of(version: u16) -> Vec<u8> {
 /// True if a connected peer of this version gets the message.
 fn is_sent(version: u16, message: &ControlMessage) -> bool {
     let (mut a, mut control, mut out) = (sockets(A), Control::default(), Vec::new());
-    control.know(B, &address());
+    control.set_address(B, &address());
     control.send(Time(0), B, &refusal(1), &mut a, &mut out);
     let ProcessEffect::Dial { connection, .. } = out[0] else { panic!("it dials: {out:?}") };
     a.handle(Time(0), ProcessInput::Dialed { connection }, &mut out);
     received(&mut a, connection, &welcome_of(version));
-    control.dialed(Time(0), connection, B, &a, &mut out);
+    control.on_dialed(Time(0), connection, B, &a, &mut out);
     out.clear();
     control.send(Time(0), B, message, &mut a, &mut out);
     !bytes_of(&out).is_empty()
@@ -408,8 +408,8 @@ fn a_peer_of_protocol_12_gets_no_receipts_and_no_complaints() {
         let mut executor = dialled_executor(Peer::AppMaster(AppId(1), AppTerm(1)), version);
         let queued = |it: &ExecutorProcess<_>| it.links().map(|it| it.1.allocated()).sum::<usize>();
         let before = queued(&executor);
-        executor.store.asked(Time(1), Token(1), &StoreRequest::Get { name: "log/1".into() });
-        executor.complain(Time(1) + Duration::from_secs(60));
+        executor.store.on_request(Time(1), Token(1), &StoreRequest::Get { name: "log/1".into() });
+        executor.send_complaints(Time(1) + Duration::from_secs(60));
         assert_eq!(queued(&executor) > before, knows);
     }
 }
@@ -418,7 +418,7 @@ fn a_peer_of_protocol_12_gets_no_receipts_and_no_complaints() {
 fn of_many_peers_only_those_that_are_needed_stay_known() {
     let (mut a, mut control, mut out) = (sockets(A), Control::default(), Vec::new());
     let [master, left] = [3, 4].map(|node| Peer::Node(NodeId(node)));
-    [B, master, left].iter().for_each(|peer| control.know(*peer, &address()));
+    [B, master, left].iter().for_each(|peer| control.set_address(*peer, &address()));
     control.send(Time(1), B, &ControlMessage::AskTurn, &mut a, &mut out);
     let ProcessEffect::Dial { connection, .. } = out[0] else { panic!("it dials: {out:?}") };
     assert!(!control.forget_idle(3, |_| false), "it does not know many");
@@ -426,7 +426,7 @@ fn of_many_peers_only_those_that_are_needed_stay_known() {
     out.clear();
     control.send(Time(2), left, &ControlMessage::AskTurn, &mut a, &mut out);
     assert_eq!(out, vec![]);
-    control.dialed(Time(2), connection, B, &a, &mut out);
+    control.on_dialed(Time(2), connection, B, &a, &mut out);
     control.send(Time(2), master, &ControlMessage::AskTurn, &mut a, &mut out);
     assert!(matches!(out[..], [ProcessEffect::Write { .. }, ProcessEffect::Dial { .. }]));
 }
@@ -530,15 +530,18 @@ fn reports(version: u16) -> ControlMessage {
 #[test]
 fn another_warning_does_not_hide_why_a_task_has_failed() {
     let some = |text: &str| Some(String::from(text));
-    assert_eq!(shown(None, some("it failed")), some("it failed"));
-    assert_eq!(shown(some("slow"), some("it failed")), some("slow; before that, it failed"));
-    assert_eq!(shown(some("slow"), None), some("slow"));
+    assert_eq!(describe_trouble(None, some("it failed")), some("it failed"));
+    assert_eq!(
+        describe_trouble(some("slow"), some("it failed")),
+        some("slow; before that, it failed")
+    );
+    assert_eq!(describe_trouble(some("slow"), None), some("slow"));
 }
 
 #[test]
 fn an_app_that_lacks_an_option_says_how_to_give_it_one() {
     let failure = RecoveryError::MissingProcessor { uid: "seen".into() }.into();
-    let text = advised(&failure, "words");
+    let text = with_advice(&failure, "words");
     let advice = "with `--fresh`. On a cluster, give the job an option with `gear-node update \
                   words BINARY -- ARGS`";
     assert!(text.contains(advice), "{text}");

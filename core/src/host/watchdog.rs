@@ -60,7 +60,7 @@ impl PulseProcess {
     }
 
     /// Says whose turn it is.
-    fn answer(&self, world: &World<'_>) -> ControlMessage {
+    fn report_turn(&self, world: &World<'_>) -> ControlMessage {
         let lasts = world.now.since(self.turn.1);
         let current = world.guard.current_turn().filter(|turn| {
             turn.number == self.turn.0 && !(turn.reads_file && lasts >= FILE_READ_MAX)
@@ -91,16 +91,16 @@ impl Process for PulseProcess {
                 }
                 Heard::Bytes { connection, bytes } => {
                     let sockets = &mut self.sockets;
-                    self.control.received(now, connection, &bytes, sockets, &mut messages, out);
+                    self.control.on_received(now, connection, &bytes, sockets, &mut messages, out);
                 }
-                Heard::Down { connection, .. } => drop(self.control.down(now, connection)),
+                Heard::Down { connection, .. } => drop(self.control.on_closed(now, connection)),
                 // It dials no other process.
                 Heard::Up { .. } => {}
             }
         }
         for (from, message) in messages {
             if message == ControlMessage::AskTurn {
-                let answer = self.answer(world);
+                let answer = self.report_turn(world);
                 self.control.send(now, from, &answer, &mut self.sockets, out);
             }
         }

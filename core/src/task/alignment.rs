@@ -62,7 +62,7 @@ impl Alignment {
         self.inputs[input].barriers.push_back((start, born));
     }
 
-    pub(super) fn end(&mut self, input: usize) {
+    pub(super) fn end_input(&mut self, input: usize) {
         (self.inputs[input].has_ended, self.has_new_end) = (true, true);
     }
 
@@ -108,7 +108,7 @@ mod tests {
         alignment.barrier(2, start(1), WallTime(5));
         assert_eq!(alignment.next_complete::<NoFaults>(), None);
         assert_eq!([0, 1, 2].map(|input| alignment.is_blocked(input)), [true, false, true]);
-        alignment.end(1);
+        alignment.end_input(1);
         assert!(alignment.take_new_end() && !alignment.take_new_end());
         assert_eq!(alignment.next_complete::<NoFaults>(), Some((start(1), WallTime(5))));
         assert!(!alignment.is_blocked(0) && !alignment.all_ended());

@@ -12,7 +12,7 @@ pub(super) struct Blocked {
 
 impl Blocked {
     /// Notes whether the task is blocked now.
-    pub(super) fn note(&mut self, waits: bool, now: Time) {
+    pub(super) fn set_blocked(&mut self, waits: bool, now: Time) {
         if waits {
             self.since.get_or_insert(now);
         } else if let Some(since) = self.since.take() {
@@ -26,7 +26,7 @@ impl Blocked {
     }
 
     /// The sum of all times until `now`.
-    pub(super) fn until(&self, now: Time) -> Duration {
+    pub(super) fn total_until(&self, now: Time) -> Duration {
         self.before + self.since.map_or(Duration::ZERO, |since| now.since(since))
     }
 }

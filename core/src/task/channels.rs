@@ -82,7 +82,7 @@ impl<F: Faults> Task<F> {
     }
 
     /// The reader of an output channel has processed this many further bytes.
-    pub(crate) fn processed(&mut self, slot: usize, bytes: u64, now: Time) {
+    pub(crate) fn on_processed(&mut self, slot: usize, bytes: u64, now: Time) {
         self.logic.outputs().processed(slot, bytes, now);
     }
 

@@ -45,12 +45,12 @@ impl<F: Faults> Task<F> {
                 return;
             }
         }
-        self.submit(world.now, fx);
-        self.snapshots.collect(world.now, &self.io, fx);
+        self.submit_requests(world.now, fx);
+        self.snapshots.send_and_report(world.now, &self.io, fx);
     }
 
     /// Sends the requests of the sink to the driver and the store.
-    pub(super) fn submit(&mut self, now: Time, fx: &mut Vec<Effect>) {
+    pub(super) fn submit_requests(&mut self, now: Time, fx: &mut Vec<Effect>) {
         let task = self.info.task;
         self.io.resume(now);
         let warned = self.io.take_warnings().into_iter();
@@ -64,7 +64,7 @@ impl<F: Faults> Task<F> {
                 ObjectRequest::Fetch(object) => (object, None),
             };
             let name = object.name.clone();
-            self.objects.add(self.snapshots.token(), (token, object), name, bytes);
+            self.objects.add(self.snapshots.new_token(), (token, object), name, bytes);
         }
         self.objects.send(now, fx);
         self.send_for_lsm(now, fx);
@@ -92,16 +92,16 @@ impl<F: Faults> Task<F> {
         }
         if was_held_back
             && self.phase == Phase::Running
-            && !self.rests()
-            && let Err(error) = self.advanced(Some(self.clock.current()), world)
+            && !self.is_past_stop()
+            && let Err(error) = self.advance_clock(Some(self.clock.current()), world)
         {
             self.fail(error, fx);
             return;
         }
-        self.replays.committed(epoch);
-        self.snapshots.committed(epoch, self.is_sink.then(|| self.io.mark()));
-        self.submit(world.now, fx);
-        self.snapshots.collect(world.now, &self.io, fx);
+        self.replays.on_committed(epoch);
+        self.snapshots.on_committed(epoch, self.is_sink.then(|| self.io.mark()));
+        self.submit_requests(world.now, fx);
+        self.snapshots.send_and_report(world.now, &self.io, fx);
     }
 
     /// The store answered a request of this task.
@@ -113,8 +113,9 @@ impl<F: Faults> Task<F> {
         fx: &mut Vec<Effect>,
     ) {
         let now = world.now;
-        if self.objects.owns(token) {
-            let ended = self.objects.answer(now, token, &reply, || self.snapshots.token(), fx);
+        if self.objects.owns_token(token) {
+            let ended =
+                self.objects.on_reply(now, token, &reply, || self.snapshots.new_token(), fx);
             if let Some(Request { purpose: (token, object), bytes, .. }) = ended {
                 self.io_done(token, for_sink(&object, bytes.is_some(), reply), world, fx);
             }
@@ -122,20 +123,20 @@ impl<F: Faults> Task<F> {
         }
         let result = match &mut self.phase {
             Phase::Failed => return,
-            Phase::Restoring(reads) if reads.owns(token) => {
-                reads.answer(now, token, reply);
+            Phase::Restoring(reads) if reads.owns_token(token) => {
+                reads.on_reply(now, token, reply);
                 self.restore_objects().map_err(TaskError::from)
             }
-            _ if self.replays.stored(token, &reply, now) => Ok(()),
+            _ if self.replays.on_reply(token, &reply, now) => Ok(()),
             _ => self.stored_for_lsm((now, token, reply), fx).and_then(|other| {
-                other.map_or(Ok(()), |reply| self.snapshots.stored(token, reply, now, fx))
+                other.map_or(Ok(()), |reply| self.snapshots.on_reply(token, reply, now, fx))
             }),
         };
         if let Err(error) = result {
             self.fail(error, fx);
             return;
         }
-        self.snapshots.collect(now, &self.io, fx);
+        self.snapshots.send_and_report(now, &self.io, fx);
     }
 
     /// Reads the objects that have come, in the order of the chains.
@@ -153,19 +154,19 @@ impl<F: Faults> Task<F> {
     fn restore_object(&mut self, object: ObjectRef, reply: StoreReply) -> Result<(), String> {
         let bytes = match reply {
             StoreReply::Bytes(bytes) => bytes,
-            StoreReply::Missing => return Err(damaged(&object, "is missing")),
+            StoreReply::Missing => return Err(describe_damage(&object, "is missing")),
             StoreReply::Failed { reason, .. } => {
                 return Err([&object.name, " cannot be read: ", &reason].concat());
             }
-            _ => return Err(damaged(&object, "has no content")),
+            _ => return Err(describe_damage(&object, "has no content")),
         };
         if !object.is_intact(&bytes) {
-            return Err(damaged(&object, "is not what was written"));
+            return Err(describe_damage(&object, "is not what was written"));
         }
         let unreadable = |error| match error {
             // A backup would have the same format.
             SnapshotError::Version { .. } => format!("{} cannot be read: {error}", object.name),
-            _ => damaged(&object, &error.to_string()),
+            _ => describe_damage(&object, &error.to_string()),
         };
         let manifest =
             is_lsm(&bytes).then(|| Manifest::decode(&bytes)).transpose().map_err(unreadable)?;
@@ -177,7 +178,7 @@ impl<F: Faults> Task<F> {
         };
         match manifest {
             Some(manifest) => self.large.restore(manifest, self.logic.as_mut()),
-            None => self.snapshots.restored(object, meta, || bytes.into()),
+            None => self.snapshots.on_restored(object, meta, || bytes.into()),
         }
         Ok(())
     }
@@ -188,11 +189,11 @@ impl<F: Faults> Task<F> {
         fx: &mut Vec<Effect>,
     ) -> Result<Turn, TaskError> {
         let Phase::Restoring(reads) = &mut self.phase else { return Ok(Turn::Waits(None)) };
-        reads.request(world.now, || self.snapshots.token(), fx);
+        reads.request_objects(world.now, || self.snapshots.new_token(), fx);
         if !reads.is_done() {
             return Ok(Turn::Waits(reads.next_retry()));
         }
-        if self.large.restored(self.logic.as_mut()) {
+        if self.large.finish_restore(self.logic.as_mut()) {
             self.snapshots.begin_lsm();
         } else if !self.logic.continues_chain() {
             self.snapshots.forget_chains();
@@ -201,7 +202,7 @@ impl<F: Faults> Task<F> {
         let is_operator = !self.is_source && !self.is_sink;
         let forgets = F::has(Fault::ForgetTimers) && is_operator && self.restored > Epoch(0);
         let mut is_started = forgets;
-        self.call(world, |logic, _, cx| {
+        self.call_logic(world, |logic, _, cx| {
             if forgets || !logic.may_start(&assignment, cx)? {
                 return Ok(());
             }
@@ -233,7 +234,7 @@ fn for_sink(object: &ObjectRef, is_write: bool, reply: StoreReply) -> Result<Vec
     Err(IoError { path: format!("the checkpoint object {}", object.name), reason, kind })
 }
 
-fn damaged(object: &ObjectRef, how: &str) -> String {
+fn describe_damage(object: &ObjectRef, how: &str) -> String {
     format!(
         "the checkpoint object {} {how}; restore it from a backup, or start over with --fresh",
         object.name

@@ -21,21 +21,21 @@ pub(super) enum Drained {
 
 impl<F: Faults> Task<F> {
     /// Finishes what an earlier step left.
-    pub(super) fn drain(&mut self, world: &mut World<'_>) -> Result<Drained, TaskError> {
+    pub(super) fn drain_output(&mut self, world: &mut World<'_>) -> Result<Drained, TaskError> {
         if !self.logic.outputs().has_room() {
             return Ok(Drained::Waits);
         }
         // If slow timers were due again after each pause, the task would never take its input.
         let wall = self.fires_until.take().unwrap_or(world.wall);
         if self.next_timer().is_some_and(|at| at <= wall) {
-            self.call(world, |logic, _, cx| {
+            self.call_logic(world, |logic, _, cx| {
                 cx.wall = wall;
                 logic.on_timer(cx)
             })?;
         }
         // Stays like this if the call panics: one record is quarantined, and others wait.
-        let (mut drained, rests) = (Drained::Interrupted, self.rests());
-        self.call(world, |logic, _, cx| {
+        let (mut drained, rests) = (Drained::Interrupted, self.is_past_stop());
+        self.call_logic(world, |logic, _, cx| {
             // Timers of the wall clock wait for the next start, which has them in its state.
             cx.wall = if rests { WallTime(i64::MIN) } else { wall };
             drained = if logic.drain(cx)? { Drained::All(wall) } else { Drained::Waits };
@@ -60,7 +60,7 @@ impl<F: Faults> Task<F> {
             .into_iter()
             .chain(self.large.next_timer())
             .min()
-            .filter(|_| !self.rests())
+            .filter(|_| !self.is_past_stop())
     }
 
     /// Lets a source begin an epoch while its windows by delay are full; true if it has. Such a
@@ -76,7 +76,7 @@ impl<F: Faults> Task<F> {
             && !self.logic.holds_epochs()
             && self.logic.outputs().is_delayed();
         let Some(start) = self.asked.pop_front_if(|_| may_begin) else { return Ok(false) };
-        self.barrier(start, world.wall, world)?;
+        self.pass_barrier(start, world.wall, world)?;
         Ok(true)
     }
 }

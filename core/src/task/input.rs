@@ -86,7 +86,7 @@ pub(crate) struct Input {
 impl Input {
     /// Compares the number of records that came over the channel in the epoch with the number that
     /// was sent.
-    pub(crate) fn audit(&mut self, uid: &str, barrier: Barrier) -> Result<(), String> {
+    pub(crate) fn check_record_count(&mut self, uid: &str, barrier: Barrier) -> Result<(), String> {
         let got = core::mem::take(&mut self.records);
         if got == barrier.records {
             return Ok(());

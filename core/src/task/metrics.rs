@@ -22,7 +22,7 @@ const CONNECTOR_METRICS_MAX: usize = 1_000;
 
 impl<F: Faults> Task<F> {
     /// Shows the notices of its connector to the user.
-    pub(super) fn tell(&mut self, fx: &mut Vec<Effect>) {
+    pub(super) fn show_notices(&mut self, fx: &mut Vec<Effect>) {
         while let Some(said) = self.logic.notice() {
             let text = [self.info.uid.as_str(), ": ", &said].concat();
             fx.push(Effect::Notice(Notice { level: Level::Warning, text }));
@@ -75,7 +75,7 @@ impl<F: Faults> Task<F> {
     /// The counts of the task.
     pub fn figures(&mut self) -> Figures {
         let (records_read, bytes_read) = self.logic.read();
-        let (epoch, snapshot, snapshot_bytes) = self.snapshots.reported();
+        let (epoch, snapshot, snapshot_bytes) = self.snapshots.last_report();
         let waiting = self.logic.waiting();
         Figures {
             records_in: if self.is_source { records_read } else { self.gate.records_in },
@@ -85,7 +85,7 @@ impl<F: Faults> Task<F> {
             bytes_out: self.logic.outputs().sent_bytes(),
             queue_bytes: self.gate.queued.bytes as u64,
             credit_bytes: self.logic.outputs().least_credit(),
-            blocked: self.blocked.until(self.now),
+            blocked: self.blocked.total_until(self.now),
             epoch,
             snapshot,
             snapshot_bytes,

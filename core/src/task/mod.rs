@@ -285,8 +285,8 @@ impl<F: Faults> Task<F> {
         self.now = world.now;
         match self.try_step(world, fx) {
             Ok(turn) => {
-                self.submit(world.now, fx);
-                self.quarantine_warnings.show(&self.info.uid, world.now, fx);
+                self.submit_requests(world.now, fx);
+                self.quarantine_warnings.show_due(&self.info.uid, world.now, fx);
                 // A task without room reads no object. It does so as soon as it has room again, so
                 // until then this is not a deadline: it would stay in the past.
                 let replay = self.replays.next_retry().filter(|_| !self.blocked.is_blocked());
@@ -297,7 +297,7 @@ impl<F: Faults> Task<F> {
                     self.objects.next_retry(),
                     self.io.next_due(),
                 ];
-                let turn = self.paced(turn);
+                let turn = self.with_pace_deadline(turn);
                 match (turn, due.into_iter().flatten().min()) {
                     (Turn::Waits(until), Some(due)) => {
                         Turn::Waits(Some(until.map_or(due, |until| until.min(due))))
@@ -321,21 +321,21 @@ impl<F: Faults> Task<F> {
         let mut busy = self.snapshots.write_slice(self.logic.as_mut());
         busy |= self.write_lsm()?;
         self.send_for_lsm(world.now, fx);
-        self.snapshots.collect(world.now, &self.io, fx);
+        self.snapshots.send_and_report(world.now, &self.io, fx);
         if self.phase == Phase::Ended {
             return Ok(if busy { Turn::Busy } else { Turn::Waits(None) });
         }
-        if let Some(turn) = self.import()? {
+        if let Some(turn) = self.import_step()? {
             return Ok(turn);
         }
         if let Some(turn) = self.read_table(world)? {
             return Ok(turn);
         }
-        let drained = self.drain(world)?;
-        self.blocked.note(drained == Drained::Waits, world.now);
+        let drained = self.drain_output(world)?;
+        self.blocked.set_blocked(drained == Drained::Waits, world.now);
         match drained {
             Drained::All(wall) => {
-                if let Some(turn) = self.settle(wall)? {
+                if let Some(turn) = self.prepare_next_record(wall)? {
                     self.store_quarantined()?;
                     return Ok(if busy { Turn::Busy } else { turn });
                 }
@@ -351,28 +351,29 @@ impl<F: Faults> Task<F> {
                 return Ok(if busy { Turn::Busy } else { Turn::Waits(None) });
             }
         }
-        self.forward();
+        self.forward_watermark();
         if self.phase == Phase::Ending {
             // The timers that were due at the end of the input may have something to say.
-            self.tell(fx);
+            self.show_notices(fx);
             self.finish(world, fx)?;
             return Ok(Turn::Busy);
         }
         // Between two batches. A barrier waits until the object's last record was processed.
-        if self.replays.is_at_hand() && self.work.is_none() && !self.rests() {
+        if self.replays.is_at_hand() && self.work.is_none() && !self.is_past_stop() {
             self.replay_step(world, fx)?;
             return Ok(Turn::Busy);
         }
         self.replays.read(world.now, &mut self.snapshots, fx);
-        let turn = if self.is_source { self.poll(world)? } else { self.serve(world, fx)? };
-        self.tell(fx);
+        let turn =
+            if self.is_source { self.poll_source(world)? } else { self.process_input(world, fx)? };
+        self.show_notices(fx);
         self.store_quarantined()?;
         busy |= turn == Turn::Busy;
         Ok(if busy { Turn::Busy } else { turn })
     }
 
     /// Sends the clock to the readers, after all output that its advance has caused.
-    fn forward(&mut self) {
+    fn forward_watermark(&mut self) {
         if let Some(at) = self.forward.take() {
             let at = self.logic.reached(at);
             self.logic.outputs().watermark(at);
@@ -387,15 +388,15 @@ impl<F: Faults> Task<F> {
     }
 
     /// Input has arrived: a task that had told its readers that it is idle sends its clock again.
-    fn wake(&mut self) {
-        self.logic.outputs().stir();
+    fn mark_active(&mut self) {
+        self.logic.outputs().mark_active();
         if core::mem::take(&mut self.idle_sent) {
             self.forward = Some(self.logic.reached(self.clock.current()));
         }
     }
 
     /// Calls the logic with a guard. After a panic, the current record is quarantined.
-    fn call(
+    fn call_logic(
         &mut self,
         world: &mut World<'_>,
         mut call: impl FnMut(&mut dyn Logic, Option<&mut Work>, &mut Cx<'_>) -> Result<(), String>,
@@ -417,12 +418,12 @@ impl<F: Faults> Task<F> {
     }
 
     /// Polls a source once.
-    fn poll(&mut self, world: &mut World<'_>) -> Result<Turn, TaskError> {
+    fn poll_source(&mut self, world: &mut World<'_>) -> Result<Turn, TaskError> {
         if let Some(start) = self.asked.pop_front_if(|_| !self.logic.holds_epochs()) {
-            self.barrier(start, world.wall, world)?;
+            self.pass_barrier(start, world.wall, world)?;
             return Ok(Turn::Busy);
         }
-        if self.rests() {
+        if self.is_past_stop() {
             return Ok(Turn::Waits(None));
         }
         if self.finished_before {
@@ -437,7 +438,7 @@ impl<F: Faults> Task<F> {
         self.waits_until = None;
         let mut polled = self.prepare_poll(world);
         if polled.is_none() {
-            self.call(world, |logic, _, cx| logic.poll(cx).map(|it| polled = Some(it)))?;
+            self.call_logic(world, |logic, _, cx| logic.poll(cx).map(|it| polled = Some(it)))?;
         }
         match polled.unwrap_or(Polled::More) {
             Polled::More => Ok(Turn::Busy),
@@ -454,7 +455,11 @@ impl<F: Faults> Task<F> {
     }
 
     /// Takes one item from the inputs, or continues with the current batch.
-    fn serve(&mut self, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Result<Turn, TaskError> {
+    fn process_input(
+        &mut self,
+        world: &mut World<'_>,
+        fx: &mut Vec<Effect>,
+    ) -> Result<Turn, TaskError> {
         if self.alignment.take_new_end() {
             self.try_align(world)?;
             return Ok(Turn::Busy);
@@ -467,7 +472,7 @@ impl<F: Faults> Task<F> {
                 return Ok(Turn::Waits(None));
             };
             let clock = self.clock.current();
-            self.take(input, item, world)?;
+            self.take_item(input, item, world)?;
             if self.clock.current() > clock {
                 // What is due now comes before the records of the batch that has moved the clock.
                 return Ok(Turn::Busy);
@@ -475,7 +480,7 @@ impl<F: Faults> Task<F> {
         }
         // The operators may take the records out of the batch.
         if let Some(bytes) = self.work.as_ref().map(|work| work.batch.len() as u64) {
-            self.call(world, |logic, work, cx| match work {
+            self.call_logic(world, |logic, work, cx| match work {
                 Some(work) => logic.work(work, cx),
                 None => Ok(()),
             })?;
@@ -517,16 +522,16 @@ impl<F: Faults> Task<F> {
         fx: &mut Vec<Effect>,
     ) -> Result<Turn, TaskError> {
         if self.alignment.all_ended() {
-            self.call(world, |logic, _, cx| logic.on_watermark(EventTime::MAX, cx))?;
+            self.call_logic(world, |logic, _, cx| logic.on_watermark(EventTime::MAX, cx))?;
             if !self.finished_before {
-                self.call(world, |logic, _, cx| logic.on_end(cx))?;
+                self.call_logic(world, |logic, _, cx| logic.on_end(cx))?;
             }
             self.phase = Phase::Ending;
             return Ok(Turn::Busy);
         }
         self.logic.idle(&mut world.cx(&mut self.io));
         self.logic.outputs().flush();
-        self.submit(world.now, fx);
+        self.submit_requests(world.now, fx);
         let Some(at) = self.next_timer() else { return Ok(Turn::Waits(None)) };
         if at <= world.wall {
             // A timer has set it, and it is due as well.
@@ -536,7 +541,12 @@ impl<F: Faults> Task<F> {
         Ok(Turn::Waits(Some(Time(world.now.0.saturating_add(micros.saturating_mul(1_000))))))
     }
 
-    fn take(&mut self, input: usize, item: Item, world: &mut World<'_>) -> Result<(), TaskError> {
+    fn take_item(
+        &mut self,
+        input: usize,
+        item: Item,
+        world: &mut World<'_>,
+    ) -> Result<(), TaskError> {
         self.has_read_on |= !matches!(item, Item::Barrier(_));
         let Some(item) = self.take_change(input, item, world)? else { return Ok(()) };
         match item {
@@ -544,8 +554,8 @@ impl<F: Faults> Task<F> {
                 // It had finished, and a new version of the job gives it more to read.
                 self.finished_before = false;
                 let advanced = self.clock.active(input);
-                self.wake();
-                self.advanced(advanced, world)?;
+                self.mark_active();
+                self.advance_clock(advanced, world)?;
                 self.gate.count_batch(input, &batch);
                 let port = self.gate.channels[input].port;
                 self.work = Some(Work { batch, cursor: 0, port, channel: input as u32 });
@@ -553,16 +563,16 @@ impl<F: Faults> Task<F> {
             }
             Item::Watermark(at) => {
                 let advanced = self.clock.observe(input, at);
-                self.wake();
-                self.advanced(advanced, world)
+                self.mark_active();
+                self.advance_clock(advanced, world)
             }
             Item::Idle => {
                 let advanced = self.clock.idle(input);
                 self.forward_idle = true;
-                self.advanced(advanced, world)
+                self.advance_clock(advanced, world)
             }
             Item::Barrier(barrier) => {
-                self.gate.channels[input].audit(&self.info.uid, barrier)?;
+                self.gate.channels[input].check_record_count(&self.info.uid, barrier)?;
                 self.latency.observe(barrier.born, world.wall);
                 self.alignment.barrier(input, barrier.start, barrier.born);
                 self.try_align(world)
@@ -570,19 +580,23 @@ impl<F: Faults> Task<F> {
             Item::End => {
                 // Output that the advance of the clock causes comes before the barrier. So the
                 // alignment waits until this output was emitted.
-                self.alignment.end(input);
+                self.alignment.end_input(input);
                 let advanced = self.clock.ended(input);
                 // The inputs that are left may all be idle.
                 self.forward_idle = true;
-                self.advanced(advanced, world)
+                self.advance_clock(advanced, world)
             }
         }
     }
 
-    fn advanced(&mut self, to: Option<EventTime>, world: &mut World<'_>) -> Result<(), TaskError> {
+    fn advance_clock(
+        &mut self,
+        to: Option<EventTime>,
+        world: &mut World<'_>,
+    ) -> Result<(), TaskError> {
         let to = to.filter(|at| *at != EventTime::MAX);
         if let Some(at) = to.and_then(|at| self.logic.advance_to(at)) {
-            self.call(world, |logic, _, cx| logic.on_watermark(at, cx))?;
+            self.call_logic(world, |logic, _, cx| logic.on_watermark(at, cx))?;
             self.forward = Some(at);
         }
         Ok(())
@@ -593,14 +607,14 @@ impl<F: Faults> Task<F> {
         while let Some((start, born)) = self.alignment.next_complete::<F>() {
             if !F::has(Fault::SnapshotBeforeAlignment) || start.epoch > self.snapshots.last_epoch()
             {
-                self.barrier(start, born, world)?;
+                self.pass_barrier(start, born, world)?;
             }
         }
         Ok(())
     }
 
     /// Begins a new epoch: everything that the task emits from now on belongs to it.
-    fn barrier(
+    fn pass_barrier(
         &mut self,
         start: EpochStart,
         born: WallTime,
@@ -608,7 +622,7 @@ impl<F: Faults> Task<F> {
     ) -> Result<(), TaskError> {
         self.store_quarantined()?;
         self.finish_writing();
-        self.forward();
+        self.forward_watermark();
         self.note_table(start.epoch);
         self.stopped |= start.stop;
         self.has_read_on = false;
@@ -625,14 +639,14 @@ impl<F: Faults> Task<F> {
         self.store_quarantined()?;
         self.refuse_replays(fx);
         self.finish_writing();
-        let replayed = self.replays.capture(self.snapshots.last_epoch().next());
+        let replayed = self.replays.capture_results(self.snapshots.last_epoch().next());
         let mut cx = world.cx(&mut self.io);
         self.snapshots.begin_last(replayed, self.logic.as_mut(), &mut cx)?;
         self.logic.outputs().end();
         self.phase = Phase::Ended;
         self.note_end();
-        self.submit(world.now, fx);
-        self.snapshots.collect(world.now, &self.io, fx);
+        self.submit_requests(world.now, fx);
+        self.snapshots.send_and_report(world.now, &self.io, fx);
         Ok(())
     }
 
@@ -645,9 +659,9 @@ impl<F: Faults> Task<F> {
         if self.options.quarantine == QuarantinePolicy::Fail
             && let Some(entry) = entries.first()
         {
-            return Err(TaskError::lasting(quarantine::refuse(entry)));
+            return Err(TaskError::lasting(quarantine::reason_to_stop(entry)));
         }
         self.quarantine_warnings.count(&entries);
-        self.snapshots.put_aside(entries).map_err(TaskError::lasting)
+        self.snapshots.add_quarantined(entries).map_err(TaskError::lasting)
     }
 }

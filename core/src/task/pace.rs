@@ -41,7 +41,7 @@ impl<F: Faults> Task<F> {
 
     /// Under pressure, the executor has to wake up even if its sources have nothing to read: other
     /// tasks may wait for its next report.
-    pub(super) fn paced(&self, turn: Turn) -> Turn {
+    pub(super) fn with_pace_deadline(&self, turn: Turn) -> Turn {
         match turn {
             Turn::Waits(Some(until)) if self.pace.limit.is_some() => {
                 Turn::Waits(Some(until.min(self.now + PACE_INTERVAL)))
@@ -59,7 +59,7 @@ impl<F: Faults> Task<F> {
     }
 
     /// How far this source may be ahead of the others; none if it reads freely.
-    pub(crate) const fn limit(&self) -> Option<&Limit> {
+    pub(crate) const fn limit_lead(&self) -> Option<&Limit> {
         self.pace.limit.as_ref()
     }
 

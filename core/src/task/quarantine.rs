@@ -110,7 +110,7 @@ impl Warnings {
 
     /// Shows those that are due, for a task of the processor `uid`.
     #[inline]
-    pub(super) fn show(&mut self, uid: &str, now: Time, fx: &mut Vec<Effect>) {
+    pub(super) fn show_due(&mut self, uid: &str, now: Time, fx: &mut Vec<Effect>) {
         while let Some(Due { count, example }) = self.0.take_due(now) {
             let text = match count {
                 1 => alloc::format!(
@@ -127,7 +127,7 @@ impl Warnings {
 }
 
 /// Why the job stops at this record.
-pub(crate) fn refuse(entry: &Quarantined) -> String {
+pub(crate) fn reason_to_stop(entry: &Quarantined) -> String {
     let position = if entry.position.is_empty() { &entry.partition } else { &entry.position };
     alloc::format!(
         "a record at {position} could not be processed by `{}`: {}; correct the record or the \

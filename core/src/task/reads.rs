@@ -44,7 +44,7 @@ impl Reads {
     }
 
     /// Takes out the first objects, because the task has read them already.
-    pub(super) fn skip(&mut self, objects: usize) -> impl Iterator<Item = ObjectRef> {
+    pub(super) fn skip_objects(&mut self, objects: usize) -> impl Iterator<Item = ObjectRef> {
         let objects = objects.min(self.left.len());
         self.left.drain(..objects).map(|(object, _)| object)
     }
@@ -55,8 +55,8 @@ impl Reads {
     }
 
     /// True if this is the token of a request that is under way.
-    pub(super) fn owns(&self, token: Token) -> bool {
-        self.open.iter().any(|read| read.fetch.owns(token))
+    pub(super) fn owns_token(&self, token: Token) -> bool {
+        self.open.iter().any(|read| read.fetch.owns_token(token))
     }
 
     /// When the next request has to be repeated.
@@ -66,7 +66,7 @@ impl Reads {
     }
 
     /// Requests the next objects, and repeats the requests that are due.
-    pub(super) fn request(
+    pub(super) fn request_objects(
         &mut self,
         now: Time,
         mut token: impl FnMut() -> Token,
@@ -92,8 +92,8 @@ impl Reads {
     }
 
     /// Takes the answer to a request. A request that has failed is repeated some times.
-    pub(super) fn answer(&mut self, now: Time, token: Token, reply: StoreReply) {
-        if let Some(read) = self.open.iter_mut().find(|read| read.fetch.owns(token)) {
+    pub(super) fn on_reply(&mut self, now: Time, token: Token, reply: StoreReply) {
+        if let Some(read) = self.open.iter_mut().find(|read| read.fetch.owns_token(token)) {
             read.reply = read.fetch.ends_with(now, &reply).then_some(reply);
         }
     }
@@ -133,7 +133,7 @@ mod tests {
             *tokens += 1;
             Token(*tokens)
         };
-        reads.request(now, next, &mut fx);
+        reads.request_objects(now, next, &mut fx);
         let name = |effect| match effect {
             Effect::Store { token, request: StoreRequest::Get { name } } => (token, name),
             other => panic!("{other:?}"),
@@ -154,10 +154,10 @@ mod tests {
         assert_eq!(names(&first), ["0", "1", "2"]);
         // The last answers come first.
         for (token, _) in first.iter().skip(1).rev() {
-            reads.answer(Time::ZERO, *token, StoreReply::Bytes(Vec::new()));
+            reads.on_reply(Time::ZERO, *token, StoreReply::Bytes(Vec::new()));
             assert_eq!(reads.next_read(), None, "the first object comes first");
         }
-        reads.answer(Time::ZERO, first[0].0, StoreReply::Bytes(Vec::new()));
+        reads.on_reply(Time::ZERO, first[0].0, StoreReply::Bytes(Vec::new()));
         let read: Vec<_> = core::iter::from_fn(|| reads.next_read()).collect();
         let read: Vec<_> =
             read.iter().map(|(object, is_last, _)| (&*object.name, *is_last)).collect();
@@ -181,8 +181,8 @@ mod tests {
             assert!(reads.next_read().is_none());
             now = reads.next_retry().unwrap_or(now);
             let (token, _) = requested(&mut reads, now, &mut tokens).remove(0);
-            assert!(reads.owns(token) && reads.next_retry().is_none());
-            reads.answer(now, token, failed.clone());
+            assert!(reads.owns_token(token) && reads.next_retry().is_none());
+            reads.on_reply(now, token, failed.clone());
         }
         assert!(matches!(reads.next_read(), Some((_, true, reply)) if reply == failed));
         assert!(reads.is_done());

@@ -62,7 +62,7 @@ struct AtHand {
 
 impl Replays {
     /// Adds the objects that this attempt does not know yet.
-    fn order(&mut self, objects: Vec<String>, only: Option<Selection>) {
+    fn add_objects(&mut self, objects: Vec<String>, only: Option<Selection>) {
         let new = objects.into_iter().filter(|object| self.known.insert(object.clone()));
         self.queue.extend(new.map(|object| (object, only)));
     }
@@ -106,13 +106,13 @@ impl Replays {
             self.reading = Some(Reading { object, only, fetch: Fetch::default() });
         }
         if let Some(Reading { object, fetch, .. }) = &mut self.reading {
-            fetch.send(now, object, || tokens.token(), fx);
+            fetch.send(now, object, || tokens.new_token(), fx);
         }
     }
 
     /// Handles an answer of the store; false if it was for another request.
-    pub(super) fn stored(&mut self, token: Token, reply: &StoreReply, now: Time) -> bool {
-        let Some(mut reading) = self.reading.take_if(|it| it.fetch.owns(token)) else {
+    pub(super) fn on_reply(&mut self, token: Token, reply: &StoreReply, now: Time) -> bool {
+        let Some(mut reading) = self.reading.take_if(|it| it.fetch.owns_token(token)) else {
             return false;
         };
         if !reading.fetch.ends_with(now, reply) {
@@ -132,7 +132,7 @@ impl Replays {
     }
 
     /// The results for an epoch whose snapshot begins.
-    pub(super) fn capture(&mut self, epoch: Epoch) -> Vec<Replayed> {
+    pub(super) fn capture_results(&mut self, epoch: Epoch) -> Vec<Replayed> {
         assert!(self.at_hand.as_ref().is_none_or(|it| it.counts.given() == 0), "whole objects");
         let done = core::mem::take(&mut self.done);
         if !done.is_empty() {
@@ -141,7 +141,7 @@ impl Replays {
         self.uncommitted.values().flatten().cloned().collect()
     }
 
-    pub(super) fn committed(&mut self, epoch: Epoch) {
+    pub(super) fn on_committed(&mut self, epoch: Epoch) {
         self.uncommitted.retain(|other, _| *other > epoch);
     }
 }
@@ -169,7 +169,7 @@ impl<F: Faults> Task<F> {
         only: Option<Selection>,
         fx: &mut Vec<Effect>,
     ) {
-        self.replays.order(objects, only);
+        self.replays.add_objects(objects, only);
         self.waits_until = None;
         // A task that had already finished has not restored its state.
         if self.finished_before || matches!(self.phase, Phase::Ending | Phase::Ended) {
@@ -205,7 +205,7 @@ impl<F: Faults> Task<F> {
                 return Ok(());
             }
             if let Some(residents) = self.logic.cache().map(|cache| cache.residents()) {
-                let wanted: Vec<u64> = residents.wanted().collect();
+                let wanted: Vec<u64> = residents.wanted_hashes().collect();
                 wanted.into_iter().for_each(|hash| residents.add(hash, true));
             }
         }
@@ -263,7 +263,7 @@ impl<F: Faults> Task<F> {
         // A later operator may have refused results of the record before: these have another
         // origin. `store_quarantined` could end the job here, which a replay should not do.
         let earlier = self.logic.outputs().take_quarantined();
-        self.snapshots.put_aside(earlier)?;
+        self.snapshots.add_quarantined(earlier)?;
         let (mut cx, guard) = world.cx_and_guard(&mut self.io);
         match self.logic.replay(&entry, guard, &mut cx)? {
             ReplayOutcome::Taken => {
@@ -286,7 +286,7 @@ impl<F: Faults> Task<F> {
                 } else {
                     counts.replayed += 1;
                 }
-                return self.snapshots.put_aside(new);
+                return self.snapshots.add_quarantined(new);
             }
             ReplayOutcome::Missing => counts.missing += 1,
             ReplayOutcome::Changed => counts.changed += 1,

@@ -34,7 +34,7 @@ impl<F: Faults> Task<F> {
             passed,
             heard: passed.max(asked.unwrap_or_default()).max(aligned.unwrap_or_default()),
             stopped: self.stopped || self.asked.iter().any(|start| start.stop),
-            finished: self.snapshots.finished().cloned(),
+            finished: self.snapshots.final_snapshot().cloned(),
         }
     }
 }

@@ -20,7 +20,7 @@ use crate::time::Time;
 impl<F: Faults> Task<F> {
     /// True if the task has passed the last barrier before a pause or the end of the app. The app
     /// would repeat what the task did after that.
-    pub(super) fn rests(&self) -> bool {
+    pub(super) fn is_past_stop(&self) -> bool {
         self.stopped && !F::has(Fault::WorkBehindLastBarrier)
     }
 
@@ -54,7 +54,7 @@ impl<F: Faults> Task<F> {
     ) {
         let Phase::Restoring(reads) = &mut self.phase else { return };
         let objects = if F::has(Fault::ForgetLastChanges) { usize::MAX } else { objects };
-        self.snapshots.read_ahead(reads.skip(objects).collect(), meta, last);
+        self.snapshots.read_ahead(reads.skip_objects(objects).collect(), meta, last);
         logic.outputs().pause = self.logic.outputs().pause.take();
         logic.restored(self.restored);
         self.logic = logic;

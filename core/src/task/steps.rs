@@ -26,7 +26,7 @@ impl Steps {
 
     /// A step has taken this time for this many records. The limit grows only if it was reached, so
     /// it stays near what the task has needed.
-    fn learn(&mut self, records: u64, took: Duration) {
+    fn adapt_limit(&mut self, records: u64, took: Duration) {
         if took > STEP_TARGET && records > 0 {
             let fit = u128::from(records) * STEP_TARGET.as_nanos() / took.as_nanos();
             self.records = self.records.min(fit as u64).max(1);
@@ -52,7 +52,7 @@ impl<F: Faults> Task<F> {
             // A slice of a snapshot, or a wait for a server, takes as long with fewer records.
             if !wrote || took <= STEP_TARGET {
                 let waited = world.files.waited().saturating_sub(waited);
-                steps.learn(records, took.saturating_sub(waited));
+                steps.adapt_limit(records, took.saturating_sub(waited));
             }
         }
         turn
@@ -68,7 +68,7 @@ mod tests {
         let mut steps = Steps::FIRST;
         let step = |cost: &u64| {
             let records = steps.records;
-            steps.learn(records, Duration::from_micros(cost * records));
+            steps.adapt_limit(records, Duration::from_micros(cost * records));
             records
         };
         costs.iter().map(step).collect()
@@ -84,7 +84,7 @@ mod tests {
     #[test]
     fn a_limit_that_is_not_reached_does_not_grow() {
         let mut steps = Steps::FIRST;
-        (0..100).for_each(|_| steps.learn(steps.records.min(5), Duration::ZERO));
+        (0..100).for_each(|_| steps.adapt_limit(steps.records.min(5), Duration::ZERO));
         assert_eq!(steps.records, 8);
     }
 }

@@ -55,7 +55,7 @@ impl<P> Requests<P> {
         self.open.is_empty()
     }
 
-    pub(super) fn owns(&self, token: Token) -> bool {
+    pub(super) fn owns_token(&self, token: Token) -> bool {
         self.open.contains_key(&token)
     }
 
@@ -82,7 +82,7 @@ impl<P> Requests<P> {
     }
 
     /// The request that a reply ends; none if it is repeated under the next token, or unknown.
-    pub(super) fn answer(
+    pub(super) fn on_reply(
         &mut self,
         now: Time,
         token: Token,
@@ -117,7 +117,7 @@ pub(super) struct Fetch {
 }
 
 impl Fetch {
-    pub(super) fn owns(&self, token: Token) -> bool {
+    pub(super) fn owns_token(&self, token: Token) -> bool {
         self.token == Some(token)
     }
 

@@ -25,7 +25,7 @@ impl<F: Faults> Task<F> {
         let is_row = |item: &mut Item| matches!(item, Item::Batch(_) | Item::Watermark(_));
         if let Some(item) = self.gate.channels[input].queue.pop_front_if(is_row) {
             self.gate.queued.remove(&item);
-            self.take(input, item, world)?;
+            self.take_item(input, item, world)?;
         } else if self.gate.channels[input].queue.is_empty() {
             return Ok(Some(Turn::Waits(None)));
         } else if let Some(table) = self.logic.table() {
@@ -55,7 +55,7 @@ impl<F: Faults> Task<F> {
         if F::has(Fault::BroadcastUnordered) {
             batch = self.overtake(input, batch);
         }
-        self.call(world, |logic, _, _| {
+        self.call_logic(world, |logic, _, _| {
             let applied = logic.table().map_or(Ok(()), |table| table.apply(batch.bytes()));
             applied.map_err(|malformed| malformed.to_string())
         })?;

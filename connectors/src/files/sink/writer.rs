@@ -195,7 +195,7 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
         cx: &mut SinkContext<'_>,
     ) -> Result<Answered, String> {
         match &mut self.protocol {
-            Protocol::WriteAhead(batched) => batched.batches.answered(token, result, cx),
+            Protocol::WriteAhead(batched) => batched.batches.on_answer(token, result, cx),
             _ => result.map(|_| Answered::Done).map_err(|error| describe(&error)),
         }
     }

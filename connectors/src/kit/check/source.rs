@@ -48,7 +48,7 @@ pub fn check_source<R: Reader>(
     let open = |partitions: &[Partition]| Task::open(within(&new), partitions, &number);
     // Reads the rest of `all` records, of which the positions have `before` behind them.
     let finish = |after: &str, tasks: &mut [Task<'_, R>], before: &[u64], all: u64| {
-        let found = [before, &take(tasks, all as usize - before.len(), true)].concat();
+        let found = [before, &read_records(tasks, all as usize - before.len(), true)].concat();
         assert_once(after, 0..all, &found);
     };
     let all = 3 * RECORDS;
@@ -58,14 +58,14 @@ pub fn check_source<R: Reader>(
     let beginning: Vec<Partition> = names.iter().map(|name| Partition::new(name)).collect();
 
     let mut old = [open(&beginning)];
-    let before = take(&mut old, RECORDS as usize, false);
+    let before = read_records(&mut old, RECORDS as usize, false);
     let saved = old[0].reader.positions();
     old[0].reader.saved(Epoch(1));
-    let beyond = [before.clone(), take(&mut old, 10, false)].concat();
+    let beyond = [before.clone(), read_records(&mut old, 10, false)].concat();
     finish("a start beside a paused old process", &mut [open(&saved)], &before, all);
     finish("a pause, while another process has read the same", &mut old, &beyond, all);
 
-    take(&mut [open(&saved)], 10, false);
+    read_records(&mut [open(&saved)], 10, false);
     finish("a kill and a start from the last epoch", &mut [open(&saved)], &before, all);
     let mut tasks: Vec<_> = saved.chunks(1).map(open).collect();
     finish("a start with a task for each partition", &mut tasks, &before, all);
@@ -73,14 +73,14 @@ pub fn check_source<R: Reader>(
     finish("a start from an older savepoint", &mut [open(&beginning)], &[], all);
 
     old[0].reader.released(Epoch(1));
-    take(&mut old, 0, true);
+    read_records(&mut old, 0, true);
     let at_end = old[0].reader.positions();
     drop(old);
     finish("a release up to the position of the start", &mut [open(&saved)], &before, all);
 
     if at_end.iter().any(|partition| !partition.done) {
         let (mut task, read): (_, Vec<u64>) = ([open(&at_end)], (0..all).collect());
-        let again = take(&mut task, 0, true);
+        let again = read_records(&mut task, 0, true);
         assert!(again.is_empty(), "these records come again at the end: {again:?}");
         fill(all..all + RECORDS);
         finish("new records, which came while it waited", &mut task, &read, all + RECORDS);
@@ -121,7 +121,11 @@ impl<'a, R: Reader> Task<'a, R> {
 }
 
 /// Reads `count` records, or those that come. With `wants_surplus`, also any that follow soon.
-fn take<R: Reader>(tasks: &mut [Task<'_, R>], count: usize, wants_surplus: bool) -> Vec<u64> {
+fn read_records<R: Reader>(
+    tasks: &mut [Task<'_, R>],
+    count: usize,
+    wants_surplus: bool,
+) -> Vec<u64> {
     let (mut found, mut last) = (Vec::new(), Instant::now());
     while found.len() < count || wants_surplus && found.len() < count + RECORDS as usize {
         match tasks.iter_mut().find_map(Task::next) {

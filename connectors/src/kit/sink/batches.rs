@@ -140,7 +140,7 @@ impl<F: Faults> Batches<F> {
             self.restore(pending)?;
         }
         self.queue.make_contiguous().sort_by_key(|batch| batch.id.is_none());
-        self.checking = Some(cx.io.submit(self.check()));
+        self.checking = Some(cx.io.submit(self.check_request()));
         self.inherited = self.queue.iter().filter(|batch| batch.id.is_some()).count();
         self.commit(Epoch(u64::MAX), cx);
         Ok(())
@@ -169,7 +169,7 @@ impl<F: Faults> Batches<F> {
         Ok(())
     }
 
-    fn check(&self) -> gear_core::effect::IoRequest {
+    fn check_request(&self) -> gear_core::effect::IoRequest {
         let command = Command { batch: None, layout: &self.layout };
         command.request(&self.batching.service, Blob::default())
     }
@@ -184,7 +184,7 @@ impl<F: Faults> Batches<F> {
         self.has_room
     }
 
-    /// Where to append a record. It counts only after [`Self::written`].
+    /// Where to append a record. It counts only after [`Self::note_record`].
     #[inline]
     pub(crate) fn buffer(&mut self) -> &mut Vec<u8> {
         self.buffer.truncate(self.buffered);
@@ -192,7 +192,7 @@ impl<F: Faults> Batches<F> {
     }
 
     #[inline]
-    pub(crate) fn written(&mut self, cx: &mut SinkContext<'_>) {
+    pub(crate) fn note_record(&mut self, cx: &mut SinkContext<'_>) {
         self.buffered = self.buffer.len();
         if self.open_bytes + self.buffered as u64 >= self.batching.bytes {
             self.close(cx);
@@ -269,7 +269,7 @@ impl<F: Faults> Batches<F> {
             layout: batch.layout.clone(),
             segments: batch.segments.len() as u32,
         };
-        let batches = self.saved().map(saved).collect();
+        let batches = self.saved_batches().map(saved).collect();
         if F::has_batch_fault(BatchFault::DeliverBeforeCommit) {
             self.commit(epoch, cx);
         }
@@ -278,7 +278,7 @@ impl<F: Faults> Batches<F> {
     }
 
     /// The batches that a sink state names.
-    fn saved(&self) -> impl Iterator<Item = &Staged> {
+    fn saved_batches(&self) -> impl Iterator<Item = &Staged> {
         let forgets = F::has_batch_fault(BatchFault::ForgetUndelivered);
         let all = self.queue.iter().filter(move |batch| !forgets || batch.due.is_none());
         all.chain([&self.open]).filter(|batch| !batch.segments.is_empty())
@@ -286,7 +286,7 @@ impl<F: Faults> Batches<F> {
 
     /// See [`gear_core::api::Sink::objects`].
     pub(crate) fn objects(&self) -> Vec<ObjectRef> {
-        let segments = self.saved().flat_map(|batch| &batch.segments);
+        let segments = self.saved_batches().flat_map(|batch| &batch.segments);
         segments.map(|segment| segment.object.clone()).collect()
     }
 
@@ -311,19 +311,19 @@ impl<F: Faults> Batches<F> {
             && let Some((token, _)) = first.due
         {
             self.delivery = Some(Delivery::of(first));
-            cx.io.again(token, self.request(), cx.now);
+            cx.io.again(token, self.next_request(), cx.now);
         }
     }
 
     /// The next request of the delivery.
-    fn request(&mut self) -> Request {
+    fn next_request(&mut self) -> Request {
         let under_way = self.delivery.as_mut().zip(self.queue.front_mut());
         let (delivery, batch) = under_way.expect("the first batch is being delivered");
-        delivery.request(batch, &self.batching.service, &self.layout)
+        delivery.next_request(batch, &self.batching.service, &self.layout)
     }
 
     /// See [`gear_core::api::Sink::answered`].
-    pub(crate) fn answered(
+    pub(crate) fn on_answer(
         &mut self,
         token: Token,
         result: Result<Vec<u8>, IoError>,
@@ -335,8 +335,9 @@ impl<F: Faults> Batches<F> {
         let answer = match result {
             Ok(answer) => answer,
             Err(error) if is_call && error.kind == IoErrorKind::Unavailable => {
-                let request = if is_check { self.check().into() } else { self.request() };
-                return Ok(Answered::Again { request, at: self.failed(&error, cx) });
+                let request =
+                    if is_check { self.check_request().into() } else { self.next_request() };
+                return Ok(Answered::Again { request, at: self.on_failure(&error, cx) });
             }
             Err(error) if is_call => return Err(error.to_string()),
             Err(error) => return Err(describe(&error)),
@@ -346,14 +347,14 @@ impl<F: Faults> Batches<F> {
             Some(Delivery::Loading { body, segments }) if is_delivery => {
                 body.extend_from_slice(&answer);
                 *segments += 1;
-                return Ok(Answered::Again { request: self.request(), at: cx.now });
+                return Ok(Answered::Again { request: self.next_request(), at: cx.now });
             }
             _ if is_delivery => {
                 self.queue.pop_front();
                 (self.delivery, self.inherited) = (None, self.inherited.saturating_sub(1));
                 self.deliver_next(cx);
             }
-            _ => self.kept(token, part_of_memory(cx.io)),
+            _ => self.on_segment_stored(token, part_of_memory(cx.io)),
         }
         if is_call {
             self.outage.end();
@@ -364,7 +365,7 @@ impl<F: Faults> Batches<F> {
     }
 
     /// Returns when to try again.
-    fn failed(&mut self, error: &IoError, cx: &mut SinkContext<'_>) -> Time {
+    fn on_failure(&mut self, error: &IoError, cx: &mut SinkContext<'_>) -> Time {
         let (at, warns) = self.outage.fail(cx.now);
         if warns {
             cx.io.warn(format!("{error}; the sink keeps trying, and its output waits"));
@@ -373,7 +374,7 @@ impl<F: Faults> Batches<F> {
     }
 
     /// The checkpoint store has a segment, so it can leave the memory.
-    fn kept(&mut self, token: Token, memory: usize) {
+    fn on_segment_stored(&mut self, token: Token, memory: usize) {
         let is_short = self.segments_allocated() > MEMORY_BYTES.min(memory);
         let batches = self.queue.iter_mut().chain([&mut self.open]);
         let mut segments = batches.flat_map(|batch| &mut batch.segments).rev();

@@ -226,7 +226,7 @@ impl<W: Writer, F: Faults> Sink for KitWriter<W, F> {
         cx: &mut SinkContext<'_>,
     ) -> Result<(), String> {
         match self.writer.encode(&view, self.batches.buffer()) {
-            Ok(()) => self.batches.written(cx),
+            Ok(()) => self.batches.note_record(cx),
             Err(Refused(reason)) => cx.io.refuse(reason),
         }
         Ok(())
@@ -251,7 +251,7 @@ impl<W: Writer, F: Faults> Sink for KitWriter<W, F> {
         result: Result<Vec<u8>, IoError>,
         cx: &mut SinkContext<'_>,
     ) -> Result<Answered, String> {
-        self.batches.answered(token, result, cx)
+        self.batches.on_answer(token, result, cx)
     }
 
     fn waiting(&self) -> Waiting {
@@ -318,7 +318,7 @@ impl<W: Writer> Connection for Deliverer<W> {
                 None => self.writer.check().await,
             }
         });
-        called.map_err(|failure| failure.at(&self.name))?;
+        called.map_err(|failure| failure.into_io_error(&self.name))?;
         let warnings = self.writer.take_warnings().into_iter();
         Ok(warnings.flat_map(|text| (one_line(text) + "\n").into_bytes()).collect())
     }

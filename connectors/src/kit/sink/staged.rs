@@ -48,7 +48,12 @@ impl Delivery {
     }
 
     /// The next request: for a segment that is not in memory, or to the driver.
-    pub(super) fn request(&mut self, batch: &mut Staged, service: &str, layout: &[u8]) -> Request {
+    pub(super) fn next_request(
+        &mut self,
+        batch: &mut Staged,
+        service: &str,
+        layout: &[u8],
+    ) -> Request {
         let body = match self {
             Self::Sent(body) => body.clone(),
             Self::Loading { body, segments } => {

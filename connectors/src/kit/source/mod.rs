@@ -88,7 +88,7 @@ impl<R: Reader> SourceConnector for KitSource<R> {
 
     fn partitions(&self, _: &mut dyn Files) -> Result<Vec<String>, IoError> {
         let found = crate::kit::call(PARTITIONS_TIMEOUT, async { self.0.partitions().await });
-        found.map_err(|failure| failure.at("its partitions"))
+        found.map_err(|failure| failure.into_io_error("its partitions"))
     }
 
     fn source(&self) -> KitReader<R> {

@@ -89,7 +89,7 @@ impl<R: Reader> KitReader<R> {
 
     /// Takes the next item of the queue that the engine has to hear of.
     #[inline]
-    fn take(&mut self) -> Option<Advance> {
+    fn next_item(&mut self) -> Option<Advance> {
         while let Some((position, item)) = self.queue.items.pop_front() {
             let advance = match item {
                 Item::Nothing => None,
@@ -118,7 +118,7 @@ impl<R: Reader> KitReader<R> {
             part.releasing = None;
             if let Err(failure) = released {
                 part.released = 0;
-                self.failed(&failure, now)?;
+                self.on_failure(&failure, now)?;
                 return Ok(false);
             }
         }
@@ -147,7 +147,7 @@ impl<R: Reader> KitReader<R> {
         let State::Returned(returned) = &part.state else { return Ok(false) };
         let next = match returned.clone() {
             Ok(()) => State::Done,
-            Err(failure) => State::Waiting(self.failed(&failure, now)?),
+            Err(failure) => State::Waiting(self.on_failure(&failure, now)?),
         };
         let has_ended = matches!(next, State::Done);
         self.parts[self.turn].state = next;
@@ -155,7 +155,7 @@ impl<R: Reader> KitReader<R> {
     }
 
     /// Returns when the present partition tries again.
-    fn failed(&mut self, failure: &Failure, now: Time) -> Result<Time, String> {
+    fn on_failure(&mut self, failure: &Failure, now: Time) -> Result<Time, String> {
         let Part { name, outage, .. } = &mut self.parts[self.turn];
         if failure.is_final() {
             self.is_stopped = true;
@@ -196,7 +196,7 @@ impl<R: Reader> Source for KitReader<R> {
     #[inline]
     fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
         for _ in 0..self.parts.len() {
-            if let Some(advance) = self.take() {
+            if let Some(advance) = self.next_item() {
                 return Ok(advance);
             }
             self.turn = (self.turn + 1) % self.parts.len();
@@ -204,7 +204,7 @@ impl<R: Reader> Source for KitReader<R> {
                 return Ok(Advance::PartitionEnd(self.turn as u32));
             }
         }
-        if let Some(advance) = self.take() {
+        if let Some(advance) = self.next_item() {
             return Ok(advance);
         }
         if self.parts.iter().all(|part| matches!(part.state, State::Done)) {

@@ -248,7 +248,7 @@ impl Coordinator {
     /// it.
     pub fn start_epoch_now(&mut self, now: Time, out: &mut Vec<Step>) {
         self.due = Some(now);
-        self.spacing.waive();
+        self.spacing.waive_distance();
         self.advance(now, out);
     }
 
@@ -271,7 +271,7 @@ impl Coordinator {
     }
 
     /// The same, but only after [`Step::Aged`] has reported this epoch.
-    pub(crate) fn overdue(&self, now: Time) -> Option<Aged> {
+    pub(crate) fn overdue_epoch(&self, now: Time) -> Option<Aged> {
         self.flights.front().filter(|flight| flight.aged).map(|flight| self.age_of(flight, now))
     }
 
@@ -285,19 +285,19 @@ impl Coordinator {
     #[must_use]
     pub fn missing(&self) -> usize {
         let oldest = self.flights.front();
-        oldest.map_or(0, |flight| self.waiting(flight, flight.complete_before).count())
+        oldest.map_or(0, |flight| self.awaited_tasks(flight, flight.complete_before).count())
     }
 
     /// The highest epoch that all sinks are known to have made visible.
     #[must_use]
     pub fn visible(&self) -> Epoch {
         // Without sinks there is nothing to wait for.
-        self.sinks.lowest().map_or(self.committed, |epoch| self.sinks_before.max(epoch))
+        self.sinks.lowest_epoch().map_or(self.committed, |epoch| self.sinks_before.max(epoch))
     }
 
     /// The sink tasks that have not yet made the last committed epoch visible.
     pub fn silent_sinks(&self) -> impl Iterator<Item = TaskId> {
-        self.sinks.behind(self.committed)
+        self.sinks.tasks_behind(self.committed)
     }
 
     /// The oldest committed epoch that epochs in flight still use as a base. Their incremental
@@ -486,7 +486,7 @@ impl Coordinator {
         let epoch = flight.start.epoch;
         assert!(epoch > self.committed, "epochs are committed in order");
         self.committed = epoch;
-        self.spacing.committed(epoch, flight.reported_at);
+        self.spacing.on_committed(epoch, flight.reported_at);
         out.push(Step::Committed(epoch));
         let finished = self.is_final(epoch);
         if finished || flight.start.stop {
@@ -498,10 +498,10 @@ impl Coordinator {
 
     /// Does everything that can be done now. A second call changes nothing.
     fn advance(&mut self, now: Time, out: &mut Vec<Step>) {
-        self.check();
-        self.spacing.visible(self.visible(), now);
+        self.check_invariants();
+        self.spacing.on_visible(self.visible(), now);
         if let Some(ending) = self.ending {
-            let is_visible = self.sinks.lowest().is_none_or(|epoch| epoch >= self.committed);
+            let is_visible = self.sinks.lowest_epoch().is_none_or(|epoch| epoch >= self.committed);
             let is_over = self.running && is_visible;
             if is_over && !self.over {
                 self.over = true;
@@ -546,7 +546,7 @@ impl Coordinator {
     /// long does not wait, because its user wants it to stop.
     fn next_due(&self) -> Option<Time> {
         if !self.stop_asked {
-            let paced = self.flights.back().map(|newest| newest.at + self.spacing.distance());
+            let paced = self.flights.back().map(|newest| newest.at + self.spacing.min_distance());
             return self.due.map(|due| due.max(paced.unwrap_or(due)));
         }
         let oldest = self.flights.front();
@@ -575,7 +575,7 @@ impl Coordinator {
         if self.appending {
             return;
         }
-        let missing = self.waiting(flight, flight.complete_before).next();
+        let missing = self.awaited_tasks(flight, flight.complete_before).next();
         if let Some(missing) = missing {
             self.flights[0].complete_before = missing;
             return;
@@ -586,7 +586,7 @@ impl Coordinator {
         };
         let tasks = self.tasks.iter().map(|(task, member)| (*task, part(task, member))).collect();
         let finished = self.is_final(epoch);
-        let sinks_committed = match self.sinks.lowest() {
+        let sinks_committed = match self.sinks.lowest_epoch() {
             Some(acknowledged) => self.sinks_before.max(acknowledged),
             // Without sinks there is nothing to wait for.
             None => epoch,
@@ -613,7 +613,7 @@ impl Coordinator {
     }
 
     /// The tasks from `first` on that the epoch still waits for.
-    fn waiting<'a>(
+    fn awaited_tasks<'a>(
         &'a self,
         flight: &'a Flight,
         first: TaskId,
@@ -627,7 +627,7 @@ impl Coordinator {
     }
 
     fn age_of(&self, flight: &Flight, now: Time) -> Aged {
-        let waiting = self.waiting(flight, TaskId::default()).collect();
+        let waiting = self.awaited_tasks(flight, TaskId::default()).collect();
         Aged { epoch: flight.start.epoch, age: now.since(flight.at), waiting }
     }
 
@@ -637,13 +637,13 @@ impl Coordinator {
         Some(oldest.at + interval.saturating_mul(AGE_INTERVALS).max(AGE_MIN))
     }
 
-    fn check(&self) {
+    fn check_invariants(&self) {
         let first = self.flights.front().map(|flight| flight.start.epoch);
         assert!(first.is_none_or(|first| first > self.committed), "epochs are committed in order");
         // One more than the bound, because the last epoch needs no barrier and blocks nothing.
         assert!(self.flights.len() <= EPOCHS_UNCOMMITTED_MAX + 1);
         assert!(!self.appending || !self.flights.is_empty());
-        assert!(self.sinks.highest().is_none_or(|epoch| epoch <= self.committed));
+        assert!(self.sinks.highest_epoch().is_none_or(|epoch| epoch <= self.committed));
         assert!(self.started >= self.committed);
     }
 }

@@ -25,22 +25,22 @@ pub(super) struct Spacing {
 
 impl Spacing {
     /// The least time from the start of an open epoch to that of the next.
-    pub(super) const fn distance(&self) -> Duration {
+    pub(super) const fn min_distance(&self) -> Duration {
         self.distance
     }
 
     /// Epochs need no distance until the next one is visible.
-    pub(super) const fn waive(&mut self) {
+    pub(super) const fn waive_distance(&mut self) {
         self.distance = Duration::ZERO;
     }
 
     /// This epoch is in the log.
-    pub(super) fn committed(&mut self, epoch: Epoch, reported_at: Time) {
+    pub(super) fn on_committed(&mut self, epoch: Epoch, reported_at: Time) {
         self.timed.get_or_insert((epoch, reported_at));
     }
 
     /// All sinks have made this epoch visible.
-    pub(super) fn visible(&mut self, epoch: Epoch, now: Time) {
+    pub(super) fn on_visible(&mut self, epoch: Epoch, now: Time) {
         let Some((_, since)) = self.timed.take_if(|(timed, _)| *timed <= epoch) else { return };
         let commit = now.since(since);
         // On a disk with one journal, the syncs of two epochs wait for each other, and both take
@@ -61,10 +61,10 @@ mod tests {
         let mut spacing = Spacing::default();
         let mut after = |commits: usize, millis: u64| {
             for _ in 0..commits {
-                spacing.committed(Epoch(1), Time::ZERO);
-                spacing.visible(Epoch(1), Time::ZERO + Duration::from_millis(millis));
+                spacing.on_committed(Epoch(1), Time::ZERO);
+                spacing.on_visible(Epoch(1), Time::ZERO + Duration::from_millis(millis));
             }
-            spacing.distance().as_millis()
+            spacing.min_distance().as_millis()
         };
         assert_eq!(after(40, 10), 10);
         assert_eq!(after(1, 20), 40, "two epochs have shared the disk");

@@ -216,7 +216,7 @@ impl Log {
     /// True if this request belongs to the log.
     #[must_use]
     pub fn owns(&self, token: Token) -> bool {
-        self.requests.owns(token)
+        self.requests.owns_token(token)
     }
 
     /// When [`Self::handle_timeout`] is due.
@@ -229,7 +229,7 @@ impl Log {
     pub fn start(&mut self, out: &mut Vec<Effect>) {
         assert_eq!(self.phase, Phase::New, "a log is started once");
         self.phase = Phase::Surveying;
-        self.list(out);
+        self.list_records(out);
     }
 
     /// Writes a record after all others.
@@ -242,7 +242,7 @@ impl Log {
         assert_eq!(record.term(), self.term);
         assert!(!matches!(record, Record::Fence(_)), "the log writes its fence itself");
         self.phase = Phase::Appending;
-        self.create(record.encode(), out);
+        self.create_record(record.encode(), out);
     }
 
     /// Repeats requests that are due.
@@ -263,7 +263,7 @@ impl Log {
         if self.phase == Phase::Failed {
             return None;
         }
-        let (purpose, reply) = self.requests.answer(now, token, reply, out)?;
+        let (purpose, reply) = self.requests.take_answer(now, token, reply, out)?;
         let result = match purpose {
             Purpose::List => self.on_listed(reply, out),
             Purpose::Read(number) => self.on_read(number, reply, out),
@@ -276,7 +276,7 @@ impl Log {
         })
     }
 
-    fn list(&mut self, out: &mut Vec<Effect>) {
+    fn list_records(&mut self, out: &mut Vec<Effect>) {
         let request = StoreRequest::List { prefix: FOLDER.to_string() };
         self.requests.issue(Purpose::List, request, Patience::Bounded, out);
     }
@@ -290,7 +290,7 @@ impl Log {
         self.listed = numbers.last().copied().max(self.listed);
         self.records.retain(|number, _| numbers.binary_search(number).is_ok());
         numbers.retain(|number| !self.records.contains_key(number));
-        self.unread.list(numbers);
+        self.unread.on_listed(numbers);
         self.read_on(out)
     }
 
@@ -300,7 +300,7 @@ impl Log {
         }
         match self.phase {
             Phase::Surveying => self.write_fence(out),
-            Phase::Verifying => self.verify(out),
+            Phase::Verifying => self.verify_fence(out),
             phase => unreachable!("nothing is surveyed in phase {phase:?}"),
         }
     }
@@ -322,7 +322,7 @@ impl Log {
         self.check_identity()?;
         if self.claim != Claim::Discard {
             self.check_versions()?;
-        } else if self.last().is_none() {
+        } else if self.last_number().is_none() {
             self.phase = Phase::Open;
             return Ok(Some(LogEvent::Opened(Box::default())));
         }
@@ -331,22 +331,24 @@ impl Log {
         // An unreadable record may be a fence, so each counts as one more term.
         let unreadable = self.records.values().filter(|record| record.is_err()).count() as u64;
         self.term = match self.claim {
-            Claim::Granted(granted) if granted <= highest => return Err(self.superseded(highest)),
+            Claim::Granted(granted) if granted <= highest => {
+                return Err(self.superseded_error(highest));
+            }
             Claim::Granted(granted) => granted,
             Claim::Alone | Claim::Discard => AppTerm(self.term.max(highest).0 + unreadable + 1),
         };
         assert!(self.term > highest);
-        if let Some(last) = self.last() {
+        if let Some(last) = self.last_number() {
             self.next = last.next();
         }
         self.phase = Phase::Fencing;
         let fence = self.our_fence();
-        self.create(fence.encode(), out);
+        self.create_record(fence.encode(), out);
         Ok(None)
     }
 
     /// The number of the last record that we know of, also if it has been deleted since.
-    fn last(&self) -> Option<LogNumber> {
+    fn last_number(&self) -> Option<LogNumber> {
         self.records.last_key_value().map(|(last, _)| *last).max(self.listed)
     }
 
@@ -420,7 +422,7 @@ impl Log {
     }
 
     /// Accepts our fence if no other record follows it.
-    fn verify(&mut self, out: &mut Vec<Effect>) -> Step {
+    fn verify_fence(&mut self, out: &mut Vec<Effect>) -> Step {
         let fence = self.fence.expect("it has been created");
         if !self.records.contains_key(&fence) {
             // The fence had been written to a freed number, and a repeated deletion of this number
@@ -433,9 +435,9 @@ impl Log {
         let behind = self.records.range(fence.next()..);
         let highest = behind.flat_map(|(_, record)| record).map(Record::term).max();
         if let Some(highest) = highest.filter(|highest| *highest > self.term) {
-            return Err(self.superseded(highest));
+            return Err(self.superseded_error(highest));
         }
-        if self.last() > Some(fence) {
+        if self.last_number() > Some(fence) {
             // Our request took so long that the app master that still leads had written and freed
             // this number meanwhile. Such a fence does not fence anything.
             return self.write_fence(out);
@@ -443,14 +445,14 @@ impl Log {
         assert_eq!(self.next, fence.next());
         let history = settle(&self.records);
         if history.term > self.term {
-            return Err(self.superseded(history.term));
+            return Err(self.superseded_error(history.term));
         }
         self.records.clear();
         self.phase = Phase::Open;
         Ok(Some(LogEvent::Opened(Box::new(history))))
     }
 
-    fn create(&mut self, bytes: Vec<u8>, out: &mut Vec<Effect>) {
+    fn create_record(&mut self, bytes: Vec<u8>, out: &mut Vec<Effect>) {
         assert!(self.requests.len() == 0, "the log does one thing at a time");
         let number = self.next;
         let request =
@@ -501,7 +503,7 @@ impl Log {
             (StoreReply::Missing, None) if self.phase == Phase::Fencing => {
                 self.writing = None;
                 self.phase = Phase::Surveying;
-                self.list(out);
+                self.list_records(out);
                 return Ok(None);
             }
             // No app master deletes a record after our fence, so a person has emptied the folder.
@@ -530,12 +532,12 @@ impl Log {
             reason: error.to_string(),
         })?;
         if record.term() >= self.term {
-            return Err(self.superseded(record.term()));
+            return Err(self.superseded_error(record.term()));
         }
         // It is void, because our fence comes before it.
         self.next = number.next();
         let writing = self.writing.take().expect("a record is being written");
-        self.create(writing.bytes, out);
+        self.create_record(writing.bytes, out);
         Ok(None)
     }
 
@@ -549,7 +551,7 @@ impl Log {
                 self.fence = Some(number);
                 self.records.insert(number, Ok(self.our_fence()));
                 self.phase = Phase::Verifying;
-                self.list(out);
+                self.list_records(out);
                 Ok(None)
             }
             Phase::Appending => {
@@ -561,7 +563,7 @@ impl Log {
         }
     }
 
-    fn superseded(&self, theirs: AppTerm) -> LogError {
+    fn superseded_error(&self, theirs: AppTerm) -> LogError {
         LogError::Superseded { app: self.identity.app.clone(), ours: self.term, theirs }
     }
 }

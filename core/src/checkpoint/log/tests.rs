@@ -56,7 +56,7 @@ fn a_higher_or_equal_term_in_the_way_supersedes() {
         let mut log = appending(&mut out);
         assert_eq!(answer(&mut log, &mut out, StoreReply::Exists), None);
         let event = answer(&mut log, &mut out, fence(term));
-        let superseded = LogEvent::Failed(log.superseded(AppTerm(term)));
+        let superseded = LogEvent::Failed(log.superseded_error(AppTerm(term)));
         assert_eq!(event, Some(superseded));
         assert_eq!(out, []);
     }

@@ -140,12 +140,12 @@ impl Copier {
         Self { requests, from, to, left: VecDeque::new(), found: Vec::new() }
     }
 
-    fn look(&mut self, folder: &str, out: &mut Vec<Effect>) {
+    fn request_record(&mut self, folder: &str, out: &mut Vec<Effect>) {
         let name = [folder, RECORD].concat();
         self.requests.issue(Purpose::Look, StoreRequest::Get { name }, Patience::Bounded, out);
     }
 
-    fn begin<'a>(
+    fn begin_copies<'a>(
         &mut self,
         objects: impl Iterator<Item = &'a ObjectRef>,
         out: &mut Vec<Effect>,
@@ -168,7 +168,7 @@ impl Copier {
     }
 
     /// Handles the answer to a copy; true if all objects are copied.
-    fn copied(
+    fn on_copied(
         &mut self,
         purpose: Purpose,
         reply: StoreReply,
@@ -192,13 +192,13 @@ impl Copier {
                 let reason = "it is gone".to_string();
                 Err(SavepointError::Damaged { object, reason })
             }
-            (Purpose::Copy { name, .. }, reply) => Err(failed(name, &reply)),
-            (_, reply) => Err(failed(RECORD.to_string(), &reply)),
+            (Purpose::Copy { name, .. }, reply) => Err(store_error(name, &reply)),
+            (_, reply) => Err(store_error(RECORD.to_string(), &reply)),
         }
     }
 }
 
-pub(super) fn failed(object: String, reply: &StoreReply) -> SavepointError {
+pub(super) fn store_error(object: String, reply: &StoreReply) -> SavepointError {
     SavepointError::Store { object, reason: reply.failure() }
 }
 
@@ -233,9 +233,9 @@ impl Making {
     /// Starts. Other savepoints have already sent `issued` requests of this lane.
     pub fn begin(lane: u64, issued: u64, name: String, out: &mut Vec<Effect>) -> Self {
         let folder = format!("{FOLDER}{name}/");
-        let requests = Requests::above(lane, issued);
+        let requests = Requests::continuing_after(lane, issued);
         let mut copier = Copier::new(requests, String::new(), folder.clone());
-        copier.look(&folder, out);
+        copier.request_record(&folder, out);
         let (visible, ended) = (Epoch(0), false);
         Self { name, copier, stage: Stage::Looking, visible, ended }
     }
@@ -291,7 +291,7 @@ impl Making {
     /// An epoch is committed.
     pub fn committed(&mut self, record: &EpochRecord, out: &mut Vec<Effect>) {
         if matches!(self.stage, Stage::Waiting(after) if record.epoch > after) {
-            self.copy(record, out);
+            self.copy_epoch(record, out);
         }
     }
 
@@ -308,19 +308,19 @@ impl Making {
     pub fn keep_last(&mut self, record: &EpochRecord, visible: Epoch, out: &mut Vec<Effect>) {
         assert!(self.is_free(), "the name is free");
         (self.visible, self.ended) = (visible, true);
-        self.copy(record, out);
+        self.copy_epoch(record, out);
     }
 
-    fn copy(&mut self, record: &EpochRecord, out: &mut Vec<Effect>) {
+    fn copy_epoch(&mut self, record: &EpochRecord, out: &mut Vec<Effect>) {
         self.stage = Stage::Copying(record.clone());
         // The record says what the quarantine holds, but not under which names. After the end of an
         // app, its user may also have deleted objects that the record names.
         let list = StoreRequest::List { prefix: QUARANTINE.to_string() };
         self.copier.requests.issue(Purpose::List, list, Patience::Bounded, out);
-        self.copier.begin(record.objects(), out);
+        self.copier.begin_copies(record.objects(), out);
     }
 
-    fn copied(&mut self, out: &mut Vec<Effect>) {
+    fn on_copied(&mut self, out: &mut Vec<Effect>) {
         if let Stage::Copying(mut record) = core::mem::replace(&mut self.stage, Stage::Over) {
             // An app that starts from the savepoint copies what the record names.
             if let Some(task) = record.tasks.values_mut().next() {
@@ -367,15 +367,15 @@ impl Making {
         reply: StoreReply,
         out: &mut Vec<Effect>,
     ) -> Option<Result<Epoch, SavepointError>> {
-        let (purpose, reply) = self.copier.requests.answer(now, token, reply, out)?;
-        let over = self.step(purpose, reply, out).transpose();
+        let (purpose, reply) = self.copier.requests.take_answer(now, token, reply, out)?;
+        let over = self.on_reply(purpose, reply, out).transpose();
         if over.is_some() {
             self.stage = Stage::Over;
         }
         over
     }
 
-    fn step(
+    fn on_reply(
         &mut self,
         purpose: Purpose,
         reply: StoreReply,
@@ -416,7 +416,7 @@ impl Making {
                 let held = names.iter().map(|name| (name.clone(), named.get(&**name).copied()));
                 self.copier.left.extend(held);
                 if self.copier.continue_copy(out) {
-                    self.copied(out);
+                    self.on_copied(out);
                 }
                 Ok(None)
             }
@@ -424,8 +424,8 @@ impl Making {
                 Err(SavepointError::Store { object: self.record_name(), reason })
             }
             (purpose, reply, _) => {
-                if self.copier.copied(purpose, reply, out)? {
-                    self.copied(out);
+                if self.copier.on_copied(purpose, reply, out)? {
+                    self.on_copied(out);
                 }
                 Ok(None)
             }
@@ -446,7 +446,7 @@ impl Beginning {
     pub fn begin(lane: u64, folder: &str, out: &mut Vec<Effect>) -> Self {
         let from = format!("/{folder}/");
         let mut copier = Copier::new(Requests::new(lane), from.clone(), String::new());
-        copier.look(&from, out);
+        copier.request_record(&from, out);
         Self { folder: folder.to_string(), copier, record: None }
     }
 
@@ -470,14 +470,14 @@ impl Beginning {
         reply: StoreReply,
         out: &mut Vec<Effect>,
     ) -> Option<Result<EpochRecord, SavepointError>> {
-        let (purpose, reply) = self.copier.requests.answer(now, token, reply, out)?;
+        let (purpose, reply) = self.copier.requests.take_answer(now, token, reply, out)?;
         let is_whole = match (purpose, reply) {
             (Purpose::Look, StoreReply::Missing) => {
                 return Some(Err(SavepointError::Missing { folder: self.folder.clone() }));
             }
             (Purpose::Look, StoreReply::Bytes(bytes)) => match Record::decode(&bytes) {
                 Ok(Record::Epoch(record)) => {
-                    let is_whole = self.copier.begin(objects(&record), out);
+                    let is_whole = self.copier.begin_copies(objects(&record), out);
                     self.record = Some(record);
                     Ok(is_whole)
                 }
@@ -490,7 +490,7 @@ impl Beginning {
                     Err(SavepointError::Damaged { object, reason })
                 }
             },
-            (purpose, reply) => self.copier.copied(purpose, reply, out),
+            (purpose, reply) => self.copier.on_copied(purpose, reply, out),
         };
         match is_whole {
             Ok(false) => None,

@@ -7,7 +7,7 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::{Making, SavepointError, failed};
+use super::{Making, SavepointError, store_error};
 use crate::checkpoint::history::{Records, settle};
 use crate::checkpoint::record::{FOLDER, Record, number_of, object_name};
 use crate::checkpoint::requests::{Patience, Requests};
@@ -68,11 +68,11 @@ impl LastEpoch {
         reply: StoreReply,
         out: &mut Vec<Effect>,
     ) -> Option<Result<Epoch, SavepointError>> {
-        if !self.requests.owns(token) {
+        if !self.requests.owns_token(token) {
             let over = self.making.handle_stored(now, token, reply, out);
             return over.or_else(|| self.copy_if_ready(out).err().map(Err));
         }
-        let (purpose, reply) = self.requests.answer(now, token, reply, out)?;
+        let (purpose, reply) = self.requests.take_answer(now, token, reply, out)?;
         let read = self.read(purpose, reply, out).and_then(|()| self.copy_if_ready(out));
         read.err().map(Err)
     }
@@ -87,14 +87,14 @@ impl LastEpoch {
             (Purpose::List, StoreReply::Names(names)) => {
                 let mut numbers: Vec<_> = names.iter().filter_map(|name| number_of(name)).collect();
                 numbers.sort_unstable();
-                self.unread.list(numbers);
+                self.unread.on_listed(numbers);
             }
             (Purpose::Read(number), StoreReply::Bytes(bytes)) => {
                 self.records.insert(number, Record::decode(&bytes));
             }
             (Purpose::Read(_), StoreReply::Missing) => {}
-            (Purpose::List, reply) => return Err(failed(FOLDER.to_string(), &reply)),
-            (Purpose::Read(number), reply) => return Err(failed(object_name(number), &reply)),
+            (Purpose::List, reply) => return Err(store_error(FOLDER.to_string(), &reply)),
+            (Purpose::Read(number), reply) => return Err(store_error(object_name(number), &reply)),
         }
         let Self { requests, records, unread, .. } = self;
         self.is_read = !unread.read_on(records, requests, Purpose::Read, out);

@@ -96,7 +96,7 @@ impl<R: Operator> StatefulOperator for OperatorStep<R> {
     }
 
     /// What the operator changed in itself stays: [`Operator::on_record`] says so.
-    fn take_back(&mut self, _: Option<&Work>) {
+    fn undo_call(&mut self, _: Option<&Work>) {
         self.side.cut();
         self.set.clear();
     }

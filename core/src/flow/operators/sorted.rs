@@ -131,7 +131,7 @@ pub(crate) struct OrderStep<T, K: Key, KF> {
 
 impl<T: Record, K: Key, KF> OrderStep<T, K, KF> {
     pub(crate) fn new(key: KF, groups: (Range<u32>, u32)) -> Self {
-        let shape = Shape::holding::<T>("records in order".into());
+        let shape = Shape::of_records::<T>("records in order".into());
         let rows = Rows::new(groups, shape.in_periods(Periods::SHORT));
         let (encoded, types) = (Vec::new(), PhantomData);
         Self { key, rows, encoded, from: 0, passes_before_clock: false, types }
@@ -168,7 +168,7 @@ where
         let Self { rows, encoded, .. } = self;
         let key = self.key.key(view);
         let hash = K::hash(&key, 0);
-        if meta.at < rows.clocks().of(hash) {
+        if meta.at < rows.clocks().time_of_key(hash) {
             rows.count_late(1);
             out.push_side(meta.at, view);
             return;

@@ -402,7 +402,7 @@ impl Outputs {
 
     /// There is new input, so a watermark will follow if the readers think that this task is idle.
     #[inline]
-    pub(crate) const fn stir(&mut self) {
+    pub(crate) const fn mark_active(&mut self) {
         self.stirs = true;
     }
 

@@ -88,7 +88,7 @@ fn what_an_idle_task_emits_by_itself_does_not_end_its_idleness() {
     assert_eq!(items(&mut outputs), [Item::Watermark(EventTime(5))]);
     outputs.idle();
     assert_eq!(items(&mut outputs), [Item::Idle, Item::Idle], "once more behind the batch");
-    outputs.stir();
+    outputs.mark_active();
     assert_eq!(items(&mut outputs), []);
     outputs.watermark(EventTime(5));
     assert_eq!(items(&mut outputs), [Item::Watermark(EventTime(5))]);

@@ -56,7 +56,7 @@ impl GroupClocks {
 
     /// The event time that was reached for a key with this hash.
     #[inline(always)]
-    pub(crate) fn of(&self, hash: u64) -> EventTime {
+    pub(crate) fn time_of_key(&self, hash: u64) -> EventTime {
         if self.ahead.is_empty() {
             self.clock
         } else {
@@ -72,7 +72,7 @@ impl GroupClocks {
     }
 
     /// The latest event time that was reached for any key.
-    pub(crate) fn furthest(&self) -> EventTime {
+    pub(crate) fn furthest_time(&self) -> EventTime {
         self.ahead.iter().map(|(_, _, clock)| *clock).fold(self.clock, EventTime::max)
     }
 
@@ -83,17 +83,17 @@ impl GroupClocks {
         if at > self.clock {
             self.ahead.retain(|(_, _, clock)| *clock > at);
             self.clock = at;
-            self.holds.advance(at);
+            self.holds.expire_holds(at);
         }
     }
 
     /// The watermark that the task may pass on if its own is `at`.
     pub(crate) fn passed_on(&self, at: EventTime) -> EventTime {
-        self.holds.first(self.clock).map_or(at, |held| held.min(at))
+        self.holds.first_hold(self.clock).map_or(at, |held| held.min(at))
     }
 
     /// Adds a watermark hold, as [`Holds::add`] does.
-    pub(crate) fn hold(&mut self, times: Range<EventTime>) {
+    pub(crate) fn add_hold(&mut self, times: Range<EventTime>) {
         if times.end > self.clock {
             self.holds.add(times);
         }
@@ -119,23 +119,23 @@ impl GroupClocks {
 
     /// The job runs at most once, and may reach this event time before another epoch commits. So a
     /// task that continues from the next snapshot takes everything up to there for done.
-    pub(crate) const fn claim(&mut self, at: EventTime) {
+    pub(crate) const fn claim_time(&mut self, at: EventTime) {
         self.claimed = at;
     }
 
     /// The clock of the task, as the next snapshot gives it.
-    pub(crate) fn saved(&self) -> EventTime {
+    pub(crate) fn saved_clock(&self) -> EventTime {
         self.clock.max(self.claimed)
     }
 
     /// True if the next snapshot has groups that are ahead of the task.
     pub(crate) fn is_split(&self) -> bool {
-        self.ahead.iter().any(|(_, _, ahead)| *ahead > self.saved())
+        self.ahead.iter().any(|(_, _, ahead)| *ahead > self.saved_clock())
     }
 
     /// Appends the clocks.
     pub(crate) fn save(&self, out: &mut Vec<u8>) {
-        let clock = self.saved();
+        let clock = self.saved_clock();
         let own = (self.groups.0.start, self.groups.0.end, clock);
         let ahead = self.ahead.iter().copied().filter(|(_, _, ahead)| *ahead > clock);
         let clocks = core::iter::once(own).chain(ahead).collect();
@@ -143,7 +143,7 @@ impl GroupClocks {
     }
 
     /// Drops what was restored: a seeded bug.
-    pub(crate) fn forget(&mut self) {
+    pub(crate) fn forget_restored(&mut self) {
         self.restored.clear();
     }
 

@@ -54,7 +54,7 @@ impl<V: State> Copies<V> {
 
     /// Another record begins. The copies of values that one record changes are all kept.
     #[inline(always)]
-    pub(super) fn begin(&mut self) {
+    pub(super) fn begin_record(&mut self) {
         if Self::NEEDED && self.values.len() > self.records.1 {
             self.records = (self.records.0 + 1, self.values.len());
             let is_large = self.values.len() >= VALUES_MIN && self.bytes >= BYTES_MAX;
@@ -66,7 +66,7 @@ impl<V: State> Copies<V> {
 
     /// The record at `offset` is about to change a value.
     #[inline]
-    pub(super) fn keep(&mut self, id: EntryId, offset: usize, value: &V) {
+    pub(super) fn copy_before_change(&mut self, id: EntryId, offset: usize, value: &V) {
         if self.last.replace(id) != Some(id)
             && let Entry::Vacant(slot) = self.values.entry(id)
         {
@@ -113,10 +113,10 @@ mod tests {
         let (mut copies, mut most) = (Copies::<String>::new(), 0);
         let text = "x".repeat(len);
         for record in 0..200 {
-            copies.begin();
+            copies.begin_record();
             for value in 0..values {
                 let index = (record % keys * values + value) as u32;
-                copies.keep(EntryId { group: 0, index }, record, &text);
+                copies.copy_before_change(EntryId { group: 0, index }, record, &text);
             }
             most = most.max(copies.values.len());
         }

@@ -40,7 +40,7 @@ impl Epochs {
     }
 
     /// The barrier of `epoch` has come. Gives what its snapshot has to write.
-    pub(super) fn end(&mut self, epoch: Epoch, base: Option<Epoch>) -> Wanted {
+    pub(super) fn end_epoch(&mut self, epoch: Epoch, base: Option<Epoch>) -> Wanted {
         assert!(epoch >= self.epoch(self.open), "{epoch} has ended before");
         assert!(base.is_none_or(|base| base < epoch), "a snapshot's base is an earlier epoch");
         let known = base.filter(|base| self.since_origin(*base) >= i64::from(self.forgotten));
@@ -69,11 +69,11 @@ impl Epochs {
     /// Tombstones up to here can be freed. The base of the last barrier counts as well as the last
     /// commit: the task may hear of a commit before it gets a barrier that was started without
     /// knowing of it, and the active scan needs the tombstones since its base.
-    pub(super) fn limit(&self) -> Stamp {
+    pub(super) fn tombstone_limit(&self) -> Stamp {
         self.floor.map_or(self.committed, |floor| floor.min(self.committed))
     }
 
-    pub(super) fn head<'a>(
+    pub(super) fn section_head<'a>(
         &self,
         name: &'a str,
         wanted: Wanted,

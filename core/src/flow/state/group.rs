@@ -92,13 +92,13 @@ pub(super) struct Wanted {
 
 impl Wanted {
     #[inline(always)]
-    pub(super) const fn live(self, stamp: Stamp) -> bool {
-        stamp <= self.epoch && self.touched(stamp)
+    pub(super) const fn wants_value(self, stamp: Stamp) -> bool {
+        stamp <= self.epoch && self.may_have_change(stamp)
     }
 
     #[inline(always)]
-    pub(super) const fn dead(self, stamp: Stamp) -> bool {
-        self.base.is_some() && self.live(stamp)
+    pub(super) const fn wants_tombstone(self, stamp: Stamp) -> bool {
+        self.base.is_some() && self.wants_value(stamp)
     }
 
     /// What was added to a value since the base, if nothing else has changed in it.
@@ -108,7 +108,7 @@ impl Wanted {
     }
 
     /// True if something with this stamp may hold a change that the snapshot has to write.
-    pub(super) const fn touched(self, stamp: Stamp) -> bool {
+    pub(super) const fn may_have_change(self, stamp: Stamp) -> bool {
         match self.base {
             Some(base) => stamp > base,
             None => true,
@@ -160,7 +160,7 @@ impl<K: Key, V: State> Group<K, V> {
     }
 
     /// Entries that exist, including the free ones.
-    pub(super) fn used(&self) -> u32 {
+    pub(super) fn used_entries(&self) -> u32 {
         match self.tail.split_last() {
             Some((last, full)) => ((full.len() + 1) * SEGMENT + last.len()) as u32,
             None => self.head.len() as u32,
@@ -168,8 +168,8 @@ impl<K: Key, V: State> Group<K, V> {
     }
 
     /// Entries that are not free: all of them live, if there are no tombstones.
-    pub(super) fn live(&self) -> usize {
-        (self.used() - self.free_count) as usize
+    pub(super) fn live_entries(&self) -> usize {
+        (self.used_entries() - self.free_count) as usize
     }
 
     pub(super) const fn chunk_count(&self) -> usize {
@@ -185,7 +185,7 @@ impl<K: Key, V: State> Group<K, V> {
     /// The index of a key's entry, if it was written in the open epoch before and is in the first
     /// segment. All of it is inlined, so that it stays in registers.
     #[inline(always)]
-    pub(super) fn hit(&self, hash: u64, key: &K::View<'_>, open: Stamp) -> Option<u32> {
+    pub(super) fn find_dirty(&self, hash: u64, key: &K::View<'_>, open: Stamp) -> Option<u32> {
         let index = self.index.find_near(K::probe(key, hash), |index| {
             let entry = self.head.get(index as usize);
             entry.is_some_and(|entry| K::matches(&entry.key, key, &self.arena))
@@ -194,24 +194,24 @@ impl<K: Key, V: State> Group<K, V> {
         matches!(slot, Slot::Live { stamp, .. } if *stamp == open).then_some(index)
     }
 
-    /// Requests from memory what [`Self::guess`] reads.
+    /// Requests from memory what [`Self::guess_entry`] reads.
     #[inline(always)]
-    pub(super) fn request(&self, hash: u64, key: &K::View<'_>) {
-        self.index.request(K::probe(key, hash));
+    pub(super) fn prefetch(&self, hash: u64, key: &K::View<'_>) {
+        self.index.prefetch(K::probe(key, hash));
     }
 
     /// An entry that may be the key's. Only the index is read. The entry is requested from memory.
     #[inline(always)]
-    pub(super) fn guess(&self, hash: u64, key: &K::View<'_>) -> Option<u32> {
-        let index = self.index.guess(K::probe(key, hash))?;
-        self.request_entry(index);
+    pub(super) fn guess_entry(&self, hash: u64, key: &K::View<'_>) -> Option<u32> {
+        let index = self.index.guess_slot(K::probe(key, hash))?;
+        self.prefetch_entry(index);
         Some(index)
     }
 
     /// True if an entry that was guessed is the key's, and has a value. If it was not written in
-    /// the open epoch, what [`Self::mark`] changes is requested from memory.
+    /// the open epoch, what [`Self::mark_chunk`] changes is requested from memory.
     #[inline(always)]
-    pub(super) fn confirms(&self, index: u32, key: &K::View<'_>, open: Stamp) -> bool {
+    pub(super) fn confirms_guess(&self, index: u32, key: &K::View<'_>, open: Stamp) -> bool {
         let entry = self.entry(index);
         if !K::matches(&entry.key, key, &self.arena) {
             return false;
@@ -225,7 +225,7 @@ impl<K: Key, V: State> Group<K, V> {
 
     /// Requests an entry from memory. It need not exist.
     #[inline(always)]
-    pub(super) fn request_entry(&self, index: u32) {
+    pub(super) fn prefetch_entry(&self, index: u32) {
         let index = index as usize;
         if index < SEGMENT {
             prefetch::for_reading(self.head.as_ptr().wrapping_add(index));
@@ -234,7 +234,7 @@ impl<K: Key, V: State> Group<K, V> {
         }
     }
 
-    /// The value that [`Self::hit`] has found.
+    /// The value that [`Self::find_dirty`] has found.
     #[inline(always)]
     pub(super) fn hit_mut(&mut self, index: u32) -> &mut V {
         match &mut self.head[index as usize].slot {
@@ -289,7 +289,7 @@ impl<K: Key, V: State> Group<K, V> {
     }
 
     pub(super) fn get(&self, index: u32) -> Option<&Entry<K, V>> {
-        (index < self.used()).then(|| self.entry(index))
+        (index < self.used_entries()).then(|| self.entry(index))
     }
 
     /// The key of an entry that is not free.
@@ -346,7 +346,7 @@ impl<K: Key, V: State> Group<K, V> {
     }
 
     /// Adds an entry as another group has had it.
-    pub(super) fn adopt(&mut self, hash: u64, key: &K::View<'_>, slot: Slot<V>) {
+    pub(super) fn adopt_entry(&mut self, hash: u64, key: &K::View<'_>, slot: Slot<V>) {
         match slot {
             Slot::Live { stamp, ref value, .. } => {
                 let heap = value.heap_bytes();
@@ -383,18 +383,18 @@ impl<K: Key, V: State> Group<K, V> {
             self.free = next;
             self.free_count -= 1;
             // The next new key of the group takes that one.
-            self.request_entry(next);
+            self.prefetch_entry(next);
             index
         };
         self.with_index(|places, this| places.insert(hash, index, |other| this.hash_of(other)));
-        self.mark(index, stamp);
+        self.mark_chunk(index, stamp);
         self.metas[index as usize / CHUNK].heap += heap;
         self.bytes += heap;
         index
     }
 
     fn push(&mut self, entry: Entry<K, V>) -> u32 {
-        let index = self.used();
+        let index = self.used_entries();
         let before = self.directory_bytes();
         if index as usize / CHUNK == self.metas.len() {
             self.metas.push(ChunkMeta { stamp: 0, kept: NONE, heap: 0 });
@@ -421,7 +421,7 @@ impl<K: Key, V: State> Group<K, V> {
     }
 
     /// An entry that is loaded has an old stamp, which must not hide the changes of others.
-    fn mark(&mut self, index: u32, stamp: Stamp) {
+    fn mark_chunk(&mut self, index: u32, stamp: Stamp) {
         self.stamp = self.stamp.max(stamp);
         let meta = &mut self.metas[index as usize / CHUNK];
         if meta.stamp < stamp {
@@ -438,20 +438,22 @@ impl<K: Key, V: State> Group<K, V> {
 
     /// Comes before the first write to an entry in the open epoch. Gives what the active scan needs
     /// of it.
-    pub(super) fn touch(
+    pub(super) fn before_first_write(
         &mut self,
         index: u32,
         open: Stamp,
         wanted: Option<Wanted>,
     ) -> Option<OldValue<V>> {
-        self.mark(index, open);
+        self.mark_chunk(index, open);
         let slot = self.slot_mut(index);
         let change = match (wanted, &*slot) {
-            (Some(wanted), Slot::Live { stamp, value, .. }) if wanted.live(*stamp) => {
+            (Some(wanted), Slot::Live { stamp, value, .. }) if wanted.wants_value(*stamp) => {
                 let growth = wanted.growth(value).map(Change::Growth);
                 Some(growth.unwrap_or_else(|| Change::Whole(value.clone())))
             }
-            (Some(wanted), Slot::Dead { stamp }) if wanted.dead(*stamp) => Some(Change::Removed),
+            (Some(wanted), Slot::Dead { stamp }) if wanted.wants_tombstone(*stamp) => {
+                Some(Change::Removed)
+            }
             _ => None,
         };
         match slot {
@@ -466,7 +468,7 @@ impl<K: Key, V: State> Group<K, V> {
     }
 
     /// Puts a value into a removed entry, which has been touched.
-    pub(super) fn revive(&mut self, index: u32, value: V, stamp: Stamp) {
+    pub(super) fn revive_entry(&mut self, index: u32, value: V, stamp: Stamp) {
         let heap = value.heap_bytes();
         *self.slot_mut(index) = Slot::Live { is_new: false, stamp, value };
         self.metas[index as usize / CHUNK].heap += heap;
@@ -474,8 +476,8 @@ impl<K: Key, V: State> Group<K, V> {
     }
 
     /// Replaces a value by a tombstone; the entry has been touched.
-    pub(super) fn bury(&mut self, index: u32, stamp: Stamp) -> Option<V> {
-        let value = self.take(index, Slot::Dead { stamp })?;
+    pub(super) fn put_tombstone(&mut self, index: u32, stamp: Stamp) -> Option<V> {
+        let value = self.take_value(index, Slot::Dead { stamp })?;
         self.add_grave(index, stamp);
         Some(value)
     }
@@ -488,20 +490,22 @@ impl<K: Key, V: State> Group<K, V> {
 
     /// Replaces a value. Only a restore does so: no snapshot is active then.
     pub(super) fn replace(&mut self, index: u32, value: V) {
-        self.take(index, Slot::Dead { stamp: 0 });
-        self.revive(index, value, 0);
+        self.take_value(index, Slot::Dead { stamp: 0 });
+        self.revive_entry(index, value, 0);
     }
 
     /// Adds to a value what a later snapshot has of it. Only a restore does so.
-    pub(super) fn grow(&mut self, index: u32, growth: V) -> Result<(), Malformed> {
-        let Some(mut value) = self.take(index, Slot::Dead { stamp: 0 }) else { return Ok(()) };
+    pub(super) fn apply_growth(&mut self, index: u32, growth: V) -> Result<(), Malformed> {
+        let Some(mut value) = self.take_value(index, Slot::Dead { stamp: 0 }) else {
+            return Ok(());
+        };
         let grown = value.grow(growth);
-        self.revive(index, value, 0);
+        self.revive_entry(index, value, 0);
         grown
     }
 
     /// Takes a value out of its entry.
-    pub(super) fn take(&mut self, index: u32, instead: Slot<V>) -> Option<V> {
+    pub(super) fn take_value(&mut self, index: u32, instead: Slot<V>) -> Option<V> {
         let Slot::Live { value, .. } = mem::replace(self.slot_mut(index), instead) else {
             return None;
         };
@@ -515,16 +519,16 @@ impl<K: Key, V: State> Group<K, V> {
 
     /// Takes the value out of an entry of a group that is dropped afterwards.
     pub(super) fn take_restored(&mut self, index: u32) -> Option<V> {
-        self.take(index, Slot::Dead { stamp: 0 })
+        self.take_value(index, Slot::Dead { stamp: 0 })
     }
 
     /// Removes a key at once, without a tombstone. Only a restore does so: its changes are not part
     /// of the next snapshot.
-    pub(super) fn erase(&mut self, hash: u64, key: &K::View<'_>) -> Option<V> {
+    pub(super) fn erase_key(&mut self, hash: u64, key: &K::View<'_>) -> Option<V> {
         let index = self.find(hash, key)?;
-        let value = self.take(index, Slot::Dead { stamp: 0 });
-        self.release(index, K::probe(key, hash));
-        self.pack();
+        let value = self.take_value(index, Slot::Dead { stamp: 0 });
+        self.free_slot(index, K::probe(key, hash));
+        self.compact_arena();
         value
     }
 
@@ -534,16 +538,16 @@ impl<K: Key, V: State> Group<K, V> {
         if !matches!(self.slot(index), Slot::Live { is_new: true, stamp, .. } if *stamp == open) {
             return false;
         }
-        self.take(index, Slot::Dead { stamp: 0 });
-        self.release(index, self.hash_of(index));
-        self.pack();
+        self.take_value(index, Slot::Dead { stamp: 0 });
+        self.free_slot(index, self.hash_of(index));
+        self.compact_arena();
         true
     }
 
     /// Frees removed entries up to the stamp `limit`, which no later snapshot needs as tombstones.
     /// It looks at up to `budget` entries. Gives how many it looked at, and the newest stamp it
     /// freed.
-    pub(super) fn reclaim(&mut self, limit: Stamp, budget: usize) -> (usize, Stamp) {
+    pub(super) fn reclaim_tombstones(&mut self, limit: Stamp, budget: usize) -> (usize, Stamp) {
         let mut done = 0;
         let mut newest = 0;
         while done < budget {
@@ -553,17 +557,17 @@ impl<K: Key, V: State> Group<K, V> {
             self.graves.pop_front();
             done += 1;
             if matches!(self.slot(index), Slot::Dead { stamp: last } if *last == stamp) {
-                self.release(index, self.hash_of(index));
+                self.free_slot(index, self.hash_of(index));
                 newest = stamp;
             }
         }
         if done > 0 {
-            self.pack();
+            self.compact_arena();
         }
         (done, newest)
     }
 
-    fn release(&mut self, index: u32, hash: u64) {
+    fn free_slot(&mut self, index: u32, hash: u64) {
         self.index.remove(hash, index);
         *self.slot_mut(index) = Slot::Free { next: self.free };
         self.free = index;
@@ -572,8 +576,8 @@ impl<K: Key, V: State> Group<K, V> {
     }
 
     /// Copies the keys into a new arena when more of them were removed than are left.
-    fn pack(&mut self) {
-        let left = self.used() - self.free_count;
+    fn compact_arena(&mut self) {
+        let left = self.used_entries() - self.free_count;
         if self.freed <= left.max(CHUNK as u32) {
             return;
         }
@@ -593,7 +597,7 @@ impl<K: Key, V: State> Group<K, V> {
 
     /// True if the chunk may hold something that the scan has to write.
     pub(super) fn chunk_touched(&self, chunk: usize, wanted: Wanted) -> bool {
-        wanted.touched(self.metas[chunk].stamp)
+        wanted.may_have_change(self.metas[chunk].stamp)
     }
 
     /// Gives what the entries of a chunk were at the barrier, as far as the snapshot needs them.
@@ -623,11 +627,11 @@ impl<K: Key, V: State> Group<K, V> {
             let growth;
             let change = match (kept.get(place as usize), &entry.slot) {
                 (Some(old), _) => old.change.as_ref(),
-                (None, Slot::Live { stamp, value, .. }) if wanted.live(*stamp) => {
+                (None, Slot::Live { stamp, value, .. }) if wanted.wants_value(*stamp) => {
                     growth = wanted.growth(value);
                     growth.as_ref().map_or(Change::Whole(value), Change::Growth)
                 }
-                (None, Slot::Dead { stamp }) if wanted.dead(*stamp) => Change::Removed,
+                (None, Slot::Dead { stamp }) if wanted.wants_tombstone(*stamp) => Change::Removed,
                 _ => continue,
             };
             each(&entry.key, &self.arena, change);
@@ -639,7 +643,7 @@ impl<K: Key, V: State> Group<K, V> {
 #[cfg(test)]
 impl<K: Key, V: State> Group<K, V> {
     /// Counts again what `bytes` says.
-    pub(super) fn recount(&self) -> usize {
+    pub(super) fn recount_bytes(&self) -> usize {
         let entries: usize = self.tail.iter().map(Vec::capacity).sum();
         let heap: usize = self.metas.iter().map(|meta| meta.heap).sum();
         (entries + self.head.capacity()) * size_of::<Entry<K, V>>()

@@ -25,7 +25,7 @@ impl Lengths {
 
     /// The value has had this length, and its present content, since the end of `epoch`. Now it is
     /// about to change. `bytes` is its size.
-    pub(crate) fn note(&mut self, epoch: u32, len: usize, bytes: usize) {
+    pub(crate) fn note_length(&mut self, epoch: u32, len: usize, bytes: usize) {
         if bytes < LONG_BYTES {
             self.0 = None;
             return;
@@ -38,7 +38,7 @@ impl Lengths {
     }
 
     /// The value keeps its content up to this length. What was behind it is gone.
-    pub(crate) fn cut(&mut self, len: usize) {
+    pub(crate) fn truncate(&mut self, len: usize) {
         if self.has_stored(len) {
             self.0 = None;
         }
@@ -86,7 +86,7 @@ impl Blob {
 
     pub(crate) fn truncate(&mut self, len: usize) {
         self.bytes.truncate(len);
-        self.lengths.cut(len);
+        self.lengths.truncate(len);
     }
 }
 
@@ -110,7 +110,7 @@ impl State for Blob {
     }
 
     fn note_epoch(&mut self, epoch: u32) {
-        self.lengths.note(epoch, self.bytes.len(), self.bytes.len());
+        self.lengths.note_length(epoch, self.bytes.len(), self.bytes.len());
     }
 
     fn growth_since(&self, epoch: u32) -> Option<Self> {
@@ -131,24 +131,24 @@ mod tests {
     #[test]
     fn a_length_is_known_until_the_value_changes_in_front_of_it() {
         let mut lengths = Lengths::NONE;
-        lengths.note(1, 3, LONG_BYTES - 1);
+        lengths.note_length(1, 3, LONG_BYTES - 1);
         assert_eq!(lengths.at_end_of(1), None, "the value is short");
         for (epoch, len) in [(2, 10), (5, 20)] {
-            lengths.note(epoch, len, LONG_BYTES);
+            lengths.note_length(epoch, len, LONG_BYTES);
         }
         let known = |lengths: &Lengths| [1, 2, 4, 5, 6].map(|epoch| lengths.at_end_of(epoch));
         let all = [None, Some(10), Some(10), Some(20), Some(20)];
         assert_eq!(known(&lengths), all);
-        lengths.cut(20);
+        lengths.truncate(20);
         assert_eq!(known(&lengths), all);
-        lengths.cut(19);
+        lengths.truncate(19);
         assert_eq!(known(&lengths), [None; 5], "its content at the end of epoch 5 is gone");
     }
 
     #[test]
     fn the_lengths_of_the_last_epochs_are_kept() {
         let mut lengths = Lengths::NONE;
-        (1..=6).for_each(|epoch| lengths.note(epoch, epoch as usize, LONG_BYTES));
+        (1..=6).for_each(|epoch| lengths.note_length(epoch, epoch as usize, LONG_BYTES));
         assert_eq!([2, 3, 9].map(|epoch| lengths.at_end_of(epoch)), [None, Some(3), Some(6)]);
     }
 }

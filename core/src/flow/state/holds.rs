@@ -34,14 +34,14 @@ impl Holds {
     }
 
     /// Forgets the first holds if they have ended at this clock.
-    pub(super) fn advance(&mut self, clock: EventTime) {
+    pub(super) fn expire_holds(&mut self, clock: EventTime) {
         while let Some(first) = self.0.first_entry().filter(|first| *first.get() <= clock) {
             first.remove();
         }
     }
 
     /// Where the watermark is held at this clock.
-    pub(super) fn first(&self, clock: EventTime) -> Option<EventTime> {
+    pub(super) fn first_hold(&self, clock: EventTime) -> Option<EventTime> {
         self.0.iter().find(|(_, until)| **until > clock).map(|(at, _)| *at)
     }
 
@@ -73,11 +73,11 @@ mod tests {
         restored.restore(&mut saved.as_slice()).expect("they were saved");
         assert_eq!(restored.0.len(), SAVED_MAX);
         for clock in (10..1_009).map(EventTime) {
-            holds.advance(clock);
-            assert_eq!(holds.first(clock), Some(EventTime(clock.0 - 9)));
-            let early = restored.first(clock).map(|at| clock.0 - 9 - at.0);
+            holds.expire_holds(clock);
+            assert_eq!(holds.first_hold(clock), Some(EventTime(clock.0 - 9)));
+            let early = restored.first_hold(clock).map(|at| clock.0 - 9 - at.0);
             assert!(early.is_some_and(|by| (0..63).contains(&by)), "{early:?} at {clock}");
         }
-        assert_eq!(restored.first(EventTime(1_009)), None);
+        assert_eq!(restored.first_hold(EventTime(1_009)), None);
     }
 }

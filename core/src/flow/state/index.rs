@@ -64,7 +64,7 @@ impl Line {
 
     /// Which slots have this tag, as the highest bit of a byte for each of them.
     #[inline(always)]
-    fn tagged(&self, tag: u8) -> u128 {
+    fn match_tag(&self, tag: u8) -> u128 {
         const LOW: u128 = u128::from_ne_bytes([0x7f; WIDTH]);
         let half = u64::from(tag) * u64::from_ne_bytes([1; 8]);
         let other = self.tags ^ ((u128::from(half) << 64) | u128::from(half));
@@ -76,9 +76,9 @@ impl Line {
     /// Adds a slot. False if the line is full.
     #[inline]
     fn put(&mut self, tag: u8, slot: u32) -> bool {
-        let free = self.tagged(FREE);
+        let free = self.match_tag(FREE);
         if free != 0 {
-            let number = first(free);
+            let number = first_match(free);
             self.tags |= u128::from(tag) << (8 * number);
             self.high &= !(HIGH_MASK << (HIGH_BITS * number));
             self.high |= u64::from(slot >> u16::BITS) << (HIGH_BITS * number);
@@ -90,26 +90,26 @@ impl Line {
     /// Removes a slot. False if the line does not have it.
     #[inline]
     fn remove(&mut self, tag: u8, slot: u32) -> bool {
-        let mut found = self.tagged(tag);
-        while found != 0 && self.slot(first(found)) != slot {
+        let mut found = self.match_tag(tag);
+        while found != 0 && self.slot(first_match(found)) != slot {
             found &= found - 1;
         }
         if found != 0 {
-            self.tags &= !(0xff << (8 * first(found)));
+            self.tags &= !(0xff << (8 * first_match(found)));
         }
         found != 0
     }
 
     /// The slots that are used.
-    fn used(&self) -> impl Iterator<Item = u32> {
+    fn used_slots(&self) -> impl Iterator<Item = u32> {
         let tags = self.tags.to_le_bytes().into_iter().enumerate();
         tags.filter(|(_, tag)| *tag != FREE).map(|(number, _)| self.slot(number))
     }
 }
 
-/// The first of the slots that [`Line::tagged`] gives.
+/// The first of the slots that [`Line::match_tag`] gives.
 #[inline(always)]
-const fn first(found: u128) -> usize {
+const fn first_match(found: u128) -> usize {
     found.trailing_zeros() as usize / 8 % WIDTH
 }
 
@@ -122,7 +122,7 @@ fn tag(hash: u64) -> u8 {
 /// The high bits of the hash choose the group, so that all of its keys share them. The hash table
 /// takes its tags from the high bits, so it gets a hash with other ones there.
 #[inline(always)]
-const fn turn(hash: u64) -> u64 {
+const fn rotate_hash(hash: u64) -> u64 {
     hash.rotate_left(32)
 }
 
@@ -136,7 +136,7 @@ impl Index {
 
     /// The number of the line of a hash; 0 if there are no lines yet.
     #[inline(always)]
-    fn home(&self, hash: u64) -> usize {
+    fn home_line(&self, hash: u64) -> usize {
         // The lower half of the hash does not depend on the group.
         let lower = u64::from(hash as u32);
         ((lower * self.lines.len() as u64) >> 32) as usize
@@ -144,22 +144,22 @@ impl Index {
 
     #[inline(always)]
     fn line(&self, hash: u64) -> Option<&Line> {
-        self.lines.get(self.home(hash))
+        self.lines.get(self.home_line(hash))
     }
 
     /// Requests from memory what a look-up of this hash reads here.
     #[inline(always)]
-    pub(super) fn request(&self, hash: u64) {
-        prefetch::for_reading(self.lines.as_ptr().wrapping_add(self.home(hash)));
+    pub(super) fn prefetch(&self, hash: u64) {
+        prefetch::for_reading(self.lines.as_ptr().wrapping_add(self.home_line(hash)));
     }
 
     /// The near slot with this hash for which `matches` holds, if it is in its line.
     #[inline(always)]
     pub(super) fn find_near(&self, hash: u64, mut matches: impl FnMut(u32) -> bool) -> Option<u32> {
         let line = self.line(hash)?;
-        let mut found = line.tagged(tag(hash));
+        let mut found = line.match_tag(tag(hash));
         while found != 0 {
-            let slot = line.slot(first(found));
+            let slot = line.slot(first_match(found));
             if matches(slot) {
                 return Some(slot);
             }
@@ -171,7 +171,7 @@ impl Index {
     /// A near slot that may be the one with this hash. Only the index is read: the caller looks at
     /// the entry later.
     #[inline(always)]
-    pub(super) fn guess(&self, hash: u64) -> Option<u32> {
+    pub(super) fn guess_slot(&self, hash: u64) -> Option<u32> {
         self.find_near(hash, |_| true)
     }
 
@@ -184,7 +184,7 @@ impl Index {
         if self.line(hash)?.far == 0 {
             return None;
         }
-        self.far.as_ref()?.find(turn(hash), |slot| matches(*slot)).copied()
+        self.far.as_ref()?.find(rotate_hash(hash), |slot| matches(*slot)).copied()
     }
 
     /// Makes room for the entries below the slot `end`; `hash_of` gives the hash of any entry of
@@ -197,7 +197,7 @@ impl Index {
         let lines = alloc::vec![Line::EMPTY; near / SPREAD + 1].into_boxed_slice();
         let lines = mem::replace(&mut self.lines, lines);
         let far = self.far.take();
-        for slot in lines.iter().flat_map(Line::used) {
+        for slot in lines.iter().flat_map(Line::used_slots) {
             self.add(hash_of(slot), slot, &hash_of);
         }
         if let Some(far) = far {
@@ -213,28 +213,28 @@ impl Index {
 
     /// Adds an entry for which there are lines.
     fn add(&mut self, hash: u64, slot: u32, hash_of: &impl Fn(u32) -> u64) {
-        let home = self.home(hash);
+        let home = self.home_line(hash);
         let line = &mut self.lines[home];
         if (slot as usize) < NEAR && line.put(tag(hash), slot) {
             return;
         }
         line.far += 1;
         let far = self.far.get_or_insert_default();
-        far.insert_unique(turn(hash), slot, |slot| turn(hash_of(*slot)));
+        far.insert_unique(rotate_hash(hash), slot, |slot| rotate_hash(hash_of(*slot)));
     }
 
     /// Removes an entry that the index has.
     #[inline]
     pub(super) fn remove(&mut self, hash: u64, slot: u32) {
         const THERE: &str = "invariant: an entry is in its group's index";
-        let home = self.home(hash);
+        let home = self.home_line(hash);
         let line = &mut self.lines[home];
         if (slot as usize) < NEAR && line.remove(tag(hash), slot) {
             return;
         }
         line.far -= 1;
         let far = self.far.as_mut().expect(THERE);
-        far.find_entry(turn(hash), |other| *other == slot).expect(THERE).remove();
+        far.find_entry(rotate_hash(hash), |other| *other == slot).expect(THERE).remove();
     }
 }
 
@@ -285,7 +285,7 @@ mod tests {
         (0..100).for_each(|slot| index.remove(7, slot));
         assert_eq!(index.find(7, |_| true), None);
         index.insert(7, 3, |_| 7);
-        assert_eq!(index.guess(7), Some(3));
+        assert_eq!(index.guess_slot(7), Some(3));
     }
 
     #[test]
@@ -293,7 +293,8 @@ mod tests {
         // The second group is one of a task with 100 million keys.
         for end in [1_000, 100_000] {
             let index = filled(end, hash);
-            let right = (0..end).filter(|slot| index.guess(hash(*slot)) == Some(*slot)).count();
+            let right =
+                (0..end).filter(|slot| index.guess_slot(hash(*slot)) == Some(*slot)).count();
             assert!(right >= end as usize / 100 * 94, "{right} of {end}");
         }
     }
@@ -301,7 +302,7 @@ mod tests {
     #[test]
     fn keys_of_one_group_differ_in_their_tags() {
         // The bits in which keys of the same group differ must reach the top seven bits.
-        let tags = |hash: u64| turn(hash) >> 57;
+        let tags = |hash: u64| rotate_hash(hash) >> 57;
         assert_ne!(tags(0xffff_0000_0000_0000), tags(0xffff_0000_8000_0000));
         assert_eq!(tags(0xffff_0000_0000_0000), tags(0x0000_0000_0000_0000));
     }

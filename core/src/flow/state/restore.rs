@@ -75,7 +75,7 @@ impl<K: Key, V: State> Table<K, V> {
             "a table is restored before it is used"
         );
         let Some(section) = reader.section(section) else { return Ok(()) };
-        let conversion = self.check(reader, section)?;
+        let conversion = self.check_types(reader, section)?;
         // Earlier releases did not save the fields.
         let lacks_fields =
             fields::<K, V>().is_some() && reader.section(&fields_of(section.name)).is_none();
@@ -89,10 +89,10 @@ impl<K: Key, V: State> Table<K, V> {
                 continue;
             }
             let mut input = &reader.bytes()[range.clone()];
-            self.measured(at, |group| group.reserve((entries as usize).min(RESERVED_MAX)));
+            self.change_group(at, |group| group.reserve((entries as usize).min(RESERVED_MAX)));
             for _ in 0..entries {
                 let (begin, mut unread) = (range.end - input.len(), None);
-                let applied = self.apply(at, &mut input, |key, input| {
+                let applied = self.apply_entry(at, &mut input, |key, input| {
                     let value = conversion.load(input).and_then(|value| change(key, value));
                     value.inspect_err(|malformed| unread = Some(*malformed))
                 });
@@ -124,7 +124,7 @@ impl<K: Key, V: State> Table<K, V> {
     }
 
     /// Compares the types of a section with those of the table, and says how to read the values.
-    pub(super) fn check(
+    pub(super) fn check_types(
         &self,
         reader: &SnapshotReader<'_>,
         section: &Section<'_>,
@@ -169,15 +169,15 @@ impl<K: Key, V: State> Table<K, V> {
         let (first, end) = (self.first, self.groups().end);
         for number in section.groups.start.max(first)..section.groups.end.min(end) {
             let at = (number - first) as usize;
-            if self.groups[at].used() > 0 {
-                self.len -= self.groups[at].live();
-                self.measured(at, |group| *group = Group::new());
+            if self.groups[at].used_entries() > 0 {
+                self.len -= self.groups[at].live_entries();
+                self.change_group(at, |group| *group = Group::new());
             }
         }
     }
 
     /// Applies an entry. `load` reads its value.
-    fn apply(
+    fn apply_entry(
         &mut self,
         at: usize,
         input: &mut &[u8],
@@ -193,16 +193,16 @@ impl<K: Key, V: State> Table<K, V> {
         }
         match flag {
             TOMBSTONE => {
-                if self.measured(at, |group| group.erase(hash, &key)).is_some() {
+                if self.change_group(at, |group| group.erase_key(hash, &key)).is_some() {
                     self.len -= 1;
                 }
             }
             LIVE => {
                 let value = load(&key, input).map_err(|_| VALUE)?;
                 match self.groups[at].find(hash, &key) {
-                    Some(index) => self.measured(at, |group| group.replace(index, value)),
+                    Some(index) => self.change_group(at, |group| group.replace(index, value)),
                     None => {
-                        self.measured(at, |group| group.insert(hash, &key, value, 0));
+                        self.change_group(at, |group| group.insert(hash, &key, value, 0));
                         self.len += 1;
                     }
                 }
@@ -211,7 +211,8 @@ impl<K: Key, V: State> Table<K, V> {
                 let growth = load(&key, input).map_err(|_| VALUE)?;
                 let index = self.groups[at].find(hash, &key);
                 let index = index.ok_or("the beginning of a value is missing")?;
-                self.measured(at, |group| group.grow(index, growth)).map_err(|_| VALUE)?;
+                self.change_group(at, |group| group.apply_growth(index, growth))
+                    .map_err(|_| VALUE)?;
             }
             _ => return Err("an entry has an unknown flag"),
         }

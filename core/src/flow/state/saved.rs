@@ -209,7 +209,7 @@ pub(crate) fn restore<K: Key, V: State>(
 }
 
 /// Begins a table's snapshot; at the end of the stream there is nothing to keep.
-pub(crate) fn begin<K: Key, V: State>(
+pub(crate) fn begin_table_snapshot<K: Key, V: State>(
     table: &mut Table<K, V>,
     snapshot: SnapshotOrder,
 ) -> Captured {

@@ -55,7 +55,7 @@ impl<V> Scan<V> {
     }
 
     /// What the scan still needs of an entry, unless it has passed it.
-    pub(super) fn ahead(&self, at: usize, index: u32) -> Option<Wanted> {
+    pub(super) fn still_wanted(&self, at: usize, index: u32) -> Option<Wanted> {
         let ahead = (at, index as usize / CHUNK) >= (self.group, self.chunk);
         ahead.then(|| self.wanted_of(at))
     }
@@ -70,7 +70,7 @@ impl<V> Scan<V> {
 
     /// Keeps what an entry of a group held until the scan has written it. `first` says where the
     /// first old value of the same chunk is.
-    pub(super) fn keep(&mut self, at: usize, mut kept: OldValue<V>, first: &mut u32) {
+    pub(super) fn keep_old_value(&mut self, at: usize, mut kept: OldValue<V>, first: &mut u32) {
         let group = &mut self.kept[at];
         let before = group.capacity();
         kept.next = mem::replace(first, group.len() as u32);
@@ -92,7 +92,7 @@ impl<V> Scan<V> {
 
     /// Counts again what [`Self::allocated`] says.
     #[cfg(test)]
-    pub(super) fn recount(&self) -> usize {
+    pub(super) fn recount_bytes(&self) -> usize {
         let kept: usize = self.kept.iter().map(Vec::capacity).sum();
         kept * size_of::<OldValue<V>>() + self.kept.capacity() * size_of::<Vec<OldValue<V>>>()
     }
@@ -111,7 +111,7 @@ impl<K: Key, V: State> Table<K, V> {
     /// If a scan is active, or `epoch` has ended before.
     pub fn begin_snapshot(&mut self, epoch: Epoch, base: Option<Epoch>) -> Option<Epoch> {
         assert!(self.scan.is_none(), "one snapshot at a time");
-        let wanted = self.epochs.end(epoch, base);
+        let wanted = self.epochs.end_epoch(epoch, base);
         self.scan = Some(Scan::new(wanted, self.groups.len()));
         self.sweep.1 = self.groups.len();
         wanted.base.map(|base| self.epochs.epoch(base))
@@ -141,13 +141,13 @@ impl<K: Key, V: State> Table<K, V> {
         let mut scan = self.scan.take().expect("invariant: a snapshot was begun");
         if !scan.begun {
             scan.begun = true;
-            let head = self.epochs.head(section, scan.wanted, self.groups(), self.total);
+            let head = self.epochs.section_head(section, scan.wanted, self.groups(), self.total);
             out.begin_section::<K, V>(head);
         }
         let mut left = budget_entries;
         while left > 0 && scan.group < self.groups.len() {
             let group = &self.groups[scan.group];
-            if scan.chunk == group.chunk_count() || !scan.wanted.touched(group.stamp) {
+            if scan.chunk == group.chunk_count() || !scan.wanted.may_have_change(group.stamp) {
                 scan.next_group();
                 left -= 1;
                 continue;
@@ -156,9 +156,9 @@ impl<K: Key, V: State> Table<K, V> {
                 let number = self.first + scan.group as u32;
                 let kept = &scan.kept[scan.group];
                 let before = out.len();
-                self.measured(scan.group, |group| {
+                self.change_group(scan.group, |group| {
                     group.scan_chunk(scan.chunk, scan.wanted, kept, |key, arena, change| {
-                        out.entry::<K, V>(number, key, arena, change);
+                        out.append_entry::<K, V>(number, key, arena, change);
                     });
                 });
                 left = left.saturating_sub(CHUNK.max((out.len() - before) / ENTRY_BYTES));
@@ -167,8 +167,8 @@ impl<K: Key, V: State> Table<K, V> {
             }
             scan.chunk += 1;
         }
-        out.settle();
-        self.sweep(budget_entries / 4);
+        out.update_checksum();
+        self.sweep_groups(budget_entries / 4);
         if scan.group < self.groups.len() {
             self.scan = Some(scan);
             return false;
@@ -188,22 +188,22 @@ impl<K: Key, V: State> Table<K, V> {
     pub fn committed(&mut self, epoch: Epoch) {
         self.epochs.commit(epoch);
         self.sweep.1 = self.groups.len();
-        self.sweep(SWEPT_BY_COMMIT);
+        self.sweep_groups(SWEPT_BY_COMMIT);
     }
 
     /// Frees some of the tombstones of a group that are not needed any more.
-    pub(super) fn reclaim(&mut self, at: usize, budget: usize) -> usize {
-        let limit = self.epochs.limit();
-        let (done, newest) = self.measured(at, |group| group.reclaim(limit, budget));
+    pub(super) fn reclaim_tombstones(&mut self, at: usize, budget: usize) -> usize {
+        let limit = self.epochs.tombstone_limit();
+        let (done, newest) = self.change_group(at, |group| group.reclaim_tombstones(limit, budget));
         self.epochs.forgotten = self.epochs.forgotten.max(newest);
         done
     }
 
-    fn sweep(&mut self, budget: usize) {
+    fn sweep_groups(&mut self, budget: usize) {
         let mut left = budget;
         let (mut at, mut groups) = self.sweep;
         while left > 0 && groups > 0 {
-            let done = self.reclaim(at, left);
+            let done = self.reclaim_tombstones(at, left);
             left -= done;
             if left > 0 {
                 at = if at + 1 == self.groups.len() { 0 } else { at + 1 };

@@ -278,7 +278,7 @@ impl SnapshotWriter {
     }
 
     #[inline]
-    pub(super) fn entry<K: Key, V: State>(
+    pub(super) fn append_entry<K: Key, V: State>(
         &mut self,
         group: u32,
         key: &K::Stored,
@@ -327,7 +327,7 @@ impl SnapshotWriter {
     }
 
     /// Continues the checksum over the bytes that are final.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn update_checksum(&mut self) {
         let end = self.run.map_or(self.bytes.len(), |run| run.at);
         self.crc = crc32c::crc32c_append(self.crc, &self.bytes[self.checked..end]);
         self.checked = end;
@@ -335,7 +335,7 @@ impl SnapshotWriter {
 
     pub(super) fn end_section(&mut self) {
         self.end_run();
-        self.settle();
+        self.update_checksum();
         u32::encode(&((self.runs.len() / RUN_INDEX) as u32), &mut self.index);
         self.index.append(&mut self.runs);
         self.in_section = false;
@@ -375,7 +375,7 @@ impl SnapshotWriter {
         u32::encode(&(self.names.len() as u32), &mut self.bytes);
         self.bytes.append(&mut self.index);
         u64::encode(&index_at, &mut self.bytes);
-        self.settle();
+        self.update_checksum();
         if self.has_growth {
             self.bytes[MAGIC.len()..HEADER].copy_from_slice(&SNAPSHOT_VERSION.to_le_bytes());
         }
@@ -383,7 +383,7 @@ impl SnapshotWriter {
         self.crc = crc32c::crc32c_combine(header, self.crc, self.checked - HEADER);
         let crc = self.crc;
         u32::encode(&crc, &mut self.bytes);
-        self.settle();
+        self.update_checksum();
         // The object stays in memory until it is stored. Then the next one may get its buffer, and
         // may be a bit longer.
         self.bytes.shrink_to(self.bytes.len() + self.bytes.len() / 8);
@@ -483,28 +483,28 @@ impl<'a> IndexReader<'a> {
         SnapshotError::Malformed { at: self.end - self.rest.len(), what }
     }
 
-    fn number<T: for<'b> Record<View<'b> = T>>(&mut self) -> Result<T, SnapshotError> {
+    fn read_number<T: for<'b> Record<View<'b> = T>>(&mut self) -> Result<T, SnapshotError> {
         T::decode(&mut self.rest).map_err(|_| self.malformed("the index ends early"))
     }
 
     fn bytes(&mut self) -> Result<&'a [u8], SnapshotError> {
-        let len = self.number::<u32>()? as usize;
+        let len = self.read_number::<u32>()? as usize;
         take(&mut self.rest, len, "bytes").map_err(|_| self.malformed("a length leaves the index"))
     }
 
-    fn str(&mut self) -> Result<&'a str, SnapshotError> {
+    fn read_str(&mut self) -> Result<&'a str, SnapshotError> {
         core::str::from_utf8(self.bytes()?).map_err(|_| self.malformed("a name is not UTF-8"))
     }
 
     fn section(&mut self) -> Result<Section<'a>, SnapshotError> {
-        let (name, key_type, state_type) = (self.str()?, self.str()?, self.str()?);
-        let (epoch, base) = (Epoch(self.number()?), Epoch(self.number()?));
-        let total_groups = self.number()?;
-        let groups = self.number()?..self.number()?;
+        let (name, key_type, state_type) = (self.read_str()?, self.read_str()?, self.read_str()?);
+        let (epoch, base) = (Epoch(self.read_number()?), Epoch(self.read_number()?));
+        let total_groups = self.read_number()?;
+        let groups = self.read_number()?..self.read_number()?;
         if groups.start > groups.end || groups.end > total_groups || base >= epoch {
             return Err(self.malformed("a section contradicts itself"));
         }
-        let runs = self.number::<u32>()? as usize;
+        let runs = self.read_number::<u32>()? as usize;
         let runs = runs.checked_mul(RUN_INDEX).filter(|len| *len <= self.rest.len());
         let Some((runs, rest)) = runs.and_then(|len| self.rest.split_at_checked(len)) else {
             return Err(self.malformed("a number of runs leaves the index"));
@@ -548,7 +548,7 @@ impl<'a> SnapshotReader<'a> {
         let meta = index.bytes()?;
         let mut sections: Vec<Section<'a>> = Vec::new();
         let mut at = HEADER;
-        for _ in 0..index.number::<u32>()? {
+        for _ in 0..index.read_number::<u32>()? {
             let section = index.section()?;
             if sections.iter().any(|other| other.name == section.name) {
                 return Err(index.malformed("two sections have one name"));

@@ -70,12 +70,15 @@ impl<K: Key, V: State> Storage for Table<K, V> {
     #[inline(always)]
     fn has(&self, id: EntryId) -> bool {
         let group = self.groups.get(id.group.wrapping_sub(self.first) as usize);
-        group.is_some_and(|group| id.index < group.used()) && Self::value(self, id).is_some()
+        group.is_some_and(|group| id.index < group.used_entries())
+            && Self::value(self, id).is_some()
     }
 
     fn ids(&self) -> impl Iterator<Item = EntryId> {
         let groups = self.groups().zip(&self.groups);
-        groups.flat_map(|(group, it)| (0..it.used()).map(move |index| EntryId { group, index }))
+        groups.flat_map(|(group, it)| {
+            (0..it.used_entries()).map(move |index| EntryId { group, index })
+        })
     }
 
     fn key(&self, id: EntryId) -> K::View<'_> {

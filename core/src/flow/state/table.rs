@@ -145,7 +145,7 @@ impl<K: Key, V: State> Table<K, V> {
     }
 
     #[inline(always)]
-    pub(super) fn at(&self, hash: u64) -> usize {
+    pub(super) fn group_of_hash(&self, hash: u64) -> usize {
         // The group of another task gives an index that is out of bounds.
         key_group(hash, self.total).wrapping_sub(self.first) as usize
     }
@@ -156,7 +156,7 @@ impl<K: Key, V: State> Table<K, V> {
     }
 
     #[inline(always)]
-    fn place(&self, id: EntryId) -> usize {
+    fn group_of_entry(&self, id: EntryId) -> usize {
         id.group.wrapping_sub(self.first) as usize
     }
 
@@ -167,7 +167,7 @@ impl<K: Key, V: State> Table<K, V> {
     #[inline(always)]
     #[must_use]
     pub fn get(&self, hash: u64, key: &K::View<'_>) -> Option<(EntryId, &V)> {
-        let at = self.at(hash);
+        let at = self.group_of_hash(hash);
         let group = &self.groups[at];
         let index = group.find(hash, key)?;
         match group.slot(index) {
@@ -183,7 +183,7 @@ impl<K: Key, V: State> Table<K, V> {
     /// all keys are served at the same time.
     #[inline(always)]
     pub fn request(&self, hash: u64, key: &K::View<'_>) {
-        self.groups[self.at(hash)].request(hash, key);
+        self.groups[self.group_of_hash(hash)].prefetch(hash, key);
     }
 
     /// An entry that is probably the key's, if the key has one. Only the index is read for it;
@@ -191,8 +191,8 @@ impl<K: Key, V: State> Table<K, V> {
     #[inline(always)]
     #[must_use]
     pub fn guess(&self, hash: u64, key: &K::View<'_>) -> Option<EntryId> {
-        let at = self.at(hash);
-        self.groups[at].guess(hash, key).map(|index| self.id(at, index))
+        let at = self.group_of_hash(hash);
+        self.groups[at].guess_entry(hash, key).map(|index| self.id(at, index))
     }
 
     /// True if an entry that was guessed is the key's, and has a value. Requests what its first
@@ -200,16 +200,16 @@ impl<K: Key, V: State> Table<K, V> {
     #[inline(always)]
     #[must_use]
     pub fn confirms(&self, id: EntryId, key: &K::View<'_>) -> bool {
-        self.groups[self.place(id)].confirms(id.index, key, self.epochs.open)
+        self.groups[self.group_of_entry(id)].confirms_guess(id.index, key, self.epochs.open)
     }
 
     /// The value of a key, for writing.
     #[inline(always)]
     pub fn get_mut(&mut self, hash: u64, key: &K::View<'_>) -> Option<(EntryId, &mut V)> {
-        let at = self.at(hash);
+        let at = self.group_of_hash(hash);
         let index = self.groups[at].find(hash, key)?;
         let id = self.id(at, index);
-        self.written(at, index).map(|value| (id, value))
+        self.value_for_write(at, index).map(|value| (id, value))
     }
 
     /// The value of a key, for writing, and whether this call has inserted it.
@@ -220,12 +220,12 @@ impl<K: Key, V: State> Table<K, V> {
         key: &K::View<'_>,
         init: impl FnOnce() -> V,
     ) -> (EntryId, &mut V, bool) {
-        let at = self.at(hash);
-        if let Some(index) = self.groups[at].hit(hash, key, self.epochs.open) {
+        let at = self.group_of_hash(hash);
+        if let Some(index) = self.groups[at].find_dirty(hash, key, self.epochs.open) {
             let id = self.id(at, index);
             return (id, self.groups[at].hit_mut(index), false);
         }
-        let (index, inserted) = self.settle(at, hash, key, init);
+        let (index, inserted) = self.update_slow_path(at, hash, key, init);
         let id = self.id(at, index);
         match self.groups[at].slot_mut(index) {
             Slot::Live { value, .. } => (id, value, inserted),
@@ -236,7 +236,7 @@ impl<K: Key, V: State> Table<K, V> {
     /// Everything except the hit path: mostly the first write to a key in the open epoch.
     #[cold]
     #[inline(never)]
-    fn settle(
+    fn update_slow_path(
         &mut self,
         at: usize,
         hash: u64,
@@ -246,37 +246,37 @@ impl<K: Key, V: State> Table<K, V> {
         let found = self.groups[at].find(hash, key);
         let Some(index) = found else {
             // Two for each new key, so that tombstones are freed faster than keys are added.
-            self.reclaim(at, 2);
+            self.reclaim_tombstones(at, 2);
             let value = init();
             let open = self.epochs.open;
             self.len += 1;
-            return (self.measured(at, |group| group.insert(hash, key, value, open)), true);
+            return (self.change_group(at, |group| group.insert(hash, key, value, open)), true);
         };
-        if self.written(at, index).is_some() {
+        if self.value_for_write(at, index).is_some() {
             return (index, false);
         }
-        self.touch(at, index);
+        self.before_first_write(at, index);
         let value = init();
         let open = self.epochs.open;
         self.len += 1;
-        self.measured(at, |group| group.revive(index, value, open));
+        self.change_group(at, |group| group.revive_entry(index, value, open));
         (index, true)
     }
 
     /// Removes a key and gives its value.
     pub fn remove(&mut self, hash: u64, key: &K::View<'_>) -> Option<V> {
-        let at = self.at(hash);
+        let at = self.group_of_hash(hash);
         let index = self.groups[at].find(hash, key)?;
         self.remove_at(at, index)
     }
 
     fn remove_at(&mut self, at: usize, index: u32) -> Option<V> {
         // Only an entry with a value gets a tombstone, and only one.
-        self.written(at, index)?;
+        self.value_for_write(at, index)?;
         let open = self.epochs.open;
-        let value = self.measured(at, |group| group.bury(index, open));
+        let value = self.change_group(at, |group| group.put_tombstone(index, open));
         self.len -= 1;
-        self.reclaim(at, 1);
+        self.reclaim_tombstones(at, 1);
         value
     }
 
@@ -286,14 +286,14 @@ impl<K: Key, V: State> Table<K, V> {
     /// If the entry is free. One that was removed still has its key until the removal is committed.
     #[must_use]
     pub fn key(&self, id: EntryId) -> K::View<'_> {
-        self.groups[self.place(id)].key(id.index)
+        self.groups[self.group_of_entry(id)].key(id.index)
     }
 
     /// The value of an entry, for reading; none if it was removed.
     #[inline(always)]
     #[must_use]
     pub fn value(&self, id: EntryId) -> Option<&V> {
-        match self.groups[self.place(id)].slot(id.index) {
+        match self.groups[self.group_of_entry(id)].slot(id.index) {
             Slot::Live { value, .. } => Some(value),
             _ => None,
         }
@@ -302,19 +302,19 @@ impl<K: Key, V: State> Table<K, V> {
     /// The value of an entry, for writing; none if it was removed.
     #[inline(always)]
     pub fn value_mut(&mut self, id: EntryId) -> Option<&mut V> {
-        self.written(self.place(id), id.index)
+        self.value_for_write(self.group_of_entry(id), id.index)
     }
 
     /// Removes an entry and gives its value; none if it was removed before.
     pub fn remove_id(&mut self, id: EntryId) -> Option<V> {
-        self.remove_at(self.place(id), id.index)
+        self.remove_at(self.group_of_entry(id), id.index)
     }
 
     /// Removes an entry for good. One that no snapshot has needs no tombstone, so its slot is free
     /// at once.
     pub(crate) fn discard(&mut self, id: EntryId) {
-        let (at, open) = (self.place(id), self.epochs.open);
-        if self.measured(at, |group| group.free_if_new(id.index, open)) {
+        let (at, open) = (self.group_of_entry(id), self.epochs.open);
+        if self.change_group(at, |group| group.free_if_new(id.index, open)) {
             self.len -= 1;
         } else {
             self.remove_at(at, id.index);
@@ -326,20 +326,20 @@ impl<K: Key, V: State> Table<K, V> {
     /// # Panics
     /// If the entry was removed in an earlier epoch.
     pub fn put_back(&mut self, id: EntryId, value: V) {
-        let at = self.place(id);
+        let at = self.group_of_entry(id);
         let open = self.epochs.open;
         let slot = self.groups[at].slot(id.index);
         assert!(matches!(slot, Slot::Dead { stamp } if *stamp == open), "it was removed just now");
-        self.measured(at, |group| group.revive(id.index, value, open));
+        self.change_group(at, |group| group.revive_entry(id.index, value, open));
         self.len += 1;
     }
 
     /// A value that is about to be written.
     #[inline(always)]
-    fn written(&mut self, at: usize, index: u32) -> Option<&mut V> {
+    fn value_for_write(&mut self, at: usize, index: u32) -> Option<&mut V> {
         match self.groups[at].slot(index) {
             Slot::Live { stamp, .. } if *stamp == self.epochs.open => {}
-            Slot::Live { .. } => self.touch(at, index),
+            Slot::Live { .. } => self.before_first_write(at, index),
             _ => return None,
         }
         match self.groups[at].slot_mut(index) {
@@ -350,17 +350,22 @@ impl<K: Key, V: State> Table<K, V> {
 
     #[cold]
     #[inline(never)]
-    fn touch(&mut self, at: usize, index: u32) {
-        let wanted: Option<Wanted> = self.scan.as_ref().and_then(|scan| scan.ahead(at, index));
-        let kept = self.groups[at].touch(index, self.epochs.open, wanted);
+    fn before_first_write(&mut self, at: usize, index: u32) {
+        let wanted: Option<Wanted> =
+            self.scan.as_ref().and_then(|scan| scan.still_wanted(at, index));
+        let kept = self.groups[at].before_first_write(index, self.epochs.open, wanted);
         if let (Some(kept), Some(scan)) = (kept, &mut self.scan) {
-            scan.keep(at, kept, self.groups[at].kept_mut(index));
+            scan.keep_old_value(at, kept, self.groups[at].kept_mut(index));
         }
     }
 
     /// Changes a group and counts its memory.
     #[inline(always)]
-    pub(super) fn measured<R>(&mut self, at: usize, act: impl FnOnce(&mut Group<K, V>) -> R) -> R {
+    pub(super) fn change_group<R>(
+        &mut self,
+        at: usize,
+        act: impl FnOnce(&mut Group<K, V>) -> R,
+    ) -> R {
         let group = &mut self.groups[at];
         let before = group.bytes;
         let result = act(group);
@@ -397,9 +402,9 @@ impl<K: Key, V: State> Table<K, V> {
 #[cfg(test)]
 impl<K: Key, V: State> Table<K, V> {
     /// Counts again what [`Self::allocated`] says.
-    pub(super) fn recount(&self) -> usize {
-        let groups: usize = self.groups.iter().map(Group::recount).sum();
-        let kept = self.scan.as_ref().map_or(0, Scan::recount);
+    pub(super) fn recount_bytes(&self) -> usize {
+        let groups: usize = self.groups.iter().map(Group::recount_bytes).sum();
+        let kept = self.scan.as_ref().map_or(0, Scan::recount_bytes);
         groups + self.groups.len() * size_of::<Group<K, V>>() + kept
     }
 }

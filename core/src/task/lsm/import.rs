@@ -38,7 +38,7 @@ pub(super) struct Import {
 
 impl LsmBackend {
     /// Takes a step of the import. None unless the task is importing.
-    pub(super) fn import(&mut self, cx: &mut Context<'_>) -> Result<Option<Next>, TaskError> {
+    pub(super) fn import_step(&mut self, cx: &mut Context<'_>) -> Result<Option<Next>, TaskError> {
         let is_behind = self.import.is_some() && self.is_behind_with_compactions(cx);
         let Some(import) = &mut self.import else { return Ok(None) };
         if self.flush.is_some() {
@@ -57,7 +57,7 @@ impl LsmBackend {
         match &mut import.source {
             None => import.has_all = cx.cache().move_entries(slice) == 0,
             Some(source) => {
-                if let Some(answer) = self.load.take(&mut source.tree)?
+                if let Some(answer) = self.load.take_answer(&mut source.tree)?
                     && let Covers::Range(_, last) = *answer.covers()
                 {
                     let entries = answer.entries().map_err(|reason| unreadable(&reason))?;
@@ -70,13 +70,13 @@ impl LsmBackend {
                 if let Some(next) = source.next.filter(|_| !self.load.is_open()) {
                     let read =
                         source.tree.read_range(None, (next, u64::MAX), cx.limits.range_bytes);
-                    self.load.start(read, || cx.snapshots.token());
+                    self.load.start(read, || cx.snapshots.new_token());
                 }
                 import.has_all = source.next.is_none();
             }
         }
         let Import { least, has_others, has_all, .. } = *import;
-        let is_full = self.used(cx) > cx.limits.share && cx.cache().entries() > least;
+        let is_full = self.memory_used(cx) > cx.limits.share && cx.cache().entries() > least;
         self.needs_full = true;
         self.has_evicted |= is_full;
         if is_full || has_all && has_others {

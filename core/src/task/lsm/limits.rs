@@ -103,12 +103,12 @@ impl Limits {
     }
 
     /// With more than this in memory, the task takes no records until it has evicted some keys.
-    pub(super) const fn urgent(&self) -> usize {
+    pub(super) const fn hard_limit(&self) -> usize {
         self.share.saturating_add(self.share / 8)
     }
 
     /// A stored size in the unit of `share`.
-    pub(super) fn measure(&self, size: Size) -> usize {
+    pub(super) fn in_share_units(&self, size: Size) -> usize {
         usize::try_from(if self.counts_entries { size.entries } else { size.bytes })
             .unwrap_or(usize::MAX)
     }

@@ -22,7 +22,11 @@ pub(super) const FEW_KEYS: usize = 64;
 impl LsmBackend {
     /// The operator has nothing due. Decides what has to happen before its next record, watermark
     /// or barrier.
-    pub(super) fn settle(&mut self, at: Moment, cx: &mut Context<'_>) -> Result<Next, TaskError> {
+    pub(super) fn prepare_next_record(
+        &mut self,
+        at: Moment,
+        cx: &mut Context<'_>,
+    ) -> Result<Next, TaskError> {
         if at.is_end {
             return self.last_pass(cx);
         }
@@ -44,15 +48,18 @@ impl LsmBackend {
     }
 
     fn load_or_evict(&mut self, at: Moment, cx: &mut Context<'_>) -> Result<Next, TaskError> {
-        if let Some(answer) = self.load.take(&mut self.tree)? {
+        if let Some(answer) = self.load.take_answer(&mut self.tree)? {
             self.insert(&answer, cx)?;
             // What is due for the keys comes before their records.
-            let runs_record = cx.has(Fault::RecordBeforeExpiry)
-                && self.due_timers.iter().all(|(_, hash)| cx.cache().residents().has(*hash));
+            let runs_record = cx.has_bug(Fault::RecordBeforeExpiry)
+                && self
+                    .due_timers
+                    .iter()
+                    .all(|(_, hash)| cx.cache().residents().is_resident(*hash));
             return Ok(if runs_record { Next::Record } else { Next::Again });
         }
         if !at.rests
-            && let Some(next) = self.shed(cx)?
+            && let Some(next) = self.evict_if_short(cx)?
         {
             return Ok(next);
         }
@@ -64,8 +71,8 @@ impl LsmBackend {
             return Ok(Next::Again);
         }
         if residents.lacks_next() {
-            let most = self.turns.allows(self.keys_at_once);
-            let wanted: Vec<u64> = residents.wanted().take(most).collect();
+            let most = self.turns.allowed_keys(self.keys_at_once);
+            let wanted: Vec<u64> = residents.wanted_hashes().take(most).collect();
             return Ok(self.load_keys(&wanted, cx));
         }
         if !at.rests && self.is_behind_with_compactions(cx) {
@@ -81,7 +88,7 @@ impl LsmBackend {
     }
 
     pub(super) fn start(&mut self, read: Read, cx: &mut Context<'_>) -> Next {
-        self.load.start(read, || cx.snapshots.token());
+        self.load.start(read, || cx.snapshots.new_token());
         self.after_load()
     }
 
@@ -122,11 +129,11 @@ impl LsmBackend {
     /// Gives the operator what a load has brought for keys that are not present.
     fn insert(&mut self, answer: &Answer, cx: &mut Context<'_>) -> Result<(), TaskError> {
         let mut entries = answer.entries().map_err(|reason| unreadable(&reason))?;
-        let skips_present = !cx.has(Fault::LoadOverPresent);
+        let skips_present = !cx.has_bug(Fault::LoadOverPresent);
         let before = cx.logic.state_bytes();
         let cache = cx.cache();
         let residents = cache.residents();
-        entries.retain(|entry| !(skips_present && residents.has(entry.hash)));
+        entries.retain(|entry| !(skips_present && residents.is_resident(entry.hash)));
         match answer.covers() {
             Covers::Nothing => return Ok(()),
             Covers::Keys(keys) => {
@@ -186,7 +193,7 @@ impl LsmBackend {
             cx.evict_all();
             cx.cache().residents().horizon = EventTime::MAX;
         }
-        if let Some(answer) = self.load.take(&mut self.tree)? {
+        if let Some(answer) = self.load.take_answer(&mut self.tree)? {
             return self.insert(&answer, cx).map(|()| Next::Again);
         }
         if self.load.is_open() {

@@ -24,7 +24,7 @@ impl LsmBackend {
     /// The memory in use, in the unit of the task's share. Buffers have limits of their own: if
     /// they counted, each flush would fill the memory, and stop the records. The SST files count
     /// only up to two thirds: with less room for keys, tiny flushes would make ever more SST files.
-    pub(super) fn used(&self, cx: &mut Context<'_>) -> usize {
+    pub(super) fn memory_used(&self, cx: &mut Context<'_>) -> usize {
         let others = if cx.limits.counts_entries { 0 } else { self.bytes_of_ssts() };
         cx.size_in_memory() + others.min(cx.limits.share / 3 * 2)
     }
@@ -32,8 +32,11 @@ impl LsmBackend {
     /// Evicts some keys if the memory is short. None if records need not wait for that.
     ///
     /// It never waits for a barrier: keys whose changes no sorted run has get a flush of their own.
-    pub(super) fn shed(&mut self, cx: &mut Context<'_>) -> Result<Option<Next>, TaskError> {
-        let (used, limits) = (self.used(cx), cx.limits);
+    pub(super) fn evict_if_short(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Result<Option<Next>, TaskError> {
+        let (used, limits) = (self.memory_used(cx), cx.limits);
         let largest_key = core::mem::take(&mut self.largest_key);
         self.is_exhausted = false;
         if used <= limits.share {
@@ -43,13 +46,13 @@ impl LsmBackend {
             return Err(TaskError::lasting(reason));
         }
         if let Some(flush) = &self.flush {
-            return Ok((used > flush.allows(cx)).then_some(Next::Waits));
+            return Ok((used > flush.allowed_memory(cx)).then_some(Next::Waits));
         }
-        let is_urgent = used > limits.urgent();
+        let is_urgent = used > limits.hard_limit();
         if self.load.is_open() {
             return Ok(is_urgent.then_some(self.after_load()));
         }
-        if self.sweep(is_urgent, cx) {
+        if self.sweep_groups(is_urgent, cx) {
             self.has_worked = true;
             return Ok(is_urgent.then_some(Next::Again));
         }
@@ -59,13 +62,13 @@ impl LsmBackend {
     }
 
     /// Sweeps the next key groups. False if none has anything that can go.
-    fn sweep(&mut self, is_urgent: bool, cx: &mut Context<'_>) -> bool {
+    fn sweep_groups(&mut self, is_urgent: bool, cx: &mut Context<'_>) -> bool {
         if self.needs_full {
             self.begin_flush(None, cx);
             return true;
         }
         let (groups, mut left, mut has_found) =
-            (cx.cache().residents().own().len(), cx.limits.slice, false);
+            (cx.cache().residents().own_groups().len(), cx.limits.slice, false);
         for _ in 0..groups {
             self.swept = (self.swept + 1) % groups;
             let swept = cx.cache().sweep(self.swept, is_urgent);
@@ -74,13 +77,13 @@ impl LsmBackend {
             if swept.evicts {
                 self.note_eviction(cx);
             }
-            if swept.needs_flush && cx.has(Fault::CutOnlyAtBarrier) {
+            if swept.needs_flush && cx.has_bug(Fault::CutOnlyAtBarrier) {
                 has_found = true;
             } else if swept.needs_flush {
                 self.begin_flush(None, cx);
                 return true;
             }
-            if has_found && (left == 0 || swept.evicts && self.used(cx) <= cx.limits.share) {
+            if has_found && (left == 0 || swept.evicts && self.memory_used(cx) <= cx.limits.share) {
                 break;
             }
         }
@@ -89,7 +92,7 @@ impl LsmBackend {
 
     fn note_eviction(&mut self, cx: &Context<'_>) {
         (self.pass, self.has_evicted) = (Some(0), true);
-        let stored = cx.limits.measure(self.tree.size());
+        let stored = cx.limits.in_share_units(self.tree.size());
         if stored < self.fits_below {
             self.fits_below = stored / 2;
         }
@@ -98,11 +101,11 @@ impl LsmBackend {
     /// True if the task loads the keys that no record has asked for. With all of them in memory, it
     /// is as fast as without an LSM tree.
     pub(super) fn may_fit(&self, cx: &mut Context<'_>) -> bool {
-        let (stored, share) = (cx.limits.measure(self.tree.size()), cx.limits.share);
+        let (stored, share) = (cx.limits.in_share_units(self.tree.size()), cx.limits.share);
         // A group that becomes whole forgets its hashes, so a tiny state even gains memory.
         let room = if stored < share / 16 { share } else { share - share / 8 };
         !cx.cache().residents().is_whole()
             && stored < self.fits_below.min(share.saturating_mul(2))
-            && self.used(cx) < room
+            && self.memory_used(cx) < room
     }
 }

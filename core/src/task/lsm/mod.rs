@@ -146,10 +146,10 @@ impl Context<'_> {
     fn evict_all(&mut self) {
         self.cache().clear();
         let residents = self.cache().residents();
-        residents.set_absent(residents.own());
+        residents.set_absent(residents.own_groups());
     }
 
-    fn has(&self, bug: Fault) -> bool {
+    fn has_bug(&self, bug: Fault) -> bool {
         self.bug == Some(bug)
     }
 
@@ -171,7 +171,7 @@ impl Context<'_> {
 impl LsmBackend {
     fn new(tree: LsmTree, import: Option<Import>) -> Self {
         Self {
-            asked: tree.done(),
+            asked: tree.timers_done(),
             tree,
             needs_full: false,
             flush: None,

@@ -29,7 +29,7 @@ impl Reading {
         Self { requests, read: None, reply: None, failures: 0 }
     }
 
-    /// True from [`Self::start`] until [`Self::take`] has got the reply.
+    /// True from [`Self::start`] until [`Self::take_answer`] has got the reply.
     pub(super) const fn is_open(&self) -> bool {
         self.read.is_some()
     }
@@ -58,18 +58,18 @@ impl Reading {
         self.requests.next_retry()
     }
 
-    pub(super) fn owns(&self, token: Token) -> bool {
-        self.requests.owns(token)
+    pub(super) fn owns_token(&self, token: Token) -> bool {
+        self.requests.owns_token(token)
     }
 
     /// Takes a reply. A store that does not answer is asked again without a limit.
-    pub(super) fn stored(
+    pub(super) fn on_reply(
         &mut self,
         (now, token, reply): (Time, Token, StoreReply),
         next_token: impl FnOnce() -> Token,
         fx: &mut Vec<Effect>,
     ) {
-        if self.requests.answer(now, token, &reply, next_token, fx).is_some() {
+        if self.requests.on_reply(now, token, &reply, next_token, fx).is_some() {
             self.reply = Some(match reply {
                 StoreReply::Bytes(bytes) => Ok(bytes),
                 StoreReply::Failed { reason, .. } => Err(reason),
@@ -85,12 +85,12 @@ impl Reading {
     }
 
     /// The answer, if it has come and is intact. After a failure the read has to be planned again.
-    pub(super) fn take(&mut self, tree: &mut LsmTree) -> Result<Option<Answer>, TaskError> {
+    pub(super) fn take_answer(&mut self, tree: &mut LsmTree) -> Result<Option<Answer>, TaskError> {
         let Some((reply, read)) = self.reply.take().and_then(|it| Some((it, self.read.take()?)))
         else {
             return Ok(None);
         };
-        let answer = reply.and_then(|bytes| tree.answer(read, bytes));
+        let answer = reply.and_then(|bytes| tree.take_answer(read, bytes));
         self.failures = if answer.is_ok() { 0 } else { self.failures + 1 };
         match answer {
             Err(reason) if self.failures >= FAILURES_MAX => Err(unreadable(&reason)),

@@ -37,18 +37,18 @@ impl Large {
         let own = cache.residents().all_hashes();
         manifests.tree.restore(manifest, own);
         if self.bug == Some(Fault::IgnorePartRange) {
-            manifests.tree.widen(own);
+            manifests.tree.widen_spans(own);
         }
     }
 
     /// All chains have been read. True if the state is in an LSM tree.
-    pub(crate) fn restored(&mut self, logic: &mut dyn Logic) -> bool {
+    pub(crate) fn finish_restore(&mut self, logic: &mut dyn Logic) -> bool {
         let has_gap = logic.has_gap_to_repair();
         let (Some(manifests), Some(cache)) = (self.manifests.take(), logic.cache()) else {
             return self.backend.is_some();
         };
         let Manifests { mut tree, groups, done, types } = *manifests;
-        tree.tidy();
+        tree.drop_unreferenced_files();
         cache.begin_lsm(self.bug);
         cache.residents().is_starting = true;
         let backend = if cache.converts() || has_gap {
@@ -64,7 +64,7 @@ impl Large {
             let import =
                 (cache.entries() > 0).then(|| Import { has_others: true, ..Import::default() });
             for (clock, done) in done.into_iter().enumerate() {
-                tree.seek(clock, if import.is_some() { i64::MIN } else { done });
+                tree.seek_timers(clock, if import.is_some() { i64::MIN } else { done });
             }
             LsmBackend::new(tree, import)
         };

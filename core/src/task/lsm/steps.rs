@@ -38,12 +38,12 @@ fn begin_lsm(at: Moment, cx: &mut Context<'_>) -> LsmBackend {
 }
 
 impl<F: Faults> Task<F> {
-    fn files(&mut self) -> (&mut Option<Box<LsmBackend>>, Context<'_>) {
+    fn backend_and_context(&mut self) -> (&mut Option<Box<LsmBackend>>, Context<'_>) {
         self.large.backend_and_context(self.logic.as_mut(), &mut self.snapshots)
     }
 
     /// Bytes of memory that the task can give back by evicting keys; none if it cannot.
-    pub(crate) fn evictable(&mut self) -> Option<usize> {
+    pub(crate) fn evictable_bytes(&mut self) -> Option<usize> {
         let may = self.large.is_allowed || self.large.backend.is_some();
         (may && self.logic.cache().is_some())
             .then(|| self.logic.state_bytes() + self.large.allocated())
@@ -54,7 +54,7 @@ impl<F: Faults> Task<F> {
         let share = self.large.limits.share;
         let is_stuck = |it: &LsmBackend| it.is_exhausted || it.bytes_of_ssts() > share;
         !self.large.backend.as_deref().is_some_and(is_stuck)
-            && self.evictable().is_some_and(|bytes| bytes > share)
+            && self.evictable_bytes().is_some_and(|bytes| bytes > share)
     }
 
     /// True, once, if the task has had to drop keys from its memory.
@@ -93,7 +93,7 @@ impl<F: Faults> Task<F> {
     /// Writes a slice of a flush or of the compactions; true if there was one, or may be one next.
     pub(in crate::task) fn write_lsm(&mut self) -> Result<bool, TaskError> {
         let may_compact = self.phase == Phase::Running && !self.stopped;
-        let (Some(backend), mut cx) = self.files() else { return Ok(false) };
+        let (Some(backend), mut cx) = self.backend_and_context() else { return Ok(false) };
         backend.tree.budget = cx.limits.budget;
         backend.has_worked =
             backend.take_precedence(&mut cx) || backend.write(may_compact, &mut cx)?;
@@ -106,21 +106,24 @@ impl<F: Faults> Task<F> {
     }
 
     /// How the step ends if entries are being imported.
-    pub(in crate::task) fn import(&mut self) -> Result<Option<Turn>, TaskError> {
-        let (Some(backend), mut cx) = self.files() else { return Ok(None) };
-        let next = backend.import(&mut cx)?;
+    pub(in crate::task) fn import_step(&mut self) -> Result<Option<Turn>, TaskError> {
+        let (Some(backend), mut cx) = self.backend_and_context() else { return Ok(None) };
+        let next = backend.import_step(&mut cx)?;
         Ok(next.and_then(|next| self.turn_after(next)))
     }
 
     /// The operator has done what was due until `wall`. Says how the step ends if the state needs
     /// something before the next record, watermark or barrier.
-    pub(in crate::task) fn settle(&mut self, wall: WallTime) -> Result<Option<Turn>, TaskError> {
+    pub(in crate::task) fn prepare_next_record(
+        &mut self,
+        wall: WallTime,
+    ) -> Result<Option<Turn>, TaskError> {
         if !self.large.is_allowed && self.large.backend.is_none() || self.logic.cache().is_none() {
             return Ok(None);
         }
         let is_end = self.phase == Phase::Ending;
         let at = Moment { wall, rests: self.stopped, is_end };
-        let (slot, mut cx) = self.files();
+        let (slot, mut cx) = self.backend_and_context();
         let Some(backend) = slot else {
             let size = cx.size_in_memory();
             let is_large = size >= cx.limits.lsm_from && !cx.cache().is_slow_in_lsm();
@@ -129,14 +132,14 @@ impl<F: Faults> Task<F> {
                 .then(|| Box::new(begin_lsm(at, &mut cx)));
             return Ok(slot.is_some().then_some(Turn::Busy));
         };
-        let next = backend.settle(at, &mut cx)?;
+        let next = backend.prepare_next_record(at, &mut cx)?;
         let timer = backend.tree.next_wall_timer().filter(|_| !cx.cache().residents().is_whole());
         backend.next_timer = timer.map(WallTime);
         Ok(self.turn_after(next))
     }
 
     fn turn_after(&mut self, next: Next) -> Option<Turn> {
-        self.large.waited.note(next != Next::Record, self.now);
+        self.large.waited.set_blocked(next != Next::Record, self.now);
         if let Some(backend) = &mut self.large.backend {
             backend.has_worked |= next == Next::Again;
         }
@@ -149,7 +152,7 @@ impl<F: Faults> Task<F> {
         while self.snapshots.is_writing() {
             self.snapshots.write_slice(self.logic.as_mut());
         }
-        let (Some(backend), mut cx) = self.files() else { return };
+        let (Some(backend), mut cx) = self.backend_and_context() else { return };
         backend.end_flush(&mut cx);
     }
 
@@ -160,22 +163,22 @@ impl<F: Faults> Task<F> {
         world: &mut World<'_>,
     ) -> Result<(), String> {
         self.end_lsm_if_small(start.epoch);
-        let replayed = self.replays.capture(start.epoch);
+        let replayed = self.replays.capture_results(start.epoch);
         let (logic, cx) = (self.logic.as_mut(), &mut world.cx(&mut self.io));
-        self.snapshots.begin(start, false, replayed, logic, cx)?;
-        let (Some(backend), mut cx) = self.files() else { return Ok(()) };
+        self.snapshots.begin_snapshot(start, false, replayed, logic, cx)?;
+        let (Some(backend), mut cx) = self.backend_and_context() else { return Ok(()) };
         let snapshot = cx.snapshots.take_without_entries(cx.logic);
         if !start.stop && backend.prefers_full_flush(&mut cx) && backend.tree.has_changed_by(100) {
             backend.replace_runs();
         }
-        let (epoch, done) = (start.epoch, backend.tree.done());
+        let (epoch, done) = (start.epoch, backend.tree.timers_done());
         let barrier = Barrier { epoch, snapshot, done, history: None };
         backend.begin_flush(Some(barrier), &mut cx);
         Ok(())
     }
 
     fn end_lsm_if_small(&mut self, epoch: Epoch) {
-        let (slot @ Some(_), mut cx) = self.files() else { return };
+        let (slot @ Some(_), mut cx) = self.backend_and_context() else { return };
         let is_small = cx.size_in_memory() < (cx.limits.lsm_from / 4).min(cx.limits.share / 8);
         if is_small && cx.cache().residents().is_whole() && !cx.uploads.has_unlisted() {
             cx.cache().end_lsm(epoch);
@@ -198,16 +201,18 @@ impl<F: Faults> Task<F> {
         fx: &mut Vec<Effect>,
     ) -> Result<Option<StoreReply>, TaskError> {
         let (now, token, _) = reply;
-        let (backend, cx) = self.files();
-        let reading = backend.as_mut().and_then(|it| it.readings_mut().find(|it| it.owns(token)));
+        let (backend, cx) = self.backend_and_context();
+        let reading =
+            backend.as_mut().and_then(|it| it.readings_mut().find(|it| it.owns_token(token)));
         if let Some(reading) = reading {
-            if cx.has(Fault::FailedReadIsAbsent) && matches!(reply.2, StoreReply::Failed { .. }) {
+            if cx.has_bug(Fault::FailedReadIsAbsent) && matches!(reply.2, StoreReply::Failed { .. })
+            {
                 reading.find_nothing();
             }
-            reading.stored(reply, || cx.snapshots.token(), fx);
-        } else if cx.uploads.owns(token) {
-            let name = cx.uploads.stored(reply, || cx.snapshots.token(), fx)?;
-            backend.iter_mut().zip(name).for_each(|(backend, name)| backend.tree.stored(&name));
+            reading.on_reply(reply, || cx.snapshots.new_token(), fx);
+        } else if cx.uploads.owns_token(token) {
+            let name = cx.uploads.on_reply(reply, || cx.snapshots.new_token(), fx)?;
+            backend.iter_mut().zip(name).for_each(|(backend, name)| backend.tree.on_stored(&name));
         } else {
             return Ok(Some(reply.2));
         }
@@ -219,7 +224,7 @@ impl<F: Faults> Task<F> {
     pub(in crate::task) fn lsm_metrics(&self) -> Vec<ConnectorFigure> {
         let Some(backend) = &self.large.backend else { return Vec::new() };
         let waited =
-            u64::try_from(self.large.waited.until(self.now).as_micros()).unwrap_or(u64::MAX);
+            u64::try_from(self.large.waited.total_until(self.now).as_micros()).unwrap_or(u64::MAX);
         let figures = [
             (STATE_STORED_BYTES, backend.tree.size().bytes),
             (STATE_LAYERS, backend.tree.count() as u64),

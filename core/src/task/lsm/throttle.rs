@@ -16,7 +16,7 @@ pub(super) struct Throttle {
 impl Throttle {
     /// The price of a key rises with the number of sorted runs, until that number stops growing.
     pub(super) const fn note_load(&mut self, keys: usize, tree: usize, rules: CompactionPolicy) {
-        self.debt = (keys * tree.saturating_sub(rules.crowded())).div_ceil(RUNS_PER_KEY);
+        self.debt = (keys * tree.saturating_sub(rules.slowdown_trigger())).div_ceil(RUNS_PER_KEY);
     }
 
     pub(super) const fn note_compacted(&mut self, keys: usize) {

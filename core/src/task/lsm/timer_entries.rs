@@ -17,24 +17,24 @@ impl LsmBackend {
         cx.cache().lazy_expiry().into_iter().for_each(|expiry| expiry.advance([now.0, at.wall.0]));
         let residents = cx.cache().residents();
         let horizon = residents.horizon.0;
-        self.due_timers.retain(|(at, hash)| *at > horizon || !residents.has(*hash));
+        self.due_timers.retain(|(at, hash)| *at > horizon || !residents.is_resident(*hash));
         // Otherwise each new SST file would repeat all timer entries since the watermark before.
-        let mut done = self.tree.done();
+        let mut done = self.tree.timers_done();
         done[EVENT] = done[EVENT].max(horizon.saturating_sub(1).min(self.asked[EVENT]));
         if let Some(next) = self.tree.next_wall_timer().filter(|_| self.due_timers.is_empty()) {
             // A restart during a backlog resumes from here.
             done[WALL] = done[WALL].max(next.saturating_sub(1).min(self.asked[WALL]));
         }
-        self.tree.skip(done);
+        self.tree.skip_timers(done);
     }
 
     /// Follows each load and eviction. True if the operator can now do more of what is due.
     pub(super) fn move_horizon(&self, cx: &mut Context<'_>) -> bool {
         let (now, _) = cx.cache().event_times();
         let residents = cx.cache().residents();
-        let absent = self.due_timers.iter().find(|(_, hash)| !residents.has(*hash));
+        let absent = self.due_timers.iter().find(|(_, hash)| !residents.is_resident(*hash));
         let next = absent.map_or(i64::MAX, |(at, _)| *at).min(self.tree.next_event_timer());
-        let horizon = EventTime(next.max(self.tree.done()[EVENT]));
+        let horizon = EventTime(next.max(self.tree.timers_done()[EVENT]));
         let before = core::mem::replace(&mut residents.horizon, horizon);
         residents.divides_keys() && before < now.min(horizon)
     }
@@ -49,12 +49,12 @@ impl LsmBackend {
         let wall = if at.rests { self.asked[WALL] } else { at.wall.0 };
         let until = [if drops { furthest } else { now }.0, wall];
         for clock in [EVENT, WALL].into_iter().filter(|it| until[*it] < self.asked[*it]) {
-            self.tree.rewind(clock, until[clock]);
+            self.tree.rewind_timers(clock, until[clock]);
         }
         self.asked = until;
-        if cx.cache().residents().is_whole() || cx.has(Fault::PassColdWakes) {
+        if cx.cache().residents().is_whole() || cx.has_bug(Fault::PassColdWakes) {
             self.due_timers.clear();
-            self.tree.skip(until);
+            self.tree.skip_timers(until);
             return None;
         }
         let has_backlog = self.tree.may_be_due([i64::MIN, wall]);
@@ -75,7 +75,7 @@ impl LsmBackend {
         }
         let keys = self.keys_at_once.max(cx.limits.load_keys / 4);
         let keys = if has_backlog { keys.min(cx.limits.timers_per_turn) } else { keys };
-        match self.tree.due(until, keys) {
+        match self.tree.due_timers(until, keys) {
             Due::Nothing if self.due_timers.is_empty() => return None,
             Due::Nothing => {}
             Due::Unread(read) => return Some(self.start(read, cx)),
@@ -90,7 +90,7 @@ impl LsmBackend {
         }
         let residents = cx.cache().residents();
         let hashes = self.due_timers.iter().map(|(_, hash)| *hash);
-        let absent = hashes.filter(|hash| !residents.has(*hash));
+        let absent = hashes.filter(|hash| !residents.is_resident(*hash));
         let most = if self.load.is_open() { 1 } else { self.keys_at_once.max(FEW_KEYS) };
         let absent: Vec<u64> = absent.take(most).collect();
         Some(if absent.is_empty() { Next::Again } else { self.load_keys(&absent, cx) })

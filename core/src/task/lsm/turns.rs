@@ -27,7 +27,7 @@ impl Turns {
 
     /// How many of these keys the records may load. New keys need no read, so thousands fit into a
     /// load, and the next records would wait until the timer entries have paid for them.
-    pub(super) fn allows(&self, keys: usize) -> usize {
+    pub(super) fn allowed_keys(&self, keys: usize) -> usize {
         let paid = (self.credit / TIMERS_PER_LOAD).max(1).cast_unsigned();
         if self.is_for_records { keys.min(paid) } else { keys }
     }

@@ -10,7 +10,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::super::error::TaskError;
-use super::super::snapshot::{Snapshots, refused};
+use super::super::snapshot::{Snapshots, refusal_error};
 use super::super::store::Requests;
 use crate::api::sink::ObjectRef;
 use crate::effect::Effect;
@@ -74,7 +74,7 @@ impl Uploads {
     }
 
     /// The snapshot of an epoch has these SST files, and this manifest.
-    pub(super) fn list<'a>(
+    pub(super) fn list_in_snapshot<'a>(
         &mut self,
         epoch: Epoch,
         files: impl Iterator<Item = &'a ObjectRef>,
@@ -109,22 +109,22 @@ impl Uploads {
         self.requests.next_retry()
     }
 
-    pub(super) fn owns(&self, token: Token) -> bool {
-        self.requests.owns(token)
+    pub(super) fn owns_token(&self, token: Token) -> bool {
+        self.requests.owns_token(token)
     }
 
     /// Takes a reply. Gives the name of the object if it is stored.
-    pub(super) fn stored(
+    pub(super) fn on_reply(
         &mut self,
         (now, token, reply): (Time, Token, StoreReply),
         next_token: impl FnOnce() -> Token,
         fx: &mut Vec<Effect>,
     ) -> Result<Option<String>, TaskError> {
-        let Some(request) = self.requests.answer(now, token, &reply, next_token, fx) else {
+        let Some(request) = self.requests.on_reply(now, token, &reply, next_token, fx) else {
             return Ok(None);
         };
         if reply != StoreReply::Done {
-            return Err(refused(&request.name, &reply));
+            return Err(refusal_error(&request.name, &reply));
         }
         self.open.remove(&request.purpose);
         Ok(Some(request.name))

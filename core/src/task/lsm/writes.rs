@@ -67,8 +67,8 @@ impl Flush {
     /// The memory that the task may use by now. No key is evicted during a flush, so records get
     /// the room that is left bit by bit. A slow store then slows them down instead of stopping
     /// them.
-    pub(super) fn allows(&self, cx: &mut Context<'_>) -> usize {
-        let (all, most) = (cx.cache().residents().own().len(), cx.limits.urgent());
+    pub(super) fn allowed_memory(&self, cx: &mut Context<'_>) -> usize {
+        let (all, most) = (cx.cache().residents().own_groups().len(), cx.limits.hard_limit());
         let room = most - self.used_before.clamp(cx.limits.share, most);
         most - room * (all - self.groups) / (all + all / 8 + 1)
     }
@@ -77,7 +77,7 @@ impl Flush {
         if let Some(file) = self.writer.finish(self.is_oldest, cx.limits.lengths) {
             let epoch = self.barrier.as_ref().map_or_else(|| cx.next_epoch(), |it| it.epoch);
             let added = tree.add(self.run, cx.uploads.name(epoch, cx.snapshots), file);
-            cx.uploads.put_sst(added, cx.snapshots.token());
+            cx.uploads.put_sst(added, cx.snapshots.new_token());
         }
     }
 }
@@ -100,14 +100,14 @@ impl LsmBackend {
 
     pub(super) fn begin_flush(&mut self, mut barrier: Option<Barrier>, cx: &mut Context<'_>) {
         cx.cache().begin_flush(core::mem::take(&mut self.needs_full));
-        let clocks = [cx.cache().event_times().0.0, self.tree.done()[WALL]];
+        let clocks = [cx.cache().event_times().0.0, self.tree.timers_done()[WALL]];
         if let Some(expiry) = cx.cache().lazy_expiry().filter(|_| self.import.is_none()) {
             expiry.begin_flush(clocks);
             barrier.iter_mut().for_each(|it| it.history = Some(expiry.history.clone()));
         }
         let (is_oldest, run) = (self.tree.count() == 0, self.tree.new_run());
         let (writer, group) = (SstWriter::default(), Unsorted::default());
-        let (groups, entries, used_before) = (0, 0, self.used(cx));
+        let (groups, entries, used_before) = (0, 0, self.memory_used(cx));
         self.flush =
             Some(Flush { barrier, run, is_oldest, writer, group, groups, entries, used_before });
     }
@@ -166,7 +166,7 @@ impl LsmBackend {
                 }
                 key.1 += encoded.bytes.len();
                 self.largest_key = self.largest_key.max(key.1);
-                flush.writer.copy(&entry, encoded, lengths);
+                flush.writer.put_encoded(&entry, encoded, lengths);
                 flush.entries += 1;
             }
             group.clear();
@@ -185,10 +185,10 @@ impl LsmBackend {
 
     fn write_manifest(&mut self, barrier: Barrier, cx: &mut Context<'_>) {
         let Barrier { epoch, snapshot, mut done, history } = barrier;
-        if cx.has(Fault::HeadAfterBarrier) {
-            done = self.tree.done();
+        if cx.has_bug(Fault::HeadAfterBarrier) {
+            done = self.tree.timers_done();
         }
-        if cx.has(Fault::WakesDoneAhead) {
+        if cx.has_bug(Fault::WakesDoneAhead) {
             done = done.map(|at| at.saturating_add(1_000_000));
         }
         let content = (xxh3_64(&snapshot), self.tree.revision(), history.clone());
@@ -197,15 +197,24 @@ impl LsmBackend {
             last.content == content && last.done.iter().zip(done).all(|(last, done)| *last <= done)
         };
         let last = self.last_manifest.take().filter(serves).unwrap_or_else(|| {
-            let bytes = self.tree.manifest(cx.cache().residents().own(), snapshot, done, history);
+            let bytes = self.tree.encode_manifest(
+                cx.cache().residents().own_groups(),
+                snapshot,
+                done,
+                history,
+            );
             let (name, crc) = (cx.snapshots.name(epoch), crc32c::crc32c(&bytes));
             let object = ObjectRef { name: name.clone(), len: bytes.len() as u64, crc };
-            cx.uploads.put(name, bytes.into(), cx.snapshots.token());
+            cx.uploads.put(name, bytes.into(), cx.snapshots.new_token());
             LastManifest { object, content, done }
         });
         let is_listed =
             |it: &&ObjectRef| cx.bug != Some(Fault::ListPartLater) || it.crc.is_multiple_of(2);
-        cx.uploads.list(epoch, self.tree.objects().filter(is_listed), last.object.clone());
+        cx.uploads.list_in_snapshot(
+            epoch,
+            self.tree.objects().filter(is_listed),
+            last.object.clone(),
+        );
         self.last_manifest = Some(last);
     }
 
@@ -246,7 +255,7 @@ impl LsmBackend {
         // One works in each step. The newest comes first, because it ends soonest.
         for (compaction, reading) in self.compactions.iter_mut().rev() {
             if !has_worked
-                && let Some(answer) = reading.take(&mut self.tree)?
+                && let Some(answer) = reading.take_answer(&mut self.tree)?
                 && let Covers::Range(_, last) = *answer.covers()
             {
                 has_worked = true;
@@ -258,21 +267,23 @@ impl LsmBackend {
                         .drop_expired(&mut entries)
                         .map_err(|it| unreadable(&it.to_string()))?;
                 }
-                let drops_tombstones = compaction.has_oldest || cx.has(Fault::DropTombstonesEarly);
+                let drops_tombstones =
+                    compaction.has_oldest || cx.has_bug(Fault::DropTombstonesEarly);
                 let cache = &*cx.cache();
                 let fold = |entries: &[Entry<'_>], out: &mut _| cache.fold(entries, out);
                 let lengths = limits.lengths_of_compaction(compaction.bytes);
-                let taken = compaction.take(&entries, last, drops_tombstones, &fold, lengths);
+                let taken =
+                    compaction.add_entries(&entries, last, drops_tombstones, &fold, lengths);
                 taken.map_err(undecodable)?;
                 let name = || cx.uploads.name(cx.next_epoch(), cx.snapshots);
                 if let Some(file) = compaction.complete_sst(&mut self.tree, lengths, name) {
-                    cx.uploads.put_sst(file, cx.snapshots.token());
+                    cx.uploads.put_sst(file, cx.snapshots.new_token());
                 }
             }
             if !reading.is_open()
                 && let Some(read) = compaction.read(&self.tree, limits.range_bytes)
             {
-                reading.start(read, || cx.snapshots.token());
+                reading.start(read, || cx.snapshots.new_token());
                 has_worked = true;
             }
         }

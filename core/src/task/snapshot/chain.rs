@@ -82,7 +82,7 @@ impl Chains {
     }
 
     /// The task has read this object of the epoch from which it continues.
-    pub(super) fn restored(
+    pub(super) fn on_restored(
         &mut self,
         epoch: Epoch,
         object: ObjectRef,
@@ -92,7 +92,7 @@ impl Chains {
         let chain = self.epochs.entry(epoch).or_default();
         chain.objects.push(object);
         chain.meta = meta;
-        keep(&mut self.last, &chain.objects, self.limits.changed, content);
+        keep_contents(&mut self.last, &chain.objects, self.limits.changed, content);
     }
 
     /// The next snapshot has to be a full one.
@@ -109,17 +109,17 @@ impl Chains {
     /// Adds the object of a snapshot to its chain, and returns the content to store under this
     /// name. If the chain has become long, the object replaces the small ones before it.
     pub(super) fn add(&mut self, name: &str, object: Snapshot, growing: &mut Growing) -> Blob {
-        let object = self.merge(object, growing);
+        let object = self.merge_last_objects(object, growing);
         let objects = &mut growing.chain.objects;
         let len = object.bytes.len() as u64;
         objects.push(ObjectRef { name: name.into(), len, crc: object.crc });
         // A copy, because the buffer may have the size of a full snapshot, and is used again.
-        keep(&mut self.last, objects, self.limits.changed, || object.bytes.clone().into());
+        keep_contents(&mut self.last, objects, self.limits.changed, || object.bytes.clone().into());
         object.bytes.into()
     }
 
     /// The object, or one that also has what the last ones of the chain have. These are taken out.
-    fn merge(&mut self, object: Snapshot, growing: &mut Growing) -> Snapshot {
+    fn merge_last_objects(&mut self, object: Snapshot, growing: &mut Growing) -> Snapshot {
         let objects = &mut growing.chain.objects;
         let (count, len) = (self.last.count(objects), object.bytes.len());
         // The oldest contents would be forgotten, and their objects never merged.
@@ -144,7 +144,7 @@ impl Chains {
     }
 
     /// This epoch has committed. Earlier ones cannot become a base any more.
-    pub(super) fn committed(&mut self, epoch: Epoch) {
+    pub(super) fn on_committed(&mut self, epoch: Epoch) {
         self.epochs.retain(|other, _| *other >= epoch);
     }
 
@@ -194,7 +194,12 @@ impl Chains {
 
 /// Keeps the content of the last of these objects, if the changes have at most this percentage of
 /// the size of the full snapshot.
-fn keep(last: &mut LastObjects, chain: &[ObjectRef], percent: u64, content: impl FnOnce() -> Blob) {
+fn keep_contents(
+    last: &mut LastObjects,
+    chain: &[ObjectRef],
+    percent: u64,
+    content: impl FnOnce() -> Blob,
+) {
     match chain {
         [_, .., object] if changes_little(chain, 0, percent) => {
             last.push(&object.name, object.len as usize, content);
@@ -278,9 +283,9 @@ mod tests {
             let mut chains = Chains::new::<NoFaults>();
             let before = snapshot(1);
             let (name, len) = (String::from("before"), before.bytes.len() as u64);
-            chains.restored(Epoch(1), object(512 * MIB), 0, Blob::default);
+            chains.on_restored(Epoch(1), object(512 * MIB), 0, Blob::default);
             let last = ObjectRef { name, len, crc: before.crc };
-            chains.restored(Epoch(1), last, 0, || before.bytes.into());
+            chains.on_restored(Epoch(1), last, 0, || before.bytes.into());
             let chain = chains.epochs[&Epoch(1)].clone();
             let mut growing = Growing { chain, is_long: true, ..Growing::default() };
             chains.add("next", snapshot(bytes), &mut growing);

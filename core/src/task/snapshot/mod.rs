@@ -155,7 +155,7 @@ impl Snapshots {
         }
     }
 
-    pub(crate) fn token(&mut self) -> Token {
+    pub(crate) fn new_token(&mut self) -> Token {
         next_token(&mut self.next_token)
     }
 
@@ -165,7 +165,7 @@ impl Snapshots {
 
     /// The last epoch whose barrier it forwarded, and its part of every later one; none before the
     /// task has reported its end.
-    pub(crate) const fn finished(&self) -> Option<&(Epoch, TaskSnapshot)> {
+    pub(crate) const fn final_snapshot(&self) -> Option<&(Epoch, TaskSnapshot)> {
         self.finished.as_ref()
     }
 
@@ -194,13 +194,13 @@ impl Snapshots {
 
     /// The task has read this object of the epoch from which it continues. `meta` is the digest of
     /// everything in it except its tables.
-    pub(crate) fn restored(
+    pub(crate) fn on_restored(
         &mut self,
         object: ObjectRef,
         meta: u64,
         content: impl FnOnce() -> Blob,
     ) {
-        self.chains.restored(self.last_epoch, object, meta, content);
+        self.chains.on_restored(self.last_epoch, object, meta, content);
     }
 
     /// The next snapshot has to be a full one.
@@ -232,7 +232,7 @@ impl Snapshots {
 
     /// The last reported epoch, the time from its barrier to the report, and the bytes that were
     /// stored for it.
-    pub(crate) const fn reported(&self) -> (Epoch, Duration, u64) {
+    pub(crate) const fn last_report(&self) -> (Epoch, Duration, u64) {
         self.reported
     }
 
@@ -240,7 +240,7 @@ impl Snapshots {
         self.quarantined
     }
 
-    pub(crate) fn put_aside(&mut self, entries: Vec<Quarantined>) -> Result<(), String> {
+    pub(crate) fn add_quarantined(&mut self, entries: Vec<Quarantined>) -> Result<(), String> {
         self.quarantined += entries.len() as u64;
         if self.quarantined - self.quarantined_before > QUARANTINED_RECORDS_MAX {
             let last = entries.last().map_or_else(String::new, |last| {
@@ -262,7 +262,7 @@ impl Snapshots {
 
     /// Captures the task at the barrier of an epoch. `replayed` are the results of quarantine
     /// objects.
-    pub(crate) fn begin(
+    pub(crate) fn begin_snapshot(
         &mut self,
         start: EpochStart,
         last: bool,
@@ -308,7 +308,7 @@ impl Snapshots {
             let (len, crc) = (object.len() as u64, crc32c::crc32c(&object));
             let named = ObjectRef { name: name.clone(), len, crc };
             self.uncommitted.insert(epoch, named);
-            let token = self.token();
+            let token = self.new_token();
             self.requests.add(token, epoch, name, Some(object.into()));
             objects += 1;
         }
@@ -349,7 +349,7 @@ impl Snapshots {
         cx: &mut Cx<'_>,
     ) -> Result<(), String> {
         let start = EpochStart { epoch: self.last_epoch.next(), base: None, stop: false };
-        self.begin(start, true, replayed, logic, cx)
+        self.begin_snapshot(start, true, replayed, logic, cx)
     }
 
     /// Writes a slice of the current snapshot; true if there was one.
@@ -387,7 +387,7 @@ impl Snapshots {
         if let Some(bytes) = stored {
             pending.objects += 1;
             pending.bytes += bytes.len() as u64;
-            let token = self.token();
+            let token = self.new_token();
             self.requests.add(token, epoch, name, Some(bytes));
         }
         true
@@ -417,7 +417,7 @@ impl Snapshots {
 
     /// Handles an answer of the store. A failed write is repeated with a new token, after a wait
     /// that doubles, unless the store would never accept it.
-    pub(crate) fn stored(
+    pub(crate) fn on_reply(
         &mut self,
         token: Token,
         reply: StoreReply,
@@ -425,7 +425,7 @@ impl Snapshots {
         fx: &mut Vec<Effect>,
     ) -> Result<(), TaskError> {
         let next = || next_token(&mut self.next_token);
-        let ended = self.requests.answer(now, token, &reply, next, fx);
+        let ended = self.requests.on_reply(now, token, &reply, next, fx);
         let Some(Request { purpose: epoch, name, bytes }) = ended else { return Ok(()) };
         match reply {
             StoreReply::Done => {
@@ -441,7 +441,7 @@ impl Snapshots {
                 }
                 Ok(())
             }
-            other => Err(refused(&name, &other)),
+            other => Err(refusal_error(&name, &other)),
         }
     }
 
@@ -451,7 +451,7 @@ impl Snapshots {
     }
 
     /// Sends waiting requests, and reports complete snapshots in order.
-    pub(crate) fn collect(&mut self, now: Time, io: &IoQueue, fx: &mut Vec<Effect>) {
+    pub(crate) fn send_and_report(&mut self, now: Time, io: &IoQueue, fx: &mut Vec<Effect>) {
         self.requests.send(now, fx);
         while let Some(pending) = self.pending.front() {
             let stored = pending.objects == 0 || self.reports_early;
@@ -484,8 +484,8 @@ impl Snapshots {
     }
 
     /// This epoch has committed. Earlier ones cannot become a base any more.
-    pub(crate) fn committed(&mut self, epoch: Epoch, io: Option<Token>) {
-        self.chains.committed(epoch);
+    pub(crate) fn on_committed(&mut self, epoch: Epoch, io: Option<Token>) {
+        self.chains.on_committed(epoch);
         self.uncommitted.retain(|other, _| *other > epoch);
         if let Some(mark) = io {
             self.committing.push_back((epoch, mark));
@@ -494,7 +494,7 @@ impl Snapshots {
 }
 
 /// The error for a write that the store will never accept.
-pub(super) fn refused(name: &str, reply: &StoreReply) -> TaskError {
+pub(super) fn refusal_error(name: &str, reply: &StoreReply) -> TaskError {
     let StoreReply::Failed { reason, .. } = reply else { return misdirected(reply).into() };
     TaskError::lasting(format!(
         "the checkpoint store refused {name}: {reason}; what has committed is safe, start again \
@@ -554,8 +554,8 @@ mod tests {
         };
         let mut snapshots = snapshots();
         snapshots.quarantined = QUARANTINED_RECORDS_MAX - 1;
-        assert_eq!(snapshots.put_aside([record.clone()].into()), Ok(()));
-        let error = snapshots.put_aside([record].into()).expect_err("that is one more");
+        assert_eq!(snapshots.add_quarantined([record.clone()].into()), Ok(()));
+        let error = snapshots.add_quarantined([record].into()).expect_err("that is one more");
         assert!(error.contains("by `lines`: line 7 of menu.txt is not UTF-8. Correct"), "{error}");
     }
 
@@ -579,7 +579,7 @@ mod tests {
         assert_eq!(snapshots.allocated(), 2_000);
         for number in 1..3 {
             let stored =
-                snapshots.stored(Token(number), StoreReply::Done, Time::ZERO, &mut Vec::new());
+                snapshots.on_reply(Token(number), StoreReply::Done, Time::ZERO, &mut Vec::new());
             assert_eq!(stored, Ok(()));
             assert_eq!(snapshots.allocated(), 1_000);
         }

@@ -111,7 +111,7 @@ impl<T: Record, F: Faults> Batched<T, F> {
         }
         let write = |out: &mut Vec<u8>| self.format.write(view, out, cx.io);
         if layout::append(self.batches.buffer(), folder, write) {
-            self.batches.written(cx);
+            self.batches.note_record(cx);
         }
     }
 

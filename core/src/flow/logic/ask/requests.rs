@@ -18,7 +18,7 @@ use crate::api::sink::{Answered, IoQueue};
 use crate::api::state::State;
 use crate::backoff::Backoff;
 use crate::flow::logic::{Captured, SnapshotOrder};
-use crate::flow::state::saved::{begin, restore};
+use crate::flow::state::saved::{begin_table_snapshot, restore};
 use crate::flow::state::{EntryId, SnapshotReader, SnapshotWriter, Table};
 use crate::id::{Epoch, Token};
 use crate::limits::{
@@ -515,7 +515,7 @@ impl<T: Record> Requests<T> {
             return Captured::default();
         }
         self.save_held();
-        begin(&mut self.records, snapshot)
+        begin_table_snapshot(&mut self.records, snapshot)
     }
 
     pub(super) fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {

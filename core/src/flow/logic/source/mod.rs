@@ -138,7 +138,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                         partition = meta.partition;
                         places.enter(partition, *records - 1);
                         pacer.touch(partition);
-                        next.outputs().stir();
+                        next.outputs().mark_active();
                         if let Some(clocks) = next.clocks() {
                             clocks.on_batch(partition, now);
                         }

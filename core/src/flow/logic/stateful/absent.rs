@@ -23,7 +23,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
     /// True if the key of this record belongs to this task.
     pub(super) fn owns(&mut self, view: &<S::In as Record>::View<'_>) -> bool {
         let hash = self.step.key_hash(view);
-        hash.zip(self.residents()).is_none_or(|(hash, residents)| residents.owns(hash))
+        hash.zip(self.residents()).is_none_or(|(hash, residents)| residents.owns_hash(hash))
     }
 
     /// True while keys that are not in memory may have had something due at the start.
@@ -35,7 +35,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
     fn note_ahead(&mut self, end: usize, at: EventTime, view: &<S::In as Record>::View<'_>) {
         let (hash, times) = (self.step.key_hash(view), self.step.times(at, view));
         if let Some(residents) = self.step.store_mut().absent() {
-            let needed = hash.map_or(Needed::NOTHING, |hash| residents.needed(hash, &times));
+            let needed = hash.map_or(Needed::NOTHING, |hash| residents.needed_hashes(hash, &times));
             residents.ahead.push_back((end, needed));
         }
     }

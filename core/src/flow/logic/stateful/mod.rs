@@ -79,7 +79,7 @@ pub(crate) trait StatefulOperator: Send {
         self.store_mut().begin_work();
     }
 
-    /// Comes before each call that [`Self::take_back`] may have to undo.
+    /// Comes before each call that [`Self::undo_call`] may have to undo.
     #[inline(always)]
     fn begin(&mut self) {
         self.store_mut().begin_call();
@@ -95,7 +95,7 @@ pub(crate) trait StatefulOperator: Send {
     /// record; its cursor stands at the record. There is none for a timer.
     ///
     /// The default is for an operator that runs the job's code before it changes anything.
-    fn take_back(&mut self, _work: Option<&Work>) {}
+    fn undo_call(&mut self, _work: Option<&Work>) {}
 
     /// Processes the next records of a batch, at most [`Emitted::slice`].
     ///
@@ -407,9 +407,9 @@ impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
     /// Undoes the call that panicked. An operator may have to run earlier records again for that,
     /// so it is guarded: if it panics on one that it took before, the state is lost and the task
     /// has to go back to its last checkpoint.
-    fn take_back(&mut self, work: Option<&Work>, guard: &mut dyn Guard) -> Result<(), String> {
+    fn undo_call(&mut self, work: Option<&Work>, guard: &mut dyn Guard) -> Result<(), String> {
         self.emitted.cut();
-        guarded(guard, || self.step.take_back(work)).map_err(|panic| {
+        guarded(guard, || self.step.undo_call(work)).map_err(|panic| {
             [&*self.name, " panicked on a record that it had processed before: ", &panic].concat()
         })
     }
@@ -427,7 +427,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
         guard: &mut dyn Guard,
         cx: &Cx<'_>,
     ) -> Result<(), String> {
-        self.take_back(Some(work), guard)?;
+        self.undo_call(Some(work), guard)?;
         let (at, view, behind) = work.batch.record_at::<S::In>(work.cursor)?;
         let meta = Meta { at, partition: work.channel };
         let ran = guarded(guard, || {
@@ -436,7 +436,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
             self.step.record(meta, work.cursor, &view, &mut self.emitted, cx);
         });
         if let Err(panic) = ran {
-            self.take_back(Some(work), guard)?;
+            self.undo_call(Some(work), guard)?;
             self.quarantine::<S::In>(meta, &view, panic);
         }
         work.cursor = behind;
@@ -551,7 +551,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
             Running::Chain => self.chain.rerun(&self.emitted.records, &mut self.taken, 0, guard),
             Running::Due => {
                 let Some(at) = self.step.due_at() else { return Err(panic) };
-                self.take_back(None, guard)?;
+                self.undo_call(None, guard)?;
                 if let Some((at, record)) = self.step.take_due_record() {
                     let view = <S::In as Record>::decode(&mut record.as_slice());
                     let view = view.map_err(|malformed| malformed.to_string())?;

@@ -194,7 +194,7 @@ impl<T: Owned> State for Gathered<T> {
     }
 
     fn note_epoch(&mut self, epoch: u32) {
-        self.lengths.note(epoch, self.len(), self.heap_bytes());
+        self.lengths.note_length(epoch, self.len(), self.heap_bytes());
     }
 
     fn growth_since(&self, epoch: u32) -> Option<Self> {
@@ -234,7 +234,7 @@ impl<T: Owned> Aggregator<T> for Gather {
         let gone = held(value.records.get(kept..).unwrap_or_default());
         value.held = value.held.saturating_sub(gone);
         value.records.truncate(kept);
-        value.lengths.cut(mark);
+        value.lengths.truncate(mark);
     }
 }
 

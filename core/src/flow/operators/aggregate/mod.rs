@@ -226,7 +226,7 @@ where
         };
         if !is_new {
             if A::ADDS_IN_PLACE {
-                value = self.store.change(entry, |_| Keep::Copy { offset, mark: None });
+                value = self.store.change_value(entry, |_| Keep::Copy { offset, mark: None });
             }
             self.aggregator.add(value, view.clone());
         }
@@ -308,9 +308,9 @@ where
         self.add(meta.at, offset, view, Lookup { key, hash, found: None }, out);
     }
 
-    fn take_back(&mut self, work: Option<&Work>) {
+    fn undo_call(&mut self, work: Option<&Work>) {
         let cut = |_: &mut A::Value, ()| {};
-        self.store.take_back::<T>(work, cut, |store, entry, copy, _, view| {
+        self.store.undo_call::<T>(work, cut, |store, entry, copy, _, view| {
             let key = self.key.key(view);
             if store.get(K::hash(&key, 0), &key).is_some_and(|(other, _)| other == entry) {
                 self.aggregator.add(copy, view.clone());

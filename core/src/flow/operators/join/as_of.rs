@@ -262,7 +262,8 @@ impl<T: Record, U: Record, K: Key, KF, M> AsOfStep<T, U, K, KF, M> {
         is_in_order: bool,
         groups: (Range<u32>, u32),
     ) -> Self {
-        let rows = Rows::new(groups, Shape::holding::<Either<T, U>>("a join as of a time".into()));
+        let rows =
+            Rows::new(groups, Shape::of_records::<Either<T, U>>("a join as of a time".into()));
         let (missed, encoded) = (Missed::new(), Vec::new());
         let forgotten = Forgotten::at_start(EventTime::MIN);
         let ties = (!is_in_order).then(Ties::default);
@@ -313,7 +314,7 @@ where
         let Self { rows, encoded, within, deletes, missed, forgotten, .. } = self;
         let key = self.key.key(view);
         let hash = K::hash(&key, 0);
-        let clock = rows.clocks().of(hash);
+        let clock = rows.clocks().time_of_key(hash);
         encoded.clear();
         let right = encode::<T, U>(view, encoded).then(|| {
             if deletes.as_ref().is_some_and(|deletes| deletes(encoded.as_slice())) {
@@ -418,7 +419,7 @@ where
     fn start(&mut self, _: &mut Emitted<M::Out, Self::Side>, _: &Cx<'_>) {
         let within = self.within;
         self.missed.started = self.rows.clocks().now();
-        self.forgotten = Forgotten::at_start(self.rows.clocks().furthest());
+        self.forgotten = Forgotten::at_start(self.rows.clocks().furthest_time());
         self.rows.wake_restored(|((is_newest, at), _), moment| match is_newest {
             false => Some(at + MICRO),
             true => moment.over(within).or(Some(EventTime::MAX)),

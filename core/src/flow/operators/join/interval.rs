@@ -307,7 +307,7 @@ where
     M: Matching<T, U>,
 {
     pub(crate) fn new(key: KF, partners: Partners, groups: (Range<u32>, u32)) -> Self {
-        let shape = Shape::holding::<Either<T, U>>(partners.describe());
+        let shape = Shape::of_records::<Either<T, U>>(partners.describe());
         let rows = Rows::new(groups, shape.in_periods(partners.periods()));
         let (encoded, met) = (Vec::new(), Vec::new());
         Self { key, partners, rows, encoded, met, looking: None, types: PhantomData }
@@ -365,7 +365,7 @@ where
         // however far the clock is.
         let is_window = matches!(partners, Partners::Window(_));
         let window_last = span.filter(|_| is_window).map(|(_, last)| last);
-        if window_last.unwrap_or(meta.at) < rows.clocks().of(hash) {
+        if window_last.unwrap_or(meta.at) < rows.clocks().time_of_key(hash) {
             rows.count_late(1);
             out.push_side(meta.at, view);
             return;
@@ -409,7 +409,7 @@ where
         if inserted || alone {
             let due = match alone {
                 true => partners.last(is_right, meta.at) + MICRO,
-                false => rows.staggered(entry, Self::over(partners, is_right, start), || {
+                false => rows.staggered_time(entry, Self::over(partners, is_right, start), || {
                     partners.grace(start)
                 }),
             };
@@ -455,7 +455,7 @@ where
         }
         self.met.iter().for_each(|(_, position)| self.rows.value_mut(entry).value.meet(*position));
         if is_whole {
-            let over = self.rows.staggered(entry, over, || self.partners.grace(slice));
+            let over = self.rows.staggered_time(entry, over, || self.partners.grace(slice));
             self.rows.wake_at(entry, wake.min(over));
         } else {
             self.looking = Some((from, wake));

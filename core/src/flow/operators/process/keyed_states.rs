@@ -50,13 +50,13 @@ impl<K: Key> NamedStates<K> {
     }
 
     /// Undoes what the present call has changed.
-    pub(super) fn take_back(&mut self) {
+    pub(super) fn undo_call(&mut self) {
         let cut = |value: &mut Blob, before| match before {
             Before::Copied(from) => value.copy_from(self.copied.drain(from..).as_slice()),
             Before::Moved(bytes) => _ = value.replace(bytes),
             Before::Shorter(len) => value.truncate(len),
         };
-        self.store.take_back::<()>(None, cut, |_, _, _, _, ()| {});
+        self.store.undo_call::<()>(None, cut, |_, _, _, _, ()| {});
     }
 }
 
@@ -153,7 +153,7 @@ mod tests {
             Before::Moved(bytes) => bytes.len(),
             _ => 0,
         };
-        states.copied.len() + states.store.kept(moved)
+        states.copied.len() + states.store.kept_bytes(moved)
     }
 
     fn at_key(
@@ -272,7 +272,7 @@ mod tests {
                     at.remove(0, &[]);
                     at.append(0, &[], &bytes);
                 });
-                states.take_back();
+                states.undo_call();
             }
         }
     }
@@ -356,7 +356,7 @@ mod tests {
             }
             at.clear_timer(Timer::Event(EventTime(5)));
         });
-        states.take_back();
+        states.undo_call();
         let store = &mut states.store;
         assert_eq!((store.restored_entries().len(), store.timer_count()), (3, 1));
         assert_eq!(store.next_timer(), None);

@@ -122,7 +122,7 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
                 side.push::<R::Side>(at, &record);
             }
         };
-        let (watermark, mut late) = (self.states.store.clocks().of(hash), 0);
+        let (watermark, mut late) = (self.states.store.clocks().time_of_key(hash), 0);
         let mut states = AtKey { states: &mut self.states, key: &self.encoded, hash };
         let mut cx = ProcessContext {
             at,
@@ -192,7 +192,7 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
                 process.on_event_timer(at, key, cx);
             }),
             Timer::Wall(at) => {
-                let clock = self.states.store.clocks().of(hash);
+                let clock = self.states.store.clocks().time_of_key(hash);
                 self.at_key(clock, now, hash, out, |process, key, cx| {
                     cx.overdue = overdue;
                     process.on_wall_timer(at, key, cx);
@@ -253,8 +253,8 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
         self.released.next_turn().is_some()
     }
 
-    fn take_back(&mut self, _: Option<&Work>) {
-        self.states.take_back();
+    fn undo_call(&mut self, _: Option<&Work>) {
+        self.states.undo_call();
         self.more = false;
         self.again = Again::default();
     }
@@ -314,7 +314,7 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
     }
 
     fn start(&mut self, _: &mut Emitted<R::Out, R::Side>, _: &Cx<'_>) {
-        self.forgotten = Forgotten::at_start(self.states.store.clocks().furthest());
+        self.forgotten = Forgotten::at_start(self.states.store.clocks().furthest_time());
     }
 
     fn has_gap_to_repair(&self) -> bool {
@@ -375,7 +375,7 @@ impl<K: Key> Format<StateKey<K>, Blob> for States {
     }
 
     fn save(&self, clocks: &GroupClocks, has_gap: bool, out: &mut Vec<u8>) {
-        EventTime::encode(&clocks.saved(), out);
+        EventTime::encode(&clocks.saved_clock(), out);
         let has_gap = has_gap && self.of_waiting().is_some();
         // Each of the optional parts needs those before it.
         let has_holds = !clocks.holds.is_empty();

@@ -268,7 +268,7 @@ where
         bounds: Bounds,
         groups: (Range<u32>, u32),
     ) -> Self {
-        let rows = Rows::new(groups, Shape::new(bounds.describe())).paced(results.span());
+        let rows = Rows::new(groups, Shape::new(bounds.describe())).with_pace(results.span());
         let (journals, passed) = (Journals::new(), EventTime::MIN);
         Self { key, aggregator, results, bounds, rows, journals, passed, types: PhantomData }
     }
@@ -324,7 +324,7 @@ where
         let Self { aggregator, results, bounds, rows, journals, .. } = self;
         let key = self.key.key(view);
         let hash = K::hash(&key, 0);
-        let clock = rows.clocks().of(hash);
+        let clock = rows.clocks().time_of_key(hash);
         journals.begin();
         let make = || Row::new(Opens::new());
         let (entry, row, inserted) = rows.update(hash, &key, make, |row| {
@@ -368,7 +368,7 @@ where
         self.journals.clear();
     }
 
-    fn take_back(&mut self, work: Option<&Work>) {
+    fn undo_call(&mut self, work: Option<&Work>) {
         let Self { key, aggregator, results, bounds, rows, journals, .. } = self;
         let cut = |row: &mut Row<Opens<A::Value>>, mark| match (mark, &mut row.value) {
             (Mark::Begun(at), opens) => _ = opens.remove(at),
@@ -394,7 +394,7 @@ where
                 }
             }
         };
-        rows.take_back::<T>(work, cut, |_, _, _, _, _| {});
+        rows.undo_call::<T>(work, cut, |_, _, _, _, _| {});
         // The record may be quarantined, and must not be added again after another panic.
         journals.clear();
     }

@@ -106,7 +106,7 @@ fn add_to_pane<'s, T: Record, K: Key, A: Shown<T>>(
     view: T::View<'_>,
     is_undone: bool,
 ) -> &'s mut Pane<A::Value> {
-    let pane = store.change(pane, |pane| match aggregator.mark(&pane.value) {
+    let pane = store.change_value(pane, |pane| match aggregator.mark(&pane.value) {
         _ if !is_undone => Keep::Nothing,
         Some(mark) => Keep::Mark((pane.emission, Some(mark))),
         None => Keep::Copy { offset, mark: Some((pane.emission, None)) },
@@ -137,7 +137,7 @@ where
         Self {
             key,
             aggregator,
-            store: Store::new(groups, spans.clone()).paced(results.span()),
+            store: Store::new(groups, spans.clone()).with_pace(results.span()),
             results,
             spans,
             near: None,
@@ -157,8 +157,10 @@ where
         let Some(slides) = slides.as_mut().filter(|_| !store.is_lsm()) else { return false };
         let key = key.key(view);
         let hash = K::hash(&key, 0);
-        let slide = slides.holding(at, || spans.holding(at).latest());
-        let Some(slide) = slide.filter(|it| it.end > store.clocks().of(hash)) else { return false };
+        let slide = slides.slide_at(at, || spans.holding(at).latest());
+        let Some(slide) = slide.filter(|it| it.end > store.clocks().time_of_key(hash)) else {
+            return false;
+        };
         let first = || Pane::new(aggregator.first(view.clone()));
         if let Some(pane) = slides.value(slide, hash, &key, first) {
             aggregator.add(&mut pane.value, view.clone());
@@ -172,7 +174,9 @@ where
     fn pass_slides(&mut self, at: EventTime) {
         let Self { aggregator, slides, store, .. } = self;
         if let Some(slides) = slides {
-            slides.pass(at, store, |pane, slide| aggregator.combine(&mut pane.value, &slide.value));
+            slides.pass_to_windows(at, store, |pane, slide| {
+                aggregator.combine(&mut pane.value, &slide.value)
+            });
         }
     }
 
@@ -234,11 +238,11 @@ where
         let key = self.key.key(view);
         let hash = K::hash(&key, 0);
         let windows = spans.holding_near(meta.at, &mut self.near);
-        let (clock, lateness) = (store.clocks().of(hash), spans.lateness());
+        let (clock, lateness) = (store.clocks().time_of_key(hash), spans.lateness());
         if !spans.is_disjoint() {
             // What the look-ups read of the index arrives at the same time.
             for window in windows.clone().take(AHEAD) {
-                store.request(window.start, hash);
+                store.prefetch(window.start, hash);
             }
         }
         for (number, bounds) in windows.enumerate() {
@@ -277,7 +281,7 @@ where
         }
     }
 
-    fn take_back(&mut self, work: Option<&Work>) {
+    fn undo_call(&mut self, work: Option<&Work>) {
         let Self { key, aggregator, spans, store, .. } = self;
         let cut = |pane: &mut Pane<A::Value>, (emission, mark): Mark| {
             pane.emission = emission;
@@ -285,7 +289,7 @@ where
                 aggregator.cut(&mut pane.value, mark);
             }
         };
-        store.take_back::<T>(work, cut, |store, pane, copy, at, view| {
+        store.undo_call::<T>(work, cut, |store, pane, copy, at, view| {
             let (start, _) = store.key(pane);
             if spans.holding(at).any(|it| it.start == start) && store.has_key(pane, &key.key(view))
             {
@@ -321,9 +325,9 @@ where
                 Self::emit(store, aggregator, pane, bounds, false, out);
             }
             if store.is_lsm() && bounds.end + spans.lateness() <= clock {
-                store.discard(pane);
+                store.discard_pane(pane);
             } else if store.is_lsm() {
-                store.wake(pane);
+                store.schedule_pane(pane);
             }
             return Ok(true);
         }
@@ -334,7 +338,7 @@ where
             return Ok(true);
         };
         let is_done = if drops {
-            store.drain(bounds.start, |store, pane, Pane { value, mut emission }| {
+            store.drain_panes(bounds.start, |store, pane, Pane { value, mut emission }| {
                 if fires && !emission.fired {
                     let (shown, (_, key)) = (aggregator.show(value), store.key(pane));
                     let result = R::result(key, bounds, shown, emission.fire());
@@ -342,7 +346,7 @@ where
                 }
             })
         } else {
-            store.visit(bounds.start, |store, pane| {
+            store.visit_panes(bounds.start, |store, pane| {
                 Self::emit(store, aggregator, pane, bounds, false, out);
             })
         };
@@ -367,7 +371,7 @@ where
             Fault::ForgetEmitted => self.store.change_all(|it| it.emission = Emission::default()),
             Fault::ForgetEarlyCounts => self.store.change_all(|it| it.emission.unseen = 0),
             Fault::ForgetSlides => self.forgets_slides = true,
-            _ => self.store.spoil(fault),
+            _ => self.store.inject_bug(fault),
         }
     }
 
@@ -404,7 +408,7 @@ where
             let end = self.spans.starting(start).end;
             (end > self.store.clocks().now() && keys > 0).then_some((end, keys))
         });
-        let of_slides = self.slides.as_ref().and_then(|slides| slides.earliest(&self.store));
+        let of_slides = self.slides.as_ref().and_then(|slides| slides.earliest_window(&self.store));
         // Of two with the same end, the first one has all keys.
         let (end, keys) = of_slides.into_iter().chain(open).min_by_key(|(end, _)| *end)?;
         Some((end, Some(keys as u64)))

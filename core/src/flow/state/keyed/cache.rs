@@ -28,7 +28,7 @@ const OF_RUN: Malformed = Malformed::new("entry");
 
 /// Adds an entry to a flush. `wakes` is asked if it has a value.
 #[inline]
-fn put<K: Key, V: State>(
+fn add_to_flush<K: Key, V: State>(
     key: &K::View<'_>,
     hash: u64,
     change: Change<&V>,
@@ -49,7 +49,7 @@ fn put<K: Key, V: State>(
 }
 
 /// The value of the first entry with what the others add to it. `load` reads each of them.
-fn folded<V: State>(
+fn fold_entries<V: State>(
     entries: &[Entry<'_>],
     load: impl Fn(&mut &[u8]) -> Result<V, Malformed>,
 ) -> Result<V, Malformed> {
@@ -59,7 +59,7 @@ fn folded<V: State>(
     Ok(value)
 }
 
-fn moved(time_index: &mut TimeIndex, at: Timer, from: EntryId, to: Option<EntryId>) {
+fn move_timer(time_index: &mut TimeIndex, at: Timer, from: EntryId, to: Option<EntryId>) {
     time_index.remove(at, from);
     to.inspect(|to| time_index.insert(at, *to));
 }
@@ -76,7 +76,11 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     ) -> EntryId {
         let id = self.storage.table().insert_stored(hash, key, value);
         if let Some(at) = wake {
-            self.time_index.load(Timer::Event(at), id, (self.clocks.now(), self.clocks.of(hash)));
+            self.time_index.load(
+                Timer::Event(at),
+                id,
+                (self.clocks.now(), self.clocks.time_of_key(hash)),
+            );
         }
         unseen.inspect(|at| self.pace.note_for(id, *at));
         id
@@ -90,7 +94,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
             records.clear();
         }
         let section = types.section(self.format.section())?;
-        Some((self.storage.table().check(types, section).ok()?, records))
+        Some((self.storage.table().check_types(types, section).ok()?, records))
     }
 }
 
@@ -105,11 +109,11 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
 
     fn drop_expired(&self, entries: &mut Vec<Encoded<'_>>) -> Result<(), Malformed> {
         let Some(expiry) = &self.lazy_expiry else { return Ok(()) };
-        expiry.filter(entries, &|entry| self.format.last_record(entry.key, entry.value))
+        expiry.drop_expired(entries, &|entry| self.format.last_record(entry.key, entry.value))
     }
 
     fn event_times(&self) -> (EventTime, EventTime) {
-        (self.clocks.now(), self.clocks.furthest())
+        (self.clocks.now(), self.clocks.furthest_time())
     }
 
     fn entries(&self) -> usize {
@@ -137,7 +141,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
     }
 
     fn move_entries(&mut self, most: usize) -> usize {
-        let (mut count, unseen) = (0, self.pace.upcoming());
+        let (mut count, unseen) = (0, self.pace.next_deadline());
         while count < most
             && let Some(value) = self.storage.take_from_window_tables(&mut self.encoded)
         {
@@ -168,7 +172,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
     }
 
     fn begin_flush(&mut self, is_full: bool) {
-        self.unseen_at = self.pace.upcoming();
+        self.unseen_at = self.pace.next_deadline();
         if self.bug == Some(Fault::ForgetInterruptedCut) {
             self.storage.table().abort_snapshot();
         }
@@ -187,7 +191,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
                 [format.wake(&key, value).map(|at| at.0), unseen.map(|at| at.0)]
             };
             let hash = residents.hash(S::Key::hash(&key, 0), || format.time(&key));
-            put::<S::Key, _>(&key, hash, change, false, wakes, out);
+            add_to_flush::<S::Key, _>(&key, hash, change, false, wakes, out);
         });
         let timers = self.timers.as_mut().and_then(|timers| {
             timers.flush_group(&mut |key, arena, change| {
@@ -196,7 +200,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
                 let wakes =
                     |wakes: &bool| [!is_wall, is_wall].map(|is| (is && *wakes).then_some(at));
                 let hash = TimerKey::<T>::hash(&key, 0);
-                put::<TimerKey<T>, _>(&key, hash, change, true, wakes, out);
+                add_to_flush::<TimerKey<T>, _>(&key, hash, change, true, wakes, out);
             })
         });
         Some(entries? + timers.unwrap_or(0))
@@ -223,12 +227,12 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
                 self.time_index.load(
                     timer_of(key.0),
                     id,
-                    (self.clocks.now(), self.clocks.of(last.hash)),
+                    (self.clocks.now(), self.clocks.time_of_key(last.hash)),
                 );
                 return Ok(());
             }
             let key = S::Key::decode(&mut { last.key })?;
-            let mut value = folded(of_key, |input| match &conversions {
+            let mut value = fold_entries(of_key, |input| match &conversions {
                 None => S::Value::load(input),
                 Some((whole, records)) if records.is_empty() => whole.load(input),
                 Some((whole, records)) => self.format.convert(&key, whole.load(input)?, records),
@@ -240,7 +244,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
             let id = self.insert_stored(hash, &key, value, wakes);
             if self.bug == Some(Fault::LoadLowersStamp) {
                 let table = self.storage.table();
-                let at = table.at(last.hash);
+                let at = table.group_of_hash(last.hash);
                 table.groups[at].stamp = 0;
             }
             self.loaded.iter_mut().for_each(|loaded| loaded.push(id));
@@ -249,40 +253,41 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
     }
 
     fn fold(&self, entries: &[Entry<'_>], out: &mut Vec<u8>) -> Result<(), Malformed> {
-        folded(entries, S::Value::load).map(|value| value.save(out))
+        fold_entries(entries, S::Value::load).map(|value| value.save(out))
     }
 
     fn sweep(&mut self, group: usize, is_urgent: bool) -> Swept {
         let Self { residents, format, time_index, pace, bug, .. } = self;
-        if let Some(swept) = residents.age(group, is_urgent) {
+        if let Some(swept) = residents.age_group(group, is_urgent) {
             return swept;
         }
         let (table, mut changed) = (self.storage.table(), Vec::new());
-        let mut entries = table.changed(group, &mut |hash, key| {
+        let mut entries = table.for_each_changed(group, &mut |hash, key| {
             changed.push(residents.hash(hash, || format.time(key)));
         });
         if let Some(timers) = &self.timers {
-            entries += timers.changed(group, &mut |hash, _| changed.push(hash));
+            entries += timers.for_each_changed(group, &mut |hash, _| changed.push(hash));
         }
         changed.retain(|_| *bug != Some(Fault::EvictBeforeStored));
         let swept = residents.sweep(group, entries, &changed, is_urgent);
         if !swept.evicts {
             return swept;
         }
-        let stays =
-            |hash, key: &KeyView<'_, S>| residents.has(residents.hash(hash, || format.time(key)));
+        let stays = |hash, key: &KeyView<'_, S>| {
+            residents.is_resident(residents.hash(hash, || format.time(key)))
+        };
         table.retain(group, &stays, &mut |key, value, from, to| {
             if *bug != Some(Fault::KeepStalePlace) {
                 format
                     .wake(key, value)
-                    .inspect(|at| moved(time_index, Timer::Event(*at), from, to));
-                pace.moved(from, to);
+                    .inspect(|at| move_timer(time_index, Timer::Event(*at), from, to));
+                pace.on_moved(from, to);
             }
         });
         if let Some(timers) = &mut self.timers {
-            let stays = |hash| residents.has(hash) && *bug != Some(Fault::EvictTimersAlone);
+            let stays = |hash| residents.is_resident(hash) && *bug != Some(Fault::EvictTimersAlone);
             timers.retain(group, &|hash, _| stays(hash), &mut |key, _, from, to| {
-                moved(time_index, timer_of(key.0), from, to)
+                move_timer(time_index, timer_of(key.0), from, to)
             });
         }
         swept

@@ -143,7 +143,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     }
 
     /// With a span, [`Self::next_changed`] gives the changed entries at each multiple of it.
-    pub(crate) fn paced(self, span: Option<Duration>) -> Self {
+    pub(crate) fn with_pace(self, span: Option<Duration>) -> Self {
         Self { pace: Pace::new(span), ..self }
     }
 
@@ -156,7 +156,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     /// Holds the watermark that the task passes on at the start of this range, until its clock
     /// reaches the end.
     pub(crate) fn hold_watermark(&mut self, times: Range<EventTime>) {
-        self.clocks.hold(times);
+        self.clocks.add_hold(times);
     }
 
     /// The event time that was reached for the key of an entry.
@@ -188,22 +188,22 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
 
     /// A value, for a change that a panic undoes. `keep` says how.
     #[inline(always)]
-    pub(crate) fn change(
+    pub(crate) fn change_value(
         &mut self,
         entry: Handle,
         keep: impl FnOnce(&S::Value) -> Keep<M>,
     ) -> &mut S::Value {
         let value = self.storage.value_mut(entry.0).expect(IS_LIVE);
-        self.undo.keep(entry.0, value, keep(value));
+        self.undo.keep_for_undo(entry.0, value, keep(value));
         value
     }
 
     #[inline(always)]
-    fn live(&self, id: EntryId) -> Option<Handle> {
+    fn live_handle(&self, id: EntryId) -> Option<Handle> {
         self.storage.value(id).map(|_| handle(id))
     }
 
-    /// As [`Self::live`], for a slot from a list that may be out of date.
+    /// As [`Self::live_handle`], for a slot from a list that may be out of date.
     #[inline(always)]
     fn still_live(&self, id: EntryId) -> Option<Handle> {
         self.storage.has(id).then(|| handle(id))
@@ -220,8 +220,8 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     pub(crate) fn restored_entries(&mut self) -> Vec<Handle> {
         self.storage.start();
         match &self.loaded {
-            Some(loaded) => loaded.iter().filter_map(|id| self.live(*id)).collect(),
-            None => self.storage.ids().filter_map(|id| self.live(id)).collect(),
+            Some(loaded) => loaded.iter().filter_map(|id| self.live_handle(*id)).collect(),
+            None => self.storage.ids().filter_map(|id| self.live_handle(id)).collect(),
         }
     }
 
@@ -254,20 +254,20 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
 
     /// The earliest event time for which an entry or a timer waits.
     pub(crate) fn next_wake(&self) -> Option<EventTime> {
-        self.time_index.events().next().map(|(at, _)| at)
+        self.time_index.event_timers().next().map(|(at, _)| at)
     }
 
-    /// An entry has something to show at the next multiple of the span of [`Self::paced`].
+    /// An entry has something to show at the next multiple of the span of [`Self::with_pace`].
     #[inline]
     pub(crate) fn note_changed(&mut self, entry: Handle) {
-        self.pace.note(entry.0);
+        self.pace.note_change(entry.0);
     }
 
     /// As [`Self::note_changed`], for all entries that have something to show.
     pub(crate) fn note_restored(&mut self) {
         let is_unseen = |value| self.format.is_unseen(value);
         let ids = self.storage.ids().filter(|id| self.storage.value(*id).is_some_and(is_unseen));
-        ids.for_each(|id| self.pace.note(id));
+        ids.for_each(|id| self.pace.note_change(id));
     }
 
     /// The next changed entry whose wall-clock time has come. It may have been shown meanwhile.
@@ -338,7 +338,7 @@ impl<K: Key, V: State, M, T: Key> PerKey<K, V, M, T> {
             self.undo.push(id, Undo::Inserted);
         } else {
             let keep = keep(value);
-            self.undo.keep(id, value, keep);
+            self.undo.keep_for_undo(id, value, keep);
         }
         (handle(id), value, inserted)
     }
@@ -394,7 +394,8 @@ impl<S: Storage, M, T: Key> Snapshotted for Keyed<S, M, T> {
         self.has_gap = has_gap;
         let converts = !conversions.iter().all(Conversion::is_same);
         let table = self.storage.table();
-        self.converts |= converts || table.check(object, described).is_ok_and(|it| !it.is_same());
+        self.converts |=
+            converts || table.check_types(object, described).is_ok_and(|it| !it.is_same());
         if converts || lacks_fields {
             table.end_chain();
         }
@@ -444,7 +445,7 @@ impl<S: Storage, M, T: Key> Snapshotted for Keyed<S, M, T> {
 
     fn claim(&mut self, at: EventTime) {
         self.at_most_once = true;
-        self.clocks.claim(at);
+        self.clocks.claim_time(at);
     }
 
     fn begin_snapshot(&mut self, snapshot: SnapshotOrder) -> Captured {

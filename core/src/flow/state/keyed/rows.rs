@@ -126,7 +126,7 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
     /// When to wake a row only to remove it, if many others are over at the same time `at`. In
     /// an LSM tree each may cost a read, so the key groups take turns over the next `micros`.
     #[inline]
-    pub(crate) fn staggered(
+    pub(crate) fn staggered_time(
         &self,
         row: Handle,
         at: EventTime,
@@ -153,7 +153,7 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
     }
 
     fn turn_of(&self, group: u32, at: EventTime, micros: i64) -> EventTime {
-        let own = self.residents.own();
+        let own = self.residents.own_groups();
         let delay = i128::from(micros) * i128::from(group - own.start) / own.len() as i128;
         EventTime(at.0.saturating_add(delay as i64))
     }
@@ -177,7 +177,7 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
     /// The next row that is due. It has to say again when it wakes.
     pub(crate) fn next_due(&mut self) -> Option<Handle> {
         if let Some(id) = self.half_done.take() {
-            return self.live(id);
+            return self.live_handle(id);
         }
         loop {
             let (at, row) = self.next_woken()?;
@@ -200,7 +200,7 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
         of: impl Fn(K::View<'_>, &V) -> Option<EventTime>,
     ) -> Option<EventTime> {
         let mut first: Option<EventTime> = None;
-        for (at, id) in self.time_index.events().take(ROWS_SEARCHED_MAX) {
+        for (at, id) in self.time_index.event_timers().take(ROWS_SEARCHED_MAX) {
             // No row has a result before it wakes.
             if first.is_some_and(|first| first <= at) {
                 break;
@@ -229,7 +229,7 @@ impl Shape {
     }
 
     /// The shape of rows that hold records of the type `R` as bytes.
-    pub(crate) fn holding<R: Record>(words: String) -> Self {
+    pub(crate) fn of_records<R: Record>(words: String) -> Self {
         Self { words, records: Some(KnownType::new::<R>(R::stored_type)), periods: None }
     }
 
@@ -378,7 +378,7 @@ mod tests {
 
     #[test]
     fn earlier_builds_name_the_type_of_the_records_without_its_fields() {
-        let shape = || Shape::holding::<DeadLetter<'static>>("pairs".into());
+        let shape = || Shape::of_records::<DeadLetter<'static>>("pairs".into());
         let rows = || Rows::<u8, u64>::new((0..4, 4), shape());
         let described = shape().described();
         let begin = "pairs, of type DeadLetter with the fields {operator:str,";

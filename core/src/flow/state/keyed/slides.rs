@@ -57,7 +57,7 @@ impl<K: Key, V: State> Slides<K, V> {
     /// The slide that holds a time. It ends with the earliest of its windows. None near the ends of
     /// time, where windows are cut. `latest` gives the latest window that holds the time.
     #[inline(always)]
-    pub(crate) fn holding(
+    pub(crate) fn slide_at(
         &mut self,
         at: EventTime,
         latest: impl FnOnce() -> Option<Window>,
@@ -86,7 +86,7 @@ impl<K: Key, V: State> Slides<K, V> {
         if is_new { None } else { self.values.value_mut(id) }
     }
 
-    /// True if no further key can get a value before [`Self::pass`].
+    /// True if no further key can get a value before [`Self::pass_to_windows`].
     #[inline(always)]
     pub(crate) const fn is_full(&self) -> bool {
         self.room == 0
@@ -95,26 +95,28 @@ impl<K: Key, V: State> Slides<K, V> {
     /// Gives the windows the values of the slides that have ended at this time. `combine` adds such
     /// a value to that of a window.
     #[cold]
-    pub(crate) fn pass<M>(
+    pub(crate) fn pass_to_windows<M>(
         &mut self,
         at: EventTime,
         store: &mut PerWindow<K, V, M>,
         combine: impl Fn(&mut V, &V),
     ) {
         let panes = &mut store.storage;
-        while let Some((start, slide)) = self.first().filter(|it| it.0.0 + self.length <= at.0) {
+        while let Some((start, slide)) =
+            self.first_slide().filter(|it| it.0.0 + self.length <= at.0)
+        {
             for back in 0..self.windows {
                 let window = panes.open_window(EventTime(start.0 - back * self.length));
                 self.add_to(slide, window, panes, &combine);
             }
-            for number in 0..self.values.end(slide) {
+            for number in 0..self.values.end_of_panes(slide) {
                 self.room += usize::from(self.values.take(slide.pane(number)).is_some());
             }
             self.values.remove_window(slide);
         }
     }
 
-    fn first(&self) -> Option<(EventTime, WindowId)> {
+    fn first_slide(&self) -> Option<(EventTime, WindowId)> {
         self.values.windows().next()
     }
 
@@ -127,15 +129,15 @@ impl<K: Key, V: State> Slides<K, V> {
         panes: &mut Panes<K, V>,
         combine: impl Fn(&mut V, &V),
     ) {
-        let end = self.values.end(slide);
+        let end = self.values.end_of_panes(slide);
         for from in (0..end).step_by(AHEAD) {
             let mut hashes = ArrayVec::<_, AHEAD>::new();
             for number in from..end.min(from + AHEAD) {
                 let hash = self.values.hash(slide.pane(number));
-                panes.request(window, hash);
+                panes.prefetch(window, hash);
                 hashes.push(hash);
             }
-            hashes.iter().for_each(|hash| panes.request_pane(window, *hash));
+            hashes.iter().for_each(|hash| panes.prefetch_pane(window, *hash));
             for (number, hash) in (from..).zip(&hashes) {
                 let Some(value) = self.values.value(slide.pane(number)) else { continue };
                 let (_, key) = self.values.key(slide.pane(number));
@@ -150,15 +152,18 @@ impl<K: Key, V: State> Slides<K, V> {
     }
 
     /// The end of the earliest window for which values wait, and how many keys it has with these.
-    pub(crate) fn earliest<M>(&self, store: &PerWindow<K, V, M>) -> Option<(EventTime, usize)> {
+    pub(crate) fn earliest_window<M>(
+        &self,
+        store: &PerWindow<K, V, M>,
+    ) -> Option<(EventTime, usize)> {
         let panes = &store.storage;
-        let (start, slide) = self.first()?;
+        let (start, slide) = self.first_slide()?;
         let earliest = EventTime(start.0 - (self.windows - 1) * self.length);
-        let mut keys = self.values.keys(slide);
+        let mut keys = self.values.key_count(slide);
         if let Some((_, window)) = panes.windows().find(|(other, _)| *other == earliest) {
-            let ids = (0..self.values.end(slide)).map(|number| slide.pane(number));
+            let ids = (0..self.values.end_of_panes(slide)).map(|number| slide.pane(number));
             let has = |id| panes.find(window, self.values.hash(id), &self.values.key(id).1);
-            keys = keys + panes.keys(window) - ids.filter_map(has).count();
+            keys = keys + panes.key_count(window) - ids.filter_map(has).count();
         }
         Some((EventTime(start.0 + self.length), keys))
     }
@@ -209,17 +214,17 @@ mod tests {
         let mut store = PerWindow::<u64, u64, ()>::new((0..1, 1), NoMeta);
         let room = slides.room;
         for (at, key) in [(1, 7), (4, 7), (5, 7), (6, 8)] {
-            let slide = slides.holding(second(at), || spans.holding(second(at)).latest());
+            let slide = slides.slide_at(second(at), || spans.holding(second(at)).latest());
             let slide = slide.expect("it is far from the ends");
             if let Some(count) = slides.value(slide, u64::hash(&key, 0), &key, || 1) {
                 *count += 1;
             }
         }
         let mut pass = |at| {
-            slides.pass(at, &mut store, |count, more| *count += more);
+            slides.pass_to_windows(at, &mut store, |count, more| *count += more);
             let panes = store.restored_entries().into_iter();
             let counts = panes.map(|pane| (store.key(pane).0.as_seconds(), *store.value(pane)));
-            (counts.collect::<Vec<_>>(), slides.earliest(&store))
+            (counts.collect::<Vec<_>>(), slides.earliest_window(&store))
         };
         assert_eq!(pass(EventTime(second(5).0 - 1)), ([].into(), Some((second(5), 1))));
         assert_eq!(pass(second(5)), ([(-5, 2), (0, 2)].into(), Some((second(10), 2))));
@@ -229,7 +234,7 @@ mod tests {
         assert_eq!(slides.room, room);
         assert_eq!(
             [EventTime::MIN, EventTime::MAX]
-                .map(|at| slides.holding(at, || spans.holding(at).latest())),
+                .map(|at| slides.slide_at(at, || spans.holding(at).latest())),
             [None; 2]
         );
     }

@@ -65,7 +65,7 @@ impl TimeIndex {
     }
 
     /// What waits for event time, the earliest first.
-    pub(super) fn events(&self) -> impl Iterator<Item = (EventTime, EntryId)> {
+    pub(super) fn event_timers(&self) -> impl Iterator<Item = (EventTime, EntryId)> {
         self.events.iter().copied()
     }
 
@@ -101,14 +101,14 @@ impl Pace {
 
     /// An entry has changed.
     #[inline]
-    pub(super) fn note(&mut self, id: EntryId) {
+    pub(super) fn note_change(&mut self, id: EntryId) {
         if self.span.is_some() {
             self.changed.insert(id);
         }
     }
 
     /// The next multiple; none if nothing is shown by the wall clock.
-    pub(super) fn upcoming(&self) -> Option<WallTime> {
+    pub(super) fn next_deadline(&self) -> Option<WallTime> {
         // Before the first call of `next_due`, it is a time that has not passed for any task.
         self.span.map(|_| self.next.max(WallTime(i64::MIN + 1)))
     }
@@ -121,7 +121,7 @@ impl Pace {
     }
 
     /// An entry has another slot, or has been evicted.
-    pub(super) fn moved(&mut self, from: EntryId, to: Option<EntryId>) {
+    pub(super) fn on_moved(&mut self, from: EntryId, to: Option<EntryId>) {
         if self.changed.remove(&from) {
             self.changed.extend(to);
         }
@@ -188,16 +188,16 @@ mod tests {
     #[test]
     fn changes_are_shown_together_at_each_multiple() {
         let mut pace = Pace::new(Some(Duration::from_micros(10)));
-        pace.note(entry(1));
+        pace.note_change(entry(1));
         assert_eq!(pace.next_due(WallTime(13)), Some(entry(1)), "it was due before the start");
         assert_eq!((pace.next_due(WallTime(13)), pace.next_timer()), (None, None));
         for index in [3, 2, 3] {
-            pace.note(entry(index));
+            pace.note_change(entry(index));
         }
         assert_eq!(pace.next_timer(), Some(WallTime(20)));
         assert_eq!(pace.next_due(WallTime(19)), None);
         assert_eq!(pace.next_due(WallTime(20)), Some(entry(2)));
-        pace.note(entry(2));
+        pace.note_change(entry(2));
         assert_eq!(pace.next_due(WallTime(20)), Some(entry(3)));
         assert_eq!(pace.next_due(WallTime(29)), None);
         assert_eq!(pace.next_due(WallTime(55)), Some(entry(2)), "and not once for each multiple");
@@ -208,7 +208,7 @@ mod tests {
     fn a_clock_that_is_set_back_delays_by_one_multiple() {
         let mut pace = Pace::new(Some(Duration::from_micros(10)));
         assert_eq!(pace.next_due(WallTime(1_000)), None);
-        pace.note(entry(1));
+        pace.note_change(entry(1));
         assert_eq!(pace.next_due(WallTime(i64::MIN)), None, "the task has stopped");
         assert_eq!(pace.next_due(WallTime(503)), None);
         assert_eq!(pace.next_timer(), Some(WallTime(510)));

@@ -59,7 +59,7 @@ impl<V: State, M> UndoLog<V, M> {
     #[inline(always)]
     pub(super) fn begin_call(&mut self) {
         self.changes.clear();
-        self.copies.begin();
+        self.copies.begin_record();
     }
 
     /// A value may change in the middle of a batch, and not by a record. So adding the records to
@@ -86,12 +86,12 @@ impl<V: State, M> UndoLog<V, M> {
     }
 
     #[inline(always)]
-    pub(super) fn keep(&mut self, id: EntryId, value: &V, keep: Keep<M>) {
+    pub(super) fn keep_for_undo(&mut self, id: EntryId, value: &V, keep: Keep<M>) {
         match keep {
             Keep::Nothing => {}
             Keep::Mark(mark) => self.push(id, Undo::Marked(mark)),
             Keep::Copy { offset, mark } if Copies::<V>::NEEDED => {
-                self.copies.keep(id, offset, value);
+                self.copies.copy_before_change(id, offset, value);
                 self.push(id, Undo::Copied(mark));
             }
             Keep::Copy { .. } => self.push(id, Undo::Replaced(value.clone())),
@@ -105,7 +105,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     ///
     /// `cut` takes a value back to a mark. `add` gets the copy of an entry's value and each record
     /// since that copy, and adds those that belong to the entry.
-    pub(crate) fn take_back<R: Record>(
+    pub(crate) fn undo_call<R: Record>(
         &mut self,
         work: Option<&Work>,
         mut cut: impl FnMut(&mut S::Value, M),
@@ -145,7 +145,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
 
     /// Bytes that the present call keeps in marks and in values, to be undone.
     #[cfg(test)]
-    pub(crate) fn kept(&self, of_mark: impl Fn(&M) -> usize) -> usize {
+    pub(crate) fn kept_bytes(&self, of_mark: impl Fn(&M) -> usize) -> usize {
         let bytes = |(_, undo): &(_, Undo<S::Value, M>)| match undo {
             Undo::Removed(value) | Undo::Replaced(value) => value.heap_bytes(),
             Undo::Marked(mark) => of_mark(mark),

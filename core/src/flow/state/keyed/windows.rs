@@ -44,15 +44,15 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
         for (record, probe) in records.iter().zip(&mut probes) {
             let Some((bounds, key)) = key_of(record) else { continue };
             let hash = K::hash(&key, 0);
-            if bounds.end > self.clocks.of(hash) {
+            if bounds.end > self.clocks.time_of_key(hash) {
                 let window = self.storage.open_window(bounds.start);
-                self.storage.request(window, hash);
+                self.storage.prefetch(window, hash);
                 *probe = Some(Probe { window, hash, key });
             }
         }
         let probes = &probes[..records.len()];
         for probe in probes.iter().filter_map(Option::as_ref) {
-            self.storage.request_pane(probe.window, probe.hash);
+            self.storage.prefetch_pane(probe.window, probe.hash);
         }
         let mut panes = [None; AHEAD];
         for (number, probe) in probes.iter().enumerate() {
@@ -72,9 +72,9 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
 
     /// Requests from memory what the look-up of a key in a window reads first.
     #[inline(always)]
-    pub(crate) fn request(&mut self, start: EventTime, hash: u64) {
+    pub(crate) fn prefetch(&mut self, start: EventTime, hash: u64) {
         if let Some(window) = self.storage.window(start) {
-            self.storage.request(window, hash);
+            self.storage.prefetch(window, hash);
         }
     }
 
@@ -110,21 +110,21 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
             self.storage.table().get_or_insert_with(hash, &(start, key.clone()), init);
         if is_new {
             self.undo.push(id, Undo::Inserted);
-            self.wake(handle(id));
+            self.schedule_pane(handle(id));
         }
         (handle(id), is_new)
     }
 
     /// Lets a pane of a state in an LSM tree wait for what it has to do next. It counts as changed:
     /// the timer entry that a sorted run has of it may be done.
-    pub(crate) fn wake(&mut self, pane: Handle) {
+    pub(crate) fn schedule_pane(&mut self, pane: Handle) {
         self.value_mut(pane);
         let at = self.format.wake(&self.key(pane), self.value(pane));
         at.inspect(|at| self.time_index.insert(Timer::Event(*at), pane.0));
     }
 
     /// Removes a pane of a state in an LSM tree.
-    pub(crate) fn discard(&mut self, pane: Handle) {
+    pub(crate) fn discard_pane(&mut self, pane: Handle) {
         self.storage.table().discard(pane.0);
     }
 
@@ -158,7 +158,7 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
 
     /// The start of each window, the earliest first, and how many keys have a value in it.
     pub(crate) fn windows(&self) -> impl Iterator<Item = (EventTime, usize)> {
-        self.storage.windows().map(|(start, window)| (start, self.storage.keys(window)))
+        self.storage.windows().map(|(start, window)| (start, self.storage.key_count(window)))
     }
 
     /// The earliest timer entry of a pane in the LSM tree that is known without a read.
@@ -172,32 +172,32 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
     /// Gives the next panes of a window to `each`. Returns true after the last ones; until then the
     /// operator has to continue with this window.
     #[inline]
-    pub(crate) fn visit(
+    pub(crate) fn visit_panes(
         &mut self,
         start: EventTime,
         mut each: impl FnMut(&mut Self, Handle),
     ) -> bool {
         let from = self.half_done.take().map_or(0, |id| id.index as usize);
         let Some(window) = self.storage.window(start) else { return true };
-        let end = self.storage.end(window).min(from + RECORDS_PER_SLICE);
+        let end = self.storage.end_of_panes(window).min(from + RECORDS_PER_SLICE);
         for number in from..end {
-            if let Some(pane) = self.live(window.pane(number)) {
+            if let Some(pane) = self.live_handle(window.pane(number)) {
                 each(self, pane);
             }
         }
-        self.half_done = (end < self.storage.end(window)).then_some(window.pane(end));
+        self.half_done = (end < self.storage.end_of_panes(window)).then_some(window.pane(end));
         self.half_done.is_none()
     }
 
-    /// As [`Self::visit`], but removes the window. `each` gets the value of each pane, and can
-    /// still read its key.
+    /// As [`Self::visit_panes`], but removes the window. `each` gets the value of each pane, and
+    /// can still read its key.
     #[inline]
-    pub(crate) fn drain(
+    pub(crate) fn drain_panes(
         &mut self,
         start: EventTime,
         mut each: impl FnMut(&Self, Handle, V),
     ) -> bool {
-        let is_done = self.visit(start, |store, pane| {
+        let is_done = self.visit_panes(start, |store, pane| {
             let value = store.storage.take(pane.0).expect(IS_LIVE);
             each(store, pane, value);
         });
@@ -208,9 +208,9 @@ impl<K: Key, V: State, M> PerWindow<K, V, M> {
     }
 
     /// Puts in a seeded bug, if it is one of the store.
-    pub(crate) fn spoil(&mut self, fault: Fault) {
+    pub(crate) fn inject_bug(&mut self, fault: Fault) {
         match fault {
-            Fault::ForgetClock => self.clocks.forget(),
+            Fault::ForgetClock => self.clocks.forget_restored(),
             Fault::ForgetTombstones => self.storage.forget_tombstones(),
             _ => {}
         }

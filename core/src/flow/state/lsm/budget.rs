@@ -38,21 +38,21 @@ impl SstFile {
 
 impl LsmTree {
     /// Follows each change of what is in memory.
-    pub(super) fn recount(&mut self) {
+    pub(super) fn enforce_budget(&mut self) {
         self.drop_filters();
         self.thin_indexes();
-        self.bytes = self.sum(SstFile::allocated);
+        self.bytes = self.sum_over_files(SstFile::allocated);
         self.find_next_timers();
     }
 
-    pub(super) fn sum(&self, bytes: impl Fn(&SstFile) -> usize) -> usize {
+    pub(super) fn sum_over_files(&self, bytes: impl Fn(&SstFile) -> usize) -> usize {
         self.files.iter().flatten().map(bytes).sum()
     }
 
     /// The filters of the oldest sorted runs go first: they are the largest, and save the fewest
     /// reads.
     fn drop_filters(&mut self) {
-        let mut bytes = self.sum(SstFile::filter_bytes);
+        let mut bytes = self.sum_over_files(SstFile::filter_bytes);
         for span in self.runs.iter().flat_map(|run| &run.spans) {
             if bytes <= self.budget.filters {
                 break;
@@ -66,7 +66,7 @@ impl LsmTree {
 
     /// The largest indexes become sparser. A key then costs a longer read, but still only one.
     fn thin_indexes(&mut self) {
-        let mut bytes = self.sum(SstFile::index_bytes);
+        let mut bytes = self.sum_over_files(SstFile::index_bytes);
         if bytes <= self.budget.indexes {
             return;
         }

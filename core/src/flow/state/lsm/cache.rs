@@ -99,8 +99,8 @@ impl<K: Key, V: State> Table<K, V> {
     ) -> Option<usize> {
         let mut scan = self.scan.take().filter(|scan| scan.group < self.groups.len())?;
         let (wanted, kept) = (scan.wanted_of(scan.group), &scan.kept[scan.group]);
-        let seen = self.measured(scan.group, |group| {
-            if !wanted.touched(group.stamp) {
+        let seen = self.change_group(scan.group, |group| {
+            if !wanted.may_have_change(group.stamp) {
                 return 0;
             }
             for chunk in 0..group.chunk_count() {
@@ -109,8 +109,8 @@ impl<K: Key, V: State> Table<K, V> {
                 }
             }
             // The key stays present until the sorted run has its tombstone.
-            group.reclaim(wanted.epoch, usize::MAX);
-            group.used() as usize
+            group.reclaim_tombstones(wanted.epoch, usize::MAX);
+            group.used_entries() as usize
         });
         scan.next_group();
         self.scan = Some(scan);
@@ -124,28 +124,28 @@ impl<K: Key, V: State> Table<K, V> {
         key: &K::View<'_>,
         value: V,
     ) -> EntryId {
-        let at = self.at(hash);
+        let at = self.group_of_hash(hash);
         self.len += 1;
-        let index = self.measured(at, |group| group.insert(hash, key, value, 0));
+        let index = self.change_group(at, |group| group.insert(hash, key, value, 0));
         EntryId { group: self.first + at as u32, index }
     }
 
     /// Gives `each` the hash and the key of every entry of a group that has changed since the last
     /// flush. Returns how many entries the group has room for.
-    pub(in crate::flow::state) fn changed(
+    pub(in crate::flow::state) fn for_each_changed(
         &self,
         at: usize,
         each: &mut dyn FnMut(u64, &K::View<'_>),
     ) -> usize {
         let (group, open) = (&self.groups[at], self.epochs.open);
-        for index in (0..group.used()).filter(|_| group.stamp == open) {
+        for index in (0..group.used_entries()).filter(|_| group.stamp == open) {
             if let Slot::Live { stamp, .. } | Slot::Dead { stamp } = group.slot(index)
                 && *stamp == open
             {
                 each(group.stable_hash(index), &group.key(index));
             }
         }
-        group.used() as usize
+        group.used_entries() as usize
     }
 
     /// Builds a group again with the entries that stay. This returns the memory of the
@@ -159,23 +159,28 @@ impl<K: Key, V: State> Table<K, V> {
     ) {
         let (number, open, mut gone) = (self.first + at as u32, self.epochs.open, 0);
         let id = |index| EntryId { group: number, index };
-        self.measured(at, |group| {
+        self.change_group(at, |group| {
             let mut old = core::mem::replace(group, Group::new());
             let hash = |index| match old.slot(index) {
                 Slot::Free { .. } => None,
                 Slot::Dead { stamp } if *stamp != open => None,
                 _ => Some(old.stable_hash(index)).filter(|hash| stays(*hash, &old.key(index))),
             };
-            let hashes: Vec<Option<u64>> = (0..old.used()).map(hash).collect();
+            let hashes: Vec<Option<u64>> = (0..old.used_entries()).map(hash).collect();
             group.reserve_all(hashes.iter().flatten().count());
             for (index, hash) in (0..).zip(hashes) {
                 let slot = core::mem::replace(old.slot_mut(index), Slot::Dead { stamp: 0 });
                 if let Slot::Live { value, .. } = &slot {
-                    moved(&old.key(index), value, id(index), hash.map(|_| id(group.used())));
+                    moved(
+                        &old.key(index),
+                        value,
+                        id(index),
+                        hash.map(|_| id(group.used_entries())),
+                    );
                     gone += usize::from(hash.is_none());
                 }
                 if let Some(hash) = hash {
-                    group.adopt(hash, &old.key(index), slot);
+                    group.adopt_entry(hash, &old.key(index), slot);
                 }
             }
         });
@@ -185,8 +190,8 @@ impl<K: Key, V: State> Table<K, V> {
     /// Drops all entries, without tombstones.
     pub(in crate::flow::state) fn drop_entries(&mut self) {
         for at in 0..self.groups.len() {
-            if self.groups[at].used() > 0 {
-                self.measured(at, |group| *group = Group::new());
+            if self.groups[at].used_entries() > 0 {
+                self.change_group(at, |group| *group = Group::new());
             }
         }
         self.len = 0;

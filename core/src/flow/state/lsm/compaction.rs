@@ -30,7 +30,7 @@ pub(crate) struct CompactionPolicy {
 
 impl CompactionPolicy {
     /// With more sorted runs than this, compactions are falling behind.
-    pub(crate) const fn crowded(self) -> usize {
+    pub(crate) const fn slowdown_trigger(self) -> usize {
         3 * self.most / 4
     }
 }
@@ -108,7 +108,7 @@ impl LsmTree {
         let newer = |index: usize| self.runs[index + 1..].iter().map(|it| it.size).sum::<Size>();
         let mut indexes = free..(self.count() + 1).saturating_sub(rules.fewest);
         // The inputs of other compactions do not count: each flush would rewrite the last result.
-        let is_crowded = self.count().saturating_sub(free) > rules.crowded();
+        let is_crowded = self.count().saturating_sub(free) > rules.slowdown_trigger();
         let crowded = is_crowded.then(|| self.count().saturating_sub(rules.fewest).max(free));
         indexes.find(|index| self.runs[*index].size.bytes <= newer(*index).bytes / 2).or(crowded)
     }
@@ -121,7 +121,7 @@ impl Compaction {
     }
 
     /// Takes all entries of the hashes up to `last`.
-    pub(crate) fn take(
+    pub(crate) fn add_entries(
         &mut self,
         entries: &[Encoded<'_>],
         last: u64,
@@ -179,7 +179,7 @@ impl Compaction {
                 self.next.is_some() && span.first <= span.last
             });
         }
-        tree.tidy();
+        tree.drop_unreferenced_files();
         stored
     }
 }

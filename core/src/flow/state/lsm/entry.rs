@@ -48,7 +48,7 @@ impl Entry<'_> {
         self.flag == GROWTH
     }
 
-    pub(crate) fn put(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let timers = self.timers.iter().flatten();
         let key_len = (usize::BITS - (self.key.len() | 1).leading_zeros()).div_ceil(7) as usize;
         u64::encode(&self.hash, out);
@@ -73,7 +73,7 @@ pub struct Encoded<'a> {
 
 impl<'a> Encoded<'a> {
     #[inline]
-    pub(crate) fn take(input: &mut &'a [u8]) -> Result<Self, Malformed> {
+    pub(crate) fn split_off(input: &mut &'a [u8]) -> Result<Self, Malformed> {
         let all = *input;
         let hash = u64::decode(input)?;
         let len = take_len(input, ENTRY)?;

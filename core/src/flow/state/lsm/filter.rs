@@ -25,14 +25,14 @@ pub(super) struct Filter(Vec<u8>);
 /// The hashes of an SST file share their highest bits, and those of a key's periods follow each
 /// other. So all bits are mixed.
 #[inline(always)]
-pub(crate) const fn spread(hash: u64) -> u64 {
+pub(crate) const fn spread_hash(hash: u64) -> u64 {
     let half = hash.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (half ^ (half >> 32)).wrapping_mul(0xbf58_476d_1ce4_e5b9)
 }
 
 #[inline(always)]
 fn bit(hash: u64, salt: u32) -> u32 {
-    1 << ((spread(hash) as u32).wrapping_mul(salt) >> 27)
+    1 << ((spread_hash(hash) as u32).wrapping_mul(salt) >> 27)
 }
 
 impl Filter {
@@ -59,12 +59,12 @@ impl Filter {
 
     #[inline(always)]
     fn bucket(&self, hash: u64) -> usize {
-        (((spread(hash) >> 32) * (self.0.len() / BUCKET) as u64) >> 32) as usize * BUCKET
+        (((spread_hash(hash) >> 32) * (self.0.len() / BUCKET) as u64) >> 32) as usize * BUCKET
     }
 
     /// Requests from memory what [`Self::may_have`] reads. A bucket can lie in two cache lines.
     #[inline]
-    pub(super) fn request(&self, hash: u64) {
+    pub(super) fn prefetch(&self, hash: u64) {
         let bucket = self.0.as_ptr().wrapping_add(self.bucket(hash));
         prefetch::for_reading(bucket);
         prefetch::for_reading(bucket.wrapping_add(BUCKET - 1));

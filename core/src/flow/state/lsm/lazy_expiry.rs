@@ -19,7 +19,7 @@ const WATERMARKS_PER_SPAN: i64 = 64;
 const EARLIER_SPANS_MAX: usize = 256;
 
 /// Rounds a watermark down to the precision with which a task remembers it.
-pub(crate) fn coarse(watermark: i64, span: i64) -> i64 {
+pub(crate) fn round_watermark(watermark: i64, span: i64) -> i64 {
     watermark.saturating_sub(watermark.rem_euclid((span / WATERMARKS_PER_SPAN).max(1)))
 }
 
@@ -35,9 +35,9 @@ pub(crate) struct History {
     span: i64,
     /// When each earlier time to live has ended, and how long it was.
     earlier_spans: Vec<(i64, i64)>,
-    /// Rising; the last one for each [`coarse`] value. An expired key is remembered for a time to
-    /// live from the watermark that expired it. Watermarks jump, so that one does not follow from
-    /// the time of the timer.
+    /// Rising; the last one for each [`round_watermark`] value. An expired key is remembered for a
+    /// time to live from the watermark that expired it. Watermarks jump, so that one does not
+    /// follow from the time of the timer.
     watermarks: Vec<i64>,
     /// The last compaction of all sorted runs has dropped the keys that expired up to this time.
     /// Before any such compaction, it is the first time that one could have had.
@@ -60,7 +60,9 @@ impl History {
             return;
         }
         let (span, changed) = (self.span, self.earlier_spans.last().map(|(end, _)| *end));
-        let is_near = |it: &mut i64| Some(*it) > changed && coarse(*it, span) == coarse(now, span);
+        let is_near = |it: &mut i64| {
+            Some(*it) > changed && round_watermark(*it, span) == round_watermark(now, span)
+        };
         let is_replaced = self.watermarks.pop_if(is_near).is_some();
         self.watermarks.push(now);
         if !is_replaced {
@@ -73,7 +75,7 @@ impl History {
     }
 
     /// At this watermark, all keys are forgotten that have expired up to the returned one.
-    fn forgotten(&self, now: i64) -> Option<i64> {
+    fn forgotten_until(&self, now: i64) -> Option<i64> {
         let watermarks = self.watermarks.iter().copied();
         watermarks.take_while(|it| it.saturating_add(self.longest_span_from(*it)) <= now).last()
     }
@@ -134,8 +136,11 @@ impl LazyExpiry {
     /// A flush begins. Each key runs its timers up to these times before it changes again.
     pub(crate) fn begin_flush(&mut self, clocks: ByClock<i64>) {
         let history = &mut self.history;
-        self.of_flush =
-            if history.is_wall { Some(clocks[WALL]) } else { history.forgotten(clocks[EVENT]) };
+        self.of_flush = if history.is_wall {
+            Some(clocks[WALL])
+        } else {
+            history.forgotten_until(clocks[EVENT])
+        };
         history.compacted = history.compacted.or(self.of_flush);
     }
 
@@ -157,7 +162,7 @@ impl LazyExpiry {
     }
 
     /// Removes the expired keys from what that compaction has read.
-    pub(in crate::flow::state) fn filter(
+    pub(in crate::flow::state) fn drop_expired(
         &self,
         entries: &mut Vec<Encoded<'_>>,
         last_record: LastRecord<'_>,

@@ -79,7 +79,7 @@ impl Manifest {
 
 impl LsmTree {
     /// The manifest of the present sorted runs.
-    pub(crate) fn manifest(
+    pub(crate) fn encode_manifest(
         &self,
         groups: Range<u32>,
         snapshot: Vec<u8>,
@@ -135,7 +135,7 @@ impl LsmTree {
     }
 
     /// Lets each SST file count for all of its hashes from `first` to `last`: a seeded bug.
-    pub(crate) fn widen(&mut self, (first, last): (u64, u64)) {
+    pub(crate) fn widen_spans(&mut self, (first, last): (u64, u64)) {
         for span in self.runs.iter_mut().flat_map(|run| &mut run.spans) {
             let hashes = self.files[span.file].as_ref().map_or((first, last), |it| it.info.hashes);
             (span.first, span.last) = (hashes.0.max(first), hashes.1.min(last));

@@ -32,7 +32,7 @@ pub(crate) use self::budget::Budget;
 pub(crate) use self::compaction::{Compaction, CompactionPolicy};
 pub(crate) use self::entry::{ByClock, EVENT, Encoded, Entry, WALL, for_each_key};
 use self::filter::Filter;
-pub(crate) use self::filter::spread;
+pub(crate) use self::filter::spread_hash;
 pub(crate) use self::manifest::Manifest;
 pub use self::manifest::{LSM_VERSION, LSM_VERSION_SINCE, is_lsm, is_sst_file};
 pub use self::outside::{Found, Outside};
@@ -201,12 +201,13 @@ impl LsmTree {
     pub(crate) fn add(&mut self, id: RunId, name: String, file: Written) -> (ObjectRef, Blob) {
         // Its timer entries are new, also those that sort before the ones that were taken.
         let added = self.add_at((id, self.runs.len()), name, file, [None; 2]);
-        self.tidy();
+        self.drop_unreferenced_files();
         added
     }
 
     /// Adds an SST file behind the others of its sorted run, which gets the index `at` if it is
-    /// new. Until [`Self::stored`], the SST file is read from memory. [`Self::tidy`] has to follow.
+    /// new. Until [`Self::on_stored`], the SST file is read from memory.
+    /// [`Self::drop_unreferenced_files`] has to follow.
     fn add_at(
         &mut self,
         (id, at): (RunId, usize),
@@ -232,7 +233,7 @@ impl LsmTree {
     }
 
     /// The store has confirmed an object.
-    pub(crate) fn stored(&mut self, name: &str) {
+    pub(crate) fn on_stored(&mut self, name: &str) {
         let files = self.files.iter_mut().flatten().filter(|file| file.content.is_some());
         files.filter(|file| file.info.object.name == name).for_each(|file| file.content = None);
     }
@@ -240,11 +241,11 @@ impl LsmTree {
     /// Forgets all sorted runs, because the next one has every entry.
     pub(crate) fn clear(&mut self) {
         self.runs.clear();
-        self.tidy();
+        self.drop_unreferenced_files();
     }
 
     /// Follows each change of the spans: drops what no span names, and counts the rest.
-    pub(crate) fn tidy(&mut self) {
+    pub(crate) fn drop_unreferenced_files(&mut self) {
         self.revision += 1;
         self.runs.retain(|run| !run.spans.is_empty());
         let mut hulls: Vec<Option<(u64, u64)>> = alloc::vec![None; self.files.len()];
@@ -262,6 +263,6 @@ impl LsmTree {
                 _ => *slot = None,
             }
         }
-        self.recount();
+        self.enforce_budget();
     }
 }

@@ -42,7 +42,7 @@ impl Outside {
         let (mut tree, snapshot) =
             (LsmTree::new(manifest.done), core::mem::take(&mut manifest.snapshot));
         tree.restore(manifest, (first, last));
-        tree.tidy();
+        tree.drop_unreferenced_files();
         Ok(Self { tree, snapshot, left: (first <= last).then_some((first, last)), read: None })
     }
 
@@ -60,11 +60,11 @@ impl Outside {
                 self.read = Some(read);
                 return Some(ranges);
             }
-            self.pass(&read.covers);
+            self.skip_covered(&read.covers);
         }
     }
 
-    fn pass(&mut self, covers: &Covers) {
+    fn skip_covered(&mut self, covers: &Covers) {
         if let (Covers::Range(_, read), Some((_, last))) = (covers, self.left) {
             self.left = (*read < last).then(|| (read + 1, last));
         }
@@ -76,7 +76,7 @@ impl Outside {
     /// Which SST file is damaged.
     pub fn answer(&mut self, bytes: Vec<u8>) -> Result<Vec<Found>, String> {
         let Some(read) = self.read.take() else { return Ok(Vec::new()) };
-        let answer = self.tree.answer(read, bytes)?;
+        let answer = self.tree.take_answer(read, bytes)?;
         let mut found = Vec::new();
         let decoded = for_each_key(&answer.entries()?, &mut |entries| {
             let values = entries.iter().map(|entry| entry.value.to_vec()).collect();
@@ -89,7 +89,7 @@ impl Outside {
             Ok(())
         });
         decoded.map_err(|malformed| malformed.to_string())?;
-        self.pass(answer.covers());
+        self.skip_covered(answer.covers());
         Ok(found)
     }
 }

@@ -88,7 +88,10 @@ impl Read {
     }
 
     /// Each piece with its bytes, which are too few if the reply is cut off.
-    fn with<'a>(&'a self, mut reply: &'a [u8]) -> impl Iterator<Item = (&'a Piece, &'a [u8])> {
+    fn pieces_with_bytes<'a>(
+        &'a self,
+        mut reply: &'a [u8],
+    ) -> impl Iterator<Item = (&'a Piece, &'a [u8])> {
         self.pieces.iter().map(move |piece| {
             let bytes = match &piece.held {
                 Some(all) => all.get(piece.bytes.start as usize..piece.bytes.end as usize),
@@ -104,7 +107,7 @@ impl Piece {
         self.bytes.end - self.bytes.start
     }
 
-    fn damaged(&self) -> String {
+    fn describe_damage(&self) -> String {
         let (name, Range { start, end }) = (&self.info.object.name, &self.bytes);
         format!("{name} is damaged between its bytes {start} and {end}")
     }
@@ -121,7 +124,7 @@ impl Answer {
     /// If a block has the right checksum, but no entries.
     pub(crate) fn entries(&self) -> Result<Vec<Encoded<'_>>, String> {
         let mut entries = Vec::new();
-        for (piece, mut bytes) in self.read.with(&self.reply) {
+        for (piece, mut bytes) in self.read.pieces_with_bytes(&self.reply) {
             let Content::Entries { first, last } = piece.content else { continue };
             let mut keys = match &self.read.covers {
                 Covers::Keys(keys) => Some(&keys[keys.partition_point(|key| *key < first)..]),
@@ -132,7 +135,8 @@ impl Answer {
                 let mut block;
                 (block, bytes) = rest.split_at(len as usize);
                 while !block.is_empty() {
-                    let entry = Encoded::take(&mut block).map_err(|_| piece.damaged())?;
+                    let entry =
+                        Encoded::split_off(&mut block).map_err(|_| piece.describe_damage())?;
                     if entry.hash > last {
                         break;
                     }
@@ -202,7 +206,7 @@ impl LsmTree {
                 while spans.next_if(|span| span.last < hash).is_some() {}
                 if let Some(&span) = spans.peek().filter(|span| span.first <= hash) {
                     let file = self.file(span.file);
-                    file.filter.iter().for_each(|filter| filter.request(hash));
+                    file.filter.iter().for_each(|filter| filter.prefetch(hash));
                     asked.push((hash, number, span, file));
                 }
             }
@@ -215,7 +219,7 @@ impl LsmTree {
                     unprepared.push(span.file);
                     continue;
                 };
-                let block = index.entries.holding(&hash);
+                let block = index.entries.block_of(&hash);
                 let block = index.entries.bytes(block, block);
                 needs[number] += block.end - block.start;
                 blocks.push((age, hash, number, *span, block));
@@ -268,14 +272,15 @@ impl LsmTree {
             let Some(blocks) = index(span) else { continue };
             let from = first.max(span.first);
             let share = (u128::from(bytes) * u128::from(*size) / all) as u64;
-            let end = blocks.firsts.get(blocks.behind(blocks.holding(&from), share) + SPARE_BLOCKS);
+            let end =
+                blocks.firsts.get(blocks.block_after(blocks.block_of(&from), share) + SPARE_BLOCKS);
             last = last
                 .min(span.last)
                 .min(end.map_or(u64::MAX, |end| end.saturating_sub(1).max(from)));
         }
         let pieces = spans.iter().filter(|(span, _)| span.first <= last).filter_map(|(span, _)| {
             let (blocks, first) = (index(span)?, first.max(span.first));
-            let bytes = blocks.bytes(blocks.holding(&first), blocks.holding(&last));
+            let bytes = blocks.bytes(blocks.block_of(&first), blocks.block_of(&last));
             Some(self.piece(span.file, bytes, Content::Entries { first, last }))
         });
         Read::of(pieces.collect(), Covers::Range(first, last))
@@ -285,26 +290,27 @@ impl LsmTree {
     ///
     /// # Errors
     /// Which SST file is damaged. The read has to be planned again.
-    pub(crate) fn answer(&mut self, read: Read, reply: Vec<u8>) -> Result<Answer, String> {
+    pub(crate) fn take_answer(&mut self, read: Read, reply: Vec<u8>) -> Result<Answer, String> {
         let mut result = Ok(());
-        for (piece, mut bytes) in read.with(&reply) {
+        for (piece, mut bytes) in read.pieces_with_bytes(&reply) {
             let mut is_intact = bytes.len() as u64 == piece.len();
             while is_intact && !bytes.is_empty() {
-                is_intact = take_block(&mut bytes).and_then(|it| self.keep(piece, it)).is_some();
+                is_intact =
+                    take_block(&mut bytes).and_then(|it| self.keep_block(piece, it)).is_some();
             }
             if !is_intact {
-                result = Err(piece.damaged());
+                result = Err(piece.describe_damage());
                 break;
             }
         }
         if read.covers == Covers::Nothing {
-            self.recount();
+            self.enforce_budget();
         }
         result.map(|()| Answer { read, reply })
     }
 
     /// Keeps what a block says about its SST file. None if it is malformed.
-    fn keep(&mut self, piece: &Piece, block: &[u8]) -> Option<()> {
+    fn keep_block(&mut self, piece: &Piece, block: &[u8]) -> Option<()> {
         let done = self.done;
         // A compaction may have replaced it meanwhile.
         let file = self.files.get_mut(piece.slot).and_then(Option::as_mut);

@@ -11,7 +11,7 @@ use core::ops::{Range, RangeInclusive};
 use hashbrown::HashTable;
 
 use super::periods::Periods;
-use super::spread;
+use super::spread_hash;
 use crate::api::key::key_group;
 use crate::time::EventTime;
 
@@ -27,7 +27,7 @@ type Present = ([u8; 8], u8);
 
 #[inline(always)]
 fn table_hash(hash: &[u8; 8]) -> u64 {
-    spread(u64::from_le_bytes(*hash))
+    spread_hash(u64::from_le_bytes(*hash))
 }
 
 /// The hashes that have to be present for a record. They are in one key group.
@@ -127,13 +127,13 @@ impl Residents {
 
     /// The hashes of the entries that a key has for these times.
     #[inline]
-    pub(crate) fn needed(&self, of_key: u64, times: &RangeInclusive<EventTime>) -> Needed {
+    pub(crate) fn needed_hashes(&self, of_key: u64, times: &RangeInclusive<EventTime>) -> Needed {
         let [first, last] = [times.start(), times.end()].map(|at| self.hash(of_key, || *at));
         Needed { first, last }
     }
 
     /// The key groups of the task.
-    pub(crate) fn own(&self) -> Range<u32> {
+    pub(crate) fn own_groups(&self) -> Range<u32> {
         self.own.clone()
     }
 
@@ -152,7 +152,7 @@ impl Residents {
     }
 
     #[inline(always)]
-    fn at(&self, hash: u64) -> usize {
+    fn group_index(&self, hash: u64) -> usize {
         key_group(hash, self.total).wrapping_sub(self.own.start) as usize
     }
 
@@ -167,20 +167,20 @@ impl Residents {
     /// The lowest hash from this one on whose group is not whole.
     pub(crate) fn next_partial(&self, from: u64) -> Option<u64> {
         let (first, _) = self.hashes(0..1);
-        let at = self.at(from.max(first));
+        let at = self.group_index(from.max(first));
         let at = at + self.groups.get(at..)?.iter().position(Option::is_some)?;
         Some(from.max(self.hashes(at..at + 1).0))
     }
 
     /// True if a key of this hash belongs to the task.
-    pub(crate) fn owns(&self, hash: u64) -> bool {
-        self.at(hash) < self.own.len()
+    pub(crate) fn owns_hash(&self, hash: u64) -> bool {
+        self.group_index(hash) < self.own.len()
     }
 
     /// True if all state of the keys with this hash is in memory.
     #[inline]
-    pub(crate) fn has(&self, hash: u64) -> bool {
-        let Some(Some(present)) = self.groups.get(self.at(hash)) else { return true };
+    pub(crate) fn is_resident(&self, hash: u64) -> bool {
+        let Some(Some(present)) = self.groups.get(self.group_index(hash)) else { return true };
         let hash = hash.to_le_bytes();
         present.find(table_hash(&hash), |it| it.0 == hash).is_some()
     }
@@ -189,7 +189,7 @@ impl Residents {
     pub(crate) fn use_next(&mut self, most: usize) -> usize {
         let mut count = 0;
         while let Some(&(_, needed)) = self.ahead.get(count).filter(|_| count < most) {
-            let at = self.at(needed.first);
+            let at = self.group_index(needed.first);
             if let Some(Some(present)) = self.groups.get_mut(at) {
                 for hash in needed.hashes().map(u64::to_le_bytes) {
                     let Some((_, uses)) = present.find_mut(table_hash(&hash), |it| it.0 == hash)
@@ -206,16 +206,21 @@ impl Residents {
 
     /// True if the next record needs a hash that is not present.
     pub(crate) fn lacks_next(&self) -> bool {
-        self.ahead.front().is_some_and(|(_, needed)| needed.hashes().any(|hash| !self.has(hash)))
+        self.ahead
+            .front()
+            .is_some_and(|(_, needed)| needed.hashes().any(|hash| !self.is_resident(hash)))
     }
 
     /// The hashes that the next records need, and that are not present.
-    pub(crate) fn wanted(&self) -> impl Iterator<Item = u64> {
-        self.ahead.iter().flat_map(|(_, needed)| needed.hashes()).filter(|hash| !self.has(*hash))
+    pub(crate) fn wanted_hashes(&self) -> impl Iterator<Item = u64> {
+        self.ahead
+            .iter()
+            .flat_map(|(_, needed)| needed.hashes())
+            .filter(|hash| !self.is_resident(*hash))
     }
 
     /// Changes a group, and counts what it has.
-    fn change<R>(
+    fn change_group<R>(
         &mut self,
         at: usize,
         act: impl FnOnce(&mut Option<HashTable<Present>>) -> R,
@@ -240,8 +245,8 @@ impl Residents {
 
     /// A hash has been loaded. If a record waits for it, it outlasts a sweep.
     pub(crate) fn add(&mut self, hash: u64, is_wanted: bool) {
-        if !self.has(hash) {
-            self.change(self.at(hash), |group| {
+        if !self.is_resident(hash) {
+            self.change_group(self.group_index(hash), |group| {
                 group.as_mut().map(|it| add(it, hash, is_wanted.into()))
             });
         }
@@ -251,23 +256,23 @@ impl Residents {
     pub(crate) fn set_absent(&mut self, groups: Range<u32>) {
         self.horizon = EventTime::MIN;
         for group in groups.start.max(self.own.start)..groups.end.min(self.own.end) {
-            self.change((group - self.own.start) as usize, |it| *it = Some(HashTable::new()));
+            self.change_group((group - self.own.start) as usize, |it| *it = Some(HashTable::new()));
         }
     }
 
     /// The hashes from `first` to `last` have been loaded, and so have those before them in the
     /// group of the first.
     pub(crate) fn set_loaded(&mut self, first: u64, last: u64) {
-        for at in self.at(first)..self.own.len() {
+        for at in self.group_index(first)..self.own.len() {
             if self.hashes(at..at + 1).1 > last {
                 break;
             }
-            self.change(at, |group| *group = None);
+            self.change_group(at, |group| *group = None);
         }
     }
 
     /// Sweeps a group without its tables, if too few of its keys are unused for any to go.
-    pub(crate) fn age(&mut self, at: usize, is_urgent: bool) -> Option<Swept> {
+    pub(crate) fn age_group(&mut self, at: usize, is_urgent: bool) -> Option<Swept> {
         let present = self.groups.get_mut(at)?.as_mut()?;
         let (all, unused) = (present.len(), present.iter().filter(|it| it.1 == 0).count());
         if are_many(unused, all, is_urgent) {
@@ -290,8 +295,8 @@ impl Residents {
         is_urgent: bool,
     ) -> Swept {
         let next = self.ahead.front().map_or(self.last, |(_, needed)| *needed);
-        let next = if self.at(next.first) == at { next } else { Needed::NOTHING };
-        self.change(at, |group| match group {
+        let next = if self.group_index(next.first) == at { next } else { Needed::NOTHING };
+        self.change_group(at, |group| match group {
             Some(present) => sweep(present, changed, next, is_urgent),
             None if 2 * changed.len() > entries => {
                 Swept { seen: entries, needs_flush: true, ..Swept::default() }

@@ -55,7 +55,7 @@ pub(super) struct Blocks<T> {
 impl<T: Ord> Blocks<T> {
     /// The last block that begins with this or with less; otherwise the first one.
     #[inline]
-    pub(super) fn holding(&self, wanted: &T) -> usize {
+    pub(super) fn block_of(&self, wanted: &T) -> usize {
         self.firsts.partition_point(|first| first <= wanted).saturating_sub(1)
     }
 
@@ -65,7 +65,7 @@ impl<T: Ord> Blocks<T> {
     }
 
     /// The first block that begins at least this many bytes behind the beginning of `block`.
-    pub(super) fn behind(&self, block: usize, bytes: u64) -> usize {
+    pub(super) fn block_after(&self, block: usize, bytes: u64) -> usize {
         let from = self.offsets[block].saturating_add(bytes.max(1));
         self.offsets.partition_point(|offset| *offset < from)
     }
@@ -180,19 +180,24 @@ impl SstWriter {
     }
 
     pub(crate) fn put(&mut self, entry: &Entry<'_>, lengths: Lengths) {
-        self.begin(entry, lengths);
-        entry.put(&mut self.bytes);
+        self.begin_entry(entry, lengths);
+        entry.encode(&mut self.bytes);
     }
 
     /// As [`Self::put`], for an entry whose encoding is at hand.
     #[inline]
-    pub(crate) fn copy(&mut self, entry: &Entry<'_>, encoded: Encoded<'_>, lengths: Lengths) {
-        self.begin(entry, lengths);
+    pub(crate) fn put_encoded(
+        &mut self,
+        entry: &Entry<'_>,
+        encoded: Encoded<'_>,
+        lengths: Lengths,
+    ) {
+        self.begin_entry(entry, lengths);
         self.bytes.extend_from_slice(encoded.bytes);
     }
 
     #[inline]
-    fn begin(&mut self, entry: &Entry<'_>, lengths: Lengths) {
+    fn begin_entry(&mut self, entry: &Entry<'_>, lengths: Lengths) {
         if self.hashes.last() != Some(&entry.hash) {
             let block = self.index.entries.offsets.last();
             if block.is_none_or(|at| self.bytes.len() - *at as usize >= lengths.block) {
@@ -289,7 +294,7 @@ impl Unsorted {
     pub(crate) fn add(&mut self, entry: Entry<'_>, key_len: usize) {
         let (key, value) = self.scratch.split_at(key_len);
         self.offsets.push((entry.hash, self.bytes.len()));
-        Entry { key, value, ..entry }.put(&mut self.bytes);
+        Entry { key, value, ..entry }.encode(&mut self.bytes);
         self.scratch.clear();
     }
 
@@ -297,7 +302,7 @@ impl Unsorted {
     pub(crate) fn sorted(&mut self) -> impl Iterator<Item = (Entry<'_>, Encoded<'_>)> {
         self.offsets.sort_unstable_by_key(|(hash, _)| *hash);
         self.offsets.iter().map(|(_, at)| {
-            let encoded = Encoded::take(&mut &self.bytes[*at..]);
+            let encoded = Encoded::split_off(&mut &self.bytes[*at..]);
             let both = encoded.and_then(|encoded| Ok((encoded.decode()?, encoded)));
             both.expect("invariant: it was encoded just now")
         })

@@ -35,7 +35,7 @@ impl Rig {
 
     fn keep(&mut self, (object, content): (ObjectRef, Blob)) {
         self.store.insert(object.name.clone(), content.to_vec());
-        self.tree.stored(&object.name);
+        self.tree.on_stored(&object.name);
     }
 
     fn flush(&mut self, changes: &BTreeMap<u8, (u8, u8)>) {
@@ -66,7 +66,7 @@ impl Rig {
             if last.replace(entry.hash) != Some(entry.hash) && writer.is_full(LENGTHS) {
                 complete(&mut writer);
             }
-            writer.copy(&entry, encoded, LENGTHS);
+            writer.put_encoded(&entry, encoded, LENGTHS);
         }
         complete(&mut writer);
     }
@@ -81,7 +81,7 @@ impl Rig {
 
     fn answer(&mut self, read: Read) -> Answer {
         let reply = self.reply(read.ranges(false));
-        self.tree.answer(read, reply).expect("nothing is damaged")
+        self.tree.take_answer(read, reply).expect("nothing is damaged")
     }
 
     /// Runs the compaction that is due for at most this many reads.
@@ -101,7 +101,7 @@ impl Rig {
             let Covers::Range(_, last) = *answer.covers() else { continue };
             let entries = answer.entries().expect("they are whole");
             compaction
-                .take(&entries, last, compaction.has_oldest, &fold, LENGTHS)
+                .add_entries(&entries, last, compaction.has_oldest, &fold, LENGTHS)
                 .expect("they are whole");
             let name = format!("{}", self.store.len());
             if let Some(added) = compaction.complete_sst(&mut self.tree, LENGTHS, || name) {
@@ -111,7 +111,7 @@ impl Rig {
     }
 
     fn manifest(&self) -> Vec<u8> {
-        self.tree.manifest(0..1, Vec::new(), [-1; 2], None)
+        self.tree.encode_manifest(0..1, Vec::new(), [-1; 2], None)
     }
 
     /// Two tasks take the state, and one takes it from them.
@@ -121,12 +121,13 @@ impl Rig {
             manifests
                 .iter()
                 .for_each(|it| tree.restore(Manifest::decode(it).expect("a manifest"), hashes));
-            tree.tidy();
+            tree.drop_unreferenced_files();
             tree
         };
         let halves =
             [(0, at), (at + 1, u64::MAX)].map(|hashes| restored(&[self.manifest()], hashes));
-        self.tree = restored(&halves.map(|it| it.manifest(0..1, Vec::new(), [-1; 2], None)), ALL);
+        self.tree =
+            restored(&halves.map(|it| it.encode_manifest(0..1, Vec::new(), [-1; 2], None)), ALL);
     }
 
     fn loaded(&mut self) -> BTreeMap<u8, Vec<u8>> {
@@ -158,7 +159,7 @@ impl Rig {
     fn due_timers(&mut self, until: i64) -> BTreeSet<u64> {
         let mut due_timers = BTreeSet::new();
         loop {
-            match self.tree.due([until, -1], 3) {
+            match self.tree.due_timers([until, -1], 3) {
                 Due::Nothing => return due_timers,
                 Due::Unread(read) => drop(self.answer(read)),
                 Due::Keys(timers) => due_timers.extend(timers.iter().map(|(_, hash)| hash)),
@@ -188,7 +189,7 @@ proptest! {
         }
         prop_assert_eq!(rig.outside(), rig.model.clone());
         for until in [0, 1, 2, 5, 8] {
-            let (done, due_timers) = (rig.tree.done()[EVENT], rig.due_timers(until));
+            let (done, due_timers) = (rig.tree.timers_done()[EVENT], rig.due_timers(until));
             let due = rig.model.iter().filter(|(_, it)| (done + 1..=until).contains(&it[0].into()));
             prop_assert!(due.map(|(key, _)| hash(*key)).all(|hash| due_timers.contains(&hash)));
             prop_assert!(rig.due_timers(until).is_empty());
@@ -242,7 +243,7 @@ fn partly_woken() -> (Rig, Vec<(i64, u64)>) {
     (0..2).for_each(|_| rig.flush(&(0..64).map(|key| (key, (LIVE, 5))).collect()));
     let mut first = Vec::new();
     while first.len() < 10 {
-        match rig.tree.due([5, -1], 3) {
+        match rig.tree.due_timers([5, -1], 3) {
             Due::Nothing => panic!("there are 32 hashes"),
             Due::Unread(read) => drop(rig.answer(read)),
             Due::Keys(timers) => first.extend(timers),
@@ -265,7 +266,7 @@ fn a_compaction_does_not_repeat_the_timers_of_one_time_that_were_taken() {
 fn a_clock_that_goes_back_repeats_only_its_own_timers() {
     for clock in [EVENT, WALL] {
         let (mut rig, first) = partly_woken();
-        rig.tree.seek(clock, -1);
+        rig.tree.seek_timers(clock, -1);
         assert_eq!(rig.due_timers(5).len(), if clock == EVENT { 32 } else { 32 - first.len() });
     }
 }
@@ -304,7 +305,7 @@ fn the_timers_of_many_small_ssts_take_little_memory_and_few_requests() {
     let mut rig = many_small_ssts();
     let (mut due_timers, mut requests, mut held) = (Vec::new(), 0, 0);
     loop {
-        match rig.tree.due([i64::MAX - 1, -1], 50) {
+        match rig.tree.due_timers([i64::MAX - 1, -1], 50) {
             Due::Nothing => break,
             Due::Unread(read) => {
                 rig.answer(read);
@@ -362,7 +363,7 @@ fn each_wrong_byte_of_an_answer_names_its_sst() {
         reply
     });
     for reply in damaged.chain([reply[1..].to_vec(), Vec::new(), vec![0; reply.len()]]) {
-        let error = rig.tree.answer(rig.tree.read_keys(&[hash(7)], 0), reply).err();
+        let error = rig.tree.take_answer(rig.tree.read_keys(&[hash(7)], 0), reply).err();
         assert!(error.is_some_and(|error| error.contains(" is damaged between its bytes ")));
     }
 }
@@ -373,16 +374,16 @@ fn filters_that_do_not_fit_are_left_out() {
     rig.scale(0);
     rig.tree.budget.filters = 64;
     assert_eq!(rig.loaded(), rig.model);
-    assert!(rig.tree.objects().count() > 4 && rig.tree.sum(SstFile::filter_bytes) <= 64);
+    assert!(rig.tree.objects().count() > 4 && rig.tree.sum_over_files(SstFile::filter_bytes) <= 64);
 }
 
 #[test]
 fn indexes_that_do_not_fit_get_sparser_and_a_key_still_costs_one_short_read() {
     let mut rig = many_small_ssts();
-    let whole = rig.tree.sum(SstFile::index_bytes);
+    let whole = rig.tree.sum_over_files(SstFile::index_bytes);
     rig.tree.budget.indexes = whole / 3;
-    rig.tree.tidy();
-    assert!((whole / 4..=whole / 3).contains(&rig.tree.sum(SstFile::index_bytes)));
+    rig.tree.drop_unreferenced_files();
+    assert!((whole / 4..=whole / 3).contains(&rig.tree.sum_over_files(SstFile::index_bytes)));
     for hash in (1..=KEYS).step_by(97) {
         let read = rig.tree.read_keys(&[hash], 0);
         assert!(read.bytes() < 5 * 4_000, "{}", read.bytes());

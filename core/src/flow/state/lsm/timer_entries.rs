@@ -49,7 +49,7 @@ pub(crate) enum Due {
 impl SstFile {
     /// The next block of timer entries to read, if the index is in memory.
     fn next_block(&self, clock: usize, done: i64) -> Option<usize> {
-        let from_start = || Some(self.index.as_ref()?.timers[clock].holding(&done));
+        let from_start = || Some(self.index.as_ref()?.timers[clock].block_of(&done));
         self.cursors[clock].as_ref().map(|cursor| cursor.next_block).or_else(from_start)
     }
 
@@ -84,7 +84,7 @@ impl SstFile {
 
 impl LsmTree {
     /// The timer entries up to these times have run.
-    pub(crate) const fn done(&self) -> ByClock<i64> {
+    pub(crate) const fn timers_done(&self) -> ByClock<i64> {
         self.done
     }
 
@@ -122,26 +122,26 @@ impl LsmTree {
 
     /// Exactly the timer entries of a clock up to this time count as done, whichever were taken
     /// before.
-    pub(crate) fn seek(&mut self, clock: usize, done: i64) {
+    pub(crate) fn seek_timers(&mut self, clock: usize, done: i64) {
         self.done[clock] = done;
         for file in self.files.iter_mut().flatten() {
             (file.cursors[clock], file.taken[clock]) = (None, None);
         }
-        self.recount();
+        self.enforce_budget();
     }
 
     /// A clock has gone back to this time. Keys that a later time has woken may be evicted before
     /// that time comes again, so their timer entries are repeated. A backlog of earlier ones
     /// continues.
-    pub(crate) fn rewind(&mut self, clock: usize, now: i64) {
+    pub(crate) fn rewind_timers(&mut self, clock: usize, now: i64) {
         let has_later = |file: &SstFile| file.taken[clock].is_some_and(|(at, _)| at > now);
         if self.done[clock] > now || self.files.iter().flatten().any(has_later) {
-            self.seek(clock, self.done[clock].min(now));
+            self.seek_timers(clock, self.done[clock].min(now));
         }
     }
 
     /// The timer entries up to these times have run, whether they were taken or not.
-    pub(crate) const fn skip(&mut self, done: ByClock<i64>) {
+    pub(crate) const fn skip_timers(&mut self, done: ByClock<i64>) {
         self.done = done;
     }
 
@@ -151,7 +151,7 @@ impl LsmTree {
 
     /// What the timer entries up to these times need next: at most `keys` keys. Those of them that
     /// earlier calls have given must have run.
-    pub(crate) fn due(&mut self, until: ByClock<i64>, keys: usize) -> Due {
+    pub(crate) fn due_timers(&mut self, until: ByClock<i64>, keys: usize) -> Due {
         for clock in [EVENT, WALL] {
             if self.next_timers[clock] <= until[clock] && self.next_timers[clock] < i64::MAX {
                 let due = self.due_by(clock, until[clock], keys);

@@ -135,28 +135,28 @@ impl<K: Key, V: State> Panes<K, V> {
     }
 
     /// The numbers of a window's panes are below this one. Some of them may have been removed.
-    pub(crate) fn end(&self, window: WindowId) -> usize {
+    pub(crate) fn end_of_panes(&self, window: WindowId) -> usize {
         self.window_table(window).entries.len()
     }
 
     /// How many keys have a value in a window.
-    pub(crate) fn keys(&self, window: WindowId) -> usize {
+    pub(crate) fn key_count(&self, window: WindowId) -> usize {
         self.window_table(window).live
     }
 
-    /// Requests from memory what [`Self::request_pane`] reads.
+    /// Requests from memory what [`Self::prefetch_pane`] reads.
     ///
-    /// To look up many keys, call this for all of them, then [`Self::request_pane`] for all of
+    /// To look up many keys, call this for all of them, then [`Self::prefetch_pane`] for all of
     /// them. So the cache misses of all keys are served at the same time.
     #[inline(always)]
-    pub(crate) fn request(&self, window: WindowId, hash: u64) {
-        self.window_table(window).request(hash);
+    pub(crate) fn prefetch(&self, window: WindowId, hash: u64) {
+        self.window_table(window).prefetch(hash);
     }
 
     /// Requests from memory the pane of a key with this hash.
     #[inline(always)]
-    pub(crate) fn request_pane(&self, window: WindowId, hash: u64) {
-        self.window_table(window).request_entry(hash);
+    pub(crate) fn prefetch_pane(&self, window: WindowId, hash: u64) {
+        self.window_table(window).prefetch_entry(hash);
     }
 
     /// The pane of a key, if it has one.
@@ -206,13 +206,13 @@ impl<K: Key, V: State> Panes<K, V> {
         let before = window_table.allocated();
         let id = window.pane(found.unwrap_or_else(|| window_table.push(hash, key, group)) as usize);
         self.bytes += window_table.allocated() - before;
-        self.fill(id, value, stamp);
+        self.fill_entry(id, value, stamp);
         id
     }
 
     /// Gives a value to an entry that has none.
     #[inline(always)]
-    fn fill(&mut self, id: EntryId, value: V, stamp: Stamp) {
+    fn fill_entry(&mut self, id: EntryId, value: V, stamp: Stamp) {
         let (window_table, number) =
             (&mut self.window_tables[id.group as usize], id.index as usize);
         let heap = value.heap_bytes();
@@ -243,11 +243,11 @@ impl<K: Key, V: State> Panes<K, V> {
     }
 
     #[inline(always)]
-    fn written(&mut self, id: EntryId) -> Option<&mut Option<V>> {
+    fn value_for_write(&mut self, id: EntryId) -> Option<&mut Option<V>> {
         if self.window_table(WindowId::of(id)).entries.get(id.index as usize)?.stamp
             != self.epochs.open
         {
-            self.touch(id);
+            self.before_first_write(id);
         }
         Some(&mut self.window_tables[id.group as usize].entries[id.index as usize].value)
     }
@@ -262,15 +262,15 @@ impl<K: Key, V: State> Panes<K, V> {
         self.open.remove(&window_table.start);
         self.bytes -= window_table.chunks.iter().map(|chunk| chunk.heap).sum::<usize>();
         if window_table.saved == 0 || self.forgets_tombstones {
-            return self.release(window.0);
+            return self.free_window_table(window.0);
         }
         let before = window_table.allocated();
-        window_table.bury(self.epochs.open);
+        window_table.keep_only_tombstones(self.epochs.open);
         self.bytes -= before - window_table.allocated();
         self.removed.push_back((self.epochs.open, window.0));
     }
 
-    fn release(&mut self, number: u32) {
+    fn free_window_table(&mut self, number: u32) {
         let window_table = &mut self.window_tables[number as usize];
         self.bytes -= window_table.allocated();
         *window_table = WindowTable::new(window_table.start, Use::Free);
@@ -317,7 +317,7 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
     }
 
     fn len(&self) -> usize {
-        let in_window_tables = self.windows().map(|(_, window)| self.keys(window));
+        let in_window_tables = self.windows().map(|(_, window)| self.key_count(window));
         in_window_tables.sum::<usize>() + self.table.as_ref().map_or(0, Table::len)
     }
 
@@ -362,7 +362,7 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
         if id.group as usize >= self.window_tables.len() {
             return self.memtable_mut()?.value_mut(id);
         }
-        self.written(id)?.as_mut()
+        self.value_for_write(id)?.as_mut()
     }
 
     /// Takes the value out of a pane. Either it was made in the open epoch, or
@@ -372,7 +372,7 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
         if id.group as usize >= self.window_tables.len() {
             return self.memtable_mut()?.remove_id(id);
         }
-        let value = self.written(id)?.take()?;
+        let value = self.value_for_write(id)?.take()?;
         let window_table = &mut self.window_tables[id.group as usize];
         window_table.live -= 1;
         // The value may have grown since it was last measured.
@@ -407,7 +407,7 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
         self.epochs.origin = table.epochs.origin;
         // Each group is freed before the next one is copied.
         for mut group in table.groups {
-            for index in 0..group.used() {
+            for index in 0..group.used_entries() {
                 let Some(value) = group.take_restored(index) else { continue };
                 let (start, key) = group.key(index);
                 let window = self.open_window(start);
@@ -435,14 +435,15 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
     }
 
     fn ids(&self) -> impl Iterator<Item = EntryId> {
-        let panes = |(_, it): (_, WindowId)| (0..self.end(it)).map(move |number| it.pane(number));
+        let panes =
+            |(_, it): (_, WindowId)| (0..self.end_of_panes(it)).map(move |number| it.pane(number));
         self.windows().flat_map(panes).chain(self.memtable().into_iter().flat_map(Table::ids))
     }
 
     fn put_back(&mut self, id: EntryId, value: V) {
         match self.memtable_mut() {
             Some(table) => table.put_back(id, value),
-            None => self.fill(id, value, self.epochs.open),
+            None => self.fill_entry(id, value, self.epochs.open),
         }
     }
 

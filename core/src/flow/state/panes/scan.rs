@@ -93,7 +93,7 @@ impl Scan {
         entry: &Entry<K, V>,
         arena: &KeyArena,
     ) -> usize {
-        let value = entry.value.as_ref().filter(|_| self.wanted.live(entry.stamp));
+        let value = entry.value.as_ref().filter(|_| self.wanted.wants_value(entry.stamp));
         let Some(value) = value else { return 0 };
         let growth = self.wanted.growth(value);
         self.put(start, entry, arena, growth.as_ref().map_or(Change::Whole(value), Change::Growth))
@@ -103,7 +103,7 @@ impl Scan {
 impl<K: Key, V: State> Panes<K, V> {
     /// Comes before the first write to a pane in the open epoch.
     #[inline(never)]
-    pub(super) fn touch(&mut self, id: EntryId) {
+    pub(super) fn before_first_write(&mut self, id: EntryId) {
         let (number, open) = (id.index as usize, self.epochs.open);
         let window_table = &mut self.window_tables[id.group as usize];
         let entry = &mut window_table.entries[number];
@@ -122,7 +122,7 @@ impl<K: Key, V: State> Panes<K, V> {
         assert!(self.scan.is_none(), "one snapshot at a time");
         self.shrink();
         self.scan = Some(Scan {
-            wanted: self.epochs.end(epoch, base),
+            wanted: self.epochs.end_epoch(epoch, base),
             next: (0, 0),
             window_tables: self.window_tables.len(),
             runs: alloc::vec![Run::default(); self.groups.len()],
@@ -145,8 +145,12 @@ impl<K: Key, V: State> Panes<K, V> {
     ) -> bool {
         let mut scan = self.scan.take().expect("invariant: a snapshot was begun");
         let mut copied = scan.copied.unwrap_or_else(|| {
-            let head =
-                self.epochs.head(section, scan.wanted, self.groups.clone(), self.total_groups);
+            let head = self.epochs.section_head(
+                section,
+                scan.wanted,
+                self.groups.clone(),
+                self.total_groups,
+            );
             out.begin_section::<Scoped<EventTime, K>, V>(head);
             0
         });
@@ -163,7 +167,7 @@ impl<K: Key, V: State> Panes<K, V> {
             copied += 1;
         }
         out.has_growth |= scan.has_growth;
-        out.settle();
+        out.update_checksum();
         if scan.next.0 < scan.window_tables || copied < scan.runs.len() {
             self.scan = Some(Scan { copied: Some(copied), ..scan });
             return false;
@@ -178,8 +182,8 @@ impl<K: Key, V: State> Panes<K, V> {
         let (number, chunk) = scan.next;
         let window_table = &mut self.window_tables[number];
         let is_wanted = match window_table.usage {
-            Use::Open => scan.wanted.touched(window_table.stamp),
-            Use::Removed(stamp) => scan.wanted.dead(stamp),
+            Use::Open => scan.wanted.may_have_change(window_table.stamp),
+            Use::Removed(stamp) => scan.wanted.wants_tombstone(stamp),
             Use::Free => false,
         };
         if !is_wanted || chunk * CHUNK >= window_table.saved {
@@ -193,7 +197,7 @@ impl<K: Key, V: State> Panes<K, V> {
             for entry in entries {
                 bytes += scan.put(window_table.start, entry, &window_table.arena, Change::Removed);
             }
-        } else if scan.wanted.touched(window_table.chunks[chunk].stamp) {
+        } else if scan.wanted.may_have_change(window_table.chunks[chunk].stamp) {
             let mut heap = 0;
             for entry in entries {
                 bytes += scan.put_value(window_table.start, entry, &window_table.arena);
@@ -208,10 +212,10 @@ impl<K: Key, V: State> Panes<K, V> {
     }
 
     pub(super) fn free_tombstones(&mut self) {
-        let limit = self.epochs.limit();
+        let limit = self.epochs.tombstone_limit();
         while let Some((stamp, number)) = self.removed.pop_front_if(|(stamp, _)| *stamp <= limit) {
             self.epochs.forgotten = stamp;
-            self.release(number);
+            self.free_window_table(number);
         }
     }
 }

@@ -101,7 +101,7 @@ impl World {
         let start = EventTime(self.first);
         self.first += 1;
         let Some(window) = self.panes.window(start) else { return };
-        for number in 0..self.panes.end(window) {
+        for number in 0..self.panes.end_of_panes(window) {
             let id = window.pane(number);
             assert_eq!(self.panes.take(id), self.content.remove(&self.panes.key(id)));
             if number % 50 == 49 {
@@ -167,7 +167,8 @@ proptest! {
         for step in [Step::Barrier(None), Step::Write(usize::MAX), Step::Commit] {
             world.step(step);
         }
-        prop_assert_eq!((world.panes.bytes, world.panes.free.len()), (0, world.panes.window_tables.len()));
+        let panes = &world.panes;
+        prop_assert_eq!((panes.bytes, panes.free.len()), (0, panes.window_tables.len()));
     }
 }
 

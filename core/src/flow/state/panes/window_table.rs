@@ -67,14 +67,14 @@ const fn tag(hash: u64) -> u32 {
 
 /// Where the search for a tag begins in an index of this length.
 #[inline(always)]
-const fn home(tag: u32, len: usize) -> usize {
+const fn home_slot(tag: u32, len: usize) -> usize {
     ((tag as u128 * len as u128) >> u32::BITS) as usize
 }
 
 /// Puts a slot into an index that has room.
 #[inline(always)]
-fn put(index: &mut [u64], slot: u64) {
-    let mut at = home((slot >> u32::BITS) as u32, index.len());
+fn insert_slot(index: &mut [u64], slot: u64) {
+    let mut at = home_slot((slot >> u32::BITS) as u32, index.len());
     while index[at] != FREE {
         at = (at + 1) & (index.len() - 1);
     }
@@ -100,7 +100,7 @@ impl<K: Key, V> WindowTable<K, V> {
     /// The first entry with this hash for which `matches` holds.
     #[inline(always)]
     fn search(&self, hash: u64, mut matches: impl FnMut(u32) -> bool) -> Option<u32> {
-        let mut at = home(tag(hash), self.index.len());
+        let mut at = home_slot(tag(hash), self.index.len());
         loop {
             let slot = *self.index.get(at).filter(|slot| **slot != FREE)?;
             let number = slot as u32 - 1;
@@ -117,15 +117,17 @@ impl<K: Key, V> WindowTable<K, V> {
         self.search(hash, |number| K::matches(&self.entries[number as usize].key, key, &self.arena))
     }
 
-    /// Requests from memory what [`Self::request_entry`] reads.
+    /// Requests from memory what [`Self::prefetch_entry`] reads.
     #[inline(always)]
-    pub(super) fn request(&self, hash: u64) {
-        prefetch::for_reading(self.index.as_ptr().wrapping_add(home(tag(hash), self.index.len())));
+    pub(super) fn prefetch(&self, hash: u64) {
+        prefetch::for_reading(
+            self.index.as_ptr().wrapping_add(home_slot(tag(hash), self.index.len())),
+        );
     }
 
     /// Requests from memory the entry that probably has this hash.
     #[inline(always)]
-    pub(super) fn request_entry(&self, hash: u64) {
+    pub(super) fn prefetch_entry(&self, hash: u64) {
         if let Some(number) = self.search(hash, |_| true) {
             prefetch::for_reading(self.entries.as_ptr().wrapping_add(number as usize));
         }
@@ -143,7 +145,7 @@ impl<K: Key, V> WindowTable<K, V> {
         }
         let key = K::store(key, &mut self.arena);
         self.entries.push(Entry { key, stamp: 0, group, value: None });
-        put(&mut self.index, (u64::from(tag(hash)) << u32::BITS) | (len as u64 + 1));
+        insert_slot(&mut self.index, (u64::from(tag(hash)) << u32::BITS) | (len as u64 + 1));
         len as u32
     }
 
@@ -161,12 +163,12 @@ impl<K: Key, V> WindowTable<K, V> {
         if 3 * len >= 2 * self.index.len().saturating_sub(1) {
             let larger = alloc::vec![FREE; INDEX_MIN.max(2 * self.index.len())];
             let slots = mem::replace(&mut self.index, larger).into_iter();
-            slots.filter(|slot| *slot != FREE).for_each(|slot| put(&mut self.index, slot));
+            slots.filter(|slot| *slot != FREE).for_each(|slot| insert_slot(&mut self.index, slot));
         }
     }
 
     /// Keeps only what the tombstones need. All values have been taken.
-    pub(super) fn bury(&mut self, stamp: Stamp) {
+    pub(super) fn keep_only_tombstones(&mut self, stamp: Stamp) {
         (self.usage, self.stamp) = (Use::Removed(stamp), stamp);
         (self.index, self.chunks) = (Vec::new(), Vec::new());
         self.entries.truncate(self.saved);

@@ -287,7 +287,7 @@ impl Run {
     fn check(&self) {
         assert_eq!(content(self.tasks.iter().map(|task| &task.table)), self.content);
         for task in &self.tasks {
-            assert_eq!(task.table.recount(), task.table.allocated());
+            assert_eq!(task.table.recount_bytes(), task.table.allocated());
         }
     }
 }
@@ -344,7 +344,7 @@ fn an_entry_that_no_snapshot_has_leaves_no_tombstone() {
     [old, new].into_iter().for_each(|id| table.discard(id));
     assert!(table.is_empty());
     assert_eq!(set(&mut table, 3, 3), new);
-    assert_eq!(table.recount(), table.allocated());
+    assert_eq!(table.recount_bytes(), table.allocated());
     table.begin_snapshot(Epoch(2), Some(Epoch(1)));
     assert_eq!(entries(&mut table), 2, "a key and the tombstone of the old one");
 }
@@ -439,7 +439,7 @@ fn a_group_of_many_keys_is_like_any_other() {
     for key in KEYS..KEYS * 2 {
         set(&mut table, key, key);
     }
-    assert_eq!(table.recount(), table.allocated());
+    assert_eq!(table.recount_bytes(), table.allocated());
 
     let mut restored = Table::<u64, u64>::new(0..1, 1);
     for (object, len) in [(out.finish(), KEYS), (delta.finish(), KEYS / 2)] {
@@ -450,7 +450,7 @@ fn a_group_of_many_keys_is_like_any_other() {
             assert_eq!(*value, if len == KEYS { key } else { key + 2 });
         });
     }
-    assert_eq!(restored.recount(), restored.allocated());
+    assert_eq!(restored.recount_bytes(), restored.allocated());
 }
 
 #[test]
@@ -470,7 +470,7 @@ fn keys_that_come_and_go_do_not_pile_up() {
         table.begin_snapshot(Epoch(round), base);
         while !table.write_snapshot("s", 4_096, &mut SnapshotWriter::default()) {}
         table.committed(Epoch(round));
-        assert_eq!(table.recount(), table.allocated());
+        assert_eq!(table.recount_bytes(), table.allocated());
         if round == 10 {
             most = table.allocated();
         }
@@ -512,7 +512,7 @@ fn what_is_kept_for_a_snapshot_is_freed_with_it() {
         set(&mut table, key, key + 1);
     }
     assert!(table.allocated() >= before + KEYS as usize * size_of::<u64>());
-    assert_eq!(table.recount(), table.allocated());
+    assert_eq!(table.recount_bytes(), table.allocated());
     assert_eq!(entries(&mut table), KEYS);
     assert_eq!(table.allocated(), before);
 }

@@ -23,7 +23,7 @@ pub(crate) use self::waiting::Keeps;
 use self::waiting::{Bucket, Waiting};
 use crate::api::process::{Lifetime, ProcessContext, States, Timer, ValueState};
 use crate::api::record::{Owned, Record};
-use crate::flow::state::lsm::lazy_expiry::coarse;
+use crate::flow::state::lsm::lazy_expiry::round_watermark;
 use crate::time::{Duration, EventTime, WallTime, hours, micros, minutes};
 
 /// A record that is further ahead of the machine's clock probably has a wrong time.
@@ -550,7 +550,8 @@ impl<V: Owned> Values<V> {
             cx.set(self.expired, &at);
             let since = cx.overdue.map_or(cx.watermark.0, |then| then.watermark);
             // Keys in memory are rounded like the others, so that both have the same results.
-            let since = if self.is_quiet() { coarse(since, self.expiry.span()) } else { since };
+            let since =
+                if self.is_quiet() { round_watermark(since, self.expiry.span()) } else { since };
             self.expire_at(self.expiry.after(at.max(since)), false, cx);
         } else if let Some(expired) = cx.get(self.expired) {
             match self.expiry.after(expired) {
