@@ -63,7 +63,7 @@ pub trait SinkConnector: Send + Sync + 'static {
         false
     }
 
-    /// Where people find the output, such as a folder. `None` if there is nothing to find.
+    /// The address of the output for people, such as a folder. `None` if there is nothing to find.
     fn place(&self) -> Option<String> {
         None
     }

@@ -43,7 +43,7 @@ pub struct ProcessFigures {
     pub links: BTreeMap<Peer, LinkFigures>,
 }
 
-/// The counts of a task.
+/// The metrics of a task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
     /// Records that it took from its inputs, or read from outside.

@@ -70,7 +70,7 @@ pub struct TaskOptions {
     pub quarantine: QuarantinePolicy,
 }
 
-/// The result of a step.
+/// The result of a step of a time slice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
     /// It did something and may have more to do.

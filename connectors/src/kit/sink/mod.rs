@@ -42,8 +42,9 @@ pub trait Writer: Send + Sync + 'static {
     /// The records that it writes.
     type In: Record;
 
-    /// Where the output goes, such as a URL and a table. Messages show it, so leave secrets out.
-    /// A process keeps one writer for each place, and gives it the batches of all sinks with it.
+    /// The address of the output, such as a URL and a table. Messages show it, so leave secrets
+    /// out. A process keeps one writer for each place, and gives it the batches of all sinks with
+    /// it.
     fn place(&self) -> String;
 
     /// Appends a record in the form in which the server gets it.

@@ -89,7 +89,7 @@ pub struct NodeInfo {
     pub certificate: Option<u64>,
     /// The id of its checkpoint store; empty if it has not published one.
     pub store: String,
-    /// Where it listens at a port like those of its jobs; none if it has not published this.
+    /// Its probe port, which is chosen like those of its jobs; none if it has not published this.
     pub witness: Option<Address>,
     /// True if it has been silent for a while and may be down.
     pub suspected: bool,

@@ -1,4 +1,4 @@
-//! Makes one sorted run of several that are neighbours in age.
+//! Size-tiered compaction: makes one sorted run of several that are neighbours in age.
 //!
 //! A compaction goes up through the hashes. Each SST file that it completes replaces its hashes in
 //! the sorted runs that it reads, so a crash loses little, and little more space is needed.

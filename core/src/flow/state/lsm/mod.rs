@@ -1,10 +1,13 @@
-//! State in an LSM tree: sorted objects that never change, of which the tables in memory are a
-//! cache.
+//! A log-structured merge tree (LSM tree) in the checkpoint store, for state beyond the memory.
 //!
-//! A *sorted run* has the changes of some time, sorted by the hashes of their keys. It consists of
-//! *SST files*, each for a range of hashes. The newest entry of a key counts. Everything here works
-//! on bytes and does no I/O: it plans reads, and takes their answers. `core/docs/large-state.md`
-//! has the rules.
+//! The tables of the keyed store are its *memtable* and its cache at once. A *flush* writes their
+//! changes as a new *sorted run*: immutable *SST files*, each for a range of key hashes, with an
+//! index and a Bloom filter. The newest entry of a key counts. Size-tiered *compaction* merges
+//! adjacent runs. The *manifest* of an epoch lists the files, so checkpoints are incremental. It
+//! needs no write-ahead log, because the sources repeat what came after the last epoch.
+//!
+//! Nothing here does I/O: `LsmTree` plans reads and takes their answers, and `task::lsm` decides
+//! when to load, evict, flush and compact. `core/docs/large-state.md` has the rules.
 
 mod budget;
 pub(super) mod cache;

@@ -128,7 +128,7 @@ pub(crate) async fn worker(
         .ok_or_else(|| Problem::not_found(format!("the masters know of no worker on node {node}")))
 }
 
-/// Lists the nodes that get no work, because they are half broken. Only the leader knows them.
+/// Lists the blocklisted nodes, which are half broken and get no work. Only the leader knows them.
 #[utoipa::path(get, path = "/shunned", operation_id = "list_shunned", tag = TAG, responses(
     (status = 200, body = Vec<ShunnedNode>), (status = "default", body = Problem)))]
 pub(crate) async fn shunned(State(api): State<Api>) -> Result<Json<Vec<ShunnedNode>>, Problem> {

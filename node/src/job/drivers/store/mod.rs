@@ -144,7 +144,7 @@ impl CheckpointStore {
         self.below(&format!("apps/{state}"))
     }
 
-    /// The same for its tasks, which keep copies of parts in `cache` if they need them.
+    /// The same for its tasks, which keep copies of SST files in `cache` if they need them.
     pub(crate) fn running_app(&self, state: &str, cache: Option<PathBuf>) -> JobStore {
         JobStore::within(self, &format!("apps/{state}"), cache)
     }
@@ -155,7 +155,7 @@ impl CheckpointStore {
         self.below(&format!("jobs/{name}"))
     }
 
-    /// The same for its tasks, which keep copies of parts in `cache` if they need them.
+    /// The same for its tasks, which keep copies of SST files in `cache` if they need them.
     pub(crate) fn running_job(&self, name: &str, cache: PathBuf) -> JobStore {
         JobStore::within(self, &format!("jobs/{name}"), Some(cache))
     }
