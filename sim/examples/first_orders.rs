@@ -72,7 +72,10 @@ fn main() {
 
 #[test]
 fn state_in_the_engine_survives() {
-    cluster(correct).check(Seeds::first(200));
+    let all = cluster(correct).check(Seeds::first(100));
+    assert!(all.fired.contains_key("ambush-commit"), "{:?}", all.fired);
+    assert!(all.rare.contains_key("fewer epochs than usual could be open"), "{:?}", all.rare);
+    cluster(correct).check(Seeds::Range(100..200));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use gear_core::time::Duration;
 use crate::cluster::{self, FaultKind, Faults, Planned, Replaces, Setup, Swarm, Wanted};
 use crate::direct;
 use crate::large;
-use crate::random::{Generation, Part, Random};
+use crate::random::{Part, Random};
 use crate::report::{Options, Report};
 use crate::seeded::Seeded;
 use crate::turmoil;
@@ -253,9 +253,7 @@ fn scripted_with<F: gear_core::host::Faults>(
     let numbered = setup.planned.iter().enumerate();
     let left = numbered.filter(|(index, _)| !wanted.without.contains(index));
     setup.planned = left.map(|(_, planned)| *planned).collect();
-    if Generation::ChangeSteps.applies_to(seed) {
-        swarm = swarm.at_intervals_from(setup.safety / EPOCHS_MAX);
-    }
+    swarm = swarm.at_intervals_from(setup.safety / EPOCHS_MAX);
     cluster::run_setup::<F>(name, &setup, &swarm, wanted, options)
 }
 
@@ -366,8 +364,7 @@ fn scaled(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     scripted_with::<Seeded>(SCALED, seed, swarm, wanted, options, |setup, random| {
         setup.safety = Duration::from_secs(20);
         setup.rates.ambush_app_master = random.pick(&[0, 50, 200]);
-        setup.rates.ambush_update =
-            if Generation::ChangeSteps.applies_to(setup.seed) { 500 } else { 0 };
+        setup.rates.ambush_update = 500;
         let mut at = random.between(500, 2_000);
         while at < 18_000 {
             setup.planned.push(planned(FaultKind::ScaleTasks, at, 0, random));

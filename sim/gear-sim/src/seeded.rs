@@ -10,7 +10,7 @@ use gear_connectors::faults as connectors;
 use gear_core::host;
 
 use crate::large;
-use crate::random::{Generation, Part, Random, mix};
+use crate::random::{Part, Random, mix};
 use crate::report::Report;
 
 /// A bug that can be put into the code.
@@ -41,8 +41,6 @@ const CHOOSING: u64 = 500;
 #[derive(Clone, Copy, Debug)]
 struct Choices {
     seed: u64,
-    /// There are only the places of [`host::Rare`] up to this one.
-    last: u64,
     /// How many choices there were.
     made: u64,
     /// The places at which the engine did not behave as usual, each as a bit.
@@ -76,7 +74,7 @@ impl host::Faults for Seeded {
         // Each place has its turn in half of the runs, so that one cannot hide what another shows.
         let place = place as u64;
         let part = Part::ChoicePlaces as u64 + place;
-        if place > choices.last || !Random::for_part(choices.seed, part).permille(500) {
+        if !Random::for_part(choices.seed, part).permille(500) {
             return usual;
         }
         choices.made += 1;
@@ -132,8 +130,7 @@ pub(crate) fn choosing(seed: u64, run: impl FnOnce() -> Report) -> Report {
         }
     }
     let chooses = Part::Chooses.random(seed).permille(CHOOSING);
-    let last = Generation::of(seed).last_choice().filter(|_| chooses);
-    let choices = last.map(|last| Choices { seed, last, made: 0, rare: 0 });
+    let choices = chooses.then_some(Choices { seed, made: 0, rare: 0 });
     let _reset = Reset(CHOICES.replace(choices));
     let mut report = run();
     let rare = CHOICES.get().map_or(0, |choices| choices.rare);
@@ -200,11 +197,10 @@ mod tests {
             assert_eq!(report.rare.len(), usize::from(all.iter().any(|it| *it > 0)));
             all
         };
-        let seeds = 10_000..10_050;
+        let seeds = 0..50;
         assert!(seeds.clone().all(|seed| chosen(seed) == chosen(seed)));
         let rare = seeds.filter(|seed| chosen(*seed).contains(&2)).count();
         assert!((5..25).contains(&rare), "{rare} of 50 seeds choose here");
-        assert!((0..50).all(|seed| chosen(seed) == [0; 20]), "known seeds keep their meaning");
         assert_eq!(choose(), 0);
     }
 }

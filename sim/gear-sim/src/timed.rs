@@ -11,7 +11,7 @@ use gear_core::limits::SLOW_CALL;
 use gear_core::time::{Duration, Time};
 
 use crate::direct::catch;
-use crate::random::{Generation, Part};
+use crate::random::Part;
 
 /// Of 1,000 runs, those whose executors have a clock for their steps, as in production. The others
 /// keep no windows by delay and give no receipts, like executors of earlier versions.
@@ -21,7 +21,7 @@ const PAUSE_AFTER: Duration = SLOW_CALL.saturating_add(Duration::from_millis(200
 
 /// True if the executors of this seed have a clock for their steps.
 pub(crate) fn is_timed(seed: u64) -> bool {
-    Generation::Clocks.applies_to(seed) && Part::Timed.random(seed).permille(TIMED)
+    Part::Timed.random(seed).permille(TIMED)
 }
 
 /// The step of a process that runs on this thread.

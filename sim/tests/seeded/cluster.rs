@@ -79,13 +79,9 @@ bugs! {
 /// take ten times as long as others.
 const SCALED_SEEDS: u64 = 300;
 
-/// Only from this seed on do jobs ask services.
-const LATER: u64 = 10_000;
-
 fn in_scaled(bug: Bug, known: u64) {
     let run = scenario::find("scaled").expect("the scenario is known").run;
-    let first = if known < LATER { 0 } else { LATER };
-    bug::found_in(run, bug, known, first..first + SCALED_SEEDS);
+    bug::found_in(run, bug, known, 0..SCALED_SEEDS);
 }
 
 bugs! {

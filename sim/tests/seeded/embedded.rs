@@ -21,18 +21,6 @@ bugs! {
     forget_state_on_restore: ForgetStateOnRestore, 0;
     report_before_stored: ReportBeforeStored, 0;
     follow_any_jump: FollowAnyJump, 3;
-}
-
-/// Seeds from this one on have what the simulators got later: other choices than usual, sinks that
-/// are not transactional, timers of the wall clock, and requests to services.
-const LATER: u64 = 10_000;
-
-fn in_later_seeds(bug: Bug, known: u64) {
-    bug::found(bug, known, LATER..LATER + SEEDS, |seed| run(seed, &Options::default()));
-}
-
-bugs! {
-    Fault, in_later_seeds;
     report_before_written: ReportBeforeWritten, 10_023;
     forget_earlier_slices: ForgetEarlierSlices, 10_001;
     forget_prepared_output: ForgetPreparedOutput, 10_017;
@@ -46,7 +34,7 @@ bugs! {
 }
 
 fn in_rare_seeds(bug: Bug, known: u64) {
-    bug::found(bug, known, LATER..LATER + 20 * SEEDS, |seed| run(seed, &Options::default()));
+    bug::found(bug, known, 0..20 * SEEDS, |seed| run(seed, &Options::default()));
 }
 
 bugs! {
@@ -83,13 +71,5 @@ bugs! {
     compare_file_systems: CompareFileSystems, 6;
     overlook_copies: OverlookCopies, 16;
     take_highest_for_youngest: TakeHighestForYoungest, 20;
-}
-
-fn in_later_logs(bug: Bug, known: u64) {
-    bug::found(bug, known, LATER..LATER + SEEDS, |seed| run_logs(seed, &Options::default()));
-}
-
-bugs! {
-    faults::Fault, in_later_logs;
     overlook_numbered: OverlookNumbered, 10_084;
 }

@@ -63,7 +63,7 @@ pub(crate) use versions::Replaces;
 
 use std::rc::Rc;
 
-use crate::random::{Generation, Part};
+use crate::random::Part;
 use crate::report::{Options, Report};
 use crate::seeded::{Seeded, choosing};
 use crate::trace::Trace;
@@ -206,7 +206,7 @@ pub(crate) fn run_setup<F: gear_core::host::Faults>(
     wanted: &Wanted,
     options: &Options,
 ) -> Report {
-    let real = Real::<F>::new(swarm).with_probe_ports(Generation::Pacing.applies_to(setup.seed));
+    let real = Real::<F>::new(swarm).with_probe_ports(true);
     let real = real.with_watchdogs(swarm.is_timed());
     let run = || simulate(setup, &real, swarm, options);
     let mut report = choosing(setup.seed, run);

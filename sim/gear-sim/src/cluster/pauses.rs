@@ -27,11 +27,6 @@ impl World<'_> {
     pub(super) fn reads(&self, process: usize, now: Time) -> Reads {
         let (pace, turn) = (self.work.pace(), self.setup.slow.turn);
         let most = self.work.records_per_turn();
-        if self.setup.slow.nap == 0 {
-            // Known seeds keep their turns: a source that pauses also takes those in which it reads
-            // nothing.
-            return Reads::up_to(pace.records(self.events, turn).min(most));
-        }
         let until = self.processes[process].backend.reads_at;
         let pauses_until = (until > now).then_some(until);
         Reads { records: pace.records(0, turn).min(most), pauses_until }

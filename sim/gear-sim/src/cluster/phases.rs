@@ -10,7 +10,6 @@ use super::fault::FaultKind;
 use super::simulation::{Ending, LOOK_INTERVAL, Run};
 use super::subject::Look;
 use super::world::{Queue, World};
-use crate::random::Generation;
 use crate::report::Report;
 
 /// All machines boot within this time, in nanoseconds.
@@ -85,9 +84,7 @@ impl World<'_> {
         }
         // What lost processes have asked for may come after the end of their app, and must not
         // change its output.
-        if Generation::CommitSteps.applies_to(self.setup.seed) {
-            self.finish_requests();
-        }
+        self.finish_requests();
         self.judge_savepoints().into_iter().for_each(|violation| self.wrong(violation));
         let records = self.judge(self.work);
         self.report(records)
@@ -96,10 +93,9 @@ impl World<'_> {
     /// Waits until every node of the core follows the leader. The apps may have ended without such
     /// a node, but it would get no more work.
     fn follow(&mut self, core: &[usize]) {
-        // During a change of voters, a node may lose all masters that it knows.
-        if !Generation::CommitSteps.applies_to(self.setup.seed)
-            || self.setup.faults.has(FaultKind::ChangeVoters)
-        {
+        // During a change of voters, a node may lose all masters that it knows. Work without apps
+        // tests the simulator itself, with nodes that elect no leader.
+        if self.setup.faults.has(FaultKind::ChangeVoters) || self.work.specs().is_empty() {
             return;
         }
         let deadline = self.now + FOLLOWS_WITHIN;

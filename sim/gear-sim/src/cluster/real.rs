@@ -43,11 +43,11 @@ impl<'a, F: Faults> Real<'a, F> {
     }
 
     /// Whether executors tell their peers of a watchdog, which the simulator has to run.
-    pub(super) const fn with_watchdogs(self, has_watchdogs: bool) -> Self {
+    pub(crate) const fn with_watchdogs(self, has_watchdogs: bool) -> Self {
         Self { has_watchdogs, ..self }
     }
 
-    pub(super) const fn with_probe_ports(self, has_probe_ports: bool) -> Self {
+    pub(crate) const fn with_probe_ports(self, has_probe_ports: bool) -> Self {
         Self { has_probe_ports, ..self }
     }
 }

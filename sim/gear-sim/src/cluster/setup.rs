@@ -6,7 +6,7 @@ use gear_core::control::Resources;
 use gear_core::time::Duration;
 
 use super::fault::{FaultGroup, FaultKind, Faults, PLANS, Planned, plan, swarm};
-use crate::random::{Generation, Part, Random};
+use crate::random::{Part, Random};
 
 /// One run of a cluster, fully decided before it begins.
 #[derive(Clone, Debug)]
@@ -242,14 +242,7 @@ impl Setup {
         let machine = |slots| Resources { slots, memory: 1 << 30 };
         let mut machines = vec![machine(if together { slots } else { 0 }); masters];
         machines.extend((0..workers).map(|_| machine(slots)));
-        let newer: &[FaultKind] = match Generation::of(seed) {
-            Generation::First | Generation::Choices => {
-                &[FaultKind::AmbushCommit, FaultKind::AmbushUpdate]
-            }
-            Generation::CommitSteps => &[FaultKind::AmbushUpdate],
-            _ => &[],
-        };
-        let allowed = wanted.faults.unwrap_or(Faults::all()).and(there).without_all(newer);
+        let allowed = wanted.faults.unwrap_or(Faults::all()).and(there);
         let drawn = swarm(allowed, &mut Part::FaultKinds.random(seed));
         let drawn = always.and(allowed).kinds().fold(drawn, Faults::with);
         let faults = wanted.off.kinds().fold(drawn, Faults::without);
@@ -270,8 +263,7 @@ impl Setup {
             rates: Rates::draw(faults, &mut random, &mut Part::LaterRates.random(seed)),
             faults,
             planned: planned.into_iter().enumerate().filter_map(keep).collect(),
-            leaves_full: Generation::LateValues.applies_to(seed)
-                && Part::LeavesFullDisks.random(seed).permille(LEAVING_FULL),
+            leaves_full: Part::LeavesFullDisks.random(seed).permille(LEAVING_FULL),
             safety,
             feeds: true,
             quiet: Duration::from_millis(random.pick(&[100, 1_000, 4_000])),
@@ -346,7 +338,7 @@ impl Slow {
             disk: random.pick(&[50_000, 1_000_000, 10_000_000]),
             spawn: random.pick(&[1_000_000, 30_000_000, 300_000_000]),
             restart: random.pick(&[50_000_000, 500_000_000]),
-            nap: if Generation::CrashPairs.applies_to(seed) { nap } else { 0 },
+            nap,
         }
     }
 }
@@ -406,16 +398,14 @@ mod tests {
     }
 
     #[test]
-    fn executors_take_naps_with_new_seeds_only() {
+    fn executors_take_naps() {
         let nap = |seed| Setup::draw(seed, 1, &Wanted::default()).slow.nap;
-        assert!((0..100).all(|seed| nap(seed) == 0), "known seeds keep their meaning");
-        assert!((20_000..20_100).all(|seed| nap(seed) > 0));
+        assert!((0..100).all(|seed| nap(seed) > 0));
     }
 
     #[test]
-    fn nodes_with_full_disks_are_left_alone_with_new_seeds_only() {
+    fn nodes_with_full_disks_are_left_alone() {
         let leaves = |seed| Setup::draw(seed, 1, &Wanted::default()).leaves_full;
-        assert!(!(0..100).any(leaves), "known seeds keep their meaning");
         let some = (20_000..20_100).filter(|seed| leaves(*seed)).count();
         assert!((20..80).contains(&some), "{some} of 100 seeds");
     }

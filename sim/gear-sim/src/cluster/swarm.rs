@@ -23,7 +23,7 @@ use super::versions::{Replaces, Version};
 use crate::direct::{Config, Store};
 use crate::oracle::result::Committed;
 use crate::oracle::{marks, output, savepoints};
-use crate::random::{Generation, Part, Random, mix};
+use crate::random::{Part, Random, mix};
 use crate::workload::build::{Build, Built, build};
 use crate::workload::folders::{self, Folders};
 use crate::workload::marks::sink as mark;
@@ -85,7 +85,7 @@ impl Swarm {
         let gate = Gate::default();
         // A source that waits for more input looks for it again after this time. Each look is a
         // time slice of all tasks of its executor, and most find nothing.
-        let gaps = if Generation::CrashPairs.applies_to(seed) { [10, 20, 30] } else { [2, 10, 30] };
+        let gaps = [10, 20, 30];
         for rows in &mut config.sources {
             rows.gate = gate.clone();
             rows.pace.gap = Duration::from_millis(random.pick(&gaps));
@@ -370,7 +370,7 @@ impl Swarm {
                 window: self.config.window,
                 lateness: self.config.lateness,
                 files: sink::Files { process, roll: self.config.roll },
-                plain: self.config.plain && Generation::CommitSteps.applies_to(self.config.seed),
+                plain: self.config.plain,
                 at_least_once: self.config.guarantee == Guarantee::AtLeastOnce,
                 topics: self.topics,
                 folders: self.folders.map(|folders| folders.at(place)),
@@ -440,8 +440,7 @@ impl Jobs for Swarm {
             }
             return Ok(self.built_for(process, &order.spec).job);
         }
-        let rescales =
-            self.config.faults.rescale && Generation::CommitSteps.applies_to(self.config.seed);
+        let rescales = self.config.faults.rescale;
         let shapes = self.config.shapes.len() as u64;
         let shape = if rescales { order.process.app.0 % shapes } else { 0 };
         let (_, parallelism) = self.config.shape(shape);
@@ -480,13 +479,8 @@ impl Work for Swarm {
         };
         let spec = next.spec(of, self.executors);
         self.changes?;
-        Some(match self.draw_part(of, &spec).filter(|_| !scales) {
-            // These seeds also replace parts that a user could not ask for.
-            Some(part) if !Generation::CrashPairs.applies_to(self.config.seed) => {
-                spec.in_part(part, 1)
-            }
-            part => self.updated(of, spec, part.unwrap_or_default()),
-        })
+        let part = self.draw_part(of, &spec).filter(|_| !scales);
+        Some(self.updated(of, spec, part.unwrap_or_default()))
     }
 
     fn scaled(&self, spec: &AppSpec, random: &mut Random) -> Option<BTreeMap<String, u32>> {
@@ -514,9 +508,7 @@ impl Work for Swarm {
 
     fn has_groups(&self) -> bool {
         // An app that starts from a savepoint must have all quarantined records.
-        Generation::CrashPairs.applies_to(self.config.seed)
-            && !self.has_heirs
-            && !self.config.plan.asks()
+        !self.has_heirs && !self.config.plan.asks()
     }
 
     fn files(&self) -> ModelDisk {

@@ -8,7 +8,7 @@ use gear_core::app::Guarantee;
 use gear_core::clock::Watermarks;
 use gear_core::time::{Duration, Time};
 
-use crate::random::{Generation, Part, Random, mix};
+use crate::random::{Part, Random, mix};
 use crate::workload::logs::Logs;
 use crate::workload::pace::Pace;
 use crate::workload::plan::Plan;
@@ -121,25 +121,14 @@ impl Config {
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         let mut random = Part::Job.random(seed);
-        let [swarm, latest] = [Part::LeftOutOperators, Part::LatestOperators]
-            .map(|part| Generation::CommitSteps.applies_to(seed).then(|| part.random(seed)));
-        let mut plan =
-            Plan::draw(&mut random, !Generation::Choices.applies_to(seed), swarm, latest);
-        if Generation::ChangeSteps.applies_to(seed) {
-            plan.draw_order(Part::OrderedOperators.random(seed));
-        }
-        if Generation::WindowValues.applies_to(seed) {
-            plan.draw_values(Part::WindowValues.random(seed));
-        }
-        if Generation::CrashPairs.applies_to(seed) {
-            plan.draw_forgetting(Part::ExpiringState.random(seed));
-        }
-        if Generation::LateValues.applies_to(seed) {
-            plan.draw_overlaps(Part::OverlappingWindows.random(seed));
-        }
-        if Generation::CommitSteps.applies_to(seed) {
-            plan.draw_questions(Part::ServiceRequests.random(seed));
-        }
+        let [swarm, latest] =
+            [Part::LeftOutOperators, Part::LatestOperators].map(|part| Some(part.random(seed)));
+        let mut plan = Plan::draw(&mut random, false, swarm, latest);
+        plan.draw_order(Part::OrderedOperators.random(seed));
+        plan.draw_values(Part::WindowValues.random(seed));
+        plan.draw_forgetting(Part::ExpiringState.random(seed));
+        plan.draw_overlaps(Part::OverlappingWindows.random(seed));
+        plan.draw_questions(Part::ServiceRequests.random(seed));
         Self::draw_for(seed, plan, random)
     }
 
@@ -192,11 +181,9 @@ impl Config {
             shapes,
             epoch_interval: (interval > 0).then(|| Duration::from_millis(interval)),
             roll: random.pick(&[0, 0, 200, 4_000, 1 << 40]),
-            plain: Generation::Choices.applies_to(seed)
-                && Part::PlainSinks.random(seed).permille(PLAIN),
+            plain: Part::PlainSinks.random(seed).permille(PLAIN),
             guarantee: draw_guarantee(seed, &plan),
-            changes: Generation::CommitSteps.applies_to(seed)
-                && Part::NextVersion.random(seed).permille(CHANGING),
+            changes: Part::NextVersion.random(seed).permille(CHANGING),
             topics: None,
             logs: None,
             plan,
@@ -208,8 +195,7 @@ impl Config {
     /// In some runs, the event time of a row is the time at which its source has read it.
     #[must_use]
     pub fn with_arrivals(mut self) -> Self {
-        let is_exact = Generation::CommitSteps.applies_to(self.seed)
-            && self.guarantee == Guarantee::ExactlyOnce;
+        let is_exact = self.guarantee == Guarantee::ExactlyOnce;
         if is_exact && Part::ProcessingTime.random(self.seed).permille(ARRIVING) {
             self.watermarks = Watermarks::wall_clock();
             // A row that is read again has another time, so the output must not show the first one.
@@ -290,9 +276,7 @@ impl Config {
 }
 
 fn draw_guarantee(seed: u64, plan: &Plan) -> Guarantee {
-    let repeats = Generation::CommitSteps.applies_to(seed)
-        && plan.is_stateless()
-        && Part::Guarantee.random(seed).permille(AT_LEAST_ONCE);
+    let repeats = plan.is_stateless() && Part::Guarantee.random(seed).permille(AT_LEAST_ONCE);
     if repeats { Guarantee::AtLeastOnce } else { Guarantee::ExactlyOnce }
 }
 

@@ -4,7 +4,7 @@ use gear_core::host::Faults;
 
 use super::config::Config;
 use super::world::{EVENTS_MAX, Event, World};
-use crate::random::{Generation, Part, Random};
+use crate::random::{Part, Random};
 use crate::steps::CommitStep;
 
 /// Of 1,000 processes, those that are lost right after a chosen step of a commit, if they get that
@@ -17,9 +17,8 @@ const PAIRED: u64 = 500;
 /// After which step of a commit the present process is lost.
 #[derive(Clone, Debug)]
 pub(super) struct Ambush {
-    /// Draws the steps. It is separate, so that the steps do not change the other draws. `None` if
-    /// the seed has no such losses.
-    random: Option<Random>,
+    /// Draws the steps. It is separate, so that the steps do not change the other draws.
+    random: Random,
     after: Option<CommitStep>,
     /// The steps after which the next process and the one behind it are lost, if they take turns.
     pair: Option<[CommitStep; 2]>,
@@ -29,12 +28,9 @@ impl Ambush {
     /// The ambush of the first process.
     pub(super) fn new(config: &Config) -> Self {
         let seed = config.seed;
-        let random =
-            Generation::CommitSteps.applies_to(seed).then(|| Part::CrashSteps.random(seed));
+        let random = Part::CrashSteps.random(seed);
         // Jobs that use Kafka do not publish files, so they do not have all steps.
-        let has_pairs = Generation::CrashPairs.applies_to(seed)
-            && config.topics.is_none()
-            && config.logs.is_none();
+        let has_pairs = config.topics.is_none() && config.logs.is_none();
         let mut pairs = Part::CrashPairs.random(seed);
         let pair = (has_pairs && pairs.permille(PAIRED))
             .then(|| [(); 2].map(|()| pairs.pick(&CommitStep::ALL)));
@@ -45,9 +41,8 @@ impl Ambush {
 
     /// Draws the step for another process.
     fn draw(&mut self) {
-        let Some(random) = &mut self.random else { return };
-        let is_chosen = random.permille(CHOSEN);
-        let step = random.pick(&CommitStep::ALL);
+        let is_chosen = self.random.permille(CHOSEN);
+        let step = self.random.pick(&CommitStep::ALL);
         self.after = is_chosen.then_some(step);
         if let Some(pair) = &mut self.pair {
             self.after = Some(pair[0]);
@@ -101,9 +96,7 @@ impl<F: Faults> World<'_, F> {
     /// Resumes after the end of the job: processes that are thought dead act until they really die,
     /// and the store carries out what lost processes have asked for. Neither may change the output.
     pub(crate) fn outlive(&mut self) {
-        if !Generation::CommitSteps.applies_to(self.config.seed)
-            || self.processes[self.current as usize].alive
-        {
+        if self.processes[self.current as usize].alive {
             return;
         }
         while self.violations.is_empty()
@@ -183,6 +176,5 @@ mod tests {
             assert!(!ambush.is_due(0, None), "no process is lost anywhere else");
         }
         assert!((50..150).contains(&runs), "{runs} of 200 runs");
-        assert!((0..50).all(|seed| ambush(seed).pair.is_none()), "known seeds keep their meaning");
     }
 }

@@ -1,13 +1,11 @@
 //! The only source of random numbers: a small generator that gives the same numbers for a seed for
 //! ever.
 
-mod generation;
 mod part;
 
 use gear_core::random::GOLDEN;
 pub(crate) use gear_core::random::mix;
 
-pub(crate) use generation::Generation;
 pub(crate) use part::Part;
 
 /// Splitmix64.

@@ -35,7 +35,7 @@ use crate::cluster::simulation::Ending;
 use crate::cluster::{self, FaultKind, Faults, Jobs, Real, Setup, Wanted, or_none};
 use crate::direct::ASKED;
 use crate::report::{Ensemble, Options, Report};
-use crate::seeded::Seeded;
+use crate::seeded::{Seeded, choosing};
 use crate::shrink::shrink;
 use crate::sweep::{Limits, sweep};
 use crate::turmoil;
@@ -335,8 +335,11 @@ fn simulate_job(
     options: &Options,
 ) -> Report {
     let simulate = if over_sockets { turmoil::simulate_until } else { cluster::simulate_until };
-    let mut report =
-        simulate(Ending::Within(allowed), &setup, &Real::<Seeded>::new(job), job, options);
+    let real =
+        Real::<Seeded>::new(job).with_probe_ports(!over_sockets).with_watchdogs(job.is_timed());
+    let run = || simulate(Ending::Within(allowed), &setup, &real, job, options);
+    // Some choices give up on a slow peer early, which a test without faults does not expect.
+    let mut report = if allowed == Faults::none() { run() } else { choosing(setup.seed, run) };
     // The last machines may be lost by a kind of fault that the seed has not drawn.
     let fired = allowed.kinds().filter(|kind| report.fired.contains_key(kind.name()));
     setup.faults = fired.fold(setup.faults, Faults::with);

@@ -110,6 +110,10 @@ impl<O: Clone + Sync> Work for UserWork<'_, O> {
         self.records_per_turn
     }
 
+    fn is_timed(&self) -> bool {
+        !self.cluster.turmoil
+    }
+
     fn feed(&self, _: u64) {}
 
     fn punctual(&self) -> bool {

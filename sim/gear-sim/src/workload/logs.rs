@@ -15,7 +15,7 @@ use super::source::{Entry, PartitionData, Rows};
 use super::topics::{as_bytes, decoder};
 use super::{Row, encode, event_time};
 use crate::oracle::quarantine::cut;
-use crate::random::{Generation, Part, Random};
+use crate::random::{Part, Random};
 
 type Plain = Stream<Row, FromInput<Row>>;
 
@@ -141,8 +141,7 @@ impl Programs {
     #[must_use]
     pub fn new(seed: u64, sources: &[Rows]) -> Self {
         let mut random = Part::LogWriters.random(seed);
-        let mut later =
-            Generation::CommitSteps.applies_to(seed).then(|| Part::LaterLogWriters.random(seed));
+        let mut later = Part::LaterLogWriters.random(seed);
         let mut program = |folder: &str, data: &PartitionData| {
             let rotation = random.pick(&[
                 Rotation::Rename,
@@ -150,7 +149,7 @@ impl Programs {
                 Rotation::RenameToAny,
                 Rotation::CopyAndTruncate,
             ]);
-            let is_renumbered = later.as_mut().is_some_and(|random| random.permille(RENUMBERED));
+            let is_renumbered = later.permille(RENUMBERED);
             let mark = if data.entries.len().is_multiple_of(2) { '.' } else { '_' };
             let lines = data.entries.iter().flat_map(|it| [line(it), b"\n".to_vec()].concat());
             Program {

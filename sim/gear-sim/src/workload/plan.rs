@@ -221,9 +221,8 @@ const MIDNIGHT: i64 = 1_792_879_200_000_000;
 const BEFORE_MIDNIGHT: i64 = 1_700;
 
 impl Plan {
-    /// A random plan. Those of known seeds have no timers of the wall clock. `swarm` draws which
-    /// operators the plan does without, and `latest` where it has one of the latest. Seeds that
-    /// tests named before have neither of these draws, and no early results.
+    /// A random plan. `swarm` draws which operators the plan does without, and `latest` where it
+    /// has one of the latest. With `is_known` and without these two, it has only basic operators.
     #[must_use]
     pub fn draw(
         random: &mut Random,
@@ -472,7 +471,7 @@ fn some(ops: &[Op], swarm: &mut Option<Random>) -> Vec<Op> {
     if some.is_empty() { ops.to_vec() } else { some }
 }
 
-/// Replaces some operators by those that known seeds do not have. `exact` says of another stream
+/// Replaces some operators by less basic ones. `exact` says of another stream
 /// whether its event times and those of this one are known.
 fn newer(op: Op, salt: u64, has_early: bool, exact: impl Fn(usize) -> bool) -> Op {
     match op {

@@ -4,7 +4,7 @@ use gear_core::id::AppId;
 
 use super::{Backend, Simulation};
 use crate::cluster::fault::{Doom, FaultKind};
-use crate::random::{Generation, mix};
+use crate::random::mix;
 use crate::steps::CommitStep;
 
 /// The most ambushes in a run.
@@ -25,8 +25,6 @@ const COMMITS: [(CommitStep, &str); 6] = [
     (CommitStep::BarrierTaken, "an app master was lost right after it had started an epoch"),
     (CommitStep::PreCommit, "an app master was lost right after a task had reported its part"),
 ];
-/// Seeds before [`Generation::ChangeSteps`] have only the first ones, this many.
-const COMMITS_EARLIER: usize = 4;
 
 /// The rare state in which a leader is lost together with what it has just acknowledged.
 pub(crate) const ACKNOWLEDGER_LOST: &str = "a leader was lost right after it had acknowledged";
@@ -97,12 +95,7 @@ impl<B: Backend> Simulation<B> {
             return;
         }
         // Some steps come far more often than others, so each ambush waits for one of them.
-        let steps = if Generation::ChangeSteps.applies_to(self.setup.seed) {
-            COMMITS.len()
-        } else {
-            COMMITS_EARLIER
-        };
-        let index = mix(self.setup.seed ^ self.ambushes) as usize % steps;
+        let index = mix(self.setup.seed ^ self.ambushes) as usize % COMMITS.len();
         let (step, seen) = COMMITS[index];
         // Two losses are a pair only if no other one comes between them, so the second is certain.
         let home = |it: usize| self.home(self.processes[it].app());
@@ -113,8 +106,7 @@ impl<B: Backend> Simulation<B> {
         if step != done || !self.random.other.permille(rate) {
             return;
         }
-        let has_pairs = Generation::CrashPairs.applies_to(self.setup.seed);
-        self.lost_first = (has_pairs && !is_second).then_some(process);
+        self.lost_first = (!is_second).then_some(process);
         let power = self.random.other.permille(300);
         let nanos = 1 + self.random.other.below(AMBUSH_NANOS);
         self.ambushes += 1;
