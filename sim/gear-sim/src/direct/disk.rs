@@ -1,196 +1,108 @@
-//! A disk that loses what was not synced when the power fails.
+//! The disk of a job in one process: a [`ModelDisk`] whose answers take time.
 
-use std::collections::BTreeMap;
-
+use gear_connectors::model::ModelDisk;
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 
 use crate::random::Random;
 
-/// Files by name. The disk knows which bytes and which names are durable.
-#[derive(Clone, Debug, Default)]
+/// Files by name. A loss of power destroys some of what was not synced or not answered.
+#[derive(Clone, Debug)]
 pub struct Disk {
-    files: BTreeMap<u64, File>,
-    next: u64,
-    /// The names that a reader sees.
-    names: BTreeMap<String, u64>,
-    /// The names that survive a loss of power.
-    durable: BTreeMap<String, u64>,
-    /// Renames and removals that were carried out, but not answered. A loss of power keeps a random
-    /// part of them.
+    model: ModelDisk,
+    /// Renames and removals that were carried out, but not answered.
     unsettled: Vec<(u64, Change)>,
-    changes: u64,
-}
-
-#[derive(Clone, Debug, Default)]
-struct File {
-    bytes: Vec<u8>,
-    synced: Vec<u8>,
 }
 
 #[derive(Clone, Debug)]
 enum Change {
-    Rename { from: String, to: String, file: u64 },
-    Remove { path: String, file: u64 },
+    Rename { from: String, to: String },
+    Remove { path: String },
+}
+
+impl Default for Disk {
+    fn default() -> Self {
+        Self::new(0)
+    }
 }
 
 impl Disk {
+    pub(crate) const fn new(seed: u64) -> Self {
+        Self { model: ModelDisk::new(seed), unsettled: Vec::new() }
+    }
+
     /// Carries out a request. Returns a number for [`Self::settle`].
     ///
     /// # Errors
     /// The errors that a file system would return.
     pub fn perform(&mut self, request: &IoRequest) -> Result<u64, IoError> {
-        self.changes += 1;
-        match request {
-            IoRequest::Write { path, offset, bytes } => self.write(path, *offset, bytes)?,
-            IoRequest::Sync { path } => {
-                let file = self.names.get(path).copied().ok_or_else(|| missing(path))?;
-                self.sync(path, file);
+        let exists = |path: &str| self.model.content(path).is_some();
+        let change = match request {
+            IoRequest::Publish { from, to } if exists(from) => {
+                Some(Change::Rename { from: from.clone(), to: to.clone() })
             }
-            IoRequest::CopyPrefix { from, to, len, crc } => self.copy(from, to, *len, *crc)?,
-            IoRequest::Publish { from, to } => self.publish(from, to)?,
-            IoRequest::Remove { path } => {
-                if let Some(file) = self.names.remove(path) {
-                    let change = Change::Remove { path: path.clone(), file };
-                    self.unsettled.push((self.changes, change));
-                }
+            IoRequest::Publish { from, to } if !exists(to) => {
+                let reason = "there is no such file".to_owned();
+                return Err(IoError { path: from.clone(), reason, kind: IoErrorKind::NotFound });
             }
-            IoRequest::Print { .. } => {}
-            IoRequest::Call { service, .. } => {
-                let reason = "the simulator has no such server";
-                return Err(error(service, reason, IoErrorKind::Other));
+            IoRequest::Publish { to, .. } => {
+                // The process that has renamed it may have died before that was durable.
+                let is_same = |(_, change): &mut (u64, Change)| match change {
+                    Change::Rename { to: earlier, .. } => earlier == to,
+                    Change::Remove { .. } => false,
+                };
+                self.unsettled.extract_if(.., is_same).last().map(|(_, change)| change)
             }
-            IoRequest::Ask(question) => {
-                return Err(question.failed("a disk answers no questions".into()));
-            }
-        }
-        Ok(self.changes)
+            IoRequest::Remove { path } => Some(Change::Remove { path: path.clone() }),
+            _ => None,
+        };
+        self.model.perform(request)?;
+        let number = self.model.requests();
+        self.unsettled.extend(change.map(|change| (number, change)));
+        Ok(number)
     }
 
     /// The request is answered next, so its effect becomes durable.
     pub fn settle(&mut self, change: u64) {
-        let Some(index) = self.unsettled.iter().position(|(number, _)| *number == change) else {
-            return;
-        };
-        let (_, change) = self.unsettled.remove(index);
-        self.make_durable(&change);
-    }
-
-    fn make_durable(&mut self, change: &Change) {
-        match change {
-            Change::Rename { from, to, file } => {
-                if self.durable.get(from) == Some(file) {
-                    self.durable.remove(from);
-                }
-                self.durable.insert(to.clone(), *file);
-            }
-            Change::Remove { path, file } => {
-                if self.durable.get(path) == Some(file) {
-                    self.durable.remove(path);
-                }
-            }
+        let settled = self.unsettled.extract_if(.., |(number, _)| *number == change).next();
+        if let Some((_, Change::Remove { path })) = settled
+            && self.model.content(&path).is_none()
+        {
+            self.model.remove(&path);
         }
-    }
-
-    fn write(&mut self, path: &str, offset: u64, bytes: &[u8]) -> Result<(), IoError> {
-        if offset == 0 {
-            let number = self.create(path);
-            self.file(number).bytes.extend_from_slice(bytes);
-            return Ok(());
-        }
-        let number = self.names.get(path).copied().ok_or_else(|| missing(path))?;
-        let file = self.file(number);
-        let offset = offset as usize;
-        if file.bytes.len() < offset {
-            return Err(error(path, "is too short for a write at this offset", IoErrorKind::Other));
-        }
-        file.bytes.truncate(offset);
-        file.bytes.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn create(&mut self, path: &str) -> u64 {
-        let number = self.next;
-        self.next += 1;
-        self.files.insert(number, File::default());
-        self.names.insert(path.to_owned(), number);
-        number
-    }
-
-    fn file(&mut self, number: u64) -> &mut File {
-        self.files.get_mut(&number).expect("a name belongs to a file")
-    }
-
-    fn sync(&mut self, path: &str, number: u64) {
-        let file = self.file(number);
-        file.synced.clone_from(&file.bytes);
-        self.durable.insert(path.to_owned(), number);
-    }
-
-    fn copy(&mut self, from: &str, to: &str, len: u64, crc: u32) -> Result<(), IoError> {
-        let number = self.names.get(from).copied().ok_or_else(|| missing(from))?;
-        let prefix = self.file(number).bytes.get(..len as usize).map(<[u8]>::to_vec);
-        let prefix = prefix.filter(|prefix| crc32c::crc32c(prefix) == crc);
-        let Some(prefix) = prefix else {
-            return Err(error(from, "differs from what was written", IoErrorKind::Damaged));
-        };
-        let copy = self.create(to);
-        self.file(copy).bytes = prefix;
-        self.sync(to, copy);
-        Ok(())
-    }
-
-    fn publish(&mut self, from: &str, to: &str) -> Result<(), IoError> {
-        // If the file was renamed before, the process that did it may have died before the rename
-        // was durable. So it is repeated.
-        let number = self.names.remove(from).or_else(|| self.names.get(to).copied());
-        let number = number.ok_or_else(|| missing(from))?;
-        self.names.insert(to.to_owned(), number);
-        let change = Change::Rename { from: from.to_owned(), to: to.to_owned(), file: number };
-        self.unsettled.push((self.changes, change));
-        Ok(())
     }
 
     /// Power fails. A random part of what was not synced survives. Returns what was lost.
     pub fn lose_power(&mut self, random: &mut Random) -> Lost {
         let mut lost = Lost::default();
         let kept = random.place(self.unsettled.len() + 1);
-        let unsettled = std::mem::take(&mut self.unsettled);
-        lost.renames = (unsettled.len() - kept) as u64;
-        for (_, change) in &unsettled[..kept] {
-            self.make_durable(change);
-        }
-        // A name that was never synced may still have reached the disk.
-        for (path, number) in &self.names {
-            if !self.durable.contains_key(path) && !self.durable.values().any(|it| it == number) {
-                if random.permille(500) {
-                    self.durable.insert(path.clone(), *number);
-                } else {
-                    lost.names += 1;
-                }
+        for (_, change) in self.unsettled.drain(..).skip(kept).rev() {
+            if let Change::Rename { from, to } = change {
+                let undone = self.model.perform(&IoRequest::Publish { from: to, to: from });
+                lost.renames += u64::from(undone.is_ok());
             }
         }
-        self.names.clone_from(&self.durable);
-        for file in self.files.values_mut() {
-            if file.bytes == file.synced {
+        let before = self.clone();
+        self.model.crash();
+        for (path, written) in before.below("") {
+            let Some(left) = self.model.content(path) else {
+                lost.names += 1;
                 continue;
+            };
+            // The model also leaves zeros, which the rows of a sink without transactions would
+            // show.
+            let same = left.iter().zip(written).take_while(|(one, other)| one == other).count();
+            if left[same..].iter().all(|byte| *byte == 0) {
+                self.model.truncate(path, same);
             }
-            if file.bytes.starts_with(&file.synced) {
-                let more = file.bytes.len() - file.synced.len();
-                let kept = random.place(more + 1);
-                lost.bytes += (more - kept) as u64;
-                file.bytes.truncate(file.synced.len() + kept);
-            } else {
-                file.bytes.clone_from(&file.synced);
-            }
-            file.synced.clone_from(&file.bytes);
+            lost.bytes += (written.len() - same) as u64;
         }
         lost
     }
 
     /// The files below a folder, by name.
     pub fn below<'a>(&'a self, folder: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
-        let below = self.names.iter().filter(move |(path, _)| path.starts_with(folder));
-        below.map(|(path, number)| (path.as_str(), self.files[number].bytes.as_slice()))
+        let below = self.model.names().filter(move |path| path.starts_with(folder));
+        below.filter_map(|path| Some((path, self.model.content(path)?)))
     }
 }
 
@@ -201,16 +113,8 @@ pub struct Lost {
     pub bytes: u64,
     /// Files that were created, but never synced.
     pub names: u64,
-    /// Renames and removals that were not answered.
+    /// Renames that were not answered.
     pub renames: u64,
-}
-
-fn missing(path: &str) -> IoError {
-    error(path, "there is no such file", IoErrorKind::NotFound)
-}
-
-fn error(path: &str, reason: &str, kind: IoErrorKind) -> IoError {
-    IoError { path: path.to_owned(), reason: reason.to_owned(), kind }
 }
 
 #[cfg(test)]
@@ -225,7 +129,7 @@ mod tests {
     fn what_is_synced_and_settled_survives_and_nothing_else_has_to() {
         let mut lost = Lost::default();
         for seed in 0..50 {
-            let mut disk = Disk::default();
+            let mut disk = Disk::new(seed);
             disk.perform(&write("a", 0, b"one")).unwrap();
             disk.perform(&IoRequest::Sync { path: "a".into() }).unwrap();
             disk.perform(&write("a", 3, b"two")).unwrap();

@@ -137,6 +137,7 @@ impl<'c, F: Faults> World<'c, F> {
             brokers.offer(&mut files, config.seed);
         }
         Self {
+            disk: Disk::new(config.seed),
             config,
             backfill,
             now: Time::ZERO,
@@ -145,7 +146,6 @@ impl<'c, F: Faults> World<'c, F> {
             processes: Vec::new(),
             current: 0,
             store: Store::default(),
-            disk: Disk::default(),
             brokers,
             files,
             programs: config.logs.map(|_| Programs::new(config.seed, &config.sources)),
