@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use gear_core::api::Files;
 use gear_core::api::files::NoFiles;
 use gear_core::control::{Address, LaunchOrder, ProcessId};
-use gear_core::effect::Notice;
+use gear_core::effect::{Level, Notice};
 use gear_core::executor::Activity;
 use gear_core::flow::chain::push::Guard;
 use gear_core::host::process::{ProcessEffect, ProcessInput};
@@ -357,6 +357,12 @@ impl World<'_> {
     /// A process reports something to the user.
     fn noticed(&mut self, process: usize, notice: &Notice) {
         self.trace.write(self.now, || format!("process {process} reports: {}", notice.text));
+        if self.is_narrated
+            && notice.level != Level::Info
+            && self.processes[process].child.is_some()
+        {
+            self.timeline.push(self.now, &notice.text);
+        }
         self.tells_of_defect(&notice.text);
         self.app_told(self.processes[process].app(), &notice.text);
     }

@@ -418,6 +418,11 @@ pub trait Work {
         false
     }
 
+    /// True if the description of a run also has the commits, roll-backs and warnings of its app.
+    fn is_narrated(&self) -> bool {
+        false
+    }
+
     /// Judges an app master, which is looked at several times a second.
     ///
     /// # Errors

@@ -144,6 +144,13 @@ fn a_failure_names_the_process_that_was_killed() {
     let message = failure(&cluster, 100);
     assert!(message.contains(" s: kill-executor\n"), "{message}");
     assert!(message.contains(" s: an executor on machine "), "{message}");
+    for event in [
+        "was killed with tasks of `lines`",
+        "`lines`, `out` roll back to ",
+        " committed; records read: ",
+    ] {
+        assert!(message.contains(event), "{message}");
+    }
     assert!(!message.contains("lost its power"), "{message}");
 }
 

@@ -114,6 +114,10 @@ impl<O: Clone + Sync> Work for UserWork<'_, O> {
         !self.cluster.turmoil
     }
 
+    fn is_narrated(&self) -> bool {
+        true
+    }
+
     fn feed(&self, _: u64) {}
 
     fn punctual(&self) -> bool {

@@ -157,7 +157,7 @@ impl<B: Backend> Simulation<B> {
         self.trace.note(self.now, "a machine loses its power", &[machine as u64]);
         self.stopwatch.disturb(self.now);
         if nanos.is_some() {
-            self.tell(&format!("machine {machine} lost its power"));
+            self.timeline.push(self.now, &format!("machine {machine} lost its power"));
         }
         self.end_all(machine);
         let there = &mut self.machines[machine];

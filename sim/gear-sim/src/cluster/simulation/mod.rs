@@ -13,6 +13,7 @@ mod observe;
 mod phases;
 mod process;
 mod store;
+mod timeline;
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -22,6 +23,7 @@ use gear_connectors::model::ModelDisk;
 use gear_core::id::AppId;
 use gear_core::time::Time;
 
+use self::timeline::Timeline;
 use super::changes::Ambushes;
 use super::fault::{FaultKind, Planned};
 use super::operator::Operator;
@@ -148,8 +150,9 @@ pub(crate) struct Simulation<B: Backend> {
     pub(crate) changed: Ambushes,
     /// The time of the last fault.
     last_fault: Time,
-    /// The planned faults that have happened and the losses of processes and machines, in order.
-    history: Vec<String>,
+    pub(crate) timeline: Timeline,
+    /// True if the timeline also has what the job does, and not only the faults.
+    pub(crate) is_narrated: bool,
     pub(crate) fired: BTreeMap<&'static str, u64>,
     pub(crate) rare: BTreeMap<&'static str, u64>,
     pub(crate) events: u64,
@@ -204,7 +207,8 @@ impl<B: Backend> Simulation<B> {
             lost_first: None,
             changed: Ambushes::new(setup.seed),
             last_fault: Time::ZERO,
-            history: Vec::new(),
+            timeline: Timeline::default(),
+            is_narrated: work.is_narrated(),
             fired: BTreeMap::new(),
             rare: BTreeMap::new(),
             events: 0,
@@ -224,11 +228,6 @@ impl<B: Backend> Simulation<B> {
         self.last_fault = self.now;
     }
 
-    /// Tells the reader of the report what a fault has just done.
-    fn tell(&mut self, what: &str) {
-        self.history.push(format!("at {:.3} s: {what}", self.now.since(Time::ZERO).as_secs_f64()));
-    }
-
     /// Counts a rare state that was reached.
     pub(crate) fn seen(&mut self, what: &'static str) {
         *self.rare.entry(what).or_default() += 1;
@@ -246,11 +245,11 @@ impl<B: Backend> Simulation<B> {
     }
 
     /// Takes the report of a run whose output has this many records. Its description is the
-    /// history of the faults, one a line.
+    /// timeline.
     pub(crate) fn report(&mut self, records: u64) -> Report {
         let mut report = Report {
             seed: self.setup.seed,
-            about: self.history.join("\n"),
+            about: self.timeline.text(),
             records,
             recoveries: self.stopwatch.recoveries,
             outages: take(&mut self.stopwatch.outages),

@@ -23,7 +23,7 @@ impl<B: Backend> Simulation<B> {
         let mut random = planned.random();
         self.stopwatch.disturb(self.now + planned.hinders());
         self.trace.note(self.now, planned.kind.name(), &[place as u64]);
-        let told = self.history.len();
+        let told = self.timeline.len();
         let met = match planned.kind {
             FaultKind::Clog
             | FaultKind::Swizzle
@@ -82,8 +82,7 @@ impl<B: Backend> Simulation<B> {
         if met {
             self.count(planned.kind);
             // The fault comes before the losses that it has caused at once.
-            self.tell(planned.kind.name());
-            self.history[told..].rotate_right(1);
+            self.timeline.insert(told, self.now, planned.kind.name());
         }
     }
 

@@ -147,7 +147,8 @@ impl<B: Backend> Simulation<B> {
         let how = if kind == network { "was cut off" } else { "lost its power" };
         for machine in all.iter().filter(|machine| !core.contains(machine)) {
             self.count(kind);
-            self.tell(&format!("machine {machine} {how} for the rest of the run"));
+            self.timeline
+                .push(self.now, &format!("machine {machine} {how} for the rest of the run"));
         }
         self.heal_only(&core, kind == network);
         core

@@ -232,7 +232,13 @@ impl<B: Backend> Simulation<B> {
             Some(Role::Executor(_)) => "an executor",
             None => "the node",
         };
-        self.tell(&format!("{who} on machine {} was killed", hosted.machine));
+        let mut what = format!("{who} on machine {} was killed", hosted.machine);
+        let subject = self.processes[process].subject.as_mut().filter(|_| self.is_narrated);
+        if let Some(tasks) = subject.map(|it| it.tasks()).filter(|tasks| !tasks.is_empty()) {
+            what += " with tasks of ";
+            what += &super::timeline::names(tasks.iter().map(|task| task.uid.as_str()).collect());
+        }
+        self.timeline.push(self.now, &what);
         self.end(process, "it was killed");
     }
 

@@ -1,6 +1,6 @@
 //! The checkpoint store of each app, and its faults.
 
-use gear_core::checkpoint::record::FOLDER;
+use gear_core::checkpoint::record::{FOLDER, Record};
 use gear_core::effect::{StoreReply, StoreRequest};
 use gear_core::id::AppId;
 
@@ -57,6 +57,12 @@ impl<B: Backend> Simulation<B> {
         let (now, given_up) = (services.commits.progress(), services.commits.given_up());
         let has_committed = now.epochs > before.epochs;
         if now != before {
+            if self.is_narrated
+                && let StoreRequest::Create { bytes, .. } = request
+                && let Ok(record) = Record::decode(bytes)
+            {
+                self.timeline.on_record(self.now, &record);
+            }
             B::logged(self, home, before, now);
         }
         if given_up > skipped {
