@@ -100,6 +100,8 @@ fn state_outside_of_the_engine_does_not() {
     let panic = panic.expect_err("a crash forgets the customers");
     let message = panic.downcast_ref::<String>().expect("the panic has a message");
     assert!(message.contains("out holds `customer-"), "{message}");
+    let orders = message.lines().find(|line| line.contains(".file(")).expect("the input is shrunk");
+    assert!(orders.matches("order-").count() <= 10 && message.lines().count() <= 25, "{message}");
     // The printed code runs that seed again, and it fails again.
     let code = message.split("Seeds::replay(\"").nth(1).and_then(|it| it.split('"').next());
     let code = code.expect("the message has a replay code").to_owned();

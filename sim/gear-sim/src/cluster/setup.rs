@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_with_full_disks_are_left_alone() {
+    fn nodes_with_full_disks_are_left_alone_in_some_runs() {
         let leaves = |seed| Setup::draw(seed, 1, &Wanted::default()).leaves_full;
         let some = (20_000..20_100).filter(|seed| leaves(*seed)).count();
         assert!((20..80).contains(&some), "{some} of 100 seeds");

@@ -18,6 +18,7 @@
 mod at_most_once;
 mod drivers;
 mod expect;
+mod failure;
 mod seeds;
 #[cfg(test)]
 mod tests;
@@ -36,7 +37,6 @@ use crate::cluster::{self, FaultKind, Faults, Jobs, Real, Setup, Wanted, or_none
 use crate::direct::ASKED;
 use crate::report::{Ensemble, Options, Report};
 use crate::seeded::{Seeded, choosing};
-use crate::shrink::shrink;
 use crate::sweep::{Limits, sweep};
 use crate::turmoil;
 use drivers::ServerModel;
@@ -55,8 +55,6 @@ const SAFETY: Duration = Duration::from_secs(2);
 const TURN: Duration = Duration::from_millis(10);
 /// The most runs for shrinking a failure.
 const SHRINK_RUNS: u32 = 60;
-/// More faults than a seed ever plans.
-const PLANNED_MAX: usize = 32;
 
 type Describe<'a, O> = Box<dyn Fn(&mut App<O>) -> Result<(), String> + Sync + 'a>;
 
@@ -256,7 +254,12 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
     ///
     /// # Panics
     /// If the output of a seed is wrong, or if no fault or no change of the job happened. The
-    /// message names the seed, says what differs, and how to run it again.
+    /// message names the seed, says what differs, and how to run it again. It has a timeline of the
+    /// run, or of one with fewer lines of input if that fails too.
+    ///
+    /// The input is shrunk only if the output is wrong, and not with [`Self::expect`] or
+    /// [`Self::turmoil`]. With [`Self::expect_lines`], the right output of fewer lines is that of a
+    /// run without faults. Files that are not UTF-8 stay whole.
     pub fn check(&self, seeds: Seeds) -> Ensemble {
         let work = match UserWork::new(self) {
             Ok(work) => work,
@@ -288,10 +291,7 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
             },
         );
         if let Some(seed) = all.failures.keys().next().copied() {
-            let less = |wanted: &Wanted| run(seed, wanted, &Options::default());
-            let small = shrink(&wanted, PLANNED_MAX, self.shrink_runs, &less);
-            let (wanted, report) = small.unwrap_or_else(|| (wanted.clone(), less(&wanted)));
-            panic!("{}", failure(seed, &wanted, &report));
+            panic!("{}", self.explain(&work, Replay { seed, wanted }));
         }
         assert!(
             all.seeds < FAULTLESS_MAX || !all.fired.is_empty() || self.faults == Faults::none(),
@@ -308,7 +308,7 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
         all
     }
 
-    fn run(&self, work: &UserWork<'_, O>, seed: u64, wanted: &Wanted, options: &Options) -> Report {
+    fn setup(&self, seed: u64, wanted: &Wanted) -> Setup {
         let wanted = Wanted {
             masters: wanted.masters.or(Some(self.masters)),
             workers: wanted.workers.or(Some(self.workers)),
@@ -317,7 +317,11 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
             turn: Some(TURN),
             ..wanted.clone()
         };
-        let setup = Setup::draw(seed, self.executors + 1, &wanted);
+        Setup::draw(seed, self.executors + 1, &wanted)
+    }
+
+    fn run(&self, work: &UserWork<'_, O>, seed: u64, wanted: &Wanted, options: &Options) -> Report {
+        let setup = self.setup(seed, wanted);
         let allowed = wanted.off.kinds().fold(self.faults, Faults::without);
         let setup = if self.next.is_some() { setup.with_next_version(allowed) } else { setup };
         simulate_job(self.turmoil, setup, allowed, work, options)
@@ -356,20 +360,3 @@ fn simulate_job(
 
 /// With fewer seeds than this, a check passes even if no fault or no change happened.
 const FAULTLESS_MAX: u64 = 20;
-
-/// The message of a failed check.
-fn failure(seed: u64, wanted: &Wanted, report: &Report) -> String {
-    if report.violations.is_empty() {
-        return format!(
-            "seed {seed} gives another run each time: do not let the job depend on the machine's \
-             clock, on chance, on a static variable, or on the order of a HashMap"
-        );
-    }
-    let replay = Replay { seed, wanted: wanted.clone() };
-    format!(
-        "seed {seed}:\n  {}\nsmallest run that fails: {}\nto run it again and write every step to \
-         a file: .trace(\"trace.txt\").check(Seeds::replay(\"{replay}\"))",
-        report.violations.join("\n  "),
-        report.about,
-    )
-}

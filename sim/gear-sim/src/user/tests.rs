@@ -9,7 +9,8 @@ use gear_core::api::Ref;
 use gear_core::clock::Watermarks;
 use gear_core::dsl::App;
 
-use super::{Cluster, FaultKind, Faults, Lines, Options, Seeds, UserWork, Wanted};
+use super::failure::Failure;
+use super::{Cluster, FaultKind, Faults, Lines, Options, Replay, Seeds, UserWork, Wanted};
 
 #[test]
 fn a_job_that_describes_another_graph_in_each_process_is_found() {
@@ -37,7 +38,9 @@ fn the_model_does_not_guess_when_records_are_read() {
 
 #[test]
 fn a_failure_that_does_not_come_again_says_so() {
-    let message = super::failure(3, &Wanted::default(), &super::Report::default());
+    let replay = Replay { seed: 3, wanted: Wanted::default() };
+    let message =
+        Failure { replay, report: super::Report::default(), has_wrong_output: false }.message(None);
     assert!(message.starts_with("seed 3 gives another run each time"), "{message}");
 }
 
@@ -152,6 +155,35 @@ fn a_failure_names_the_process_that_was_killed() {
         assert!(message.contains(event), "{message}");
     }
     assert!(!message.contains("lost its power"), "{message}");
+}
+
+/// The text behind `start`, up to `end`.
+fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
+    text.rsplit_once(start).and_then(|(_, rest)| rest.split_once(end)).expect(text).0
+}
+
+#[test]
+fn the_calls_of_a_smaller_input_give_its_failure_again() {
+    let cluster = forgetful_with(Faults::only(&[FaultKind::KillExecutor]));
+    let message = failure(&cluster, 100);
+    let input = between(&message, r#".file("in/lines.txt", ""#, "\")").replace("\\n", "\n");
+    let expected: Vec<_> = (0..input.lines().count() as u64).map(plain).collect();
+    assert!((2..=10).contains(&expected.len()), "{message}");
+    assert!(message.contains(&format!(".expect_lines({expected:?})")), "{message}");
+    let replay: Replay = between(&message, "replay(\"", "\"").parse().unwrap();
+    let cluster = cluster.file("in/lines.txt", input).expect_lines(expected);
+    let work = UserWork::new(&cluster).unwrap();
+    let again = cluster.run(&work, replay.seed, &replay.wanted, &Options::default());
+    assert!(message.ends_with(again.violations.last().unwrap()), "{message}");
+}
+
+#[test]
+fn wrong_expectations_do_not_blame_a_smaller_input() {
+    let mut cluster =
+        forgetful_with(Faults::only(&[FaultKind::KillExecutor])).expect_lines(["other"]);
+    cluster.shrink_runs = 1;
+    let message = failure(&cluster, 1);
+    assert!(!message.contains("it also fails"), "{message}");
 }
 
 #[test]

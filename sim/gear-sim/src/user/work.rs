@@ -1,5 +1,7 @@
 //! A user's job as the work of a simulated cluster.
 
+use std::sync::{Mutex, PoisonError};
+
 use gear_connectors::model::ModelDisk;
 use gear_core::app::Guarantee;
 use gear_core::control::{AppSpec, LaunchOrder};
@@ -10,9 +12,12 @@ use gear_core::time::Duration;
 use super::expect::{Expect, Lines, all_differences, differences, lines, modelled, records};
 use super::{Cluster, Describe, NAME};
 use crate::cluster::{Jobs, Output, Work, spec};
+use crate::workload::pace::Pace;
 
 /// A source spreads its input over this many time slices.
 const TURNS: usize = 150;
+/// The most time slices between two records of a small input.
+const PAUSE_MAX: usize = 30;
 /// The binary of the version that replaces the job.
 const NEXT: &[u8] = b"next";
 
@@ -23,14 +28,39 @@ pub(super) struct UserWork<'a, O> {
     files: ModelDisk,
     /// The output of the reference model, if that is expected.
     modelled: Lines,
+    /// The lines that are expected instead of those of the test, because the input is smaller.
+    pub(super) reference: Option<Vec<String>>,
     records_per_turn: usize,
+    pace: Pace,
+    verdict: Mutex<Option<Verdict>>,
+}
+
+/// The output of a run that has come to its end.
+pub(super) struct Verdict {
+    pub(super) lines: Lines,
+    pub(super) is_wrong: bool,
 }
 
 impl<'a, O: Clone + Sync> UserWork<'a, O> {
     /// Builds each version of the job once, to check it and to get the model's output.
     pub(super) fn new(cluster: &'a Cluster<'a, O>) -> Result<Self, String> {
-        let files = cluster.files.clone();
-        let mut work = Self { cluster, files, modelled: Lines::new(), records_per_turn: 1 };
+        Self::with_files(cluster, cluster.files.clone())
+    }
+
+    /// As [`Self::new`], with other input than that of the test.
+    pub(super) fn with_files(
+        cluster: &'a Cluster<'a, O>,
+        files: ModelDisk,
+    ) -> Result<Self, String> {
+        let mut work = Self {
+            cluster,
+            files,
+            modelled: Lines::new(),
+            reference: None,
+            records_per_turn: 1,
+            pace: Pace::ALL,
+            verdict: Mutex::default(),
+        };
         let job = work.build(&cluster.describe)?;
         let next = cluster.next.as_ref().map(|next| work.build(next)).transpose()?;
         if let Expect::Model = cluster.expect {
@@ -43,8 +73,17 @@ impl<'a, O: Clone + Sync> UserWork<'a, O> {
                     .into());
             }
         }
-        work.records_per_turn = records(&job, &work.files())?.div_ceil(TURNS).max(1);
+        let records = records(&job, &work.files())?;
+        work.records_per_turn = records.div_ceil(TURNS).max(1);
+        // Without pauses, a small input would be over before the first fault.
+        let reads = (records + work.files.names().count()).max(1);
+        work.pace = Pace::once_in(1 + (TURNS / reads).min(PAUSE_MAX) as u64);
         Ok(work)
+    }
+
+    /// Takes the verdict on the run that was judged last.
+    pub(super) fn take_verdict(&self) -> Option<Verdict> {
+        self.verdict.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// The output of a job according to the reference model.
@@ -110,6 +149,10 @@ impl<O: Clone + Sync> Work for UserWork<'_, O> {
         self.records_per_turn
     }
 
+    fn pace(&self) -> Pace {
+        self.pace
+    }
+
     fn is_timed(&self) -> bool {
         !self.cluster.turmoil
     }
@@ -130,11 +173,13 @@ impl<O: Clone + Sync> Work for UserWork<'_, O> {
         let wrong = match &self.cluster.expect {
             Expect::Model => all_differences(&self.modelled, &found),
             Expect::Given(expected) => {
-                let found: Vec<String> = found.into_values().flatten().collect();
-                differences("the output", expected, &found)
+                let found: Vec<String> = found.values().flatten().cloned().collect();
+                differences("the output", self.reference.as_ref().unwrap_or(expected), &found)
             }
             Expect::Judge(judge) => judge(&found, output).err().into_iter().collect(),
         };
+        let verdict = Verdict { lines: found, is_wrong: !wrong.is_empty() };
+        *self.verdict.lock().unwrap_or_else(PoisonError::into_inner) = Some(verdict);
         (wrong, count)
     }
 }

@@ -23,6 +23,11 @@ impl Pace {
     /// In each time slice, everything that was fetched.
     pub const ALL: Self = Self { records: usize::MAX, every: 1 };
 
+    /// In one of this many time slices, everything that was fetched.
+    pub(crate) const fn once_in(every: u64) -> Self {
+        Self { every, ..Self::ALL }
+    }
+
     /// Draws a pace. The numbers of time slices are prime, so that pauses hit every process sooner
     /// or later.
     pub fn draw(random: &mut Random) -> Self {
