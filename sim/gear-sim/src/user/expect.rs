@@ -1,6 +1,6 @@
 //! What the output of a user's job should be.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gear_connectors::model::ModelDisk;
 use gear_core::dsl::{Content, Job};
@@ -54,11 +54,10 @@ pub struct Difference {
 /// A description of how the lines of all folders differ.
 pub(super) fn all_differences(expected: &Lines, found: &Lines) -> Vec<String> {
     let mut wrong = Vec::new();
-    for folder in expected.keys().chain(found.keys()) {
+    for folder in expected.keys().chain(found.keys()).collect::<BTreeSet<_>>() {
         let of = |lines: &Lines| lines.get(folder).cloned().unwrap_or_default();
         wrong.extend(differences(folder, &of(expected), &of(found)));
     }
-    wrong.dedup();
     wrong
 }
 
@@ -150,6 +149,8 @@ mod tests {
         let wrong = difference.told;
         assert_eq!(wrong.len(), 2);
         assert!(wrong[0].starts_with("lost: out holds `a` 0 times, not 1"), "{wrong:?}");
+        let folder = |text| Lines::from([("out".to_owned(), lines(text))]);
+        assert_eq!(all_differences(&folder("a b b"), &folder("b b b b")), wrong, "each once");
     }
 
     #[test]
