@@ -6,40 +6,40 @@ use gear_sim::cluster::run_folders;
 use gear_sim::scenario;
 use gear_sim::seeded::Bug;
 
-use crate::bug;
+use crate::bug::{self, OUTPUT};
 
 /// Each bug must be found within this many seeds. That is a few times what the slowest one took
 /// when it was measured.
 const SEEDS: u64 = 600;
 
-fn in_hdfs(bug: Bug, known: u64) {
-    bug::found_in(run_folders, bug, known, 0..SEEDS);
+fn in_hdfs(bug: Bug, known: u64, rule: &str) {
+    bug::found_in(run_folders, bug, known, rule, 0..SEEDS);
 }
 
 bugs! {
     faults::Fault, in_hdfs;
-    position_of_read_ahead: PositionOfReadAhead, 124;
-    cut_lines: CutLines, 5;
-    leave_out_sync: LeaveOutSync, 19;
-    publish_before_record: PublishBeforeRecord, 13;
-    remove_before_record: RemoveBeforeRecord, 5;
+    position_of_read_ahead: PositionOfReadAhead, 124, "quarantine:";
+    cut_lines: CutLines, 8, OUTPUT;
+    leave_out_sync: LeaveOutSync, 19, "liveness:";
+    publish_before_record: PublishBeforeRecord, 13, "liveness:";
+    remove_before_record: RemoveBeforeRecord, 30, "liveness:";
 }
 
 /// Each bug in apps that start from savepoints must be found within this many seeds. They take
 /// several times as long as others.
 const HEIR_SEEDS: u64 = 100;
 
-fn in_savepoints(bug: Bug, known: u64) {
+fn in_savepoints(bug: Bug, known: u64, rule: &str) {
     let run = scenario::find("savepoints").expect("the scenario is known").run;
-    bug::found_in(run, bug, known, 0..HEIR_SEEDS);
+    bug::found_in(run, bug, known, rule, 0..HEIR_SEEDS);
 }
 
 bugs! {
     faults::Fault, in_savepoints;
-    inherit_open_files: InheritOpenFiles, 1;
+    inherit_open_files: InheritOpenFiles, 1, "liveness:";
 }
 
 bugs! {
     host::Fault, in_hdfs;
-    commit_before_record: CommitBeforeRecord, 5;
+    commit_before_record: CommitBeforeRecord, 22, "liveness:";
 }

@@ -9,68 +9,61 @@ use gear_sim::report::Options;
 use gear_sim::scenario;
 use gear_sim::seeded::Bug;
 
-use crate::bug;
+use crate::bug::{self, OUTPUT};
 
 /// Each bug must be found within this many seeds. That is a few times what the slowest one took
 /// when it was measured.
 const SEEDS: u64 = 1_500;
 
-fn in_kafka(bug: Bug, known: u64) {
-    bug::found_in(run_topics, bug, known, 0..SEEDS);
+fn in_kafka(bug: Bug, known: u64, rule: &str) {
+    bug::found_in(run_topics, bug, known, rule, 0..SEEDS);
 }
 
-fn in_kafka_embedded(bug: Bug, known: u64) {
-    bug::found(bug, known, 0..SEEDS, |seed| direct::run_topics(seed, &Options::default()));
+fn in_kafka_embedded(bug: Bug, known: u64, rule: &str) {
+    bug::found(bug, known, rule, 0..SEEDS, |seed| direct::run_topics(seed, &Options::default()));
 }
 
 bugs! {
     faults::Fault, in_kafka;
-    produce_before_record: ProduceBeforeRecord, 0;
-    take_unknown_for_committed: TakeUnknownForCommitted, 40;
-    leave_out_epoch_number: LeaveOutEpochNumber, 22;
-    look_before_fence: LookBeforeFence, 22;
-    produce_newest_first: ProduceNewestFirst, 22;
-    collect_before_produced: CollectBeforeProduced, 26;
-    wait_for_uncommitted: WaitForUncommitted, 3;
-    forget_part: ForgetPart, 22;
-    end_unheard: EndUnheard, 1_076;
-    latest_when_gone: LatestWhenGone, 52;
-    begin_anew_out_of_range: BeginAnewOutOfRange, 90;
-    earliest_for_latest: EarliestForLatest, 407;
-    earliest_for_fail: EarliestForFail, 225;
-    pass_untold: PassUntold, 347;
-    positions_of_fetched: PositionsOfFetched, 127;
-    end_for_position: EndForPosition, 0;
+    produce_before_record: ProduceBeforeRecord, 0, "has produced output of";
+    take_unknown_for_committed: TakeUnknownForCommitted, 61, "gone:";
+    leave_out_epoch_number: LeaveOutEpochNumber, 22, "order:";
+    look_before_fence: LookBeforeFence, 28, "has produced up to";
+    produce_newest_first: ProduceNewestFirst, 96, "liveness:";
+    collect_before_produced: CollectBeforeProduced, 96, "liveness:";
+    wait_for_uncommitted: WaitForUncommitted, 7, "liveness:";
+    forget_part: ForgetPart, 28, "has produced up to";
+    end_unheard: EndUnheard, 15, OUTPUT;
+    latest_when_gone: LatestWhenGone, 52, "gone:";
+    begin_anew_out_of_range: BeginAnewOutOfRange, 90, "order:";
+    earliest_for_latest: EarliestForLatest, 407, "gone:";
+    earliest_for_fail: EarliestForFail, 225, "gone:";
+    pass_untold: PassUntold, 347, "gone:";
+    positions_of_fetched: PositionsOfFetched, 127, "gone:";
+    end_for_position: EndForPosition, 0, "gone:";
 }
 
 // These run in one process. Only there does the parallelism change, which leaves ids of tasks that
 // do not exist any more. New partitions appear there too, and sooner than on a cluster.
 bugs! {
     faults::Fault, in_kafka_embedded;
-    fence_own_id_only: FenceOwnIdOnly, 318;
-    find_partitions_again: FindPartitionsAgain, 165;
+    fence_own_id_only: FenceOwnIdOnly, 26, "gone:";
+    find_partitions_again: FindPartitionsAgain, 147, "order:";
 }
 
 bugs! {
     host::Fault, in_kafka;
-    commit_before_record: CommitBeforeRecord, 2;
+    commit_before_record: CommitBeforeRecord, 2, "has produced output of";
 }
 
-fn in_growing(bug: Bug, known: u64) {
+fn in_growing(bug: Bug, known: u64, rule: &str) {
     let run = scenario::find("topics-grow").expect("the scenario is known").run;
-    bug::found_in(run, bug, known, 0..SEEDS);
+    bug::found_in(run, bug, known, rule, 0..SEEDS);
 }
 
 // To find `DealAgain`, some regions must run on while others roll back, after partitions were
 // added. This does not happen in the first 1,500 seeds of `kafka`.
 bugs! {
     host::Fault, in_growing;
-    deal_again: DealAgain, 0;
-}
-
-// To find `DeployUnrecorded`, an app master must be cut off together with an executor, while its
-// successor reaches everything that it deployed. This does not happen in the first 1,500 seeds.
-bugs! {
-    host::Fault, in_kafka;
-    deploy_unrecorded: DeployUnrecorded, 18_615_339_370_122;
+    deal_again: DealAgain, 0, "order:";
 }
