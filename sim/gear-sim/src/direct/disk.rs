@@ -19,6 +19,12 @@ enum Change {
     Remove { path: String },
 }
 
+impl Change {
+    fn renames_to(&self, path: &str) -> bool {
+        matches!(self, Self::Rename { to, .. } if to == path)
+    }
+}
+
 impl Default for Disk {
     fn default() -> Self {
         Self::new(0)
@@ -41,16 +47,12 @@ impl Disk {
                 Some(Change::Rename { from: from.clone(), to: to.clone() })
             }
             IoRequest::Publish { from, to } if !exists(to) => {
-                let reason = "there is no such file".to_owned();
+                let reason = "no such file".to_owned();
                 return Err(IoError { path: from.clone(), reason, kind: IoErrorKind::NotFound });
             }
             IoRequest::Publish { to, .. } => {
                 // The process that has renamed it may have died before that was durable.
-                let is_same = |(_, change): &mut (u64, Change)| match change {
-                    Change::Rename { to: earlier, .. } => earlier == to,
-                    Change::Remove { .. } => false,
-                };
-                self.unsettled.extract_if(.., is_same).last().map(|(_, change)| change)
+                self.unsettled.iter().map(|(_, it)| it).find(|it| it.renames_to(to)).cloned()
             }
             IoRequest::Remove { path } => Some(Change::Remove { path: path.clone() }),
             _ => None,
@@ -64,10 +66,12 @@ impl Disk {
     /// The request is answered next, so its effect becomes durable.
     pub fn settle(&mut self, change: u64) {
         let settled = self.unsettled.extract_if(.., |(number, _)| *number == change).next();
-        if let Some((_, Change::Remove { path })) = settled
-            && self.model.content(&path).is_none()
-        {
-            self.model.remove(&path);
+        match settled.map(|(_, change)| change) {
+            Some(Change::Rename { to, .. }) => self.unsettled.retain(|(_, it)| !it.renames_to(&to)),
+            Some(Change::Remove { path }) if self.model.content(&path).is_none() => {
+                self.model.remove(&path)
+            }
+            _ => {}
         }
     }
 
@@ -149,6 +153,19 @@ mod tests {
             assert!(bytes.starts_with(b"one") && b"onetwo".starts_with(bytes));
         }
         assert!(lost.bytes > 0 && lost.names > 0 && lost.renames > 0, "{lost:?}");
+    }
+
+    #[test]
+    fn a_repeated_rename_is_durable_with_either_answer() {
+        for seed in 0..50 {
+            let mut disk = Disk::new(seed);
+            disk.perform(&write("a", 0, b"one")).unwrap();
+            let publish = IoRequest::Publish { from: "a".into(), to: "out/a".into() };
+            let changes = [(); 2].map(|()| disk.perform(&publish).unwrap());
+            disk.settle(changes[seed as usize % 2]);
+            disk.lose_power(&mut Random::new(seed));
+            assert_eq!(disk.below("out/").count(), 1, "seed {seed}");
+        }
     }
 
     #[test]
