@@ -106,5 +106,8 @@ fn state_outside_of_the_engine_does_not() {
     let code = message.split("Seeds::replay(\"").nth(1).and_then(|it| it.split('"').next());
     let code = code.expect("the message has a replay code").to_owned();
     let again = move || cluster(forgetful).check(Seeds::replay(&code));
-    assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(again)).is_err());
+    let panic =
+        std::panic::catch_unwind(std::panic::AssertUnwindSafe(again)).expect_err("it fails again");
+    let message = panic.downcast_ref::<String>().expect("the panic has a message");
+    assert!(message.contains("roll back") && !message.contains("it also fails"), "{message}");
 }

@@ -42,10 +42,17 @@ pub(super) struct Failure {
 }
 
 impl<O: Clone + Sync> Cluster<'_, O> {
-    /// The message for a seed that has failed.
-    pub(super) fn explain(&self, work: &UserWork<'_, O>, replay: Replay) -> String {
+    /// The message for a seed that has failed. A replay keeps its input: its author wants to see
+    /// this seed, perhaps in a debugger, and not hundreds of others.
+    pub(super) fn explain(
+        &self,
+        work: &UserWork<'_, O>,
+        replay: Replay,
+        is_replay: bool,
+    ) -> String {
         let failure = self.shrink_faults(work, replay);
-        let example = self.can_shrink_input(work, &failure).then(|| self.example(&failure.replay));
+        let shrinks_input = !is_replay && self.can_shrink_input(work, &failure);
+        let example = shrinks_input.then(|| self.example(&failure.replay));
         failure.message(example.flatten())
     }
 

@@ -257,14 +257,15 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
     /// message names the seed, says what differs, and how to run it again. It has a timeline of the
     /// run, or of one with fewer lines of input if that fails too.
     ///
-    /// The input is shrunk only if the output is wrong, and not with [`Self::expect`] or
-    /// [`Self::turmoil`]. With [`Self::expect_lines`], the right output of fewer lines is that of a
-    /// run without faults. Files that are not UTF-8 stay whole.
+    /// The input is shrunk only if the output is wrong, and not with [`Seeds::replay`],
+    /// [`Self::expect`] or [`Self::turmoil`]. With [`Self::expect_lines`], the right output of
+    /// fewer lines is that of a run without faults. Files that are not UTF-8 stay whole.
     pub fn check(&self, seeds: Seeds) -> Ensemble {
         let work = match UserWork::new(self) {
             Ok(work) => work,
             Err(error) => panic!("the job cannot be simulated: {error}"),
         };
+        let is_replay = matches!(seeds, Seeds::Replay(_));
         let (range, wanted) = match seeds {
             Seeds::Range(range) => (range, Wanted::default()),
             Seeds::Replay(replay) => (replay.seed..replay.seed + 1, replay.wanted),
@@ -291,7 +292,7 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
             },
         );
         if let Some(seed) = all.failures.keys().next().copied() {
-            panic!("{}", self.explain(&work, Replay { seed, wanted }));
+            panic!("{}", self.explain(&work, Replay { seed, wanted }, is_replay));
         }
         assert!(
             all.seeds < FAULTLESS_MAX || !all.fired.is_empty() || self.faults == Faults::none(),
