@@ -22,9 +22,10 @@ impl<F: Faults> Task<F> {
         }
         let input = self.gate.channels.iter().position(|input| input.port == TABLE_INPUT);
         let input = input.expect("invariant: an operator with a table has an input for it");
-        let is_row = |item: &mut Item| matches!(item, Item::Batch(_) | Item::Watermark(_));
-        if let Some(item) = self.gate.channels[input].queue.pop_front_if(is_row) {
-            self.gate.queued.remove(&item);
+        let is_row = |item: &Item| matches!(item, Item::Batch(_) | Item::Watermark(_));
+        if self.gate.channels[input].queue.front().is_some_and(is_row)
+            && let Some(item) = self.gate.pop(input)
+        {
             self.take_item(input, item, world)?;
         } else if self.gate.channels[input].queue.is_empty() {
             return Ok(Some(Turn::Waits(None)));

@@ -2,7 +2,6 @@
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use core::fmt::Debug;
 
 use super::Outputs;
 use super::dead_letters::DeadLetters;
@@ -89,7 +88,7 @@ impl Outputs {
         guard: &mut dyn Guard,
     ) {
         let Ok(bytes) = guarded(guard, || encoded::<T>(view)) else {
-            return self.quarantine_text(operator, meta, view, error);
+            return self.quarantine::<String>(operator, meta, &alloc::format!("{view:?}"), error);
         };
         self.quarantine_encoded(operator, meta, type_name::<T>(), T::type_fields, bytes, error);
     }
@@ -104,12 +103,8 @@ impl Outputs {
         guard: &mut dyn Guard,
     ) -> bool {
         let Err(panic) = guarded(guard, || encoded::<T>(view)) else { return false };
-        self.quarantine_text(operator, meta, view, panic);
+        self.quarantine_guarded::<T>(operator, meta, view, panic, guard);
         true
-    }
-
-    fn quarantine_text(&mut self, operator: &str, meta: Meta, record: &dyn Debug, error: String) {
-        self.quarantine::<String>(operator, meta, &alloc::format!("{record:?}"), error);
     }
 
     /// Quarantines bytes that could not be read as a record.
