@@ -538,7 +538,7 @@ pub struct TaskSnapshot {
     pub partitions: Vec<Partition>,
     /// The state: a full object, then the changes, oldest first.
     pub chain: Vec<ObjectRef>,
-    /// The state of a sink, which describes its output; empty if there is none.
+    /// The state of a sink, which describes its output; empty for any other task.
     #[serde(with = "serde_bytes")]
     pub pending: Vec<u8>,
     /// The objects that the sink state needs.

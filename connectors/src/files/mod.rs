@@ -46,7 +46,7 @@ pub const POLLS_PER_TURN: usize = 500;
 /// How long a task waits for servers in one time slice before other tasks have theirs. The last
 /// answer comes on top, so it is far less than [`SLOW_CALL`](gear_core::limits::SLOW_CALL).
 pub const WAITED_PER_TURN: std::time::Duration = std::time::Duration::from_millis(100);
-/// How many bytes of a file are decoded or skipped in one time slice if there is no record in them.
+/// How many bytes of a file are decoded or skipped in one time slice if they hold no record.
 /// An executor that is silent for seconds counts as lost.
 pub const PASSED_PER_TURN: u64 = 8 * 1_024 * 1_024;
 /// A task that looks for new files keeps reading this many if they are quiet. Of the others it

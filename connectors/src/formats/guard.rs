@@ -17,5 +17,5 @@ pub fn guarded<R>(call: impl FnOnce() -> R) -> Result<R, String> {
 pub(crate) fn panic_reason(panic: &dyn Any) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    format!("the record's type has panicked: {}", text.unwrap_or("there is no message"))
+    format!("the record's type has panicked: {}", text.unwrap_or("the panic has no message"))
 }

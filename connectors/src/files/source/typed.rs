@@ -43,7 +43,7 @@ pub(crate) trait RecordFormat: Clone + Send + Sync + RefUnwindSafe + 'static {
         first_files: &[Layout],
     ) -> Result<Option<Layout>, String>;
 
-    /// Decodes a record of a file with this layout, and gives it to `take`. As a result, it would
+    /// Decodes a record of a file with this layout, and gives it to `take`. A returned record would
     /// be copied from one enum to the next, and each copy would stall store forwarding.
     fn decode<'de, V: Deserialize<'de>>(
         &mut self,
