@@ -213,6 +213,22 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_line_that_is_too_long_is_reported_before_its_end() {
+        let (endless, _open) = io::pipe().unwrap();
+        let long = || io::repeat(b'x').take(2 * LINE_BYTES_MAX_DEFAULT as u64);
+        let open: Open = Arc::new(move || Ok(Box::new(long().chain(endless.try_clone()?))));
+        let mut source = LineStream::new("it".to_owned(), open);
+        let cx = &mut SourceContext { now: Time::ZERO, wall: WallTime(0), files: &mut NoFiles };
+        source.open(&[Partition::new("it")], cx).unwrap();
+        while !matches!(source.advance(cx).unwrap(), Advance::Malformed { .. }) {
+            assert!(
+                source.bytes_read() < 2 * LINE_BYTES_MAX_DEFAULT as u64,
+                "it waits for the end"
+            );
+        }
+    }
+
+    #[test]
     fn a_compressed_stream_is_decoded_and_a_mark_is_dropped() {
         let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         io::Write::write_all(&mut encoder, "\u{feff}one\ntwo\n".as_bytes()).unwrap();

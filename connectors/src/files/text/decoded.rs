@@ -484,8 +484,10 @@ impl Coded {
             if newline.is_none() && !self.finished {
                 return None;
             }
-            self.given = 1;
-            return self.passing.take().map(|(at, kept)| Piece::TooLong(at, kept));
+            if let Some((at, kept)) = self.passing.take().filter(|_| !self.is_stream) {
+                self.given = 1;
+                return Some(Piece::TooLong(at, kept));
+            }
         }
         let newline = memchr::memrchr(b'\n', &self.text[self.searched..]);
         let whole = match newline {
@@ -495,7 +497,9 @@ impl Coded {
                 self.searched = self.text.len();
                 if self.text.len() > max {
                     let kept = self.text[..self.text.len().min(MALFORMED_BYTES_KEPT)].to_vec();
-                    self.passing = Some((self.at, kept));
+                    self.passing = Some((self.at, kept.clone()));
+                    // The line may never end. In a file, the position has to be behind it first.
+                    return self.is_stream.then_some(Piece::TooLong(self.at, kept));
                 }
                 return None;
             }
