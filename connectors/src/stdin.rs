@@ -37,6 +37,10 @@ impl SourceConnector for Stdin {
         LineStream::new("stdin".to_owned(), Arc::new(|| Ok(Box::new(io::stdin()))))
     }
 
+    fn needs_server(&self) -> bool {
+        true
+    }
+
     fn rewinds(&self) -> bool {
         false
     }

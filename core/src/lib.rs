@@ -28,6 +28,8 @@ pub mod backoff;
 #[doc(hidden)]
 pub mod batch;
 #[doc(hidden)]
+pub mod capture;
+#[doc(hidden)]
 pub mod change;
 #[doc(hidden)]
 pub mod checkpoint;
@@ -75,6 +77,8 @@ pub mod random;
 #[doc(hidden)]
 pub mod request;
 pub mod scheduler;
+#[doc(hidden)]
+pub mod stand_in;
 #[doc(hidden)]
 pub mod tail;
 #[doc(hidden)]

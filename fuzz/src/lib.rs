@@ -22,6 +22,7 @@ targets! {
     access_log_decode,
     app_master,
     avro_decode,
+    capture_decode,
     commit_log,
     connector_open,
     csv_decode,

@@ -109,7 +109,8 @@ pub struct ObjectRef {
 
 impl ObjectRef {
     /// True if this is the content that was written.
-    pub(crate) fn is_intact(&self, content: &[u8]) -> bool {
+    #[must_use]
+    pub fn is_intact(&self, content: &[u8]) -> bool {
         content.len() as u64 == self.len && crc32c::crc32c(content) == self.crc
     }
 }

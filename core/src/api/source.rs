@@ -68,6 +68,13 @@ pub trait SourceConnector: Send + Sync + 'static {
         false
     }
 
+    /// True if it reads from a server or another process by itself, without [`Files`] or a
+    /// [`Driver`]. A harness and a simulated cluster then refuse it, unless the test replaces it
+    /// with `.input(..)`.
+    fn needs_server(&self) -> bool {
+        false
+    }
+
     /// False if none of its records has an event time of its own. Watermarks then need
     /// [`Stream::event_time`](crate::dsl::Stream::event_time) before them, and a job without it is
     /// warned.

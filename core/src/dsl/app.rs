@@ -1,5 +1,6 @@
 //! An app: where streams begin, and the job that is made of them.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::string::{String, ToString};
@@ -11,7 +12,7 @@ use core::marker::PhantomData;
 use crate::api::driver::Driver;
 use crate::api::files::{FileInfo, Files};
 use crate::api::operator::StateScope;
-use crate::api::record::{Meta, Record, encoded};
+use crate::api::record::{Meta, Record};
 use crate::api::sink::{IoQueue, Sink, SinkConnector, SinkContext, SinkTask};
 use crate::api::source::{Advance, Partition, Source, SourceConnector, SourceContext};
 use crate::dag::{self, Graph, GraphError, GraphWarning, Kind};
@@ -19,11 +20,13 @@ use crate::dsl::builder::{Builder, Draft, JobError, Shared, left_out};
 use crate::dsl::chain::FromSource;
 use crate::dsl::model::{Model, ModelOp};
 use crate::dsl::sequential::Sequential;
+use crate::dsl::stand_ins::Replacer;
 use crate::dsl::stream::Stream;
 use crate::flow::logic::Factory;
 use crate::id::{Attempt, Epoch, ProcessorId};
 use crate::limits::KEY_GROUPS_DEFAULT;
 use crate::request::{IoError, IoRequest};
+use crate::stand_in::{AnyReader, Encoded, Encoding, ErasedType};
 use crate::time::{EventTime, Time, WallTime};
 
 /// The settings of a job that come from outside. They must not depend on where the job runs.
@@ -56,6 +59,12 @@ impl<O> App<O> {
         Self { name: name.to_string(), options, settings, builder }
     }
 
+    /// Lets a test replace sources and sinks.
+    #[doc(hidden)]
+    pub fn set_replacer(&mut self, replacer: Rc<dyn Replacer>) {
+        self.builder.borrow_mut().replacer = Some(replacer);
+    }
+
     /// The job's own options, with the values of this run.
     pub const fn options(&self) -> &O {
         &self.options
@@ -84,7 +93,12 @@ impl<O> App<O> {
             let breaks_ties = connector.is_sequential();
             builder.sequential.insert(id, Sequential { node: node.0, breaks_ties, is_kept: false });
         }
-        let admin = Arc::clone(&connector);
+        let records = ErasedType::of::<<S::Source as Source>::Out>();
+        let (admin, stand_in) =
+            match builder.replacer.as_ref().and_then(|it| it.source(name, records)) {
+                Some(stand_in) => (stand_in.admin, Some(stand_in.reader)),
+                None => (Arc::clone(&connector) as _, None),
+            };
         builder.sources.push(SourceInfo {
             processor: id,
             name: name.to_string(),
@@ -105,7 +119,7 @@ impl<O> App<O> {
             node,
         };
         drop(builder);
-        let flow = FromSource { name: Arc::from(name), connector, types: PhantomData };
+        let flow = FromSource { name: Arc::from(name), connector, stand_in, types: PhantomData };
         Stream { builder: Rc::clone(&self.builder), flow, draft }
     }
 
@@ -387,6 +401,17 @@ pub trait SourceAdmin: Send + Sync {
         false
     }
 
+    /// See [`SourceConnector::needs_server`].
+    fn needs_server(&self) -> bool {
+        false
+    }
+
+    /// The type of its records, and a reader that encodes them.
+    #[doc(hidden)]
+    fn reader(&self) -> Option<(ErasedType, AnyReader)> {
+        None
+    }
+
     /// See [`SourceConnector::discovers`].
     fn discovers(&self) -> bool;
     /// See [`SourceConnector::rewinds`].
@@ -438,6 +463,15 @@ impl<S: SourceConnector> SourceAdmin for S {
         SourceConnector::is_typed(self)
     }
 
+    fn needs_server(&self) -> bool {
+        SourceConnector::needs_server(self)
+    }
+
+    fn reader(&self) -> Option<(ErasedType, AnyReader)> {
+        let records = ErasedType::of::<<S::Source as Source>::Out>();
+        Some((records, Box::new(Encoding::new(self.source()))))
+    }
+
     fn discovers(&self) -> bool {
         SourceConnector::discovers(self)
     }
@@ -473,31 +507,37 @@ impl<S: SourceConnector> SourceAdmin for S {
 
     fn read_all(&self, files: &mut dyn Files) -> Result<Vec<Content>, String> {
         let names = SourceConnector::partitions(self, files).map_err(|error| error.to_string())?;
-        let partitions: Vec<Partition> = names.iter().map(|name| Partition::new(name)).collect();
-        let mut source = self.source();
-        let mut cx = SourceContext { now: Time::ZERO, wall: WallTime(0), files };
-        source.open(&partitions, &mut cx)?;
-        let (mut all, mut waits) = (Vec::new(), 0);
-        while waits < WAITS_MAX && all.len() < CONTENT_MAX {
-            waits += 1;
-            match source.advance(&mut cx)? {
-                Advance::Record => {
-                    let (meta, view) = source.current();
-                    let bytes = encoded::<<S::Source as Source>::Out>(&view);
-                    all.push(Content::Record(meta.at, bytes));
-                    waits = 0;
-                }
-                Advance::Malformed { partition, position, bytes, reason } => {
-                    let partition = partitions.get(partition as usize);
-                    let partition = partition.map(|it| it.name.clone()).unwrap_or_default();
-                    all.push(Content::Malformed { partition, position, bytes, reason });
-                    waits = 0;
-                }
-                Advance::Wait(until) => cx.now = cx.now.max(until),
-                Advance::NewPartition(_) | Advance::PartitionEnd(_) => {}
-                Advance::End => return Ok(all),
-            }
-        }
-        Err("it has no end".to_string())
+        read_to_end(&mut Encoding::new(self.source()), &names, files)
     }
+}
+
+fn read_to_end(
+    source: &mut dyn Source<Out = Encoded>,
+    names: &[String],
+    files: &mut dyn Files,
+) -> Result<Vec<Content>, String> {
+    let partitions: Vec<Partition> = names.iter().map(|name| Partition::new(name)).collect();
+    let mut cx = SourceContext { now: Time::ZERO, wall: WallTime(0), files };
+    source.open(&partitions, &mut cx)?;
+    let (mut all, mut waits) = (Vec::new(), 0);
+    while waits < WAITS_MAX && all.len() < CONTENT_MAX {
+        waits += 1;
+        match source.advance(&mut cx)? {
+            Advance::Record => {
+                let (meta, bytes) = source.current();
+                all.push(Content::Record(meta.at, bytes.into()));
+                waits = 0;
+            }
+            Advance::Malformed { partition, position, bytes, reason } => {
+                let partition = partitions.get(partition as usize);
+                let partition = partition.map(|it| it.name.clone()).unwrap_or_default();
+                all.push(Content::Malformed { partition, position, bytes, reason });
+                waits = 0;
+            }
+            Advance::Wait(until) => cx.now = cx.now.max(until),
+            Advance::NewPartition(_) | Advance::PartitionEnd(_) => {}
+            Advance::End => return Ok(all),
+        }
+    }
+    Err("it has no end".to_string())
 }

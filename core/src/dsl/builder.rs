@@ -32,6 +32,8 @@ pub(crate) struct Builder {
     edges: Vec<DraftEdge>,
     pub(crate) sources: Vec<SourceInfo>,
     pub(crate) sinks: Vec<SinkInfo>,
+    /// Only a test has one.
+    pub(super) replacer: Option<Rc<dyn super::Replacer>>,
     pub(crate) records: Vec<RecordType>,
     pub(crate) states: Vec<(ProcessorId, StateScope)>,
     pub(crate) model: Model,

@@ -33,6 +33,7 @@ use crate::flow::operators::sorted::OrderStep;
 use crate::flow::operators::window::gaps::{Bounds, SessionStep};
 use crate::flow::operators::window::triggers::{Plain, Results};
 use crate::flow::operators::window::{Spans, WindowStep};
+use crate::stand_in::NewReader;
 use crate::time::{EventTime, Time};
 
 /// A chain of operators that ends in records of one type.
@@ -104,7 +105,7 @@ impl<T: Record> Flow for FromInput<T> {
 
 chain! {
     /// A source.
-    FromSource<S> { name: Arc<str>, connector: Arc<S> }
+    FromSource<S> { name: Arc<str>, connector: Arc<S>, stand_in: Option<NewReader> }
     types S
 }
 
@@ -112,7 +113,8 @@ impl<S: SourceConnector> Flow for FromSource<S> {
     type Out = <S::Source as Source>::Out;
 
     fn build<P: Push<Self::Out> + 'static>(&self, _: &TaskInfo, next: P) -> Box<dyn Logic> {
-        Box::new(SourceLogic::new(Arc::clone(&self.name), &*self.connector, next))
+        let stand_in = self.stand_in.as_ref().map(|new| new());
+        Box::new(SourceLogic::new(Arc::clone(&self.name), &*self.connector, stand_in, next))
     }
 }
 

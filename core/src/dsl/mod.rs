@@ -91,6 +91,7 @@ mod low_level;
 mod model;
 mod sequential;
 mod session;
+mod stand_ins;
 mod stream;
 mod table;
 #[cfg(test)]
@@ -113,6 +114,8 @@ pub use keyed::KeyedStream;
 pub use low_level::{GraphBuilder, Node};
 pub use model::{Model, ModelAggregate, ModelKey, ModelNode, ModelOp, ModelScan, ModelStep};
 pub use session::{Records, Session, SessionStream};
+#[doc(hidden)]
+pub use stand_ins::{Replacer, SinkStandIn, SourceStandIn};
 pub use stream::Stream;
 pub use table::TableStream;
 pub use window::{Sliding, TimeWindows, Tumbling, WindowKind, WindowedStream};

@@ -27,6 +27,7 @@ use crate::flow::chain::tail::{
 use crate::flow::logic::sink::SinkLogic;
 use crate::flow::logic::{Factory, TaskInfo};
 use crate::id::ProcessorId;
+use crate::stand_in::ErasedType;
 use crate::time::EventTime;
 
 /// A stream of records of type `T`. `C` is the chain of operators that run together before this
@@ -621,7 +622,12 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
         let draft = builder.operator::<T>(name, ModelOp::Sink, upstream, &before);
         let draft = Draft { kind: Kind::Sink, parallelism: before.parallelism, ..draft };
         let connector = Arc::new(connector);
-        let admin = Arc::clone(&connector);
+        let stand_in =
+            builder.replacer.as_ref().and_then(|it| it.sink(name, ErasedType::of::<T>()));
+        let (admin, stand_in) = match stand_in {
+            Some(stand_in) => (stand_in.admin, Some(stand_in.writer)),
+            None => (Arc::clone(&connector) as _, None),
+        };
         builder.sinks.push(SinkInfo { name: name.to_string(), connector: admin });
         let shared: Arc<str> = Arc::from(name);
         let make: Factory = Arc::new(move |task, outputs| {
@@ -632,7 +638,8 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
                 parallelism: task.parallelism,
                 attempt: task.attempt,
             };
-            alloc::boxed::Box::new(SinkLogic::new(Arc::clone(&shared), &connector, task, outputs))
+            let (name, stand_in) = (Arc::clone(&shared), stand_in.clone());
+            alloc::boxed::Box::new(SinkLogic::new(name, &connector, stand_in, task, outputs))
         });
         builder.finish(draft, Vec::new(), make);
     }

@@ -24,7 +24,7 @@ use crate::time::Time;
 /// The folder of an app's savepoints, below that of the app.
 pub const FOLDER: &str = "savepoints/";
 /// The name of a savepoint's record in its folder.
-pub(crate) const RECORD: &str = "record";
+pub const RECORD: &str = "record";
 /// The longest name of a savepoint in bytes, because it is a part of a path.
 pub const NAME_BYTES_MAX: usize = 100;
 /// Objects that are copied at the same time, to overlap the round trips.

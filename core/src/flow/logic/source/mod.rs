@@ -28,6 +28,7 @@ use crate::flow::outputs::Outputs;
 use crate::id::Epoch;
 use crate::limits::{PACE_REPEAT, RECORDS_PER_SLICE, SLICES_PER_TURN};
 use crate::pace::{Limit, Standing};
+use crate::stand_in::{AnyReader, Replaceable};
 use crate::time::{Duration, EventTime, Time, WallTime};
 
 use feeding::Feeding;
@@ -42,7 +43,7 @@ use sequence::Sequence;
 /// A source and the chain behind it.
 pub(crate) struct SourceLogic<S, P> {
     name: Arc<str>,
-    source: S,
+    source: Replaceable<S, AnyReader>,
     next: P,
     partitions: Vec<String>,
     places: Places,
@@ -84,7 +85,12 @@ pub(crate) struct SourceLogic<S, P> {
 const BACK_PRESSURE_MIN: Duration = Duration::from_millis(10);
 
 impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
-    pub(crate) fn new<C>(name: Arc<str>, connector: &C, mut next: P) -> Self
+    pub(crate) fn new<C>(
+        name: Arc<str>,
+        connector: &C,
+        stand_in: Option<AnyReader>,
+        mut next: P,
+    ) -> Self
     where
         C: SourceConnector<Source = S>,
     {
@@ -92,9 +98,12 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         if follows_records && connector.time_order() == TimeOrder::Unsorted {
             next.clocks().into_iter().for_each(PartitionClocks::assume_unsorted);
         }
+        let discovers = stand_in.is_none() && connector.discovers();
+        let rewinds = stand_in.is_some() || connector.rewinds();
         Self {
             name,
-            source: connector.source(),
+            source: stand_in
+                .map_or_else(|| Replaceable::Real(connector.source()), Replaceable::StandIn),
             next,
             partitions: Vec::new(),
             places: Places::default(),
@@ -106,8 +115,8 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             ran_at: Time::ZERO,
             idle: false,
             busy: None,
-            discovers: connector.discovers(),
-            rewinds: connector.rewinds(),
+            discovers,
+            rewinds,
             is_bounded: !connector.discovers() && connector.time_order() != TimeOrder::Stream,
             claims: None,
             probes: Probes::default(),
@@ -164,25 +173,28 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
 
     #[inline(always)]
     fn advance(
-        source: &mut S,
+        source: &mut Replaceable<S, AnyReader>,
         claims: &mut Option<ReadClaims>,
         cx: &mut SourceContext<'_>,
         take: impl FnMut(Meta, <S::Out as Record>::View<'_>),
     ) -> Result<Advance, String> {
-        match claims {
-            Some(claims) => Self::advance_within(claims, source, cx, take),
-            None => source.advance_with(cx, take),
+        match (source, claims) {
+            (Replaceable::Real(source), None) => source.advance_with(cx, take),
+            (source, claims) => Self::advance_in_two_steps(source, claims, cx, take),
         }
     }
 
     #[inline(never)]
-    fn advance_within(
-        claims: &mut ReadClaims,
-        source: &mut S,
+    fn advance_in_two_steps(
+        source: &mut Replaceable<S, AnyReader>,
+        claims: &mut Option<ReadClaims>,
         cx: &mut SourceContext<'_>,
         take: impl FnOnce(Meta, <S::Out as Record>::View<'_>),
     ) -> Result<Advance, String> {
-        let advance = claims.advance(source, cx)?;
+        let advance = match claims {
+            Some(claims) => claims.advance(source, cx)?,
+            None => source.advance(cx)?,
+        };
         if matches!(advance, Advance::Record) {
             let (meta, view) = source.current();
             take(meta, view);

@@ -1,0 +1,116 @@
+//! A capture: a committed epoch of an app with the input that follows it, from which a test starts.
+//!
+//! The epoch is kept as a savepoint whose sources are [`Playback`](crate::stand_in::Playback)s. The
+//! job's arguments, the states of its sinks and the positions at its servers are left out.
+//!
+//! Its file is a magic, the version of the format (u16), the CRC32C of the body (u32) and the body
+//! in postcard; the header's integers are little endian.
+
+mod recorder;
+#[cfg(test)]
+mod tests;
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use crate::checkpoint::record::{EpochRecord, Record};
+use crate::checkpoint::savepoint::RECORD;
+use crate::stand_in::Recording;
+use crate::time::WallTime;
+
+pub use recorder::{Recorder, Stop};
+
+/// The name of the file in the folder of a capture.
+pub const FILE: &str = "capture.bin";
+/// The folder of the capture's savepoint in the checkpoint store of a test.
+pub const SAVEPOINT: &str = "capture";
+
+const MAGIC: [u8; 6] = *b"GEARCP";
+const VERSION: u16 = 1;
+const HEADER_BYTES: usize = MAGIC.len() + 2 + 4;
+
+/// What `--capture` saves.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Capture {
+    /// The name of the job.
+    pub job: String,
+    /// When the epoch was committed.
+    pub wall: WallTime,
+    /// The record of the epoch, in the format of the commit log, if the app had committed one.
+    record: Option<ByteBuf>,
+    /// The objects of its state.
+    objects: BTreeMap<String, ByteBuf>,
+    /// The input of each source.
+    pub inputs: BTreeMap<String, Recording>,
+}
+
+/// Why bytes are not a capture.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CaptureError {
+    /// It does not begin like one.
+    #[error("it was not written by `--capture`")]
+    Foreign,
+    /// A later version has written it.
+    #[error("it has format version {0}, and this version of Gear reads {VERSION}")]
+    Version(u16),
+    /// It was cut off or changed.
+    #[error("it is damaged or not complete")]
+    Damaged,
+}
+
+impl Capture {
+    /// Its epoch; `None` if the input begins at the start of the app.
+    #[must_use]
+    pub fn epoch(&self) -> Option<EpochRecord> {
+        match Record::decode(self.record.as_ref()?) {
+            Ok(Record::Epoch(record)) => Some(record),
+            _ => None,
+        }
+    }
+
+    /// The objects that a checkpoint store needs for a start from [`SAVEPOINT`].
+    pub fn savepoint(&self) -> impl Iterator<Item = (String, Vec<u8>)> {
+        let objects = self.objects.iter().map(|(name, bytes)| (name.as_str(), bytes));
+        let all = objects.chain(self.record.iter().map(|bytes| (RECORD, bytes)));
+        all.map(|(name, bytes)| (format!("/{SAVEPOINT}/{name}"), bytes.to_vec()))
+    }
+
+    /// The content of its file.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let header = [&MAGIC[..], &VERSION.to_le_bytes(), &[0; 4]].concat();
+        let mut bytes = postcard::to_extend(self, header).expect("postcard encodes every capture");
+        let crc = crc32c::crc32c(&bytes[HEADER_BYTES..]);
+        bytes[HEADER_BYTES - 4..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
+        bytes
+    }
+
+    /// The capture that a file holds.
+    ///
+    /// # Errors
+    /// [`CaptureError`], for the user.
+    pub fn decode(bytes: &[u8]) -> Result<Self, CaptureError> {
+        let rest = bytes.strip_prefix(&MAGIC).ok_or(CaptureError::Foreign)?;
+        let (version, rest) = rest.split_first_chunk().ok_or(CaptureError::Damaged)?;
+        if *version != VERSION.to_le_bytes() {
+            return Err(CaptureError::Version(u16::from_le_bytes(*version)));
+        }
+        let checked = rest.split_first_chunk();
+        let checked = checked.filter(|(crc, body)| crc32c::crc32c(body).to_le_bytes() == **crc);
+        let capture = checked.and_then(|(_, body)| postcard::from_bytes(body).ok());
+        capture.filter(Self::is_consistent).ok_or(CaptureError::Damaged)
+    }
+
+    fn is_consistent(&self) -> bool {
+        let has_partitions = |input: &Recording| {
+            input.entries.iter().all(|(index, _)| (*index as usize) < input.partitions.len())
+        };
+        self.record.is_some() == self.epoch().is_some() && self.inputs.values().all(has_partitions)
+    }
+}

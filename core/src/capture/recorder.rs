@@ -1,0 +1,327 @@
+//! Reads the input that follows an epoch, with the job's own sources and without its operators.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use super::Capture;
+use crate::api::source::{Advance, Partition, SourceContext};
+use crate::checkpoint::plan::AppPlan;
+use crate::checkpoint::record::{EpochRecord, Record};
+use crate::checkpoint::recovery::{RecoveryError, deploy};
+use crate::dsl::{Job, SourceInfo};
+use crate::flow::logic::source::{as_given, change_as_given};
+use crate::limits::RECORDS_PER_SLICE;
+use crate::message::TaskSnapshot;
+use crate::stand_in::{AnyReader, Entry, Recording, position_of};
+use crate::time::{Duration, Time, WallTime};
+
+/// An endless source has given what it has after this much silence. Not all of them know their end.
+const QUIET: Duration = Duration::from_secs(3);
+/// For how long a source is read that never falls silent, or whose server does not answer.
+const READS_FOR: Duration = Duration::from_secs(20);
+
+/// Why the recording has stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    /// The sources have no further records now.
+    CaughtUp,
+    /// The input has reached its size.
+    Full,
+    /// Records were still arriving after this long.
+    After(Duration),
+}
+
+/// Makes a [`Capture`].
+pub struct Recorder {
+    job: String,
+    epoch: Option<EpochRecord>,
+    sources: BTreeMap<String, Recorded>,
+    /// One for each task of the app, so that each gets its share of the size.
+    readers: Vec<Reader>,
+    /// How many more bytes the input may have.
+    room: u64,
+    began: Time,
+    /// When a reader last had a record, or expected one.
+    active: Time,
+}
+
+/// What is known of one source.
+struct Recorded {
+    recording: Recording,
+    /// The partitions of the recording, each with its position in the epoch.
+    partitions: Vec<Partition>,
+    indexes: BTreeMap<String, u32>,
+}
+
+struct Reader {
+    source: String,
+    reader: AnyReader,
+    /// The index in the recording of each of its partitions.
+    indexes: Vec<u32>,
+    /// When it is asked again; `None` after its end.
+    due: Option<Time>,
+    has_records: bool,
+    /// When it last said that its server has more.
+    behind: Option<Time>,
+    notice: Option<String>,
+}
+
+impl Recorded {
+    /// The index of a partition, which is added if it is new.
+    fn index_of(&mut self, partition: Partition) -> u32 {
+        *self.indexes.entry(partition.name.clone()).or_insert_with(|| {
+            self.recording.partitions.push(partition.name.clone());
+            self.partitions.push(partition);
+            self.partitions.len() as u32 - 1
+        })
+    }
+}
+
+impl Recorder {
+    /// Opens the sources of a job where it would continue from this epoch. The input may take
+    /// `room` bytes of memory.
+    ///
+    /// # Errors
+    /// Why the epoch does not fit the job, or why a source cannot be read.
+    pub fn open(
+        job: &Job,
+        mut plan: AppPlan,
+        mut epoch: Option<EpochRecord>,
+        room: u64,
+        cx: &mut SourceContext<'_>,
+    ) -> Result<Self, String> {
+        if let Some(epoch) = &mut epoch {
+            if epoch.finished {
+                return Err("the job has finished, so no input follows its last epoch".into());
+            }
+            plan.heirs.reconcile_partitions(epoch);
+            for source in plan.processors.iter_mut().filter(|it| it.source) {
+                let task = epoch.tasks.keys().find(|task| task.uid == source.uid);
+                let lacks = || other_job(epoch, &format!("no source `{}`", source.uid));
+                source.parallelism = task.ok_or_else(lacks)?.parallelism;
+            }
+        }
+        let tasks = deploy(epoch.as_ref(), &plan).map_err(|error| match (&error, &epoch) {
+            (
+                RecoveryError::MissingProcessor { uid } | RecoveryError::MissingSink { uid },
+                Some(epoch),
+            ) => other_job(epoch, &format!("the operator `{uid}`")),
+            _ => error.to_string(),
+        })?;
+        let (sources, readers, name) = (BTreeMap::new(), Vec::new(), job.graph.name.clone());
+        let mut recorder =
+            Self { job: name, epoch, sources, readers, room, began: cx.now, active: cx.now };
+        for task in tasks {
+            if let Some(source) = job.sources.iter().find(|it| it.processor == task.task.processor)
+            {
+                recorder
+                    .add_reader(source, task.partitions, task.finished, cx)
+                    .map_err(|it| failed(&source.name, &it))?;
+            }
+        }
+        Ok(recorder)
+    }
+
+    fn add_reader(
+        &mut self,
+        source: &SourceInfo,
+        partitions: Vec<Partition>,
+        has_ended: bool,
+        cx: &mut SourceContext<'_>,
+    ) -> Result<(), String> {
+        let reader = source.connector.rewinds().then(|| source.connector.reader()).flatten();
+        let (records, mut reader) = reader.ok_or("it gives each record only once")?;
+        let recorded = self.sources.entry(source.name.clone()).or_insert_with(|| {
+            let (layout, partitions, entries) = (records.layout(), Vec::new(), Vec::new());
+            let recording = Recording { layout, partitions, entries, is_open: false };
+            Recorded { recording, partitions: Vec::new(), indexes: BTreeMap::new() }
+        });
+        let (mut given, mut indexes) = (Vec::new(), Vec::new());
+        for partition in partitions {
+            let Partition { name, position: first, .. } = Partition::new(&partition.name);
+            let saved = Partition { name, ..partition };
+            let own = as_given(saved.clone());
+            indexes.push(recorded.index_of(if own.position.is_some() {
+                saved
+            } else {
+                own.clone()
+            }));
+            given.push(Partition { position: own.position.or(first), ..own });
+        }
+        if !has_ended {
+            reader.open(&given, cx)?;
+            let (source, due) = (source.name.clone(), Some(cx.now));
+            self.readers.push(Reader {
+                source,
+                reader,
+                indexes,
+                due,
+                has_records: false,
+                behind: None,
+                notice: None,
+            });
+        }
+        Ok(())
+    }
+
+    /// Gives each reader a time slice. Returns why the recording is complete, once it is.
+    ///
+    /// # Errors
+    /// Why a source cannot be read.
+    pub fn step(&mut self, cx: &mut SourceContext<'_>) -> Result<Option<Stop>, String> {
+        for reader in &mut self.readers {
+            let recorded = self.sources.get_mut(&reader.source).expect("it was added with it");
+            let slice = reader.slice(recorded, &mut self.room, cx);
+            if slice.map_err(|reason| failed(&reader.source, &reason))? {
+                self.active = cx.now;
+            }
+        }
+        if self.room == 0 {
+            return Ok(Some(Stop::Full));
+        }
+        if self.readers.iter().all(|it| it.due.is_none()) || cx.now >= self.active + QUIET {
+            return Ok(Some(Stop::CaughtUp));
+        }
+        if cx.now < self.began + READS_FOR {
+            return Ok(None);
+        }
+        let is_away =
+            |it: &&Reader| !it.has_records && it.behind.is_some_and(|at| cx.now < at + QUIET);
+        let Some(Reader { source, notice, .. }) = self.readers.iter().find(is_away) else {
+            return Ok(Some(Stop::After(READS_FOR)));
+        };
+        let why = notice.as_deref().unwrap_or("its server does not answer");
+        Err(failed(source, &format!("no record has come within {} s: {why}", READS_FOR.as_secs())))
+    }
+
+    /// When [`Self::step`] is due.
+    #[must_use]
+    pub fn next_timeout(&self) -> Time {
+        self.readers.iter().filter_map(|it| it.due).fold(self.active + QUIET, Time::min)
+    }
+
+    /// The capture, with the objects of the epoch's state and the time of its commit.
+    #[must_use]
+    pub fn finish(mut self, objects: BTreeMap<String, Vec<u8>>, wall: WallTime) -> Capture {
+        let mut epoch = self.epoch.map(without_connectors);
+        for (name, Recorded { recording, partitions, .. }) in &mut self.sources {
+            recording.is_open =
+                self.readers.iter().any(|it| it.source == *name && it.due.is_some());
+            // The event times in the positions stay, so that the watermark does not go back.
+            change_as_given(partitions.iter_mut().collect(), |given| {
+                given.iter_mut().for_each(|it| it.position = Some(position_of(0)));
+            });
+            // The first task gets all. A start from a savepoint deals them out again.
+            let tasks = epoch.iter_mut().flat_map(|epoch| &mut epoch.tasks);
+            for (_, task) in tasks.filter(|(key, _)| key.uid == *name) {
+                task.partitions = core::mem::take(partitions);
+                task.finished = self.readers.iter().all(|it| it.source != *name);
+            }
+        }
+        Capture {
+            job: self.job,
+            wall,
+            record: epoch.map(|epoch| Record::Epoch(epoch).encode().into()),
+            objects: objects.into_iter().map(|(name, bytes)| (name, bytes.into())).collect(),
+            inputs: self.sources.into_iter().map(|(name, it)| (name, it.recording)).collect(),
+        }
+    }
+}
+
+impl Reader {
+    /// Reads some records if it is due. True if it had one, or expects one.
+    fn slice(
+        &mut self,
+        recorded: &mut Recorded,
+        room: &mut u64,
+        cx: &mut SourceContext<'_>,
+    ) -> Result<bool, String> {
+        let before = *room;
+        for _ in 0..RECORDS_PER_SLICE {
+            if *room == 0 || self.due.is_none_or(|due| due > cx.now) {
+                break;
+            }
+            let Some((partition, entry)) = self.advance(recorded, cx)? else { break };
+            let bytes = match &entry {
+                Entry::Record(_, bytes) => bytes.len(),
+                Entry::Malformed { position, bytes, reason } => {
+                    position.len() + bytes.len() + reason.len()
+                }
+                Entry::End => 0,
+            };
+            self.has_records |= entry != Entry::End;
+            *room = room.saturating_sub((size_of::<Entry>() + bytes) as u64);
+            // As in a task, a record of a partition that the source does not have still counts.
+            let index = self.indexes.get(partition as usize).copied();
+            let index = index.unwrap_or_else(|| recorded.index_of(Partition::new("unknown")));
+            recorded.recording.entries.push((index, entry));
+        }
+        self.notice = self.reader.notice().or(self.notice.take());
+        if self.due.is_some() && !self.reader.is_caught_up() {
+            self.behind = Some(cx.now);
+        }
+        Ok(*room < before
+            || self.behind == Some(cx.now)
+            || self.due.is_some_and(|due| due <= cx.now))
+    }
+
+    /// The next entry, behind the reader's number of its partition.
+    fn advance(
+        &mut self,
+        recorded: &mut Recorded,
+        cx: &mut SourceContext<'_>,
+    ) -> Result<Option<(u32, Entry)>, String> {
+        match self.reader.advance(cx)? {
+            Advance::Record => {
+                let (meta, bytes) = self.reader.current();
+                return Ok(Some((meta.partition, Entry::Record(meta.at, bytes.into()))));
+            }
+            Advance::Malformed { partition, position, bytes, reason } => {
+                return Ok(Some((partition, Entry::Malformed { position, bytes, reason })));
+            }
+            Advance::PartitionEnd(partition) => return Ok(Some((partition, Entry::End))),
+            Advance::NewPartition(name) => {
+                let index = recorded.index_of(Partition { name, position: None, done: false });
+                match self.reader.taken_number().and_then(|it| self.indexes.get_mut(it as usize)) {
+                    Some(forgotten) => *forgotten = index,
+                    None => self.indexes.push(index),
+                }
+            }
+            Advance::Wait(until) => self.due = Some(until),
+            Advance::End => self.due = None,
+        }
+        Ok(None)
+    }
+}
+
+/// Only the state of an epoch. Arguments can hold passwords, and the rest belongs to the real app.
+fn without_connectors(record: EpochRecord) -> EpochRecord {
+    let EpochRecord { term, epoch, key_groups, dag_version, mut tasks, .. } = record;
+    for task in tasks.values_mut() {
+        let TaskSnapshot { finished, chain, watermark, .. } = core::mem::take(task);
+        *task = TaskSnapshot { finished, chain, watermark, ..TaskSnapshot::default() };
+    }
+    EpochRecord {
+        term,
+        epoch,
+        key_groups,
+        dag_version,
+        tasks,
+        sinks_committed: epoch,
+        ..EpochRecord::default()
+    }
+}
+
+fn other_job(epoch: &EpochRecord, has: &str) -> String {
+    format!(
+        "the state belongs to `{}`, which has {has}, unlike this job: capture it with the program \
+         and the arguments of that app",
+        epoch.identity.app
+    )
+}
+
+fn failed(source: &str, reason: &str) -> String {
+    format!("the source `{source}` cannot be read again: {reason}")
+}

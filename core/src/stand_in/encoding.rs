@@ -1,0 +1,62 @@
+//! Reads a source without knowing the type of its records.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::Encoded;
+use crate::api::record::{Meta, Record};
+use crate::api::source::{Advance, Partition, Source, SourceContext};
+use crate::time::EventTime;
+
+/// Encodes the records of a reader. It passes nothing on about epochs, so the reader confirms and
+/// releases nothing at its server.
+pub(crate) struct Encoding<S> {
+    source: S,
+    meta: Meta,
+    bytes: Vec<u8>,
+}
+
+impl<S> Encoding<S> {
+    pub(crate) const fn new(source: S) -> Self {
+        Self { source, meta: Meta::at(EventTime::MIN), bytes: Vec::new() }
+    }
+}
+
+impl<S: Source> Source for Encoding<S> {
+    type Out = Encoded;
+
+    fn open(&mut self, partitions: &[Partition], cx: &mut SourceContext<'_>) -> Result<(), String> {
+        self.source.open(partitions, cx)
+    }
+
+    fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
+        let advance = self.source.advance(cx)?;
+        if matches!(advance, Advance::Record) {
+            let (meta, view) = self.source.current();
+            self.meta = meta;
+            self.bytes.clear();
+            S::Out::encode(&view, &mut self.bytes);
+        }
+        Ok(advance)
+    }
+
+    fn current(&self) -> (Meta, &[u8]) {
+        (self.meta, &self.bytes)
+    }
+
+    fn positions(&self) -> Vec<Partition> {
+        self.source.positions()
+    }
+
+    fn is_caught_up(&self) -> bool {
+        self.source.is_caught_up()
+    }
+
+    fn taken_number(&self) -> Option<u32> {
+        self.source.taken_number()
+    }
+
+    fn notice(&mut self) -> Option<String> {
+        self.source.notice()
+    }
+}
