@@ -34,6 +34,8 @@ pub mod schemes;
 mod segment;
 pub mod services;
 pub mod socket;
+#[doc(hidden)]
+pub mod stand_ins;
 pub mod stdin;
 pub mod stdout;
 mod stream;

@@ -54,6 +54,10 @@ impl SourceConnector for Socket {
         LineStream::new(what, Arc::new(move || open(&address, listen)))
     }
 
+    fn needs_server(&self) -> bool {
+        true
+    }
+
     fn rewinds(&self) -> bool {
         false
     }

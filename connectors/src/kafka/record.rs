@@ -28,6 +28,13 @@ pub struct Message<'a> {
 }
 
 impl<'a> Message<'a> {
+    /// A message with this value and nothing else, for the input of a test.
+    #[must_use]
+    pub fn of_value(value: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
+        let (value, headers) = (Some(value.as_ref()), Headers::none());
+        Self { key: None, value, timestamp: None, headers, topic: "", partition: 0, offset: 0 }
+    }
+
     /// The value as text; `None` if there is no value, or if it is not UTF-8.
     #[must_use]
     pub fn text(&self) -> Option<&'a str> {

@@ -51,6 +51,11 @@ impl ModelDisk {
         (&**self.registry.driver(name)? as &dyn std::any::Any).downcast_ref()
     }
 
+    /// True if it has a model for the driver with this name.
+    pub(crate) fn serves(&self, driver: &str) -> bool {
+        driver == batched::SERVICE || self.registry.driver(driver).is_some()
+    }
+
     /// Carries out a request of a task in a process: a call goes to the model of its server, and
     /// any other request to [`Self::perform`]. Files that are written whole get plain text, so that
     /// tests can compare their lines: nothing is compressed, and rows of Parquet are JSON.

@@ -13,6 +13,10 @@ impl Reader for JetStream {
     /// The sequence number of a message.
     type Position = u64;
 
+    fn needs_server(&self) -> bool {
+        true
+    }
+
     async fn read(&self, _: &str, at: Option<u64>, out: &mut Output<Self>) -> Result<(), Failure> {
         let client = async_nats::jetstream::new(async_nats::connect(&self.url).await?);
         let stream = client.get_stream(&self.stream).await?;

@@ -227,6 +227,10 @@ impl<Out: Owned> Reader for Changes<Out> {
     type Out = Out;
     type Position = Position;
 
+    fn needs_server(&self) -> bool {
+        true
+    }
+
     async fn partitions(&self) -> Result<Vec<String>, Failure> {
         Ok(vec![self.slot.clone()])
     }

@@ -49,6 +49,12 @@ pub trait Reader: Send + Sync + Sized + 'static {
         async { Ok(vec!["all".to_owned()]) }
     }
 
+    /// Return true if it connects to a server. A harness and a simulated cluster then never call
+    /// it, and ask for `.input(..)`. They do call a reader that has its records in memory.
+    fn needs_server(&self) -> bool {
+        false
+    }
+
     /// The job will not read the records up to this position again, so the server may forget them.
     /// Savepoints that are older than the position may then become unusable.
     fn release(
@@ -97,6 +103,10 @@ impl<R: Reader> SourceConnector for KitSource<R> {
 
     fn kind(&self) -> Option<&'static str> {
         Some("kit")
+    }
+
+    fn needs_server(&self) -> bool {
+        self.0.needs_server()
     }
 
     fn has_event_time(&self) -> bool {

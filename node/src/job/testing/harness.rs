@@ -1,10 +1,13 @@
 //! The harness: an app master and an executor, which each call runs until they have nothing to do.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::path::Path;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use gear_connectors::model::ModelDisk;
-use gear_core::api::Driver;
+use gear_connectors::stand_ins::{Replacing, SimulatedClock, StandIns, output_lines};
+use gear_core::api::{self, Driver, Owned};
 use gear_core::app::{AppMaster, Outcome, Stage};
 use gear_core::checkpoint::record::{EpochRecord, Record};
 use gear_core::dsl::{App, Job, Settings};
@@ -14,10 +17,10 @@ use gear_core::flow::chain::push::Quarantined;
 use gear_core::id::{Epoch, ExecutorId};
 use gear_core::limits::EPOCH_INTERVAL_DEFAULT;
 use gear_core::message::Input;
+use gear_core::stand_in::{ErasedType, Recording};
 use gear_core::task::{Figures, World, decode_quarantine};
 use gear_core::time::{Duration, EventTime, Time, WallTime};
 
-use crate::job::clock::Simulated;
 use crate::job::command::{self, NoOptions, Result};
 use crate::job::drivers::requests::ServiceRequests;
 use crate::job::embedded::{self, CatchPanic};
@@ -40,6 +43,9 @@ const EXECUTOR: ExecutorId = ExecutorId(0);
 pub struct Harness {
     describe: Box<dyn Fn(u32) -> Result<Job>>,
     options: RuntimeOptions,
+    replacing: Rc<Replacing>,
+    /// The savepoint of its capture.
+    from: Option<String>,
     pub(super) job: Job,
     master: AppMaster,
     pub(super) executor: Executor,
@@ -63,7 +69,8 @@ pub struct Setup<O, F> {
     describe: F,
     options: RuntimeOptions,
     disk: ModelDisk,
-    wall: WallTime,
+    stand_ins: StandIns,
+    wall: Option<WallTime>,
 }
 
 impl<O: Clone + 'static, F: Fn(&mut App<O>) -> Result<()> + 'static> Setup<O, F> {
@@ -88,6 +95,39 @@ impl<O: Clone + 'static, F: Fn(&mut App<O>) -> Result<()> + 'static> Setup<O, F>
         self
     }
 
+    /// Replaces the source of this name by one that reads these records, and then ends. They have
+    /// the type that the source yields, so its decoder does not run. A [`Recording`] can also have
+    /// partitions, event times, malformed bytes, and records that borrow.
+    #[must_use]
+    pub fn input(mut self, source: &str, records: impl Into<Recording>) -> Self {
+        self.stand_ins.recordings.insert(source.to_owned(), Arc::new(records.into()));
+        self
+    }
+
+    /// Replaces the source of this name by one that reads what the test pushes, step by step.
+    #[must_use]
+    pub fn pushed_input<T: api::Record>(mut self, source: &str, input: &super::Input<T>) -> Self {
+        self.stand_ins.sources.insert(source.to_owned(), (ErasedType::of::<T>(), input.stand_in()));
+        self
+    }
+
+    /// Replaces the sink of this name by a transactional one, whose records [`Harness::output`]
+    /// returns. The format and the functions of the real sink do not run.
+    #[must_use]
+    pub fn output(mut self, sink: &str) -> Self {
+        self.stand_ins.sinks.insert(sink.to_owned());
+        self
+    }
+
+    /// Starts from what `JOB --capture DIR` has saved: the state of an epoch, and the input that
+    /// followed it. All sources are replaced. They end only if the real ones have, so that no
+    /// window fires early; [`Harness::epoch`] commits the output.
+    #[must_use]
+    pub fn capture(mut self, folder: impl AsRef<Path>) -> Self {
+        self.stand_ins.load_capture(folder.as_ref());
+        self
+    }
+
     /// A model of a server, which stands in for the driver with the same name. The job never uses
     /// the real one.
     #[must_use]
@@ -96,10 +136,10 @@ impl<O: Clone + 'static, F: Fn(&mut App<O>) -> Result<()> + 'static> Setup<O, F>
         self
     }
 
-    /// The wall-clock time at the beginning; 1970 by default.
+    /// The wall-clock time at the beginning; by default 1970, or that of the capture.
     #[must_use]
     pub const fn wall(mut self, wall: WallTime) -> Self {
-        self.wall = wall;
+        self.wall = Some(wall);
         self
     }
 
@@ -108,26 +148,35 @@ impl<O: Clone + 'static, F: Fn(&mut App<O>) -> Result<()> + 'static> Setup<O, F>
     /// # Errors
     /// What is wrong with the job, or why it cannot start.
     pub fn start(self) -> Result<Harness> {
-        let Self { job_options, describe, options, mut disk, wall } = self;
+        let Self { job_options, describe, options, mut disk, stand_ins, wall } = self;
+        let (replacing, capture) = (stand_ins.replacing(None), stand_ins.capture());
+        let (replacer, key_groups) = (Rc::clone(&replacing), stand_ins.key_groups());
         let describe = Box::new(move |parallelism| {
-            let settings = Settings { parallelism, ..Settings::default() };
-            command::build(NAME, job_options.clone(), settings, &describe)
+            let settings = Settings { parallelism, key_groups };
+            command::build(NAME, job_options.clone(), settings, |app| {
+                app.set_replacer(Rc::clone(&replacer) as _);
+                describe(app)
+            })
         });
         let job = describe(options.parallelism())?;
-        let (master, executor) = machines(&job, &options, 1, &mut disk)?;
+        replacing.check(&[&job], &disk)?;
+        let from = stand_ins.savepoint();
+        let (master, executor) = machines(&job, &options, from.clone(), 1, &mut disk)?;
         let mut harness = Harness {
             describe,
             options,
+            replacing,
+            from,
             job,
             master,
             executor,
             mail: VecDeque::new(),
-            store: BTreeMap::new(),
+            store: capture.iter().flat_map(|capture| capture.savepoint()).collect(),
             disk,
             requests: ServiceRequests::default(),
             guard: CatchPanic::new(),
             now: Time::ZERO,
-            wall,
+            wall: wall.or(capture.map(|capture| capture.wall)).unwrap_or(WallTime(0)),
             master_now: Time::ZERO,
             starts: 1,
             notices: Vec::new(),
@@ -162,7 +211,8 @@ impl Harness {
     {
         let (job_options, parallelism) = (options, Some(1));
         let options = RuntimeOptions { parallelism, threads: Some(1), ..RuntimeOptions::default() };
-        Setup { job_options, describe, options, disk: ModelDisk::new(0), wall: WallTime(0) }
+        let (disk, stand_ins) = (ModelDisk::new(0), StandIns::default());
+        Setup { job_options, describe, options, disk, stand_ins, wall: None }
     }
 
     fn begin(&mut self) -> Result<()> {
@@ -244,7 +294,7 @@ impl Harness {
         self.disk.crash();
         self.job = (self.describe)(parallelism)?;
         (self.master, self.executor) =
-            machines(&self.job, &self.options, self.starts, &mut self.disk)?;
+            machines(&self.job, &self.options, self.from.clone(), self.starts, &mut self.disk)?;
         self.begin()
     }
 
@@ -317,10 +367,25 @@ impl Harness {
 
     /// The lines of the visible files in a folder of the [disk](Self::disk) and below it, in the
     /// order of the files' names. Bytes that are not UTF-8 become U+FFFD.
+    ///
+    /// For the name of a replaced sink, these are its committed records as `Debug` shows them.
     #[must_use]
     pub fn lines(&self, folder: &str) -> Vec<String> {
+        if let Some(lines) = output_lines(&self.disk).remove(folder) {
+            return lines;
+        }
         let files = self.disk.visible(folder);
         files.flat_map(|(_, text)| Vec::from_iter(text.lines().map(Into::into))).collect()
+    }
+
+    /// The committed records of a sink that [`Setup::output`] has replaced: epoch by epoch, and
+    /// those of one task in their order. `String` also reads `&str`.
+    ///
+    /// # Panics
+    /// If the sink is not replaced, or takes another type.
+    #[must_use]
+    pub fn output<T: Owned>(&self, sink: &str) -> Vec<T> {
+        self.replacing.output(sink, &self.disk).unwrap_or_else(|error| panic!("{error}"))
     }
 
     /// The disk that the job reads from and writes to.
@@ -362,7 +427,7 @@ impl Harness {
         }
         let mut fx = Vec::new();
         let Self { now, wall, disk, guard, .. } = self;
-        let simulated = Simulated::show(*wall);
+        let simulated = SimulatedClock::show(*wall);
         let mut world = World { now: *now, wall: *wall, files: disk, guard };
         let activity = self.executor.run(&mut world, &mut fx);
         drop(simulated);
@@ -380,7 +445,7 @@ impl Harness {
             Place::AppMaster => self.master.handle(self.master_now, input, &mut fx),
             Place::Executor(_) => {
                 let Self { now, wall, disk, guard, .. } = self;
-                let simulated = Simulated::show(*wall);
+                let simulated = SimulatedClock::show(*wall);
                 let mut world = World { now: *now, wall: *wall, files: disk, guard };
                 self.executor.handle(input, &mut world, &mut fx);
                 drop(simulated);
@@ -417,12 +482,13 @@ impl Harness {
 fn machines(
     job: &Job,
     options: &RuntimeOptions,
+    from: Option<String>,
     start: u64,
     disk: &mut ModelDisk,
 ) -> Result<(AppMaster, Executor)> {
     let identity = embedded::Arguments::default().identity(&job.graph.name);
     let mut plan = embedded::plan(job, identity, options, disk)?;
-    plan.incarnation = start;
+    (plan.incarnation, plan.from) = (start, from);
     let program = Arc::new(embedded::program(job, options));
     Ok((AppMaster::new(plan), Executor::new(EXECUTOR, program, 0)))
 }

@@ -7,9 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
 use gear_core::api::{Files, Record};
 use gear_core::clock::{WatermarkGenerator, Watermarks};
+use gear_core::dsl::SourceStandIn;
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
 use gear_core::message::Partition;
+use gear_core::stand_in::Encoded;
 use gear_core::time::{Duration, EventTime};
 
 /// The only partition of an input.
@@ -80,6 +82,11 @@ impl<T: Record> Input<T> {
     /// Ends the input.
     pub fn end(&self) {
         self.shared.log().ended = true;
+    }
+
+    pub(super) fn stand_in(&self) -> SourceStandIn {
+        let encoded = Input::<Encoded> { shared: Arc::clone(&self.shared), types: PhantomData };
+        SourceStandIn::new(InputSource(encoded))
     }
 
     /// The watermarks that [`Self::watermark`] pushes, for `.watermarks(...)` after the source.

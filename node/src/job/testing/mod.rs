@@ -37,6 +37,9 @@
 //! assert_eq!(output.take(), [(1, 3)]);
 //! # Ok::<_, Box<dyn std::error::Error>>(())
 //! ```
+//! To test a job as it is, replace its sources and sinks by their names, with [`Setup::input`] and
+//! [`Setup::output`].
+//!
 //! Nothing depends on chance or on the machine's clock, so a test does the same each time. A job
 //! with a source that never pauses and never ends cannot run in a harness.
 
@@ -52,6 +55,8 @@ pub use gear_core::flow::chain::push::Quarantined;
 pub use gear_core::metrics::own::{Buckets, Series, SeriesValue};
 #[doc(inline)]
 pub use gear_core::request::{Level, Notice};
+#[doc(inline)]
+pub use gear_core::stand_in::Recording;
 pub use harness::{Harness, Setup};
 pub use input::{Input, InputReader, InputSource, input};
 pub use metrics::Metrics;
