@@ -63,7 +63,8 @@ fn main() -> ExitCode {
     gear_node::main("orders", job)
 }
 
-fn job(app: &mut App<Options>) -> Result<()> {
+/// Keeps the totals and the history.
+pub fn job(app: &mut App<Options>) -> Result<()> {
     let Options { database, password_file, catalog } = app.options().clone();
     let shop = postgres::connect(database).password_file(password_file);
     let changes = shop

@@ -40,5 +40,7 @@ pub mod workload;
 
 #[doc(inline)]
 pub use cluster::{FaultKind, Faults};
+#[doc(inline)]
+pub use gear_core::stand_in::Recording;
 pub use random::Random;
 pub use user::{Cluster, Difference, Lines, Replay, Seeds, compare, modelled};

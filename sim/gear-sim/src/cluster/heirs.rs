@@ -48,7 +48,7 @@ impl World<'_> {
         let from = spec.from.as_deref().unwrap_or_default();
         let below = |state: &str| from.strip_prefix(state)?.strip_prefix('/');
         let found = self.services.iter().find_map(|(app, it)| Some((*app, below(&it.state)?, it)));
-        let Some((before, folder, services)) = found else { return (store, Commits::with_gaps()) };
+        let Some((before, folder, services)) = found else { return self.first_store() };
         for (name, bytes) in services.store.below(&format!("{folder}/")) {
             let name = format!("/{}/{name}", services.state);
             store.perform(&StoreRequest::Put { name, bytes: bytes.to_vec().into() });

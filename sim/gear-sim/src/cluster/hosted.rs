@@ -4,6 +4,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use gear_connectors::stand_ins::SimulatedClock;
 use gear_core::api::Files;
 use gear_core::api::files::NoFiles;
 use gear_core::control::{Address, LaunchOrder, ProcessId};
@@ -143,6 +144,7 @@ impl World<'_> {
         let mut thread = is_timed.then(|| std::mem::take(&mut hosted.backend.thread));
         let clock = self.clock(machine);
         let (now, wall) = (clock.local(self.now), clock.wall(self.now));
+        SimulatedClock::set(wall);
         let executor = self.processes[process].watchdog_of.map(|it| &self.processes[it].backend);
         let guard: &mut dyn Guard = match (&mut thread, executor) {
             (Some(thread), _) => &mut thread.guard(now),

@@ -1,9 +1,11 @@
 //! What the simulated cluster runs, and what the oracles see of it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use gear_connectors::kafka::model::ModelCluster;
 use gear_connectors::model::ModelDisk;
+use gear_core::capture::Capture;
 use gear_core::control::{Address, AppOutcome, AppSpec, LaunchOrder, Resources, Wish};
 use gear_core::host::process::Process;
 use gear_core::id::{
@@ -380,6 +382,11 @@ pub trait Work {
     /// The file system that every app gets.
     fn files(&self) -> ModelDisk;
 
+    /// The capture from which the app starts.
+    fn capture(&self) -> Option<Arc<Capture>> {
+        None
+    }
+
     /// Adds a partition to an app's input in Kafka. False if there are no more to add.
     fn grow(&self, cluster: &ModelCluster, random: &mut Random) -> bool {
         let _ = (cluster, random);
@@ -419,6 +426,7 @@ pub trait Work {
     }
 
     /// True if the description of a run also has the commits, roll-backs and warnings of its app.
+    /// Such a run tests the job, so faults begin only when its tasks start.
     fn is_narrated(&self) -> bool {
         false
     }

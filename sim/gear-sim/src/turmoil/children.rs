@@ -16,8 +16,6 @@ use super::process::{begin, ended, sockets};
 use super::shared::Shared;
 use crate::cluster::simulation::Child;
 use crate::cluster::{AppServices, FaultKind};
-use crate::direct::Store;
-use crate::oracle::commits::Commits;
 use crate::steps::Crashes;
 
 /// A child that was told to exit does so within this many nanoseconds.
@@ -129,13 +127,18 @@ fn serve(shared: &Shared, app: AppId, spec: &AppSpec) {
     if let Err(violation) = simulation.watch.updates.launched(app, spec) {
         simulation.wrong(violation);
     }
-    simulation.services.entry(app).or_insert_with(|| AppServices {
+    if simulation.services.contains_key(&app) {
+        return;
+    }
+    let (store, commits) = simulation.first_store();
+    let services = AppServices {
         name: spec.name.clone(),
         state: spec.state.clone(),
-        store: Store::default(),
-        commits: Commits::with_gaps(),
+        store,
+        commits,
         crashes: Crashes::default(),
         disk: simulation.files.clone(),
         brokers: None,
-    });
+    };
+    simulation.services.insert(app, services);
 }

@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use gear_connectors::stand_ins::SimulatedClock;
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest, Question, StoreReply, StoreRequest};
 use gear_core::host::process::{DiskReply, DiskRequest};
@@ -74,7 +75,10 @@ impl Clock for SimClock {
 
     fn wall(&self) -> WallTime {
         let simulation = self.shared.simulation();
-        simulation.clock(self.machine).wall(simulation.now)
+        let wall = simulation.clock(self.machine).wall(simulation.now);
+        // The loop reads the clock before each step of its process.
+        SimulatedClock::set(wall);
+        wall
     }
 
     async fn breathe(&self) {

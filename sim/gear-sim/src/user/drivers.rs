@@ -43,7 +43,8 @@ impl<'a, O> Cluster<'a, O> {
     ///
     /// `new` creates a server for each run, which outlives all crashes. `visible` returns the
     /// output that readers of the server see at the end. It is checked like the lines of a folder
-    /// with the driver's name.
+    /// with the driver's name. For a sink of the kit, the model is `kit::Deliverer::new(writer)`,
+    /// whose writer has the same `place`.
     #[must_use]
     pub fn driver<D: Driver>(
         mut self,

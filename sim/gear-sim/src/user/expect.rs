@@ -3,14 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gear_connectors::model::ModelDisk;
+use gear_connectors::stand_ins::output_lines;
 use gear_core::dsl::{Content, Job};
+use gear_core::escape::one_line;
 use gear_core::id::TaskId;
+use gear_core::task::decode_quarantine;
 
 use crate::cluster::Output;
+use crate::direct::Store;
 use crate::model::{self, Known};
 use crate::oracle::counted;
 
-/// The lines of all visible files by folder, in any order.
+/// The lines of all visible files by folder, and the records of replaced sinks by name.
 pub type Lines = BTreeMap<String, Vec<String>>;
 
 /// Returns what is wrong with the lines. It also sees how the run went.
@@ -29,15 +33,22 @@ pub(super) enum Expect<'a> {
 /// The most differences that are described.
 const TOLD_MAX: usize = 5;
 
-/// The lines of all new files, without hidden ones.
+/// The lines of all new files, without hidden ones, and the records of replaced sinks.
 pub(crate) fn lines(disk: &ModelDisk, before: &ModelDisk) -> Lines {
-    let mut lines = Lines::new();
+    let mut lines = output_lines(disk);
     for (path, text) in disk.visible("").filter(|(path, _)| before.content(path).is_none()) {
         let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
         let lines = lines.entry(folder.to_owned()).or_default();
         lines.extend(text.lines().map(str::to_owned));
     }
     lines
+}
+
+/// Describes a record in the quarantine, if it has one.
+pub(super) fn bad_record(store: &Store) -> Option<String> {
+    let objects = store.below("quarantine/").filter_map(|(_, bytes)| decode_quarantine(bytes).ok());
+    let first = objects.flatten().next()?;
+    Some(one_line(format_args!("`{}` has quarantined a record: {}", first.operator, first.error)))
 }
 
 /// How lines differ from the expected ones, in any order.
@@ -106,7 +117,12 @@ impl Known for Sources<'_> {
         let source = self.job.sources.iter().find(|source| source.name == name);
         let source = source.ok_or_else(|| format!("there is no source `{name}`"))?;
         let content = source.connector.read_all(&mut self.files.clone());
-        content.map_err(|error| format!("the source `{name}`: {error}"))
+        content.map_err(|error| {
+            format!(
+                "the source `{name}`: {error}; a test can \
+                 replace it with .input(\"{name}\", records)"
+            )
+        })
     }
 }
 

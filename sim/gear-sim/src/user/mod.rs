@@ -19,15 +19,19 @@ mod at_most_once;
 mod drivers;
 mod expect;
 mod failure;
+mod input;
 mod seeds;
+mod stand_ins;
 #[cfg(test)]
 mod tests;
 mod work;
 
+use std::cell::Cell;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use gear_connectors::model::ModelDisk;
+use gear_connectors::stand_ins::{SimulatedClock, StandIns};
 use gear_core::app::Guarantee;
 use gear_core::dsl::App;
 use gear_core::time::Duration;
@@ -39,17 +43,19 @@ use crate::report::{Ensemble, Options, Report};
 use crate::seeded::{Seeded, choosing};
 use crate::sweep::{Limits, sweep};
 use crate::turmoil;
+use crate::workload::CALENDAR;
 use drivers::ServerModel;
 use expect::Expect;
 pub(crate) use expect::lines;
 pub use expect::{Difference, Lines, compare, modelled};
 pub use seeds::{Replay, Seeds};
-use work::UserWork;
+use stand_ins::OutputJudge;
+use work::{Judged, UserWork, Verdict};
 
 /// The name of a user's job in the simulator.
 const NAME: &str = "job";
-/// For how long faults happen.
-const SAFETY: Duration = Duration::from_secs(2);
+/// For how long faults happen, from the start of the tasks: about as long as the input lasts.
+const SAFETY: Duration = Duration::from_secs(1);
 /// The longest time that an executor's time slice takes. It is long, so that the job still reads
 /// its input while faults happen.
 const TURN: Duration = Duration::from_millis(10);
@@ -79,7 +85,10 @@ pub struct Cluster<'a, O = ()> {
     faults: Faults,
     files: ModelDisk,
     servers: Vec<Box<dyn ServerModel + 'a>>,
+    stand_ins: StandIns,
     expect: Expect<'a>,
+    judges: Vec<OutputJudge<'a>>,
+    allows_bad_records: bool,
     trace: Option<PathBuf>,
     turmoil: bool,
     /// The most runs for shrinking a failure.
@@ -114,7 +123,10 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
             faults: Faults::all(),
             files: ModelDisk::new(0),
             servers: Vec::new(),
+            stand_ins: StandIns::default(),
             expect: Expect::Model,
+            judges: Vec::new(),
+            allows_bad_records: true,
             trace: None,
             turmoil: false,
             shrink_runs: SHRINK_RUNS,
@@ -196,7 +208,8 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
     }
 
     /// Sets the lines that all output files together must hold, in any order. By default, the
-    /// reference model decides that.
+    /// reference model decides that, or a run without faults if the model does not know an
+    /// operator.
     #[must_use]
     pub fn expect_lines<L: Into<String>>(mut self, lines: impl IntoIterator<Item = L>) -> Self {
         self.expect = Expect::Given(lines.into_iter().map(Into::into).collect());
@@ -255,11 +268,12 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
     /// # Panics
     /// If the output of a seed is wrong, or if no fault or no change of the job happened. The
     /// message names the seed, says what differs, and how to run it again. It has a timeline of the
-    /// run, or of one with fewer lines of input if that fails too.
+    /// run, or of one with less input if that fails too.
     ///
-    /// The input is shrunk only if the output is wrong, and not with [`Seeds::replay`],
-    /// [`Self::expect`] or [`Self::turmoil`]. With [`Self::expect_lines`], the right output of
-    /// fewer lines is that of a run without faults. Files that are not UTF-8 stay whole.
+    /// The input is shrunk only for wrong output or a bad record, and not with [`Seeds::replay`] or
+    /// [`Self::turmoil`], nor if a function of the test has refused the output. With
+    /// [`Self::expect_lines`], the right output of fewer lines is that of a run without faults.
+    /// Files that are not UTF-8 stay whole.
     pub fn check(&self, seeds: Seeds) -> Ensemble {
         let work = match UserWork::new(self) {
             Ok(work) => work,
@@ -275,14 +289,13 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
             "over sockets, jobs cannot be changed yet: leave out .turmoil() or .changes_to(...)"
         );
         let alone = range.end - range.start == 1;
-        let run = |seed, wanted: &Wanted, options: &Options| self.run(&work, seed, wanted, options);
         let options = Options { keep: self.trace.is_some() && alone, print: false };
         // One failure is enough. Seeds are judged in their order, so it is always the same one.
         let limits = Limits { failures: 1, ..Limits::default() };
         let all = sweep(
             range,
             &limits,
-            |seed| run(seed, &wanted, &options),
+            |seed| self.run(&work, Replay { seed, wanted: wanted.clone() }, &options).report,
             |report| {
                 if let Some(file) = self.trace.as_ref().filter(|_| alone)
                     && let Err(error) = std::fs::write(file, report.trace.join("\n"))
@@ -321,16 +334,30 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
         Setup::draw(seed, self.executors + 1, &wanted)
     }
 
-    fn run(&self, work: &UserWork<'_, O>, seed: u64, wanted: &Wanted, options: &Options) -> Report {
-        let setup = self.setup(seed, wanted);
-        let allowed = wanted.off.kinds().fold(self.faults, Faults::without);
+    fn run(&self, work: &UserWork<'_, O>, replay: Replay, options: &Options) -> Run {
+        let setup = self.setup(replay.seed, &replay.wanted);
+        let allowed = replay.wanted.off.kinds().fold(self.faults, Faults::without);
         let setup = if self.next.is_some() { setup.with_next_version(allowed) } else { setup };
-        simulate_job(self.turmoil, setup, allowed, work, options)
+        let lags = Some(replay.seed).filter(|seed| seed % 2 == 1);
+        let work = Judged { work, lags, verdict: Cell::new(None) };
+        let (summary, report) = simulate_job(self.turmoil, setup, allowed, &work, options);
+        Run { replay, summary, report, verdict: work.verdict.take() }
     }
 }
 
+/// A run of a job.
+struct Run {
+    replay: Replay,
+    /// The cluster, and the counts of its faults.
+    summary: String,
+    /// Its description is the timeline.
+    report: Report,
+    /// `None` if the job has not come to its end, or has broken another rule.
+    verdict: Option<Verdict>,
+}
+
 /// Runs a job of any type, with no other faults than the `allowed` ones. So the engine is compiled
-/// with this package, and not again with each program that tests a job.
+/// with this package, and not again with each program that tests a job. Returns the summary too.
 #[inline(never)]
 fn simulate_job(
     over_sockets: bool,
@@ -338,13 +365,14 @@ fn simulate_job(
     allowed: Faults,
     job: &dyn Jobs,
     options: &Options,
-) -> Report {
+) -> (String, Report) {
+    let _clock = SimulatedClock::show(CALENDAR);
     let simulate = if over_sockets { turmoil::simulate_until } else { cluster::simulate_until };
     let real =
         Real::<Seeded>::new(job).with_probe_ports(!over_sockets).with_watchdogs(job.is_timed());
     let run = || simulate(Ending::Within(allowed), &setup, &real, job, options);
     // Some choices give up on a slow peer early, which a test without faults does not expect.
-    let mut report = if allowed == Faults::none() { run() } else { choosing(setup.seed, run) };
+    let report = if allowed == Faults::none() { run() } else { choosing(setup.seed, run) };
     // The last machines may be lost by a kind of fault that the seed has not drawn.
     let fired = allowed.kinds().filter(|kind| report.fired.contains_key(kind.name()));
     setup.faults = fired.fold(setup.faults, Faults::with);
@@ -353,10 +381,8 @@ fn simulate_job(
     if report.rare.contains_key(ASKED) {
         counts.push("timeouts of random requests to services, as in every run".into());
     }
-    let history: String = report.about.lines().flat_map(|line| ["\n  ", line]).collect();
     let counts = or_none(counts.join(", "));
-    report.about = format!("{}\nfaults that happened: {counts}{history}", setup.describe());
-    report
+    (format!("{}\nfaults that happened: {counts}", setup.describe()), report)
 }
 
 /// With fewer seeds than this, a check passes even if no fault or no change happened.

@@ -9,7 +9,6 @@ use gear_core::api::Ref;
 use gear_core::clock::Watermarks;
 use gear_core::dsl::App;
 
-use super::failure::Failure;
 use super::{Cluster, FaultKind, Faults, Lines, Options, Replay, Seeds, UserWork, Wanted};
 
 #[test]
@@ -39,8 +38,8 @@ fn the_model_does_not_guess_when_records_are_read() {
 #[test]
 fn a_failure_that_does_not_come_again_says_so() {
     let replay = Replay { seed: 3, wanted: Wanted::default() };
-    let message =
-        Failure { replay, report: super::Report::default(), has_wrong_output: false }.message(None);
+    let (summary, report) = Default::default();
+    let message = super::Run { replay, summary, report, verdict: None }.message(None);
     assert!(message.starts_with("seed 3 gives another run each time"), "{message}");
 }
 
@@ -111,7 +110,8 @@ fn without_faults_no_machine_is_lost() {
         let work = UserWork::new(&cluster).expect("the job is valid");
         for seed in 0..if over_sockets { 2 } else { 10 } {
             let options = Options { keep: true, print: false };
-            let report = cluster.run(&work, seed, &Wanted::default(), &options);
+            let report =
+                cluster.run(&work, Replay { seed, wanted: Wanted::default() }, &options).report;
             assert_eq!(report.violations, Vec::<String>::new(), "seed {seed}");
             let core = "only this core goes on [0, 1, 2, 3, 4, 5, 6]";
             assert!(report.trace.iter().any(|line| line.ends_with(core)), "seed {seed}");
@@ -173,7 +173,7 @@ fn the_calls_of_a_smaller_input_give_its_failure_again() {
     let replay: Replay = between(&message, "replay(\"", "\"").parse().unwrap();
     let cluster = cluster.file("in/lines.txt", input).expect_lines(expected);
     let work = UserWork::new(&cluster).unwrap();
-    let again = cluster.run(&work, replay.seed, &replay.wanted, &Options::default());
+    let again = cluster.run(&work, replay, &Options::default()).report;
     assert!(message.ends_with(again.violations.last().unwrap()), "{message}");
 }
 
@@ -193,7 +193,10 @@ fn a_change_kills_no_process_that_the_faults_spare() {
     let cluster = cluster.file("in/lines.txt", lines()).faults(faults);
     let work = UserWork::new(&cluster).expect("the job is valid");
     for seed in 0..15 {
-        let about = cluster.run(&work, seed, &Wanted::default(), &Options::default()).about;
+        let about = cluster
+            .run(&work, Replay { seed, wanted: Wanted::default() }, &Options::default())
+            .report
+            .about;
         assert!(!about.contains("was killed") && !about.contains("lost its power"), "{about}");
     }
 }

@@ -10,6 +10,7 @@ use super::{Backend, Due, Simulation};
 use crate::cluster::clock::{Clock, TRUE_RATE};
 use crate::cluster::disk::NodeDisk;
 use crate::cluster::{FaultKind, Look};
+use crate::workload::CALENDAR;
 
 /// The clock of clients, which run on none of the machines.
 const TRUE_CLOCK: Clock = Clock::new(Time::ZERO, 0, TRUE_RATE);
@@ -137,6 +138,9 @@ impl<B: Backend> Simulation<B> {
         let rate = TRUE_RATE - drift + random.below(2 * drift + 1);
         // The clock shows another time after each boot, so that a mix-up of two boots is noticed.
         there.clock = Clock::new(self.now, random.below(1_000_000_000_000), rate);
+        there
+            .clock
+            .jump(self.capture.as_ref().map_or(0, |it| it.wall.0.saturating_sub(CALENDAR.0)));
         if drift > 0 {
             self.count(FaultKind::Drift);
         }

@@ -18,8 +18,10 @@ mod timeline;
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use gear_connectors::model::ModelDisk;
+use gear_core::capture::Capture;
 use gear_core::id::AppId;
 use gear_core::time::Time;
 
@@ -121,6 +123,7 @@ pub(crate) struct Simulation<B: Backend> {
     slots: u32,
     /// The file system that every app starts with.
     pub(crate) files: ModelDisk,
+    capture: Option<Arc<Capture>>,
     pub(crate) services: BTreeMap<AppId, AppServices>,
     /// The app whose services each app uses. A restarted app uses those of the app before it.
     pub(crate) homes: BTreeMap<AppId, AppId>,
@@ -139,7 +142,7 @@ pub(crate) struct Simulation<B: Backend> {
     pub(crate) writers_lost: u64,
     /// How many thousandths of the input are available.
     pub(crate) fed: u64,
-    /// No more planned faults happen.
+    /// No planned faults happen: not yet, or no more.
     pub(crate) calm: bool,
     /// How many ambushes there were.
     ambushes: u64,
@@ -178,6 +181,7 @@ impl<B: Backend> Simulation<B> {
             processes: Vec::new(),
             slots: phases::slots_of(&work.specs()),
             files: work.files(),
+            capture: work.capture(),
             services: BTreeMap::new(),
             random: Draws {
                 net: draws(Part::Network),
@@ -202,7 +206,7 @@ impl<B: Backend> Simulation<B> {
             safe_mode_until: Time::ZERO,
             writers_lost: 0,
             fed: 0,
-            calm: false,
+            calm: work.is_narrated(),
             ambushes: 0,
             lost_first: None,
             changed: Ambushes::new(setup.seed),

@@ -27,6 +27,8 @@ pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// If a master of the core reads its disk again within this time, the operator can leave its node
 /// alone. The first pause after a full disk is shorter.
 const READS_WITHIN: Duration = Duration::from_secs(20);
+/// Faults wait at most this long for the first tasks. A cluster needs about two seconds.
+const START_WITHIN: Duration = Duration::from_secs(10);
 /// Gossip is this slow, so that it hides no fault of the other ways in which nodes find the leader.
 const GOSSIP_INTERVAL: Duration = Duration::from_secs(60);
 /// The rare state in which the masters have given up a new version of an app.
@@ -69,7 +71,8 @@ pub(crate) trait Run {
     /// Runs all phases.
     fn run_phases(&mut self, ending: Ending) {
         let setup = Rc::clone(&self.simulation().setup);
-        self.advance(Time::ZERO + setup.safety);
+        let began = self.await_tasks();
+        self.advance(began + setup.safety);
         let calm_since = self.simulation().calm_down();
         self.advance(calm_since + setup.quiet);
         if self.simulation().is_wrong() {
@@ -86,6 +89,22 @@ pub(crate) trait Run {
                 return;
             }
         }
+    }
+
+    /// If the run begins without faults, waits for the first tasks. Returns when the faults begin.
+    fn await_tasks(&mut self) -> Time {
+        if !self.simulation().calm {
+            return Time::ZERO;
+        }
+        let mut now = Time::ZERO;
+        while now < Time::ZERO + START_WITHIN && self.simulation().timeline.deployed.is_none() {
+            now = now + LOOK_INTERVAL;
+            self.advance(now);
+        }
+        let mut simulation = self.simulation();
+        simulation.calm = false;
+        simulation.plan_faults(now);
+        now
     }
 
     /// Waits until the core has finished all apps.
@@ -112,12 +131,18 @@ impl<B: Backend> Simulation<B> {
     pub(crate) fn plan(&mut self) {
         let setup = Rc::clone(&self.setup);
         B::schedule(self, Time::ZERO, Due::Inspect);
-        for (place, planned) in setup.planned.iter().enumerate() {
-            B::schedule(self, Time::ZERO + planned.at, Due::Fault { place });
+        if !self.calm {
+            self.plan_faults(Time::ZERO);
         }
         for step in (1..=FEEDS).take_while(|_| setup.feeds) {
             let at = setup.safety / FEEDS as u32 * step as u32;
             B::schedule(self, Time::ZERO + at, Due::Feed { permille: step * FED_EARLY / FEEDS });
+        }
+    }
+
+    fn plan_faults(&mut self, from: Time) {
+        for (place, planned) in Rc::clone(&self.setup).planned.iter().enumerate() {
+            B::schedule(self, from + planned.at, Due::Fault { place });
         }
     }
 

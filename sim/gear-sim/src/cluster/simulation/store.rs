@@ -6,6 +6,8 @@ use gear_core::id::AppId;
 
 use super::{Backend, LogState, Simulation};
 use crate::cluster::FaultKind;
+use crate::direct::Store;
+use crate::oracle::commits::Commits;
 use crate::steps::CommitStep;
 
 impl<B: Backend> Simulation<B> {
@@ -18,6 +20,16 @@ impl<B: Backend> Simulation<B> {
     pub(crate) fn files_home(&self, app: AppId) -> AppId {
         let home = self.home(app);
         self.heirs.get(&home).copied().unwrap_or(home)
+    }
+
+    /// The store of an app that is not an heir, and what is known of its log.
+    pub(crate) fn first_store(&self) -> (Store, Commits) {
+        let mut store = Store::default();
+        for (name, bytes) in self.capture.iter().flat_map(|capture| capture.savepoint()) {
+            store.perform(&StoreRequest::Put { name, bytes: bytes.into() });
+        }
+        let first = self.capture.as_ref().and_then(|capture| capture.epoch());
+        (store, first.map_or_else(Commits::with_gaps, |it| Commits::beginning_with(it.epoch)))
     }
 
     /// A process sends a request to the store of its app.
@@ -61,7 +73,7 @@ impl<B: Backend> Simulation<B> {
                 && let StoreRequest::Create { bytes, .. } = request
                 && let Ok(record) = Record::decode(bytes)
             {
-                self.timeline.on_record(self.now, &record);
+                self.timeline.on_record(self.now, app, &record);
             }
             B::logged(self, home, before, now);
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::checkpoint::record::{AttemptRecord, EpochRecord, Record};
 use gear_core::escape::one_line;
-use gear_core::id::Epoch;
+use gear_core::id::{AppId, Epoch};
 use gear_core::time::Time;
 
 /// A longer timeline leaves out its middle, and a longer line its end.
@@ -19,7 +19,8 @@ pub(crate) struct Timeline {
     ends_with_commit: bool,
     /// The last committed epoch, and how many records each source had read by then.
     committed: Option<(Epoch, BTreeMap<String, u64>)>,
-    has_started: bool,
+    /// The version of the app whose tasks were deployed last.
+    pub(super) deployed: Option<AppId>,
 }
 
 impl Timeline {
@@ -38,11 +39,14 @@ impl Timeline {
         self.ends_with_commit = false;
     }
 
-    /// The commit log has got this record.
-    pub(super) fn on_record(&mut self, now: Time, record: &Record) {
+    /// The commit log has got this record from a version of the app.
+    pub(super) fn on_record(&mut self, now: Time, app: AppId, record: &Record) {
         match record {
+            Record::Epoch(epoch) if epoch.is_from_savepoint() => {
+                self.committed = Some((epoch.epoch, BTreeMap::new()))
+            }
             Record::Epoch(epoch) => self.on_commit(now, epoch),
-            Record::Attempt(attempt) => self.on_deployment(now, attempt),
+            Record::Attempt(attempt) => self.on_deployment(now, app, attempt),
             Record::Fence(_) | Record::Closed(_) => {}
         }
     }
@@ -59,10 +63,13 @@ impl Timeline {
         (self.ends_with_commit, self.committed) = (true, Some((record.epoch, read)));
     }
 
-    fn on_deployment(&mut self, now: Time, record: &AttemptRecord) {
+    fn on_deployment(&mut self, now: Time, app: AppId, record: &AttemptRecord) {
         let uids: BTreeSet<&str> = record.tasks.iter().map(|task| task.uid.as_str()).collect();
         let what = match &self.committed {
-            _ if !self.has_started => "start".to_owned(),
+            _ if self.deployed.is_none() => "start".to_owned(),
+            Some((epoch, _)) if self.deployed != Some(app) => {
+                format!("start in a new version from {epoch}")
+            }
             None => "roll back to the beginning".to_owned(),
             Some((epoch, read)) => {
                 let sources = read.iter().filter(|(uid, _)| uids.contains(uid.as_str()));
@@ -71,7 +78,7 @@ impl Timeline {
                 format!("roll back to {epoch}{}", again.collect::<String>())
             }
         };
-        self.has_started = true;
+        self.deployed = Some(app);
         self.push(now, &format!("tasks of {} {what}", names(uids)));
     }
 
