@@ -104,7 +104,25 @@ const JSON_SINK: Part = Part {
     first: None,
 };
 
+const TO_JSON: &str =
+    r##"let json = |it: Click| format!(r#"{{"at": "{}", "page": "{}"}}"#, it.at, it.page);"##;
+
 impl Source {
+    /// The code that makes the input of a test from `clicks`.
+    pub(super) fn test_input(self) -> String {
+        match self {
+            Self::Json | Self::Csv | Self::Parquet | Self::S3 | Self::Avro => {
+                "clicks.into()".into()
+            }
+            Self::Hdfs => format!("{TO_JSON}\nclicks.map(json).into()"),
+            Self::Kafka => format!(
+                "{TO_JSON}\nlet values: Vec<String> = clicks.map(json).collect();\n\
+                 Recording::of::<Ref<[u8]>>(values.iter().map(String::as_bytes))"
+            ),
+            Self::Postgres => "clicks.map(postgres::Change::Insert).into()".into(),
+        }
+    }
+
     pub(super) const fn part(self) -> Part {
         match self {
             Self::Json => JSON_SOURCE,

@@ -140,6 +140,7 @@ fn files(name: &str, what: &New, origin: &Origin) -> Vec<(&'static str, Vec<u8>)
         "minute_type" => minute_type.to_owned(),
         "minute" => minute.to_owned(),
         "source" => indented(&source.code.replace("@slot@", &name.replace('-', "_"))),
+        "input" => indented(&what.from.test_input()),
         "sink" => indented(sink.code),
         _ => unreachable!("the templates have no other word between two `@`"),
     };
