@@ -144,6 +144,8 @@ pub mod pages {
     pub struct Splitting;
     #[doc = include_str!("../../docs/guide/simulation.md")]
     pub struct Simulation;
+    #[doc = include_str!("../../docs/guide/capture.md")]
+    pub struct Capture;
     #[doc = include_str!("../../docs/connectors/writing-files.md")]
     pub struct WritingFiles;
     #[doc = include_str!("../../docs/connectors/files.md")]

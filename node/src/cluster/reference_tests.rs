@@ -8,6 +8,7 @@ use clap::{Arg, Args as _, Command, CommandFactory as _};
 
 use super::cli::{Cli, Connection};
 use crate::RuntimeOptions;
+use crate::job::capture::CaptureOptions;
 
 /// Asserts that a page has this text between `<!-- generated: NAME -->` and `<!-- end -->`.
 pub(super) fn assert_generated(page: &str, name: &str, text: &str) {
@@ -97,7 +98,11 @@ fn the_commands_and_options_are_those_of_the_programs() {
     assert_generated("commands.md", "commands", &sections(&cli, "", &shared));
     for (page, name, command) in [
         ("commands.md", "connection", shared),
-        ("configuration.md", "job", RuntimeOptions::augment_args(Command::new(""))),
+        (
+            "configuration.md",
+            "job",
+            CaptureOptions::augment_args(RuntimeOptions::augment_args(Command::new(""))),
+        ),
         ("configuration.md", "node", cli.find_subcommand("start").unwrap().clone()),
     ] {
         assert_generated(page, name, &options(command, |_| true));

@@ -15,6 +15,7 @@ use gear_core::executor::Program;
 use gear_core::request::ShellWord;
 use tracing_subscriber::EnvFilter;
 
+use crate::job::capture::CaptureOptions;
 use crate::job::embedded::{self, Arguments, VaryingOption};
 use crate::job::options::{Explain, GuaranteeOption, RuntimeOptions};
 use crate::job::process::protocol::CHILD;
@@ -132,15 +133,22 @@ where
         if process::wants_outline() {
             return process::print_outline(name, &command_of::<O>(name));
         }
-        let matches = command_of::<O>(name).try_get_matches();
+        let command = command_of::<O>(name);
+        // A node asks for the description, and must refuse these options before it starts an app.
+        let can_capture = std::env::var_os(DESCRIBE).is_none() && CaptureOptions::fit(&command);
+        let command = if can_capture { CaptureOptions::augment_args(command) } else { command };
+        let matches = command.try_get_matches();
         let matches = matches.unwrap_or_else(|error| print::exit_with(&error));
         let cli = match Cli::<O>::from_arg_matches(&matches) {
             Ok(cli) => cli,
             Err(error) => print::exit_with(&error),
         };
+        let capture = can_capture.then(|| CaptureOptions::from_arg_matches(&matches)).transpose();
+        let capture = capture.unwrap_or_else(|error| print::exit_with(&error));
         let options = cli.job.clone();
         let after = |report: &Report| after(&options, report);
-        ParsedCommand::new(cli, matches, &varying, &job).run(name, Box::new(after))
+        let parsed = ParsedCommand::new(cli, matches, &varying, &job);
+        ParsedCommand { capture, ..parsed }.run(name, Box::new(after))
     }
 }
 
@@ -157,6 +165,7 @@ pub(crate) struct ParsedCommand<'a> {
     /// The job's own options.
     options: Arguments,
     runtime: RuntimeOptions,
+    capture: Option<CaptureOptions>,
     describe: Box<Describe<'a>>,
 }
 
@@ -183,6 +192,7 @@ impl<'a> ParsedCommand<'a> {
             matches,
             options,
             runtime,
+            capture: None,
             describe: Box::new(move |name, settings| build(name, job.clone(), settings, describe)),
         }
     }
@@ -284,6 +294,11 @@ impl<'a> ParsedCommand<'a> {
             return Err(format!("`{option}`: the job has no such option").into());
         }
         let job = self.build(name)?;
+        if let Some(capture) = &self.capture
+            && capture.run(&job, &self.runtime)?
+        {
+            return Ok(None);
+        }
         for warning in &job.warnings {
             tracing::warn!(target: "gear", "{warning}");
         }

@@ -3,6 +3,7 @@
 //! `embedded` runs a job in one process, `process` as a process of a cluster, and `testing` step
 //! by step in a test.
 
+pub(crate) mod capture;
 pub(crate) mod clock;
 pub(crate) mod command;
 pub(crate) mod commit_log;

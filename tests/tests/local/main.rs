@@ -1,7 +1,10 @@
 //! Jobs that run in one process.
 
+#[path = "../shared/accounts.rs"]
+mod accounts;
 mod backfill;
 mod broadcast;
+mod capture;
 mod changes;
 mod command_line;
 mod dashboard;
@@ -18,6 +21,7 @@ mod prints;
 mod quarantine;
 mod released;
 mod restarts;
+mod stand_ins;
 mod state;
 mod tables;
 mod trouble;

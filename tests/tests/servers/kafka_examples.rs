@@ -10,6 +10,8 @@ use rdkafka::config::ClientConfig;
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer as _, ThreadedProducer};
 
+use crate::accounts;
+
 const COUNTS: &str = env!("CARGO_BIN_EXE_job_kafka_counts");
 const HDFS: &str = env!("CARGO_BIN_EXE_job_kafka_to_hdfs");
 /// On the slowest machine; usually it is a tenth of it.
@@ -220,4 +222,19 @@ fn each_record_is_on_hdfs_once_however_often_the_job_is_killed() {
     assert_eq!(found.len(), expected.len());
     let differs = found.iter().zip(&expected).find(|(found, expected)| *found != expected);
     assert_eq!(differs, None, "found and expected");
+}
+
+#[test]
+fn a_capture_shows_a_panic_again_when_the_broker_is_gone() {
+    let (services, room) = (Services::start().expect("they start"), Room::new(accounts::PROGRAM));
+    services.topic("payments", 2, &[]);
+    services.topic("refunds", 2, &[]);
+    let (writer, brokers) = (Writer::new(&services), services.brokers().to_owned());
+    accounts::fail_and_capture(&room, &["--brokers", &brokers], move |topic, partition, line| {
+        writer.queue(topic, partition, ("", line), SINCE);
+        writer.flush();
+    });
+    drop(services);
+    let options = accounts::Options { brokers: Some(brokers), ..accounts::Options::default() };
+    accounts::debug(&room.path("bug"), &options);
 }

@@ -1,6 +1,8 @@
 //! Jobs and clusters that talk to a real Kafka, HDFS, S3, PostgreSQL or catalog (see
 //! `tests/services`).
 
+#[path = "../shared/accounts.rs"]
+mod accounts;
 mod documents;
 mod hdfs;
 mod kafka_access;

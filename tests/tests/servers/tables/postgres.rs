@@ -386,3 +386,28 @@ fn an_update_deletes_nothing_although_the_server_refuses_it_or_one_beside_it() {
     assert!(job.wait_until(|| copied() == "39|1"), "{}", job.err());
     assert_eq!(shop.sql("SELECT count(*) FROM child"), "40");
 }
+
+#[test]
+fn a_capture_confirms_nothing_and_leaves_the_slot_to_a_running_job() {
+    let shop = shop("captured", 100);
+    shop.catch_up(&[]);
+    shop.sql(&format!("UPDATE {TABLE} SET n = 1 WHERE part = 0"));
+    let slot = || {
+        shop.sql(
+            "SELECT confirmed_flush_lsn FROM pg_replication_slots \
+             WHERE database = current_database()",
+        )
+    };
+    let before = (slot(), shop.history());
+    let _ = shop.start(&["--capture=stopped"]).wait().ok().says(&[": 33 records follow"]);
+    assert_eq!((slot(), shop.history()), before);
+    let bytes = std::fs::read(shop.room.path("stopped/capture.bin")).unwrap();
+    let text = String::from_utf8_lossy(&bytes);
+    assert!(!text.contains(PASSWORD) && !text.contains("postgres://"));
+
+    let mut job = shop.start(&[]);
+    shop.await_copy(&mut job);
+    let _ = shop.start(&["--capture=running"]).wait().refused(&["cannot be read again", "slot"]);
+    shop.sql(&format!("UPDATE {TABLE} SET n = 2"));
+    shop.await_copy(&mut job);
+}

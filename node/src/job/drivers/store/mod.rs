@@ -166,6 +166,11 @@ impl CheckpointStore {
         self.below("apps")
     }
 
+    /// All of its objects.
+    pub(crate) fn root(self) -> Arc<dyn ObjectStore> {
+        self.objects
+    }
+
     fn below(&self, prefix: &str) -> Arc<dyn ObjectStore> {
         Arc::new(PrefixStore::new(Arc::clone(&self.objects), prefix))
     }

@@ -1,0 +1,235 @@
+//! `--capture`: saves the last epoch of an app and the input that follows it, for a test.
+//!
+//! It only reads the checkpoint store, and takes no lock. So the app may be running.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::{Args, Command};
+use gear_connectors::driver::Registry;
+use gear_core::api::SourceContext;
+use gear_core::capture::{Capture, FILE, Recorder, Stop};
+use gear_core::checkpoint::history::settle;
+use gear_core::checkpoint::record::{EpochRecord, Identity, Record, object_name};
+use gear_core::checkpoint::savepoint::RECORD;
+use gear_core::dsl::Job;
+use gear_core::effect::{StoreReply, StoreRequest};
+use gear_core::time::WallTime;
+use indicatif::HumanBytes;
+use object_store::ObjectStore;
+use url::Url;
+
+use crate::job::command::Result;
+use crate::job::commit_log::{self, ask};
+use crate::job::drivers::store::{CheckpointStore, local, local_runtime};
+use crate::job::embedded::{self, now, wall};
+use crate::job::options::{RuntimeOptions, parse_bytes};
+use crate::job::{drivers, print};
+
+/// A running app deletes the objects of old epochs. Each further try takes its newest epoch, and
+/// reads only the objects that are new.
+const TRIES_MAX: usize = 10;
+
+#[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Capture")]
+#[group(skip)]
+pub(crate) struct CaptureOptions {
+    /// Save the job's last epoch and the input that follows it in DIR, for a test, instead of
+    /// running the job
+    #[arg(long, value_name = "DIR")]
+    capture: Option<PathBuf>,
+
+    /// Capture this app of a cluster or this savepoint: its path or URL in the checkpoint store,
+    /// such as s3://bucket/gear/apps/app-1 [default: the job's own state]
+    #[arg(long, value_name = "FOLDER", requires = "capture")]
+    capture_from: Option<String>,
+
+    /// Stop reading when the captured input takes this much memory
+    #[arg(long, value_name = "BYTES", default_value = "64M", value_parser = parse_bytes,
+          requires = "capture")]
+    capture_input: u64,
+
+    /// Refuse more state than this; a test holds it in memory several times
+    #[arg(long, value_name = "BYTES", default_value = "1G", value_parser = parse_bytes,
+          requires = "capture")]
+    capture_state: u64,
+}
+
+/// An epoch with the objects of its state.
+#[derive(Default)]
+struct Saved {
+    epoch: Option<EpochRecord>,
+    committed: Option<WallTime>,
+    objects: BTreeMap<String, Vec<u8>>,
+}
+
+impl CaptureOptions {
+    /// True unless the job has an option of its own with one of these names, which then stays.
+    pub(crate) fn fit(command: &Command) -> bool {
+        let names = |command: &Command| -> Vec<String> {
+            let all = command.get_arguments().flat_map(|it| {
+                let aliases = it.get_all_aliases().unwrap_or_default();
+                aliases.into_iter().chain(it.get_long()).chain([it.get_id().as_str()])
+            });
+            all.map(str::to_owned).collect()
+        };
+        let ours = names(&Self::augment_args(Command::new("")));
+        !names(command).iter().any(|name| ours.contains(name))
+    }
+
+    /// Makes the capture if one is wanted, and returns whether it was.
+    pub(crate) fn run(&self, job: &Job, options: &RuntimeOptions) -> Result<bool> {
+        let Some(folder) = &self.capture else { return Ok(false) };
+        let shown = folder.display();
+        if folder.join(FILE).exists() {
+            return Err(format!("{shown} holds a capture already: choose another folder").into());
+        }
+        let name = &job.graph.name;
+        let from = match (&self.capture_from, &options.checkpoints) {
+            (Some(from), _) => from.clone(),
+            (None, Some(url)) => format!("{}/jobs/{name}", url.trim_end_matches('/')),
+            (None, None) => embedded::state_folder(name, options).display().to_string(),
+        };
+        let captured = self.capture(&from, job, options);
+        let (capture, stop) =
+            captured.map_err(|why| format!("{from} cannot be captured: {why}"))?;
+        let bytes = capture.encode();
+        write(folder, &bytes).map_err(|error| format!("{shown} cannot be written: {error}"))?;
+        let epoch = capture.epoch().map_or("the start".to_owned(), |it| it.epoch.to_string());
+        print::tell(format_args!(
+            "captured {epoch} in {shown}: {}",
+            HumanBytes(bytes.len() as u64)
+        ));
+        for (source, input) in &capture.inputs {
+            print::tell(format_args!("`{source}`: {} records follow", input.records().count()));
+        }
+        match stop {
+            Stop::CaughtUp => {}
+            Stop::Full => print::tell("there may be more input: --capture-input takes more"),
+            Stop::After(time) => {
+                print::tell(format_args!("input was still arriving after {} s", time.as_secs()))
+            }
+        }
+        Ok(true)
+    }
+
+    fn capture(&self, from: &str, job: &Job, options: &RuntimeOptions) -> Result<(Capture, Stop)> {
+        let store = open(from)?;
+        let saved = local_runtime()?.block_on(self.read_state(&*store))?;
+        let mut files = drivers::files(&Registry::of(job));
+        let plan = embedded::plan(job, Identity::default(), options, &mut files)?;
+        let cx = &mut SourceContext { now: now(), wall: wall(), files: &mut files };
+        let mut recorder = Recorder::open(job, plan, saved.epoch, self.capture_input, cx)?;
+        loop {
+            if let Some(stop) = recorder.step(cx)? {
+                return Ok((
+                    recorder.finish(saved.objects, saved.committed.unwrap_or(cx.wall)),
+                    stop,
+                ));
+            }
+            std::thread::sleep(recorder.next_timeout().since(now()));
+            (cx.now, cx.wall) = (now(), wall());
+        }
+    }
+
+    async fn read_state(&self, store: &dyn ObjectStore) -> Result<Saved> {
+        let (mut objects, mut gone) = (BTreeMap::new(), String::new());
+        'tries: for _ in 0..TRIES_MAX {
+            let Some((record, epoch)) = last_epoch(store).await? else {
+                return Ok(Saved::default());
+            };
+            let named: BTreeMap<_, _> = epoch.state_objects().map(|it| (&it.name, it)).collect();
+            let bytes = named.values().fold(0, |sum, it| it.len.saturating_add(sum));
+            if bytes > self.capture_state {
+                let bytes = HumanBytes(bytes);
+                return Err(
+                    format!("its state has {bytes}: allow that with --capture-state").into()
+                );
+            }
+            let committed = commit_log::written(store, &record).await;
+            objects.retain(|name, _| named.contains_key(name));
+            for (name, object) in named {
+                if objects.contains_key(name) {
+                    continue;
+                }
+                match ask(store, StoreRequest::Get { name: name.clone() }).await {
+                    StoreReply::Bytes(bytes) if object.is_intact(&bytes) => {
+                        objects.insert(name.clone(), bytes)
+                    }
+                    StoreReply::Bytes(_) => return Err(format!("`{name}` is damaged").into()),
+                    StoreReply::Missing => {
+                        gone.clone_from(name);
+                        continue 'tries;
+                    }
+                    other => return Err(format!("`{name}` cannot be read: {other}").into()),
+                };
+            }
+            return Ok(Saved { epoch: Some(epoch), committed, objects });
+        }
+        Err(format!("`{gone}` is gone; if the app runs, capture a savepoint of it").into())
+    }
+}
+
+/// The advice for a folder without an app.
+const WHERE: &str = "name the job's state with --state or --checkpoints, or the folder of an app \
+                     or savepoint with --capture-from";
+
+/// Opens a folder by its path or URL, without creating it.
+fn open(from: &str) -> Result<Arc<dyn ObjectStore>> {
+    let folder = match Url::parse(from).ok().filter(|_| from.contains("://")) {
+        Some(url) if url.scheme() != "file" => return Ok(CheckpointStore::open(from)?.root()),
+        url => url.and_then(|url| url.to_file_path().ok()).unwrap_or_else(|| from.into()),
+    };
+    if !folder.is_dir() {
+        return Err(format!("it is not a folder; {WHERE}").into());
+    }
+    Ok(local(&folder)?)
+}
+
+/// The epoch of a savepoint or the last one of a commit log, behind the name of its record.
+async fn last_epoch(store: &dyn ObjectStore) -> Result<Option<(String, EpochRecord)>> {
+    if let StoreReply::Bytes(bytes) = ask(store, StoreRequest::Get { name: RECORD.into() }).await
+        && let Record::Epoch(epoch) =
+            Record::decode(&bytes).map_err(|it| format!("`{RECORD}`: {it}"))?
+    {
+        return Ok(Some((RECORD.into(), epoch)));
+    }
+    let records = commit_log::records(store).await?;
+    if records.is_empty() {
+        return Err(format!("it has neither a commit log nor a savepoint; {WHERE}").into());
+    }
+    let mut history = settle(&records);
+    match (history.epochs.pop(), history.damaged.pop()) {
+        (None, Some(it)) => Err(format!("`{}`: {}", object_name(it.number), it.error).into()),
+        (last, _) => Ok(last.map(|(number, epoch)| (object_name(number), epoch))),
+    }
+}
+
+/// The file appears whole or not at all. It has the data of users, so only its owner may read it.
+fn write(folder: &Path, bytes: &[u8]) -> io::Result<()> {
+    fs::create_dir_all(folder)?;
+    let staged = folder.join(format!(".{FILE}.{}", std::process::id()));
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&staged)?;
+    let written = file.write_all(bytes).and_then(|()| file.sync_all());
+    written.and_then(|()| fs::rename(&staged, folder.join(FILE))).inspect_err(|_| {
+        let _ = fs::remove_file(&staged);
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Arg;
+
+    use super::*;
+
+    #[test]
+    fn a_job_keeps_its_own_option_of_the_same_name() {
+        let fits = |option| CaptureOptions::fit(&Command::new("job").arg(option));
+        assert!(fits(Arg::new("captures").long("captures")));
+        assert!(!fits(Arg::new("capture")) && !fits(Arg::new("pcap").long("capture")));
+    }
+}

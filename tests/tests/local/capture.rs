@@ -1,0 +1,88 @@
+//! `--capture`, and tests that start from a capture.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use gear_node::BadRecord;
+use gear_node::prelude::*;
+use gear_node::testing::Harness;
+use gear_tests::process::Room;
+
+use crate::accounts::{self, Options, PROGRAM};
+
+/// Why a job with these sources of `T`, and without state, cannot start from a capture.
+fn refusal<T: Owned + Default + Sync>(capture: &Path, sources: [&'static str; 2]) -> String {
+    let setup = Harness::setup(move |app| {
+        for name in sources {
+            let records = app.source(name, generate::from_fn(1, 1, |_| T::default()));
+            records.sink(&format!("{name}-out"), blackhole::sink());
+        }
+        Ok(())
+    });
+    setup.capture(capture).start().err().expect("it is refused").to_string()
+}
+
+#[test]
+fn a_panic_on_built_up_state_comes_back_without_the_app_and_its_input() {
+    let room = Room::new(PROGRAM);
+    accounts::fail_and_capture(&room, &[], |input, partition, line| {
+        fs::create_dir_all(room.path(input)).unwrap();
+        let path = room.path(&format!("{input}/{partition}.log"));
+        writeln!(File::options().create(true).append(true).open(path).unwrap(), "{line}").unwrap();
+    });
+    let _ = room.run(&["--capture=bug"]).refused(&["bug holds a capture already"]);
+    let _ = room.run(&["--capture=x", "--capture-state=9"]).refused(&["with --capture-state"]);
+    let _ = room.run(&["--capture=x", "--capture-from=minutes"]).refused(&["neither a commit log"]);
+    let _ = room.run(&["--capture=x", "--state=typo"]).refused(&["typo cannot be captured"]);
+    assert!(!room.path("x").exists() && !room.path("typo").exists());
+    let from = format!("--capture-from=file://{}", room.path("gear-state/accounts").display());
+    let other = Room::new(env!("CARGO_BIN_EXE_job_late_events"));
+    let _ =
+        other.run(&["--capture=x", &from]).refused(&["belongs to `accounts`, which has no source"]);
+
+    let moved = other.path("moved");
+    fs::rename(room.path("bug"), &moved).unwrap();
+    drop(room);
+    accounts::debug(&moved, &Options::default());
+
+    let (file, sources) = (moved.join("capture.bin"), ["payments", "refunds"]);
+    assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o077, 0);
+    for (message, says) in [
+        (refusal::<String>(&moved, ["a", "b"]), "no source `payments`, only `a`, `b`"),
+        (refusal::<u64>(&moved, sources), "yields `u64`, but its input has `str`"),
+        (refusal::<String>(&moved, sources), "no operator `balance`"),
+    ] {
+        assert!(message.contains("capture of `accounts`") && message.contains(says), "{message}");
+    }
+    File::options().write(true).open(&file).unwrap().set_len(99).unwrap();
+    let message = refusal::<String>(&moved, sources);
+    assert!(message.contains("moved cannot be read: it is damaged"), "{message}");
+}
+
+#[test]
+fn a_job_that_fails_before_its_first_epoch_is_captured_from_the_start_up_to_a_size() {
+    let room = Room::new(PROGRAM);
+    let line = "{\"second\": 1, \"account\": \"ann\", \"cents\": 600}\n";
+    room.write("payments/all.log", line.repeat(10_000));
+    room.write("refunds/none.log", "");
+    let _ = room.run(&["--on-bad-record=fail", "--epoch-interval=0"]).refused(&["1200 cents"]);
+    let says = ["captured the start", "--capture-input takes more"];
+    let _ = room.run(&["--capture=bug", "--capture-input=10K"]).ok().says(&says);
+    assert!(fs::metadata(room.path("bug/capture.bin")).unwrap().len() < 10_240);
+    let setup = Harness::setup_with(Options::default(), accounts::job).capture(room.path("bug"));
+    let message = accounts::failure(|| setup.on_bad_record(BadRecord::Fail).start().unwrap().run());
+    assert!(message.contains("ann has 1200 cents"), "{message}");
+}
+
+#[test]
+fn a_capture_in_the_first_format_stays_readable() {
+    let room = Room::new(PROGRAM);
+    room.write("bug/capture.bin", include_bytes!("../../../fuzz/corpus/capture_decode/accounts"));
+    let setup = Harness::setup_with(Options::default(), accounts::job).capture(room.path("bug"));
+    let mut test = setup.start().unwrap();
+    test.epoch();
+    let [panic, malformed] = &test.quarantined()[..] else { panic!("two records are bad") };
+    assert!(panic.error.contains("ann has 1001 cents") && malformed.bytes == [0xff]);
+}
