@@ -187,6 +187,16 @@ pub enum Fault {
     ForgetInterruptedCut,
     /// Entries in memory wake before earlier ones of their key have been loaded.
     WakeBeyondHorizon,
+    /// A founder tells other nodes of its cluster without having stored it.
+    AnnounceBeforeStored,
+    /// A node with an empty data folder founds a cluster before it can have heard of one.
+    FoundWithoutListening,
+    /// An executor sends receipts whatever the protocol of its peer is.
+    ReceiptsToAnyVersion,
+    /// The segments and writes of a sink do not shrink with its memory.
+    SinksIgnoreBudget,
+    /// Records wait for a whole backlog of wall-clock timers.
+    TimersBeforeRecords,
 }
 
 impl Fault {

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use super::Executor;
 use crate::effect::Effect;
-use crate::fault::Faults;
+use crate::fault::{Fault, Faults};
 use crate::request::{Level, Notice};
 
 /// The tasks aim at this percentage of the budget. The rest is for what they do not count, such as
@@ -100,7 +100,11 @@ impl<F: Faults> Executor<F> {
         }
         // Keyed state makes do with what the sinks leave.
         let sinks: Vec<_> = self.tasks.iter_mut().filter_map(|it| it.task.sink_io()).collect();
-        let share = planned / sinks.len().max(1);
+        let share = if F::has(Fault::SinksIgnoreBudget) {
+            usize::MAX
+        } else {
+            planned / sinks.len().max(1)
+        };
         sinks.into_iter().for_each(|io| io.set_memory(share));
         held
     }

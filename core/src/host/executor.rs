@@ -225,7 +225,8 @@ impl<F: Faults> ExecutorProcess<F> {
     /// if their drivers have a clock for steps.
     fn agree_on_receipts(&mut self, world: &World<'_>, peer: Peer, connection: ConnectionId) {
         if let (Peer::Executor(_, id), Some(version)) = (peer, self.sockets.version(connection)) {
-            let has_receipts = version >= RECEIPTS_SINCE && world.guard.now().is_some();
+            let knows = version >= RECEIPTS_SINCE || F::has(Fault::ReceiptsToAnyVersion);
+            let has_receipts = knows && world.guard.now().is_some();
             if has_receipts {
                 self.links.give_receipts(peer);
             }

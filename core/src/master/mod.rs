@@ -9,6 +9,7 @@
 //! the leader.
 
 pub mod duties;
+pub mod founding;
 pub mod quorum;
 pub mod state;
 #[cfg(test)]

@@ -12,7 +12,7 @@ mod copies;
 mod dumps;
 mod files;
 pub(crate) mod folder;
-pub(crate) mod formation;
+mod foreign;
 pub(crate) mod greeting;
 mod leaving;
 mod listening;
@@ -29,8 +29,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use gear_core::control::Address;
-use gear_core::host::NodeConfig;
+use gear_core::host::{NoFaults, NodeConfig};
 use gear_core::id::{Incarnation, NodeId};
+use gear_core::master::founding::{Candidate, FIRST_LISTEN, Heard, Membership, Step, next_step};
 use gear_core::master::quorum::Formation;
 use gear_core::scheduler::Scheduler;
 use tokio::runtime::Runtime;
@@ -47,7 +48,7 @@ pub use config::{
 };
 use control::{Control, Orders, Running};
 use folder::{FolderError, Identity};
-use formation::{Candidate, ForeignNodes, FormationStep, next_step};
+use foreign::ForeignNodes;
 use listening::Listening;
 pub use security::SecurityOptions;
 use security::{Secured, SecurityError};
@@ -58,7 +59,7 @@ use crate::cluster::api::backend::ThisNode;
 use crate::cluster::api::{Api, DateNotes, PeerBinaries, Peers, RestServer, ServeError};
 use crate::cluster::binaries::Binaries;
 use crate::cluster::disk::{DiskError, NodeDisk};
-use crate::cluster::gossip::{Gossip, GossipError, LOOK, LocalNode};
+use crate::cluster::gossip::{Gossip, GossipError, LOOK, LocalNode, NodeInfo};
 use crate::cluster::logs;
 use crate::cluster::supervisor::cgroups::{self, CgroupError, Cgroups};
 use crate::cluster::supervisor::{ChildConfig, ChildTable};
@@ -70,9 +71,7 @@ pub use crate::job::process::ports::PortRange;
 
 /// Threads for the REST API, gossip and the transfer of binaries.
 const SERVICE_THREADS: usize = 2;
-/// Before a node creates a cluster, it listens to gossip for this long after its start. If it has
-/// lost its data folder, the other nodes of its cluster call its address at each of their looks.
-const FIRST_LISTEN: Duration = LOOK.saturating_mul(3);
+const _: () = assert!(FIRST_LISTEN.as_millis() >= 3 * LOOK.as_millis(), "others call at each look");
 /// How long a node that ends waits for a slow disk to take the output of its processes.
 const LOGS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node that ends waits for calls that block, such as the last change of a file.
@@ -484,34 +483,26 @@ async fn join_cluster(
         listen: control.address().clone(),
         join: config.join.clone(),
         masters: config.masters,
+        new_cluster: crate::cluster::security::draw(),
     };
     let mut said = String::new();
     let mut listening = Listening::default();
     loop {
-        match next_step(&me, &stored.identity(), &gossip.nodes()) {
-            FormationStep::Join { cluster, voters } => {
-                // This must be on disk before any other node hears of it: see the module
-                // `formation`.
-                stored.change(|identity| {
-                    identity.cluster = Some(cluster);
-                    identity.voters.clone_from(&voters);
-                })?;
-                return Ok((cluster, voters));
+        let Identity { cluster: id, voters, .. } = stored.identity();
+        let known = id.map(|cluster| Membership { cluster, voters });
+        let heard = gossip.nodes().into_iter().map(|it| {
+            let NodeInfo { node, listen, cluster, voters, suspected, .. } = it;
+            Heard { node, listen, cluster, voters, suspected }
+        });
+        match next_step::<NoFaults>(&me, known.as_ref(), &Vec::from_iter(heard), listening.time()) {
+            Step::Announce(Membership { cluster, voters }) => return Ok((cluster, voters)),
+            Step::Store(Membership { cluster, voters }) => {
+                stored.change(|it| (it.cluster, it.voters) = (Some(cluster), voters))?;
             }
-            FormationStep::Create { .. } if listening.time() < FIRST_LISTEN => {
-                cluster.waits("this node first checks whether its cluster exists already");
-                listening.go_on(gossip, FIRST_LISTEN).await;
-            }
-            FormationStep::Create { voters } => {
-                stored.change(|identity| {
-                    identity.cluster = Some(crate::cluster::security::draw());
-                    identity.voters = voters;
-                })?;
-            }
-            FormationStep::TwoClusters { one, other } => {
+            Step::TwoClusters { one, other } => {
                 return Err(StartError::TwoClusters { one, other });
             }
-            FormationStep::Wait { reason } => {
+            Step::Wait(reason) => {
                 if reason != said {
                     tracing::info!(target: "gear", "the cluster is not formed yet: {reason}");
                     cluster.waits(&reason);

@@ -9,7 +9,7 @@ use gear_core::id::NodeId;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::folder::FolderError;
-use super::formation::{ForeignNodes, has_majority, newly_joined};
+use super::foreign::{ForeignNodes, has_majority, newly_joined};
 use super::stored::StoredIdentity;
 use super::{Cluster, StartError, leaving};
 use crate::cluster::gossip::Gossip;
