@@ -83,7 +83,7 @@ impl LsmBackend {
             self.has_worked |= self.load_range(cx) == Some(Next::Again);
         }
         self.has_worked |= self.turns.is_for_records;
-        self.turns.note_step();
+        self.turns.note_step(cx.limits.timers_per_turn);
         Ok(Next::Record)
     }
 

@@ -183,7 +183,7 @@ impl LsmBackend {
             load: Reading::new(),
             keys_at_once: 1,
             due_timers: Vec::new(),
-            turns: Turns::default(),
+            turns: Turns::new(),
             next_timer: None,
             pass: Some(0),
             is_at_end: false,
@@ -235,7 +235,10 @@ impl Large {
             waited: Blocked::default(),
             has_told: false,
             has_told_keys: false,
-            bug: Fault::OF_LAYERS.into_iter().find(|bug| F::has(*bug)),
+            bug: Fault::OF_LAYERS
+                .into_iter()
+                .chain([Fault::TimersBeforeRecords])
+                .find(|bug| F::has(*bug)),
         }
     }
 

@@ -82,6 +82,12 @@ impl<F: Faults> Task<F> {
     pub(crate) fn set_share(&mut self, share: usize, budget: usize) {
         if !self.large.limits.counts_entries {
             (self.large.limits, self.large.budget) = (Limits::of_share(share), budget);
+            // Otherwise the executor could stop for memory that the next flush would have freed.
+            if let Some(backend) =
+                self.large.backend.as_mut().filter(|it| it.bytes_of_ssts() > share)
+            {
+                backend.tree.shrink_to(self.large.limits.budget);
+            }
         }
     }
 
@@ -210,6 +216,11 @@ impl<F: Faults> Task<F> {
                 reading.find_nothing();
             }
             reading.on_reply(reply, || cx.snapshots.new_token(), fx);
+            if let Some(backend) = backend
+                && matches!(backend.due_timers[..], [(i64::MIN, _), ..])
+            {
+                backend.turns.note_read();
+            }
         } else if cx.uploads.owns_token(token) {
             let name = cx.uploads.on_reply(reply, || cx.snapshots.new_token(), fx)?;
             backend.iter_mut().zip(name).for_each(|(backend, name)| backend.tree.on_stored(&name));

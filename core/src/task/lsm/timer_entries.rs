@@ -3,7 +3,6 @@
 use alloc::vec::Vec;
 
 use super::loads::FEW_KEYS;
-use super::turns::Turns;
 use super::{Context, LsmBackend, Moment, Next};
 use crate::fault::Fault;
 use crate::flow::state::lsm::{Due, EVENT, WALL};
@@ -62,8 +61,9 @@ impl LsmBackend {
         // turn.
         let has_caught_up = !has_backlog && self.due_timers.is_empty();
         // The timers that were due before the end of the input all run.
-        if has_caught_up || drops || now == EventTime::MAX {
-            self.turns = Turns::default();
+        if has_caught_up || drops || now == EventTime::MAX || cx.has_bug(Fault::TimersBeforeRecords)
+        {
+            self.turns.reset();
         }
         let yields = self.turns.is_for_records || has_backlog && at.rests;
         let until = [until[EVENT], if yields { i64::MIN } else { wall }];
@@ -74,17 +74,15 @@ impl LsmBackend {
             return Some(self.after_load());
         }
         let keys = self.keys_at_once.max(cx.limits.load_keys / 4);
-        let keys = if has_backlog { keys.min(cx.limits.timers_per_turn) } else { keys };
+        let longest = cx.limits.timers_per_turn;
+        let keys = if has_backlog { keys.min(self.turns.next_length(longest)) } else { keys };
         match self.tree.due_timers(until, keys) {
             Due::Nothing if self.due_timers.is_empty() => return None,
             Due::Nothing => {}
             Due::Unread(read) => return Some(self.start(read, cx)),
             Due::Keys(earlier) => {
                 let count = earlier.partition_point(|(at, _)| *at == i64::MIN);
-                // A few timer entries cost a round trip, too. If none is left, they count as a full
-                // turn.
-                let is_last = count > 0 && !self.tree.may_be_due([i64::MIN, wall]);
-                self.turns.note_timers(if is_last { cx.limits.timers_per_turn } else { count });
+                self.turns.note_timers(count, !self.tree.may_be_due([i64::MIN, wall]), longest);
                 self.due_timers.splice(..0, earlier);
             }
         }

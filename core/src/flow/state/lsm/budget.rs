@@ -37,6 +37,12 @@ impl SstFile {
 }
 
 impl LsmTree {
+    /// Applies a smaller budget at once.
+    pub(crate) fn shrink_to(&mut self, budget: Budget) {
+        self.budget = budget;
+        self.enforce_budget();
+    }
+
     /// Follows each change of what is in memory.
     pub(super) fn enforce_budget(&mut self) {
         self.drop_filters();

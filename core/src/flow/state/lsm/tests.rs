@@ -378,6 +378,16 @@ fn filters_that_do_not_fit_are_left_out() {
 }
 
 #[test]
+fn a_budget_that_shrinks_frees_memory_at_once_and_spares_an_open_read() {
+    let mut rig = many_small_ssts();
+    let (before, indexes) = (rig.tree.allocated(), rig.tree.sum_over_files(SstFile::index_bytes));
+    let read = rig.tree.read_keys(&[98], 0);
+    rig.tree.shrink_to(Budget { filters: 0, indexes: indexes / 3 });
+    assert!(rig.tree.allocated() <= before - indexes / 3 * 2);
+    assert!(matches!(rig.answer(read).entries().as_deref(), Ok([only]) if only.hash == 98));
+}
+
+#[test]
 fn indexes_that_do_not_fit_get_sparser_and_a_key_still_costs_one_short_read() {
     let mut rig = many_small_ssts();
     let whole = rig.tree.sum_over_files(SstFile::index_bytes);
