@@ -75,7 +75,9 @@ fn state_in_the_engine_survives() {
     let all = cluster(correct).check(Seeds::first(100));
     assert!(all.fired.contains_key("ambush-commit"), "{:?}", all.fired);
     assert!(all.rare.contains_key("fewer epochs than usual could be open"), "{:?}", all.rare);
-    cluster(correct).check(Seeds::Range(100..200));
+    if std::env::var("GEAR_TEST_SIZE").is_ok_and(|size| size == "full") {
+        cluster(correct).check(Seeds::Range(100..200));
+    }
 }
 
 #[test]

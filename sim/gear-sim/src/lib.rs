@@ -11,6 +11,7 @@
 pub mod cluster;
 #[doc(hidden)]
 pub mod direct;
+mod founding;
 #[doc(hidden)]
 pub mod large;
 #[doc(hidden)]

@@ -111,6 +111,24 @@ pub static SCENARIOS: &[Scenario] = &[
         shrinks: true,
     },
     Scenario {
+        name: cluster::memory::NAME,
+        about: "the cluster with a hard memory budget, and ten times as much state that expires",
+        run: cluster::memory::run,
+        shrinks: false,
+    },
+    Scenario {
+        name: crate::founding::NAME,
+        about: "nodes found a cluster while power fails and data folders are lost",
+        run: |seed, _, options| crate::founding::run(seed, options),
+        shrinks: false,
+    },
+    Scenario {
+        name: cluster::releases::NAME,
+        about: "the cluster with some nodes and jobs that have the protocol of an earlier release",
+        run: cluster::releases::run,
+        shrinks: true,
+    },
+    Scenario {
         name: cluster::TABLES_NAME,
         about: "the cluster with a job whose operators read a table, and which is scaled",
         run: cluster::run_tables,

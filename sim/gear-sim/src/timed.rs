@@ -104,6 +104,10 @@ impl Guard for Timed<'_> {
         Some(self.began + Self::spent())
     }
 
+    fn reads_ranges(&self) -> bool {
+        true
+    }
+
     fn pause(&self) -> Option<&Pause> {
         Some(&self.thread.pause)
     }

@@ -75,6 +75,38 @@ bugs! {
     steps_without_limit: StepsWithoutLimit, 2, "overload:";
 }
 
+fn in_memory(bug: Bug, known: u64, rule: &str) {
+    let run = scenario::find("memory").expect("the scenario is known").run;
+    bug::found_in(run, bug, known, rule, 0..20);
+}
+
+bugs! {
+    Fault, in_memory;
+    sinks_ignore_budget: SinksIgnoreBudget, 1_000_022, "memory:";
+    timers_before_records: TimersBeforeRecords, 12, "progress:";
+}
+
+fn in_founding(bug: Bug, known: u64, rule: &str) {
+    let run = scenario::find("founding").expect("the scenario is known").run;
+    bug::found_in(run, bug, known, rule, 0..SEEDS);
+}
+
+bugs! {
+    Fault, in_founding;
+    announce_before_stored: AnnounceBeforeStored, 2, "founding:";
+    found_without_listening: FoundWithoutListening, 50, "a second cluster";
+}
+
+fn in_upgrade(bug: Bug, known: u64, rule: &str) {
+    let run = scenario::find("upgrade").expect("the scenario is known").run;
+    bug::found_in(run, bug, known, rule, 0..SEEDS);
+}
+
+bugs! {
+    Fault, in_upgrade;
+    receipts_to_any_version: ReceiptsToAnyVersion, 337, "upgrade:";
+}
+
 /// Each bug in changes of the parallelism must be found within this many seeds of `scaled`. They
 /// take ten times as long as others.
 const SCALED_SEEDS: u64 = 300;

@@ -75,6 +75,35 @@ fn epochs_stay_fresh_under_overload() {
     }
 }
 
+fn run_named(name: &str, seed: u64) -> Report {
+    let scenario = scenario::find(name).expect("the scenario is known");
+    (scenario.run)(seed, &Wanted::default(), &Options::default())
+}
+
+#[test]
+fn a_job_stays_within_its_memory_and_keeps_moving() {
+    // Records waited for hundreds of loads when large keys expired. A sink gets a burst.
+    for seed in [26, 1_000_022] {
+        assert_eq!(run_named("memory", seed).violations, [""; 0], "seed {seed}");
+    }
+    // A seed takes about as long as a hundred others.
+    if all_seeds() {
+        run_seeds(20, |seed| run_named("memory", seed));
+    }
+}
+
+#[test]
+fn nodes_found_one_cluster() {
+    run_seeds(4_000, |seed| run_named("founding", seed));
+}
+
+#[test]
+fn no_process_gets_a_message_that_is_too_new_for_it() {
+    let all = run_seeds(320, |seed| run_named("upgrade", seed));
+    let is_mixed = all.rare.contains_key("a new executor wrote to one of an earlier release");
+    assert!(is_mixed || !all_seeds(), "{:?}", all.rare);
+}
+
 #[test]
 fn seeds_of_overload_that_failed_stay_right() {
     // An executor gave up its app master after a call of 4 s (two seeds). Two executors worked only
@@ -150,7 +179,7 @@ fn connectors_of_the_kit_count_each_record_once() {
 }
 
 /// The scenarios that draw everything from the seed. They have tests of their own.
-const RANDOM: [&str; 16] = [
+const RANDOM: [&str; 19] = [
     "large-state",
     "large-cluster",
     "embedded",
@@ -164,6 +193,9 @@ const RANDOM: [&str; 16] = [
     "parts",
     "changes",
     "overload",
+    "memory",
+    "founding",
+    "upgrade",
     "tables",
     "kit",
     "turmoil",

@@ -39,6 +39,11 @@ pub trait Jobs: Work {
     /// Time between two epochs; none for no epoch but the last.
     fn epoch_interval(&self) -> Option<Duration>;
 
+    /// The memory budget of each executor in bytes; 0 for no limit.
+    fn memory(&self) -> usize {
+        0
+    }
+
     /// What the output can be after failures.
     fn guarantee(&self) -> Guarantee {
         Guarantee::ExactlyOnce

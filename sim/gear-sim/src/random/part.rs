@@ -36,6 +36,12 @@ pub(crate) enum Part {
     Timed = 50,
     /// A job that is offered more than it can process.
     Overload = 51,
+    /// The job and the budget of the scenario `memory`.
+    Memory = 52,
+    /// All of the scenario `founding`.
+    Founding = 53,
+    /// The earlier release of the scenario `upgrade`.
+    Release = 54,
     /// A job whose operators read a table.
     Tables = 61,
     /// A job whose connectors are made with the kit.
