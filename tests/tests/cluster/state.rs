@@ -36,6 +36,15 @@ fn any_node_shows_the_state_of_the_last_epoch_or_of_a_savepoint() {
     let saved = count(&["--savepoint", "first"]);
     assert!(saved.ends_with("value: 1\n"), "{saved}");
 
+    let room = gear_tests::process::Room::new(KEPT);
+    for (below, records) in [("", 0), ("/savepoints/first", 1)] {
+        let from =
+            cluster.path(&format!("checkpoints/apps/app-{app}{below}")).display().to_string();
+        let capture = ["--capture", &records.to_string(), "--capture-from", &from];
+        let says = format!("`lines`: {records} records follow");
+        let _ = room.run(&[&job[..], &capture].concat()).ok().says(&[&says]);
+    }
+
     // One of the two nodes has to ask the other one.
     for at in [cluster.serves(0), at] {
         let output = rest::get(at, &format!("/api/v1/apps/{app}/output?sink=11"));

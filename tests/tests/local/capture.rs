@@ -86,3 +86,34 @@ fn a_capture_in_the_first_format_stays_readable() {
     let [panic, malformed] = &test.quarantined()[..] else { panic!("two records are bad") };
     assert!(panic.error.contains("ann has 1001 cents") && malformed.bytes == [0xff]);
 }
+
+#[test]
+fn state_that_is_larger_than_the_memory_is_captured_while_its_job_runs() {
+    let (room, count) = (Room::new(PROGRAM), gear_tests::size(3_000, 30_000));
+    let line = |second, account, cents| {
+        format!("{{\"second\": {second}, \"account\": \"{account:02000}\", \"cents\": {cents}}}\n")
+    };
+    let lines: String = (0..count).map(|account| line(1, account, 1)).collect();
+    room.write("payments/all.log", lines + &line(60, 7, 5));
+    room.write("refunds/none.log", "");
+    let mut running = room.start(&["--memory=8M", "--parallelism=1", "--epoch-interval=20ms"]);
+    running.wait_for_err("does not fit into the memory");
+    let _ = room.run(&["--capture=bug", "--capture-input=1G"]).ok();
+    assert!(running.wait_until(|| !room.lines("minutes").is_empty()), "{}", running.err());
+    let _ = room.run(&["--capture=later", "--capture-input=0"]).ok();
+    drop(running);
+
+    let judge = |balances: Vec<(String, i64)>| {
+        let found = (balances.len() as i64, balances.iter().map(|it| it.1).sum());
+        if found == (count, count + 5) { Ok(()) } else { Err(format!("{found:?}")) }
+    };
+    for capture in ["bug", "later"].map(|name| room.path(name)) {
+        let setup = Harness::setup_with(Options::default(), accounts::job).capture(&capture);
+        let mut test = setup.parallelism(2).start().unwrap();
+        test.epoch();
+        assert_eq!(judge(test.state("balance")), Ok(()));
+    }
+    let cluster = gear_sim::Cluster::new(accounts::job).capture(room.path("later"));
+    let cluster = cluster.expect_output("balances", judge).expect_lines(["[1,1]"]);
+    cluster.check(gear_sim::Seeds::first(gear_tests::size(1, 8)));
+}

@@ -45,6 +45,7 @@
 
 mod harness;
 mod input;
+mod large_state;
 mod metrics;
 mod output;
 mod state;

@@ -5,10 +5,11 @@ pub use gear_core::api::process::Timer;
 use gear_core::api::record::{Malformed, Owned};
 use gear_core::api::state::State;
 use gear_core::api::{Key, Record, Ref};
+use gear_core::flow::state::lsm::is_lsm;
 use gear_core::flow::state::{SnapshotReader, Table};
 use gear_core::time::{EventTime, WallTime};
 
-use super::Harness;
+use super::{Harness, large_state};
 
 /// The encoded state of a process, as its table stores it.
 #[derive(Clone, Debug, Default)]
@@ -155,7 +156,18 @@ impl Harness {
     ) {
         let Some(record) = self.record() else { return };
         let tasks = record.tasks.iter().filter(|(key, _)| key.uid == uid);
-        for (_, snapshot) in tasks {
+        for (task, snapshot) in tasks {
+            if snapshot.chain.last().is_some_and(|it| is_lsm(&self.store[&it.name])) {
+                let read = large_state::for_each::<K, V>(
+                    *record.clone(),
+                    task,
+                    section,
+                    &self.store,
+                    &mut each,
+                );
+                read.unwrap_or_else(|error| panic!("{uid}: {error}"));
+                continue;
+            }
             let mut table = Table::<K, V>::new(0..record.key_groups, record.key_groups);
             let mut meta = Vec::new();
             for object in &snapshot.chain {
