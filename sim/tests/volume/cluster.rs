@@ -82,8 +82,9 @@ fn run_named(name: &str, seed: u64) -> Report {
 
 #[test]
 fn a_job_stays_within_its_memory_and_keeps_moving() {
-    // Records waited for hundreds of loads when large keys expired. A sink gets a burst.
-    for seed in [26, 1_000_022] {
+    // Records waited for hundreds of loads when large keys expired. A sink gets a burst. A source
+    // sent 256 large records without credit.
+    for seed in [26, 1_000_022, 20_270_102_024] {
         assert_eq!(run_named("memory", seed).violations, [""; 0], "seed {seed}");
     }
     // A seed takes about as long as a hundred others.

@@ -387,6 +387,8 @@ impl Outputs {
         self.sent_bytes += batch.len() as u64;
         if had && channel.credit <= 0 {
             self.exhausted += 1;
+            // The rest of a slice of large records could be many times the window.
+            self.slice_end = 0;
         }
         if let Some(window) = &mut channel.window {
             window.sent(self.now, batch.len() as u64, u64::from(batch.count()));

@@ -1,7 +1,7 @@
 //! When the loops over records stop: at the end of a slice, and at the end of a step.
 //!
 //! These loops read no clock. They compare the number of the present record with a bound, which a
-//! full window lowers.
+//! full window or the end of a channel's credit lowers.
 
 use super::Outputs;
 use crate::flow::chain::push::Pause;
