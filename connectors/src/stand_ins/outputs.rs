@@ -16,10 +16,10 @@ const FOLDER: &str = ".stand-ins";
 
 pub(super) fn sink(name: &str, records: ErasedType) -> SinkStandIn {
     let format = Format::<Encoded>::new(move |bytes, out| {
-        out.extend(format!("{} {}\n", hex(bytes), one_line(records.show(bytes))).bytes());
+        out.extend(format!("{} {}\n", hex::encode(bytes), one_line(records.show(bytes))).bytes());
     });
     // In digits, no name is a path or a pattern.
-    let folder = format!("{FOLDER}/{}", hex(name.as_bytes()));
+    let folder = format!("{FOLDER}/{}", hex::encode(name));
     SinkStandIn::new(files::FilesSink::<Encoded>::new(folder, format).roll_after(Duration::ZERO))
 }
 
@@ -28,7 +28,7 @@ fn for_each(disk: &ModelDisk, mut each: impl FnMut(&str, &str, &str)) {
     let mut files: Vec<_> = disk.visible(FOLDER).collect();
     files.sort_by_key(|(path, _)| path.rsplit('/').next().and_then(|name| name.split('-').nth(2)));
     for (path, text) in files {
-        let name = unhex(path.split('/').nth(1).unwrap_or_default());
+        let name = hex::decode(path.split('/').nth(1).unwrap_or_default()).unwrap_or_default();
         let name = String::from_utf8_lossy(&name);
         // At most once, a crash can tear the last lines.
         let whole = text.split_inclusive('\n').filter(|line| !line.contains('\0'));
@@ -55,17 +55,9 @@ pub fn output_records<T: Owned>(disk: &ModelDisk, sink: &str) -> Vec<T> {
     let mut records = Vec::new();
     for_each(disk, |name, digits, _| {
         if name == sink {
-            records.push(T::decode(&mut unhex(digits).as_slice()).expect("the type was checked"));
+            let bytes = hex::decode(digits).unwrap_or_default();
+            records.push(T::decode(&mut bytes.as_slice()).expect("the type was checked"));
         }
     });
     records
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
-}
-
-fn unhex(digits: &str) -> Vec<u8> {
-    (0..).map_while(|at| u8::from_str_radix(digits.get(2 * at..2 * at + 2)?, 16).ok()).collect()
 }

@@ -17,10 +17,7 @@ pub type Ends = CertificateExpiry;
 
 /// The bytes of a hexadecimal text; none if it is not valid.
 pub(crate) fn unhex(text: &str) -> Option<Vec<u8>> {
-    if !text.len().is_multiple_of(2) || !text.bytes().all(|it| it.is_ascii_hexdigit()) {
-        return None;
-    }
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).ok()).collect()
+    hex::decode(text).ok()
 }
 
 /// Random bytes that cannot be guessed.

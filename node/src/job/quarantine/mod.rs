@@ -150,5 +150,5 @@ pub(crate) fn line(entry: &Quarantined, layouts: &Layouts) -> String {
 
 /// Bytes as lower-case hexadecimal digits.
 pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(bytes)
 }
