@@ -5,7 +5,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use super::snapshot::{GROWTH, LIVE, SnapshotError, SnapshotReader, TOMBSTONE, fields_of};
+use super::snapshot::{
+    GROWTH, LIVE, SnapshotError, SnapshotReader, TOMBSTONE, fields, fields_of, state_name,
+};
+use crate::api::Key;
+use crate::api::record::type_name;
+use crate::api::state::State;
 
 /// The sections in which operators keep something for each key. An object has at most one of them.
 const KEYED: [&str; 5] = ["keys", "windows", "rows", "states", "table"];
@@ -27,6 +32,14 @@ pub struct Stored {
 }
 
 impl Stored {
+    /// True if its entries have exactly these types.
+    #[must_use]
+    pub fn has_types<K: Key, V: State>(&self) -> bool {
+        let [key, value] =
+            fields::<K, V>().unwrap_or_else(|| [type_name::<K>(), state_name::<V>()]);
+        self.key == key && self.value == value
+    }
+
     /// None if the object has no state by key.
     #[must_use]
     pub fn of(object: &SnapshotReader<'_>) -> Option<Self> {

@@ -368,14 +368,12 @@ impl Harness {
     /// The lines of the visible files in a folder of the [disk](Self::disk) and below it, in the
     /// order of the files' names. Bytes that are not UTF-8 become U+FFFD.
     ///
-    /// For the name of a replaced sink, these are its committed records as `Debug` shows them.
+    /// If a replaced sink has this name, its committed records come first, as `Debug` shows them.
     #[must_use]
     pub fn lines(&self, folder: &str) -> Vec<String> {
-        if let Some(lines) = output_lines(&self.disk).remove(folder) {
-            return lines;
-        }
-        let files = self.disk.visible(folder);
-        files.flat_map(|(_, text)| Vec::from_iter(text.lines().map(Into::into))).collect()
+        let mut lines = output_lines(&self.disk).remove(folder).unwrap_or_default();
+        self.disk.visible(folder).for_each(|(_, text)| lines.extend(text.lines().map(Into::into)));
+        lines
     }
 
     /// The committed records of a sink that [`Setup::output`] has replaced: epoch by epoch, and

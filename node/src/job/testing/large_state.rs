@@ -44,6 +44,12 @@ pub(super) fn for_each<K: Key, V: State>(
             Step::Group(group) => group,
             _ => return Ok(()),
         };
+        if section == group.stored.section && !group.stored.has_types::<K, V>() {
+            let (key, value) = (&group.stored.key, &group.stored.value);
+            return Err(
+                format!("the state has the key type `{key}` and the value type `{value}`").into()
+            );
+        }
         for entry in group.entries(&Stored)? {
             if section != if entry.is_timer { "timers" } else { &group.stored.section } {
                 continue;

@@ -35,7 +35,11 @@ const TOLD_MAX: usize = 5;
 
 /// The lines of all new files, without hidden ones, and the records of replaced sinks.
 pub(crate) fn lines(disk: &ModelDisk, before: &ModelDisk) -> Lines {
-    let mut lines = output_lines(disk);
+    with_files(output_lines(disk), disk, before)
+}
+
+/// Adds the lines of all new files, without hidden ones.
+pub(super) fn with_files(mut lines: Lines, disk: &ModelDisk, before: &ModelDisk) -> Lines {
     for (path, text) in disk.visible("").filter(|(path, _)| before.content(path).is_none()) {
         let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
         let lines = lines.entry(folder.to_owned()).or_default();
@@ -139,6 +143,10 @@ pub(super) fn records(job: &Job, files: &ModelDisk) -> Result<usize, String> {
 /// # Errors
 /// If the job does something that the model does not support.
 pub fn modelled(job: &Job, files: &ModelDisk) -> Result<Lines, String> {
+    Ok(lines(&modelled_disk(job, files)?, files))
+}
+
+pub(super) fn modelled_disk(job: &Job, files: &ModelDisk) -> Result<ModelDisk, String> {
     let expected = model::interpret(&job.model, &Sources { job, files }).map_err(|error| {
         format!("{error}: set the expected output with .expect_lines(...) or .expect(...)")
     })?;
@@ -149,7 +157,7 @@ pub fn modelled(job: &Job, files: &ModelDisk) -> Result<Lines, String> {
             disk.answer(0, TaskId::default(), &request).map_err(|error| error.to_string())?;
         }
     }
-    Ok(lines(&disk, files))
+    Ok(disk)
 }
 
 #[cfg(test)]

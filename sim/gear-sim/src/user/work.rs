@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use gear_connectors::model::ModelDisk;
-use gear_connectors::stand_ins::{Replacing, SimulatedClock, StandIns};
+use gear_connectors::stand_ins::{Replacing, SimulatedClock, StandIns, output_lines};
 use gear_core::app::Guarantee;
 use gear_core::capture::Capture;
 use gear_core::control::{AppSpec, LaunchOrder};
@@ -15,7 +15,7 @@ use gear_core::stand_in::ErasedType;
 use gear_core::time::Duration;
 
 use super::expect::{
-    Expect, Lines, all_differences, bad_record, differences, lines, modelled, records,
+    Expect, Lines, all_differences, bad_record, differences, modelled_disk, records, with_files,
 };
 use super::{Cluster, Describe, NAME, Replay};
 use crate::cluster::{Faults, Jobs, Output, Wanted, Work, spec};
@@ -113,8 +113,7 @@ impl<'a, O: Clone + Sync> UserWork<'a, O> {
             return self.expect_faultless();
         }
         for job in versions {
-            let disk = self.disk();
-            let lines = self.compared(modelled(job, &disk)?, &disk);
+            let lines = self.compared(&modelled_disk(job, &self.disk())?);
             if !all_differences(self.modelled.get_or_insert_with(|| lines.clone()), &lines)
                 .is_empty()
             {
@@ -136,9 +135,11 @@ impl<'a, O: Clone + Sync> UserWork<'a, O> {
 
     /// The lines that are compared: with those on the servers beside a disk, and without those that
     /// have a judge of their own.
-    fn compared(&self, mut lines: Lines, disk: &ModelDisk) -> Lines {
+    fn compared(&self, disk: &ModelDisk) -> Lines {
+        let mut replaced = output_lines(disk);
+        replaced.retain(|sink, _| self.cluster.judges.iter().all(|judge| judge.sink != *sink));
+        let mut lines = with_files(replaced, disk, &self.files);
         self.cluster.servers.iter().for_each(|server| server.add_output(disk, &mut lines));
-        lines.retain(|place, _| self.cluster.judges.iter().all(|judge| judge.sink != *place));
         lines
     }
 
@@ -265,7 +266,7 @@ impl<O: Clone + Sync> Work for Judged<'_, O> {
     }
 
     fn judge(&self, output: &Output<'_>) -> (Vec<String>, u64) {
-        let lines = self.work.compared(lines(output.disk, &self.work.files), output.disk);
+        let lines = self.work.compared(output.disk);
         let count = lines.values().map(|lines| lines.len() as u64).sum();
         let (flaw, wrong) = self.work.flaw(&lines, output).unzip();
         self.verdict.set(Some(Verdict { lines, flaw }));
