@@ -184,7 +184,7 @@ fn join_heard(me: &Candidate, heard: &[Heard]) -> Option<Step> {
         .filter_map(|it| Some((it.cluster?, it)))
         .collect();
     // Gossip remembers nodes that are gone, perhaps with their cluster, and tells of nodes that
-    // `--join` does not name. They count only if there are no better ones.
+    // `--join` does not name. Nodes that answer and that are named come first.
     let answers = |it: &Heard| !it.suspected;
     let is_named = |it: &Heard| me.join.contains(&it.listen.0);
     let some_answer = found.iter().any(|(_, it)| answers(it));
