@@ -1,12 +1,12 @@
 //! Reads the input that follows an epoch, with the job's own sources and without its operators.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::Capture;
-use crate::api::source::{Advance, Partition, SourceContext};
+use crate::api::source::{Advance, Partition, SourceContext, grows};
 use crate::checkpoint::plan::AppPlan;
 use crate::checkpoint::record::{EpochRecord, Record};
 use crate::checkpoint::recovery::{RecoveryError, deploy};
@@ -17,16 +17,17 @@ use crate::message::TaskSnapshot;
 use crate::stand_in::{AnyReader, Entry, Recording, position_of};
 use crate::time::{Duration, Time, WallTime};
 
-/// An endless source has given what it has after this much silence. Not all of them know their end.
-const QUIET: Duration = Duration::from_secs(3);
-/// For how long a source is read that never falls silent, or whose server does not answer.
-const READS_FOR: Duration = Duration::from_secs(20);
+/// For how long a source is read that never falls silent, or whose server does not answer: this
+/// many times the silence that would end the recording.
+const SILENCES_MAX: u32 = 7;
 
 /// Why the recording has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// The sources have no further records now.
-    CaughtUp,
+    /// The sources have no further records.
+    Ended,
+    /// They have been silent for this long. Not all sources know whether their server has more.
+    Silent(Duration),
     /// The input has reached its size.
     Full,
     /// Records were still arriving after this long.
@@ -42,6 +43,8 @@ pub struct Recorder {
     readers: Vec<Reader>,
     /// How many more bytes the input may have.
     room: u64,
+    silence: Duration,
+    warnings: Vec<String>,
     began: Time,
     /// When a reader last had a record, or expected one.
     active: Time,
@@ -69,6 +72,19 @@ struct Reader {
 }
 
 impl Recorded {
+    /// Warns about partitions without any input. A job may read them in another order, by their
+    /// event time, which only its operators know.
+    fn unreached(&self, source: &str) -> Option<String> {
+        let reached: BTreeSet<u32> = self.recording.entries.iter().map(|it| it.0).collect();
+        let open =
+            (0..).zip(&self.partitions).filter(|(_, it)| !it.done && grows(&it.name).is_none());
+        let mut left = open.filter(|(index, _)| !reached.contains(index));
+        let (first, others) = (&left.next()?.1.name, left.count());
+        Some(format!(
+            "`{source}`: the capture has no input of `{first}` and {others} other partitions"
+        ))
+    }
+
     /// The index of a partition, which is added if it is new.
     fn index_of(&mut self, partition: Partition) -> u32 {
         *self.indexes.entry(partition.name.clone()).or_insert_with(|| {
@@ -81,7 +97,7 @@ impl Recorded {
 
 impl Recorder {
     /// Opens the sources of a job where it would continue from this epoch. The input may take
-    /// `room` bytes of memory.
+    /// `room` bytes of memory, and ends after this much silence.
     ///
     /// # Errors
     /// Why the epoch does not fit the job, or why a source cannot be read.
@@ -90,6 +106,7 @@ impl Recorder {
         mut plan: AppPlan,
         mut epoch: Option<EpochRecord>,
         room: u64,
+        silence: Duration,
         cx: &mut SourceContext<'_>,
     ) -> Result<Self, String> {
         if let Some(epoch) = &mut epoch {
@@ -111,8 +128,17 @@ impl Recorder {
             _ => error.to_string(),
         })?;
         let (sources, readers, name) = (BTreeMap::new(), Vec::new(), job.graph.name.clone());
-        let mut recorder =
-            Self { job: name, epoch, sources, readers, room, began: cx.now, active: cx.now };
+        let mut recorder = Self {
+            job: name,
+            epoch,
+            sources,
+            readers,
+            room,
+            silence,
+            warnings: Vec::new(),
+            began: cx.now,
+            active: cx.now,
+        };
         for task in tasks {
             if let Some(source) = job.sources.iter().find(|it| it.processor == task.task.processor)
             {
@@ -174,32 +200,47 @@ impl Recorder {
         for reader in &mut self.readers {
             let recorded = self.sources.get_mut(&reader.source).expect("it was added with it");
             let slice = reader.slice(recorded, &mut self.room, cx);
+            while let Some(notice) = reader.reader.notice() {
+                self.warnings.push(format!("`{}`: {notice}", reader.source));
+                reader.notice = Some(notice);
+            }
             if slice.map_err(|reason| failed(&reader.source, &reason))? {
                 self.active = cx.now;
             }
         }
         if self.room == 0 {
+            self.warnings.extend(self.sources.iter().filter_map(|(name, it)| it.unreached(name)));
             return Ok(Some(Stop::Full));
         }
-        if self.readers.iter().all(|it| it.due.is_none()) || cx.now >= self.active + QUIET {
-            return Ok(Some(Stop::CaughtUp));
+        if self.readers.iter().all(|it| it.due.is_none()) {
+            return Ok(Some(Stop::Ended));
         }
-        if cx.now < self.began + READS_FOR {
+        if cx.now >= self.active + self.silence {
+            return Ok(Some(Stop::Silent(self.silence)));
+        }
+        let longest = self.silence.saturating_mul(SILENCES_MAX);
+        if cx.now < self.began + longest {
             return Ok(None);
         }
-        let is_away =
-            |it: &&Reader| !it.has_records && it.behind.is_some_and(|at| cx.now < at + QUIET);
+        let is_away = |it: &&Reader| {
+            !it.has_records && it.behind.is_some_and(|at| cx.now < at + self.silence)
+        };
         let Some(Reader { source, notice, .. }) = self.readers.iter().find(is_away) else {
-            return Ok(Some(Stop::After(READS_FOR)));
+            return Ok(Some(Stop::After(longest)));
         };
         let why = notice.as_deref().unwrap_or("its server does not answer");
-        Err(failed(source, &format!("no record has come within {} s: {why}", READS_FOR.as_secs())))
+        Err(failed(source, &format!("no record has come within {} s: {why}", longest.as_secs())))
+    }
+
+    /// What the sources have warned about since the last call, and what the capture lacks.
+    pub fn take_warnings(&mut self) -> Vec<String> {
+        core::mem::take(&mut self.warnings)
     }
 
     /// When [`Self::step`] is due.
     #[must_use]
     pub fn next_timeout(&self) -> Time {
-        self.readers.iter().filter_map(|it| it.due).fold(self.active + QUIET, Time::min)
+        self.readers.iter().filter_map(|it| it.due).fold(self.active + self.silence, Time::min)
     }
 
     /// The capture, with the objects of the epoch's state and the time of its commit.
@@ -258,7 +299,6 @@ impl Reader {
             let index = index.unwrap_or_else(|| recorded.index_of(Partition::new("unknown")));
             recorded.recording.entries.push((index, entry));
         }
-        self.notice = self.reader.notice().or(self.notice.take());
         if self.due.is_some() && !self.reader.is_caught_up() {
             self.behind = Some(cx.now);
         }

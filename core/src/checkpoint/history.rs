@@ -32,6 +32,18 @@ pub struct History {
     pub stale: Vec<LogNumber>,
 }
 
+impl History {
+    /// The last committed epoch, for a reader that does not run the app.
+    ///
+    /// # Errors
+    /// A damaged record behind it, which may be that of a later epoch.
+    pub fn into_last_epoch(mut self) -> Result<Option<(LogNumber, EpochRecord)>, Damaged> {
+        let last = self.epochs.pop();
+        let is_later = |it: &Damaged| last.as_ref().is_none_or(|(last, _)| it.number > *last);
+        self.damaged.into_iter().find(is_later).map_or(Ok(last), Err)
+    }
+}
+
 /// A record that cannot be read.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Damaged {

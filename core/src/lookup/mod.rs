@@ -299,13 +299,10 @@ impl<F: Faults> Lookup<F> {
     /// # Errors
     /// If they have no state of the operator.
     pub fn log(&mut self, records: &Records) -> Result<(), LookupError> {
-        let mut history = settle(records);
-        let last = history.epochs.pop();
-        let is_later = |number| last.as_ref().is_none_or(|(last, _)| number > *last);
-        if let Some(damaged) = history.damaged.iter().find(|it| is_later(it.number)) {
+        let last = settle(records).into_last_epoch().map_err(|damaged| {
             let object = crate::checkpoint::record::object_name(damaged.number);
-            return Err(LookupError::Unreadable { object, reason: damaged.error.to_string() });
-        }
+            LookupError::Unreadable { object, reason: damaged.error.to_string() }
+        })?;
         self.lists = F::has(Fault::ReadUncommitted);
         match last {
             Some((_, record)) => self.begin(&record),

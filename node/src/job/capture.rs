@@ -18,7 +18,7 @@ use gear_core::checkpoint::record::{EpochRecord, Identity, Record, object_name};
 use gear_core::checkpoint::savepoint::RECORD;
 use gear_core::dsl::Job;
 use gear_core::effect::{StoreReply, StoreRequest};
-use gear_core::time::WallTime;
+use gear_core::time::{Duration, WallTime};
 use indicatif::HumanBytes;
 use object_store::ObjectStore;
 use url::Url;
@@ -27,7 +27,7 @@ use crate::job::command::Result;
 use crate::job::commit_log::{self, ask};
 use crate::job::drivers::store::{CheckpointStore, local, local_runtime};
 use crate::job::embedded::{self, now, wall};
-use crate::job::options::{RuntimeOptions, parse_bytes};
+use crate::job::options::{RuntimeOptions, parse_bytes, parse_duration};
 use crate::job::{drivers, print};
 
 /// A running app deletes the objects of old epochs. Each further try takes its newest epoch, and
@@ -52,6 +52,11 @@ pub(crate) struct CaptureOptions {
     #[arg(long, value_name = "BYTES", default_value = "64M", value_parser = parse_bytes,
           requires = "capture")]
     capture_input: u64,
+
+    /// Stop reading when the sources have been silent for this long
+    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = parse_duration,
+          requires = "capture")]
+    capture_wait: Duration,
 
     /// Refuse more state than this; a test holds it in memory several times
     #[arg(long, value_name = "BYTES", default_value = "1G", value_parser = parse_bytes,
@@ -108,7 +113,11 @@ impl CaptureOptions {
             print::tell(format_args!("`{source}`: {} records follow", input.records().count()));
         }
         match stop {
-            Stop::CaughtUp => {}
+            Stop::Ended => {}
+            Stop::Silent(time) => print::tell(format_args!(
+                "no further input came for {} s; if a source is slower, raise --capture-wait",
+                time.as_secs_f32()
+            )),
             Stop::Full => print::tell("there may be more input: --capture-input takes more"),
             Stop::After(time) => {
                 print::tell(format_args!("input was still arriving after {} s", time.as_secs()))
@@ -123,9 +132,12 @@ impl CaptureOptions {
         let mut files = drivers::files(&Registry::of(job));
         let plan = embedded::plan(job, Identity::default(), options, &mut files)?;
         let cx = &mut SourceContext { now: now(), wall: wall(), files: &mut files };
-        let mut recorder = Recorder::open(job, plan, saved.epoch, self.capture_input, cx)?;
+        let mut recorder =
+            Recorder::open(job, plan, saved.epoch, self.capture_input, self.capture_wait, cx)?;
         loop {
-            if let Some(stop) = recorder.step(cx)? {
+            let stop = recorder.step(cx);
+            recorder.take_warnings().iter().for_each(|it| tracing::warn!(target: "gear", "{it}"));
+            if let Some(stop) = stop? {
                 return Ok((
                     recorder.finish(saved.objects, saved.committed.unwrap_or(cx.wall)),
                     stop,
@@ -202,11 +214,9 @@ async fn last_epoch(store: &dyn ObjectStore) -> Result<Option<(String, EpochReco
     if records.is_empty() {
         return Err(format!("it has neither a commit log nor a savepoint; {WHERE}").into());
     }
-    let mut history = settle(&records);
-    match (history.epochs.pop(), history.damaged.pop()) {
-        (None, Some(it)) => Err(format!("`{}`: {}", object_name(it.number), it.error).into()),
-        (last, _) => Ok(last.map(|(number, epoch)| (object_name(number), epoch))),
-    }
+    let last = settle(&records).into_last_epoch();
+    let last = last.map_err(|it| format!("`{}`: {}", object_name(it.number), it.error))?;
+    Ok(last.map(|(number, epoch)| (object_name(number), epoch)))
 }
 
 /// The file appears whole or not at all. It has the data of users, so only its owner may read it.

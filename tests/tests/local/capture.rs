@@ -42,6 +42,14 @@ fn a_panic_on_built_up_state_comes_back_without_the_app_and_its_input() {
     let _ =
         other.run(&["--capture=x", &from]).refused(&["belongs to `accounts`, which has no source"]);
 
+    // A node asks a program for its description before it starts an app.
+    let mut submit = room.command(&["--capture=x"]);
+    submit.env("GEAR_DESCRIBE", "1");
+    let _ = room.start_command(submit).wait().refused(&["unexpected argument '--capture'"]);
+    let last = room.files("gear-state/accounts/log").into_keys().next_back().unwrap();
+    room.write(&format!("gear-state/accounts/log/{last}"), "damaged");
+    let _ = room.run(&["--capture=x"]).refused(&[&last]);
+
     let moved = other.path("moved");
     fs::rename(room.path("bug"), &moved).unwrap();
     drop(room);
@@ -70,6 +78,7 @@ fn a_job_that_fails_before_its_first_epoch_is_captured_from_the_start_up_to_a_si
     let _ = room.run(&["--on-bad-record=fail", "--epoch-interval=0"]).refused(&["1200 cents"]);
     let says = ["captured the start", "--capture-input takes more"];
     let _ = room.run(&["--capture=bug", "--capture-input=10K"]).ok().says(&says);
+    let _ = room.run(&["--capture=none", "--capture-input=0"]).ok().says(&["has no input of `"]);
     assert!(fs::metadata(room.path("bug/capture.bin")).unwrap().len() < 10_240);
     let setup = Harness::setup_with(Options::default(), accounts::job).capture(room.path("bug"));
     let message = accounts::failure(|| setup.on_bad_record(BadRecord::Fail).start().unwrap().run());
@@ -112,6 +121,8 @@ fn state_that_is_larger_than_the_memory_is_captured_while_its_job_runs() {
         let mut test = setup.parallelism(2).start().unwrap();
         test.epoch();
         assert_eq!(judge(test.state("balance")), Ok(()));
+        let message = accounts::failure(|| test.state::<String, f64>("balance"));
+        assert!(message.contains("i64"), "{message}");
     }
     let cluster = gear_sim::Cluster::new(accounts::job).capture(room.path("later"));
     let cluster = cluster.expect_output("balances", judge).expect_lines(["[1,1]"]);

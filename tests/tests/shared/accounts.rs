@@ -49,7 +49,7 @@ pub(crate) fn fail_and_capture(room: &Room, more: &[&str], append: impl Fn(&str,
 
     let app = || ["gear-state", "minutes", "balances"].map(|folder| room.files(folder));
     let before = app();
-    let says = ["captured epoch ", "`payments`: 4 records follow"];
+    let says = ["captured epoch ", "`payments`: 4 records follow", "raise --capture-wait"];
     let _ = room.run(&[&arguments[..], &["--capture=bug"]].concat()).ok().says(&says);
     assert!(app() == before, "the capture has changed the app");
     let bytes = std::fs::read(room.path("bug/capture.bin")).expect("it was written");
