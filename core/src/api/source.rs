@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::api::driver::Driver;
 use crate::api::files::{FileInfo, Files};
 use crate::api::record::{Meta, Record};
+#[doc(hidden)]
+pub use crate::flow::state::source::{Page, SourceState};
 use crate::id::Epoch;
 use crate::request::IoError;
 use crate::time::{Time, WallTime};
@@ -438,6 +440,19 @@ pub trait Source: Send + 'static {
     /// records up to them. It is the last commit but one, because a job can fall back by one.
     fn released(&mut self, epoch: Epoch) {
         let _ = epoch;
+    }
+
+    /// The keyed state of a source with one partition. It has to change only together with the
+    /// position.
+    #[doc(hidden)]
+    fn keyed_state(&self) -> Option<&SourceState> {
+        None
+    }
+
+    /// As [`Self::keyed_state`]. Whoever saves the state calls this before [`Self::open`].
+    #[doc(hidden)]
+    fn keyed_state_mut(&mut self) -> Option<&mut SourceState> {
+        None
     }
 
     /// True if there may be records of this partition that the source has not reached yet: it reads

@@ -13,7 +13,7 @@ use crate::checkpoint::recovery::{RecoveryError, deploy};
 use crate::dsl::{Job, SourceInfo};
 use crate::flow::logic::source::{as_given, change_as_given};
 use crate::limits::RECORDS_PER_SLICE;
-use crate::message::TaskSnapshot;
+use crate::message::{TaskDeployment, TaskSnapshot};
 use crate::stand_in::{AnyReader, Entry, Recording, position_of};
 use crate::time::{Duration, Time, WallTime};
 
@@ -38,6 +38,8 @@ pub enum Stop {
 pub struct Recorder {
     job: String,
     epoch: Option<EpochRecord>,
+    /// The objects of its state.
+    objects: BTreeMap<String, Vec<u8>>,
     sources: BTreeMap<String, Recorded>,
     /// One for each task of the app, so that each gets its share of the size.
     readers: Vec<Reader>,
@@ -105,6 +107,7 @@ impl Recorder {
         job: &Job,
         mut plan: AppPlan,
         mut epoch: Option<EpochRecord>,
+        objects: BTreeMap<String, Vec<u8>>,
         room: u64,
         silence: Duration,
         cx: &mut SourceContext<'_>,
@@ -130,6 +133,7 @@ impl Recorder {
         let (sources, readers, name) = (BTreeMap::new(), Vec::new(), job.graph.name.clone());
         let mut recorder = Self {
             job: name,
+            objects,
             epoch,
             sources,
             readers,
@@ -142,9 +146,7 @@ impl Recorder {
         for task in tasks {
             if let Some(source) = job.sources.iter().find(|it| it.processor == task.task.processor)
             {
-                recorder
-                    .add_reader(source, task.partitions, task.finished, cx)
-                    .map_err(|it| failed(&source.name, &it))?;
+                recorder.add_reader(source, task, cx).map_err(|it| failed(&source.name, &it))?;
             }
         }
         Ok(recorder)
@@ -153,8 +155,7 @@ impl Recorder {
     fn add_reader(
         &mut self,
         source: &SourceInfo,
-        partitions: Vec<Partition>,
-        has_ended: bool,
+        task: TaskDeployment,
         cx: &mut SourceContext<'_>,
     ) -> Result<(), String> {
         let reader = source.connector.rewinds().then(|| source.connector.reader()).flatten();
@@ -165,7 +166,7 @@ impl Recorder {
             Recorded { recording, partitions: Vec::new(), indexes: BTreeMap::new() }
         });
         let (mut given, mut indexes) = (Vec::new(), Vec::new());
-        for partition in partitions {
+        for partition in task.partitions {
             let Partition { name, position: first, .. } = Partition::new(&partition.name);
             let saved = Partition { name, ..partition };
             let own = as_given(saved.clone());
@@ -176,7 +177,10 @@ impl Recorder {
             }));
             given.push(Partition { position: own.position.or(first), ..own });
         }
-        if !has_ended {
+        if !task.finished {
+            if let Some(state) = reader.keyed_state_mut() {
+                state.restore_all(&task.restore.concat(), &mut self.objects)?;
+            }
             reader.open(&given, cx)?;
             let (source, due) = (source.name.clone(), Some(cx.now));
             self.readers.push(Reader {
@@ -243,9 +247,9 @@ impl Recorder {
         self.readers.iter().filter_map(|it| it.due).fold(self.active + self.silence, Time::min)
     }
 
-    /// The capture, with the objects of the epoch's state and the time of its commit.
+    /// The capture, with the time of its epoch's commit.
     #[must_use]
-    pub fn finish(mut self, objects: BTreeMap<String, Vec<u8>>, wall: WallTime) -> Capture {
+    pub fn finish(mut self, wall: WallTime) -> Capture {
         let mut epoch = self.epoch.map(without_connectors);
         for (name, Recorded { recording, partitions, .. }) in &mut self.sources {
             recording.is_open =
@@ -257,6 +261,8 @@ impl Recorder {
             // The first task gets all. A start from a savepoint deals them out again.
             let tasks = epoch.iter_mut().flat_map(|epoch| &mut epoch.tasks);
             for (_, task) in tasks.filter(|(key, _)| key.uid == *name) {
+                // The recording has all that the state of the source was needed for.
+                task.chain.drain(..).for_each(|object| drop(self.objects.remove(&object.name)));
                 task.partitions = core::mem::take(partitions);
                 task.finished = self.readers.iter().all(|it| it.source != *name);
             }
@@ -265,7 +271,7 @@ impl Recorder {
             job: self.job,
             wall,
             record: epoch.map(|epoch| Record::Epoch(epoch).encode().into()),
-            objects: objects.into_iter().map(|(name, bytes)| (name, bytes.into())).collect(),
+            objects: self.objects.into_iter().map(|(name, bytes)| (name, bytes.into())).collect(),
             inputs: self.sources.into_iter().map(|(name, it)| (name, it.recording)).collect(),
         }
     }

@@ -358,7 +358,8 @@ fn chains_of(
     let ours = groups_of_task(index, parallelism, key_groups);
     let before = old.len() as u32;
     let is_replaced = |old_index: u32| match processor.state {
-        _ if before == parallelism => old_index == index,
+        // A source with state has one partition, which its first task gets.
+        _ if before == parallelism || processor.source => old_index == index,
         Some(StateScope::OneTask) => old_index % parallelism == index,
         Some(StateScope::EveryTask) => true,
         Some(StateScope::KeyGroups) | None => {

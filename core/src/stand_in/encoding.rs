@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use super::Encoded;
 use crate::api::record::{Meta, Record};
-use crate::api::source::{Advance, Partition, Source, SourceContext};
+use crate::api::source::{Advance, Partition, Source, SourceContext, SourceState};
 use crate::time::EventTime;
 
 /// Encodes the records of a reader. It passes nothing on about epochs, so the reader confirms and
@@ -54,6 +54,10 @@ impl<S: Source> Source for Encoding<S> {
 
     fn taken_number(&self) -> Option<u32> {
         self.source.taken_number()
+    }
+
+    fn keyed_state_mut(&mut self) -> Option<&mut SourceState> {
+        self.source.keyed_state_mut()
     }
 
     fn notice(&mut self) -> Option<String> {

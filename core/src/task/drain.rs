@@ -74,6 +74,7 @@ impl<F: Faults> Task<F> {
             && self.phase == Phase::Running
             && !self.replays.is_at_hand()
             && !self.logic.holds_epochs()
+            && !self.large.holds_barriers()
             && self.logic.outputs().is_delayed();
         let Some(start) = self.asked.pop_front_if(|_| may_begin) else { return Ok(false) };
         self.pass_barrier(start, world.wall, world)?;

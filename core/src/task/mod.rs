@@ -419,7 +419,8 @@ impl<F: Faults> Task<F> {
 
     /// Polls a source once.
     fn poll_source(&mut self, world: &mut World<'_>) -> Result<Turn, TaskError> {
-        if let Some(start) = self.asked.pop_front_if(|_| !self.logic.holds_epochs()) {
+        let may_begin = !self.logic.holds_epochs() && !self.large.holds_barriers();
+        if let Some(start) = self.asked.pop_front_if(|_| may_begin) {
             self.pass_barrier(start, world.wall, world)?;
             return Ok(Turn::Busy);
         }

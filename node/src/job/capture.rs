@@ -132,16 +132,20 @@ impl CaptureOptions {
         let mut files = drivers::files(&Registry::of(job));
         let plan = embedded::plan(job, Identity::default(), options, &mut files)?;
         let cx = &mut SourceContext { now: now(), wall: wall(), files: &mut files };
-        let mut recorder =
-            Recorder::open(job, plan, saved.epoch, self.capture_input, self.capture_wait, cx)?;
+        let mut recorder = Recorder::open(
+            job,
+            plan,
+            saved.epoch,
+            saved.objects,
+            self.capture_input,
+            self.capture_wait,
+            cx,
+        )?;
         loop {
             let stop = recorder.step(cx);
             recorder.take_warnings().iter().for_each(|it| tracing::warn!(target: "gear", "{it}"));
             if let Some(stop) = stop? {
-                return Ok((
-                    recorder.finish(saved.objects, saved.committed.unwrap_or(cx.wall)),
-                    stop,
-                ));
+                return Ok((recorder.finish(saved.committed.unwrap_or(cx.wall)), stop));
             }
             std::thread::sleep(recorder.next_timeout().since(now()));
             (cx.now, cx.wall) = (now(), wall());

@@ -2,6 +2,7 @@
 
 pub(super) mod output;
 pub(super) mod reporter;
+mod state;
 mod task;
 
 use std::fmt;
@@ -52,6 +53,12 @@ pub trait Reader: Send + Sync + Sized + 'static {
     /// Return true if it connects to a server. A harness and a simulated cluster then never call
     /// it, and ask for `.input(..)`. They do call a reader that has its records in memory.
     fn needs_server(&self) -> bool {
+        false
+    }
+
+    /// True if it keeps values by key with [`Output::set_state`]. It must have one partition.
+    #[doc(hidden)]
+    fn keeps_state(&self) -> bool {
         false
     }
 

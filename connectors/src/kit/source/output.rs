@@ -12,6 +12,7 @@ use gear_core::limits::QUARANTINED_BYTES_MAX;
 
 use super::Reader;
 use super::reporter::Reporter;
+use super::state::QueuedState;
 
 /// A reader pauses when it has pushed this many bytes, or [`ITEMS_MAX`] items, in one time slice.
 const BYTES_MAX: usize = 256 * 1_024;
@@ -30,11 +31,13 @@ pub(super) enum Item {
 pub(super) struct Queue<P> {
     pub(super) items: VecDeque<(P, Item)>,
     pub(super) records: Vec<u8>,
+    /// The reader has it while it is polled, and the task otherwise.
+    pub(super) state: Option<Box<QueuedState>>,
 }
 
 impl<P> Default for Queue<P> {
     fn default() -> Self {
-        Self { items: VecDeque::new(), records: Vec::new() }
+        Self { items: VecDeque::new(), records: Vec::new(), state: None }
     }
 }
 
@@ -105,7 +108,8 @@ impl<R: Reader> Output<R> {
         let mut queue = self.queue.lock();
         let item = item(&mut queue.records);
         queue.items.push_back((position, item));
-        Pause(queue.items.len() >= ITEMS_MAX || queue.records.len() >= BYTES_MAX)
+        let written = queue.state.as_ref().map_or(0, |state| state.bytes.len());
+        Pause(queue.items.len() >= ITEMS_MAX || queue.records.len() + written >= BYTES_MAX)
     }
 }
 

@@ -8,13 +8,16 @@ use std::sync::Arc;
 
 use gear_core::api::Record;
 use gear_core::api::record::Meta;
-use gear_core::api::source::{Advance, ConnectorFigure, Partition, Source, SourceContext};
+use gear_core::api::source::{
+    Advance, ConnectorFigure, Partition, Source, SourceContext, SourceState,
+};
 use gear_core::id::Epoch;
 use gear_core::time::{Duration, EventTime, Time};
 
 use super::Reader;
 use super::output::{Item, Output, Queue, Shared};
 use super::reporter::Reporter;
+use super::state::QueuedState;
 use crate::kit::{Failure, Outage};
 use crate::runtime::Polled;
 use crate::versioned;
@@ -89,8 +92,12 @@ impl<R: Reader> KitReader<R> {
 
     /// Takes the next item of the queue that the engine has to hear of.
     #[inline]
-    fn next_item(&mut self) -> Option<Advance> {
-        while let Some((position, item)) = self.queue.items.pop_front() {
+    fn next_item(&mut self, now: Time) -> Option<Advance> {
+        while !self.queue.items.is_empty() {
+            if self.queue.state.as_mut().is_some_and(|state| !state.take_item()) {
+                return Some(Advance::Wait(now));
+            }
+            let (position, item) = self.queue.items.pop_front()?;
             let advance = match item {
                 Item::Nothing => None,
                 Item::Record(range) => {
@@ -133,6 +140,10 @@ impl<R: Reader> KitReader<R> {
             && read.is_woken()
         {
             self.active = now;
+            if let Some(mut state) = self.queue.state.take() {
+                state.begin_queue();
+                part.queue.lock().state = Some(state);
+            }
             if let Some(returned) = read.poll() {
                 part.state = State::Returned(returned);
             }
@@ -196,7 +207,7 @@ impl<R: Reader> Source for KitReader<R> {
     #[inline]
     fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
         for _ in 0..self.parts.len() {
-            if let Some(advance) = self.next_item() {
+            if let Some(advance) = self.next_item(cx.now) {
                 return Ok(advance);
             }
             self.turn = (self.turn + 1) % self.parts.len();
@@ -204,7 +215,7 @@ impl<R: Reader> Source for KitReader<R> {
                 return Ok(Advance::PartitionEnd(self.turn as u32));
             }
         }
-        if let Some(advance) = self.next_item() {
+        if let Some(advance) = self.next_item(cx.now) {
             return Ok(advance);
         }
         if self.parts.iter().all(|part| matches!(part.state, State::Done)) {
@@ -255,6 +266,15 @@ impl<R: Reader> Source for KitReader<R> {
             part.releasing =
                 Some(Polled::new(async move { reader.release(&name, position).await }));
         }
+    }
+
+    fn keyed_state(&self) -> Option<&SourceState> {
+        self.queue.state.as_ref().map(|queued| &queued.state)
+    }
+
+    fn keyed_state_mut(&mut self) -> Option<&mut SourceState> {
+        let new = || Box::new(QueuedState::new());
+        self.reader.keeps_state().then(|| &mut self.queue.state.get_or_insert_with(new).state)
     }
 
     fn has_failed_for_good(&self) -> bool {

@@ -95,6 +95,9 @@ pub(crate) fn run_alone<T: Record, L: Logic>(
 /// The name of an input channel in the quarantine; its number follows.
 pub(crate) const CHANNEL: &str = "input ";
 
+const KEEPS_NO_STATE: &str = "the operator has saved state, and its new version keeps no state; \
+    take the earlier one again, or give the operator another name and start with --drop-state";
+
 /// The result of one time slice of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Polled {
@@ -301,9 +304,7 @@ pub trait Logic: Send {
     /// Reads state from an object of the restored epoch. The objects of a chain come in their
     /// order. Only an operator with state has any.
     fn restore(&mut self, _object: &SnapshotReader<'_>, _epoch: Epoch) -> Result<(), String> {
-        Err("the operator has saved state, and its new version keeps no state; take the earlier \
-             one again, or give the operator another name and start with --drop-state"
-            .into())
+        Err(KEEPS_NO_STATE.into())
     }
 
     /// Asked after the last call of [`Self::restore`]: true if the next snapshot can hold only what

@@ -27,6 +27,7 @@ mod restore;
 pub(super) mod saved;
 mod scan;
 mod snapshot;
+pub(crate) mod source;
 mod storage;
 mod table;
 #[cfg(test)]

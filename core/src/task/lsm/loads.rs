@@ -75,6 +75,13 @@ impl LsmBackend {
             let wanted: Vec<u64> = residents.wanted_hashes().take(most).collect();
             return Ok(self.load_keys(&wanted, cx));
         }
+        if let Some(hashes) = residents.wanted_range {
+            if self.load.is_open() {
+                return Ok(self.after_load());
+            }
+            self.is_scan = true;
+            return Ok(self.start(self.tree.read_range(None, hashes, cx.limits.range_bytes), cx));
+        }
         if !at.rests && self.is_behind_with_compactions(cx) {
             return Ok(Next::Waits);
         }
@@ -123,6 +130,7 @@ impl LsmBackend {
     fn load_range(&mut self, cx: &mut Context<'_>) -> Option<Next> {
         let residents = cx.cache().residents();
         let hashes = (residents.next_partial(self.pass?)?, residents.all_hashes().1);
+        self.is_scan = false;
         Some(self.start(self.tree.read_range(None, hashes, cx.limits.range_bytes), cx))
     }
 
@@ -146,8 +154,13 @@ impl LsmBackend {
                 cache.clear();
             }
             Covers::Range(first, last) => {
-                self.pass = last.checked_add(1);
-                residents.set_loaded(*first, *last);
+                if self.is_scan {
+                    (residents.wanted_range, residents.loaded_range) =
+                        (None, Some((*first, *last)));
+                } else {
+                    self.pass = last.checked_add(1);
+                    residents.set_loaded(*first, *last);
+                }
                 entries.iter().for_each(|entry| residents.add(entry.hash, false));
             }
         }

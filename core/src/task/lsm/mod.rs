@@ -82,6 +82,8 @@ struct LsmBackend {
     next_timer: Option<WallTime>,
     /// The hash from which a pass continues; none if it has ended.
     pass: Option<u64>,
+    /// The last range was read for a scan of the operator, and not for a pass.
+    is_scan: bool,
     is_at_end: bool,
     /// The last pass begins with an empty memory, as soon as a flush has written it.
     drops_memory: bool,
@@ -186,6 +188,7 @@ impl LsmBackend {
             turns: Turns::new(),
             next_timer: None,
             pass: Some(0),
+            is_scan: false,
             is_at_end: false,
             drops_memory: false,
             swept: 0,

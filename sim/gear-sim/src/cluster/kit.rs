@@ -17,8 +17,10 @@ use gear_core::dag::scale;
 use gear_core::dsl::{App, Job, Settings};
 use gear_core::time::Duration;
 
+use super::source_state::{self, LastValues};
 use super::versions::Version;
 use super::{Jobs, Output, Real, Setup, Wanted, Work};
+use crate::large::with_little_memory;
 use crate::random::{Part, Random};
 use crate::report::{Options, Report};
 use crate::seeded::{Seeded, choosing};
@@ -30,7 +32,7 @@ pub const KIT_NAME: &str = "kit";
 const KEY_GROUPS: u32 = 12;
 const EXECUTORS: u32 = 2;
 const PARTITIONS: u64 = 3;
-const RECORDS: u64 = 120;
+pub(super) const RECORDS: u64 = 120;
 const KEYS: u64 = 5;
 const LEDGER: &str = "ledger";
 
@@ -48,14 +50,26 @@ struct Servers {
 }
 
 #[derive(Clone)]
-struct Client(Arc<Mutex<Servers>>);
+pub(super) struct Client(Arc<Mutex<Servers>>);
 
 impl Client {
     fn servers(&self) -> MutexGuard<'_, Servers> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn perhaps_fail(&self) -> Result<(), Failure> {
+    pub(super) async fn wait_for_record(&self, number: u64) {
+        let is_written = poll_fn(|context| {
+            let mut servers = self.servers();
+            if number < servers.written {
+                return Poll::Ready(());
+            }
+            servers.waiting.push(context.waker().clone());
+            Poll::Pending
+        });
+        is_written.await;
+    }
+
+    pub(super) fn perhaps_fail(&self) -> Result<(), Failure> {
         let Servers { random, failing, .. } = &mut *self.servers();
         if random.permille(*failing) {
             Err(Failure::again("the connection is lost"))
@@ -83,15 +97,7 @@ impl kit::Reader for Client {
             return Err(Failure::stop("the job needs records that it has released"));
         }
         for number in after.map_or(0, |after| after + 1)..RECORDS {
-            let is_written = poll_fn(|context| {
-                let mut servers = self.servers();
-                if number < servers.written {
-                    return Poll::Ready(());
-                }
-                servers.waiting.push(context.waker().clone());
-                Poll::Pending
-            });
-            is_written.await;
+            self.wait_for_record(number).await;
             out.push(number, partition.parse::<u64>()? * RECORDS + number).await;
             if number.is_multiple_of(16) {
                 self.perhaps_fail()?;
@@ -146,6 +152,8 @@ struct Kit {
     batch_bytes: u64,
     batch_after: Duration,
     roll_after: Duration,
+    /// The job has a second source, which has keyed state.
+    has_source_state: bool,
 }
 
 impl Kit {
@@ -168,6 +176,7 @@ impl Kit {
             batch_bytes: random.pick(&[20, 200, 1_000_000]),
             batch_after: Duration::from_millis(random.pick(&[0, 0, 700])),
             roll_after: Duration::from_millis(random.pick(&[0, 500, 60_000])),
+            has_source_state: random.permille(400),
         }
     }
 
@@ -181,6 +190,10 @@ impl Kit {
         let ledger = kit::sink(self.client.clone()).with_faults::<Seeded>();
         let ledger = ledger.batch_bytes(self.batch_bytes).batch_after(self.batch_after);
         numbers.key_by(|number| number % KEYS).count("count").updates().sink(LEDGER, ledger);
+        if self.has_source_state {
+            let values = app.source("values", kit::source(LastValues(self.client.clone())));
+            values.sink("changes", files::lines_sink::<String>("changes"));
+        }
         app.finish().map_err(|errors| format!("{errors:?}"))
     }
 }
@@ -210,7 +223,8 @@ impl Work for Kit {
 
     fn scaled(&self, spec: &AppSpec, random: &mut Random) -> Option<BTreeMap<String, u32>> {
         let mut graph = self.build(Version::of(spec)).ok()?.graph;
-        let name = random.pick(&["numbers", "lake"]);
+        let name =
+            random.pick(&["numbers", "lake", "values"][..2 + usize::from(self.has_source_state)]);
         scale(&mut graph, &[(name.to_owned(), random.between(1, 4) as u32)]).ok()?;
         Some(graph.processors.into_iter().map(|it| (it.uid, it.parallelism)).collect())
     }
@@ -237,7 +251,10 @@ impl Work for Kit {
 
     fn judge(&self, output: &Output<'_>) -> (Vec<String>, u64) {
         let all = PARTITIONS * RECORDS;
-        let numbers: Vec<String> = (0..all).map(|number| number.to_string()).collect();
+        let mut numbers: Vec<String> = (0..all).map(|number| number.to_string()).collect();
+        if self.has_source_state {
+            numbers.extend(source_state::expected());
+        }
         let lake: Vec<String> = lines(output.disk, &self.files()).into_values().flatten().collect();
         let mut wrong = compare("the lake", &numbers, &lake).told;
         let ledger = self.client.servers().ledger.clone();
@@ -262,7 +279,9 @@ pub fn run_kit(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let work = Kit::draw(seed);
     let setup = Setup::draw_with_all_changes(seed, EXECUTORS + 2, &[], wanted);
     let real = Real::<Seeded>::new(&work).with_probe_ports(true);
-    let mut report = choosing(seed, || super::simulate(&setup, &real, &work, options));
+    let run = |_| choosing(seed, || super::simulate(&setup, &real, &work, options));
+    let evicts = work.has_source_state && !seed.is_multiple_of(3);
+    let mut report = if evicts { with_little_memory(KIT_NAME, seed, run) } else { run(seed) };
     if !work.client.servers().released.is_empty() {
         *report.rare.entry("a server forgot records that were released").or_default() += 1;
     }

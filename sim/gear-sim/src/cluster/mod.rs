@@ -32,6 +32,7 @@ mod retention;
 mod services;
 mod setup;
 pub(crate) mod simulation;
+mod source_state;
 mod subject;
 mod swarm;
 mod tables;

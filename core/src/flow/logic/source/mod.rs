@@ -9,6 +9,7 @@ mod probes;
 mod ranking;
 mod sequence;
 mod standing;
+mod start;
 mod watermark;
 
 use alloc::string::String;
@@ -17,14 +18,17 @@ use alloc::vec::Vec;
 
 use crate::api::record::{Meta, Record, type_name};
 use crate::api::source::{
-    Advance, ConnectorFigure, Partition, Source, SourceConnector, SourceContext, TimeOrder,
+    Advance, ConnectorFigure, Source, SourceConnector, SourceContext, SourceState, TimeOrder,
 };
 use crate::clock::PartitionClocks;
-use crate::fault::Fault;
 use crate::flow::chain::push::{Guard, Push, Quarantined, REPLAYED, ReplayOutcome};
-use crate::flow::logic::at_most_once::{ReadClaims, put_claim, take_claim};
-use crate::flow::logic::{Assignment, Captured, Cx, Logic, Polled, SnapshotOrder, Work};
+use crate::flow::logic::at_most_once::{ReadClaims, put_claim};
+use crate::flow::logic::{
+    Assignment, Captured, Cx, KEEPS_NO_STATE, Logic, Polled, SnapshotOrder, Work,
+};
 use crate::flow::outputs::Outputs;
+use crate::flow::state::saved::Snapshotted;
+use crate::flow::state::{Cache, SnapshotReader, SnapshotWriter};
 use crate::id::Epoch;
 use crate::limits::{PACE_REPEAT, RECORDS_PER_SLICE, SLICES_PER_TURN};
 use crate::pace::{Limit, Standing};
@@ -32,10 +36,10 @@ use crate::stand_in::{AnyReader, Replaceable};
 use crate::time::{Duration, EventTime, Time, WallTime};
 
 use feeding::Feeding;
-use pacer::{Pacer, Patience};
+use pacer::Pacer;
 use places::Places;
 pub(crate) use positions::change_as_given;
-use positions::{Times, put_times, take_times};
+use positions::{Times, put_times};
 pub use positions::{as_given, claim_of};
 use probes::Probes;
 use sequence::Sequence;
@@ -76,6 +80,7 @@ pub(crate) struct SourceLogic<S, P> {
     /// Takes the place of the pacer's order if the records are the changes of a table.
     sequence: Option<Sequence>,
     feeding: Feeding,
+    has_started: bool,
     /// The last epoch of which the task has heard that it has committed.
     committed: Epoch,
 }
@@ -124,6 +129,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             pacer: Pacer::new(connector.time_order(), follows_records),
             sequence: None,
             feeding: Feeding::Nothing,
+            has_started: false,
             committed: Epoch(0),
         }
     }
@@ -253,6 +259,10 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                 Ok(None)
             }
         }
+    }
+
+    fn used_state(&mut self) -> Option<&mut SourceState> {
+        self.source.keyed_state_mut().filter(|state| state.is_used)
     }
 
     fn note_time(&mut self, cx: &Cx<'_>) {
@@ -412,75 +422,41 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
     }
 
     fn start(&mut self, assignment: &Assignment, cx: &mut Cx<'_>) -> Result<(), String> {
-        self.note_time(cx);
-        self.records = assignment.records;
-        if self.holds_epochs() && assignment.partitions.iter().any(|it| it.position.is_some()) {
-            self.feeding = Feeding::Changes;
-        }
-        let mut partitions = Vec::with_capacity(assignment.partitions.len());
-        let mut claimed = Vec::with_capacity(assignment.partitions.len());
-        if let Some(clocks) = self.next.clocks() {
-            clocks.tick(cx.now, cx.wall);
-            if assignment.follows_any_jump {
-                clocks.follow_any_jump();
-            }
-            if assignment.spoilt == Some(Fault::UnreadDoesNotCount) {
-                clocks.ignore_unread();
-            }
-        }
-        for (number, partition) in assignment.partitions.iter().enumerate() {
-            let Partition { name, position: first, .. } = Partition::new(&partition.name);
-            self.partitions.push(name.clone());
-            let mut partition = Partition { name, ..partition.clone() };
-            let claim = take_claim(&mut partition);
-            claimed.push(claim);
-            self.places.add(partition.position.is_none() && claim == 0);
-            let times = partition.position.as_mut().and_then(take_times);
-            let times = times.filter(|_| !assignment.forgets_event_time);
-            if let Some(clocks) = self.next.clocks() {
-                let opened = clocks.add(cx.now);
-                assert_eq!(opened, number as u32, "partitions are numbered as they are assigned");
-                if let Some(Times { maximum, waiting, is_idle, is_unsorted }) = times {
-                    clocks.set_maximum(opened, maximum);
-                    clocks.set_waiting(opened, &waiting);
-                    if is_idle {
-                        clocks.set_idle(opened);
-                    }
-                    if is_unsorted && self.pacer.is_sorted() {
-                        clocks.set_unsorted(opened);
-                    }
-                }
-                if partition.done {
-                    clocks.done(opened);
-                }
-            }
-            partition.position = partition.position.or(first);
-            partitions.push(partition);
-        }
-        self.next.outputs().name_partitions(self.partitions.clone());
-        if let Some(claims) = &mut self.claims {
-            claims.open(&partitions, &claimed, &mut self.source);
-        }
-        let mut context = SourceContext { now: cx.now, wall: cx.wall, files: cx.files };
-        self.source.open(&partitions, &mut context)?;
-        if let Some(claims) = &mut self.claims {
-            claims.skip(&mut self.source);
-        }
-        if let Some(clocks) = self.next.clocks() {
-            // Partitions that have not been probed yet hold the other sources back, too.
-            self.pacer.refresh(clocks);
-        }
-        if self.pacer.patience != Patience::Never {
-            let mut numbers = 0..partitions.len() as u32;
-            if !self.rewinds && numbers.any(|partition| self.source.is_read_once(partition)) {
-                self.pacer.patience = Patience::Pipe;
-            } else if self.claims.is_some() {
-                // It drops records until the source has no more. A paused partition would look as
-                // if it had none.
-                self.pacer.patience = Patience::AsWhole;
-            }
-        }
-        Ok(())
+        self.has_started = true;
+        self.source.keyed_state_mut().into_iter().for_each(|state| state.store.start());
+        self.open(assignment, cx)
+    }
+
+    fn cache(&mut self) -> Option<&mut dyn Cache> {
+        let state = self.source.keyed_state_mut().filter(|it| it.is_used || !self.has_started);
+        state?.store.cache()
+    }
+
+    fn drain(&mut self, _: &mut Cx<'_>) -> Result<bool, String> {
+        self.used_state().into_iter().for_each(SourceState::keep_loaded_page);
+        Ok(true)
+    }
+
+    fn restore(&mut self, object: &SnapshotReader<'_>, epoch: Epoch) -> Result<(), String> {
+        let state = self.source.keyed_state_mut().ok_or(KEEPS_NO_STATE)?;
+        state.is_used = true;
+        state.store.restore(&self.name, object, epoch)
+    }
+
+    fn continues_chain(&self) -> bool {
+        self.source.keyed_state().is_some_and(|it| it.is_used && it.store.continues_chain())
+    }
+
+    fn restored(&mut self, epoch: Epoch) {
+        self.used_state().into_iter().for_each(|state| state.store.restored(epoch));
+    }
+
+    fn write_snapshot(&mut self, entries: usize, out: &mut SnapshotWriter) -> bool {
+        self.used_state().is_none_or(|state| state.store.write_snapshot(entries, out))
+    }
+
+    fn state_bytes(&self) -> usize {
+        self.source.keyed_state().filter(|it| it.is_used).map_or(0, |it| it.store.allocated())
     }
 
     fn probe(&mut self, guard: &mut dyn Guard, cx: &mut Cx<'_>) -> Option<Polled> {
@@ -619,13 +595,15 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
             put_claim(partition, claim);
         }
         partitions.retain(|partition| !partition.name.is_empty());
-        Ok(Captured { partitions, ..Captured::default() })
+        let state = self.used_state().map(|state| state.store.begin_snapshot(order));
+        Ok(Captured { partitions, ..state.unwrap_or_default() })
     }
 
     fn committed(&mut self, epoch: Epoch, _: &mut Cx<'_>) -> Result<(), String> {
         if let Some(claims) = &mut self.claims {
             claims.committed(epoch);
         }
+        self.used_state().into_iter().for_each(|state| state.store.committed(epoch));
         // The epoch with the number before may have been cancelled.
         if epoch > self.committed {
             self.source.released(core::mem::replace(&mut self.committed, epoch));

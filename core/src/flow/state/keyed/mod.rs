@@ -43,6 +43,7 @@ use crate::api::record::Record;
 use crate::api::state::State;
 use crate::fault::Fault;
 use crate::flow::logic::{Captured, SnapshotOrder};
+use crate::flow::state::group::Slot;
 use crate::id::Epoch;
 use crate::time::{Duration, EventTime, WallTime};
 
@@ -360,6 +361,15 @@ impl<K: Key, V: State, M, T: Key> PerKey<K, V, M, T> {
         let mut gone = self.restored_entries();
         gone.retain(|entry| is_gone(self.key(*entry)));
         gone.into_iter().for_each(|entry| self.discard(entry));
+    }
+
+    /// The entries in memory of the key group that has this hash.
+    pub(crate) fn entries_near(&self, hash: u64) -> impl Iterator<Item = (K::View<'_>, &V)> {
+        let group = &self.storage.groups[self.storage.group_of_hash(hash)];
+        (0..group.used_entries()).filter_map(|index| match group.slot(index) {
+            Slot::Live { value, .. } => Some((group.key(index), value)),
+            _ => None,
+        })
     }
 
     /// From now on, [`Self::next_of_pass`] gives each entry once.

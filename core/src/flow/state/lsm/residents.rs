@@ -40,6 +40,10 @@ pub(crate) struct Needed {
 impl Needed {
     pub(crate) const NOTHING: Self = Self { first: 1, last: 0 };
 
+    pub(crate) const fn only(hash: u64) -> Self {
+        Self { first: hash, last: hash }
+    }
+
     #[inline(always)]
     const fn hashes(self) -> RangeInclusive<u64> {
         self.first..=self.last
@@ -74,6 +78,9 @@ pub struct Residents {
     bytes: usize,
     /// The next records: where each ends in its batch, and what it needs.
     pub(crate) ahead: VecDeque<(usize, Needed)>,
+    /// The hashes that a scan needs next, and those of them that were loaded just now.
+    pub(crate) wanted_range: Option<(u64, u64)>,
+    pub(crate) loaded_range: Option<(u64, u64)>,
     /// What the last record has needed.
     last: Needed,
     /// Keys that are not in memory may have had something due at the start.
@@ -96,6 +103,8 @@ impl Residents {
             len: 0,
             bytes: 0,
             ahead,
+            wanted_range: None,
+            loaded_range: None,
             last: Needed::NOTHING,
             is_starting: false,
             is_at_most_once: false,
@@ -239,6 +248,7 @@ impl Residents {
         if self.is_whole() {
             // The operator continues without looking at them.
             self.ahead.clear();
+            self.wanted_range = None;
         }
         result
     }

@@ -1,0 +1,161 @@
+//! The keyed state of a reader.
+//!
+//! A reader is ahead of its task, and an epoch saves the position of the task. So a write waits in
+//! the queue with its position, and takes effect when the task takes that.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::ops::Range;
+use std::task::Poll;
+
+use gear_core::api::source::{Page, SourceState};
+
+use super::Reader;
+use super::output::Output;
+
+/// With this many words, the filter of a full queue is wrong for one key in 64.
+const FILTER_WORDS: usize = 1_024;
+const HAS_STATE: &str = "only a reader with state uses it, and only within its own future";
+
+struct Write {
+    /// The index of its item in the queue.
+    item: usize,
+    hash: u64,
+    key: Range<usize>,
+    value: Option<Range<usize>>,
+}
+
+/// The state, and the writes that it does not have yet.
+pub(super) struct QueuedState {
+    pub(super) state: SourceState,
+    writes: VecDeque<Write>,
+    pub(super) bytes: Vec<u8>,
+    /// A Bloom filter of their keys. A read of one of them waits until the queue is empty.
+    filter: Vec<u64>,
+    /// How many items of the queue the task has taken.
+    taken: usize,
+    /// The hashes of the keys that the reader is about to read.
+    expected: VecDeque<u64>,
+}
+
+const fn bit_of(hash: u64) -> (usize, u64) {
+    (hash as usize / 64 % FILTER_WORDS, 1 << (hash % 64))
+}
+
+impl QueuedState {
+    pub(super) fn new() -> Self {
+        Self {
+            state: SourceState::default(),
+            writes: VecDeque::new(),
+            bytes: Vec::new(),
+            filter: vec![0; FILTER_WORDS],
+            taken: 0,
+            expected: VecDeque::new(),
+        }
+    }
+
+    /// The task has taken all items.
+    pub(super) fn begin_queue(&mut self) {
+        assert!(self.writes.is_empty(), "a position follows each write");
+        self.bytes.clear();
+        self.taken = 0;
+    }
+
+    /// Performs the write of the next item. False if the task has to load its key first.
+    #[inline]
+    pub(super) fn take_item(&mut self) -> bool {
+        if let Some(write) = self.writes.front().filter(|it| it.item == self.taken) {
+            let value = write.value.clone().map(|range| &self.bytes[range]);
+            if self.state.set(write.hash, &self.bytes[write.key.clone()], value).is_pending() {
+                self.state.prefetch(self.writes.iter().map(|it| it.hash));
+                return false;
+            }
+            self.filter[bit_of(write.hash).0] = 0;
+            self.writes.pop_front();
+        }
+        self.taken += 1;
+        true
+    }
+
+    fn get(&mut self, hash: u64, key: &[u8], value: &mut Vec<u8>) -> Poll<bool> {
+        let (word, bit) = bit_of(hash);
+        if self.filter[word] & bit != 0 {
+            return Poll::Pending;
+        }
+        let found = self.state.get(hash, key).map(|it| it.map(|it| it.clone_into(value)).is_some());
+        if found.is_pending() {
+            self.expected.drain(..self.expected.iter().position(|it| *it == hash).unwrap_or(0));
+            self.state.prefetch(self.expected.iter().copied());
+        }
+        found
+    }
+}
+
+/// For a reader with [`Reader::keeps_state`]. Only [`Self::has_state`] can be called without.
+#[doc(hidden)]
+impl<R: Reader> Output<R> {
+    /// False if nothing would save a state, as in a source that wraps this one.
+    #[must_use]
+    pub fn has_state(&self) -> bool {
+        self.queue.lock().state.is_some()
+    }
+
+    fn with_state<T>(&self, call: impl FnOnce(&mut QueuedState) -> T) -> T {
+        call(self.queue.lock().state.as_mut().expect(HAS_STATE))
+    }
+
+    /// Gives the task its turn until a call is ready.
+    async fn wait_for<T>(&self, mut call: impl FnMut(&mut QueuedState) -> Poll<T>) -> T {
+        let poll = poll_fn(|context| {
+            let polled = self.with_state(&mut call);
+            if polled.is_pending() {
+                context.waker().wake_by_ref();
+            }
+            polled
+        });
+        poll.await
+    }
+
+    /// Copies the value of a key. False if it has none.
+    pub async fn get_state(&self, key: &[u8], value: &mut Vec<u8>) -> bool {
+        let hash = SourceState::hash(key);
+        self.wait_for(|it| it.get(hash, key, value)).await
+    }
+
+    /// Sets or removes a value, together with the position that has to be pushed next.
+    pub fn set_state(&mut self, key: &[u8], value: Option<&[u8]>) {
+        let queue = &mut *self.queue.lock();
+        let QueuedState { writes, bytes, filter, .. } =
+            &mut **queue.state.as_mut().expect(HAS_STATE);
+        let mut append = |part: &[u8]| {
+            bytes.extend_from_slice(part);
+            bytes.len() - part.len()..bytes.len()
+        };
+        let (item, hash) = (queue.items.len(), SourceState::hash(key));
+        writes.push_back(Write { item, hash, key: append(key), value: value.map(append) });
+        let (word, bit) = bit_of(hash);
+        filter[word] |= bit;
+    }
+
+    /// Lets `name` list the keys that are read next, so that one request loads many. It is not
+    /// called while all keys are in memory.
+    pub fn expect_keys(&self, name: impl FnOnce(&mut dyn FnMut(&[u8]))) {
+        self.with_state(|it| {
+            it.expected.clear();
+            if !it.state.is_in_memory() {
+                name(&mut |key| it.expected.push_back(SourceState::hash(key)));
+            }
+        });
+    }
+
+    /// The entries from this hash on. The first page begins at 0.
+    pub async fn state_page(&self, first: u64) -> Page {
+        // Barriers pass between two pages, also if these lead to no record.
+        let mut has_paused = false;
+        let page = |it: &mut QueuedState| match std::mem::replace(&mut has_paused, true) {
+            true => it.state.page(first),
+            false => Poll::Pending,
+        };
+        self.wait_for(page).await
+    }
+}
