@@ -74,6 +74,28 @@ struct Narrow {
     name: Option<String>,
 }
 
+/// The same with a field that needs its column, and with another name for that.
+#[derive(Deserialize)]
+struct Strict {
+    id: i64,
+    name: Option<String>,
+    user_id: i64,
+}
+
+#[derive(Deserialize)]
+struct Renamed {
+    id: i64,
+    name: Option<String>,
+    owner: i64,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug)]
+enum Version {
+    Narrow,
+    Strict,
+    Renamed,
+}
+
 #[derive(clap::Args, Clone, Debug)]
 struct Options {
     database: String,
@@ -107,12 +129,24 @@ struct Options {
     /// A catalog of Iceberg, which gets the changes of `items`
     #[arg(long)]
     lake: Option<String>,
+    /// Reads `items` as another type
+    #[arg(long)]
+    read_as: Option<Version>,
+    /// Writes the history of `items` too
+    #[arg(long)]
+    history: bool,
+    /// Keeps the rows of tables with a full replica identity
+    #[arg(long)]
+    keep: bool,
+    /// The label of `read_again`
+    #[arg(long)]
+    again: Option<String>,
 }
 
 const PUBLICATION: &str = "It's \"all\"";
 
 fn main() -> ExitCode {
-    let options = ["lenient", "cost", "rejects", "replica", "narrow"];
+    let options = ["lenient", "cost", "rejects", "replica", "narrow", "read_as", "again", "also"];
     options
         .into_iter()
         .fold(gear_node::JobMain::new("tables", job), |it, name| it.display_option(name))
@@ -123,7 +157,25 @@ fn items(app: &mut App<Options>, source: &postgres::Database, slot: &str) {
     let Options { password, lenient, also, cost, rejects, replica, narrow, target, lake, .. } =
         app.options().clone();
     let changes = source.changes(PUBLICATION);
-    let mut changes = changes.table("items", |it: Change<Item>, at| (Some(at), it));
+    let Options { read_as, history, keep, again, .. } = app.options().clone();
+    let item = |id, name, user_id| Item { id, name, user_id: Some(user_id) };
+    let mut changes = match read_as {
+        None => changes.table("items", |it: Change<Item>, at| (Some(at), it)),
+        Some(Version::Narrow) => changes
+            .table("items", move |it, at| (Some(at), it.map(|it: Narrow| item(it.id, it.name, 0)))),
+        Some(Version::Strict) => changes.table("items", move |it, at| {
+            (Some(at), it.map(|it: Strict| item(it.id, it.name, it.user_id)))
+        }),
+        Some(Version::Renamed) => changes.table("items", move |it, at| {
+            (Some(at), it.map(|it: Renamed| item(it.id, it.name, it.owner)))
+        }),
+    };
+    if keep {
+        changes = changes.keep_rows();
+    }
+    if let Some(label) = again {
+        changes = changes.read_again(&label);
+    }
     if let Some(also) = &also {
         changes = changes.table(also, |it: Change<Item>, _| (None, it));
     }
@@ -136,6 +188,18 @@ fn items(app: &mut App<Options>, source: &postgres::Database, slot: &str) {
     let target = if replica { target.as_replica() } else { target };
     let slowly = move |_: &_| std::thread::sleep(Duration::from_micros(cost));
     let changes = app.source("changes", changes.slot(slot)).inspect("slowly", slowly).fork();
+    if history {
+        let describe = |(at, change): (Option<EventTime>, Change<Item>)| History {
+            at: at.unwrap_or(EventTime(0)),
+            key: format!("{}/{}", at.map_or("second", |_| "items"), change.row().id),
+            before: change.before().map(|row| row.user_id.unwrap_or(0)),
+            after: change.after().map(|row| row.user_id.unwrap_or(0)),
+        };
+        changes
+            .clone()
+            .map("describe", describe)
+            .sink("history", target.append::<History>("items history"));
+    }
     if let Some(also) = also {
         let second = changes.clone().filter_map("second", |(at, it)| at.is_none().then_some(it));
         second.sink("second-copy", target.apply::<Item>(&format!("{also} copy")));

@@ -4,8 +4,10 @@ use std::borrow::Cow;
 
 pub(crate) const NULL: &[u8] = b"\\N";
 
-/// The values of a row; `None` is null.
-pub(crate) type Values<'a> = Vec<Option<Cow<'a, str>>>;
+/// `None` is null.
+pub(crate) type Value<'a> = Option<Cow<'a, str>>;
+/// The values of a row.
+pub(crate) type Values<'a> = Vec<Value<'a>>;
 
 /// Escapes the value that begins at this place and ends with `out`. False if it has a zero byte,
 /// which no text in PostgreSQL can have.

@@ -26,6 +26,10 @@ pub(crate) fn stop<T>(reason: impl fmt::Display) -> Result<T> {
     Err(Error::Other(Failure::stop(reason)))
 }
 
+pub(crate) fn again<T>(reason: impl fmt::Display) -> Result<T> {
+    Err(Error::Other(Failure::again(reason)))
+}
+
 /// The error for a message that the protocol does not allow.
 pub(crate) fn unexpected() -> Error {
     Error::Other(Failure::again("the server's answer is not one of PostgreSQL's protocol"))
@@ -60,6 +64,11 @@ impl Error {
     /// True if a statement has waited too long for a lock.
     pub(crate) fn is_of_lock(&self) -> bool {
         self.is(&["55P03"])
+    }
+
+    /// The error for a wait that this side has given up.
+    pub(crate) fn of_lock(text: &str) -> Self {
+        Self::Server { code: "55P03".into(), constraint: String::new(), text: text.into() }
     }
 
     /// Adds what to do.

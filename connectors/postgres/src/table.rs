@@ -65,8 +65,9 @@ impl Table {
                attnotnull AND NOT atthasdef AND attidentity = '', attgenerated <> '', attidentity, \
                array_position((indkey::int2[])[0:indnkeyatts - 1], attnum) AS place \
              FROM pg_attribute JOIN pg_type t ON t.oid = atttypid \
-             LEFT JOIN pg_index ON indrelid = attrelid AND indisprimary \
-             WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped ORDER BY place, attnum"
+             LEFT JOIN pg_index ON indexrelid = {} \
+             WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped ORDER BY place, attnum",
+            key_index(oid)
         );
         for row in connection.query(&sql).await? {
             let [name, type_oid, modifier, type_sql, cast_sql, rest @ ..] = columns::<11>(row)?;
@@ -95,6 +96,14 @@ impl Table {
     pub(crate) fn column(&self, name: &str) -> Option<&Column> {
         self.columns.iter().find(|column| column.name == name)
     }
+}
+
+/// The id of the index that is a table's key, in SQL: its primary key, or else its replica identity.
+pub(crate) fn key_index(table: impl std::fmt::Display) -> String {
+    format!(
+        "(SELECT indexrelid FROM pg_index WHERE indrelid = {table} \
+         AND (indisprimary OR indisreplident) ORDER BY indisprimary DESC LIMIT 1)"
+    )
 }
 
 /// The end of a query whose first row `c` of `pg_class` is the table with this name.

@@ -28,8 +28,10 @@ impl Adviser<'_> {
         let Published { table, catalog, membership, .. } = published;
         let (publication, name) = (self.publication, &table.sql);
         let (quoted, is_member) = (escape_identifier(&publication.name), !membership.is_empty());
-        let mut statements = full_identity(catalog, publication);
-        if (!statements.is_empty() || !is_member)
+        let mut statements = full_identity(published, publication);
+        let is_full =
+            !statements.is_empty() || catalog.members.values().any(|it| it.has_full_identity);
+        if (!statements.is_empty() || is_full && !is_member)
             && let Some(conflict) = self.conflict(catalog).await?
         {
             return stop(format_args!(
@@ -38,7 +40,8 @@ impl Adviser<'_> {
             ));
         }
         if !is_member {
-            let needs_generated = self.has_generated(catalog) && !publication.sends_generated;
+            let needs_generated =
+                is_full && self.has_generated(catalog) && !publication.sends_generated;
             for (is_needed, setting) in [
                 (table.is_partitioned && !publication.is_via_root, "publish_via_partition_root"),
                 (needs_generated, "publish_generated_columns = stored"),
@@ -71,12 +74,15 @@ impl Adviser<'_> {
     }
 
     /// The warning about a table that the job is reading, if it or a partition lacks the identity.
-    pub(super) async fn identity_warning(&mut self, catalog: &Catalog) -> Result<Option<String>> {
-        let statements = full_identity(catalog, self.publication).join("`, `");
+    pub(super) async fn identity_warning(
+        &mut self,
+        published: &Published,
+    ) -> Result<Option<String>> {
+        let statements = full_identity(published, self.publication).join("`, `");
         if statements.is_empty() {
             return Ok(None);
         }
-        let remedy = match self.conflict(catalog).await? {
+        let remedy = match self.conflict(&published.catalog).await? {
             None => format!("before there are any, run `{statements}`"),
             Some(conflict) => format!("it cannot get one, because {conflict}"),
         };
@@ -136,9 +142,12 @@ impl Adviser<'_> {
 }
 
 /// The statements for a table and its partitions, which do not inherit the identity.
-fn full_identity(catalog: &Catalog, publication: &Publication) -> Vec<String> {
-    let lacking = catalog.members.values().filter(|it| {
-        publication.sends_old_rows() && !(it.has_full_identity || it.is_child || it.sends_nothing)
+fn full_identity(published: &Published, publication: &Publication) -> Vec<String> {
+    // The server already refuses to change a row of it, unless it has the full identity.
+    let is_log = published.table.key_len == 0 && !published.membership.is_empty();
+    let lacking = published.catalog.members.values().filter(|it| {
+        let is_enough = if published.is_kept { it.sends_key } else { it.has_full_identity };
+        publication.sends_old_rows() && !(is_enough || is_log || it.is_child || it.sends_nothing)
     });
     lacking.map(|it| format!("ALTER TABLE {} REPLICA IDENTITY FULL", it.name)).collect()
 }

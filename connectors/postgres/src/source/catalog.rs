@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::columns::Sent;
-use super::definition::{Attribute, Definition, Heap};
+use super::definition::{Attribute, Definition, Difference, Heap};
 use crate::connection::{Connection, columns};
 use crate::error::{Result, unexpected};
-use crate::table::{named, number};
+use crate::table::{key_index, named, number};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Catalog {
@@ -30,6 +30,10 @@ pub(super) struct Member {
     /// It is unlogged or foreign.
     pub(super) sends_nothing: bool,
     pub(super) has_full_identity: bool,
+    /// Its replica identity includes its key.
+    pub(super) sends_key: bool,
+    /// The transaction that has made it a partition.
+    pub(super) attached_by: Option<u32>,
     /// It was a table of its own first.
     pub(super) was_attached: bool,
 }
@@ -66,8 +70,9 @@ impl Catalog {
                  FROM pg_enum e WHERE enumtypid IN (atttypid, typelem, typbasetype)) \
              FROM pg_attribute a LEFT JOIN pg_type t ON t.oid = atttypid \
              LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum \
-             LEFT JOIN pg_index ON indrelid = attrelid AND indisprimary \
+             LEFT JOIN pg_index ON indexrelid = {} \
              WHERE attrelid = {} AND attnum > 0 ORDER BY attnum",
+            key_index(self.whole.oid),
             self.whole.oid
         );
         for row in connection.query(&sql).await? {
@@ -93,20 +98,27 @@ impl Catalog {
         Ok(())
     }
 
-    /// `pg_partition_tree` would wait for the lock of each partition.
+    /// `pg_partition_tree` would wait for the lock of each partition. `ATTACH` alters all columns,
+    /// which tells it from `PARTITION OF` even in the transaction that has created the table.
     async fn read_members(&mut self, connection: &mut Connection) -> Result<()> {
-        let root = self.whole.oid;
+        let (root, key) = (self.whole.oid, key_index("id"));
         let sql = format!(
             "WITH RECURSIVE below (id, attached) AS (SELECT {root}::oid, NULL UNION ALL \
                SELECT inhrelid, i.xmin::text FROM pg_inherits i JOIN below ON inhparent = id) \
              SELECT id, id::regclass, relkind, relfilenode, relispartition, \
                relpersistence <> 'p' AND relkind = 'r', relreplident = 'f', \
-               attached <> t.xmin::text \
+               attached, attached <> t.xmin::text OR NOT EXISTS (SELECT FROM pg_attribute a \
+                 JOIN pg_attribute s USING (attrelid) WHERE attrelid = id AND a.attnum > 0 \
+                 AND s.attnum = -1 AND a.cmin::text = s.cmin::text), \
+               EXISTS (SELECT FROM pg_index i, pg_index k WHERE i.indrelid = id \
+                 AND k.indexrelid = {key} AND (i.indisreplident OR i.indisprimary \
+                 AND relreplident = 'd') AND (i.indkey::int2[])[0:i.indnkeyatts - 1] \
+                 @> (k.indkey::int2[])[0:k.indnkeyatts - 1]) \
              FROM below JOIN pg_class c ON c.oid = id JOIN pg_type t ON t.oid = reltype ORDER BY 1"
         );
         for row in connection.query(&sql).await? {
-            let [oid, name, kind, file, is_partition, is_unlogged, is_full, attached] =
-                columns(row)?;
+            let [oid, name, kind, file, is_partition, is_unlogged, rest @ ..] = columns::<10>(row)?;
+            let [is_full, attached_by, attached, sends_key] = rest;
             let oid = number(&oid)?;
             let is_child = oid != root && is_partition != "t";
             if kind == "r" && !is_child {
@@ -117,7 +129,9 @@ impl Catalog {
                 is_child,
                 sends_nothing: kind == "f" || is_unlogged == "t",
                 has_full_identity: is_full == "t",
-                was_attached: attached == "t",
+                sends_key: is_full == "t" || sends_key == "t",
+                attached_by: attached_by.parse().ok(),
+                was_attached: oid != root && attached == "t",
             };
             self.members.insert(oid, member);
         }
@@ -132,6 +146,19 @@ impl Catalog {
         self.whole.columns.iter().map(|it| &it.sent)
     }
 
+    /// The `attnum` of a column; 0 if there is none of this name.
+    pub(super) fn number_of(&self, name: &str) -> i16 {
+        self.whole.columns.iter().find(|it| it.sent.name == name).map_or(0, |it| it.number)
+    }
+
+    /// True if it has the name, the columns and the key of another one, and still sends that key.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        let form = |it: &Attribute| (it.sent.clone(), it.number, it.is_key);
+        let sends_key = |it: &Self| it.members.values().all(|member| member.sends_key);
+        (self.named, sends_key(self)) == (other.named, sends_key(other))
+            && self.whole.columns.iter().map(form).eq(other.whole.columns.iter().map(form))
+    }
+
     /// What a position keeps, for a job that reads the columns which pass.
     pub(super) fn definition(&self, is_read: impl Fn(&str) -> bool) -> Definition {
         let mut definition = self.whole.clone();
@@ -142,41 +169,44 @@ impl Catalog {
     /// Says which partitions have gained or lost rows without a change, since `old`. Routine
     /// maintenance looks the same, so none of this stops the job. `earlier` may have the names of
     /// those that are gone.
-    pub(super) async fn partition_warnings(
+    pub(super) async fn partition_differences(
         &self,
         connection: &mut Connection,
         old: &Definition,
         earlier: &Self,
-    ) -> Result<Vec<String>> {
-        let mut warnings = Vec::new();
+    ) -> Result<Vec<Difference>> {
+        let mut found = Vec::new();
         for Heap { oid, .. } in old.heaps.iter().filter(|it| self.whole.heap(it.oid).is_none()) {
             let name = earlier.members.get(oid).map(|it| it.name.clone());
-            warnings.push(lost_partition(&name.unwrap_or_else(|| format!("with the id {oid}"))));
+            found.push(lost_partition(
+                &name.unwrap_or_else(|| format!("the one with the id {oid}")),
+            ));
         }
         for Heap { oid, file } in self.whole.heaps.iter().filter(|it| it.oid != self.whole.oid) {
             let Some(Member { name, was_attached, .. }) = self.members.get(oid) else { continue };
             let before = old.heap(*oid).map(|it| it.file);
             if before.is_none() && *was_attached {
                 let sql = format!("SELECT 1 WHERE pg_relation_size({oid}) > 0");
-                warnings.extend(connection.query(&sql).await?.first().map(|_| {
-                    format!(
-                        "the partition {name} was attached, and the job gets no inserts for its \
-                         old rows"
+                found.extend(connection.query(&sql).await?.first().map(|_| {
+                    Difference::Doubtful(
+                        format!("has a new partition: {name} was attached"),
+                        ", and the job gets no inserts for its old rows",
                     )
                 }));
             } else if before.unwrap_or(*oid) != *file {
-                warnings.push(format!(
-                    "the partition {name} was rewritten or truncated; if it was truncated, the job \
-                     gets no deletes for its rows"
+                found.push(Difference::Doubtful(
+                    format!("has a partition with a new file: {name} was rewritten or truncated"),
+                    "; if it was truncated, the job gets no deletes for its rows",
                 ));
             }
         }
-        Ok(warnings)
+        Ok(found)
     }
 }
 
-pub(super) fn lost_partition(name: &str) -> String {
-    format!(
-        "the partition {name} was detached or dropped, and the job gets no deletes for its rows"
+pub(super) fn lost_partition(name: &str) -> Difference {
+    Difference::Doubtful(
+        format!("has lost a partition: {name} was detached or dropped"),
+        ", and the job gets no deletes for its rows",
     )
 }

@@ -3,6 +3,8 @@
 use gear_connectors::internal::{Shape, field_of};
 use serde::{Deserialize, Serialize};
 
+use crate::table::Column;
+
 /// The ids of types. The integers are in the order of their width.
 const INTEGERS: [u32; 3] = [21, 23, 20];
 const TEXT: u32 = 25;
@@ -19,6 +21,12 @@ pub(super) struct Sent {
     pub(super) type_oid: u32,
     /// The length, or the precision and the scale.
     pub(super) modifier: i32,
+}
+
+impl From<&Column> for Sent {
+    fn from(column: &Column) -> Self {
+        Self { name: column.name.clone(), type_oid: column.type_oid, modifier: column.modifier }
+    }
 }
 
 impl Sent {

@@ -46,13 +46,15 @@ pub(super) struct Heap {
     pub(super) file: u32,
 }
 
-/// How rows may have changed unseen. The texts continue "the table ..".
+/// How rows may have changed unseen. The texts continue "the table ..". A kept table is read
+/// again in either case.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Difference {
     /// What the job has got is out of date, so it stops.
     Breaking(String),
-    /// A harmless migration looks the same, or the job's own type has changed. It warns.
-    Doubtful(String),
+    /// A harmless migration looks the same, or the job's own type has changed. It warns, and
+    /// appends the second text, which says what the job misses.
+    Doubtful(String, &'static str),
 }
 
 impl Definition {
@@ -88,7 +90,7 @@ impl Definition {
                 && new.last_dropped <= self.last_number
                 && !has_missing
                 && !is_rewritten;
-            found.extend((!is_null_in_old_rows).then(|| Difference::Doubtful(new_column(name))));
+            found.extend((!is_null_in_old_rows).then(|| new_column(name)));
         }
         found
     }
@@ -98,10 +100,10 @@ impl Definition {
     }
 }
 
-pub(super) fn new_column(name: &str) -> String {
-    format!(
-        "has the column `{name}`, which is new to the job; it gets the value in an older row only \
-         with the next change of that row"
+pub(super) fn new_column(name: &str) -> Difference {
+    Difference::Doubtful(
+        format!("has the column `{name}`, which is new to the job"),
+        "; it gets the value in an older row only with the next change of that row",
     )
 }
 
@@ -123,10 +125,11 @@ impl Attribute {
         } else if now.sent == self.sent && now.settings == self.settings {
             format!("has other values in `{name}`, which was rewritten by `ALTER TYPE .. USING`")
         } else {
-            return Some(Difference::Doubtful(format!(
-                "was rewritten, and its column `{name}` was altered. That is harmless, unless \
-                 `USING` has computed other values: the job gets no changes for those"
-            )));
+            return Some(Difference::Doubtful(
+                format!("was rewritten, and its column `{name}` was altered"),
+                ". That is harmless, unless `USING` has computed other values: the job gets no \
+                 changes for those",
+            ));
         };
         Some(Difference::Breaking(what))
     }
@@ -151,7 +154,7 @@ mod tests {
         change(&mut new);
         match old.differences(&new, |_| true)[..] {
             [] => "goes on",
-            [Difference::Doubtful(_)] => "warns",
+            [Difference::Doubtful(..)] => "warns",
             [Difference::Breaking(_), ..] => "stops",
             ref all => panic!("{all:?}"),
         }

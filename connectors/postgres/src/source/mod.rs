@@ -9,7 +9,10 @@
 mod advice;
 mod catalog;
 mod columns;
+mod decoder;
 mod definition;
+mod kept;
+mod keyless;
 mod pgoutput;
 mod position;
 mod publication;
@@ -31,11 +34,15 @@ use gear_core::api::Owned;
 use gear_core::time::EventTime;
 use serde::de::DeserializeOwned;
 
+use super::error::stop;
 use super::{Change, Database};
 use columns::Sent;
+use kept::{SlotState, Turns};
 pub use position::Position;
+use publication::{Publication, Published};
 use row::{Mapped, Row};
 use server::Server;
+use stream::Stream;
 
 type Decode<Out> = dyn Fn(Change<Row<'_>>, EventTime) -> Result<Out, String> + Send + Sync;
 
@@ -46,10 +53,13 @@ type Search<Found> = fn(&dyn Fn(&str) -> bool) -> Found;
 struct Wanted<Out> {
     name: String,
     decode: Box<Decode<Out>>,
+    /// See [`Row::misfit`].
+    misfit: fn(Row<'_>) -> Option<usize>,
     /// A field that needs a column.
     lacking: Search<Option<&'static str>>,
     without_column: Search<Vec<&'static str>>,
     shape: Shape,
+    has_aliases: bool,
     /// The warnings that still hold. A new connection does not repeat them.
     warned: Mutex<Vec<String>>,
 }
@@ -58,6 +68,27 @@ impl<Out> Wanted<Out> {
     /// The name under which the job's type takes one of these columns, if it does.
     fn field<'a>(&self, column: &'a str, columns: &[Sent]) -> Option<&'a str> {
         columns::field(self.shape, column, columns)
+    }
+
+    /// True if columns of these names fill one field, which may have aliases.
+    fn is_same_field(&self, one: &str, other: &str) -> bool {
+        let others = |field: &str| (self.without_column)(&|name| name == field);
+        let fields = self.field(one, &[]).zip(self.field(other, &[]));
+        fields.is_some_and(|(one, other)| {
+            one == other || self.has_aliases && others(one) == others(other)
+        })
+    }
+
+    /// The record for a change at this time. The error says why a row does not decode.
+    #[inline]
+    fn record(
+        &self,
+        change: Change<Row<'_>>,
+        at: i64,
+        position: &mut Position,
+    ) -> Result<Out, String> {
+        let decoded = (self.decode)(change, EventTime(position.next_time(at)));
+        decoded.map_err(|reason| format!("a row of `{}`: {reason}", self.name))
     }
 
     /// Shows those of the present warnings that are new.
@@ -78,8 +109,7 @@ impl<Out: Owned> Wanted<Out> {
         position: &mut Position,
         out: &mut Output<Changes<Out>>,
     ) -> Result<(), String> {
-        let decoded = (self.decode)(change, EventTime(position.next_time(at)));
-        let record = decoded.map_err(|reason| format!("a row of `{}`: {reason}", self.name))?;
+        let record = self.record(change, at, position)?;
         out.push(position.clone(), record).await;
         Ok(())
     }
@@ -111,7 +141,10 @@ impl Database {
             tables: Vec::new(),
             ignores_truncate: false,
             ignores_schema_changes: false,
+            keeps_rows: false,
+            label: None,
             released: Arc::default(),
+            is_gap_saved: AtomicBool::new(false),
             has_worked: AtomicBool::new(false),
         }
     }
@@ -162,8 +195,13 @@ pub struct Changes<Out> {
     tables: Vec<Wanted<Out>>,
     ignores_truncate: bool,
     ignores_schema_changes: bool,
+    keeps_rows: bool,
+    /// The argument of `read_again`.
+    label: Option<String>,
     /// The place of the log up to which the server may forget; 0 if it is unknown.
     released: Arc<AtomicU64>,
+    /// The last position that was released says that the slot is lost.
+    is_gap_saved: AtomicBool,
     has_worked: AtomicBool,
 }
 
@@ -189,16 +227,44 @@ impl<Out: Owned> Changes<Out> {
         self.tables.push(Wanted {
             name,
             decode,
+            misfit: |row| row.misfit::<T>(),
             lacking: Typed::lacking::<T>,
             without_column: |is_found| fields_without_column::<T>(&[], is_found),
             shape: Shape::of::<T>(),
+            has_aliases: fields_without_column::<T>(&[], &|_| false).len()
+                < Shape::of::<T>().fields().len(),
             warned: Mutex::default(),
         });
         self
     }
 
-    /// Resumes after `TRUNCATE`, although no change says which rows are gone. Otherwise it stops
-    /// the job.
+    /// Also keeps the rows of plain tables with `REPLICA IDENTITY FULL`, so that their copies heal.
+    /// It counts for the tables whose snapshot has not begun.
+    #[must_use]
+    pub const fn keep_rows(mut self) -> Self {
+        self.keeps_rows = true;
+        self
+    }
+
+    /// Reads all kept tables again, once for each new label, and gives the job the differences. It
+    /// is also the consent where that could empty a copy: see [`Changes`].
+    #[must_use]
+    pub fn read_again(mut self, label: &str) -> Self {
+        self.label = Some(label.to_owned());
+        self
+    }
+
+    /// True if the source keeps the rows of a table that is new to it.
+    fn keeps(&self, published: &Published, publication: &Publication) -> bool {
+        let Published { table, catalog, .. } = published;
+        let is_full = catalog.members.get(&table.oid).is_some_and(|it| it.has_full_identity);
+        // A resync would delete the rows that such a job wants to outlive their source.
+        let is_archive = self.ignores_truncate || !publication.sends_all_rows();
+        table.key_len > 0 && !is_archive && (self.keeps_rows || table.is_partitioned || !is_full)
+    }
+
+    /// The job gets no deletes for `TRUNCATE`, and does not stop there. The source then keeps no
+    /// rows of a table whose snapshot has not begun, so that needs `REPLICA IDENTITY FULL`.
     #[must_use]
     pub const fn ignore_truncate(mut self) -> Self {
         self.ignores_truncate = true;
@@ -231,6 +297,10 @@ impl<Out: Owned> Reader for Changes<Out> {
         true
     }
 
+    fn keeps_state(&self) -> bool {
+        true
+    }
+
     async fn partitions(&self) -> Result<Vec<String>, Failure> {
         Ok(vec![self.slot.clone()])
     }
@@ -242,18 +312,29 @@ impl<Out: Owned> Reader for Changes<Out> {
         out: &mut Output<Self>,
     ) -> Result<(), Failure> {
         let read = async {
-            let mut server = Server::open(self, out.reporter().clone()).await?;
-            server.check_ready(after.as_ref()).await?;
+            let (reporter, before) =
+                (out.reporter().clone(), after.as_ref().map(|it| Arc::clone(&it.kept)));
+            let has_kept = before.as_ref().is_some_and(|it| !it.is_unused());
+            if has_kept && !out.has_state() {
+                return stop("the source has kept rows, which a connector around it cannot save");
+            }
+            reporter.set_behind(has_kept);
+            let mut server = Server::open(self, &reporter, after.as_ref(), out.has_state()).await?;
             self.has_worked.store(true, Ordering::Relaxed);
-            let mut position = server.resume(after).await?;
-            if server.compare_altered(&mut position.origin).await? {
+            let mut position = server.resume(after, out).await?;
+            kept::remove_obsolete_rows(&mut server, &mut position, out).await?;
+            if server.compare_altered(&mut position.origin, &mut position.kept).await?
+                || before.is_some_and(|it| it != position.kept)
+            {
                 out.advance(position.clone()).await;
             }
             let watch = server.watch(position.lsn).await?;
-            let mut read = snapshot::read(&mut server, &mut position, &watch, out).await;
-            if read.is_ok() {
-                read = stream::read(&mut server, &mut position, None, watch, out).await;
-            }
+            let read = async {
+                snapshot::read(&mut server, &mut position, &watch, out).await?;
+                let stream = Stream::start(&mut server, &position, watch).await?;
+                Turns::run(stream, &mut server, &mut position, out).await
+            };
+            let read = read.await;
             // If the watch has failed, that is why the replication has ended.
             server.check_watch().and(read)
         };
@@ -262,7 +343,13 @@ impl<Out: Owned> Reader for Changes<Out> {
     }
 
     async fn release(&self, _: &str, position: Position) -> Result<(), Failure> {
+        let is_gap = position.kept.slot == SlotState::Lost;
+        if is_gap {
+            // The log of a backup is shorter.
+            self.released.store(0, Ordering::Relaxed);
+        }
         self.released.fetch_max(position.lsn.0, Ordering::Relaxed);
+        self.is_gap_saved.store(is_gap, Ordering::Relaxed);
         Ok(())
     }
 }

@@ -4,6 +4,7 @@ use bytes::Buf as _;
 
 use super::columns::Sent;
 use super::position::Lsn;
+use super::row::ABSENT;
 use crate::copy::Values;
 
 /// Microseconds from 1970 to 2000, where PostgreSQL's clock begins.
@@ -33,10 +34,9 @@ pub(super) enum Message<'a> {
         oid: u32,
         old: Option<Values<'a>>,
         new: Option<Values<'a>>,
-    },
-    /// A change whose old row is not whole, because the table lacks `REPLICA IDENTITY FULL`.
-    Partial {
-        oid: u32,
+        /// True for an update or delete of a table without `REPLICA IDENTITY FULL`. It has at most
+        /// the key of its old row.
+        is_partial: bool,
     },
     Truncate(Vec<u32>),
     Other,
@@ -60,13 +60,11 @@ pub(super) fn decode(mut body: &[u8]) -> Option<Message<'_>> {
         b'R' => relation(input)?,
         kind @ (b'I' | b'U' | b'D') => {
             let oid = input.try_get_u32().ok()?;
-            let old = match (kind, input.first()?) {
-                (b'I', _) => None,
-                (_, b'O') => Some(values(input, None)?),
-                _ => return Some(Message::Partial { oid }),
-            };
+            let marker = *input.first()?;
+            let is_partial = kind != b'I' && marker != b'O';
+            let old = if marker == b'N' { None } else { Some(values(input, None)?) };
             let new = if kind == b'D' { None } else { Some(values(input, old.as_ref())?) };
-            Message::Row { oid, old, new }
+            Message::Row { oid, old, new, is_partial }
         }
         b'T' => {
             let (count, _options) = (input.try_get_u32().ok()?, input.try_get_u8().ok()?);
@@ -99,7 +97,7 @@ fn relation<'a>(input: &mut &'a [u8]) -> Option<Message<'a>> {
     Some(Message::Relation { oid, name: table, columns, unkeyed })
 }
 
-/// A large value (TOAST) that an update has not changed is only in the old row.
+/// A large value (TOAST) that an update has not changed is only in the old row, if that has it.
 #[inline]
 fn values<'a>(input: &mut &'a [u8], old: Option<&Values<'a>>) -> Option<Values<'a>> {
     let (_kind, count) = (input.try_get_u8().ok()?, usize::from(input.try_get_u16().ok()?));
@@ -107,7 +105,7 @@ fn values<'a>(input: &mut &'a [u8], old: Option<&Values<'a>>) -> Option<Values<'
     for index in 0..count {
         values.push(match input.try_get_u8().ok()? {
             b'n' => None,
-            b'u' => old?.get(index)?.clone(),
+            b'u' => old.and_then(|old| old.get(index)?.clone()).or(ABSENT),
             b't' => {
                 let len = input.try_get_u32().ok()? as usize;
                 Some(str::from_utf8(input.split_off(..len)?).ok()?.into())
@@ -134,9 +132,10 @@ mod tests {
     fn an_unchanged_large_value_comes_from_the_old_row_and_a_cut_message_is_refused() {
         let (message, text) = (framed(UPDATE), |text: &'static str| Some(text.into()));
         let (old, new) = (Some(vec![text("a"), text("big")]), Some(vec![None, text("big")]));
-        assert_eq!(decode(&message), Some(Message::Row { oid: 7, old, new }));
+        assert_eq!(decode(&message), Some(Message::Row { oid: 7, old, new, is_partial: false }));
         assert!((0..message.len()).all(|len| decode(&message[..len]).is_none()));
-        assert_eq!(decode(&framed(b"U\0\0\0\x07N\0\0")), Some(Message::Partial { oid: 7 }));
+        let partial = Message::Row { oid: 7, old: None, new: Some(vec![ABSENT]), is_partial: true };
+        assert_eq!(decode(&framed(b"U\0\0\0\x07N\0\x01u")), Some(partial));
     }
 
     proptest! {

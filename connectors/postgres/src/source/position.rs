@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::columns::Sent;
 use super::definition::Definition;
+use super::kept::Kept;
 
 /// A place in the server's log (WAL).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -43,6 +44,9 @@ pub struct Position {
     /// In a snapshot: the last key that was read of the last table of `origin`.
     pub(super) key: Option<Key>,
     pub(super) origin: Arc<Origin>,
+    #[serde(default, skip_serializing_if = "Kept::is_unused")]
+    #[serde(serialize_with = "append", deserialize_with = "appended")]
+    pub(super) kept: Arc<Kept>,
 }
 
 /// The values of a primary key, as in a line of `COPY`.
@@ -56,40 +60,39 @@ pub(super) struct Origin {
     pub(super) timeline: u32,
     /// The tables whose snapshot has begun.
     pub(super) tables: Vec<Snapshot>,
-    /// It is the end of a position, and those of the release 137cd92b end before it.
-    pub(super) definitions: Definitions,
+    /// Their definitions. Positions of the release 137cd92b end before them.
+    #[serde(serialize_with = "append", deserialize_with = "appended")]
+    pub(super) definitions: Vec<Definition>,
 }
 
-/// The definitions of the tables whose snapshot has begun, behind the version of their encoding.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Definitions(pub(super) Vec<Definition>);
+/// The version of each part that earlier positions lack.
+const APPENDED_VERSION: u8 = 1;
 
-const DEFINITIONS_VERSION: u8 = 1;
-
-impl Serialize for Definitions {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        (DEFINITIONS_VERSION, &self.0).serialize(serializer)
-    }
+fn append<S: Serializer>(part: &impl Serialize, serializer: S) -> Result<S::Ok, S::Error> {
+    (APPENDED_VERSION, part).serialize(serializer)
 }
 
-impl<'de> Deserialize<'de> for Definitions {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(2, Self::default())
-    }
+fn appended<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<T, D::Error> {
+    from.deserialize_tuple(2, Appended(T::default()))
 }
 
-impl<'de> Visitor<'de> for Definitions {
-    type Value = Self;
+/// Reads a part, or gives this default if the position ends before it.
+struct Appended<T>(T);
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for Appended<T> {
+    type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the definitions of tables")
+        f.write_str("a part of a position")
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Self, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<T, A::Error> {
         // Reading a byte fails only at the end of the input.
         match parts.next_element::<u8>().unwrap_or_default() {
-            None => Ok(self),
-            Some(DEFINITIONS_VERSION) => Ok(Self(parts.next_element()?.unwrap_or_default())),
+            None => Ok(self.0),
+            Some(APPENDED_VERSION) => Ok(parts.next_element()?.unwrap_or(self.0)),
             Some(_) => Err(de::Error::custom("a later version of Gear has written it")),
         }
     }
@@ -110,6 +113,21 @@ pub(super) struct Snapshot {
 }
 
 impl Position {
+    /// Nothing has been read, and the changes begin at this place.
+    pub(super) fn new(lsn: Lsn, origin: Origin) -> Self {
+        let (origin, kept) = (Arc::new(origin), Arc::default());
+        Self { lsn, open: (Lsn(0), 0), at: i64::MIN, key: None, origin, kept }
+    }
+
+    /// Drops the changes of a table that commit before `until`. A kept table also leaves the rest
+    /// of its first snapshot to a resync.
+    pub(super) fn skip_changes(&mut self, snapshot: usize, until: Lsn) {
+        let tables = &mut Arc::make_mut(&mut self.origin).tables;
+        (tables[snapshot].cuts, tables[snapshot].bounds) = (vec![until], Vec::new());
+        let is_kept = self.kept.index_of(&tables[snapshot].name).is_some();
+        self.key.take_if(|_| is_kept && snapshot + 1 == tables.len());
+    }
+
     /// The time for the next record, which the server has committed at `at`. Commits are not
     /// exactly in the order of their times, and a table in a join keeps the row with the later one.
     #[inline]
@@ -147,7 +165,7 @@ mod tests {
     #[test]
     fn a_released_position_is_read_and_a_stored_one_keeps_its_encoding() {
         let mut position: Position = postcard::from_bytes(RELEASED).unwrap();
-        let Position { lsn, open, at, key, origin } = &position;
+        let Position { lsn, open, at, key, origin, .. } = &position;
         assert_eq!((*lsn, *open, *at, key.as_deref()), (Lsn(1), (Lsn(2), 3), 4, Some("8")));
         let [table] = &origin.tables[..] else { panic!("{origin:?}") };
         let sent = Sent { name: "a".into(), type_oid: 20, modifier: -1 };
@@ -166,7 +184,7 @@ mod tests {
         }];
         let heaps = vec![Heap { oid: 9, file: 10 }];
         let definitions = &mut Arc::make_mut(&mut position.origin).definitions;
-        definitions.0.push(Definition { oid: 9, columns, last_number: 2, last_dropped: 2, heaps });
+        definitions.push(Definition { oid: 9, columns, last_number: 2, last_dropped: 2, heaps });
         let end = b"\x01\x01\x09\x01\x01a\x14\x01\x02\x01\x03\x04\x00\x01\x06\x04\x04\x01\x09\x0a";
         let stored = [RELEASED, end].concat();
         assert_eq!(postcard::to_allocvec(&position).unwrap(), stored);

@@ -7,10 +7,12 @@ use super::Wanted;
 use super::catalog::Catalog;
 use super::columns::Sent;
 use super::definition::Definition;
+use super::kept::Layout;
+use super::position::Position;
 use super::server::BEGIN_AGAIN;
 use crate::connection::{Connection, columns};
-use crate::error::{Result, stop};
-use crate::table::{Column, Table};
+use crate::error::{Result, again, stop};
+use crate::table::Table;
 
 /// The settings of a publication. One that does not exist yet has the defaults.
 #[derive(Clone, Debug)]
@@ -49,6 +51,11 @@ impl Publication {
         })
     }
 
+    /// True if it publishes inserts, updates and deletes.
+    pub(super) fn sends_all_rows(&self) -> bool {
+        self.left_out.iter().all(|kind| *kind == "truncate")
+    }
+
     /// True if it publishes updates or deletes.
     pub(super) fn sends_old_rows(&self) -> bool {
         !["update", "delete"].iter().all(|kind| self.left_out.contains(kind))
@@ -60,12 +67,14 @@ pub(super) struct Published {
     /// It has only the columns that are sent.
     pub(super) table: Table,
     /// The condition for its rows.
-    pub(super) filter: String,
+    filter: String,
     /// See [`membership`]; empty if the publication lacks the table.
     pub(super) membership: String,
     /// The columns that the publication's list leaves out.
     unlisted: Vec<String>,
     sends_generated: bool,
+    /// The source keeps its rows.
+    pub(super) is_kept: bool,
     /// As of the reader's last look.
     pub(super) catalog: Catalog,
 }
@@ -77,10 +86,11 @@ impl Published {
         name: &str,
     ) -> Result<Self> {
         let table = Table::find(connection, name).await?;
-        if table.key_len == 0 {
-            return stop(format_args!("the table {} needs a primary key; add one", table.sql));
-        }
         let catalog = Catalog::read(connection, table.oid, name).await?;
+        let is_known = |column: &Sent| table.columns.iter().any(|it| Sent::from(it) == *column);
+        if !catalog.columns().all(is_known) || catalog.columns().count() != table.columns.len() {
+            return again(format_args!("the table {} is being altered", table.sql));
+        }
         let membership = membership(connection, &publication.name, table.oid).await?;
         let sql = format!(
             "SELECT unnest(attnames), coalesce(rowfilter, 'true') {}",
@@ -95,6 +105,7 @@ impl Published {
             filter: listed.first().map(|[_, filter]| filter.clone()).unwrap_or_default(),
             membership: membership.unwrap_or_default(),
             sends_generated: publication.sends_generated,
+            is_kept: false,
             table,
             catalog,
         })
@@ -129,12 +140,35 @@ impl Published {
 
     /// The columns of the snapshot, in their order.
     pub(super) fn columns(&self) -> Vec<Sent> {
-        let sent = |it: &Column| Sent {
-            name: it.name.clone(),
-            type_oid: it.type_oid,
-            modifier: it.modifier,
-        };
-        self.table.columns.iter().map(sent).collect()
+        self.table.columns.iter().map(Sent::from).collect()
+    }
+
+    /// The columns that a snapshot reads.
+    pub(super) fn copied<Out>(&self, wanted: &Wanted<Out>) -> Vec<Sent> {
+        let all = self.columns();
+        if !self.is_kept && self.table.key_len > 0 {
+            return all;
+        }
+        let (key, others) = all.split_at(self.table.key_len);
+        let read = others.iter().filter(|it| wanted.field(&it.name, &all).is_some());
+        let copied: Vec<_> = key.iter().chain(read).cloned().collect();
+        if copied.is_empty() { all } else { copied }
+    }
+
+    /// The layout for the lines of a kept table's snapshot.
+    pub(super) fn layout<Out>(&self, wanted: &Wanted<Out>, position: &mut Position) -> Layout {
+        Layout::new(
+            &mut position.kept,
+            wanted,
+            &self.copied(wanted),
+            (0..self.table.key_len).collect(),
+        )
+    }
+
+    /// The end of a query for its rows.
+    pub(super) fn rows(&self) -> String {
+        let only = if self.table.is_partitioned { "" } else { "ONLY" };
+        format!("FROM {only} {} WHERE ({})", self.table.sql, self.filter)
     }
 
     pub(super) fn definition<Out>(&self, wanted: &Wanted<Out>) -> Definition {

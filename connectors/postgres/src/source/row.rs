@@ -9,6 +9,7 @@ use serde::de::value::{Error, SeqDeserializer, StrDeserializer};
 use serde::de::{self, DeserializeOwned, Deserializer, Error as _, IntoDeserializer, Visitor};
 
 use super::columns::{self, Sent};
+use crate::copy;
 
 /// The ids of the types `json` and `jsonb`.
 const JSON: [u32; 2] = [114, 3_802];
@@ -16,11 +17,21 @@ const REAL: u32 = 700;
 /// PostgreSQL's limit for the dimensions of an array.
 const DIMENSIONS_MAX: usize = 6;
 
+/// A value that a row does not have. No text in PostgreSQL has a zero byte.
+pub(super) const ABSENT: copy::Value<'static> = Some(Cow::Borrowed("\0"));
+/// Decodes as the first variant of any enum.
+pub(super) const FIRST_VARIANT: &str = "\0\0";
+
+#[inline]
+pub(super) fn is_absent(value: &copy::Value<'_>) -> bool {
+    *value == ABSENT
+}
+
 /// A column, and the name under which the job's type gets it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Mapped {
     pub(super) column: Sent,
-    field: String,
+    pub(super) field: String,
 }
 
 impl Mapped {
@@ -45,6 +56,13 @@ impl Row<'_> {
     pub(super) fn decode<T: DeserializeOwned>(self) -> Result<T, String> {
         T::deserialize(de::value::MapAccessDeserializer::new(self)).map_err(|it| it.to_string())
     }
+
+    /// The index of the column at which decoding fails, if it does.
+    pub(super) fn misfit<T: DeserializeOwned>(mut self) -> Option<usize> {
+        let count = self.columns.len();
+        T::deserialize(de::value::MapAccessDeserializer::new(&mut self)).err()?;
+        Some(count.saturating_sub(self.columns.len() + 1))
+    }
 }
 
 impl<'de> de::MapAccess<'de> for Row<'_> {
@@ -55,6 +73,9 @@ impl<'de> de::MapAccess<'de> for Row<'_> {
         &mut self,
         seed: K,
     ) -> Result<Option<K::Value>, Error> {
+        while self.values.first().is_some_and(is_absent) {
+            let _ = (self.columns.split_off_first(), self.values.split_off_first());
+        }
         self.columns.first().map(|it| seed.deserialize(StrDeserializer::new(&it.field))).transpose()
     }
 
@@ -284,10 +305,11 @@ impl<'de> Deserializer<'de> for Value<'_> {
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _: &'static str,
-        _: &'static [&'static str],
+        variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        visitor.visit_enum(StrDeserializer::new(self.text()?))
+        let first = variants.first().filter(|_| self.text == Some(FIRST_VARIANT));
+        visitor.visit_enum(StrDeserializer::new(first.unwrap_or(&self.text()?)))
     }
 
     #[inline]

@@ -3,7 +3,6 @@
 use postgres_protocol::escape::escape_literal;
 
 use super::position::Lsn;
-use super::server::BEGIN_AGAIN;
 use crate::connection::Connection;
 use crate::error::{Result, stop};
 use crate::table::number;
@@ -13,6 +12,8 @@ pub(super) struct Slot {
     /// It has forgotten all before this place.
     pub(super) confirmed: Lsn,
     kept_bytes: u64,
+    /// The server has invalidated it.
+    pub(super) is_lost: bool,
 }
 
 pub(super) async fn find(connection: &mut Connection, name: &str) -> Result<Option<Slot>> {
@@ -29,27 +30,28 @@ pub(super) async fn find(connection: &mut Connection, name: &str) -> Result<Opti
     if fits != "t" {
         return stop("the slot belongs to another database or program; choose another name");
     }
-    if status == "lost" {
-        return stop(format_args!(
-            "the server has dropped changes that the slot kept (`max_slot_wal_keep_size`); \
-             {BEGIN_AGAIN}"
-        ));
-    }
-    Ok(Some(Slot { confirmed: number(&confirmed)?, kept_bytes: number(&kept)? }))
+    Ok(Some(Slot {
+        confirmed: number(&confirmed)?,
+        kept_bytes: number(&kept)?,
+        is_lost: status == "lost",
+    }))
 }
 
 /// Asked for changes that it has forgotten, the server would skip them without an error. Returns
 /// how many bytes of the log the slot keeps.
-pub(super) fn check(slot: Option<Slot>, lsn: Lsn) -> Result<u64> {
+pub(super) fn check(slot: Option<Slot>, lsn: Lsn, remedy: &str) -> Result<u64> {
     match slot {
-        Some(Slot { confirmed, kept_bytes }) if confirmed <= lsn => Ok(kept_bytes),
+        Some(Slot { is_lost: true, .. }) => stop(format_args!(
+            "the server has dropped changes that the slot kept (`max_slot_wal_keep_size`); {remedy}"
+        )),
+        Some(Slot { confirmed, kept_bytes, .. }) if confirmed <= lsn => Ok(kept_bytes),
         Some(Slot { confirmed, .. }) => stop(format_args!(
             "the job needs the changes since {lsn}, but the slot has forgotten all before \
              {confirmed}: this state is older than the slot, or another job uses the slot. Start \
-             from the newest state; or {BEGIN_AGAIN}"
+             from the newest state; or {remedy}"
         )),
-        None => stop(format_args!(
-            "the slot is gone, and with it the changes since {lsn}; {BEGIN_AGAIN}"
-        )),
+        None => {
+            stop(format_args!("the slot is gone, and with it the changes since {lsn}; {remedy}"))
+        }
     }
 }

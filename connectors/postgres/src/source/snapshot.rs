@@ -2,22 +2,24 @@
 
 use std::sync::Arc;
 
-use gear_connectors::kit::{Failure, Output};
+use bytes::Bytes;
+use gear_connectors::kit::Output;
 use gear_core::api::Owned;
 use tokio::task::AbortHandle;
 
-use super::position::{Lsn, Position, Snapshot};
+use super::columns::Sent;
+use super::kept::{Buffers, Keeper};
+use super::keyless::{self, LastRow};
+use super::position::{Key, Lsn, Position, Snapshot};
 use super::publication::Published;
 use super::row::{Mapped, Row};
-use super::server::{Server, WAITS_FOR_WRITERS, literal};
-use super::{Changes, stream};
+use super::server::{BEGIN_AGAIN, NOW, Server, WAITS_FOR_WRITERS, literal};
+use super::stream::{Stream, Until};
+use super::{Changes, Wanted};
 use crate::connection::Connection;
-use crate::error::{Error, Result, stop, unexpected};
+use crate::error::{Error, Result, again, stop, unexpected};
 use crate::table::{list, number};
 use crate::{Change, copy};
-
-/// After this many rows, the snapshot looks whether the watch has failed.
-const ROWS_BETWEEN_LOOKS: u32 = 1_024;
 
 /// Reads what is left of the table that was begun, and then the tables that were not.
 pub(super) async fn read<Out: Owned>(
@@ -38,7 +40,17 @@ pub(super) async fn read<Out: Owned>(
     let (cut, at) = begin(&mut connection).await?;
     server.check_timeline().await?;
     for place in places {
-        lock(server, &mut connection, place).await?;
+        let (wanted, before) = (&wanted[place], server.tables[place].catalog.clone());
+        if !server.lock(&mut connection, place, &before).await? {
+            return again(format_args!(
+                "the table `{}` was altered before its snapshot",
+                wanted.name
+            ));
+        }
+        let copy = TableCopy::new(&server.tables[place], wanted, position.key.as_deref(), at)?;
+        if let Some(last) = position.key.clone().as_deref().and_then(LastRow::parse) {
+            copy.push_equal_rows(last, position, out).await;
+        }
         if let Some(key) = position.key.clone() {
             let begun =
                 Arc::make_mut(&mut position.origin).tables.last_mut().ok_or_else(unexpected)?;
@@ -49,87 +61,173 @@ pub(super) async fn read<Out: Owned>(
             begun.cuts.push(cut);
             // The rows that were read first catch up with the others. Otherwise two rows could have
             // the same unique value, which has passed from one to the other meanwhile.
-            match stream::read(server, position, Some(cut), watch.clone(), out).await {
+            match Stream::start(server, position, watch.clone()).await {
                 // A paused process has the slot. The changes then come behind the snapshot.
                 Err(error) if error.is(&["55006"]) => {}
-                read => read?,
+                stream => stream?.read(server, position, Until::Cut(cut), out).await?,
             }
-        }
-        let published @ Published { table, filter, membership, .. } = &server.tables[place];
-        let (wanted, sent) = (&wanted[place], published.columns());
-        let columns = Mapped::all(&sent, wanted.shape);
-        let names: Vec<_> = table.columns.iter().map(|column| column.name.clone()).collect();
-        let (key_len, keys) = (table.key_len, list("", &names[..table.key_len]));
-        let (tables, mut rest) = (&mut Arc::make_mut(&mut position.origin).tables, String::new());
-        match &position.key {
-            Some(key) => rest = format!("AND ({keys}) > {}", literal(table.key(), key)),
-            None => tables.push(Snapshot {
+        } else {
+            let published = &server.tables[place];
+            Arc::make_mut(&mut position.origin).tables.push(Snapshot {
                 name: wanted.name.clone(),
-                oid: table.oid,
-                membership: membership.clone(),
-                columns: sent,
+                oid: published.table.oid,
+                membership: published.membership.clone(),
+                columns: published.columns(),
                 cuts: vec![cut],
                 bounds: Vec::new(),
-            }),
+            });
         }
-        let only = if table.is_partitioned { "" } else { "ONLY" };
-        let sql = format!(
-            "COPY (SELECT {} FROM {only} {} WHERE ({filter}) {rest} ORDER BY {keys}) TO STDOUT",
-            list("", &names),
-            table.sql
-        );
-        server.compare_altered(&mut position.origin).await?;
-        connection.begin_copy(&sql).await?;
-        for count in (0..ROWS_BETWEEN_LOOKS).cycle() {
-            let bytes = match connection.incoming.next().await? {
-                (b'd', bytes) => bytes,
-                (b'c', _) => break,
-                (b'E', body) => return Err(Error::of(&body)),
-                _ => continue,
-            };
-            let Ok(line) = simdutf8::basic::from_utf8(&bytes) else {
-                return stop("a row is not UTF-8, although the server was asked for that");
-            };
-            let line = line.strip_suffix('\n').ok_or_else(unexpected)?;
-            let end =
-                memchr::memchr_iter(b'\t', line.as_bytes()).nth(key_len - 1).unwrap_or(line.len());
-            position.key = Some(line[..end].into());
-            let row = Row { columns: &columns, values: &copy::values(line, columns.len()) };
-            if let Err(reason) = wanted.push(Change::Insert(row), at, position, out).await {
-                out.malformed(position.clone(), &bytes, &reason).await;
-            }
-            if count == 0 {
-                server.check_watch()?;
-            }
-        }
-        connection.finish().await?;
+        server.compare_altered(&mut position.origin, &mut position.kept).await?;
+        copy.read(server, place, &mut connection, position, out).await?;
         position.key = None;
         out.advance(position.clone()).await;
     }
     Ok(())
 }
 
-/// Keeps others from altering a table. One that was rewritten since the transaction began would
-/// seem to be empty, and another one may have its name by now. So after any change, the read begins
-/// again.
-async fn lock<Out: Owned>(
-    server: &mut Server<'_, Out>,
-    connection: &mut Connection,
-    place: usize,
-) -> Result<()> {
-    let name = server.tables[place].table.sql.clone();
-    connection.query(&format!("SELECT FROM {name} LIMIT 0")).await?;
-    if !server.has_changed(place).await? {
-        return Ok(());
+/// Reads the rest of one table.
+struct TableCopy<'a, Out> {
+    wanted: &'a Wanted<Out>,
+    sql: String,
+    columns: Vec<Mapped>,
+    /// The names of the columns, if the table has no key.
+    names: Option<String>,
+    at: i64,
+}
+
+impl<'a, Out: Owned> TableCopy<'a, Out> {
+    fn new(
+        published: &Published,
+        wanted: &'a Wanted<Out>,
+        after: Option<&str>,
+        at: i64,
+    ) -> Result<Self> {
+        let (is_keyless, last) = (published.table.key_len == 0, after.and_then(LastRow::parse));
+        let sent = last
+            .map_or_else(|| Some(published.copied(wanted)), |it| it.columns(&published.columns()));
+        let Some(sent) = sent.filter(|_| after.is_none() || last.is_some() == is_keyless) else {
+            return stop(format_args!("`{}` has got another key; {BEGIN_AGAIN}", wanted.name));
+        };
+        let (sql, names) = match is_keyless {
+            true => (keyless::statement(published, &sent, last), Some(keyless::names(&sent))),
+            false => (statement(published, &sent, after), None),
+        };
+        Ok(Self { wanted, sql, columns: Mapped::all(&sent, wanted.shape), names, at })
     }
-    let reason = format_args!("the table {name} was altered before its snapshot");
-    Err(Error::Other(Failure::again(reason)))
+
+    async fn read(
+        &self,
+        server: &mut Server<'_, Out>,
+        place: usize,
+        connection: &mut Connection,
+        position: &mut Position,
+        out: &mut Output<Changes<Out>>,
+    ) -> Result<()> {
+        let (Self { wanted, at, .. }, published) = (self, &server.tables[place]);
+        let layout = published.is_kept.then(|| published.layout(wanted, position));
+        let (key_len, buffers) = (published.table.key_len, &mut Buffers::default());
+        connection.begin_copy(&self.sql).await?;
+        let (mut lines, mut has_more) = (Vec::new(), true);
+        while has_more {
+            has_more = receive(connection, &mut lines).await?;
+            for bytes in &lines {
+                let line = text(bytes)?;
+                if let Some(names) = &self.names {
+                    let (count, line) = line.split_once('\t').ok_or_else(unexpected)?;
+                    self.push_equal_rows(
+                        LastRow { left: number(count)?, names, line },
+                        position,
+                        out,
+                    )
+                    .await;
+                    continue;
+                }
+                position.key = Some(key_of(line, key_len));
+                match &layout {
+                    Some(layout) => {
+                        let mut keeper = Keeper { wanted, layout, position, out, buffers, at: *at };
+                        keeper.insert(&copy::values(line, self.columns.len()), bytes).await;
+                    }
+                    None => self.push(line, bytes, position, out).await,
+                }
+            }
+            server.check_watch()?;
+        }
+        Ok(())
+    }
+
+    async fn push_equal_rows(
+        &self,
+        row: LastRow<'_>,
+        position: &mut Position,
+        out: &mut Output<Changes<Out>>,
+    ) {
+        for left in (0..row.left).rev() {
+            position.key = Some(LastRow { left, ..row }.key());
+            self.push(row.line, row.line.as_bytes(), position, out).await;
+        }
+    }
+
+    #[inline]
+    async fn push(
+        &self,
+        line: &str,
+        bytes: &[u8],
+        position: &mut Position,
+        out: &mut Output<Changes<Out>>,
+    ) {
+        let row = Row { columns: &self.columns, values: &copy::values(line, self.columns.len()) };
+        if let Err(reason) = self.wanted.push(Change::Insert(row), self.at, position, out).await {
+            out.malformed(position.clone(), bytes, &reason).await;
+        }
+    }
+}
+
+/// Reads these columns of the rows after a key, in its order.
+pub(super) fn statement(published: &Published, columns: &[Sent], after: Option<&str>) -> String {
+    let key = published.table.key();
+    let (names, keys) =
+        (list("", columns.iter().map(|it| &it.name)), list("", key.iter().map(|it| &it.name)));
+    let rest = after.map(|it| format!("AND ({keys}) > {}", literal(key, it))).unwrap_or_default();
+    format!("COPY (SELECT {names} {} {rest} ORDER BY {keys}) TO STDOUT", published.rows())
+}
+
+/// Replaces `lines` by those of a `COPY` that have arrived. False after its last one.
+pub(super) async fn receive(connection: &mut Connection, lines: &mut Vec<Bytes>) -> Result<bool> {
+    lines.clear();
+    let mut next = Some(connection.incoming.next().await?);
+    while let Some((kind, body)) = next {
+        match kind {
+            b'd' => lines.push(body),
+            b'c' => return connection.finish().await.map(|_| false),
+            b'E' => return Err(Error::of(&body)),
+            _ => {}
+        }
+        next = connection.incoming.buffered()?;
+    }
+    Ok(true)
+}
+
+/// A line without its end.
+#[inline]
+pub(super) fn text(bytes: &[u8]) -> Result<&str> {
+    let Ok(line) = simdutf8::basic::from_utf8(bytes) else {
+        return stop("a row is not UTF-8, although the server was asked for that");
+    };
+    line.strip_suffix('\n').ok_or_else(unexpected)
+}
+
+/// The first values of a line.
+#[inline]
+pub(super) fn key_of(line: &str, key_len: usize) -> Key {
+    let end = memchr::memchr_iter(b'\t', line.as_bytes()).nth(key_len - 1);
+    line[..end.unwrap_or(line.len())].into()
 }
 
 /// Begins a transaction that sees exactly what has committed before a place in the log. Only a new
 /// slot gives that. Returns the place and the server's time.
-async fn begin(connection: &mut Connection) -> Result<(Lsn, i64)> {
-    let sql = "SELECT pg_backend_pid(), (extract(epoch FROM now()) * 1000000)::bigint";
+pub(super) async fn begin(connection: &mut Connection) -> Result<(Lsn, i64)> {
+    let sql = &format!("SELECT pg_backend_pid(), {NOW}");
     let [process, at] = connection.row(sql).await?.ok_or_else(unexpected)?;
     connection.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ").await?;
     let sql = format!(

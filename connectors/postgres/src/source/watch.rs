@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use gear_connectors::kit::{Failure, Reporter};
+use gear_connectors::kit::Reporter;
 
 use super::catalog::Catalog;
 use super::position::Lsn;
@@ -14,7 +14,7 @@ use super::publication::{Published, changed_publication, membership};
 use super::server::BEGIN_AGAIN;
 use super::slot;
 use crate::connection::Connection;
-use crate::error::{Error, Result, stop};
+use crate::error::{Result, again, stop};
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
@@ -39,7 +39,8 @@ impl Watch {
             let slot = slot::find(&mut self.connection, &self.slot).await?;
             // It is loaded second, so it is at least what the server had heard.
             let released = Lsn(self.released.load(Ordering::Relaxed));
-            self.reporter.gauge("wal_bytes", slot::check(slot, self.begun.max(released))?);
+            self.reporter
+                .gauge("wal_bytes", slot::check(slot, self.begun.max(released), BEGIN_AGAIN)?);
             for ((name, published), is_altered) in self.tables.iter_mut().zip(&*self.is_altered) {
                 let table = &published.table;
                 match membership(&mut self.connection, &self.publication, table.oid).await? {
@@ -54,7 +55,7 @@ impl Watch {
                     // The next read notes it in the position, so that later starts know it.
                     Some(_) if self.ignores_schema_changes => {
                         let reason = format_args!("the publication of {} has changed", table.sql);
-                        return Err(Error::Other(Failure::again(reason)));
+                        return again(reason);
                     }
                     Some(_) => return changed_publication(&table.sql),
                 }

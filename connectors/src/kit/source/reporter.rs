@@ -16,6 +16,7 @@ pub struct Reporter(Arc<Mutex<Reports>>);
 pub(super) struct Reports {
     pub(super) gauges: BTreeMap<&'static str, u64>,
     pub(super) warnings: VecDeque<String>,
+    pub(super) is_behind: bool,
 }
 
 impl Reporter {
@@ -30,6 +31,13 @@ impl Reporter {
         if reports.warnings.len() < WARNINGS_MAX {
             reports.warnings.push_back(text);
         }
+    }
+
+    /// Says whether records may wait at the server while the reader does something else. Its
+    /// partition does not count as silent then.
+    #[doc(hidden)]
+    pub fn set_behind(&self, is_behind: bool) {
+        self.reports().is_behind = is_behind;
     }
 
     pub(super) fn reports(&self) -> MutexGuard<'_, Reports> {

@@ -311,9 +311,10 @@ impl<R: Reader> Source for KitReader<R> {
 }
 
 impl<P> Part<P> {
-    /// True if it waits after a failure.
-    const fn is_away(&self) -> bool {
+    /// True if it waits after a failure, or if its reader says that it is behind.
+    fn is_away(&self) -> bool {
         self.outage.lasts() && matches!(self.state, State::Waiting(_))
+            || self.reporter.reports().is_behind
     }
 }
 

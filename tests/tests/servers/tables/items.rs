@@ -10,6 +10,7 @@ use super::{PUBLICATION, Shop, TABLES};
 /// The columns of the job's type.
 pub(super) const COLUMNS: &str = "id bigint PRIMARY KEY, name text, user_id bigint";
 pub(super) const COPY: &str = r#""items copy""#;
+pub(super) const HISTORY: &str = r#""items history""#;
 pub(super) const ROWS: &str = "INSERT INTO items VALUES (1, 'a', 1), (2, 'b', 2), (3, 'c', 3)";
 
 pub(super) struct Items(pub(super) Shop);
@@ -30,7 +31,11 @@ impl Items {
 
     pub(super) fn on(kind: Kind, name: &str, statements: &str) -> Self {
         let items = Self(Shop::new(kind, TABLES, name));
-        items.run(&format!("CREATE TABLE {COPY} ({COLUMNS}); {statements}"));
+        items.run(&format!(
+            "CREATE TABLE {COPY} ({COLUMNS});
+             CREATE TABLE {HISTORY} (at timestamptz, key text, before bigint, after bigint);
+             {statements}"
+        ));
         items
     }
 
@@ -68,6 +73,32 @@ impl Items {
     #[track_caller]
     pub(super) fn await_equal(&self, job: &mut Running) {
         self.await_rows(job, "SELECT id::bigint, name::text, user_id::bigint FROM items");
+    }
+
+    /// True if a job that adds new rows and takes old ones away has the count and sum of a table.
+    pub(super) fn has_total(&self, table: &str) -> bool {
+        let got = format!(
+            "SELECT count(after) - count(before), coalesce(sum(after), 0) - coalesce(sum(before), 0)
+             FROM {HISTORY} WHERE key LIKE '{table}/%'"
+        );
+        self.difference(
+            &got,
+            &format!("SELECT count(*), coalesce(sum(user_id::int), 0) FROM {table}"),
+        ) == "0"
+    }
+
+    /// The changes that do not begin with the row that the one before has left.
+    pub(super) fn wrong_old_rows(&self) -> String {
+        self.sql(&format!(
+            "SELECT * FROM (SELECT *, lag(after) OVER (PARTITION BY key ORDER BY at) FROM {HISTORY}
+             WHERE key LIKE 'items/%') h WHERE before IS DISTINCT FROM lag LIMIT 9"
+        ))
+    }
+
+    /// Calls a function when the server has noticed that the job is gone.
+    pub(super) fn with_free_slot(&self, call: &str) {
+        while self.sql("SELECT count(*) FROM pg_replication_slots WHERE active") != "0" {}
+        self.sql(&format!("SELECT {call}"));
     }
 
     pub(super) fn is_version_18(&self) -> bool {

@@ -27,14 +27,20 @@ fn the_application_can_write_after_all_advice() {
     }
     for (number, (statements, refusal)) in cases.iter().enumerate() {
         let items = Items::new(&format!("advice{number}"), &format!("{statements}; {ROWS}"));
-        let said = items.job(&[]).wait().refused(&[refusal]).err;
+        // With `.ignore_truncate()`, no rows are kept.
+        let said = items.job(&["--lenient"]).wait().refused(&[refusal]).err;
         assert_eq!(said.contains("run: "), refusal.is_empty(), "{statements}: {said}");
         if refusal.is_empty() {
             items.follow_advice(&said);
         }
+        // Kept rows need no full identity, so only a publication's setting is still in the way.
+        let works = *refusal != "other subscribers";
+        if works && !refusal.is_empty() && !statements.contains("PUB ") {
+            items.follow_advice(&items.job(&[]).wait().err);
+        }
         let mut job = items.job(&[]);
         items.sql("UPDATE items SET user_id = 7; DELETE FROM items WHERE id = 1");
-        if refusal.is_empty() {
+        if works {
             items.await_equal(&mut job);
         }
     }
@@ -172,7 +178,8 @@ fn partitions_are_checked_also_for_the_time_in_which_the_job_was_stopped() {
     let via_root = "CREATE PUBLICATION PUB FOR TABLE items WITH (publish_via_partition_root)";
     let low = FULL.replace("items", "low");
     let items = Items::new("stopped", &format!("{PARTITIONED}; {FULL}; {low}; {via_root}; {ROWS}"));
-    items.await_equal(&mut items.job(&[]));
+    // Its rows are not kept, as in the state of a release.
+    items.await_equal(&mut items.job(&["--lenient"]));
     let new = |name: &str| {
         format!(
             "CREATE TABLE {name} PARTITION OF items FOR VALUES FROM (10) TO (20);

@@ -4,6 +4,7 @@
 
 mod administrator;
 mod copies;
+mod healing;
 mod iceberg;
 mod items;
 mod migrations;

@@ -342,7 +342,7 @@ fn a_job_that_takes_no_records_does_not_keep_the_server_from_shutting_down() {
 }
 
 #[test]
-fn a_partitioned_table_is_followed_with_warnings_about_what_no_change_tells() {
+fn a_partitioned_table_without_kept_rows_gets_warnings_about_what_no_change_tells() {
     let shop = shop("divided", 0);
     shop.sql(&format!(
         "DROP TABLE {TABLE};
@@ -352,9 +352,9 @@ fn a_partitioned_table_is_followed_with_warnings_about_what_no_change_tells() {
          CREATE TABLE three (LIKE {COPY} INCLUDING ALL); INSERT INTO three VALUES (0, 3, 'c');
          INSERT INTO {TABLE} VALUES (0, 1, 'a'), (0, 2, 'b')"
     ));
-    let said = shop.start(&[]).wait().refused(&["the database is not ready"]).err;
+    let said = shop.start(&["--lenient"]).wait().refused(&["the database is not ready"]).err;
     shop.follow_advice(&said);
-    let mut job = shop.start(&[]);
+    let mut job = shop.start(&["--lenient"]);
     shop.await_copy(&mut job);
     shop.sql(&format!("UPDATE {TABLE} SET n = n + 1; UPDATE {TABLE} SET part = 3 - part"));
     shop.await_copy(&mut job);

@@ -1,9 +1,12 @@
 //! What a source needs of its server: settings, tables and the slot. It asks on a connection of its
 //! own, because one that replicates takes no queries.
 
+mod resume;
+
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use gear_connectors::kit::{Failure, Reporter};
 use gear_core::api::Owned;
@@ -13,18 +16,21 @@ use tokio::task::{AbortHandle, JoinSet};
 use super::advice::Adviser;
 use super::catalog::Catalog;
 use super::definition::Difference;
+use super::kept::{self, Kept};
 use super::position::{Key, Lsn, Origin, Position};
-use super::publication::{Publication, Published, changed_publication};
+use super::publication::{Publication, Published};
 use super::watch::Watch;
 use super::{Changes, slot};
 use crate::connection::{Connection, Scope, settings};
 use crate::copy;
-use crate::error::{Error, Result, stop, unexpected};
+use crate::error::{Error, Result, again, stop, unexpected};
 use crate::table::{Column, number};
 
 const VERSION_MIN: u32 = 150_000;
-/// From this version on, a standby can keep a copy of the slot.
-const VERSION_WITH_FAILOVER: u32 = 170_000;
+/// A migration of several transactions may leave a kept table without its name, a column, its key
+/// or its publication for this long.
+const MIGRATION_MAX: Duration = Duration::from_secs(5);
+const MIGRATION_POLL: Duration = Duration::from_millis(250);
 const SLOT_BYTES_MAX: usize = 63;
 /// A snapshot can take hours, and must not lack rows that a policy hides. A successor waits for the
 /// slot until the server has given up a silent process.
@@ -33,13 +39,16 @@ const REPLICATION_SETTINGS: &str = "SET idle_in_transaction_session_timeout = 0;
 /// The remedy if changes are missing.
 pub(super) const BEGIN_AGAIN: &str = "to begin with a new snapshot, drop the slot with \
     `pg_drop_replication_slot`, empty the copies, because a snapshot has no deletes, and start the \
-    job with new state (`--fresh`, or a new app)";
+    job with new state (`--fresh`, or a new app). With `.keep_rows()` in that start, the source \
+    heals its copies from then on";
 const NEEDS_LOGICAL: &str = "ALTER SYSTEM SET wal_level = logical /* and restart the server. On \
     RDS, set rds.logical_replication to 1 in the parameter group instead */";
 const NEEDS_REPLICATION: &str = "run `ALTER ROLE .. REPLICATION` for the job's user, or on RDS \
     `GRANT rds_replication TO ..`";
 pub(super) const WAITS_FOR_WRITERS: &str = "creating a slot waits for the transactions that are \
     open; `pg_stat_activity` shows them";
+
+pub(super) const NOW: &str = "(extract(epoch FROM now()) * 1000000)::bigint";
 
 pub(super) struct Server<'a, Out> {
     pub(super) changes: &'a Changes<Out>,
@@ -52,12 +61,37 @@ pub(super) struct Server<'a, Out> {
     /// If the server is a standby: a connection that tells its timeline, and the one that it had.
     standby: Option<(Connection, u32)>,
     version: u32,
-    reporter: Reporter,
+    pub(super) reporter: Reporter,
     watch: JoinSet<Result<Infallible>>,
 }
 
 impl<'a, Out: Owned> Server<'a, Out> {
-    pub(super) async fn open(changes: &'a Changes<Out>, reporter: Reporter) -> Result<Self> {
+    /// Connects, and makes sure that the database is ready. `can_keep` is true if the reader has
+    /// state.
+    pub(super) async fn open(
+        changes: &'a Changes<Out>,
+        reporter: &Reporter,
+        after: Option<&Position>,
+        can_keep: bool,
+    ) -> Result<Self> {
+        let (began, heals) = (Instant::now(), after.is_some_and(|it| !it.kept.tables.is_empty()));
+        loop {
+            let open = async {
+                let mut server = Self::connect(changes, reporter.clone()).await?;
+                server.check_ready(after, can_keep).await.map(|()| server)
+            };
+            match open.await {
+                Err(Error::Other(it))
+                    if it.is_final() && heals && began.elapsed() < MIGRATION_MAX =>
+                {
+                    tokio::time::sleep(MIGRATION_POLL).await
+                }
+                opened => return opened,
+            }
+        }
+    }
+
+    async fn connect(changes: &'a Changes<Out>, reporter: Reporter) -> Result<Self> {
         let is_valid = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'_';
         if !(1..=SLOT_BYTES_MAX).contains(&changes.slot.len())
             || !changes.slot.bytes().all(is_valid)
@@ -97,7 +131,7 @@ impl<'a, Out: Owned> Server<'a, Out> {
 
     /// Stops with all statements that are missing, so that one start finds them. A table that
     /// would give wrong rows is refused, unless the job has read it before: then it only warns.
-    pub(super) async fn check_ready(&mut self, after: Option<&Position>) -> Result<()> {
+    async fn check_ready(&mut self, after: Option<&Position>, can_keep: bool) -> Result<()> {
         let sql = "SELECT 1 WHERE current_setting('wal_level') <> 'logical'";
         let mut missing = Vec::new();
         missing.extend(self.connection.query(sql).await?.first().map(|_| NEEDS_LOGICAL.to_owned()));
@@ -112,6 +146,18 @@ impl<'a, Out: Owned> Server<'a, Out> {
                 return stop(defect);
             }
             let (connection, publication) = (&mut self.connection, &self.publication);
+            published.is_kept = match after.filter(|_| !is_new) {
+                Some(position) => {
+                    kept::check_key(
+                        position,
+                        &wanted.name,
+                        published,
+                        self.changes.label.as_deref(),
+                    )?;
+                    position.kept.index_of(&wanted.name).is_some()
+                }
+                None => can_keep && self.changes.keeps(published, publication),
+            };
             let mut adviser = Adviser { connection, publication, version: self.version };
             missing.extend(adviser.statements(published).await?);
             published.keep_sent(wanted)?;
@@ -126,9 +172,22 @@ impl<'a, Out: Owned> Server<'a, Out> {
         self.tables.iter().map(|it| it.table.oid).collect()
     }
 
-    /// True if the catalog of a table is not as it was at the last look.
-    pub(super) async fn has_changed(&mut self, index: usize) -> Result<bool> {
-        Ok(self.catalog(index).await? != self.tables[index].catalog)
+    /// Keeps others from altering a table until the transaction of `snapshot` ends. False if its
+    /// catalog is not as `before` that transaction: a rewritten table would seem to be empty, and
+    /// another one may have its name.
+    pub(super) async fn lock(
+        &mut self,
+        snapshot: &mut Connection,
+        index: usize,
+        before: &Catalog,
+    ) -> Result<bool> {
+        let sql = format!("SELECT FROM {} LIMIT 0", self.tables[index].table.sql);
+        let locked = snapshot.query(&sql).await;
+        if self.catalog(index).await? == *before {
+            return locked.map(|_| true);
+        }
+        self.is_altered[index].store(true, Ordering::Relaxed);
+        Ok(false)
     }
 
     async fn catalog(&mut self, index: usize) -> Result<Catalog> {
@@ -137,62 +196,100 @@ impl<'a, Out: Owned> Server<'a, Out> {
     }
 
     /// Compares the catalog with the position, for the tables that may be altered and whose
-    /// snapshot has begun. Stops or warns if their rows have changed unseen. True if the position
+    /// snapshot has begun. Reports rows that may have changed unseen. True if the position
     /// has new definitions.
-    pub(super) async fn compare_altered(&mut self, origin: &mut Arc<Origin>) -> Result<bool> {
+    pub(super) async fn compare_altered(
+        &mut self,
+        origin: &mut Arc<Origin>,
+        kept: &mut Arc<Kept>,
+    ) -> Result<bool> {
         let mut has_news = false;
         for index in 0..self.tables.len() {
             let is_altered = &self.is_altered[index];
             let has_begun = |oid| origin.tables.iter().any(|it| it.oid == oid);
             if is_altered.load(Ordering::Relaxed) && has_begun(self.tables[index].table.oid) {
                 is_altered.store(false, Ordering::Relaxed);
-                has_news |= self.compare(index, origin).await?;
+                has_news |= self.compare(index, origin, kept).await?;
             }
         }
         Ok(has_news)
     }
 
     #[cold]
-    async fn compare(&mut self, index: usize, origin: &mut Arc<Origin>) -> Result<bool> {
+    async fn compare(
+        &mut self,
+        index: usize,
+        origin: &mut Arc<Origin>,
+        kept: &mut Arc<Kept>,
+    ) -> Result<bool> {
         let (now, oids) = (self.catalog(index).await?, self.oids());
         let earlier = std::mem::replace(&mut self.tables[index].catalog, now);
         let (published, wanted) = (&self.tables[index], &self.changes.tables[index]);
         let (catalog, name) = (&published.catalog, &wanted.name);
+        if published.is_kept && !catalog.is_like(&earlier) {
+            // The next read begins with the table as it is then.
+            return again(format_args!("the table `{name}` was altered"));
+        }
         if catalog.members.is_empty() || catalog.named.is_some_and(|it| it != catalog.oid()) {
             return replaced(name);
         }
         let new = published.definition(wanted);
-        let known = origin.definitions.0.iter().position(|it| it.oid == new.oid);
-        let old = known.map(|index| &origin.definitions.0[index]);
+        let known = origin.definitions.iter().position(|it| it.oid == new.oid);
+        let old = known.map(|index| &origin.definitions[index]);
         if let Some(old) = old {
             let columns: Vec<_> = old.columns.iter().map(|it| it.sent.clone()).collect();
-            for difference in old.differences(&new, |it| wanted.field(it, &columns).is_some()) {
-                let (Difference::Breaking(what) | Difference::Doubtful(what)) = &difference;
-                if matches!(difference, Difference::Breaking(_))
-                    && !self.changes.ignores_schema_changes
-                {
-                    return stop(changed_schema(name, what));
-                }
-                self.reporter.warn(format_args!("the table `{name}` {what}"));
-            }
-            let warnings = catalog.partition_warnings(&mut self.connection, old, &earlier).await?;
-            warnings.into_iter().for_each(|warning| self.reporter.warn(warning));
+            let mut all = old.differences(&new, |it| wanted.field(it, &columns).is_some());
+            all.extend(catalog.partition_differences(&mut self.connection, old, &earlier).await?);
+            all.iter().try_for_each(|difference| self.report(index, difference, kept))?;
         }
+        kept.follow_partitions(name, catalog, &self.reporter);
         let (connection, publication) = (&mut self.connection, &self.publication);
         let mut adviser = Adviser { connection, publication, version: self.version };
         let mut lasting = published.defects(wanted, &oids);
         lasting.extend(published.gaps(wanted, publication));
-        lasting.extend(adviser.identity_warning(catalog).await?);
+        lasting.extend(adviser.identity_warning(published).await?);
+        lasting.extend((self.changes.keeps_rows && !published.is_kept).then(|| format!(
+            "the rows of `{name}` are not kept. That needs a key, a publication of all changes, no \
+             `.ignore_truncate()`, and `.keep_rows()` from the table's first snapshot on"
+        )));
         wanted.warn_once(lasting, &self.reporter);
         if old == Some(&new) {
             return Ok(false);
         }
-        let definitions = &mut Arc::make_mut(origin).definitions.0;
+        let definitions = &mut Arc::make_mut(origin).definitions;
         match known {
             Some(index) => definitions[index] = new,
             None => definitions.push(new),
         }
         Ok(true)
+    }
+
+    /// Rows of a table may have changed unseen. A kept table becomes stale. For another one, the
+    /// job stops or warns.
+    pub(super) fn report(
+        &self,
+        index: usize,
+        difference: &Difference,
+        kept: &mut Arc<Kept>,
+    ) -> Result<()> {
+        let name = &self.changes.tables[index].name;
+        match difference {
+            Difference::Breaking(what) | Difference::Doubtful(what, _)
+                if self.tables[index].is_kept =>
+            {
+                kept.set_stale(name, format_args!("the table `{name}` {what}"), &self.reporter);
+            }
+            Difference::Breaking(what) if !self.changes.ignores_schema_changes => {
+                return stop(changed_schema(name, what));
+            }
+            Difference::Breaking(what) => {
+                self.reporter.warn(format_args!("the table `{name}` {what}"))
+            }
+            Difference::Doubtful(what, effect) => {
+                self.reporter.warn(format_args!("the table `{name}` {what}{effect}"))
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn replication(&self) -> Result<Connection> {
@@ -205,121 +302,26 @@ impl<'a, Out: Owned> Server<'a, Out> {
         Ok(connection)
     }
 
-    /// Makes sure that the server has all that follows a position. Without one, creates the slot.
-    pub(super) async fn resume(&mut self, after: Option<Position>) -> Result<Position> {
-        let mut replication = self.replication().await?;
-        // It can be promoted at any moment, so this is asked before its timeline.
-        let is_primary =
-            self.connection.query("SELECT 1 WHERE pg_is_in_recovery()").await?.is_empty();
-        let identity = replication.row("IDENTIFY_SYSTEM").await?;
-        let [system, timeline, end, _] = identity.ok_or_else(unexpected)?;
-        let timeline = number(&timeline)?;
-        let Some(mut position) = after else {
-            if slot::find(&mut self.connection, &self.changes.slot).await?.is_none() {
-                // A standby refuses the option.
-                let can_fail_over = self.version >= VERSION_WITH_FAILOVER && is_primary;
-                let failover = if can_fail_over { ", FAILOVER" } else { "" };
-                let slot = escape_identifier(&self.changes.slot);
-                let sql = format!(
-                    "CREATE_REPLICATION_SLOT {slot} LOGICAL pgoutput (SNAPSHOT 'nothing'{failover})"
-                );
-                replication.query(&sql).await.map_err(|it| it.advise_on_lock(WAITS_FOR_WRITERS))?;
-            }
-            let slot = slot::find(&mut self.connection, &self.changes.slot).await?;
-            let lsn = slot.ok_or_else(unexpected)?.confirmed;
-            let origin = Arc::new(Origin { system, timeline, ..Origin::default() });
-            self.standby = (!is_primary).then_some((replication, timeline));
-            return Ok(Position { lsn, open: (Lsn(0), 0), at: i64::MIN, key: None, origin });
-        };
-        let mut is_same = system == position.origin.system;
-        if is_same && timeline != position.origin.timeline {
-            // Each line names a timeline, and the LSN where the server has left it.
-            let sql = format!("TIMELINE_HISTORY {timeline}");
-            let found = if timeline > 1 { replication.row(&sql).await? } else { None };
-            let [_, history] = found.unwrap_or_default();
-            let own = format!("{}\t", position.origin.timeline);
-            let fork = history.lines().find_map(|it| it.strip_prefix(&own)?.split('\t').next());
-            is_same = fork.and_then(|it| it.parse().ok()) >= Some(position.newest());
-        }
-        // Asked for an LSN beyond the end of its log, a server would skip all that comes before.
-        let is_behind = number::<Lsn>(&end)? < position.newest();
-        if is_same {
-            self.wait_for_standby(is_behind).await?;
-        }
-        if !is_same || is_behind {
-            return stop(format_args!(
-                "this is another server, or a standby or backup that lacks changes which the job \
-                 has read; {BEGIN_AGAIN}"
-            ));
-        }
-        self.check_slot(position.lsn).await?;
-        self.follow_tables(&mut position)?;
-        Arc::make_mut(&mut position.origin).timeline = timeline;
-        self.standby = (!is_primary).then_some((replication, timeline));
-        Ok(position)
-    }
-
-    /// Makes sure that all that was received so far is of the position's timeline. The connections
-    /// to a standby outlast its promotion, and would continue in the next one.
-    pub(super) async fn check_timeline(&mut self) -> Result<()> {
-        let Some((connection, known)) = &mut self.standby else { return Ok(()) };
-        let identity = connection.row("IDENTIFY_SYSTEM").await?;
-        let [_, timeline, _, _] = identity.ok_or_else(unexpected)?;
-        if number::<u32>(&timeline)? == *known {
-            return Ok(());
-        }
-        Err(Error::Other(Failure::again("the standby was promoted, or follows another server")))
-    }
-
-    /// In a failover, the job can reach the standby before that is promoted. Until then it may lack
-    /// changes, and its copy of the slot cannot be read.
-    async fn wait_for_standby(&mut self, is_behind: bool) -> Result<()> {
-        let is_copy = if self.version >= VERSION_WITH_FAILOVER { "synced" } else { "false" };
-        let sql = format!(
-            "SELECT 1 WHERE pg_is_in_recovery() AND ({is_behind} OR NOT EXISTS ( \
-               SELECT FROM pg_replication_slots WHERE slot_name = {} AND NOT {is_copy}))",
-            escape_literal(&self.changes.slot)
-        );
-        if self.connection.query(&sql).await?.is_empty() {
-            return Ok(());
-        }
-        Err(Error::Other(Failure::again("it is a standby, and has to be promoted or to catch up")))
-    }
-
-    /// Forgets the tables that the job does not read any more, and makes sure that the others have
-    /// been published all the time.
-    fn follow_tables(&self, position: &mut Position) -> Result<()> {
-        let now = |name: &str| {
-            let index = self.changes.tables.iter().position(|wanted| wanted.name == name)?;
-            Some(&self.tables[index])
-        };
-        let Origin { tables, definitions, .. } = Arc::make_mut(&mut position.origin);
-        position.key.take_if(|_| tables.last().is_none_or(|it| now(&it.name).is_none()));
-        tables.retain(|table| now(&table.name).is_some());
-        definitions.0.retain(|it| tables.iter().any(|table| table.oid == it.oid));
-        for (Published { table, membership, .. }, known) in
-            tables.iter_mut().filter_map(|it| Some((now(&it.name)?, it)))
-        {
-            if table.oid != known.oid {
-                return replaced(&known.name);
-            }
-            if *membership != known.membership {
-                if !self.changes.ignores_schema_changes {
-                    return changed_publication(&table.sql);
-                }
-                self.reporter.warn(format_args!(
-                    "the table {} is published in another way, so changes may be missing",
-                    table.sql
-                ));
-            }
-            known.membership.clone_from(membership);
-        }
-        Ok(())
-    }
-
     /// Makes sure that the slot has all changes since this LSN.
     pub(super) async fn check_slot(&mut self, lsn: Lsn) -> Result<()> {
-        slot::check(slot::find(&mut self.connection, &self.changes.slot).await?, lsn).map(drop)
+        let slot = slot::find(&mut self.connection, &self.changes.slot).await?;
+        slot::check(slot, lsn, BEGIN_AGAIN).map(drop).map_err(|it| self.or_healed(it))
+    }
+
+    /// With kept tables, the start of the next read decides whether the job has to stop.
+    fn or_healed(&self, error: Error) -> Error {
+        match error {
+            Error::Other(it) if it.is_final() && self.tables.iter().any(|it| it.is_kept) => {
+                Error::Other(Failure::again("the slot or the publication has changed"))
+            }
+            other => other,
+        }
+    }
+
+    /// The server's time.
+    pub(super) async fn now(&mut self) -> Result<i64> {
+        let [now] = self.connection.row(&format!("SELECT {NOW}")).await?.ok_or_else(unexpected)?;
+        number(&now)
     }
 
     /// Begins the [`Watch`] of a read from this LSN. It ends only if it fails.
@@ -343,7 +345,7 @@ impl<'a, Out: Owned> Server<'a, Out> {
     pub(super) fn check_watch(&mut self) -> Result<()> {
         match self.watch.try_join_next() {
             None => Ok(()),
-            Some(Ok(Err(error))) => Err(error),
+            Some(Ok(Err(error))) => Err(self.or_healed(error)),
             Some(Err(panic)) => stop(panic),
         }
     }
@@ -383,7 +385,7 @@ fn replaced<T>(table: &str) -> Result<T> {
 }
 
 /// Why the job stops after a table has changed in this way.
-pub(super) fn changed_schema(table: &str, what: &str) -> String {
+fn changed_schema(table: &str, what: &str) -> String {
     format!(
         "the table `{table}` {what}; to go on with the rows that the job has, give the source \
          `.ignore_schema_changes()`; {BEGIN_AGAIN}"

@@ -1,0 +1,324 @@
+//! Turns what the server sends into changes of kept rows, and into records with whole rows.
+//!
+//! Each step writes one key, and pushes one position. An epoch can end after any of them. A step
+//! that leaves the position as it was has nothing to do when it is repeated.
+
+use std::mem::take;
+
+use gear_connectors::kit::{Output, Reader};
+use gear_core::api::Owned;
+
+use super::layout::{KeptRow, Layout, Status};
+use crate::Change;
+use crate::copy::{Value, Values};
+use crate::error::Result;
+use crate::source::Wanted;
+use crate::source::position::{Key, Lsn, Position};
+
+/// What is used again from row to row.
+#[derive(Default)]
+pub(crate) struct Buffers {
+    key: Vec<u8>,
+    read: Vec<u8>,
+    written: Vec<u8>,
+}
+
+/// A half of an update that changes the key, and leaves a large value out.
+#[derive(Debug)]
+pub(crate) enum Moved<'a> {
+    Away,
+    /// From the key of this old row.
+    From(Values<'a>),
+}
+
+/// Changes the rows of one table.
+pub(crate) struct Keeper<'a, R: Reader> {
+    pub(crate) wanted: &'a Wanted<R::Out>,
+    pub(crate) layout: &'a Layout,
+    pub(crate) position: &'a mut Position,
+    pub(crate) out: &'a mut Output<R>,
+    pub(crate) buffers: &'a mut Buffers,
+    /// The time of the changes.
+    pub(crate) at: i64,
+}
+
+/// Why a row changes, and so how the position moves.
+enum Cause {
+    /// The position stays.
+    Other,
+    /// A message with this index.
+    Message((Lsn, u64)),
+    /// A resync, which counts its changes. With a key, it has got that far.
+    Resync(Option<Key>),
+}
+
+impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
+    /// Takes a row of the first snapshot. The position has its key.
+    pub(crate) async fn insert(&mut self, sent: &[Value<'_>], line: &[u8]) {
+        self.layout.write_key(sent, &mut self.buffers.key);
+        self.put(None, &self.layout.merge(sent, &[]), line, Cause::Other).await;
+    }
+
+    /// Takes a change of the stream. Of its old row, only the key counts.
+    pub(crate) async fn apply(
+        &mut self,
+        change: &Change<Values<'_>>,
+        moved: Option<&Moved<'_>>,
+        index: (Lsn, u64),
+        message: &[u8],
+    ) -> Result<()> {
+        let (mut bytes, mut of_source) = (take(&mut self.buffers.read), Vec::new());
+        let source = match moved {
+            Some(Moved::From(old)) => self.find(old, &mut of_source).await?,
+            _ => None,
+        };
+        let source = source.filter(|it| it.status == Status::Moving);
+        let old = self.find_present(change.row(), &mut bytes).await?;
+        let (layout, cause, kept) = (self.layout, Cause::Message(index), &self.position.kept);
+        let is_healing = kept.is_healing(&kept.tables[layout.table]);
+        let is_right = match (change, &old) {
+            (Change::Delete(_), Some(old)) => {
+                self.remove(old, moved.map(|_| Status::Moving), cause).await;
+                true
+            }
+            // The resync has not reached such a row.
+            (Change::Delete(_) | Change::Update { .. }, None) => is_healing,
+            (Change::Update { new, .. }, Some(old)) => {
+                self.put(Some(old), &layout.merge(new, &old.values), message, cause).await
+                    || is_healing
+            }
+            _ => {
+                let (new, large) = (change.row(), source.as_ref().map_or(&[][..], |it| &it.values));
+                let is_whole = !layout.lacks_value(new);
+                if is_healing && !is_whole {
+                    // A stale value may move to a key that the resync has passed.
+                    self.set_stale();
+                }
+                (is_whole || source.is_some())
+                    && self.put(old.as_ref(), &layout.merge(new, large), message, cause).await
+            }
+        };
+        self.position.open = index;
+        if !is_right {
+            self.set_stale();
+        }
+        if let (Some(Moved::From(old)), Some(source)) = (moved, &source) {
+            layout.write_key(old, &mut self.buffers.key);
+            self.remove(source, None, Cause::Other).await;
+        }
+        drop(old);
+        self.buffers.read = bytes;
+        Ok(())
+    }
+
+    fn set_stale(&mut self) {
+        let cause = "a change needs values that the source has not kept";
+        self.position.kept.set_stale(&self.wanted.name, cause, self.out.reporter());
+    }
+
+    /// Deletes all rows. Returns how many of them the job had.
+    pub(crate) async fn truncate(&mut self) -> Result<u64> {
+        let (mut next, mut count) = (Some(0), 0);
+        while let Some(first) = next {
+            next = self
+                .remove_from_page(first, |row| {
+                    count += u64::from(row.status == Status::Shown);
+                    Some(Cause::Other)
+                })
+                .await?;
+        }
+        Ok(count)
+    }
+
+    /// Marks a row that a resync has read, and notes whether it differs.
+    pub(super) async fn mark(&mut self, sent: &[Value<'_>], key: Key) -> Result<()> {
+        let mut bytes = Vec::new();
+        let (old, new) = (self.find_present(sent, &mut bytes).await?, self.layout.merge(sent, &[]));
+        let differs = self.differs(old.as_ref(), &new);
+        let was_shown = old.as_ref().is_some_and(|it| it.status == Status::Shown);
+        let is_spoiled = differs && was_shown && !self.fits(&new);
+        let resync = self.position.kept.resync_mut();
+        resync.rows += 1;
+        resync.differing += u64::from(differs);
+        resync.spoiled += u64::from(is_spoiled);
+        old.inspect(|old| self.write(old.status, &old.values));
+        self.pass(Cause::Resync(Some(key)));
+        self.out.advance(self.position.clone()).await;
+        Ok(())
+    }
+
+    /// Deletes the rows of a page that are not marked. Returns the next page.
+    pub(super) async fn sweep(&mut self, page: u64) -> Result<Option<u64>> {
+        let generation = self.generation();
+        self.remove_from_page(page, |row| {
+            (row.generation != generation).then_some(Cause::Resync(None))
+        })
+        .await
+    }
+
+    /// Gives the job a row that a resync has read, if it differs.
+    pub(super) async fn compare(
+        &mut self,
+        sent: &[Value<'_>],
+        key: Key,
+        line: &[u8],
+    ) -> Result<()> {
+        let (mut bytes, cause) = (Vec::new(), Cause::Resync(Some(key)));
+        let (old, new) = (self.find_present(sent, &mut bytes).await?, self.layout.merge(sent, &[]));
+        if self.differs(old.as_ref(), &new) {
+            self.put(old.as_ref(), &new, line, cause).await;
+        } else {
+            self.pass(cause);
+            self.out.advance(self.position.clone()).await;
+        }
+        Ok(())
+    }
+
+    /// A row that did not decode may do so for a later version of the job.
+    fn differs(&self, old: Option<&KeptRow<'_>>, new: &[Value<'_>]) -> bool {
+        old.is_none_or(|old| !old.equals(new) || old.status == Status::Hidden && self.fits(new))
+    }
+
+    fn fits(&self, values: &[Value<'_>]) -> bool {
+        (self.wanted.misfit)(self.layout.row(values)).is_none()
+    }
+
+    fn generation(&self) -> u32 {
+        self.position.kept.tables[self.layout.table].generation
+    }
+
+    /// The kept row with the key of a sent one. The next steps write that key.
+    async fn find<'b>(
+        &mut self,
+        sent: &[Value<'_>],
+        bytes: &'b mut Vec<u8>,
+    ) -> Result<Option<KeptRow<'b>>> {
+        self.layout.write_key(sent, &mut self.buffers.key);
+        let is_kept = self.out.get_state(&self.buffers.key, bytes).await;
+        is_kept.then(|| self.layout.decode(bytes)).transpose()
+    }
+
+    async fn find_present<'b>(
+        &mut self,
+        sent: &[Value<'_>],
+        bytes: &'b mut Vec<u8>,
+    ) -> Result<Option<KeptRow<'b>>> {
+        Ok(self.find(sent, bytes).await?.filter(|it| it.status != Status::Moving))
+    }
+
+    async fn remove_from_page(
+        &mut self,
+        first: u64,
+        mut cause: impl FnMut(&KeptRow<'_>) -> Option<Cause>,
+    ) -> Result<Option<u64>> {
+        let (page, layout) = (self.out.state_page(first).await, self.layout);
+        for (key, bytes) in page.entries.into_iter().filter(|it| it.0.starts_with(&layout.prefix)) {
+            let row = layout.decode(&bytes)?;
+            if let Some(cause) = cause(&row) {
+                self.buffers.key = key;
+                self.remove(&row, None, cause).await;
+            }
+        }
+        Ok(page.next)
+    }
+
+    /// Inserts or updates a row, or quarantines `input`. False if it does neither, because the row
+    /// lacks a column.
+    async fn put(
+        &mut self,
+        old: Option<&KeptRow<'_>>,
+        new: &[Value<'_>],
+        input: &[u8],
+        cause: Cause,
+    ) -> bool {
+        let old = old.filter(|it| it.status == Status::Shown);
+        let change =
+            old.map_or(Change::Insert(new), |it| Change::Update { old: Some(&it.values), new });
+        match self.record(change, &cause) {
+            Ok(record) => {
+                self.pass(cause);
+                self.write(Status::Shown, new);
+                self.out.push(self.position.clone(), record).await;
+            }
+            Err(_) if self.layout.lacks_field(new, self.wanted) => return false,
+            Err(reason) => {
+                if let Some(old) = old {
+                    let first = if let Cause::Resync(_) = cause {
+                        Cause::Resync(None)
+                    } else {
+                        Cause::Other
+                    };
+                    self.remove(old, Some(Status::Hidden), first).await;
+                }
+                self.pass(cause);
+                self.write(Status::Hidden, new);
+                self.out.malformed(self.position.clone(), input, &reason).await;
+            }
+        }
+        true
+    }
+
+    /// Takes a row from the job. With a status, it stays in the state.
+    async fn remove(&mut self, old: &KeptRow<'_>, stays: Option<Status>, cause: Cause) {
+        let record =
+            (old.status == Status::Shown).then(|| self.record(Change::Delete(&old.values), &cause));
+        self.pass(cause);
+        match stays {
+            Some(status) => self.write(status, &old.values),
+            None => self.out.set_state(&self.buffers.key, None),
+        }
+        let position = self.position.clone();
+        match record {
+            Some(Ok(record)) => self.out.push(position, record).await,
+            Some(Err(reason)) => {
+                let key = &self.buffers.key[self.layout.prefix.len()..];
+                self.out.malformed(position, key, &format!("the delete of {reason}")).await;
+            }
+            None => self.out.advance(position).await,
+        }
+    }
+
+    /// The job's record for a change of kept values.
+    #[inline]
+    fn record(&mut self, change: Change<&[Value<'_>]>, cause: &Cause) -> Result<R::Out, String> {
+        let Self { wanted, layout, at, .. } = *self;
+        let (old, new) = (change.before().copied(), change.after().copied());
+        let record = wanted.record(change.map(|it| layout.row(it)), at, self.position).or_else(
+            |reason| {
+                let old = old.and_then(|old| layout.fitted(old, new.unwrap_or_default(), wanted));
+                let change = match (old.as_deref(), new) {
+                    (old, Some(new)) => Change::Update { old, new },
+                    (old, None) => Change::Delete(old.ok_or(reason)?),
+                };
+                wanted.record(change.map(|it| layout.row(it)), at, self.position)
+            },
+        )?;
+        if let Cause::Resync(_) = cause {
+            let resync = self.position.kept.resync_mut();
+            match (old, new) {
+                (None, _) => resync.inserts += 1,
+                (_, None) => resync.deletes += 1,
+                _ => resync.updates += 1,
+            }
+        }
+        Ok(record)
+    }
+
+    #[inline]
+    fn pass(&mut self, cause: Cause) {
+        match cause {
+            Cause::Message(index) => self.position.open = index,
+            Cause::Resync(key @ Some(_)) => self.position.kept.resync_mut().key = key,
+            Cause::Resync(None) | Cause::Other => {}
+        }
+    }
+
+    #[inline]
+    fn write(&mut self, status: Status, values: &[Value<'_>]) {
+        let row = (self.generation(), status, values);
+        let Buffers { key, written, .. } = self.buffers;
+        written.clear();
+        *written = postcard::to_extend(&row, take(written)).expect("postcard encodes texts");
+        self.out.set_state(key, Some(written));
+    }
+}

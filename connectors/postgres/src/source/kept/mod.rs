@@ -1,0 +1,160 @@
+//! Kept tables: the source has the last row of each key in its state.
+//!
+//! So the server need only send keys, and each old row is the row that the job got last. After
+//! changes that sent no messages a table is *stale*. The source then reads it again, and gives the
+//! job the differences.
+//!
+//! The types here are a part of a position, so their encoding must not change.
+
+mod follow;
+mod keeper;
+mod layout;
+mod resync;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::Arc;
+
+use gear_connectors::kit::Reporter;
+use serde::{Deserialize, Serialize};
+
+use super::columns::Sent;
+use super::position::{Key, Lsn};
+
+pub(super) use follow::{check_key, follow_tables, remove_obsolete_rows};
+pub(super) use keeper::{Buffers, Keeper, Moved};
+pub(super) use layout::Layout;
+pub(super) use resync::Turns;
+
+/// The remedy where the source does not heal a copy unasked.
+pub(super) const CONSENT: &str = "to make the job's results follow the tables as they are now, \
+    deletes included, give the source `.read_again(\"a new label\")`";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Kept {
+    pub(super) tables: Arc<Vec<KeptTable>>,
+    /// How many ids tables have got.
+    ids: u32,
+    /// The state may have rows of tables that the job does not read.
+    has_orphans: bool,
+    /// In transactions after this commit, changes without whole old rows have indexes too. Released
+    /// positions do not count them.
+    pub(super) counts_after: Option<Lsn>,
+    /// The last argument of `read_again`.
+    label: Option<Arc<str>>,
+    pub(super) slot: SlotState,
+    /// One table is read again at a time.
+    resync: Option<Resync>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum SlotState {
+    #[default]
+    Intact,
+    /// The source is about to create another one. An epoch saves that first: after a crash, the new
+    /// slot would look like one that another job has moved.
+    Lost,
+    /// Not all tables have been read again since then.
+    Replaced,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct KeptTable {
+    name: String,
+    /// The keys of its rows begin with it.
+    id: u32,
+    key: Vec<KeptColumn>,
+    /// All columns that the job has ever read. A kept row has its values in this order.
+    columns: Vec<KeptColumn>,
+    /// The transaction that has attached each partition.
+    attached: BTreeMap<u32, u32>,
+    /// How many resyncs have begun. Each write marks its row with this number.
+    generation: u32,
+    /// It needs a resync that has not begun.
+    is_stale: bool,
+    /// The next resync may empty the copies.
+    has_consent: bool,
+    /// Its rows are kept under an earlier primary key.
+    has_old_keys: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct KeptColumn {
+    sent: Sent,
+    /// `attnum`, by which it is found after a `RENAME`; 0 if the table lacks it.
+    number: i16,
+}
+
+/// How far a table has been read again. It is mark and sweep first, so that deletes free the unique
+/// values that other rows have now.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Resync {
+    table: u32,
+    phase: Phase,
+    /// The last key that the phase has read.
+    key: Option<Key>,
+    /// What the marking has found: all rows, those that differ, and those that do not decode
+    /// although the job has an earlier version of them.
+    rows: u64,
+    differing: u64,
+    spoiled: u64,
+    /// What the job has got.
+    inserts: u64,
+    updates: u64,
+    deletes: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum Phase {
+    /// The kept rows whose keys the table has get the new generation.
+    #[default]
+    Mark,
+    /// The others are deleted, from this page of the state on.
+    Sweep(u64),
+    /// The rows that differ are inserted or updated.
+    Compare,
+}
+
+impl Kept {
+    /// True if the source has never kept a table.
+    pub(super) const fn is_unused(&self) -> bool {
+        self.counts_after.is_none()
+    }
+
+    pub(super) fn index_of(&self, name: &str) -> Option<usize> {
+        self.tables.iter().position(|table| table.name == name)
+    }
+
+    fn table_mut(self: &mut Arc<Self>, index: usize) -> &mut KeptTable {
+        &mut Arc::make_mut(&mut Arc::make_mut(self).tables)[index]
+    }
+
+    fn resync_mut(self: &mut Arc<Self>) -> &mut Resync {
+        Arc::make_mut(self).resync.as_mut().expect("a table is being read again")
+    }
+
+    /// True if the job has an argument of `read_again` that has not had its effect.
+    pub(super) fn is_new_label(&self, label: Option<&str>) -> bool {
+        !self.tables.is_empty() && label.is_some() && label != self.label.as_deref()
+    }
+
+    fn is_healing(&self, table: &KeptTable) -> bool {
+        table.is_stale || self.resync.as_ref().is_some_and(|it| it.table == table.id)
+    }
+
+    /// How many tables are being read again, or wait for that.
+    pub(super) fn stale_tables(&self) -> usize {
+        self.tables.iter().filter(|table| self.is_healing(table)).count()
+    }
+
+    /// Notes that rows may have changed unseen. A resync that is under way runs to its end first:
+    /// beginning again, that of a large table with hourly partitions would never end.
+    pub(super) fn set_stale(self: &mut Arc<Self>, name: &str, cause: impl Display, to: &Reporter) {
+        if let Some(index) = self.index_of(name).filter(|index| !self.tables[*index].is_stale) {
+            self.table_mut(index).is_stale = true;
+            to.warn(format_args!("{cause}; reading `{name}` again"));
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! Reads a stale table again, in turns with the stream.
+//!
+//! Each turn has a snapshot of its own, and first streams all tables exactly up to its cut. Kept
+//! and read rows are then of one moment, so they can be compared, and no change has to be dropped.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use gear_connectors::kit::{Output, Reader};
+use gear_core::api::Owned;
+
+use super::{Buffers, CONSENT, Keeper, Kept, Phase, Resync, SlotState};
+use crate::connection::Connection;
+use crate::copy;
+use crate::error::{Error, Result, stop};
+use crate::source::position::Position;
+use crate::source::publication::Published;
+use crate::source::server::{Server, WAITS_FOR_WRITERS};
+use crate::source::stream::{Stream, Until};
+use crate::source::{Changes, snapshot};
+
+/// For how long a turn reads, while the changes of all tables wait.
+const TURN: Duration = Duration::from_secs(2);
+/// For how long they wait for open transactions or a lock. It doubles with each try that fails.
+const PATIENCE_MIN: Duration = Duration::from_secs(1);
+const PATIENCE_MAX: Duration = Duration::from_secs(8);
+/// The stream then runs this many times as long.
+const STREAM_TIMES: u32 = 2;
+
+/// Shares the time between the stream and the resyncs.
+pub(crate) struct Turns {
+    patience: Duration,
+    /// The present resync has begun with this version of the job, and with the present columns.
+    has_begun_here: bool,
+}
+
+impl Kept {
+    /// The index of the table whose turn it is.
+    pub(super) fn next_stale(&self) -> Option<usize> {
+        let tables = self.tables.iter().enumerate();
+        let is_next = |id, is_stale| self.resync.as_ref().map_or(is_stale, |it| it.table == id);
+        let stale = tables.filter(|(_, it)| is_next(it.id, it.is_stale));
+        stale.min_by_key(|(_, it)| it.generation).map(|(index, _)| index)
+    }
+
+    /// The stream has reached the first cut. Earlier changes must not mark their rows, which may
+    /// have gone unseen since.
+    pub(super) fn begin_resync(self: &mut Arc<Self>, index: usize) {
+        let table = self.table_mut(index);
+        (table.is_stale, table.generation) = (false, table.generation + 1);
+        Arc::make_mut(self).resync = Some(Resync { table: table.id, ..Resync::default() });
+    }
+}
+
+impl Turns {
+    /// Streams for ever, and heals the tables that become stale.
+    pub(crate) async fn run<Out: Owned>(
+        mut stream: Stream,
+        server: &mut Server<'_, Out>,
+        position: &mut Position,
+        out: &mut Output<Changes<Out>>,
+    ) -> Result<()> {
+        let (mut turns, mut due) =
+            (Self { patience: PATIENCE_MIN, has_begun_here: false }, Instant::now());
+        loop {
+            if !position.kept.is_unused() {
+                server.reporter.gauge("stale_tables", position.kept.stale_tables() as u64);
+            }
+            let next = position.kept.next_stale().filter(|_| Instant::now() >= due);
+            server.reporter.set_behind(next.is_some());
+            let Some(index) = next else {
+                stream.read(server, position, Until::Stale(due), out).await?;
+                continue;
+            };
+            match turns.take(index, &mut stream, server, position, out).await {
+                Ok(()) => turns.patience = PATIENCE_MIN,
+                // The server may also have no free slot or connection.
+                Err(error) if error.is_of_lock() || error.is(&["53300", "53400"]) => {
+                    if turns.patience == 2 * PATIENCE_MIN {
+                        let (name, why) = (&position.kept.tables[index].name, error.failure(true));
+                        server
+                            .reporter
+                            .warn(format_args!("reading `{name}` again has to wait: {why}"));
+                    }
+                    due = Instant::now() + STREAM_TIMES * turns.patience;
+                    turns.patience = PATIENCE_MAX.min(2 * turns.patience);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    async fn take<Out: Owned>(
+        &mut self,
+        index: usize,
+        stream: &mut Stream,
+        server: &mut Server<'_, Out>,
+        position: &mut Position,
+        out: &mut Output<Changes<Out>>,
+    ) -> Result<()> {
+        let mut tables = server.changes.tables.iter().enumerate();
+        let found = tables.find(|(_, it)| it.name == position.kept.tables[index].name);
+        let (place, wanted) = found.expect("the job reads each kept table");
+        let before = server.tables[place].catalog.clone();
+        let mut connection = server.replication().await?;
+        // A plan that sorts would do so for the whole rest of the table, in each turn.
+        let millis = self.patience.as_millis();
+        connection.query(&format!("SET lock_timeout = {millis}; SET enable_sort = off")).await?;
+        let begun = tokio::time::timeout(self.patience + TURN, snapshot::begin(&mut connection));
+        let (cut, at) = begun.await.map_err(|_| Error::of_lock(WAITS_FOR_WRITERS))??;
+        stream.read(server, position, Until::Cut(cut), out).await?;
+        if !server.lock(&mut connection, place, &before).await? {
+            return server
+                .compare_altered(&mut position.origin, &mut position.kept)
+                .await
+                .map(drop);
+        }
+        let published = &server.tables[place];
+        if position.kept.resync.is_none() {
+            position.kept.begin_resync(index);
+            self.has_begun_here = true;
+            // The next change must not report the same migration once more.
+            let known = Arc::make_mut(&mut position.origin).tables.iter_mut();
+            known
+                .filter(|it| it.name == wanted.name)
+                .for_each(|it| it.columns = published.columns());
+        }
+        let (layout, buffers) = (&published.layout(wanted, position), &mut Buffers::default());
+        let mut keeper = Keeper { wanted, layout, position, out, buffers, at };
+        let end = Instant::now() + TURN;
+        while let Some(phase) = keeper.phase().filter(|_| Instant::now() < end) {
+            if matches!(phase, Phase::Sweep(_))
+                || keeper.read_rows(&mut connection, published, end).await?
+            {
+                keeper.continue_resync(self.has_begun_here).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
+    pub(super) fn phase(&self) -> Option<Phase> {
+        self.position.kept.resync.as_ref().map(|it| it.phase)
+    }
+
+    /// Marks or compares the next rows. False if the turn has ended before the table.
+    async fn read_rows(
+        &mut self,
+        connection: &mut Connection,
+        published: &Published,
+        end: Instant,
+    ) -> Result<bool> {
+        let columns = published.copied(self.wanted);
+        let after = self.position.kept.resync_mut().key.as_deref();
+        connection.begin_copy(&snapshot::statement(published, &columns, after)).await?;
+        let (mut lines, mut key) = (Vec::new(), Vec::new());
+        loop {
+            let has_more = snapshot::receive(connection, &mut lines).await?;
+            let texts = lines.iter().map(|it| snapshot::text(it)).collect::<Result<Vec<_>>>()?;
+            let rows: Vec<_> = texts.iter().map(|it| copy::values(it, columns.len())).collect();
+            self.out.expect_keys(|expect| {
+                for row in &rows {
+                    self.layout.write_key(row, &mut key);
+                    expect(&key);
+                }
+            });
+            for (line, row) in texts.iter().zip(&rows) {
+                let key = snapshot::key_of(line, published.table.key_len);
+                match self.phase() {
+                    Some(Phase::Mark) => self.mark(row, key).await?,
+                    _ => self.compare(row, key, line.as_bytes()).await?,
+                }
+                if Instant::now() >= end {
+                    return Ok(false);
+                }
+            }
+            if !has_more {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// Sweeps a page, or ends a phase that has read all rows.
+    pub(super) async fn continue_resync(&mut self, has_begun_here: bool) -> Result<()> {
+        let Resync { phase, rows, differing, spoiled, .. } = *self.position.kept.resync_mut();
+        let (index, name) = (self.layout.table, &self.wanted.name);
+        let next = match phase {
+            Phase::Mark if 2 * spoiled > rows && !self.position.kept.tables[index].has_consent => {
+                if has_begun_here {
+                    return stop(format_args!(
+                        "{spoiled} of the {rows} rows of `{name}` have got values that do not fit \
+                         the job's type, so they would be deleted and quarantined; change the \
+                         type, or {CONSENT}"
+                    ));
+                }
+                // The type or the table may have been corrected since these rows were counted.
+                self.position.kept.table_mut(index).is_stale = true;
+                Arc::make_mut(&mut self.position.kept).resync = None;
+                return Ok(());
+            }
+            Phase::Mark => Some(Phase::Sweep(0)),
+            Phase::Sweep(page) => self
+                .sweep(page)
+                .await?
+                .map(Phase::Sweep)
+                .or((differing > 0).then_some(Phase::Compare)),
+            Phase::Compare => None,
+        };
+        let resync = self.position.kept.resync_mut();
+        match next {
+            Some(next) => (resync.phase, resync.key) = (next, None),
+            None => self.end_resync(),
+        }
+        self.out.advance(self.position.clone()).await;
+        Ok(())
+    }
+
+    fn end_resync(&mut self) {
+        self.position.kept.table_mut(self.layout.table).has_consent = false;
+        let kept = Arc::make_mut(&mut self.position.kept);
+        let Resync { inserts, updates, deletes, .. } = kept.resync.take().unwrap_or_default();
+        if kept.stale_tables() == 0 {
+            kept.slot = SlotState::Intact;
+        }
+        self.out.reporter().warn(format_args!(
+            "the table `{}` was read again: {inserts} inserted, {updates} updated, {deletes} deleted",
+            self.wanted.name
+        ));
+    }
+}

@@ -1,0 +1,229 @@
+//! Whether a server can continue from a position, and what the source does if it cannot.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use gear_connectors::kit::Output;
+use gear_core::api::Owned;
+use postgres_protocol::escape::{escape_identifier, escape_literal};
+
+use super::{BEGIN_AGAIN, Server, WAITS_FOR_WRITERS, replaced};
+use crate::connection::Connection;
+use crate::error::{Result, again, stop, unexpected};
+use crate::source::kept::{self, CONSENT, SlotState};
+use crate::source::position::{Lsn, Origin, Position};
+use crate::source::publication::{Published, changed_publication};
+use crate::source::{Changes, slot};
+use crate::table::number;
+
+/// From this version on, a standby can keep a copy of the slot.
+const VERSION_WITH_FAILOVER: u32 = 170_000;
+/// How often the source looks whether an epoch has saved that its slot is lost.
+const SAVED_POLL: Duration = Duration::from_millis(50);
+
+impl<Out: Owned> Server<'_, Out> {
+    /// Makes sure that the server has all that follows a position. Without one, creates the slot.
+    pub(crate) async fn resume(
+        &mut self,
+        after: Option<Position>,
+        out: &mut Output<Changes<Out>>,
+    ) -> Result<Position> {
+        let mut replication = self.replication().await?;
+        // It can be promoted at any moment, so this is asked before its timeline.
+        let is_primary =
+            self.connection.query("SELECT 1 WHERE pg_is_in_recovery()").await?.is_empty();
+        let identity = replication.row("IDENTIFY_SYSTEM").await?;
+        let [system, timeline, end, _] = identity.ok_or_else(unexpected)?;
+        let (timeline, end) = (number(&timeline)?, number(&end)?);
+        let (mut position, gap) = match after {
+            Some(position) => {
+                let is_same =
+                    self.has_history(&mut replication, (&system, timeline, end), &position).await?;
+                let gap = self.find_gap(&position, is_same).await?;
+                (position, gap)
+            }
+            None => (
+                Position::new(
+                    self.create_slot(&mut replication, is_primary).await?,
+                    Origin::default(),
+                ),
+                None,
+            ),
+        };
+        let origin = Arc::make_mut(&mut position.origin);
+        (origin.system, origin.timeline) = (system, timeline);
+        kept::follow_tables(self, &mut position, end);
+        self.follow_tables(&mut position)?;
+        if let Some(cause) = gap {
+            self.save_gap(&mut position, cause, out).await;
+            let name = &self.changes.slot;
+            if slot::find(&mut self.connection, name).await?.is_some_and(|it| it.is_lost) {
+                replication
+                    .query(&format!("DROP_REPLICATION_SLOT {}", escape_identifier(name)))
+                    .await?;
+            }
+            // The slot of a backup may begin with changes that the job has.
+            position.lsn = end.max(self.create_slot(&mut replication, is_primary).await?);
+            let kept = Arc::make_mut(&mut position.kept);
+            kept.slot =
+                if kept.stale_tables() > 0 { SlotState::Replaced } else { SlotState::Intact };
+        }
+        self.standby = (!is_primary).then_some((replication, timeline));
+        Ok(position)
+    }
+
+    /// Creates the slot unless it exists. Returns where its changes begin.
+    async fn create_slot(&mut self, replication: &mut Connection, is_primary: bool) -> Result<Lsn> {
+        if slot::find(&mut self.connection, &self.changes.slot).await?.is_none() {
+            // A standby refuses the option.
+            let can_fail_over = self.version >= VERSION_WITH_FAILOVER && is_primary;
+            let failover = if can_fail_over { ", FAILOVER" } else { "" };
+            let slot = escape_identifier(&self.changes.slot);
+            let sql = format!(
+                "CREATE_REPLICATION_SLOT {slot} LOGICAL pgoutput (SNAPSHOT 'nothing'{failover})"
+            );
+            replication.query(&sql).await.map_err(|it| it.advise_on_lock(WAITS_FOR_WRITERS))?;
+        }
+        let slot = slot::find(&mut self.connection, &self.changes.slot).await?;
+        let lsn = slot.ok_or_else(unexpected)?.confirmed;
+        slot::check(slot, lsn, BEGIN_AGAIN).map(|_| lsn)
+    }
+
+    /// True if the server's log has all that the job has read.
+    async fn has_history(
+        &mut self,
+        replication: &mut Connection,
+        (system, timeline, end): (&str, u32, Lsn),
+        position: &Position,
+    ) -> Result<bool> {
+        let mut is_same = system == position.origin.system;
+        if is_same && timeline != position.origin.timeline {
+            // Each line names a timeline, and the LSN where the server has left it.
+            let sql = format!("TIMELINE_HISTORY {timeline}");
+            let found = if timeline > 1 { replication.row(&sql).await? } else { None };
+            let [_, history] = found.unwrap_or_default();
+            let own = format!("{}\t", position.origin.timeline);
+            let fork = history.lines().find_map(|it| it.strip_prefix(&own)?.split('\t').next());
+            is_same = fork.and_then(|it| it.parse().ok()) >= Some(position.newest());
+        }
+        // Asked for an LSN beyond the end of its log, a server would skip all that comes before.
+        let is_behind = end < position.newest();
+        if is_same {
+            self.wait_for_standby(is_behind).await?;
+        }
+        Ok(is_same && !is_behind)
+    }
+
+    /// Says why changes after a position are missing, if the source may read its tables again
+    /// instead. Otherwise that stops the job.
+    async fn find_gap(
+        &mut self,
+        position: &Position,
+        is_same: bool,
+    ) -> Result<Option<&'static str>> {
+        let kept = &position.kept;
+        let has_consent = kept.is_new_label(self.changes.label.as_deref());
+        let remedy = if kept.tables.is_empty() { BEGIN_AGAIN } else { CONSENT };
+        if !is_same {
+            let cause = "this is another server, or a standby or backup that lacks changes which \
+                the job has read";
+            return if has_consent {
+                Ok(Some(cause))
+            } else {
+                stop(format_args!("{cause}; {remedy}"))
+            };
+        }
+        let slot = slot::find(&mut self.connection, &self.changes.slot).await?;
+        let Err(refusal) = slot::check(slot, position.lsn, remedy) else { return Ok(None) };
+        let can_heal = slot.is_none_or(|it| it.is_lost) && self.tables.iter().all(|it| it.is_kept);
+        match kept.slot {
+            SlotState::Intact | SlotState::Replaced if !has_consent && !can_heal => Err(refusal),
+            SlotState::Replaced if !has_consent => stop(format_args!(
+                "the slot was lost again before the tables had been read again, so that may never \
+                 end; raise `max_slot_wal_keep_size`, and then, {CONSENT}"
+            )),
+            _ => Ok(Some("the slot has lost changes")),
+        }
+    }
+
+    /// Forgets all places in the log, and waits until an epoch has saved that.
+    async fn save_gap(&self, position: &mut Position, cause: &str, out: &mut Output<Changes<Out>>) {
+        (position.lsn, position.open) = Default::default();
+        for (index, table) in Arc::clone(&position.origin).tables.iter().enumerate() {
+            position.skip_changes(index, Lsn(0));
+            position.kept.set_stale(&table.name, cause, &self.reporter);
+            if position.kept.index_of(&table.name).is_none() {
+                self.reporter.warn(format_args!(
+                    "{cause}; the rows of `{}` are not kept, so the job may miss changes",
+                    table.name
+                ));
+            }
+        }
+        let kept = Arc::make_mut(&mut position.kept);
+        (kept.slot, kept.counts_after) = (SlotState::Lost, Some(Lsn(0)));
+        self.changes.is_gap_saved.store(false, Ordering::Relaxed);
+        out.advance(position.clone()).await;
+        while !self.changes.is_gap_saved.load(Ordering::Relaxed) {
+            tokio::time::sleep(SAVED_POLL).await;
+        }
+    }
+
+    /// Makes sure that all that was received so far is of the position's timeline. The connections
+    /// to a standby outlast its promotion, and would continue in the next one.
+    pub(crate) async fn check_timeline(&mut self) -> Result<()> {
+        let Some((connection, known)) = &mut self.standby else { return Ok(()) };
+        let identity = connection.row("IDENTIFY_SYSTEM").await?;
+        let [_, timeline, _, _] = identity.ok_or_else(unexpected)?;
+        if number::<u32>(&timeline)? == *known {
+            return Ok(());
+        }
+        again("the standby was promoted, or follows another server")
+    }
+
+    /// In a failover, the job can reach the standby before that is promoted. Until then it may lack
+    /// changes, and its copy of the slot cannot be read.
+    async fn wait_for_standby(&mut self, is_behind: bool) -> Result<()> {
+        let is_copy = if self.version >= VERSION_WITH_FAILOVER { "synced" } else { "false" };
+        let sql = format!(
+            "SELECT 1 WHERE pg_is_in_recovery() AND ({is_behind} OR NOT EXISTS ( \
+               SELECT FROM pg_replication_slots WHERE slot_name = {} AND NOT {is_copy}))",
+            escape_literal(&self.changes.slot)
+        );
+        if self.connection.query(&sql).await?.is_empty() {
+            return Ok(());
+        }
+        again("it is a standby, and has to be promoted or to catch up")
+    }
+
+    /// Forgets the tables that the job does not read any more, and makes sure that the others have
+    /// been published all the time.
+    fn follow_tables(&self, position: &mut Position) -> Result<()> {
+        let now = |name: &str| {
+            let index = self.changes.tables.iter().position(|wanted| wanted.name == name)?;
+            Some(&self.tables[index])
+        };
+        let Origin { tables, definitions, .. } = Arc::make_mut(&mut position.origin);
+        position.key.take_if(|_| tables.last().is_none_or(|it| now(&it.name).is_none()));
+        tables.retain(|table| now(&table.name).is_some());
+        definitions.retain(|it| tables.iter().any(|table| table.oid == it.oid));
+        for (Published { table, membership, .. }, known) in
+            tables.iter_mut().filter_map(|it| Some((now(&it.name)?, it)))
+        {
+            if table.oid != known.oid {
+                return replaced(&known.name);
+            }
+            if *membership != known.membership {
+                if !self.changes.ignores_schema_changes {
+                    return changed_publication(&table.sql);
+                }
+                self.reporter.warn(format_args!(
+                    "the table {} is published in another way, so changes may be missing",
+                    table.sql
+                ));
+            }
+            known.membership.clone_from(membership);
+        }
+        Ok(())
+    }
+}
