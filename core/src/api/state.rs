@@ -71,6 +71,12 @@ pub trait State: Clone + Send + 'static {
         let _ = growth;
         Err(Malformed::new("value"))
     }
+
+    /// Requests from memory what [`Self::save`] reads first, so that the cache misses of many
+    /// values are served at the same time.
+    #[doc(hidden)]
+    #[inline(always)]
+    fn prefetch_heap(&self) {}
 }
 
 impl<T: Owned> State for T {

@@ -15,6 +15,8 @@ use super::output::Output;
 
 /// With this many words, the filter of a full queue is wrong for one key in 64.
 const FILTER_WORDS: usize = 1_024;
+/// The cache misses of this many writes are served together.
+const PREPARED_WRITES: usize = 16;
 const HAS_STATE: &str = "only a reader with state uses it, and only within its own future";
 
 struct Write {
@@ -72,6 +74,11 @@ impl QueuedState {
             }
             self.filter[bit_of(write.hash).0] = 0;
             self.writes.pop_front();
+            if self.writes.len().is_multiple_of(PREPARED_WRITES) {
+                for next in self.writes.iter().take(PREPARED_WRITES) {
+                    self.state.prepare_set(next.hash, &self.bytes[next.key.clone()]);
+                }
+            }
         }
         self.taken += 1;
         true

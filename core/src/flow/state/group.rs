@@ -619,6 +619,13 @@ impl<K: Key, V: State> Group<K, V> {
         }
         let first = chunk * CHUNK;
         let entries = &self.segment(first / SEGMENT)[first % SEGMENT..];
+        for entry in entries.iter().take(CHUNK) {
+            if let Slot::Live { stamp, value, .. } = &entry.slot
+                && wanted.wants_value(*stamp)
+            {
+                value.prefetch_heap();
+            }
+        }
         let mut heap = 0;
         for (place, entry) in places.into_iter().zip(entries) {
             if let Slot::Live { value, .. } = &entry.slot {

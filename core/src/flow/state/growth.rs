@@ -101,6 +101,13 @@ impl State for Blob {
         take(input, len, "state").map(|bytes| Self::new(bytes.to_vec()))
     }
 
+    #[inline]
+    fn prefetch_heap(&self) {
+        for at in [0, self.bytes.len() / 2, self.bytes.len()] {
+            crate::batch::prefetch::for_reading(self.bytes.as_ptr().wrapping_add(at));
+        }
+    }
+
     fn heap_bytes(&self) -> usize {
         self.bytes.capacity()
     }

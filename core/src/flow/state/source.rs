@@ -92,6 +92,12 @@ impl SourceState {
         Poll::Ready(self.store.get(hash, &key).map(|(_, value)| value.bytes.as_slice()))
     }
 
+    /// Hides the cache misses of a call of [`Self::set`] that comes soon.
+    #[inline]
+    pub fn prepare_set(&self, hash: u64, key: &[u8]) {
+        self.store.prepare_write(hash, &key);
+    }
+
     /// Sets or removes the value of a key.
     pub fn set(&mut self, hash: u64, key: &[u8], value: Option<&[u8]>) -> Poll<()> {
         if !self.store.residents().is_resident(hash) {

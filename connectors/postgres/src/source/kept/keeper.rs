@@ -317,8 +317,12 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
     fn write(&mut self, status: Status, values: &[Value<'_>]) {
         let row = (self.generation(), status, values);
         let Buffers { key, written, .. } = self.buffers;
-        written.clear();
-        *written = postcard::to_extend(&row, take(written)).expect("postcard encodes texts");
-        self.out.set_state(key, Some(written));
+        // A slice is faster to write to than a `Vec`.
+        loop {
+            match postcard::to_slice(&row, written) {
+                Ok(bytes) => return self.out.set_state(key, Some(bytes)),
+                Err(_) => written.resize(2 * written.len() + 1, 0),
+            }
+        }
     }
 }

@@ -363,6 +363,14 @@ impl<K: Key, V: State, M, T: Key> PerKey<K, V, M, T> {
         gone.into_iter().for_each(|entry| self.discard(entry));
     }
 
+    /// Requests from memory what a write of this key reads, and where a new entry would go.
+    #[inline]
+    pub(crate) fn prepare_write(&self, hash: u64, key: &K::View<'_>) {
+        let group = &self.storage.groups[self.storage.group_of_hash(hash)];
+        group.prefetch(hash, key);
+        (0..2).for_each(|next| group.prefetch_entry(group.used_entries() + next));
+    }
+
     /// The entries in memory of the key group that has this hash.
     pub(crate) fn entries_near(&self, hash: u64) -> impl Iterator<Item = (K::View<'_>, &V)> {
         let group = &self.storage.groups[self.storage.group_of_hash(hash)];
