@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -253,17 +252,6 @@ impl Run {
         }
     }
 
-    /// Runs a command in the folder of the server while that is down.
-    fn while_down(&self, command: &str) {
-        let services = &self.items.services;
-        services.kill("postgres").unwrap();
-        let mut shell = Command::new("sh");
-        shell.args(["-c", command]).current_dir(services.folder().join("postgres"));
-        assert!(shell.status().unwrap().success());
-        services.start_again("postgres").unwrap();
-        while self.items.sql("SELECT pg_is_in_recovery()") == "t" {}
-    }
-
     fn carry_out(&mut self, action: &Action, mut job: Running) -> Running {
         let note = |text: &str| println!("-- {text}");
         match action {
@@ -299,21 +287,21 @@ impl Run {
             }
             Action::Crash => {
                 note("kill the server");
-                self.while_down("true");
+                self.items.while_down("true");
             }
             Action::Promote => {
                 note("begin a new timeline");
-                self.while_down("touch data/recovery.signal");
+                self.items.while_down("touch data/recovery.signal");
             }
             Action::Restore => {
                 note("copy the disk, write, stop the job, restore the copy, and start the job");
-                self.while_down("cp -a data backup");
+                self.items.while_down("cp -a data backup");
                 self.items.sql("UPDATE second SET user_id = user_id + 1; VACUUM FULL second");
                 self.items.sql("UPDATE items SET user_id = user_id + 1");
                 assert!(job.wait_until(|| self.is_equal()), "{}", job.err());
                 job.interrupt();
                 self.said += &job.wait().err;
-                self.while_down("rm -r data && mv backup data");
+                self.items.while_down("rm -r data && mv backup data");
                 self.items.sql("UPDATE items SET user_id = -2 WHERE id = 1");
                 // Once the log is as long as it was, nothing tells that it is another one.
                 job = self.start();

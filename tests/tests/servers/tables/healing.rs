@@ -255,6 +255,29 @@ fn what_could_empty_a_copy_needs_consent() {
 }
 
 #[test]
+fn with_consent_the_job_follows_a_restored_backup() {
+    let items = plain("restored");
+    items.healed(&[]);
+    items.while_down("cp -a data backup");
+    items.sql(&format!("SELECT pg_switch_wal(); {UPDATE}; UPDATE items SET id = 9 WHERE id = 1"));
+    items.healed(&[]);
+    // The targets stay as they are, as on a server of their own.
+    let targets = |way| {
+        (0..)
+            .zip([COPY, HISTORY, "gear_marks"])
+            .map(|(file, it)| format!("\\copy {it} {way} t{file}\n"))
+            .collect::<String>()
+    };
+    items.sql(&targets("TO"));
+    items.while_down("rm -r data && mv backup data");
+    items.sql(&format!("TRUNCATE {COPY}, {HISTORY}, gear_marks;\n{}", targets("FROM")));
+    let _ = items.with_history(&[]).wait().refused(&["backup that lacks changes", CONSENT]);
+    items.healed(&["--again=restored"]).wait_for_err("1 inserted, 2 updated, 1 deleted");
+    items.sql(UPDATE);
+    items.follow(&mut items.healed(&[]), &[(UPDATE, "")]);
+}
+
+#[test]
 fn changes_pass_while_an_open_transaction_delays_the_second_read() {
     let items = plain("delayed");
     let mut job = items.healed(&[]);

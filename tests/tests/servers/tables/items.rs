@@ -1,6 +1,7 @@
 //! The table `items` with its copy, for tests that change the database.
 
 use std::ops::Deref;
+use std::process::Command;
 
 use gear_tests::process::Running;
 use gear_tests::services::Kind;
@@ -99,6 +100,17 @@ impl Items {
     pub(super) fn with_free_slot(&self, call: &str) {
         while self.sql("SELECT count(*) FROM pg_replication_slots WHERE active") != "0" {}
         self.sql(&format!("SELECT {call}"));
+    }
+
+    /// Runs a command in the folder of the server while that is down.
+    pub(super) fn while_down(&self, command: &str) {
+        let services = &self.services;
+        services.kill("postgres").unwrap();
+        let mut shell = Command::new("sh");
+        shell.args(["-c", command]).current_dir(services.folder().join("postgres"));
+        assert!(shell.status().unwrap().success());
+        services.start_again("postgres").unwrap();
+        while self.sql("SELECT pg_is_in_recovery()") == "t" {}
     }
 
     pub(super) fn is_version_18(&self) -> bool {
