@@ -179,6 +179,7 @@ let clicks = app.source("clicks", source);"#,
     .password_file(&options.password_file)
     .changes("clicks")
     .table("clicks", |change: postgres::Change<Click>, _| change)
+    .keep_rows()
     .slot("@slot@");
 let clicks = app
     .source("clicks", changes)

@@ -152,10 +152,19 @@ impl Database {
 
 /// The tables that a source reads; made by [`Database::changes`].
 ///
+/// # Kept tables
+/// The source keeps the last row of each key in its state, unless the table has no key or needs no
+/// such help: see [`Self::keep_rows`]. `TRUNCATE` then deletes each row. After a lost slot, and
+/// after the changes of the schema below, it reads the table again and emits the differences.
+///
+/// The job stops instead, and needs [`Self::read_again`], if the server lacks changes that the job
+/// has, if the slot is ahead or is lost again during that read, if the table has another key, or if
+/// most of its rows have got values that do not decode.
+///
 /// # Tables that are refused
 /// The job stops at its start in these cases:
 ///
-/// - The primary key is missing or `DEFERRABLE`: no key is unique between two changes.
+/// - The primary key is `DEFERRABLE`: no key is unique between two changes.
 /// - The table or a partition is unlogged or foreign: PostgreSQL sends none of its changes.
 /// - A table `INHERITS` from it, and the job does not read that one too: its rows are sent under
 ///   its own name.
@@ -168,7 +177,7 @@ impl Database {
 /// # Changes of the schema
 /// PostgreSQL sends no DDL. So the source saves what the catalog says about its tables, and
 /// compares that at each start and every two seconds. It also notices what happened while the job
-/// was stopped.
+/// was stopped. For a table that is not kept:
 ///
 /// - A column is added, or the job's type gets a field: the job continues. Values in older rows
 ///   cause no changes, so the source warns unless they are all null.

@@ -1,6 +1,5 @@
 -- The server needs `wal_level = logical`, and the job's user the attribute REPLICATION.
 CREATE TABLE clicks (id bigserial PRIMARY KEY, at timestamptz NOT NULL, page text NOT NULL);
-ALTER TABLE clicks REPLICA IDENTITY FULL;
 CREATE PUBLICATION clicks FOR TABLE clicks;
 INSERT INTO clicks (at, page) VALUES
   ('2026-11-20T08:00:05Z', '/home'),
