@@ -1,10 +1,13 @@
 """Measures the connectors of PostgreSQL and Iceberg, each beside its reference.
 
-python3 tests/tables/figures.py target/release/table_figures [ROWS]
+python3 tests/tables/figures.py target/release/table_figures [ROWS [kept]]
+
+With `kept`, it measures tables whose rows the source keeps.
 """
 
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -16,6 +19,7 @@ SERVICES = HERE.parent / "services"
 CACHE = Path(os.environ.get("GEAR_SERVICES_CACHE", HERE.parent.parent / "target/services"))
 JOB = Path(sys.argv[1]).resolve()
 ROWS = int(sys.argv[2]) if len(sys.argv) > 2 else 1_000_000
+IS_KEPT = sys.argv[3:] == ["kept"]
 SECRET = "known-to-every-test"
 TABLE = """DROP TABLE IF EXISTS orders; DROP PUBLICATION IF EXISTS figures;
     CREATE TABLE orders (id bigint PRIMARY KEY, customer bigint, cents bigint, at timestamptz, note text);
@@ -43,25 +47,92 @@ def report(work: str, gear: float, name: str, other: float, rows: int = ROWS) ->
     print(f"| {work} | {rows / gear:,.0f} | {name} | {rows / other:,.0f} | {other / gear:.2f} |", flush=True)
 
 
+def sql(statements: str) -> Took:
+    """Runs statements with `psql`."""
+    Path("script").write_text(statements)
+    return timed("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-f", "script", f"{url}?sslmode=disable")
+
+
+def gear(action: str, place: str | None = None, rows: int = ROWS) -> list[object]:
+    """The command of a job that begins without state."""
+    shutil.rmtree("gear-state", ignore_errors=True)
+    return [JOB, action, place or url, rows, "--parallelism=1"]
+
+
+def copy_to() -> float:
+    """The seconds in which `psql` reads the table."""
+    sql("VACUUM ANALYZE orders")
+    return sql("\\copy (SELECT * FROM orders ORDER BY id) TO '/dev/null'")[0]
+
+
+def receive() -> float:
+    """The seconds in which `pg_recvlogical` reads the slot `other` up to now."""
+    sql("\\copy (SELECT pg_current_wal_lsn()) TO end")
+    options = ["-o", "proto_version=1", "-o", "publication_names=figures", "-F0", "-f", "/dev/null"]
+    end = Path("end").read_text().strip()
+    return timed("pg_recvlogical", "-d", f"{url}?sslmode=disable", "-S", "other", "--start", "-E", end, *options)[0]
+
+
+def wait_until(condition: str) -> None:
+    """Waits for a condition in SQL."""
+    sql(f"DO $$ BEGIN WHILE NOT ({condition}) LOOP PERFORM pg_sleep(0.1); END LOOP; END $$")
+
+
+def after_snapshot(command: list[object]) -> subprocess.Popen[bytes]:
+    """Starts a job with a new slot, and returns when it streams."""
+    wait_until("NOT EXISTS (SELECT FROM pg_replication_slots WHERE active)")
+    sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
+    with open("out", "w") as out, open("err", "w") as err:
+        job = subprocess.Popen([str(it) for it in command], stdout=out, stderr=err)
+    wait_until("EXISTS (SELECT FROM pg_replication_slots WHERE temporary)")
+    wait_until("EXISTS (SELECT FROM pg_replication_slots WHERE active AND NOT temporary)")
+    return job
+
+
+def measure_kept() -> None:
+    """Updates spread evenly over a table of three times as many rows, of 100 bytes each."""
+    rows = 3 * ROWS
+    sql(f"{TABLE} ALTER TABLE orders REPLICA IDENTITY DEFAULT")
+    sql("CREATE TABLE ticks (LIKE orders INCLUDING ALL); ALTER PUBLICATION figures ADD TABLE ticks")
+    timed(*gear("append", rows=rows))
+    for name, memory in [("in memory", "--memory=4G"), ("ten times the memory", f"--memory={10 * rows}")]:
+        other = copy_to()
+        report(f"snapshot, {name}", timed(*gear("read", rows=rows), memory)[0], "`COPY TO`", other, rows)
+        read = [*gear("read"), memory]
+        job = after_snapshot([*gear("read", rows=0), memory])
+        job.send_signal(signal.SIGINT)
+        job.wait()
+        sql(f"""SELECT pg_create_logical_replication_slot('other', 'pgoutput');
+            SELECT format('UPDATE orders SET cents = cents + 1 WHERE id = ANY (%L)', array_agg(i * 7919 % {rows}))
+              FROM generate_series(0::bigint, {ROWS - 1}) i GROUP BY i / 1000 \\gexec
+            VACUUM ANALYZE orders; CHECKPOINT""")
+        other = receive()
+        report(f"updates, {name}", timed(*read)[0], "`pg_recvlogical`", other)
+
+        job = after_snapshot([*gear("delay"), memory])
+        sql("ALTER TABLE orders ALTER cents TYPE bigint USING cents + 1")
+        while "reading `orders` again" not in Path("err").read_text():
+            time.sleep(0.1)
+        began = time.monotonic()
+        while "was read again" not in Path("err").read_text():
+            assert job.poll() is None, Path("err").read_text()
+            sql("INSERT INTO ticks VALUES (txid_current(), 0, 0, now(), ''); SELECT pg_sleep(0.3)")
+        took = time.monotonic() - began
+        job.send_signal(signal.SIGINT)
+        peak = os.wait4(job.pid, 0)[2].ru_maxrss >> 10
+        delay = max(int(it) for it in Path("out").read_text().splitlines() if it.isdigit()) / 1e6
+        print(f"second read, {name}: {took:.0f} s, longest delay {delay:.1f} s, {peak} MiB resident", flush=True)
+        sql("TRUNCATE ticks")
+
+
 def measure(addresses: dict[str, str]) -> None:
     """Runs each pair once."""
-    url = addresses["POSTGRES_URL"]
-
-    def sql(statements: str) -> Took:
-        Path("script").write_text(statements)
-        return timed("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-f", "script", f"{url}?sslmode=disable")
-
-    def gear(action: str, place: str = url, rows: int = ROWS) -> list[object]:
-        shutil.rmtree("gear-state", ignore_errors=True)
-        return [JOB, action, place, rows, "--parallelism=1"]
-
     for action, statements in [("append", "\\copy orders FROM rows"), ("upsert", UPSERT)]:
         sql(TABLE)
         own, _ = timed(*gear(action))
         sql(f"\\copy orders TO rows\n{TABLE}")
         report(action, own, "psql", sql(statements)[0])
-    sql("VACUUM ANALYZE orders")
-    other, _ = sql("\\copy (SELECT * FROM orders ORDER BY id) TO '/dev/null'")
+    other = copy_to()
     report("snapshot", timed(*gear("read"))[0], "`COPY TO`", other)
 
     sql(f"SELECT pg_drop_replication_slot('gear'); {TABLE}")
@@ -72,11 +143,8 @@ def measure(addresses: dict[str, str]) -> None:
     sql(f"SELECT pg_create_logical_replication_slot(name, 'pgoutput') FROM {slots}")
     sql("""CREATE TEMP TABLE rows (LIKE orders INCLUDING ALL);\n\\copy rows FROM rows
         SELECT format('INSERT INTO orders SELECT * FROM rows WHERE id BETWEEN %s AND %s', id, id + 999)
-          FROM rows WHERE id % 1000 = 0 \\gexec
-        \\copy (SELECT pg_current_wal_lsn()) TO end""")
-    options = ["-o", "proto_version=1", "-o", "publication_names=figures", "-F0", "-f", "/dev/null"]
-    end = Path("end").read_text().strip()
-    other, _ = timed("pg_recvlogical", "-d", f"{url}?sslmode=disable", "-S", "other", "--start", "-E", end, *options)
+          FROM rows WHERE id % 1000 = 0 \\gexec""")
+    other = receive()
     own, own_processor = timed(*read)
     report("changes", own, "`pg_recvlogical`", other)
     jars = CACHE / "debezium"
@@ -101,9 +169,10 @@ with tempfile.TemporaryDirectory() as room:
     os.environ["GEAR_SERVICES_JVM"] = "-Xmx1g -XX:TieredStopAtLevel=4"
     printed = subprocess.check_output([SERVICES / "up", "--tables", f"{room}/servers"], text=True)
     found = dict(line.split("=", 1) for line in printed.splitlines())
+    url = found["POSTGRES_URL"]
     os.environ |= {"PGPASSWORD": SECRET, "AWS_ACCESS_KEY_ID": "gear", "AWS_SECRET_ACCESS_KEY": SECRET}
     os.environ |= {"AWS_ENDPOINT_URL": found["S3_ENDPOINT"], "AWS_ALLOW_HTTP": "true", "AWS_REGION": "us-east-1"}
     try:
-        measure(found)
+        measure_kept() if IS_KEPT else measure(found)
     finally:
         subprocess.run([SERVICES / "down", "--now", f"{room}/servers"], check=True)

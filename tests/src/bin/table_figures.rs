@@ -18,7 +18,7 @@ struct Order {
 
 #[derive(clap::Args, Clone, Debug)]
 struct Options {
-    /// `append`, `upsert`, `read`, `iceberg` or `parquet`
+    /// `append`, `upsert`, `read`, `delay`, `iceberg` or `parquet`
     action: String,
     /// The database, the catalog, or the folder
     url: String,
@@ -36,7 +36,7 @@ fn order(id: u64) -> Order {
 }
 
 fn main() -> ExitCode {
-    gear_node::main("figures", job)
+    gear_node::JobMain::new("figures", job).display_option("count").run()
 }
 
 fn job(app: &mut App<Options>) -> Result<()> {
@@ -52,6 +52,20 @@ fn job(app: &mut App<Options>) -> Result<()> {
         };
         app.source("orders", changes.slot("gear"))
             .inspect("end", end)
+            .sink("out", blackhole::sink());
+        return Ok(());
+    }
+    if action == "delay" {
+        // Prints by how many microseconds the job is behind each new row of `ticks`.
+        let changes = database.changes("figures").table("orders", |_: Change<Order>, _| None);
+        let changes = changes.table("ticks", |it: Change<Order>, _| Some(it.row().at));
+        let print = |at: &Option<EventTime>| {
+            if let (Some(at), Ok(now)) = (at, std::time::UNIX_EPOCH.elapsed()) {
+                println!("{}", now.as_micros() as i64 - at.0);
+            }
+        };
+        app.source("orders", changes.slot("gear"))
+            .inspect("end", print)
             .sink("out", blackhole::sink());
         return Ok(());
     }
