@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gear_connectors::kit::Output;
 use gear_core::api::Owned;
@@ -21,6 +21,7 @@ use crate::table::number;
 const VERSION_WITH_FAILOVER: u32 = 170_000;
 /// How often the source looks whether an epoch has saved that its slot is lost.
 const SAVED_POLL: Duration = Duration::from_millis(50);
+const SAVED_WARNING: Duration = Duration::from_secs(60);
 
 impl<Out: Owned> Server<'_, Out> {
     /// Makes sure that the server has all that follows a position. Without one, creates the slot.
@@ -164,7 +165,14 @@ impl<Out: Owned> Server<'_, Out> {
         (kept.slot, kept.counts_after) = (SlotState::Lost, Some(Lsn(0)));
         self.changes.is_gap_saved.store(false, Ordering::Relaxed);
         out.advance(position.clone()).await;
+        let mut warns_at = Some(Instant::now() + SAVED_WARNING);
         while !self.changes.is_gap_saved.load(Ordering::Relaxed) {
+            if warns_at.take_if(|at| *at <= Instant::now()).is_some() {
+                self.reporter.warn(
+                    "the source needs two epochs before it replaces its slot; if none commits, \
+                     check the sinks and --epoch-interval",
+                );
+            }
             tokio::time::sleep(SAVED_POLL).await;
         }
     }
