@@ -98,7 +98,7 @@ impl Table {
     }
 }
 
-/// The id of the index that is a table's key, in SQL: its primary key, or else its replica identity.
+/// The id of the index of a table's key, in SQL: its primary key, or else its replica identity.
 pub(crate) fn key_index(table: impl std::fmt::Display) -> String {
     format!(
         "(SELECT indexrelid FROM pg_index WHERE indrelid = {table} \

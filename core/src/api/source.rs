@@ -4,14 +4,13 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::any::Any;
 
 use serde::{Deserialize, Serialize};
 
 use crate::api::driver::Driver;
 use crate::api::files::{FileInfo, Files};
 use crate::api::record::{Meta, Record};
-#[doc(hidden)]
-pub use crate::flow::state::source::{Page, SourceState};
 use crate::id::Epoch;
 use crate::request::IoError;
 use crate::time::{Time, WallTime};
@@ -442,16 +441,16 @@ pub trait Source: Send + 'static {
         let _ = epoch;
     }
 
-    /// The keyed state of a source with one partition. It has to change only together with the
-    /// position.
+    /// The `SourceState` of a source with one partition, which may change only together with the
+    /// position. This module cannot name that type, which depends on it.
     #[doc(hidden)]
-    fn keyed_state(&self) -> Option<&SourceState> {
+    fn keyed_state(&self) -> Option<&dyn Any> {
         None
     }
 
-    /// As [`Self::keyed_state`]. Whoever saves the state calls this before [`Self::open`].
+    /// As [`Self::keyed_state`]. A task calls this before [`Self::open`].
     #[doc(hidden)]
-    fn keyed_state_mut(&mut self) -> Option<&mut SourceState> {
+    fn keyed_state_mut(&mut self) -> Option<&mut dyn Any> {
         None
     }
 
@@ -615,7 +614,7 @@ impl SourceContext<'_> {
     ///
     /// # Errors
     /// The process has no such driver, or its client is not a `T`.
-    pub fn client<T: core::any::Any>(&mut self, driver: &str) -> Result<&mut T, String> {
+    pub fn client<T: Any>(&mut self, driver: &str) -> Result<&mut T, String> {
         self.files.client(driver)
     }
 }

@@ -12,6 +12,7 @@ use crate::checkpoint::record::{EpochRecord, Record};
 use crate::checkpoint::recovery::{RecoveryError, deploy};
 use crate::dsl::{Job, SourceInfo};
 use crate::flow::logic::source::{as_given, change_as_given};
+use crate::flow::state::SourceState;
 use crate::limits::RECORDS_PER_SLICE;
 use crate::message::{TaskDeployment, TaskSnapshot};
 use crate::stand_in::{AnyReader, Entry, Recording, position_of};
@@ -178,7 +179,7 @@ impl Recorder {
             given.push(Partition { position: own.position.or(first), ..own });
         }
         if !task.finished {
-            if let Some(state) = reader.keyed_state_mut() {
+            if let Some(state) = SourceState::of_mut(&mut *reader) {
                 state.restore_all(&task.restore.concat(), &mut self.objects)?;
             }
             reader.open(&given, cx)?;

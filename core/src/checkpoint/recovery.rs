@@ -506,7 +506,7 @@ mod tests {
             let old: Vec<_> = (0..before).map(chained).collect();
             let old: Vec<_> = old.iter().collect();
             let processor =
-                ProcessorPlan { parallelism: after, state: Some(state), ..source(1, &[], false) };
+                ProcessorPlan { source: false, state: Some(state), ..source(after, &[], false) };
             let tasks = deploy_processor(&processor, &old, 64);
             let from = |chain: &Vec<ObjectRef>| {
                 (0..before as u8).find(|from| chained((*from).into()).chain == *chain)

@@ -2,10 +2,11 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::any::Any;
 
 use super::Encoded;
 use crate::api::record::{Meta, Record};
-use crate::api::source::{Advance, Partition, Source, SourceContext, SourceState};
+use crate::api::source::{Advance, Partition, Source, SourceContext};
 use crate::time::EventTime;
 
 /// Encodes the records of a reader. It passes nothing on about epochs, so the reader confirms and
@@ -56,7 +57,7 @@ impl<S: Source> Source for Encoding<S> {
         self.source.taken_number()
     }
 
-    fn keyed_state_mut(&mut self) -> Option<&mut SourceState> {
+    fn keyed_state_mut(&mut self) -> Option<&mut dyn Any> {
         self.source.keyed_state_mut()
     }
 

@@ -3,6 +3,7 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::any::Any;
 
 use super::{AnyReader, AnyWriter, Encoded};
 use crate::api::files::Files;
@@ -10,7 +11,6 @@ use crate::api::record::{Meta, Record, encoded};
 use crate::api::sink::{Answered, ObjectRef, Pending, Sink, SinkContext, Waiting};
 use crate::api::source::{
     Advance, ConnectorFigure, Partition, Probed, ReadOrder, Samples, Source, SourceContext,
-    SourceState,
 };
 use crate::id::{Epoch, Token};
 use crate::request::IoError;
@@ -57,7 +57,7 @@ impl<R: Source> Source for Replaceable<R, AnyReader> {
         fn is_unread(partition: u32) -> bool;
         fn silent_since(partition: u32) -> Option<WallTime>;
         fn taken_number() -> Option<u32>;
-        fn keyed_state() -> Option<&SourceState>;
+        fn keyed_state() -> Option<&dyn Any>;
         fn bytes_read() -> u64;
         fn figures() -> Vec<ConnectorFigure>;
     });
@@ -67,7 +67,7 @@ impl<R: Source> Source for Replaceable<R, AnyReader> {
         fn open(partitions: &[Partition], cx: &mut SourceContext<'_>) -> Result<(), String>;
         fn skip(partition: u32, records: u64) -> u64;
         fn set_order(order: ReadOrder<'_>) -> bool;
-        fn keyed_state_mut() -> Option<&mut SourceState>;
+        fn keyed_state_mut() -> Option<&mut dyn Any>;
         fn saved(epoch: Epoch);
         fn released(epoch: Epoch);
         fn notice() -> Option<String>;

@@ -1,6 +1,7 @@
 //! The partitions of one task of a kit's source. A partition's position is that of the last record
 //! which the task has taken, not of the last one which its reader has pushed.
 
+use std::any::Any;
 use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Range;
@@ -8,9 +9,7 @@ use std::sync::Arc;
 
 use gear_core::api::Record;
 use gear_core::api::record::Meta;
-use gear_core::api::source::{
-    Advance, ConnectorFigure, Partition, Source, SourceContext, SourceState,
-};
+use gear_core::api::source::{Advance, ConnectorFigure, Partition, Source, SourceContext};
 use gear_core::id::Epoch;
 use gear_core::time::{Duration, EventTime, Time};
 
@@ -268,13 +267,13 @@ impl<R: Reader> Source for KitReader<R> {
         }
     }
 
-    fn keyed_state(&self) -> Option<&SourceState> {
-        self.queue.state.as_ref().map(|queued| &queued.state)
+    fn keyed_state(&self) -> Option<&dyn Any> {
+        self.queue.state.as_ref().map(|queued| &queued.state as _)
     }
 
-    fn keyed_state_mut(&mut self) -> Option<&mut SourceState> {
+    fn keyed_state_mut(&mut self) -> Option<&mut dyn Any> {
         let new = || Box::new(QueuedState::new());
-        self.reader.keeps_state().then(|| &mut self.queue.state.get_or_insert_with(new).state)
+        self.reader.keeps_state().then(|| &mut self.queue.state.get_or_insert_with(new).state as _)
     }
 
     fn has_failed_for_good(&self) -> bool {

@@ -27,7 +27,7 @@ mod restore;
 pub(super) mod saved;
 mod scan;
 mod snapshot;
-pub(crate) mod source;
+mod source;
 mod storage;
 mod table;
 #[cfg(test)]
@@ -47,6 +47,8 @@ pub use snapshot::{
     HEADER as SNAPSHOT_HEADER, SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE, Section, Snapshot,
     SnapshotError, SnapshotReader, SnapshotWriter, has_newest_format,
 };
+#[doc(hidden)]
+pub use source::{Page, SourceState};
 pub(crate) use table::AHEAD;
 pub use table::{Cursor, EntryId, Table};
 

@@ -16,6 +16,7 @@ use super::{Cache, Needed, PerKey, SnapshotReader};
 use crate::api::key::Key;
 use crate::api::record::{Malformed, Record, Ref};
 use crate::api::sink::ObjectRef;
+use crate::api::source::Source;
 use crate::api::state::State;
 use crate::id::Epoch;
 use crate::limits::KEYS_PER_LOAD;
@@ -67,6 +68,15 @@ impl Default for SourceState {
 }
 
 impl SourceState {
+    pub(crate) fn of(source: &impl Source) -> Option<&Self> {
+        source.keyed_state()?.downcast_ref()
+    }
+
+    /// The state of a source, if it keeps one.
+    pub fn of_mut(source: &mut (impl Source + ?Sized)) -> Option<&mut Self> {
+        source.keyed_state_mut().map(|state| state.downcast_mut().expect("it is a `SourceState`"))
+    }
+
     /// The hash that goes with a key.
     #[inline]
     #[must_use]

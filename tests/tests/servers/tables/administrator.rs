@@ -106,7 +106,7 @@ fn harmful(dice: &mut Dice) -> (Action, &'static [&'static str]) {
     (Action::Sql(sql.into()), says)
 }
 
-/// Actions that send no changes, for kept tables. `second` then has the partitions `low` and `high`.
+/// Actions that send no changes, for kept tables. `second` has the partitions `low` and `high`.
 fn unseen(dice: &mut Dice) -> Vec<Action> {
     let (table, id) = (["items", "second"][dice.below(2) as usize], dice.below(1 << 40));
     let fill = "INSERT INTO second (id, user_id) SELECT i, 1 FROM generate_series(1, 900) i";

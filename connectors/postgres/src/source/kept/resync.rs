@@ -224,7 +224,8 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
             kept.slot = SlotState::Intact;
         }
         self.out.reporter().warn(format_args!(
-            "the table `{}` was read again: {inserts} inserted, {updates} updated, {deletes} deleted",
+            "the table `{}` was read again: {inserts} inserted, {updates} updated, \
+             {deletes} deleted",
             self.wanted.name
         ));
     }

@@ -5,9 +5,8 @@ use std::task::Poll;
 
 use gear_connectors::kit::{self, Failure, KitReader, Output, Reader};
 use gear_core::api::files::NoFiles;
-use gear_core::api::source::{
-    Advance, Partition, Source, SourceConnector, SourceContext, SourceState,
-};
+use gear_core::api::source::{Advance, Partition, Source, SourceConnector, SourceContext};
+use gear_core::flow::state::SourceState;
 use gear_core::time::{EventTime, Time, WallTime};
 use proptest::prelude::*;
 
@@ -46,7 +45,8 @@ enum Action {
 fn action() -> impl Strategy<Value = Action> {
     let (id, n, large) = (|| 0..8_u8, || 200..270_u16, any::<u8>);
     prop_oneof![
-        12 => (id(), n(), prop::option::weighted(0.2, large())).prop_map(|(id, n, large)| Action::Write(id, n, large)),
+        12 => (id(), n(), prop::option::weighted(0.2, large()))
+            .prop_map(|(id, n, large)| Action::Write(id, n, large)),
         2 => id().prop_map(Action::Delete),
         5 => (id(), id()).prop_map(|(from, to)| Action::Move(from, to)),
         1 => Just(Action::Truncate),
@@ -192,8 +192,10 @@ impl Reader for History {
 
 /// Copies the state of a task that has crashed right after an epoch.
 fn copy_state(from: &mut KitReader<History>, to: &mut KitReader<History>) {
-    let (mut next, to) = (Some(0), to.keyed_state_mut().expect("it has state"));
-    while let Some(Poll::Ready(page)) = next.and_then(|it| Some(from.keyed_state_mut()?.page(it))) {
+    let (mut next, to) = (Some(0), SourceState::of_mut(to).expect("it has state"));
+    while let Some(Poll::Ready(page)) =
+        next.and_then(|it| Some(SourceState::of_mut(from)?.page(it)))
+    {
         for (key, value) in &page.entries {
             assert!(to.set(SourceState::hash(key), key, Some(value)).is_ready());
         }

@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 
 use crate::api::record::{Meta, Record, type_name};
 use crate::api::source::{
-    Advance, ConnectorFigure, Source, SourceConnector, SourceContext, SourceState, TimeOrder,
+    Advance, ConnectorFigure, Source, SourceConnector, SourceContext, TimeOrder,
 };
 use crate::clock::PartitionClocks;
 use crate::flow::chain::push::{Guard, Push, Quarantined, REPLAYED, ReplayOutcome};
@@ -28,7 +28,7 @@ use crate::flow::logic::{
 };
 use crate::flow::outputs::Outputs;
 use crate::flow::state::saved::Snapshotted;
-use crate::flow::state::{Cache, SnapshotReader, SnapshotWriter};
+use crate::flow::state::{Cache, SnapshotReader, SnapshotWriter, SourceState};
 use crate::id::Epoch;
 use crate::limits::{PACE_REPEAT, RECORDS_PER_SLICE, SLICES_PER_TURN};
 use crate::pace::{Limit, Standing};
@@ -262,7 +262,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
     }
 
     fn used_state(&mut self) -> Option<&mut SourceState> {
-        self.source.keyed_state_mut().filter(|state| state.is_used)
+        SourceState::of_mut(&mut self.source).filter(|state| state.is_used)
     }
 
     fn note_time(&mut self, cx: &Cx<'_>) {
@@ -423,12 +423,13 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
 
     fn start(&mut self, assignment: &Assignment, cx: &mut Cx<'_>) -> Result<(), String> {
         self.has_started = true;
-        self.source.keyed_state_mut().into_iter().for_each(|state| state.store.start());
+        SourceState::of_mut(&mut self.source).into_iter().for_each(|state| state.store.start());
         self.open(assignment, cx)
     }
 
     fn cache(&mut self) -> Option<&mut dyn Cache> {
-        let state = self.source.keyed_state_mut().filter(|it| it.is_used || !self.has_started);
+        let state =
+            SourceState::of_mut(&mut self.source).filter(|it| it.is_used || !self.has_started);
         state?.store.cache()
     }
 
@@ -438,13 +439,13 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
     }
 
     fn restore(&mut self, object: &SnapshotReader<'_>, epoch: Epoch) -> Result<(), String> {
-        let state = self.source.keyed_state_mut().ok_or(KEEPS_NO_STATE)?;
+        let state = SourceState::of_mut(&mut self.source).ok_or(KEEPS_NO_STATE)?;
         state.is_used = true;
         state.store.restore(&self.name, object, epoch)
     }
 
     fn continues_chain(&self) -> bool {
-        self.source.keyed_state().is_some_and(|it| it.is_used && it.store.continues_chain())
+        SourceState::of(&self.source).is_some_and(|it| it.is_used && it.store.continues_chain())
     }
 
     fn restored(&mut self, epoch: Epoch) {
@@ -456,7 +457,7 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
     }
 
     fn state_bytes(&self) -> usize {
-        self.source.keyed_state().filter(|it| it.is_used).map_or(0, |it| it.store.allocated())
+        SourceState::of(&self.source).filter(|it| it.is_used).map_or(0, |it| it.store.allocated())
     }
 
     fn probe(&mut self, guard: &mut dyn Guard, cx: &mut Cx<'_>) -> Option<Polled> {
