@@ -108,7 +108,9 @@ impl Turns {
         connection.query(&format!("SET lock_timeout = {millis}; SET enable_sort = off")).await?;
         let begun = tokio::time::timeout(self.patience + TURN, snapshot::begin(&mut connection));
         let (cut, at) = begun.await.map_err(|_| Error::of_lock(WAITS_FOR_WRITERS))??;
-        stream.read(server, position, Until::Cut(cut), out).await?;
+        // A stream that has failed has dropped messages, so its error never just delays the turn.
+        let caught_up = stream.read(server, position, Until::Cut(cut), out).await;
+        caught_up.map_err(|error| Error::Other(error.failure(true)))?;
         if !server.lock(&mut connection, place, &before).await? {
             return server
                 .compare_altered(&mut position.origin, &mut position.kept)
