@@ -146,7 +146,7 @@ impl Catalog {
         self.whole.columns.iter().map(|it| &it.sent)
     }
 
-    /// The `attnum` of a column; 0 if there is none of this name.
+    /// The `attnum` of a column; 0 if the table has no column of this name.
     pub(super) fn number_of(&self, name: &str) -> i16 {
         self.whole.columns.iter().find(|it| it.sent.name == name).map_or(0, |it| it.number)
     }
