@@ -197,11 +197,12 @@ impl Index {
         let lines = alloc::vec![Line::EMPTY; near / SPREAD + 1].into_boxed_slice();
         let lines = mem::replace(&mut self.lines, lines);
         let far = self.far.take();
-        for slot in lines.iter().flat_map(Line::used_slots) {
+        // In the order of the lines, each entry and each key would be a cache miss.
+        let mut is_used = alloc::vec![false; near];
+        lines.iter().flat_map(Line::used_slots).for_each(|slot| is_used[slot as usize] = true);
+        far.iter().flat_map(|far| far.iter()).for_each(|slot| is_used[*slot as usize] = true);
+        for (slot, _) in (0..).zip(is_used).filter(|(_, is_used)| *is_used) {
             self.add(hash_of(slot), slot, &hash_of);
-        }
-        if let Some(far) = far {
-            far.iter().for_each(|slot| self.add(hash_of(*slot), *slot, &hash_of));
         }
     }
 
