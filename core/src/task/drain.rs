@@ -73,8 +73,7 @@ impl<F: Faults> Task<F> {
         let may_begin = !self.asked.is_empty()
             && self.phase == Phase::Running
             && !self.replays.is_at_hand()
-            && !self.logic.holds_epochs()
-            && !self.large.holds_barriers()
+            && self.can_begin_epoch()
             && self.logic.outputs().is_delayed();
         let Some(start) = self.asked.pop_front_if(|_| may_begin) else { return Ok(false) };
         self.pass_barrier(start, world.wall, world)?;

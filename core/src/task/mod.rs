@@ -417,9 +417,14 @@ impl<F: Faults> Task<F> {
         }
     }
 
+    /// True if neither a source nor its state holds the next barrier back.
+    fn can_begin_epoch(&self) -> bool {
+        !self.logic.holds_epochs() && !self.large.holds_barriers()
+    }
+
     /// Polls a source once.
     fn poll_source(&mut self, world: &mut World<'_>) -> Result<Turn, TaskError> {
-        let may_begin = !self.logic.holds_epochs() && !self.large.holds_barriers();
+        let may_begin = self.can_begin_epoch();
         if let Some(start) = self.asked.pop_front_if(|_| may_begin) {
             self.pass_barrier(start, world.wall, world)?;
             return Ok(Turn::Busy);
