@@ -27,7 +27,7 @@ bugs! {
     faults::Fault, in_kafka;
     produce_before_record: ProduceBeforeRecord, 0, "has produced output of";
     take_unknown_for_committed: TakeUnknownForCommitted, 61, "gone:";
-    leave_out_epoch_number: LeaveOutEpochNumber, 22, "order:";
+    leave_out_epoch_number: LeaveOutEpochNumber, 6, "order:";
     look_before_fence: LookBeforeFence, 28, "has produced up to";
     produce_newest_first: ProduceNewestFirst, 96, "liveness:";
     collect_before_produced: CollectBeforeProduced, 96, "liveness:";
