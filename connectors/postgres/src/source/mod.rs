@@ -25,7 +25,7 @@ mod watch;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, Once, PoisonError};
 
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::{Shape, fields_without_column};
@@ -62,6 +62,8 @@ struct Wanted<Out> {
     has_aliases: bool,
     /// The warnings that still hold. A new connection does not repeat them.
     warned: Mutex<Vec<String>>,
+    /// Says that kept rows do not fit the type.
+    misfit_warning: Once,
 }
 
 impl<Out> Wanted<Out> {
@@ -243,6 +245,7 @@ impl<Out: Owned> Changes<Out> {
             has_aliases: fields_without_column::<T>(&[], &|_| false).len()
                 < Shape::of::<T>().fields().len(),
             warned: Mutex::default(),
+            misfit_warning: Once::new(),
         });
         self
     }

@@ -11,7 +11,7 @@ use crate::table::number;
 pub(super) struct Slot {
     /// It has forgotten all before this place.
     pub(super) confirmed: Lsn,
-    kept_bytes: u64,
+    pub(super) kept_bytes: u64,
     /// The server has invalidated it.
     pub(super) is_lost: bool,
 }

@@ -188,7 +188,8 @@ fn a_new_field_gets_its_values_and_a_renamed_one_keeps_them() {
         "SELECT id, name, 0 FROM items",
     );
     items.sql("DELETE FROM items WHERE id = 1");
-    let job = items.healed(&["--read-as=strict"]);
+    let mut job = items.healed(&["--read-as=strict"]);
+    job.wait_for_err("null, zero or empty in old rows; check totals");
     items.sql("ALTER TABLE items RENAME user_id TO owner");
     let _ = job.wait().refused(&["lacks the column `user_id`"]);
     items.sql("UPDATE items SET owner = 7 WHERE id = 2");

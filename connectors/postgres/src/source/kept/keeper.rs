@@ -8,6 +8,7 @@ use std::mem::take;
 use gear_connectors::kit::{Output, Reader};
 use gear_core::api::Owned;
 
+use super::Phase;
 use super::layout::{KeptRow, Layout, Status};
 use crate::Change;
 use crate::copy::{Value, Values};
@@ -56,7 +57,7 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
     /// Takes a row of the first snapshot. The position has its key.
     pub(crate) async fn insert(&mut self, sent: &[Value<'_>], line: &[u8]) {
         self.layout.write_key(sent, &mut self.buffers.key);
-        self.put(None, &self.layout.merge(sent, &[]), line, Cause::Other).await;
+        self.put(None, &self.layout.merge(sent, &[]), true, line, Cause::Other).await;
     }
 
     /// Takes a change of the stream. Of its old row, only the key counts.
@@ -84,18 +85,23 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
             // The resync has not reached such a row.
             (Change::Delete(_) | Change::Update { .. }, None) => is_healing,
             (Change::Update { new, .. }, Some(old)) => {
-                self.put(Some(old), &layout.merge(new, &old.values), message, cause).await
+                let is_verified = self.is_verified(old);
+                self.put(Some(old), &layout.merge(new, &old.values), is_verified, message, cause)
+                    .await
                     || is_healing
             }
             _ => {
                 let (new, large) = (change.row(), source.as_ref().map_or(&[][..], |it| &it.values));
                 let is_whole = !layout.lacks_value(new);
-                if is_healing && !is_whole {
-                    // A stale value may move to a key that the resync has passed.
-                    self.set_stale();
+                let is_verified =
+                    is_whole || source.as_ref().is_some_and(|it| self.is_verified(it));
+                if is_healing && !is_verified {
+                    self.compare_later();
                 }
                 (is_whole || source.is_some())
-                    && self.put(old.as_ref(), &layout.merge(new, large), message, cause).await
+                    && self
+                        .put(old.as_ref(), &layout.merge(new, large), is_verified, message, cause)
+                        .await
             }
         };
         self.position.open = index;
@@ -109,6 +115,14 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
         drop(old);
         self.buffers.read = bytes;
         Ok(())
+    }
+
+    /// A stale value may have moved to a key that the resync has passed.
+    fn compare_later(&mut self) {
+        match self.phase() {
+            Some(Phase::Mark | Phase::Sweep(_)) => self.position.kept.resync_mut().differing += 1,
+            Some(Phase::Compare) | None => self.set_stale(),
+        }
     }
 
     fn set_stale(&mut self) {
@@ -132,16 +146,16 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
 
     /// Marks a row that a resync has read, and notes whether it differs.
     pub(super) async fn mark(&mut self, sent: &[Value<'_>], key: Key) -> Result<()> {
-        let mut bytes = Vec::new();
+        let mut bytes = take(&mut self.buffers.read);
         let (old, new) = (self.find_present(sent, &mut bytes).await?, self.layout.merge(sent, &[]));
         let differs = self.differs(old.as_ref(), &new);
-        let was_shown = old.as_ref().is_some_and(|it| it.status == Status::Shown);
-        let is_spoiled = differs && was_shown && !self.fits(&new);
+        let is_spoiled = differs && self.is_spoiled(old.as_ref(), &new);
         let resync = self.position.kept.resync_mut();
         resync.rows += 1;
         resync.differing += u64::from(differs);
         resync.spoiled += u64::from(is_spoiled);
-        old.inspect(|old| self.write(old.status, &old.values));
+        old.inspect(|old| self.write(!differs, old.status, &old.values));
+        self.buffers.read = bytes;
         self.pass(Cause::Resync(Some(key)));
         self.out.advance(self.position.clone()).await;
         Ok(())
@@ -163,15 +177,41 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
         key: Key,
         line: &[u8],
     ) -> Result<()> {
-        let (mut bytes, cause) = (Vec::new(), Cause::Resync(Some(key)));
+        let (mut bytes, cause) = (take(&mut self.buffers.read), Cause::Resync(Some(key)));
         let (old, new) = (self.find_present(sent, &mut bytes).await?, self.layout.merge(sent, &[]));
-        if self.differs(old.as_ref(), &new) {
-            self.put(old.as_ref(), &new, line, cause).await;
+        if self.differs(old.as_ref(), &new) && self.admit(old.as_ref(), &new) {
+            self.put(old.as_ref(), &new, true, line, cause).await;
         } else {
             self.pass(cause);
             self.out.advance(self.position.clone()).await;
         }
+        drop(old);
+        self.buffers.read = bytes;
         Ok(())
+    }
+
+    /// A resync takes only as many spoiled rows from the job as its marking has counted. More come
+    /// from a later migration, which may have spoiled all rows, so the next resync counts them.
+    fn admit(&mut self, old: Option<&KeptRow<'_>>, new: &[Value<'_>]) -> bool {
+        if !self.is_spoiled(old, new) {
+            return true;
+        }
+        let resync = self.position.kept.resync_mut();
+        let Some(left) = resync.spoiled.checked_sub(1) else {
+            let cause = "more rows have got values that do not fit the job's type";
+            self.position.kept.set_stale(&self.wanted.name, cause, self.out.reporter());
+            return false;
+        };
+        resync.spoiled = left;
+        true
+    }
+
+    fn is_spoiled(&self, old: Option<&KeptRow<'_>>, new: &[Value<'_>]) -> bool {
+        old.is_some_and(|it| it.status == Status::Shown) && !self.fits(new)
+    }
+
+    fn is_verified(&self, row: &KeptRow<'_>) -> bool {
+        row.is_verified && row.generation == self.generation()
     }
 
     /// A row that did not decode may do so for a later version of the job.
@@ -228,6 +268,7 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
         &mut self,
         old: Option<&KeptRow<'_>>,
         new: &[Value<'_>],
+        is_verified: bool,
         input: &[u8],
         cause: Cause,
     ) -> bool {
@@ -237,7 +278,7 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
         match self.record(change, &cause) {
             Ok(record) => {
                 self.pass(cause);
-                self.write(Status::Shown, new);
+                self.write(is_verified, Status::Shown, new);
                 self.out.push(self.position.clone(), record).await;
             }
             Err(_) if self.layout.lacks_field(new, self.wanted) => return false,
@@ -251,7 +292,7 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
                     self.remove(old, Some(Status::Hidden), first).await;
                 }
                 self.pass(cause);
-                self.write(Status::Hidden, new);
+                self.write(is_verified, Status::Hidden, new);
                 self.out.malformed(self.position.clone(), input, &reason).await;
             }
         }
@@ -264,7 +305,7 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
             (old.status == Status::Shown).then(|| self.record(Change::Delete(&old.values), &cause));
         self.pass(cause);
         match stays {
-            Some(status) => self.write(status, &old.values),
+            Some(status) => self.write(self.is_verified(old), status, &old.values),
             None => self.out.set_state(&self.buffers.key, None),
         }
         let position = self.position.clone();
@@ -283,16 +324,9 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
     fn record(&mut self, change: Change<&[Value<'_>]>, cause: &Cause) -> Result<R::Out, String> {
         let Self { wanted, layout, at, .. } = *self;
         let (old, new) = (change.before().copied(), change.after().copied());
-        let record = wanted.record(change.map(|it| layout.row(it)), at, self.position).or_else(
-            |reason| {
-                let old = old.and_then(|old| layout.fitted(old, new.unwrap_or_default(), wanted));
-                let change = match (old.as_deref(), new) {
-                    (old, Some(new)) => Change::Update { old, new },
-                    (old, None) => Change::Delete(old.ok_or(reason)?),
-                };
-                wanted.record(change.map(|it| layout.row(it)), at, self.position)
-            },
-        )?;
+        let record = wanted
+            .record(change.map(|it| layout.row(it)), at, self.position)
+            .or_else(|reason| self.record_with_fitted(old, new, reason))?;
         if let Cause::Resync(_) = cause {
             let resync = self.position.kept.resync_mut();
             match (old, new) {
@@ -301,6 +335,34 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
                 _ => resync.updates += 1,
             }
         }
+        Ok(record)
+    }
+
+    /// Tries again with an old row that is made to fit a job whose type has changed.
+    #[cold]
+    fn record_with_fitted(
+        &mut self,
+        old: Option<&[Value<'_>]>,
+        new: Option<&[Value<'_>]>,
+        reason: String,
+    ) -> Result<R::Out, String> {
+        let Self { wanted, layout, at, .. } = *self;
+        let old = old.and_then(|old| layout.fitted(old, new.unwrap_or_default(), wanted));
+        let change = match (old.as_deref(), new) {
+            (old, Some(new)) => Change::Update { old, new },
+            (old, None) => Change::Delete(old.ok_or_else(|| reason.clone())?),
+        };
+        let record = wanted.record(change.map(|it| layout.row(it)), at, self.position)?;
+        wanted.misfit_warning.call_once(|| {
+            let effect = match old {
+                Some(_) => "such fields are null, zero or empty in old rows",
+                None => "their updates have no old row",
+            };
+            self.out.reporter().warn(format_args!(
+                "rows that the job got earlier do not fit its type now ({reason}), so {effect}; \
+                 check totals that have counted their earlier values"
+            ));
+        });
         Ok(record)
     }
 
@@ -314,8 +376,8 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
     }
 
     #[inline]
-    fn write(&mut self, status: Status, values: &[Value<'_>]) {
-        let row = (self.generation(), status, values);
+    fn write(&mut self, is_verified: bool, status: Status, values: &[Value<'_>]) {
+        let row = (self.generation(), is_verified, status, values);
         let Buffers { key, written, .. } = self.buffers;
         // A slice is faster to write to than a `Vec`.
         loop {

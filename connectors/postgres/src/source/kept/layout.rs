@@ -38,6 +38,8 @@ pub(super) enum Status {
 #[derive(Debug)]
 pub(super) struct KeptRow<'a> {
     pub(super) generation: u32,
+    /// All of its values were sent or compared in that generation.
+    pub(super) is_verified: bool,
     pub(super) status: Status,
     pub(super) values: Values<'a>,
 }
@@ -121,7 +123,14 @@ impl Layout {
 
     /// The values to keep of a row that was sent. Those that it lacks stay as in `old`.
     #[inline]
-    pub(super) fn merge<'a>(&self, sent: &'a [Value<'_>], old: &'a [Value<'_>]) -> Values<'a> {
+    pub(super) fn merge<'a>(
+        &self,
+        sent: &'a [Value<'_>],
+        old: &'a [Value<'_>],
+    ) -> Cow<'a, [Value<'a>]> {
+        if old.is_empty() && self.inputs.iter().copied().eq((0..sent.len()).map(Input::Column)) {
+            return Cow::Borrowed(sent);
+        }
         let value = |(own, input): (usize, &Input)| {
             let new = if let Input::Column(at) = input { sent.get(*at) } else { None };
             let found = new.filter(|it| !is_absent(it)).or_else(|| old.get(own));
@@ -151,8 +160,8 @@ impl Layout {
 
     #[inline]
     pub(super) fn decode<'a>(&self, bytes: &'a [u8]) -> Result<KeptRow<'a>> {
-        let Ok((generation, status, stored)) =
-            postcard::from_bytes::<(_, _, Vec<Option<&str>>)>(bytes)
+        let Ok((generation, is_verified, status, stored)) =
+            postcard::from_bytes::<(_, _, _, Vec<Option<&str>>)>(bytes)
         else {
             return stop(
                 "a kept row cannot be decoded; a later version of Gear may have written it",
@@ -164,6 +173,7 @@ impl Layout {
         };
         Ok(KeptRow {
             generation,
+            is_verified,
             status,
             values: self.inputs.iter().enumerate().map(value).collect(),
         })

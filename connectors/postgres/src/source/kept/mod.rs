@@ -7,6 +7,7 @@
 //! The types here are a part of a position, so their encoding must not change.
 
 mod follow;
+mod gap;
 mod keeper;
 mod layout;
 mod resync;
@@ -96,7 +97,7 @@ struct Resync {
     /// The last key that the phase has read.
     key: Option<Key>,
     /// What the marking has found: all rows, those that differ, and those that do not decode
-    /// although the job has an earlier version of them.
+    /// although the job has an earlier version of them. The comparison counts those down.
     rows: u64,
     differing: u64,
     spoiled: u64,

@@ -26,10 +26,14 @@ const PATIENCE_MIN: Duration = Duration::from_secs(1);
 const PATIENCE_MAX: Duration = Duration::from_secs(8);
 /// The stream then runs this many times as long.
 const STREAM_TIMES: u32 = 2;
+/// The warning about a delay is repeated after this many tries, which take about ten minutes.
+const TRIES_PER_WARNING: u32 = 24;
 
 /// Shares the time between the stream and the resyncs.
+#[derive(Default)]
 pub(crate) struct Turns {
-    patience: Duration,
+    /// The tries that have failed since the last turn.
+    failures: u32,
     /// The present resync has begun with this version of the job, and with the present columns.
     has_begun_here: bool,
 }
@@ -53,6 +57,17 @@ impl Kept {
 }
 
 impl Turns {
+    fn patience(&self) -> Duration {
+        PATIENCE_MAX.min(PATIENCE_MIN * 2_u32.saturating_pow(self.failures))
+    }
+
+    /// Counts a try that has failed. Returns the time until the next one, and whether to warn.
+    pub(super) fn back_off(&mut self) -> (Duration, bool) {
+        let pause = STREAM_TIMES * self.patience();
+        self.failures += 1;
+        (pause, self.failures % TRIES_PER_WARNING == 2)
+    }
+
     /// Streams for ever, and heals the tables that become stale.
     pub(crate) async fn run<Out: Owned>(
         mut stream: Stream,
@@ -60,8 +75,7 @@ impl Turns {
         position: &mut Position,
         out: &mut Output<Changes<Out>>,
     ) -> Result<()> {
-        let (mut turns, mut due) =
-            (Self { patience: PATIENCE_MIN, has_begun_here: false }, Instant::now());
+        let (mut turns, mut due) = (Self::default(), Instant::now());
         loop {
             if !position.kept.is_unused() {
                 server.reporter.gauge("stale_tables", position.kept.stale_tables() as u64);
@@ -73,17 +87,17 @@ impl Turns {
                 continue;
             };
             match turns.take(index, &mut stream, server, position, out).await {
-                Ok(()) => turns.patience = PATIENCE_MIN,
+                Ok(()) => turns.failures = 0,
                 // The server may also have no free slot or connection.
                 Err(error) if error.is_of_lock() || error.is(&["53300", "53400"]) => {
-                    if turns.patience == 2 * PATIENCE_MIN {
+                    let (pause, warns) = turns.back_off();
+                    if warns {
                         let (name, why) = (&position.kept.tables[index].name, error.failure(true));
                         server
                             .reporter
                             .warn(format_args!("reading `{name}` again has to wait: {why}"));
                     }
-                    due = Instant::now() + STREAM_TIMES * turns.patience;
-                    turns.patience = PATIENCE_MAX.min(2 * turns.patience);
+                    due = Instant::now() + pause;
                 }
                 Err(error) => return Err(error),
             }
@@ -104,9 +118,9 @@ impl Turns {
         let before = server.tables[place].catalog.clone();
         let mut connection = server.replication().await?;
         // A plan that sorts would do so for the whole rest of the table, in each turn.
-        let millis = self.patience.as_millis();
+        let millis = self.patience().as_millis();
         connection.query(&format!("SET lock_timeout = {millis}; SET enable_sort = off")).await?;
-        let begun = tokio::time::timeout(self.patience + TURN, snapshot::begin(&mut connection));
+        let begun = tokio::time::timeout(self.patience() + TURN, snapshot::begin(&mut connection));
         let (cut, at) = begun.await.map_err(|_| Error::of_lock(WAITS_FOR_WRITERS))??;
         // A stream that has failed has dropped messages, so its error never just delays the turn.
         let caught_up = stream.read(server, position, Until::Cut(cut), out).await;

@@ -16,6 +16,7 @@ use crate::copy::Values;
 use crate::error::Result;
 use crate::source::position::{Origin, Position};
 use crate::source::row::ABSENT;
+use crate::source::slot::Slot;
 use crate::source::{Changes, Wanted};
 
 /// A number above 255 does not decode. Messages leave the second value out unless it changes.
@@ -40,6 +41,8 @@ enum Action {
     Notice,
     /// A resync may take this many steps.
     Turn(u16),
+    /// The same without consent.
+    CarefulTurn(u16),
 }
 
 fn action() -> impl Strategy<Value = Action> {
@@ -118,11 +121,11 @@ fn layout(position: &mut Position, wanted: &Wanted<Out>, names: &[&str]) -> Layo
 struct History(Vec<Action>);
 
 impl Keeper<'_, History> {
-    async fn resync_step(&mut self, table: &Table) -> Result<()> {
+    async fn resync_step(&mut self, table: &Table, has_consent: bool) -> Result<()> {
         let Some(index) = self.position.kept.next_stale() else { return Ok(()) };
         if self.phase().is_none() {
             self.position.kept.begin_resync(index);
-            self.position.kept.table_mut(index).has_consent = true;
+            self.position.kept.table_mut(index).has_consent = has_consent;
         }
         let after = self.position.kept.resync_mut().key.as_deref().and_then(|it| it.parse().ok());
         let next = table.iter().find(|(id, _)| Some(**id) > after);
@@ -150,9 +153,9 @@ impl Keeper<'_, History> {
             }
             match action {
                 Action::Truncate => _ = self.truncate().await?,
-                Action::Turn(steps) => {
+                Action::Turn(steps) | Action::CarefulTurn(steps) => {
                     for _ in 0..*steps {
-                        self.resync_step(&table).await?;
+                        self.resync_step(&table, matches!(action, Action::Turn(_))).await?;
                     }
                 }
                 _ if is_sign => self.position.kept.set_stale("t", "", self.out.reporter()),
@@ -203,39 +206,110 @@ fn copy_state(from: &mut KitReader<History>, to: &mut KitReader<History>) {
     }
 }
 
+/// What a job has at the end of a history.
+#[derive(Default)]
+struct Outcome {
+    copy: BTreeMap<u8, (u8, u8)>,
+    error: Option<String>,
+    resyncs: usize,
+}
+
+/// Checks each old row. The task crashes after a record if the next two bits of `crashes` are 0.
+fn run(actions: Vec<Action>, mut crashes: u64) -> Outcome {
+    let (source, mut outcome) = (kit::source(History(actions)), Outcome::default());
+    let cx = &mut SourceContext { now: Time::ZERO, wall: WallTime(0), files: &mut NoFiles };
+    let mut task = source.source();
+    task.keyed_state_mut();
+    task.open(&[Partition::new("all")], cx).expect("it opens");
+    loop {
+        let advance = task.advance(cx);
+        let warnings = std::iter::from_fn(|| task.notice());
+        outcome.resyncs += warnings.filter(|it| it.contains("was read again")).count();
+        match advance {
+            Ok(Advance::End) => return outcome,
+            Ok(Advance::Record) => {
+                let change = task.current().1;
+                assert_eq!(outcome.copy.remove(&change.row().0), change.before().map(|it| it.1));
+                outcome.copy.extend(change.after().copied());
+            }
+            Ok(_) => continue,
+            Err(error) => return Outcome { error: Some(error), ..outcome },
+        }
+        crashes = crashes.rotate_left(1);
+        if crashes & 3 == 0 {
+            let mut old = std::mem::replace(&mut task, source.source());
+            copy_state(&mut old, &mut task);
+            task.open(&old.positions(), cx).expect("it opens");
+        }
+    }
+}
+
 proptest! {
     #[test]
     fn each_old_row_is_the_last_one_and_the_copy_ends_as_the_table(
         mut actions in prop::collection::vec(action(), 0..60),
-        mut crashes: u64,
+        crashes: u64,
     ) {
         actions.extend([Action::Notice, Action::Turn(1_000)]);
-        let (mut table, mut copy) = (Table::new(), BTreeMap::new());
+        let mut table = Table::new();
         actions.iter().for_each(|action| _ = perform(*action, &mut table));
-        let source = kit::source(History(actions));
-        let cx = &mut SourceContext { now: Time::ZERO, wall: WallTime(0), files: &mut NoFiles };
-        let mut task = source.source();
-        task.keyed_state_mut();
-        task.open(&[Partition::new("all")], cx).unwrap();
-        loop {
-            match task.advance(cx).unwrap() {
-                Advance::End => break,
-                Advance::Record => {
-                    let change = task.current().1;
-                    prop_assert_eq!(copy.remove(&change.row().0), change.before().map(|it| it.1));
-                    copy.extend(change.after().copied());
-                }
-                _ => continue,
-            }
-            crashes = crashes.rotate_left(1);
-            if crashes & 3 == 0 {
-                let mut old = std::mem::replace(&mut task, source.source());
-                copy_state(&mut old, &mut task);
-                task.open(&old.positions(), cx).unwrap();
-            }
-        }
         let good = table.iter().filter_map(|(id, it)| Some((*id, (it.0.try_into().ok()?, it.1))));
-        prop_assert_eq!(copy, good.collect::<BTreeMap<_, _>>());
+        let Outcome { copy, error, .. } = run(actions, crashes);
+        prop_assert_eq!((copy, error), (good.collect::<BTreeMap<_, _>>(), None));
+    }
+}
+
+/// Gives eight rows this number, without a message.
+fn migration(n: u16) -> Vec<Action> {
+    (0..8).map(|id| Action::Unseen(id, Some((n, n as u8)))).chain([Action::Notice]).collect()
+}
+
+#[test]
+fn a_migration_that_spoils_all_rows_stops_the_job_in_each_phase_of_a_resync() {
+    // The sweep takes 256 steps.
+    for (steps, rows_left) in [(0, 8), (7, 7), (100, 8), (266, 8)] {
+        let turn = |steps| vec![Action::CarefulTurn(steps)];
+        let actions =
+            [migration(1), turn(999), migration(2), turn(steps), migration(300), turn(999)];
+        let Outcome { copy, error, .. } = run(actions.concat(), u64::MAX);
+        assert_eq!(copy.len(), rows_left, "{steps}");
+        assert!(error.unwrap().contains("of the 8 rows"), "{steps}");
+    }
+}
+
+#[test]
+fn resyncs_end_although_a_row_with_a_large_value_keeps_changing_its_key() {
+    let moves = [Action::Move(3, 9), Action::Move(9, 3), Action::Turn(1)].repeat(1_500);
+    let actions = [migration(1), vec![Action::Turn(999)], migration(2), moves];
+    let Outcome { copy, resyncs, .. } = run(actions.concat(), u64::MAX);
+    assert_eq!((copy, resyncs), ((0..8).map(|id| (id, (2, 2))).collect(), 3));
+}
+
+#[test]
+fn a_resync_that_has_to_wait_backs_off_and_repeats_its_warning() {
+    let mut turns = Turns::default();
+    let (pauses, warns): (Vec<_>, Vec<_>) = (0..60).map(|_| turns.back_off()).unzip();
+    assert_eq!([0, 1, 2, 3, 59].map(|it| pauses[it].as_secs()), [2, 4, 8, 16, 16]);
+    assert_eq!((0..60).filter(|it| warns[*it]).collect::<Vec<_>>(), [1, 25, 49]);
+}
+
+#[test]
+fn only_a_slot_that_is_lost_for_the_first_time_heals_without_consent() {
+    use SlotState::{Intact, Lost, Replaced};
+    let at = |lsn, is_lost| Some(Slot { confirmed: Lsn(lsn), kept_bytes: 0, is_lost });
+    for (state, slot, keeps_all, heals) in [
+        (Intact, None, true, true),
+        (Intact, at(5, true), true, true),
+        (Intact, None, false, false),
+        (Intact, at(6, false), true, false),
+        (Lost, at(6, false), false, true),
+        (Replaced, None, true, false),
+    ] {
+        let kept = Kept { slot: state, ..Kept::clone(&first_position().kept) };
+        let gap = |slot, label| kept.gap_of_slot(slot, Lsn(5), keeps_all, label).ok();
+        assert_eq!(gap(slot, None).map(|it| it.is_some()), heals.then_some(true), "{slot:?}");
+        assert!(gap(slot, Some("new")).flatten().is_some());
+        assert_eq!(gap(at(5, false), None), Some(None));
     }
 }
 
@@ -260,7 +334,7 @@ fn a_stored_row_is_an_old_row_for_a_type_with_other_fields() {
     let (position, later) = (&mut first_position(), &wanted(|_: Later| Default::default()));
     layout(position, &wanted(|_: Row| Default::default()), &["id", "n", "large"]);
     let layout = layout(position, later, &["key", "n", "cents", "text", "mood", "at", "address"]);
-    let old = layout.decode(b"\x00\x00\x03\x01\x017\x01\x0242\x00").unwrap();
+    let old = layout.decode(b"\x00\x01\x00\x03\x01\x017\x01\x0242\x00").unwrap();
     let new = ["7", "t", "5", "a", "Glad", "2026-01-01", "1.2.3.4"].map(|it| Some(it.into()));
     let fitted = layout.fitted(&old.values, &layout.merge(&new, &[]), later).unwrap();
     let (text, at, address) = (String::new(), EventTime(0), [1, 2, 3, 4].into());

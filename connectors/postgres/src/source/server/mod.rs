@@ -40,7 +40,7 @@ const REPLICATION_SETTINGS: &str = "SET idle_in_transaction_session_timeout = 0;
 pub(super) const BEGIN_AGAIN: &str = "to begin with a new snapshot, drop the slot with \
     `pg_drop_replication_slot`, empty the copies, because a snapshot has no deletes, and start the \
     job with new state (`--fresh`, or a new app). With `.keep_rows()` in that start, the source \
-    heals its copies from then on";
+    heals the copies of tables with a key from then on";
 const NEEDS_LOGICAL: &str = "ALTER SYSTEM SET wal_level = logical /* and restart the server. On \
     RDS, set rds.logical_replication to 1 in the parameter group instead */";
 const NEEDS_REPLICATION: &str = "run `ALTER ROLE .. REPLICATION` for the job's user, or on RDS \

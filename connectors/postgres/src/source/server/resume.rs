@@ -10,8 +10,8 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::{BEGIN_AGAIN, Server, WAITS_FOR_WRITERS, replaced};
 use crate::connection::Connection;
-use crate::error::{Result, again, stop, unexpected};
-use crate::source::kept::{self, CONSENT, SlotState};
+use crate::error::{Result, again, unexpected};
+use crate::source::kept::{self, SlotState};
 use crate::source::position::{Lsn, Origin, Position};
 use crate::source::publication::{Published, changed_publication};
 use crate::source::{Changes, slot};
@@ -41,7 +41,14 @@ impl<Out: Owned> Server<'_, Out> {
             Some(position) => {
                 let is_same =
                     self.has_history(&mut replication, (&system, timeline, end), &position).await?;
-                let gap = self.find_gap(&position, is_same).await?;
+                let label = self.changes.label.as_deref();
+                let gap = if is_same {
+                    let slot = slot::find(&mut self.connection, &self.changes.slot).await?;
+                    let keeps_all = self.tables.iter().all(|it| it.is_kept);
+                    position.kept.gap_of_slot(slot, position.lsn, keeps_all, label)?
+                } else {
+                    Some(position.kept.gap_of_server(label)?)
+                };
                 (position, gap)
             }
             None => (
@@ -55,7 +62,7 @@ impl<Out: Owned> Server<'_, Out> {
         let origin = Arc::make_mut(&mut position.origin);
         (origin.system, origin.timeline) = (system, timeline);
         kept::follow_tables(self, &mut position, end);
-        self.follow_tables(&mut position)?;
+        self.check_snapshots(&mut position)?;
         if let Some(cause) = gap {
             self.save_gap(&mut position, cause, out).await;
             let name = &self.changes.slot;
@@ -116,38 +123,6 @@ impl<Out: Owned> Server<'_, Out> {
         Ok(is_same && !is_behind)
     }
 
-    /// Says why changes after a position are missing, if the source may read its tables again
-    /// instead. Otherwise that stops the job.
-    async fn find_gap(
-        &mut self,
-        position: &Position,
-        is_same: bool,
-    ) -> Result<Option<&'static str>> {
-        let kept = &position.kept;
-        let has_consent = kept.is_new_label(self.changes.label.as_deref());
-        let remedy = if kept.tables.is_empty() { BEGIN_AGAIN } else { CONSENT };
-        if !is_same {
-            let cause = "this is another server, or a standby or backup that lacks changes which \
-                the job has read";
-            return if has_consent {
-                Ok(Some(cause))
-            } else {
-                stop(format_args!("{cause}; {remedy}"))
-            };
-        }
-        let slot = slot::find(&mut self.connection, &self.changes.slot).await?;
-        let Err(refusal) = slot::check(slot, position.lsn, remedy) else { return Ok(None) };
-        let can_heal = slot.is_none_or(|it| it.is_lost) && self.tables.iter().all(|it| it.is_kept);
-        match kept.slot {
-            SlotState::Intact | SlotState::Replaced if !has_consent && !can_heal => Err(refusal),
-            SlotState::Replaced if !has_consent => stop(format_args!(
-                "the slot was lost again before the tables had been read again, so that may never \
-                 end; raise `max_slot_wal_keep_size`, and then, {CONSENT}"
-            )),
-            _ => Ok(Some("the slot has lost changes")),
-        }
-    }
-
     /// Forgets all places in the log, and waits until an epoch has saved that.
     async fn save_gap(&self, position: &mut Position, cause: &str, out: &mut Output<Changes<Out>>) {
         (position.lsn, position.open) = Default::default();
@@ -206,7 +181,7 @@ impl<Out: Owned> Server<'_, Out> {
 
     /// Forgets the tables that the job does not read any more, and makes sure that the others have
     /// been published all the time.
-    fn follow_tables(&self, position: &mut Position) -> Result<()> {
+    fn check_snapshots(&self, position: &mut Position) -> Result<()> {
         let now = |name: &str| {
             let index = self.changes.tables.iter().position(|wanted| wanted.name == name)?;
             Some(&self.tables[index])

@@ -1,0 +1,44 @@
+//! Decides whether changes that the server lacks lead to a resync, or stop the job.
+
+use super::{CONSENT, Kept, SlotState};
+use crate::error::{Result, stop};
+use crate::source::position::Lsn;
+use crate::source::server::BEGIN_AGAIN;
+use crate::source::slot::{self, Slot};
+
+impl Kept {
+    fn remedy(&self) -> &'static str {
+        if self.tables.is_empty() { BEGIN_AGAIN } else { CONSENT }
+    }
+
+    /// The cause of the resync from a server with another history.
+    pub(in crate::source) fn gap_of_server(&self, label: Option<&str>) -> Result<&'static str> {
+        let cause = "this is another server, or a standby or backup that lacks changes which the \
+            job has read";
+        if self.is_new_label(label) {
+            return Ok(cause);
+        }
+        stop(format_args!("{cause}; {}", self.remedy()))
+    }
+
+    /// The cause of a resync, if the slot lacks changes since `lsn`.
+    pub(in crate::source) fn gap_of_slot(
+        &self,
+        slot: Option<Slot>,
+        lsn: Lsn,
+        keeps_all_tables: bool,
+        label: Option<&str>,
+    ) -> Result<Option<&'static str>> {
+        let Err(refusal) = slot::check(slot, lsn, self.remedy()) else { return Ok(None) };
+        let has_consent = self.is_new_label(label);
+        let can_heal = slot.is_none_or(|it| it.is_lost) && keeps_all_tables;
+        match self.slot {
+            SlotState::Intact | SlotState::Replaced if !has_consent && !can_heal => Err(refusal),
+            SlotState::Replaced if !has_consent => stop(format_args!(
+                "the slot was lost again before the tables had been read again, so that may never \
+                 end; raise `max_slot_wal_keep_size`, and then, {CONSENT}"
+            )),
+            _ => Ok(Some("the slot has lost changes")),
+        }
+    }
+}
