@@ -1,10 +1,11 @@
 //! The bucket of a URL, and its client.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use gear_core::effect::{IoError, IoErrorKind};
+use object_store::list::PaginatedListStore;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore};
 
@@ -13,7 +14,7 @@ use crate::fs::io_error;
 use crate::runtime;
 
 /// The clients of the process, by bucket and timeout. A job names few buckets.
-type Clients = BTreeMap<(String, Option<Duration>), Arc<dyn ObjectStore>>;
+type Clients = BTreeMap<(String, Option<Duration>), Bucket>;
 static CLIENTS: Mutex<Clients> = Mutex::new(BTreeMap::new());
 
 #[derive(Clone)]
@@ -21,6 +22,9 @@ pub(super) struct Bucket {
     /// The scheme and the bucket's name.
     pub(super) url: String,
     pub(super) store: Arc<dyn ObjectStore>,
+    pub(super) pages: Arc<dyn PaginatedListStore>,
+    /// Patterns that have turned out not to be the name of an object.
+    pub(super) folders: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl Bucket {
@@ -38,11 +42,14 @@ impl Bucket {
         }
         let bucket = format!("{}{name}", cloud.scheme);
         let mut all = CLIENTS.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(store) = all.get(&(bucket.clone(), timeout)) {
-            return Ok((Self { url: bucket, store: Arc::clone(store) }, key));
+        if let Some(known) = all.get(&(bucket.clone(), timeout)) {
+            return Ok((known.clone(), key));
         }
-        fn shared(store: impl ObjectStore) -> Arc<dyn ObjectStore> {
-            Arc::new(store)
+        fn shared(
+            store: impl ObjectStore + PaginatedListStore,
+        ) -> (Arc<dyn ObjectStore>, Arc<dyn PaginatedListStore>) {
+            let store = Arc::new(store);
+            (store.clone(), store)
         }
         let opened = runtime::within(|| match cloud.absent.feature {
             #[cfg(feature = "s3")]
@@ -54,15 +61,18 @@ impl Bucket {
             _ => None,
         });
         let opened = opened.ok_or_else(|| cloud.absent.error(url))?;
-        let store = opened.map_err(|reason| io_error(url, reason, IoErrorKind::Other))?;
-        all.insert((bucket.clone(), timeout), Arc::clone(&store));
-        Ok((Self { url: bucket, store }, key))
+        let (store, pages) = opened.map_err(|reason| io_error(url, reason, IoErrorKind::Other))?;
+        let new = Self { url: bucket.clone(), store, pages, folders: Arc::default() };
+        Ok((all.entry((bucket, timeout)).or_insert(new).clone(), key))
     }
 
     /// The bucket and the object of a URL.
     pub(super) fn object(url: &str, timeout: Option<Duration>) -> Result<(Self, Path), IoError> {
         let (bucket, key) = Self::of(url, timeout)?;
-        Ok((bucket, Path::parse(key).map_err(|error| failed(url, &error.into()))?))
+        let reason = "Gear cannot use a key with `//`, a part `.` or `..`, or a control character; \
+                      give the object another name";
+        let odd = |_| io_error(&url.escape_debug().to_string(), reason, IoErrorKind::Other);
+        Ok((bucket, Path::parse(key).map_err(odd)?))
     }
 }
 

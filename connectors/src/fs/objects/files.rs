@@ -6,20 +6,16 @@ use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::TryStreamExt as _;
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind, Level, Notice};
-use glob::{MatchOptions, Pattern};
-use object_store::path::Path;
 use object_store::{Error, GetOptions, ObjectMeta, ObjectStoreExt as _};
 use tokio::task::JoinHandle;
 
 use super::bucket::{Bucket, failed};
-use crate::fs::hidden::{is_below_hidden, is_skipped};
+use super::listing::{find, info};
 use crate::fs::local::{LISTED_FILES_MAX, too_many_files};
 use crate::fs::output_folders;
 use crate::fs::{Tell, io_error};
-use crate::random::mix;
 use crate::runtime;
 
 /// How long a call waits for a new request. The task's thread does nothing else meanwhile.
@@ -176,7 +172,7 @@ impl Files for ObjectFiles {
         let began = Instant::now();
         let found = runtime::wait(find(&bucket, key.trim_end_matches('/')));
         self.waited += began.elapsed();
-        let found = found.map_err(|error| failed(pattern, &error))?;
+        let mut found = found.map_err(|error| failed(pattern, &error))?;
         if found.len() > LISTED_FILES_MAX {
             return Err(too_many_files(pattern, LISTED_FILES_MAX));
         }
@@ -185,8 +181,6 @@ impl Files for ObjectFiles {
                           `.` or `_` are skipped";
             return Err(io_error(pattern, reason, IoErrorKind::NotFound));
         }
-        let url = |meta: &ObjectMeta| format!("{}/{}", bucket.url, meta.location);
-        let mut found: Vec<_> = found.iter().map(|meta| info(url(meta), meta)).collect();
         // Servers promise no order.
         found.sort_by(|one, other| one.path.cmp(&other.path));
         output_folders::leave_out_unnamed(pattern, &mut found);
@@ -235,48 +229,4 @@ impl Files for ObjectFiles {
     fn waited(&self) -> Duration {
         self.waited
     }
-}
-
-/// The objects of a name, a folder or a glob; one more than the limit at most.
-async fn find(bucket: &Bucket, pattern: &str) -> Result<Vec<ObjectMeta>, Error> {
-    // A name may have the characters of a glob.
-    if let Ok(path) = Path::parse(pattern)
-        && !pattern.is_empty()
-        && let Ok(meta) = bucket.store.head(&path).await
-        && meta.size > 0
-    {
-        return Ok(vec![meta]);
-    }
-    let wild = pattern.find(['*', '?', '[']).zip(Pattern::new(pattern).ok());
-    let folder = wild.as_ref().map_or(pattern, |(at, _)| {
-        pattern[..*at].rsplit_once('/').map_or("", |(folder, _)| folder)
-    });
-    let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
-    let matches = |name: &str| match &wild {
-        None => name.get(folder.len()..).is_some_and(|below| !is_below_hidden(below)),
-        // A folder that matches stands for all below it.
-        Some((_, glob)) => {
-            let mut ends = name.match_indices('/').map(|(end, _)| end).chain([name.len()]);
-            ends.any(|end| glob.matches_with(&name[..end], options)) && !is_skipped(pattern, name)
-        }
-    };
-    let (mut listed, mut found) = (bucket.store.list(Some(&Path::parse(folder)?)), Vec::new());
-    while found.len() <= LISTED_FILES_MAX
-        && let Some(meta) = listed.try_next().await?
-    {
-        // Consoles and Hadoop make empty objects that stand for folders.
-        if meta.size > 0 && matches(meta.location.as_ref()) {
-            found.push(meta);
-        }
-    }
-    Ok(found)
-}
-
-fn info(path: String, meta: &ObjectMeta) -> FileInfo {
-    // Lists and heads differ in the quotes around the tag.
-    let tag = meta.e_tag.as_deref().unwrap_or_default().trim_matches('"');
-    let hash = |text: &str| u64::from(crc32c::crc32c(text.as_bytes()));
-    // 0 means that no file is known.
-    let identity = mix((hash(&path) << 32 | hash(tag)) ^ meta.size).max(1);
-    FileInfo { path, len: meta.size, identity, version: 0 }
 }

@@ -8,6 +8,8 @@ pub mod clients;
 mod errors;
 #[cfg(feature = "cloud")]
 mod files;
+#[cfg(feature = "cloud")]
+mod listing;
 #[cfg(feature = "s3")]
 mod profile;
 #[cfg(feature = "cloud")]
