@@ -125,6 +125,18 @@ pub trait SourceConnector: Send + Sync + 'static {
         Ok(None)
     }
 
+    /// The partitions of new input, if [`Self::changed`] has found no other change. Otherwise
+    /// empty.
+    #[doc(hidden)]
+    fn added(
+        &self,
+        _read: &[Partition],
+        _finished: WallTime,
+        _: &mut dyn Files,
+    ) -> Result<Vec<String>, IoError> {
+        Ok(Vec::new())
+    }
+
     /// Lets partitions know what others have seen, by a change of their positions. Called with all
     /// partitions of an epoch before tasks continue from it, if the source discovers partitions.
     /// Each task has saved its positions at a moment of its own, so one of them may already have
@@ -533,6 +545,11 @@ const GROUP_END: char = '#';
 /// A group that begins with this character stands for the whole source: the reader of its
 /// [`growing`] partition finds every partition that appears later, whatever its name.
 pub const WHOLE_SOURCE: char = '*';
+/// The partition that finds files which are whole when they appear. The first task has it. Their
+/// partitions end, so between two files it holds the watermark where the last ones have left it.
+/// Its reader announces all files of a listing, and then waits, so that they are probed.
+#[doc(hidden)]
+pub const ARRIVALS: &str = "*new files#0+";
 
 /// The name that stands for all partitions that appear later in a group which has `count`
 /// partitions now: `events#4+`, in the group of `events#3`.

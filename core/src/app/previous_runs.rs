@@ -1,5 +1,6 @@
 //! What the earlier runs of a job mean for the run that starts now.
 
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -7,8 +8,9 @@ use super::job::SourceError;
 use crate::api::files::Files;
 use crate::api::source::Partition;
 use crate::checkpoint::history::{Records, settle};
+use crate::checkpoint::plan::AppPlan;
 use crate::checkpoint::record::{EpochRecord, Identity, Record};
-use crate::dsl::Job;
+use crate::dsl::{Job, ModelOp, SourceInfo};
 use crate::flow::logic::source::as_given;
 use crate::id::LogNumber;
 use crate::request::IoError;
@@ -86,6 +88,44 @@ impl EarlierRuns {
         self.finished.as_ref().map(|finished| finished.number)
     }
 
+    /// After [`Refused::InputChanged`]: lets the plan read only the new input. False if other input
+    /// has changed, or if the job has state, whose results have become final at its end.
+    ///
+    /// # Errors
+    /// The files of a source cannot be compared.
+    pub fn plan_added(
+        &self,
+        job: &Job,
+        at: WallTime,
+        files: &mut dyn Files,
+        plan: &mut AppPlan,
+    ) -> Result<bool, SourceError> {
+        use ModelOp::{Arrival, Sink, Source, Step, Union};
+        let mut operators = job.model.nodes.iter().map(|node| &node.op);
+        let is_stateless =
+            operators.all(|op| matches!(op, Source | Arrival | Step(_) | Union | Sink));
+        let Some(finished) = self.finished.as_ref().filter(|_| is_stateless) else {
+            return Ok(false);
+        };
+        // A new sink would lack the earlier input.
+        if plan.processors.iter().any(|it| finished.partitions(&it.uid).is_none()) {
+            return Ok(false);
+        }
+        let mut all = BTreeMap::new();
+        for SourceInfo { processor, name, connector } in &job.sources {
+            let Some(processor) = job.graph.processor(*processor) else { continue };
+            let read = finished.partitions(&processor.uid).unwrap_or_default();
+            let failed = |error| SourceError { name: name.clone(), error };
+            let added = connector.added(&read, at, files).map_err(failed)?;
+            if added.is_empty() && connector.changed(&read, at, files).map_err(failed)?.is_some() {
+                return Ok(false);
+            }
+            all.insert(processor.uid.clone(), added);
+        }
+        plan.heirs.added = all;
+        Ok(true)
+    }
+
     /// What the job has to do now. `at` is when it had finished.
     ///
     /// # Errors
@@ -116,6 +156,13 @@ impl EarlierRuns {
 }
 
 impl Finished {
+    /// What a processor has read; `None` if the job did not have it.
+    fn partitions(&self, uid: &str) -> Option<Vec<Partition>> {
+        let mut tasks = self.record.tasks.iter().filter(|(key, _)| key.uid == uid).peekable();
+        tasks.peek()?;
+        Some(tasks.flat_map(|(_, task)| task.partitions.iter().cloned()).map(as_given).collect())
+    }
+
     /// How the input has changed since then: the end of a sentence.
     fn describe_changes(
         &self,
@@ -125,13 +172,9 @@ impl Finished {
     ) -> Result<Option<String>, SourceError> {
         for source in &job.sources {
             let Some(processor) = job.graph.processor(source.processor) else { continue };
-            let tasks = self.record.tasks.iter().filter(|(key, _)| key.uid == processor.uid);
-            let mut tasks = tasks.map(|(_, task)| task).peekable();
-            if tasks.peek().is_none() {
+            let Some(read) = self.partitions(&processor.uid) else {
                 return Ok(Some(alloc::format!("the source `{}` is new", source.name)));
-            }
-            let partitions = tasks.flat_map(|task| task.partitions.iter().cloned());
-            let read: Vec<Partition> = partitions.map(as_given).collect();
+            };
             let changes = source.connector.changed(&read, at, files);
             let changes =
                 changes.map_err(|error| SourceError { name: source.name.clone(), error })?;

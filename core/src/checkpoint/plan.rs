@@ -79,6 +79,8 @@ pub struct Heirs {
     inherit: BTreeMap<String, Arc<Inherit>>,
     forget: BTreeMap<String, Arc<Forget>>,
     reconcile: BTreeMap<String, Arc<Reconcile>>,
+    /// For a second run of a finished job: the new partitions of each source.
+    pub(crate) added: BTreeMap<String, Vec<String>>,
 }
 
 impl Heirs {
@@ -128,6 +130,25 @@ impl Heirs {
             if let Some(sink_state) = rest {
                 task.pending = sink_state;
             }
+        }
+    }
+
+    pub(crate) fn has_added(&self) -> bool {
+        !self.added.is_empty()
+    }
+
+    /// Turns the last epoch of a finished job into that of a stopped one, which has yet to read the
+    /// new partitions.
+    pub(crate) fn reopen(&self, record: &mut EpochRecord) {
+        if !record.finished || !self.has_added() {
+            return;
+        }
+        (record.finished, record.stopped) = (false, true);
+        for (key, task) in &mut record.tasks {
+            let added = self.added.get(&key.uid);
+            task.finished = added.is_some_and(Vec::is_empty);
+            let new = |name: &String| Partition { name: name.clone(), position: None, done: false };
+            task.partitions.extend(added.filter(|_| key.index == 0).into_iter().flatten().map(new));
         }
     }
 

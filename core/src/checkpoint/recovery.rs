@@ -12,7 +12,7 @@ use super::record::{EpochRecord, TaskKey, object_name};
 use crate::api::key::groups_of_task;
 use crate::api::operator::StateScope;
 use crate::api::sink::{ObjectRef, Pending};
-use crate::api::source::{Partition, WHOLE_SOURCE, called, group, grows};
+use crate::api::source::{ARRIVALS, Partition, WHOLE_SOURCE, called, group, grows};
 use crate::checkpoint::plan::{AppPlan, Guarantee, ProcessorPlan};
 use crate::id::{Epoch, LogNumber, TaskId};
 use crate::message::{TaskDeployment, TaskSnapshot};
@@ -91,7 +91,7 @@ pub fn choose(history: &History, plan: &AppPlan) -> Result<Choice, RecoveryError
         let is_safe = plan.guarantee == Guarantee::AtLeastOnce
             || !plan.processors.iter().any(|processor| processor.sink)
             // After the end of a finished app, no epoch commits.
-            || record.is_some_and(|(_, record)| record.finished);
+            || record.is_some_and(|(_, record)| record.finished) && !plan.heirs.has_added();
         if !is_safe && !plan.fall_back {
             let before = match record {
                 Some((_, record)) => alloc::format!("The record of {} is intact", record.epoch),
@@ -109,6 +109,7 @@ pub fn choose(history: &History, plan: &AppPlan) -> Result<Choice, RecoveryError
         // When an epoch commits, its own output is not visible yet. A later record says when it is.
         let closed = history.closed.unwrap_or_default().min(record.epoch);
         record.sinks_committed = record.sinks_committed.max(closed);
+        plan.heirs.reopen(&mut record);
         record
     });
     Ok(Choice { record, passed_over: damaged.cloned() })
@@ -338,9 +339,15 @@ fn partitions_of(processor: &ProcessorPlan, old: &[&TaskSnapshot]) -> (Vec<Parti
 /// which are only remembered.
 fn assign_partitions(partitions: Vec<Partition>, parallelism: u32) -> Vec<Vec<Partition>> {
     let mut shares = vec![Vec::new(); parallelism as usize];
-    let (done, open): (Vec<_>, Vec<_>) =
+    let (done, mut open): (Vec<_>, Vec<_>) =
         partitions.into_iter().partition(|partition| partition.done);
-    for (index, partition) in open.into_iter().chain(done).enumerate() {
+    let mut first = 0;
+    if open.iter().any(|partition| called(&partition.name) == ARRIVALS) {
+        shares[0].extend(open.extract_if(.., |partition| grows(called(&partition.name)).is_some()));
+        // This task holds the watermark afterwards, so it gets the last file: most often the newest.
+        first = shares.len() + 1 - open.len() % shares.len();
+    }
+    for (index, partition) in (first..).zip(open.into_iter().chain(done)) {
         shares[index % parallelism as usize].push(partition);
     }
     shares
@@ -432,6 +439,13 @@ mod tests {
         assert_eq!(names(&tasks[0]), ["b", "e", "c"]);
         assert_eq!(names(&tasks[1]), ["d", "a"]);
         assert_eq!(tasks[0].partitions[0].position, Some(b"b".to_vec()));
+    }
+
+    #[test]
+    fn the_first_task_finds_new_files_and_reads_the_last_one() {
+        let tasks = deploy_processor(&source(3, &["!", "*#0+", ARRIVALS, "a"], true), &[], 1_024);
+        assert_eq!(names(&tasks[0]), ["*#0+", ARRIVALS, "a"]);
+        assert_eq!(names(&tasks[2]), ["!"]);
     }
 
     #[test]

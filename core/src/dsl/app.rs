@@ -428,6 +428,15 @@ pub trait SourceAdmin: Send + Sync {
         finished: WallTime,
         files: &mut dyn Files,
     ) -> Result<Option<String>, IoError>;
+    #[doc(hidden)]
+    fn added(
+        &self,
+        _read: &[Partition],
+        _finished: WallTime,
+        _: &mut dyn Files,
+    ) -> Result<Vec<String>, IoError> {
+        Ok(Vec::new())
+    }
     /// See [`SourceConnector::reconcile`].
     fn reconcile(&self, partitions: &mut [Partition]);
     /// See [`SourceConnector::distributed_files`].
@@ -491,6 +500,15 @@ impl<S: SourceConnector> SourceAdmin for S {
         files: &mut dyn Files,
     ) -> Result<Option<String>, IoError> {
         SourceConnector::changed(self, read, finished, files)
+    }
+
+    fn added(
+        &self,
+        read: &[Partition],
+        finished: WallTime,
+        files: &mut dyn Files,
+    ) -> Result<Vec<String>, IoError> {
+        SourceConnector::added(self, read, finished, files)
     }
 
     fn reconcile(&self, partitions: &mut [Partition]) {

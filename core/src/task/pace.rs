@@ -20,6 +20,10 @@ pub(super) struct Pace {
 impl<F: Faults> Task<F> {
     /// What a source does before it reads; none if it can read now.
     pub(super) fn prepare_poll(&mut self, world: &mut World<'_>) -> Option<Polled> {
+        if self.logic.take_unprobed() {
+            self.pace.is_probed = false;
+            self.pace.is_new |= self.pace.limit.is_some();
+        }
         if !self.pace.is_probed {
             let (mut cx, guard) = world.cx_and_guard(&mut self.io);
             // The samples are read again, so what the job's functions record now is dropped.

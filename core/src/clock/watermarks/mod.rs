@@ -1,5 +1,6 @@
 //! How a source derives event time: the state of each partition.
 
+mod arrivals;
 mod history;
 
 use alloc::string::String;
@@ -72,6 +73,8 @@ pub struct PartitionClocks {
     /// What the records get that have the time of their arrival.
     arrival: Option<ArrivalClock>,
     silence: Silence,
+    /// The partition that stands for the next files, if the task has it.
+    next_files: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,6 +115,7 @@ impl PartitionClocks {
             outlooks: Vec::new(),
             had_unsorted: false,
             assumed: Outlook::UNKNOWN,
+            next_files: None,
             ignores_unread: false,
             were_idle: Vec::new(),
             is_caught_up: false,

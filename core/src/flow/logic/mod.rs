@@ -199,6 +199,11 @@ pub trait Logic: Send {
         None
     }
 
+    /// True, once, if a source has found partitions that [`Self::probe`] has to look at.
+    fn take_unprobed(&mut self) -> bool {
+        false
+    }
+
     /// How far a source may be ahead of the others from now on; none if it reads freely. True if
     /// [`Self::probe`] is to be called again because of that.
     fn set_limit(&mut self, _limit: Option<Limit>) -> bool {

@@ -2,13 +2,14 @@
 
 use gear_connectors::files;
 use gear_core::api::Files;
-use gear_core::app::{EarlierRuns, NextRun, Refused, SourceError};
+use gear_core::app::{AppPlan, EarlierRuns, NextRun, Refused, SourceError};
 use gear_core::checkpoint::record::object_name;
 use gear_core::dsl::Job;
+use gear_core::effect::Level;
 use gear_core::time::WallTime;
 use object_store::ObjectStore;
 
-use super::{RunError, fresh};
+use super::{RunError, fresh, notice};
 use crate::job::commit_log;
 use crate::job::drivers::store::local_runtime;
 
@@ -56,6 +57,28 @@ impl Earlier {
             Refused::Source(SourceError { name, error }) => RunError::Source { name, error },
             Refused::Output(error) => RunError::Log(error.to_string()),
         })
+    }
+
+    /// As [`Self::next`], but a job that can do so reads only its new files.
+    pub(super) fn next_or_added(
+        &self,
+        job: &Job,
+        files: &mut dyn Files,
+        plan: &mut AppPlan,
+    ) -> Result<NextRun, RunError> {
+        let next = self.next(job, files);
+        let failed = |SourceError { name, error }| RunError::Source { name, error };
+        if let Err(RunError::InputChanged(changes)) = &next
+            && self.runs.plan_added(job, self.finished, files, plan).map_err(failed)?
+        {
+            let text = format!(
+                "the job had finished, and {changes}: this run reads only what is new, and adds to \
+                 the output. `--fresh` reads all input again"
+            );
+            notice(Level::Warning, &text);
+            return Ok(NextRun::Continue);
+        }
+        next
     }
 
     /// How the input has changed while a job ran that has just finished: the end of a sentence.

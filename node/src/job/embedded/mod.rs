@@ -292,8 +292,8 @@ pub(crate) fn run_with(
         }
         None => arguments.identity(name),
     };
-    let plan = plan(job, identity, options, &mut files)?;
-    match earlier.next(job, &mut files)? {
+    let mut plan = plan(job, identity, options, &mut files)?;
+    match earlier.next_or_added(job, &mut files, &mut plan)? {
         NextRun::Continue => {}
         NextRun::StartOver => start_over(&plan.identity, incarnation())?,
         NextRun::CloseThenStartOver => {

@@ -215,32 +215,12 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             Advance::Wait(until) => Ok(Some(Polled::Wait(until))),
             Advance::End => Ok(Some(Polled::End)),
             Advance::NewPartition(name) => {
-                let taken = self.source.taken_number().map(|number| number as usize);
-                let number = taken.unwrap_or(self.partitions.len());
-                match self.partitions.get_mut(number) {
-                    Some(forgotten) => {
-                        forgotten.clone_from(&name);
-                        self.places.restart(number);
-                        if let Some(clocks) = self.next.clocks() {
-                            clocks.restart(number as u32, now);
-                        }
-                    }
-                    None => {
-                        self.partitions.push(name.clone());
-                        self.places.add(true);
-                        if let Some(clocks) = self.next.clocks() {
-                            clocks.add(now);
-                        }
-                    }
-                }
-                self.sequence.iter_mut().for_each(|sequence| sequence.is_stale = true);
-                self.pacer.touch(number as u32);
-                self.next.outputs().name_partition(number, name);
+                self.add_partition(name, now);
                 Ok(None)
             }
             Advance::PartitionEnd(partition) => {
                 if let Some(clocks) = self.next.clocks() {
-                    clocks.done(partition);
+                    clocks.end(partition, now);
                 }
                 self.pacer.touch(partition);
                 Ok(None)
@@ -355,6 +335,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
 
     /// The source has no record now, and wants to be asked again at `until`.
     fn rest(&mut self, until: Time, now: Time) -> Polled {
+        self.probes.end_listing();
         let is_busy = until <= now || self.waits_for_epoch();
         if is_busy {
             // It can be busy for long in many short time slices, so each pause counts.
@@ -477,6 +458,10 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
         self.unsorted = clocks.found_unsorted().collect();
         self.pacer.refresh(clocks);
         None
+    }
+
+    fn take_unprobed(&mut self) -> bool {
+        self.probes.take_listing()
     }
 
     fn set_limit(&mut self, limit: Option<Limit>) -> bool {

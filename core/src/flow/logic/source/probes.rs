@@ -19,6 +19,14 @@ pub(super) struct Probes {
     begun: Option<Sampled>,
     /// True from the first pressure on.
     scans: bool,
+    listing: Option<Listing>,
+}
+
+/// New files. None is probed before all are known, or its watermark would pass the others.
+#[derive(Debug, PartialEq, Eq)]
+enum Listing {
+    Partial,
+    Whole,
 }
 
 #[derive(Debug)]
@@ -53,9 +61,29 @@ impl<T: Record, P: Push<T>> Samples<T> for Sampler<'_, P> {
 }
 
 impl Probes {
+    pub(super) const fn note_new_file(&mut self) {
+        self.listing = Some(Listing::Partial);
+    }
+
+    /// The source waits, so it has announced all new files.
+    pub(super) fn end_listing(&mut self) {
+        self.listing = self.listing.take().and(Some(Listing::Whole));
+    }
+
+    /// True if the probes begin again, for new files.
+    pub(super) fn take_listing(&mut self) -> bool {
+        let is_whole = self.listing == Some(Listing::Whole);
+        if is_whole {
+            *self = Self::default();
+        }
+        is_whole
+    }
+
     /// Memory is short. True if there are partitions to scan now.
     pub(super) fn begin_scans(&mut self, clocks: &PartitionClocks) -> bool {
-        let begins = !self.scans && (0..clocks.count()).any(|it| clocks.needs_scan(it));
+        let begins = !self.scans
+            && self.listing.is_none()
+            && (0..clocks.count()).any(|it| clocks.needs_scan(it));
         if begins {
             *self = Self { scans: true, ..Self::default() };
         }

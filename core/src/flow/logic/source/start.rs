@@ -7,11 +7,12 @@ use super::SourceLogic;
 use super::feeding::Feeding;
 use super::pacer::Patience;
 use super::positions::{Times, take_times};
-use crate::api::source::{Partition, Source, SourceContext};
+use crate::api::source::{ARRIVALS, Partition, Source, SourceContext};
 use crate::fault::Fault;
 use crate::flow::chain::push::Push;
 use crate::flow::logic::at_most_once::take_claim;
 use crate::flow::logic::{Assignment, Cx, Logic};
+use crate::time::Time;
 
 impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
     pub(super) fn open(&mut self, assignment: &Assignment, cx: &mut Cx<'_>) -> Result<(), String> {
@@ -70,6 +71,9 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             claims.skip(&mut self.source);
         }
         if let Some(clocks) = self.next.clocks() {
+            if let Some(number) = self.partitions.iter().position(|name| name == ARRIVALS) {
+                clocks.set_next_files(number as u32);
+            }
             // Partitions that have not been probed yet hold the other sources back, too.
             self.pacer.refresh(clocks);
         }
@@ -84,5 +88,29 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             }
         }
         Ok(())
+    }
+
+    /// Begins a partition that the source has found.
+    pub(super) fn add_partition(&mut self, name: String, now: Time) {
+        let number = self.source.taken_number().unwrap_or(self.partitions.len() as u32);
+        if let Some(forgotten) = self.partitions.get_mut(number as usize) {
+            forgotten.clone_from(&name);
+            self.places.restart(number as usize);
+            self.next.clocks().into_iter().for_each(|clocks| clocks.restart(number, now));
+        } else {
+            self.partitions.push(name.clone());
+            self.places.add(true);
+            self.next.clocks().into_iter().for_each(|clocks| _ = clocks.add(now));
+        }
+        if let Some(clocks) = self.next.clocks() {
+            if name == ARRIVALS {
+                clocks.set_next_files(number);
+            } else if clocks.yield_to_files(number) {
+                self.probes.note_new_file();
+            }
+        }
+        self.sequence.iter_mut().for_each(|sequence| sequence.is_stale = true);
+        self.pacer.touch(number);
+        self.next.outputs().name_partition(number as usize, name);
     }
 }
