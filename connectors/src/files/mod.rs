@@ -2,6 +2,7 @@
 //! when their epoch commits. A path can be a URL of HDFS (`hdfs://`), S3 (`s3://`), Google Cloud
 //! Storage (`gs://`) or Azure Blob Storage (`az://`).
 
+pub(crate) mod arrivals;
 pub(crate) mod follow;
 mod partition;
 pub(crate) mod sink;

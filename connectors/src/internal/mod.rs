@@ -6,6 +6,7 @@ pub mod http;
 #[cfg(feature = "json")]
 pub mod tombstone;
 
+pub use crate::files::arrivals::Arrivals;
 pub use crate::files::sink::batched::Compression;
 pub use crate::files::sink::own_folders::leave_out;
 pub use crate::files::text::utf8::short_text;

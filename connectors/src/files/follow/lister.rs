@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gear_core::api::{FileInfo, Files};
-use gear_core::effect::IoErrorKind;
+use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::Time;
 
 use crate::files::sink::own_folders::leave_out;
@@ -25,6 +25,10 @@ pub(crate) struct Lister {
     at: Time,
     /// True once [`Self::list`] has returned the files that were there at the start.
     pub(crate) has_listed: bool,
+    /// False if a pattern of the last list has failed.
+    pub(crate) is_complete: bool,
+    /// Why the server has not answered since then.
+    pub(crate) outage: Option<IoError>,
     /// The last trouble that the user was told of.
     trouble: String,
     /// What the patterns before `next` have given, and what is wrong with one of them.
@@ -59,7 +63,7 @@ impl Lister {
                 }
                 Err(error) if is_missing(&error) => {}
                 Err(error) if error.kind == IoErrorKind::Unavailable => {
-                    self.at = now + LIST_EVERY;
+                    (self.at, self.outage) = (now + LIST_EVERY, Some(error));
                     return None;
                 }
                 Err(error) => {
@@ -70,8 +74,13 @@ impl Lister {
         }
         self.next = 0;
         let (mut found, mut trouble) = std::mem::take(&mut self.found);
+        (self.is_complete, self.outage) = (trouble.is_empty(), None);
         let has_own = leave_out(patterns, &mut found);
-        if found.is_empty() && trouble.is_empty() && (has_own || !self.has_listed) {
+        if found.is_empty()
+            && !patterns.is_empty()
+            && trouble.is_empty()
+            && (has_own || !self.has_listed)
+        {
             let what = if has_own {
                 "there is only output of this job, which the source leaves out; if it is input \
                  too, name the files, as in `out/part-*`"

@@ -11,9 +11,7 @@ use crate::fs::capabilities;
 /// not compared with each of them.
 #[derive(Debug, Default)]
 pub(crate) struct Patterns {
-    /// As the user has written them.
-    pub(crate) texts: Vec<String>,
-    /// The same as plain paths: each of them can be the name of a file or a folder.
+    /// As plain paths: each of them can be the name of a file or a folder.
     names: BTreeSet<String>,
     /// Those with special characters.
     globs: Vec<Pattern>,
@@ -24,7 +22,7 @@ impl Patterns {
         let names: BTreeSet<String> = texts.iter().map(|text| plain(text).to_owned()).collect();
         let globs = names.iter().filter(|name| name.contains(['*', '?', '[']));
         let globs = globs.filter_map(|name| Pattern::new(name).ok()).collect();
-        Self { texts: texts.to_vec(), names, globs }
+        Self { names, globs }
     }
 
     /// True if one of them is the path of this file.

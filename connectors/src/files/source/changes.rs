@@ -1,6 +1,6 @@
 //! How the files of a source have changed since a job had read them all.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::api::{FileInfo, Files};
 use gear_core::message::Partition;
@@ -64,6 +64,19 @@ pub(crate) fn changes(
         })
     });
     texts.reduce(|all, text| format!("{all}, and {text}"))
+}
+
+/// The new files, if all others are as they were. If one is gone, a new one may have its records.
+pub(crate) fn added(
+    read: &[Partition],
+    now: Vec<FileInfo>,
+    finished: WallTime,
+    files: &mut dyn Files,
+) -> Vec<FileInfo> {
+    let paths: BTreeSet<_> = read.iter().filter_map(|it| Some(parse(&it.name)?.0)).collect();
+    let (old, new): (Vec<_>, _) = now.into_iter().partition(|file| paths.contains(&*file.path));
+    let is_same = old.len() == paths.len() && changes(read, &old, finished, files).is_none();
+    if is_same { new } else { Vec::new() }
 }
 
 impl Before {

@@ -10,7 +10,7 @@ use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::message::Partition;
 use gear_core::time::{Time, WallTime};
 
-use super::changes::changes;
+use super::changes::{added, changes};
 use super::portable;
 use super::position::discovery_name;
 use super::reader::FilesReader;
@@ -18,6 +18,7 @@ use super::reconcile::reconcile;
 use super::start::name_at_start;
 use crate::faults::{Faults, NoFaults};
 use crate::files::SPLIT_BYTES_DEFAULT;
+use crate::files::arrivals::{Arrivals, is_object};
 use crate::files::follow::discovery::DiscoveredFiles;
 use crate::files::follow::listing::ListingCache;
 use crate::files::follow::names::{LogName, Style, uncompressed};
@@ -87,6 +88,11 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     /// names it, up to ten files. Some programs make a file longer before they write the text, as
     /// Windows does when it copies to a share. Until the text comes, the file ends with zero bytes,
     /// and the source waits before them.
+    ///
+    /// # Object stores
+    /// An object is whole when it appears, so none of the rules for logs applies. It is read once,
+    /// also if it is compressed or ends without a line break. One that is replaced later causes a
+    /// warning. One that cannot be read causes a warning too, and is retried beside the others.
     ///
     /// # Rotation
     /// When a job first starts, it records each log's first file. So a rotation may also come
@@ -398,11 +404,38 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
         self.split_bytes.unwrap_or_else(|| total.div_ceil(SPLITS_WANTED).max(least))
     }
 
+    /// The partitions of files that are not followed.
+    fn splits(&self, found: &[FileInfo]) -> Vec<String> {
+        let total = found.iter().map(|file| file.len).filter(|len| *len != ONCE).sum();
+        let mut names = Vec::new();
+        for file in found {
+            let FileInfo { path, len, .. } = file;
+            if *len == ONCE {
+                names.push(partition::name(path, 0, Some(ONCE)));
+                continue;
+            }
+            names.extend(partition::ranges(*len, self.split_bytes_of(path, total)).map(|range| {
+                if self.order == TimeOrder::Sorted {
+                    partition::sortable_name(path, &range, *len)
+                } else {
+                    partition::name(path, range.start, Some(range.end))
+                }
+            }));
+        }
+        names
+    }
+
+    /// What follows the patterns in object stores.
+    pub(super) fn arrivals(&self) -> Arrivals {
+        let objects = self.patterns.iter().filter(|it| self.follow && is_object(it));
+        Arrivals::new(objects.cloned().collect(), None)
+    }
+
     /// The partitions of a followed source: one for each log, and one for the files that appear
     /// later.
     fn followed(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {
         let (mut found, mut is_complete) = (Vec::new(), true);
-        for pattern in &self.patterns {
+        for pattern in self.patterns.iter().filter(|it| !is_object(it)) {
             let listed = match files.list(pattern) {
                 Err(error) if is_missing(&error) => {
                     is_complete = false;
@@ -435,6 +468,12 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
         let new = known.add(&patterns, found, Time::MAX, &mut folders, files);
         let name = |new| name_at_start(new, &patterns, &mut folders, files);
         let mut names: Vec<String> = new.iter().map(name).collect();
+        let arrivals = self.arrivals();
+        if arrivals.has_patterns() {
+            // No later start adds partitions then, so a new pattern of logs needs their search.
+            is_complete = false;
+            names.extend(arrivals.partitions(files)?);
+        }
         if !is_complete {
             names.push(discovery_name(&known));
         }
@@ -469,24 +508,7 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
         if self.follow {
             return portable::with_files(files, |files| self.followed(files));
         }
-        let found = self.files(files)?;
-        let total = found.iter().map(|file| file.len).filter(|len| *len != ONCE).sum();
-        let mut names = Vec::new();
-        for file in &found {
-            let FileInfo { path, len, .. } = file;
-            if *len == ONCE {
-                names.push(partition::name(path, 0, Some(ONCE)));
-                continue;
-            }
-            names.extend(partition::ranges(*len, self.split_bytes_of(path, total)).map(|range| {
-                if self.order == TimeOrder::Sorted {
-                    partition::sortable_name(path, &range, *len)
-                } else {
-                    partition::name(path, range.start, Some(range.end))
-                }
-            }));
-        }
-        Ok(names)
+        Ok(self.splits(&self.files(files)?))
     }
 
     fn is_sequential(&self) -> bool {
@@ -494,7 +516,7 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
     }
 
     fn source(&self) -> FilesReader<L, F> {
-        FilesReader::new(&self.patterns, self.text_options())
+        FilesReader::new(&self.patterns, self.arrivals(), self.text_options())
     }
 
     fn discovers(&self) -> bool {
@@ -522,6 +544,19 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
             let mut found = self.files(files)?;
             leave_out(&self.patterns, &mut found);
             Ok(changes(read, &found, finished, files))
+        })
+    }
+
+    fn added(
+        &self,
+        read: &[Partition],
+        finished: WallTime,
+        files: &mut dyn Files,
+    ) -> Result<Vec<String>, IoError> {
+        portable::with_files(files, |files| {
+            let mut found = self.files(files)?;
+            leave_out(&self.patterns, &mut found);
+            Ok(self.splits(&added(read, found, finished, files)))
         })
     }
 

@@ -1,7 +1,7 @@
 //! The file source. `FilesSource` has the options and names the partitions, and a `FilesReader`
 //! reads those of one task.
 //!
-//! Imports lead one way: from here to `follow`, and from both to `text`.
+//! Imports lead one way: from here to `arrivals`, to `follow`, and to `text`.
 
 mod changes;
 pub(super) mod connector;

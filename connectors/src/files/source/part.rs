@@ -7,6 +7,7 @@
 use std::fmt;
 
 use gear_core::api::Files;
+use gear_core::api::source::ARRIVALS;
 use gear_core::message::Partition;
 
 use super::position::{
@@ -14,6 +15,7 @@ use super::position::{
     short_discovery_name, split_position, tail_position,
 };
 use super::split::Split;
+use crate::files::arrivals::is_object;
 use crate::files::follow::discovery::Discovery;
 use crate::files::follow::tail::Tail;
 use crate::files::partition::parse;
@@ -28,6 +30,8 @@ pub(crate) enum Part {
     Split(Box<Split>),
     Tail(Box<Tail>),
     Discovery(Box<Discovery>),
+    /// Stands for the objects that appear later.
+    Arrivals,
     /// The place of a partition that is forgotten. Another one can take its number.
     Free,
 }
@@ -60,7 +64,11 @@ impl Part {
         if let Some(known) = parse_discovery_name(name) {
             return Some(Self::Discovery(Box::new(Discovery::new(known))));
         }
+        if name == ARRIVALS {
+            return Some(Self::Arrivals);
+        }
         Some(match parse(name)? {
+            (path, 0, None) if is_object(path) => Split::object(name, path).into(),
             (path, start, Some(end)) => Split::new(name, path, start, end).into(),
             (path, 0, None) => Tail::new(name, path).into(),
             (path, identity, None) => Tail::alone(path, identity).into(),
@@ -78,6 +86,8 @@ impl Part {
         })?;
         match &mut part {
             Self::Discovery(discovery) => discovery.done = partition.done,
+            // Only the release 137cd92b has saved objects as done: those that it has skipped.
+            part if part.is_of_arrivals() => {}
             part => part.cursor_mut().done = partition.done,
         }
         if partition.position.as_ref().is_some_and(|position| !part.set_position(position)) {
@@ -98,6 +108,7 @@ impl Part {
         if let Self::Split(split) = &mut part
             && !split.cursor.done
             && !split.is_once()
+            && !split.is_object
             && split.cursor.identity.is_some()
         {
             match split.check(split.cursor.offset, files) {
@@ -114,7 +125,7 @@ impl Part {
         match self {
             Self::Split(split) => Some(&split.cursor),
             Self::Tail(tail) => Some(&tail.cursor),
-            Self::Discovery(_) | Self::Free => None,
+            Self::Discovery(_) | Self::Arrivals | Self::Free => None,
         }
     }
 
@@ -128,7 +139,9 @@ impl Part {
         match self {
             Self::Split(split) => &mut split.cursor,
             Self::Tail(tail) => &mut tail.cursor,
-            Self::Discovery(_) | Self::Free => unreachable!("only splits and tails are read"),
+            Self::Discovery(_) | Self::Arrivals | Self::Free => {
+                unreachable!("only splits and tails are read")
+            }
         }
     }
 
@@ -159,8 +172,14 @@ impl Part {
             Self::Split(split) => split.cursor.done,
             Self::Tail(tail) => tail.cursor.done,
             Self::Discovery(discovery) => discovery.done,
+            Self::Arrivals => false,
             Self::Free => true,
         }
+    }
+
+    /// True for a followed object, and for the partition that finds them.
+    pub(crate) fn is_of_arrivals(&self) -> bool {
+        matches!(self, Self::Arrivals) || self.split().is_some_and(|split| split.is_object)
     }
 
     /// True for a pipe or standard input: it can be read only once.
@@ -189,6 +208,7 @@ impl Part {
             Self::Split(split) => restore_split(split, bytes),
             Self::Tail(tail) => restore_tail(tail, bytes),
             Self::Discovery(discovery) => restore_discovery(&mut discovery.known, bytes),
+            Self::Arrivals => true,
             Self::Free => false,
         }
     }
@@ -229,7 +249,7 @@ impl Part {
                 tail.read.note_read(&tail.cursor, read);
                 tail.cursor.offset += read.len() as u64;
             }
-            Self::Discovery(_) | Self::Free => {}
+            Self::Discovery(_) | Self::Arrivals | Self::Free => {}
         }
     }
 
@@ -242,6 +262,7 @@ impl Part {
             Self::Discovery(discovery) => {
                 (short_discovery_name(), Some(discovery_position(&discovery.known)))
             }
+            Self::Arrivals => (ARRIVALS.to_owned(), None),
             Self::Free => (String::new(), None),
         };
         Partition { name, position, done: self.is_done() }

@@ -5,19 +5,21 @@ use std::marker::PhantomData;
 use std::ops::Deref;
 
 use gear_core::api::FileInfo;
-use gear_core::api::source::{Advance, SourceContext};
+use gear_core::api::source::{ARRIVALS, Advance, SourceContext};
 use gear_core::time::Time;
 
 use super::part::Part;
 use super::split::Split;
 use crate::faults::{Fault, Faults};
 use crate::files::FOLLOWED_FILES_KEPT;
+use crate::files::arrivals::{Arrivals, is_object};
 use crate::files::follow::discovery::{DiscoveredFiles, GONE_FOR, New};
 use crate::files::follow::following::Following;
 use crate::files::follow::lister::Lister;
 use crate::files::follow::listing::ListingCache;
 use crate::files::follow::patterns::Patterns;
 use crate::files::follow::tail::{Scope, Tail};
+use crate::files::text::error::ReadError;
 use crate::files::text::warnings::Warnings;
 use crate::fs::ONCE;
 use crate::fs::capabilities;
@@ -29,6 +31,9 @@ pub(crate) struct Parts {
     /// The number of the partition whose lines are in the buffer.
     current: usize,
     patterns: Patterns,
+    /// Those of them that are not in an object store.
+    of_logs: Vec<String>,
+    pub(super) arrivals: Arrivals,
     folders: ListingCache,
     /// The files in the positions of the first version of Gear, which had no partition for some old
     /// files.
@@ -54,13 +59,15 @@ impl Deref for Parts {
 }
 
 impl Parts {
-    pub(crate) fn new(patterns: &[String]) -> Self {
-        Self { patterns: Patterns::new(patterns), ..Self::default() }
+    pub(crate) fn new(patterns: &[String], arrivals: Arrivals) -> Self {
+        let of_logs = patterns.iter().filter(|it| !is_object(it)).cloned().collect();
+        Self { patterns: Patterns::new(patterns), of_logs, arrivals, ..Self::default() }
     }
 
     pub(crate) fn open(&mut self, parts: Vec<Part>, now: Time) {
         (self.parts, self.current) = (parts, 0);
         self.open_tails(now);
+        self.inherit_objects();
         self.open_discovery();
     }
 
@@ -107,9 +114,9 @@ impl Parts {
         let is_known = |part: &Part| match part {
             Part::Tail(tail) => tail.missed.is_none(),
             Part::Discovery(it) => it.lister.has_listed && it.known.is_complete(),
-            Part::Split(_) | Part::Free => true,
+            Part::Split(_) | Part::Arrivals | Part::Free => true,
         };
-        self.pending.is_empty() && self.parts.iter().all(is_known)
+        self.pending.is_empty() && self.arrivals.is_caught_up() && self.parts.iter().all(is_known)
     }
 
     /// True if the current file is a followed one that the user has not named: it is in a folder,
@@ -149,7 +156,10 @@ impl Parts {
         // This partition never has lines, so it must not hold back the watermark.
         self.pending.push_back((Advance::PartitionEnd(number as u32), None));
         // Earlier versions of Gear read some files that the list does not have.
-        let others = self.parts.iter().filter(|part| !part.tail().is_some_and(Tail::is_alone));
+        let others = self
+            .parts
+            .iter()
+            .filter(|part| !part.tail().is_some_and(Tail::is_alone) && !part.is_of_arrivals());
         let paths: Vec<String> = others.filter_map(Part::file).map(|it| it.path.clone()).collect();
         if let Part::Discovery(discovery) = &mut self.parts[number] {
             discovery.known.add_paths(paths.iter().map(String::as_str));
@@ -185,12 +195,14 @@ impl Parts {
         &mut self,
         warnings: &mut Warnings,
         cx: &mut SourceContext<'_>,
-    ) -> Option<Advance> {
+    ) -> Result<Option<Advance>, ReadError> {
+        if self.pending.is_empty() {
+            self.begin_objects(cx)?;
+        }
         if let Some(number) = self.discovery
             && self.pending.is_empty()
             && let Part::Discovery(discovery) = &mut self.parts[number]
-            && let Some(found) =
-                discovery.lister.list(&self.patterns.texts, cx.now, cx.files, warnings)
+            && let Some(found) = discovery.lister.list(&self.of_logs, cx.now, cx.files, warnings)
         {
             let mut known = std::mem::take(&mut discovery.known);
             self.add_found::<F>(found, &mut known, warnings, cx);
@@ -198,9 +210,61 @@ impl Parts {
                 discovery.known = known;
             }
         }
-        let (advance, taken) = self.pending.pop_front()?;
+        let Some((advance, taken)) = self.pending.pop_front() else { return Ok(None) };
         self.taken = taken;
-        Some(advance)
+        Ok(Some(advance))
+    }
+
+    /// In the release 137cd92b, the search for logs has found the objects too.
+    fn inherit_objects(&mut self) {
+        if !self.arrivals.has_patterns() || self.parts.iter().any(|it| matches!(it, Part::Arrivals))
+        {
+            return;
+        }
+        let search = self.parts.iter_mut().find(|it| matches!(it, Part::Discovery(_)));
+        let Some(Part::Discovery(search)) = search else { return };
+        self.arrivals
+            .inherit(search.known.paths.numbers().chain(search.known.read.keys()).copied());
+        if self.of_logs.is_empty() {
+            search.known = DiscoveredFiles::default();
+        }
+        self.add(ARRIVALS.to_owned(), Part::Arrivals);
+    }
+
+    fn begin_objects(&mut self, cx: &mut SourceContext<'_>) -> Result<(), ReadError> {
+        let new = self.arrivals.poll(cx).map_err(ReadError::Final)?;
+        if new.is_empty() && !self.arrivals.waits_for_state() {
+            return Ok(());
+        }
+        // They are read in the order of their numbers, which should be that of their names.
+        self.free.sort_unstable_by_key(|number| std::cmp::Reverse(*number));
+        for partition in new {
+            let part = Part::saved(&partition)?;
+            let is_first = self.current().file().is_none();
+            let number = self.add(partition.name, part);
+            self.current = if is_first { number } else { self.current };
+        }
+        self.pending.push_back((Advance::Wait(cx.now), None));
+        Ok(())
+    }
+
+    /// Forgets the current object, which has been read or cannot be.
+    pub(super) fn end_object(
+        &mut self,
+        error: Option<ReadError>,
+        cx: &mut SourceContext<'_>,
+    ) -> Result<Advance, String> {
+        let part = std::mem::replace(self.current_mut(), Part::Free);
+        self.free.push(self.current as u32);
+        if let Some(error) = error {
+            let mut partition = part.partition(&[]);
+            // Without a position, a corrected object can take its place.
+            partition.position.take_if(|_| part.cursor().offset == 0);
+            self.arrivals.fail(partition, &error.text(), cx)?;
+        } else {
+            self.arrivals.end(&part.cursor().path);
+        }
+        Ok(Advance::PartitionEnd(self.current as u32))
     }
 
     /// Begins and ends partitions, as a new list of the patterns demands.
@@ -251,13 +315,19 @@ impl Parts {
             };
             tail.into()
         };
+        self.add(name, part);
+        true
+    }
+
+    /// Returns the number of the new partition.
+    fn add(&mut self, name: String, part: Part) -> usize {
         let taken = self.free.pop();
         match taken.and_then(|number| self.parts.get_mut(number as usize)) {
             Some(free) => *free = part,
             None => self.parts.push(part),
         }
         self.pending.push_back((Advance::NewPartition(name), taken));
-        true
+        taken.map_or(self.parts.len() - 1, |number| number as usize)
     }
 
     /// Ends the partitions of files that will most likely have no further line, so that a folder

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::api::source::{WHOLE_SOURCE, growing, grows};
+use gear_core::api::source::{ARRIVALS, WHOLE_SOURCE, growing, grows};
 use gear_core::message::Partition;
 
 use super::split::Split;
@@ -105,10 +105,10 @@ const fn flag(is_set: bool, flag: u8) -> u8 {
 /// False if these bytes are not a position in this split.
 pub(crate) fn restore_split(split: &mut Split, bytes: &[u8]) -> bool {
     let Some((head, rest)) = Head::parse(bytes) else { return false };
-    if !matches!(head.version, 1 | 3 | POSITION_VERSION)
-        || !head.is_plain(rest)
-        || head.offset < split.start
-    {
+    let is_split = matches!(head.version, 1 | 3 | POSITION_VERSION) && head.is_plain(rest);
+    // The release 137cd92b has followed objects as logs.
+    let was_log = || split.is_object && restore_tail(&mut Tail::new("", ""), bytes);
+    if !is_split && !was_log() || head.offset < split.start {
         return false;
     }
     head.restore(&mut split.cursor);
@@ -218,7 +218,7 @@ const fn follower_of(log: u64) -> u64 {
 
 /// Reads the name of the partition that stands for later files. `None` for any other name.
 pub(crate) fn parse_discovery_name(name: &str) -> Option<DiscoveredFiles> {
-    let (group, paths) = grows(name)?;
+    let (group, paths) = grows(name).filter(|_| name != ARRIVALS)?;
     let digits = group.strip_prefix(WHOLE_SOURCE)?;
     let number = |at| u64::from_str_radix(digits.get(at..at + DIGITS)?, 16).ok();
     let numbers: Option<Vec<u64>> = (0..digits.len()).step_by(DIGITS).map(number).collect();

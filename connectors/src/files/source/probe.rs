@@ -155,24 +155,30 @@ impl<R: Sampled> Prober<R> {
         part: &Part,
         cx: &mut SourceContext<'_>,
     ) -> Result<Probe, Probed> {
+        let stopped = |error: &IoError, now| match error.kind {
+            IoErrorKind::Unavailable => Probed::Later(now + UNAVAILABLE_POLL),
+            _ => Probed::Unknown,
+        };
         let (probe, first) = match part {
             Part::Split(split) if split.is_once() => return Err(Probed::Unknown),
+            Part::Split(split) if split.is_object => {
+                let (path, from) = (&split.cursor.path, split.cursor.offset);
+                let len = cx.files.stat(path).map_err(|error| stopped(&error, cx.now))?.len;
+                let first = Partition { name: name(path, 0, Some(len)), ..part.partition(&[]) };
+                (Probe::new(number, path, from, len, false), first)
+            }
             Part::Split(split) => {
                 let (path, from) = (&split.cursor.path, split.cursor.offset);
                 (Probe::new(number, path, from, split.end, false), part.partition(&[]))
             }
             Part::Tail(tail) => {
-                let log = match first_file(tail, &mut self.folders, cx) {
-                    Err(error) if error.kind == IoErrorKind::Unavailable => {
-                        return Err(Probed::Later(cx.now + UNAVAILABLE_POLL));
-                    }
-                    log => log.ok().flatten().ok_or(Probed::Unknown)?,
-                };
+                let log = first_file(tail, &mut self.folders, cx);
+                let log = log.map_err(|error| stopped(&error, cx.now))?.ok_or(Probed::Unknown)?;
                 let (path, len) = (&log.file.path, log.file.len);
                 let probe = Probe::new(number, path, 0, len, !log.is_compressed);
                 (probe, Partition::new(&name(path, 0, Some(len))))
             }
-            Part::Discovery(_) | Part::Free => return Err(Probed::Done),
+            Part::Discovery(_) | Part::Arrivals | Part::Free => return Err(Probed::Done),
         };
         if self.open(first, cx) { Ok(probe) } else { Err(Probed::Unknown) }
     }

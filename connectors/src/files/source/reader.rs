@@ -3,11 +3,14 @@
 //! The reader gives the lines of its buffer. When that is empty, the `Scheduler` chooses one of the
 //! `Parts`, and a `Filler` reads from it.
 
+use std::any::Any;
 use std::fmt;
 use std::marker::PhantomData;
 
 use gear_core::api::Record;
-use gear_core::api::source::{Advance, Probed, ReadOrder, Samples, Source, SourceContext};
+use gear_core::api::source::{
+    Advance, ConnectorFigure, Probed, ReadOrder, Samples, Source, SourceContext,
+};
 use gear_core::flow::chain::push::Meta;
 use gear_core::message::Partition;
 use gear_core::time::{EventTime, WallTime};
@@ -19,6 +22,7 @@ use super::portable;
 use super::probe::{self, Prober, Sampled, TakeSample};
 use super::schedule::Scheduler;
 use crate::faults::{Fault, Faults, NoFaults};
+use crate::files::arrivals::Arrivals;
 use crate::files::text::cursor::Cursor;
 use crate::files::text::error::ReadError;
 use crate::files::text::header::{self, Row};
@@ -62,6 +66,9 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
             partitions.iter().map(|it| Part::open(it, files)).collect::<Result<Vec<_>, _>>()
         });
         let parts = parts.map_err(|error| self.failed(error))?;
+        for (partition, _) in partitions.iter().zip(&parts).filter(|it| it.1.is_of_arrivals()) {
+            self.parts.arrivals.open(partition).map_err(|it| self.failed(ReadError::Final(it)))?;
+        }
         self.parts.open(parts, cx.now);
         self.base = 0;
         self.lines.take();
@@ -129,12 +136,27 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
         let position = |(number, part): (usize, &Part)| {
             part.partition(if number == self.parts.number() { read } else { &[] })
         };
-        self.parts.iter().enumerate().map(position).collect()
+        let mut positions = self.parts.iter().enumerate().map(position).collect();
+        self.parts.arrivals.save(&mut positions);
+        positions
+    }
+
+    fn keyed_state(&self) -> Option<&dyn Any> {
+        self.parts.arrivals.keyed_state()
+    }
+
+    fn keyed_state_mut(&mut self) -> Option<&mut dyn Any> {
+        self.parts.arrivals.keyed_state_mut()
+    }
+
+    fn figures(&self) -> Vec<ConnectorFigure> {
+        self.parts.arrivals.figures()
     }
 
     fn is_unread(&self, partition: u32) -> bool {
         let part = self.parts.get(partition as usize).filter(|part| !part.is_done());
         part.is_some_and(|part| match part {
+            part if part.is_of_arrivals() => !self.parts.arrivals.is_caught_up(),
             Part::Split(split) => partition as usize != self.parts.number() && !split.is_once(),
             part => self.scheduler.has_passed_over(part),
         })
@@ -159,7 +181,7 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
     }
 
     fn notice(&mut self) -> Option<String> {
-        self.warnings.pop()
+        self.warnings.pop().or_else(|| self.parts.arrivals.notice())
     }
 }
 
@@ -174,9 +196,9 @@ impl<L: Line + ?Sized, F: Faults> Sampled for FilesReader<L, F> {
 }
 
 impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
-    pub(crate) fn new(patterns: &[String], options: TextOptions) -> Self {
+    pub(crate) fn new(patterns: &[String], arrivals: Arrivals, options: TextOptions) -> Self {
         Self {
-            parts: Parts::new(patterns),
+            parts: Parts::new(patterns, arrivals),
             scheduler: Scheduler::default(),
             options,
             warnings: Warnings::default(),
@@ -209,7 +231,9 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         take: &mut TakeSample<'_, Self>,
     ) -> Probed {
         let Some(part) = self.parts.get(partition as usize) else { return Probed::Unknown };
-        let new = || Box::new(Prober::new(Self::new(&[], self.options.for_samples())));
+        let new = || {
+            Box::new(Prober::new(Self::new(&[], Arrivals::default(), self.options.for_samples())))
+        };
         let prober = self.prober.get_or_insert_with(new);
         portable::with_context(cx, |cx| prober.probe(partition, part, scans, take, cx))
     }
@@ -281,7 +305,8 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
     /// Fills the empty buffer from the next partition that has lines.
     fn refill(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
         self.prober = None;
-        if let Some(advance) = self.parts.appeared::<F>(&mut self.warnings, cx) {
+        let appeared = self.parts.appeared::<F>(&mut self.warnings, cx);
+        if let Some(advance) = appeared.map_err(|error| self.failed(error))? {
             return Ok(advance);
         }
         self.read = self.bytes_read();

@@ -91,7 +91,9 @@ impl Scheduler {
                 Tried::Report(advance) => return Ok(Some(advance)),
             }
         }
-        if filler.parts.iter().all(Part::is_done) {
+        if let Some(arrivals) = filler.parts.arrivals.due() {
+            due = due.min(arrivals);
+        } else if filler.parts.iter().all(Part::is_done) {
             return Ok(Some(Advance::End));
         }
         if self.order.as_ref().is_some_and(|order| order.pauses_others()) {
@@ -118,6 +120,14 @@ impl Scheduler {
             Err(ReadError::Denied(error)) if filler.parts.may_skip() => {
                 let until = wait_for_right(filler.parts, filler.warnings, &error, cx.now);
                 return Ok(Tried::Quiet(until));
+            }
+            ended @ (Ok(Fill::Nothing) | Err(_)) if filler.parts.current().is_of_arrivals() => {
+                self.outage = None;
+                if let Some(order) = &mut self.order {
+                    order.note(filler.parts.number(), filler.parts.current_mut(), None);
+                }
+                filler.options.last_layout = None;
+                return Ok(Tried::Report(filler.parts.end_object(ended.err(), cx)?));
             }
             filled => filled?,
         };

@@ -17,12 +17,24 @@ pub(crate) struct Split {
     /// True once the line that belongs to the previous split has been skipped. From then on the
     /// offset is the beginning of a line.
     pub(crate) begun: bool,
+    /// True for all of a followed object. Its end is known once it has been checked.
+    pub(crate) is_object: bool,
 }
 
 impl Split {
     /// A split that has not been read.
     pub(crate) fn new(name: &str, path: &str, start: u64, end: u64) -> Self {
-        Self { cursor: Cursor::new(name, path, start), start, end, begun: start == 0 }
+        Self {
+            cursor: Cursor::new(name, path, start),
+            start,
+            end,
+            begun: start == 0,
+            is_object: false,
+        }
+    }
+
+    pub(crate) fn object(name: &str, path: &str) -> Self {
+        Self { is_object: true, ..Self::new(name, path, 0, ONCE - 1) }
     }
 
     /// True for a pipe or standard input: it can be read only once.
@@ -51,6 +63,9 @@ impl Split {
     /// Rejects a file that was replaced or has shrunk. `at` is the offset that an error names.
     pub(crate) fn check(&mut self, at: u64, files: &mut dyn Files) -> Result<(), ReadError> {
         let info = files.stat(&self.cursor.path).map_err(|error| read_error(error, at))?;
+        if self.is_object {
+            self.end = info.len;
+        }
         check(&mut self.cursor, &info, Some(self.end), files)
     }
 

@@ -1,12 +1,14 @@
 //! A source of typed records: a source of lines, and a format that decodes them.
 
+use std::any::Any;
 use std::fmt;
 use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, RefUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use gear_core::api::source::{
-    Advance, Probed, ReadOrder, Samples, Source, SourceConnector, SourceContext, TimeOrder,
+    Advance, ConnectorFigure, Probed, ReadOrder, Samples, Source, SourceConnector, SourceContext,
+    TimeOrder,
 };
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::IoError;
@@ -146,6 +148,8 @@ impl<T: Decodable, F: RecordFormat> SourceConnector for RecordsSource<T, F> {
         fn time_order(&self) -> TimeOrder;
         fn changed(&self, read: &[Partition], finished: WallTime, files: &mut dyn Files)
             -> Result<Option<String>, IoError>;
+        fn added(&self, read: &[Partition], finished: WallTime, files: &mut dyn Files)
+            -> Result<Vec<String>, IoError>;
         fn reconcile(&self, partitions: &mut [Partition]);
         fn distributed_files(&self, files: &mut dyn Files) -> Vec<FileInfo>;
         fn total_bytes(&self, files: &mut dyn Files) -> Option<u64>;
@@ -159,7 +163,7 @@ impl<T: Decodable, F: RecordFormat> SourceConnector for RecordsSource<T, F> {
         options.patterns.clone_from(&self.files.patterns);
         let (kept_max, patterns) =
             (MALFORMED_BYTES_KEPT.min(options.line_bytes_max), &self.files.patterns);
-        let lines = FilesReader::new(patterns, options);
+        let lines = FilesReader::new(patterns, self.files.arrivals(), options);
         RecordsReader {
             lines,
             kept_max,
@@ -386,6 +390,12 @@ impl<T: Decodable, F: RecordFormat> Source for RecordsReader<T, F> {
         fn taken_number(&self) -> Option<u32>;
         fn is_caught_up(&self) -> bool;
         fn bytes_read(&self) -> u64;
+        fn keyed_state(&self) -> Option<&dyn Any>;
+        fn figures(&self) -> Vec<ConnectorFigure>;
+    }
+
+    fn keyed_state_mut(&mut self) -> Option<&mut dyn Any> {
+        self.lines.keyed_state_mut()
     }
 
     fn notice(&mut self) -> Option<String> {

@@ -65,7 +65,7 @@ pub(crate) struct TextOptions {
     pub(crate) takes_samples: bool,
     /// The path and the layout of the last split that was begun. The next is often of the same
     /// file.
-    last_layout: Option<(String, Arc<Layout>)>,
+    pub(crate) last_layout: Option<(String, Arc<Layout>)>,
     /// The patterns of a source of typed records that have not been listed for `first_paths`.
     pub(crate) patterns: Vec<String>,
     /// Its first files. A server may answer only at a later try, so each pattern is listed once.

@@ -1,0 +1,187 @@
+//! Each object is read once, whenever it comes and whatever is wrong with the others.
+
+use gear_core::api::source::{Source as _, SourceConnector as _};
+
+use super::*;
+use crate::files::follow::discovery::GONE_FOR;
+use crate::files::follow::facts::of_path;
+use crate::files::follow::tests::rotation::{lines, more, sorted, start};
+use crate::files::source::tests::reading::{cx, new, pass, read, saved, text};
+use crate::files::text::tests::decoded::gzip;
+use crate::files::{FilesReader, FilesSource, source};
+use crate::model::ModelDisk;
+
+struct Bucket {
+    disk: ModelDisk,
+    reader: FilesReader,
+}
+
+fn followed() -> FilesSource {
+    source(["s3://b/in"]).follow()
+}
+
+impl Bucket {
+    fn new() -> Self {
+        let mut disk = ModelDisk::new(0);
+        Self { reader: start(&followed(), &[], &mut disk), disk }
+    }
+
+    fn put(&mut self, name: &str, content: impl Into<Vec<u8>>) {
+        self.disk.put(&format!("s3://b/in/{name}"), content);
+    }
+
+    fn restart(&mut self) {
+        self.reader = start(&followed(), &saved(&self.reader), &mut self.disk);
+    }
+
+    #[track_caller]
+    fn expect(&mut self, words: &str, warnings: &[&str]) {
+        assert_eq!(more(&mut self.reader, &mut self.disk), lines(words));
+        let said: Vec<_> = std::iter::from_fn(|| self.reader.notice()).collect();
+        assert_eq!(said.len(), warnings.len(), "{said:?}");
+        assert!(warnings.iter().all(|it| said.concat().contains(it)), "{said:?}");
+        assert!(!said.concat().contains("--fresh"), "{said:?}");
+    }
+}
+
+#[test]
+fn objects_are_read_whole_in_the_order_of_their_names_and_leave_no_partition() {
+    let mut bucket = Bucket::new();
+    bucket.expect("", &["no file yet"]);
+    for names in [["m.gz", "n", "n.1"], ["a.gz", "b #0-", "z"]] {
+        bucket.put(names[0], gzip(b"1\n2"));
+        bucket.put(names[1], "3\n4");
+        bucket.put(names[2], "5");
+        bucket.put("empty.gz", "");
+        bucket.put("_temporary/0", "not yet");
+        bucket.expect("1 2 3 4 5", &[]);
+    }
+    assert!(saved(&bucket.reader).iter().all(|it| it.name.starts_with('*')));
+    bucket.restart();
+    bucket.expect("", &[]);
+}
+
+#[test]
+fn a_restart_continues_within_an_object_and_one_that_was_deleted_is_named() {
+    let mut bucket = Bucket::new();
+    bucket.put("a.gz", gzip(b"1\n2"));
+    bucket.put("b", "lost");
+    bucket.put("c", "first upload");
+    assert_eq!(read(&mut bucket.reader, &mut bucket.disk, 1, text), Ok(lines("1")));
+    bucket.disk.remove("s3://b/in/b");
+    bucket.put("c", "3");
+    bucket.restart();
+    bucket.expect("2 3", &["`s3://b/in/b` is gone", "`s3://b/in/c` was replaced"]);
+}
+
+#[test]
+fn a_name_is_read_again_only_after_it_has_been_gone_for_long() {
+    let mut bucket = Bucket::new();
+    bucket.put("a", "1");
+    bucket.expect("1", &[]);
+    bucket.put("a", "2");
+    bucket.expect("", &["was replaced"]);
+    let size = |bucket: &Bucket| saved(&bucket.reader)[0].position.as_ref().map(Vec::len);
+    let with_one = size(&bucket);
+    for (name, word) in [("a", "3"), ("b", "4")] {
+        bucket.disk.remove("s3://b/in/a");
+        bucket.expect("", &[]);
+        pass(GONE_FOR);
+        bucket.put(name, word);
+        bucket.expect(word, &[]);
+    }
+    assert!(size(&bucket) < with_one.map(|bytes| bytes + 12), "`a` is forgotten");
+}
+
+#[test]
+fn an_object_that_cannot_be_read_waits_beside_the_others_until_it_is_corrected() {
+    let mut bucket = Bucket::new();
+    bucket.put("a.gz", &gzip(b"1\n2")[..11]);
+    bucket.put("b.zip", b"PK\x03\x04 and so on");
+    bucket.put("c", "3");
+    bucket.expect("3", &["a.gz: its gzip data is damaged", "b.zip: the file is"]);
+    pass(RETRY_MAX);
+    bucket.put("d", "4");
+    bucket.expect("4", &[]);
+    bucket.restart();
+    bucket.expect("", &["a.gz", "b.zip"]);
+    assert_eq!(bucket.reader.figures()[0].value, 2);
+    bucket.put("a.gz", gzip(b"1\n2"));
+    bucket.expect("1 2", &[]);
+    bucket.disk.remove("s3://b/in/b.zip");
+    pass(RETRY_MAX);
+    bucket.expect("", &["is gone"]);
+    assert_eq!(bucket.reader.figures()[0].value, 0);
+}
+
+#[test]
+fn logs_can_be_added_to_a_source_of_objects_and_objects_to_one_of_logs() {
+    for (first, words) in [("s3://b/in", ["1", "2"]), ("logs", ["2", "1"])] {
+        let mut disk = ModelDisk::new(0);
+        disk.put("s3://b/in/a", "1");
+        disk.put("logs/a", "2\n3");
+        let mut reader = start(&source([first]).follow(), &[], &mut disk);
+        assert_eq!(sorted(&mut reader, &mut disk), lines(words[0]));
+        let mut reader = start(&source(["s3://b/in", "logs"]).follow(), &saved(&reader), &mut disk);
+        assert_eq!(sorted(&mut reader, &mut disk), lines(words[1]));
+        disk.append("logs/a", b"\n");
+        disk.put("s3://b/in/b", "4");
+        assert_eq!(sorted(&mut reader, &mut disk), lines("3 4"));
+    }
+}
+
+#[test]
+fn objects_that_the_release_137cd92b_has_followed_as_logs_continue() {
+    let mut bucket = Bucket::new();
+    bucket.put("a", "1\n2");
+    bucket.put("b.gz", gzip(b"3"));
+    bucket.put("c", "4");
+    let mut tail = |path: &str, read: &[u8], done| {
+        let identity = bucket.disk.stat(path).unwrap().identity.to_le_bytes();
+        let position =
+            [&[7, 1], &identity[..], &read.len().to_le_bytes(), &[read.len() as u8], read];
+        Partition { name: format!("{path}#0-"), position: Some(position.concat()), done }
+    };
+    let numbers = [2, of_path("s3://b/in/a"), of_path("s3://b/in/b.gz")].map(u64::to_le_bytes);
+    let position = Some([&[5], numbers.as_flattened()].concat());
+    let search = Partition { position, ..Partition::new("*#0+") };
+    let released = [search, tail("s3://b/in/a", b"1\n", false), tail("s3://b/in/b.gz", b"", true)];
+    bucket.reader = start(&followed(), &released, &mut bucket.disk);
+    bucket.expect("2 3 4", &[]);
+    bucket.restart();
+    bucket.expect("", &[]);
+}
+
+/// A bucket that allows nothing but listings.
+struct OnlyListed(Vec<FileInfo>);
+
+impl Files for OnlyListed {
+    fn list(&mut self, _: &str) -> Result<Vec<FileInfo>, IoError> {
+        Ok(self.0.clone())
+    }
+
+    fn stat(&mut self, path: &str) -> Result<FileInfo, IoError> {
+        panic!("{path} was asked for")
+    }
+
+    fn read_at(&mut self, path: &str, _: u64, _: &mut [u8]) -> Result<usize, IoError> {
+        panic!("{path} was read")
+    }
+}
+
+#[test]
+fn objects_that_were_read_cost_neither_requests_nor_bytes_of_a_position() {
+    let file =
+        |identity| FileInfo { path: format!("s3://b/in/{identity}"), len: 1, identity, version: 0 };
+    let bucket = &mut OnlyListed((0..100_000).map(file).collect());
+    let (first, mut reader) = (new(followed().partitions(bucket).unwrap()), followed().source());
+    reader.keyed_state_mut();
+    reader.open(&first[..1], &mut cx(bucket)).unwrap();
+    (0..3).for_each(|_| _ = reader.advance(&mut cx(bucket)).unwrap());
+    assert!(reader.is_caught_up());
+    let positions = saved(&reader);
+    assert_eq!(positions[0].position.as_deref(), Some(&b"A\x01\xa0\x8d\x06\0"[..]));
+    let mut without_state = followed().source();
+    without_state.open(&positions, &mut cx(bucket)).unwrap();
+    assert!(without_state.advance(&mut cx(bucket)).unwrap_err().contains("is damaged"));
+}
