@@ -5,7 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use gear_connectors::formats::Error;
 use gear_connectors::internal::{self, Lender, avro};
-use gear_core::api::Files;
+use gear_connectors::schemes::capabilities;
+use gear_core::api::{FileInfo, Files};
 use gear_core::effect::IoError;
 use parquet::basic::Compression;
 use parquet::errors::ParquetError;
@@ -120,7 +121,8 @@ struct Opened {
 /// A range of a file that is being read.
 pub(crate) struct Range {
     pub(crate) path: String,
-    index: u64,
+    /// `None` for all of a followed file.
+    index: Option<u64>,
     assumes_utc: bool,
     fetch: Fetch,
     is_seen: bool,
@@ -141,7 +143,7 @@ pub(crate) struct Range {
 }
 
 impl Range {
-    pub(crate) fn new(path: String, index: u64, assumes_utc: bool) -> Self {
+    pub(crate) fn new(path: String, index: Option<u64>, assumes_utc: bool) -> Self {
         let (fetch, columns) = (Fetch::default(), Vec::new());
         let (is_seen, footer_len, opened, decoded, next) = (false, None, None, 0, 0);
         Self {
@@ -274,8 +276,8 @@ impl Range {
             let rows = u64::try_from(group.num_rows()).map_err(|_| damaged("negative rows"))?;
             // The ranges of a file go up to its length.
             let start = guarded(|| Ok(first_byte(group)))?.min(at.len - 1);
-            if at.rows < rows && start / at.len.div_ceil(at.len.div_ceil(RANGE_BYTES)) == self.index
-            {
+            let index = start / at.len.div_ceil(at.len.div_ceil(RANGE_BYTES));
+            if at.rows < rows && self.index.is_none_or(|own| own == index) {
                 break (group, rows);
             }
             self.columns.clear();
@@ -326,8 +328,13 @@ impl Range {
                           under this name, or start over with --fresh";
             Pause::Refused(reason.to_owned())
         };
-        if !self.is_seen && files.stat(&self.path)?.len != at.len {
-            return Err(replaced());
+        if !self.is_seen {
+            let len = files.stat(&self.path)?.len;
+            // The length of a followed file counts from the first look on.
+            if at.len > 0 && at.len != len {
+                return Err(replaced());
+            }
+            at.len = len;
         }
         self.is_seen = true;
         let end = at.len.checked_sub(TAIL_BYTES).ok_or_else(|| damaged("it is too short"))?;
@@ -366,6 +373,15 @@ impl Range {
         }
         Ok(Opened { metadata, assembly })
     }
+}
+
+/// False for a local file without its last four letters. Most programs write Parquet in place.
+pub(crate) fn is_whole(file: &FileInfo, files: &mut dyn Files) -> bool {
+    let (path, mut end) = (&file.path, [0; 4]);
+    let at = file.len.saturating_sub(end.len() as u64);
+    let mut read = || files.stat(path).and_then(|_| files.read_at(path, at, &mut end)).is_ok();
+    // A file begins with the same letters.
+    capabilities(path).is_remote || at > 0 && read() && end.starts_with(b"PAR")
 }
 
 fn first_byte(group: &RowGroupMetaData) -> u64 {

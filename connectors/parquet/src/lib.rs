@@ -10,6 +10,7 @@ mod assembly;
 mod columns;
 mod file;
 mod flat;
+mod follow;
 mod footer;
 mod pages;
 mod reader;

@@ -1,19 +1,22 @@
 //! Reads the ranges of files that one task has: one after the other, or as the engine orders them.
 
+use std::any::Any;
 use std::fmt;
 use std::marker::PhantomData;
 
 use gear_connectors::files::MALFORMED_BYTES_KEPT;
 use gear_connectors::formats::Decodable;
-use gear_connectors::internal::{Arena, Doubts, versioned};
+use gear_connectors::internal::{Arena, Arrivals, Doubts, versioned};
 use gear_core::api::record::Meta;
 use gear_core::api::source::{
-    Advance, Partition, Probed, ReadOrder, Samples, Source, SourceContext,
+    ARRIVALS, Advance, ConnectorFigure, Partition, Probed, ReadOrder, Samples, Source,
+    SourceContext,
 };
 use gear_core::effect::IoErrorKind;
 use gear_core::time::{Duration, EventTime};
 
 use super::file::{Pause, Position, Range};
+use super::follow::Following;
 
 const TAG: u8 = b'Q';
 const VERSION: u8 = 1;
@@ -27,18 +30,24 @@ pub(crate) fn encode(position: &Position) -> Vec<u8> {
 }
 
 /// The file of a partition, the index of its range, and its position.
-pub(crate) fn decode(partition: &Partition) -> Result<(&str, u64, Position), String> {
+pub(crate) fn decode(partition: &Partition) -> Result<(&str, Option<u64>, Position), String> {
     let what = format!("the position of `{}`", partition.name);
+    if let Some(path) = Arrivals::path_of(&partition.name) {
+        let saved = partition.position.as_deref().filter(|it| !it.is_empty());
+        let position = saved.map(|it| versioned::decode(TAG, VERSION, &what, it)).transpose()?;
+        return Ok((path, None, position.unwrap_or_default()));
+    }
     let saved = partition.position.as_deref().unwrap_or_default();
     let position = versioned::decode(TAG, VERSION, &what, saved)?;
     let parts = partition.name.rsplit_once('#');
-    let parts = parts.and_then(|(path, index)| Some((path, index.parse().ok()?, position)));
+    let parts = parts.and_then(|(path, index)| Some((path, Some(index.parse().ok()?), position)));
     parts.ok_or_else(|| versioned::damaged(&what))
 }
 
 /// Reads the partitions of a [`ParquetSource`](super::ParquetSource) that one task has.
 pub struct ParquetReader<T> {
     assumes_utc: bool,
+    following: Option<Following>,
     partitions: Vec<Partition>,
     /// The partitions before this one are done.
     unfinished: usize,
@@ -69,9 +78,10 @@ impl<T> fmt::Debug for ParquetReader<T> {
 }
 
 impl<T: Decodable> ParquetReader<T> {
-    pub(crate) fn new(assumes_utc: bool) -> Self {
+    pub(crate) fn new(assumes_utc: bool, following: Option<Following>) -> Self {
         Self {
             assumes_utc,
+            following,
             partitions: Vec::new(),
             unfinished: 0,
             number: 0,
@@ -94,6 +104,10 @@ impl<T: Decodable> ParquetReader<T> {
         Meta { at: EventTime::MIN, partition: self.number as u32 }
     }
 
+    fn arrivals(&self) -> Option<&Arrivals> {
+        self.following.as_ref().map(|it| &it.arrivals)
+    }
+
     /// A partition, from where the task has left it.
     fn begin(&self, number: usize) -> Result<(Range, Position), String> {
         let (path, index, position) = decode(&self.partitions[number])?;
@@ -111,10 +125,19 @@ impl<T: Decodable> ParquetReader<T> {
     /// Chooses the partition to read, or returns that the task ends or waits. It leaves a range
     /// half read only for a pause, because it then has to decode its row group again.
     #[cold]
-    fn choose(&mut self, cx: &SourceContext<'_>) -> Result<Option<Advance>, String> {
-        let is_open = |number: &usize| self.partitions.get(*number).is_some_and(|it| !it.done);
+    fn choose(&mut self, cx: &mut SourceContext<'_>) -> Result<Option<Advance>, String> {
+        if let Some(following) = &mut self.following
+            && let Some(advance) = following.poll(&mut self.partitions, cx)?
+        {
+            self.unfinished = 0;
+            return Ok(Some(advance));
+        }
+        let is_open = |number: &usize| {
+            self.partitions.get(*number).is_some_and(|it| !it.done && it.name != ARRIVALS)
+        };
         let Some(unfinished) = (self.unfinished..self.partitions.len()).find(is_open) else {
-            return Ok(Some(Advance::End));
+            let due = self.arrivals().and_then(Arrivals::due);
+            return Ok(Some(due.map_or(Advance::End, Advance::Wait)));
         };
         let may_continue = !self.pauses_others || self.order.contains(&(self.number as u32));
         if self.range.is_none() || !may_continue {
@@ -130,24 +153,38 @@ impl<T: Decodable> ParquetReader<T> {
     }
 
     #[cold]
-    fn without_row(&mut self, pause: Pause, cx: &SourceContext<'_>) -> Result<Advance, String> {
-        let (range, _) = self.range.as_ref().expect("a range has paused");
-        match pause {
-            Pause::Busy => Ok(Advance::Wait(cx.now)),
+    fn without_row(&mut self, pause: Pause, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
+        let (range, position) = self.range.as_ref().expect("a range has paused");
+        let failure = match pause {
+            Pause::Busy => return Ok(Advance::Wait(cx.now)),
             Pause::Io(error) if error.kind == IoErrorKind::Unavailable => {
-                Ok(Advance::Wait(cx.now + POLL))
+                return Ok(Advance::Wait(cx.now + POLL));
             }
-            Pause::Io(error) => Err(error.to_string()),
+            Pause::Io(error) => Some(error.to_string()),
             Pause::Refused(reason) => {
-                self.is_refused = true;
-                Err(format!("the file `{}` cannot be read: {reason}", range.path.escape_debug()))
+                self.is_refused = self.following.is_none();
+                Some(format!("the file `{}` cannot be read: {reason}", range.path.escape_debug()))
             }
-            Pause::End => {
-                self.leave();
-                (self.partitions[self.number].done, self.must_choose) = (true, true);
-                Ok(Advance::PartitionEnd(self.number as u32))
+            Pause::End => None,
+        };
+        let partition = &mut self.partitions[self.number];
+        match (&mut self.following, failure) {
+            (None, None) => {}
+            (None, Some(reason)) => return Err(reason),
+            (Some(following), None) => {
+                partition.name = String::new();
+                following.arrivals.end(&range.path);
+            }
+            (Some(following), Some(reason)) => {
+                // Without a position, a corrected file can take its place.
+                let position = (position.group > 0 || position.rows > 0).then(|| encode(position));
+                let name = std::mem::take(&mut partition.name);
+                following.arrivals.fail(Partition { name, position, done: false }, &reason, cx)?;
             }
         }
+        self.leave();
+        (self.partitions[self.number].done, self.must_choose) = (true, true);
+        Ok(Advance::PartitionEnd(self.number as u32))
     }
 
     /// The quarantine gets the row as JSON.
@@ -170,6 +207,17 @@ impl<T: Decodable> Source for ParquetReader<T> {
     type Out = T;
 
     fn open(&mut self, partitions: &[Partition], _: &mut SourceContext<'_>) -> Result<(), String> {
+        for partition in partitions {
+            let was_followed =
+                partition.name == ARRIVALS || Arrivals::path_of(&partition.name).is_some();
+            if was_followed != self.following.is_some() {
+                self.is_refused = true;
+                let reason = "`.follow()` was added or removed, so the saved positions do not fit; \
+                              undo that, or start over with --fresh";
+                return Err(reason.to_owned());
+            }
+            self.following.iter_mut().try_for_each(|it| it.arrivals.open(partition))?;
+        }
         self.partitions = partitions.to_vec();
         Ok(())
     }
@@ -261,11 +309,32 @@ impl<T: Decodable> Source for ParquetReader<T> {
         if let Some((_, position)) = &self.range {
             partitions[self.number].position = Some(encode(position));
         }
+        self.arrivals().inspect(|it| it.save(&mut partitions));
         partitions
     }
 
+    fn keyed_state(&self) -> Option<&dyn Any> {
+        self.arrivals()?.keyed_state()
+    }
+
+    fn keyed_state_mut(&mut self) -> Option<&mut dyn Any> {
+        self.following.as_mut()?.arrivals.keyed_state_mut()
+    }
+
+    fn taken_number(&self) -> Option<u32> {
+        self.following.as_ref()?.taken
+    }
+
+    fn is_caught_up(&self) -> bool {
+        self.arrivals().is_none_or(Arrivals::is_caught_up)
+    }
+
+    fn figures(&self) -> Vec<ConnectorFigure> {
+        self.arrivals().map(Arrivals::figures).unwrap_or_default()
+    }
+
     fn notice(&mut self) -> Option<String> {
-        self.doubts.take()
+        self.doubts.take().or_else(|| self.following.as_mut()?.arrivals.notice())
     }
 
     fn has_failed_for_good(&self) -> bool {
@@ -274,6 +343,7 @@ impl<T: Decodable> Source for ParquetReader<T> {
 
     fn is_unread(&self, partition: u32) -> bool {
         self.partitions.get(partition as usize).is_some_and(|partition| !partition.done)
+            && !self.arrivals().is_some_and(Arrivals::is_caught_up)
     }
 
     fn bytes_read(&self) -> u64 {

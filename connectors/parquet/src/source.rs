@@ -6,13 +6,14 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use gear_connectors::formats::Decodable;
-use gear_connectors::internal::leave_out;
+use gear_connectors::internal::{Arrivals, leave_out};
 use gear_core::api::source::{Partition, SourceConnector, TimeOrder, begins_at};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::WallTime;
 
-use super::file::{Position, RANGE_BYTES};
+use super::file::{Position, RANGE_BYTES, is_whole};
+use super::follow::Following;
 use super::reader::{ParquetReader, decode, encode};
 
 /// Reads files of Parquet as records of the type `T`. Each pattern is a file, a folder or a glob.
@@ -26,7 +27,13 @@ pub fn parquet_source<T: Decodable>(
     patterns: impl IntoIterator<Item = impl Into<String>>,
 ) -> ParquetSource<T> {
     let patterns = patterns.into_iter().map(Into::into).collect();
-    ParquetSource { patterns, assumes_utc: false, is_plain: false, records: PhantomData }
+    ParquetSource {
+        patterns,
+        assumes_utc: false,
+        is_plain: false,
+        follows: false,
+        records: PhantomData,
+    }
 }
 
 /// A source for files of Parquet; made by [`parquet_source`].
@@ -34,6 +41,7 @@ pub struct ParquetSource<T> {
     patterns: Vec<String>,
     assumes_utc: bool,
     is_plain: bool,
+    follows: bool,
     records: PhantomData<fn() -> T>,
 }
 
@@ -51,6 +59,19 @@ impl<T> ParquetSource<T> {
     pub const fn as_plain_files(mut self) -> Self {
         self.is_plain = true;
         self
+    }
+
+    /// Also reads the files that appear later, each once. A local file is read when it has its
+    /// footer. A file that is replaced later causes a warning. One that cannot be read causes a
+    /// warning too, and is retried beside the others.
+    #[must_use]
+    pub const fn follow(mut self) -> Self {
+        self.follows = true;
+        self
+    }
+
+    fn arrivals(&self) -> Arrivals {
+        Arrivals::new(self.patterns.clone(), Some(is_whole))
     }
 
     /// The files, each once. Some programs leave empty ones.
@@ -89,16 +110,25 @@ impl<T: Decodable> SourceConnector for ParquetSource<T> {
     type Source = ParquetReader<T>;
 
     fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {
-        let ranges = |FileInfo { path, len, .. }| {
-            let position = encode(&Position { len, ..Position::default() });
-            let indexes = 0..len.div_ceil(RANGE_BYTES);
-            indexes.map(move |index| begins_at(&format!("{path}#{index}"), &position))
-        };
+        if self.follows {
+            let names = self.arrivals().partitions(files)?;
+            if !self.is_plain {
+                super::tables::refuse_followed(names.iter().map(String::as_str), files)?;
+            }
+            return Ok(names);
+        }
         Ok(self.list(files)?.into_iter().flat_map(ranges).collect())
     }
 
     fn source(&self) -> ParquetReader<T> {
-        ParquetReader::new(self.assumes_utc)
+        ParquetReader::new(
+            self.assumes_utc,
+            self.follows.then(|| Following::new(self.arrivals(), self.is_plain)),
+        )
+    }
+
+    fn discovers(&self) -> bool {
+        self.follows
     }
 
     fn kind(&self) -> Option<&'static str> {
@@ -127,11 +157,37 @@ impl<T: Decodable> SourceConnector for ParquetSource<T> {
         _: WallTime,
         files: &mut dyn Files,
     ) -> Result<Option<String>, IoError> {
-        let read = read.iter().filter_map(|partition| decode(partition).ok());
-        let lens: BTreeMap<_, _> = read.map(|(path, _, position)| (path, position.len)).collect();
+        let lens = lengths(read);
         Ok(self.list(files)?.iter().find_map(|file| match lens.get(&*file.path) {
             None => Some(format!("{} is new", file.path)),
             Some(len) => (*len != file.len).then(|| format!("{} has changed", file.path)),
         }))
     }
+
+    fn added(
+        &self,
+        read: &[Partition],
+        _: WallTime,
+        files: &mut dyn Files,
+    ) -> Result<Vec<String>, IoError> {
+        let (mut lens, mut found) = (lengths(read), self.list(files)?);
+        let mut is_same = !self.follows;
+        found.retain(|file| {
+            lens.remove(&*file.path).inspect(|len| is_same &= *len == file.len).is_none()
+        });
+        // If a file is gone, a new one may have its rows, as after an overwrite by Spark.
+        Ok(found.into_iter().filter(|_| is_same && lens.is_empty()).flat_map(ranges).collect())
+    }
+}
+
+/// The partitions of a file.
+fn ranges(FileInfo { path, len, .. }: FileInfo) -> impl Iterator<Item = String> {
+    let position = encode(&Position { len, ..Position::default() });
+    (0..len.div_ceil(RANGE_BYTES))
+        .map(move |index| begins_at(&format!("{path}#{index}"), &position))
+}
+
+/// The files that were read.
+fn lengths(read: &[Partition]) -> BTreeMap<&str, u64> {
+    read.iter().filter_map(|it| decode(it).ok()).map(|(path, _, it)| (path, it.len)).collect()
 }

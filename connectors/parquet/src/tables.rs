@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use gear_connectors::internal::io_error;
+use gear_connectors::internal::{Arrivals, io_error};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 
@@ -39,7 +39,23 @@ pub(crate) fn refuse(
     let roots: BTreeSet<_> = found.iter().map(|file| root(&file.path)).collect();
     let own =
         Some(pattern.trim_end_matches('/')).filter(|it| !roots.contains(it) && !it.contains('*'));
-    for folder in own.into_iter().chain(roots).take(FOLDERS_MAX) {
+    refuse_folders(own.into_iter().chain(roots), files)
+}
+
+/// The same for the partitions of followed files.
+pub(crate) fn refuse_followed<'a>(
+    names: impl Iterator<Item = &'a str>,
+    files: &mut dyn Files,
+) -> Result<(), IoError> {
+    let roots: BTreeSet<_> = names.filter_map(Arrivals::path_of).map(root).collect();
+    refuse_folders(roots.into_iter(), files)
+}
+
+fn refuse_folders<'a>(
+    folders: impl Iterator<Item = &'a str>,
+    files: &mut dyn Files,
+) -> Result<(), IoError> {
+    for folder in folders.take(FOLDERS_MAX) {
         for (format, log) in LOGS {
             let has_log = match files.list(&format!("{folder}/{log}")) {
                 Err(error) if error.kind == IoErrorKind::Unavailable => return Err(error),

@@ -24,7 +24,7 @@ const PATH: &str = "in/shop=7/a.parquet";
 fn each_row<T: Deserialize<'static>>(file: &[u8], mut check: impl FnMut(&Range)) {
     let disk = &mut ModelDisk::new(0);
     disk.put(PATH, file);
-    let mut range = Range::new(PATH.to_owned(), 0, true);
+    let mut range = Range::new(PATH.to_owned(), Some(0), true);
     let at = &mut Position { len: file.len() as u64, ..Position::default() };
     loop {
         match range.advance::<T>(at, disk) {

@@ -1,6 +1,7 @@
 //! Round trips, files of other programs (see `samples/make`), and damaged files.
 
 mod cells;
+mod follow;
 mod rules;
 
 use std::collections::BTreeMap;
