@@ -14,7 +14,7 @@ struct Click {
 
 #[derive(clap::Args, Clone, Debug)]
 struct Options {
-    /// `write`, `pad`, `read`, `produce` or `consume`
+    /// `write`, `pad`, `read`, `follow`, `produce` or `consume`
     action: String,
     /// `parquet`, `json`, `lines`, `gzip` or `zstd`; or the URL of a schema registry
     format: String,
@@ -57,6 +57,10 @@ fn job(app: &mut App<Options>) -> Result<()> {
             .map("id", |line| line[..line.find(' ').unwrap_or(0)].to_owned())
             .sink("ids", files::lines_sink::<String>("ids")),
         ("read", _) => list(app.source("clicks", json::source([place]))),
+        ("follow", "parquet") => {
+            list(app.source("clicks", files::parquet_source([place]).follow()))
+        }
+        ("follow", _) => list(app.source("clicks", json::source([place]).follow())),
         ("pad", _) => app
             .source("clicks", clicks)
             .map("pad", |it| format!("{:<10000}", it.id))

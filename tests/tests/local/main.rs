@@ -4,6 +4,7 @@
 mod accounts;
 mod backfill;
 mod broadcast;
+mod buckets;
 mod capture;
 mod changes;
 mod command_line;

@@ -200,6 +200,9 @@ fn a_finished_job_does_not_answer_for_other_input() {
     room.write("in/a.txt", "monday\n");
     let _ = room.run(&["in"]).ok();
     let before = room.files("out");
+    room.write("in/c.txt", "monday\n");
+    room.run(&["in"]).refused(&["`in/c.txt` is new", "--fresh"]);
+    fs::remove_file(room.path("in/c.txt")).unwrap();
     // The same length, the same file.
     room.write("in/a.txt", "friday\n");
     room.run(&["in"]).refused(&["`in/a.txt` has changed", "--fresh"]);
@@ -211,6 +214,29 @@ fn a_finished_job_does_not_answer_for_other_input() {
     assert_eq!(words, ["friday", "tuesday"]);
     fs::remove_file(room.path("in/b.txt")).unwrap();
     room.run(&["in"]).refused(&["`in/b.txt` is gone"]);
+}
+
+#[test]
+fn a_second_run_of_a_job_without_state_reads_only_the_new_files() {
+    for format in ["json", "parquet"] {
+        let (room, mut dice) = (Room::new(env!("CARGO_BIN_EXE_job_lake")), process::Dice::new());
+        let words = |text: String| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        let read = |tasks: usize| words(format!("read {format} in --parallelism {tasks}"));
+        for run in 1..=3 {
+            let _ = room.run(&words(format!("write {format} in/{run} --state w{run}"))).ok();
+            if run == 3 {
+                let killed = room.start(&read(1));
+                std::thread::sleep(std::time::Duration::from_millis(dice.below(200)));
+                let _ = killed.kill();
+            }
+            let ended = room.run(&read(run)).ok();
+            assert!(run != 2 || ended.err.contains("reads only what is new"), "{ended:?}");
+            assert_eq!(room.lines("ids").len(), run * 1_000);
+        }
+        let _ = room.run(&read(1)).ok().says(&["had finished"]);
+        fs::rename(room.path("in/1"), room.path("in/4")).unwrap();
+        room.run(&read(1)).refused(&["in/4", "--fresh"]);
+    }
 }
 
 #[test]

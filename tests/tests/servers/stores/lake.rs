@@ -103,3 +103,27 @@ fn a_wrong_key_or_bucket_stops_the_job_at_its_start_and_a_profile_has_the_right_
     let _ = room.start_command(by_profile).wait().ok();
     judge(&place, "json", &url, 1_000);
 }
+
+#[test]
+fn a_job_follows_what_another_one_writes_across_kills_and_beside_odd_objects() {
+    let place = Place::new("followed");
+    for format in ["gzip", "parquet"] {
+        let (writer, reader, url) =
+            (Room::new(LAKE), Room::new(LAKE), format!("{}/{format}", place.url()));
+        let write = format!("write {format} {url} --rate {RATE} --count 9000");
+        let writing = writer.start_command(command(&place, &writer, &write));
+        let folder = place.services.bucket().join(place.test).join(format);
+        for (tasks, count) in [(2, 1), (3, 4_000), (1, 9_000)] {
+            let follow = format!("follow {format} {url} --parallelism {tasks}");
+            let mut job = reader.start_command(command(&place, &reader, &follow));
+            assert!(job.wait_until(|| reader.lines("ids").len() >= count), "{}", job.err());
+            fs::write(folder.join("day=2026-11-21\tcopy"), "odd").unwrap();
+            job.wait_for_err("give the object another name");
+            let _ = job.kill();
+        }
+        let _ = writing.wait().ok();
+        let expected: Vec<String> = (0..9_000).map(|id| id.to_string()).collect();
+        let difference = gear_sim::compare(&url, &expected, &reader.lines("ids"));
+        assert!(difference.told.is_empty(), "{difference:?}");
+    }
+}

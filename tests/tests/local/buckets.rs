@@ -1,0 +1,98 @@
+//! Jobs that follow a bucket, with event time, crashes and other numbers of tasks.
+
+use gear_node::prelude::*;
+use gear_node::testing::Harness;
+use gear_tests::process::Dice;
+
+#[derive(Clone, Debug, serde::Deserialize, Record)]
+struct Click {
+    second: i64,
+}
+
+fn at(second: u64) -> EventTime {
+    EventTime::from_seconds(1_500_000_000 + second as i64)
+}
+
+fn object(seconds: impl IntoIterator<Item = u64>) -> String {
+    seconds.into_iter().fold("second".to_owned(), |text, it| format!("{text}\n{it}"))
+}
+
+/// Counts the clicks of two buckets by the minute. The second has one, of a much later time.
+fn counting(watermarks: fn() -> Watermarks, first: &[(String, String)]) -> Harness {
+    let setup = Harness::setup(move |app| {
+        let [clicks, others] = ["in", "other"].map(|name| {
+            app.source(name, csv::source::<Click>([format!("s3://b/{name}")]).follow()).timed(
+                &format!("{name}-time"),
+                watermarks(),
+                |click| at(click.second as u64),
+            )
+        });
+        clicks
+            .union("both", others)
+            .key_by(|_| ())
+            .window(Tumbling::of(minutes(1)))
+            .count("count")
+            .map("line", |(_, _, count)| count)
+            .sink("out", files::lines_sink::<u64>("out"));
+        Ok(())
+    });
+    let setup = setup.parallelism(3).output("out").file("s3://b/other/a", object([900_000]));
+    first
+        .iter()
+        .fold(setup, |setup, (path, text)| setup.file(path, &**text))
+        .start()
+        .expect("it starts")
+}
+
+fn counted(job: &mut Harness) -> u64 {
+    job.epoch();
+    job.output::<u64>("out").iter().sum()
+}
+
+#[test]
+fn windows_close_as_objects_arrive_and_no_record_is_late_or_counted_twice() {
+    let (mut dice, mut end) = (Dice::new(), 0);
+    let mut job = counting(Watermarks::monotonic, &[]);
+    for _ in 0..gear_tests::size(40, 400) {
+        for _ in 0..=dice.below(5) {
+            let len = [1, 2, 70, 300][dice.below(4) as usize];
+            let mut seconds: Vec<_> = (end..end + len).collect();
+            if dice.below(4) == 0 {
+                seconds.reverse();
+            }
+            job.disk().put(&format!("s3://b/in/{}-{end}", dice.below(100)), object(seconds));
+            end += len;
+        }
+        if dice.below(3) == 0 {
+            job.advance(millis(dice.below(2_000)));
+            job.crash_and_restore_with(1 + dice.below(3) as u32);
+        }
+        job.advance(seconds(2));
+        assert_eq!((job.late("count"), job.clock("count")), (0, at(end - 1)));
+        assert_eq!(counted(&mut job), (end - 1) / 60 * 60);
+    }
+}
+
+#[test]
+fn after_a_backfill_of_many_objects_only_new_ones_are_read() {
+    let first: Vec<_> = (0..1_201).map(|it| (format!("s3://b/in/{it:04}"), object([it]))).collect();
+    let mut job = counting(Watermarks::monotonic, &first);
+    job.disk().put("s3://b/in/README", "These are clicks.\nEach has a second.");
+    for (tasks, round) in [2, 1, 4].into_iter().zip(0..) {
+        job.advance(seconds(2));
+        assert_eq!((counted(&mut job), job.late("count")), (1_200 + round, 0));
+        job.crash_and_restore_with(tasks);
+        job.disk().put(&format!("s3://b/in/-{round}"), object([1_260 + 60 * round]));
+    }
+    assert!(job.state_bytes("in") > 0, "the state has the names");
+}
+
+#[test]
+fn a_silent_bucket_holds_the_watermark_until_it_is_idle() {
+    let first = [("s3://b/in/a".to_owned(), object(0..70))];
+    let mut job = counting(|| Watermarks::monotonic().advance_after(minutes(1)), &first);
+    job.advance(seconds(50));
+    assert_eq!(counted(&mut job), 60);
+    job.advance(minutes(2));
+    assert!(counted(&mut job) >= 70);
+}
