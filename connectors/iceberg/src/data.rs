@@ -74,7 +74,7 @@ impl Files {
         let (mut files, mut uploads) = (Vec::new(), Vec::new());
         for (partition, rows) in groups {
             let url = format!("{prefix}-{}.parquet", files.len());
-            let made = write::file(&self.typed, &self.ids, None, &rows);
+            let made = write::file(&self.typed, &self.ids, &[], None, &rows);
             let (content, footer) = made.map_err(Failure::stop)?;
             let (rows, bytes, columns) =
                 (rows.len() as i64, content.len() as i64, columns(&footer));

@@ -188,7 +188,7 @@ impl Table {
         for<'a> T::View<'a>: Serialize + Deserialize<'a>,
     {
         let typed = Typed::of::<T::View<'static>>().map(schema::signed).and_then(|mut typed| {
-            self.columns.iter().try_for_each(|(it, kind)| schema::declare(&mut typed, it, kind))?;
+            self.columns.iter().try_for_each(|(it, kind)| typed.declare(it, kind))?;
             Ok(typed)
         });
         let mut plan = typed.as_ref().map(Typed::plan).unwrap_or_default();

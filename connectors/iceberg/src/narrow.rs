@@ -3,7 +3,6 @@
 
 use gear_connectors::internal::avro::{Typed, take_bytes, take_long};
 
-use super::partition::take;
 use super::schema::Type;
 
 /// The staged type without these fields. Adds their names to `dropped`.
@@ -65,7 +64,7 @@ fn copy(from: &Typed, to: &Typed, row: &mut &[u8], out: &mut Vec<u8>) -> Option<
             for (name, typed) in all {
                 match kept.iter().find(|it| it.0 == *name) {
                     Some((_, to)) => copy(typed, to, row, out)?,
-                    None => _ = take(typed, row)?,
+                    None => typed.skip(row)?,
                 }
             }
         }
@@ -84,7 +83,7 @@ fn copy(from: &Typed, to: &Typed, row: &mut &[u8], out: &mut Vec<u8>) -> Option<
                 }
             }
         }
-        _ => _ = keep(row, out, |row| take(from, row))?,
+        _ => keep(row, out, |row| from.skip(row))?,
     }
     Some(())
 }

@@ -174,31 +174,21 @@ impl Partition {
 
 /// Takes a value from the front of a row. One that cannot be a partition's counts as null.
 pub(crate) fn take<'a>(typed: &Typed, row: &mut &'a [u8]) -> Option<Part<'a>> {
-    match typed {
+    Some(match typed {
         Typed::Optional(inner) => {
-            return if take_long(row)? == 0 { Some(None) } else { take(inner, row) };
-        }
-        Typed::Boolean => return Some(Some(Scalar::Number((*row.split_off_first()?).into()))),
-        Typed::Text | Typed::Bytes => return Some(Some(Scalar::Text(take_bytes(row)?))),
-        Typed::Byte | Typed::Int | Typed::Long | Typed::Unsigned | Typed::Time | Typed::Date => {
-            return Some(Some(Scalar::Number(take_long(row)?)));
-        }
-        Typed::Uuid | Typed::Decimal { .. } => _ = row.split_off(..typed.fixed_len()?)?,
-        Typed::Float => _ = row.split_off(..4)?,
-        Typed::Double => _ = row.split_off(..8)?,
-        Typed::Record(_, fields) => fields.iter().try_for_each(|it| take(&it.1, row).map(drop))?,
-        Typed::List(items) | Typed::Map(items) => {
-            while let count @ 1.. = take_long(row)? {
-                for _ in 0..count {
-                    if let Typed::Map(_) = typed {
-                        take_bytes(row)?;
-                    }
-                    take(items, row)?;
-                }
+            if take_long(row)? == 0 {
+                None
+            } else {
+                take(inner, row)?
             }
         }
-    }
-    Some(None)
+        Typed::Boolean => Some(Scalar::Number((*row.split_off_first()?).into())),
+        Typed::Text | Typed::Bytes => Some(Scalar::Text(take_bytes(row)?)),
+        Typed::Byte | Typed::Int | Typed::Long | Typed::Unsigned | Typed::Time | Typed::Date => {
+            Some(Scalar::Number(take_long(row)?))
+        }
+        _ => return typed.skip(row).map(|()| None),
+    })
 }
 
 #[cfg(test)]

@@ -7,8 +7,6 @@ use serde_json::{Value, json};
 
 /// The id of a table's first partition field.
 const PARTITION_IDS: usize = 1_000;
-/// The most digits of a decimal.
-const PRECISION_MAX: u8 = 38;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Field {
@@ -54,57 +52,6 @@ pub(crate) fn signed(typed: Typed) -> Typed {
             Typed::Record(name, fields.into_iter().map(|(name, it)| (name, signed(it))).collect())
         }
         other => other,
-    }
-}
-
-/// The schema for a type of Iceberg that no type of Rust stands for.
-fn converted(kind: &str) -> Option<Typed> {
-    let decimal = || {
-        let (precision, scale) =
-            kind.strip_prefix("decimal(")?.strip_suffix(')')?.split_once(',')?;
-        let [precision, scale] = [precision, scale].map(|it| it.trim().parse::<u8>().ok());
-        let precision = precision.filter(|it| (1..=PRECISION_MAX).contains(it))?;
-        Some(Typed::Decimal { precision, scale: scale.filter(|it| *it <= precision)? })
-    };
-    match kind {
-        "date" => Some(Typed::Date),
-        "uuid" => Some(Typed::Uuid),
-        _ => decimal(),
-    }
-}
-
-/// Gives the field at a path another type, to which its values are converted.
-pub(crate) fn declare(typed: &mut Typed, path: &str, kind: &str) -> Result<(), String> {
-    let wrong = |what: &str| format!("`.column(\"{path}\", \"{kind}\")`: {what}");
-    let new = converted(kind)
-        .ok_or_else(|| wrong("the types are `date`, `uuid` and `decimal(PRECISION, SCALE)`"))?;
-    let field = field_at(typed, path).ok_or_else(|| wrong("the records have no such field"))?;
-    match (&*field, &new) {
-        (Typed::Text, _)
-        | (Typed::Time, Typed::Date)
-        | (Typed::Bytes, Typed::Uuid)
-        | (Typed::Int | Typed::Long | Typed::Float | Typed::Double, Typed::Decimal { .. }) => {}
-        _ => return Err(wrong("its field cannot be converted to that; make it a `String`")),
-    }
-    *field = new;
-    Ok(())
-}
-
-/// A path has names of fields, `element` for the items of a list, and `value` for those of a map.
-fn field_at<'a>(typed: &'a mut Typed, path: &str) -> Option<&'a mut Typed> {
-    let behind = |name: &str| match path.strip_prefix(name)? {
-        "" => Some(""),
-        rest => rest.strip_prefix('.'),
-    };
-    match typed {
-        Typed::Optional(inner) => field_at(inner, path),
-        _ if path.is_empty() => Some(typed),
-        Typed::List(items) => field_at(items, behind("element")?),
-        Typed::Map(values) => field_at(values, behind("value")?),
-        Typed::Record(_, fields) => {
-            fields.iter_mut().find_map(|(name, it)| field_at(it, behind(name)?))
-        }
-        _ => None,
     }
 }
 
@@ -213,20 +160,22 @@ pub(crate) fn fit(
             });
             Typed::Record(name.clone(), fitted.collect::<Result<_, String>>()?)
         }
-        (_, Type::Primitive(name)) if let Some(column) = converted(name) => match (typed, column) {
-            // A column can have got more digits since the rows were staged.
-            (
-                Typed::Decimal { precision, scale },
-                Typed::Decimal { precision: most, scale: same },
-            ) if *precision <= most && *scale == same => typed.clone(),
-            (_, column) if *typed == column => column,
-            _ => {
-                return Err(format!(
-                    "the column `{path}` is {name}, so the sink needs \
+        (_, Type::Primitive(name)) if let Some(column) = Typed::converted(name) => {
+            match (typed, column) {
+                // A column can have got more digits since the rows were staged.
+                (
+                    Typed::Decimal { precision, scale },
+                    Typed::Decimal { precision: most, scale: same },
+                ) if *precision <= most && *scale == same => typed.clone(),
+                (_, column) if *typed == column => column,
+                _ => {
+                    return Err(format!(
+                        "the column `{path}` is {name}, so the sink needs \
                      `.column(\"{path}\", \"{name}\")`"
-                ));
+                    ));
+                }
             }
-        },
+        }
         _ => match (json!(new_type(typed, &mut 0)), json!(kind)) {
             // Staged rows encode both alike, and the bounds of a column must have its width.
             (own, other) if own == "int" && other == "long" => Typed::Long,

@@ -4,22 +4,20 @@ use std::ops::Range;
 
 use gear_connectors::formats::avro::DEPTH_MAX;
 use gear_connectors::internal::avro::Typed;
+use gear_connectors::internal::avro::put_long;
 use gear_connectors::internal::avro::{Logical, Time, Unit};
 use gear_connectors::internal::avro::{Named, Part, Plan};
-use gear_connectors::internal::avro::{put_bytes, put_long};
 use gear_connectors::internal::{Selection, Shape, field_of, has_derived_visitor};
-use gear_core::time::EventTime;
 use parquet::basic::{ConvertedType, LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::schema::types::Type;
 use serde::Deserialize;
 
 use super::columns::{Column, Number};
 use super::flat::{Origin, Plain, Row};
+use super::hive;
 
 /// The largest row, in bytes. With a dictionary, a few bytes can stand for any number.
 const ROW_BYTES_MAX: usize = 64 * 1_024 * 1_024;
-/// What Hive writes for a partition whose value is null.
-const NULL_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
 
 /// Says where the parts of a value come from. A level is that of a value which is there.
 enum Node {
@@ -70,12 +68,13 @@ impl Assembly {
             }
         }
         // The innermost folder counts.
-        let folders = || path.rsplit('/').skip(1).filter_map(|folder| folder.split_once('='));
+        let folders = || hive::folders(path);
         for (folder, text) in folders() {
             if let Some(name) = field_of(folder, shape.fields(), |it| folders().any(|f| f.0 == it))
                 && fields.iter().all(|field| field.name != name)
             {
-                let (part, value) = partition(text, typed_of(typed.as_ref(), name), assumes_utc);
+                let (part, value) =
+                    hive::partition(text, field_in(typed.as_ref(), name), assumes_utc);
                 fields.push(Named { name: name.to_owned(), part: builder.plan.add(part, None) });
                 nodes.push(Node::Constant(value));
             }
@@ -209,74 +208,14 @@ fn content(typed: &Typed) -> &Typed {
 }
 
 fn typed_of<'a>(typed: Option<&'a Typed>, name: &str) -> Option<&'a Typed> {
+    field_in(typed, name).map(content)
+}
+
+fn field_in<'a>(typed: Option<&'a Typed>, name: &str) -> Option<&'a Typed> {
     let Typed::Record(_, fields) = content(typed?) else { return None };
     let names: Vec<_> = fields.iter().map(|it| &*it.0).collect();
     let field = field_of(name, &names, |_| false)?;
-    fields.iter().find(|(own, _)| own == field).map(|(_, typed)| content(typed))
-}
-
-/// The type and the encoding of the value in the name of a folder, for a field with this schema.
-fn partition(escaped: &str, typed: Option<&Typed>, assumes_utc: bool) -> (Part, Vec<u8>) {
-    let mut parts = escaped.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        match part.split_at_checked(2).map(|(hex, rest)| (u8::from_str_radix(hex, 16), rest)) {
-            Some((Ok(byte), rest)) => bytes.extend([byte].iter().chain(rest.as_bytes())),
-            _ => bytes.extend(b"%".iter().chain(part.as_bytes())),
-        }
-    }
-    let (text, mut value) = (String::from_utf8_lossy(&bytes), Vec::new());
-    let part = match (typed, text.parse::<i64>(), text.parse::<f64>()) {
-        _ if escaped == NULL_PARTITION => Part::Null,
-        (Some(Typed::Time), ..) if let Some(time) = time_of(&text, assumes_utc) => {
-            put_bytes(time.as_bytes(), &mut value);
-            Part::Text
-        }
-        (
-            Some(Typed::Byte | Typed::Int | Typed::Long | Typed::Unsigned | Typed::Time),
-            Ok(integer),
-            _,
-        ) => {
-            put_long(integer, &mut value);
-            Part::Long
-        }
-        (
-            Some(
-                Typed::Float
-                | Typed::Double
-                | Typed::Byte
-                | Typed::Int
-                | Typed::Long
-                | Typed::Unsigned,
-            ),
-            _,
-            Ok(float),
-        ) => {
-            value.extend(float.to_le_bytes());
-            Part::Double
-        }
-        (Some(Typed::Boolean), ..) if matches!(&*text, "true" | "false") => {
-            value.push((text == "true").into());
-            Part::Boolean
-        }
-        _ => {
-            put_bytes(text.as_bytes(), &mut value);
-            Part::Text
-        }
-    };
-    (part, value)
-}
-
-/// A time with a zone for a date such as `2026-11-20` or `20261120`, or for a time that lacks one.
-fn time_of(text: &str, assumes_utc: bool) -> Option<String> {
-    let time = match (text.get(..4), text.get(4..6), text.get(6..)) {
-        _ if text.contains(':') => assumes_utc.then(|| format!("{text}Z"))?,
-        (Some(year), Some(month), Some(day)) if text.len() == 8 => {
-            format!("{year}-{month}-{day}T00:00:00Z")
-        }
-        _ => format!("{text}T00:00:00Z"),
-    };
-    time.parse::<EventTime>().is_ok().then_some(time)
+    fields.iter().find(|(own, _)| own == field).map(|(_, typed)| typed)
 }
 
 /// The fields around a value: those that can be absent, the lists among them, and all.

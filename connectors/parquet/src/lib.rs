@@ -12,6 +12,7 @@ mod file;
 mod flat;
 mod follow;
 mod footer;
+mod hive;
 mod pages;
 mod reader;
 mod source;
@@ -58,19 +59,17 @@ pub fn parquet<T: Record>(folder: impl Into<String>) -> FilesSink<T>
 where
     for<'a> T::View<'a>: Serialize + Deserialize<'a>,
 {
-    let typed = Typed::of::<T::View<'static>>();
-    // Without a schema no record comes here.
-    let plan = typed.as_ref().map(Typed::plan).unwrap_or_default();
-    let format = Format::<T>::new(move |view, out: &mut Vec<u8>| encode(&plan, &view, out));
-    FilesSink::of_rows(folder.into(), format, typed, pack).suffix(".parquet")
+    let format = |plan| Format::<T>::new(move |view, out: &mut Vec<u8>| encode(&plan, &view, out));
+    FilesSink::of_rows(folder.into(), format, Typed::written::<T>(), pack).suffix(".parquet")
 }
 
 /// Makes a file of staged rows.
 fn pack(
     typed: &Typed,
+    path: &str,
     compression: Option<Compression>,
     rows: &[&[u8]],
 ) -> Result<Vec<u8>, String> {
-    let made = write::file(typed, &[], compression, rows);
+    let made = write::file(typed, &[], &hive::redundant(typed, path, rows), compression, rows);
     made.map(|(content, _)| content).map_err(|error| error.to_string())
 }

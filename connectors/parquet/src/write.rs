@@ -11,15 +11,15 @@ use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::avro::take_long;
 use gear_connectors::internal::mix;
 use parquet::basic::{self, LogicalType, Repetition, TimeUnit, Type as Physical};
-use parquet::column::writer::ColumnWriter;
+use parquet::column::writer::{ColumnWriter, get_column_writer};
 use parquet::data_type::ByteArray;
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::properties::{DEFAULT_DICTIONARY_PAGE_SIZE_LIMIT, WriterProperties};
-use parquet::file::writer::SerializedFileWriter;
+use parquet::file::writer::{SerializedFileWriter, SerializedPageWriter, TrackedWrite};
 use parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
 
-/// The rows of a row group have at most about this many bytes. It is in memory as columns too.
+/// The rows of a row group have at most about this many bytes.
 const GROUP_BYTES: usize = 32 * 1_024 * 1_024;
 /// Rows that the library gets at once. It needs 32 bytes for each text of them.
 const CHUNK_ROWS: usize = 4_096;
@@ -40,17 +40,18 @@ struct Walk<'a> {
 }
 
 /// Makes the file, and returns it with its footer. `ids` is empty, or has one for each field, item,
-/// key and value, before those inside it.
+/// key and value, before those inside it. The `omitted` fields get no columns.
 pub fn file(
     typed: &Typed,
     ids: &[FieldId],
+    omitted: &[&str],
     compression: Option<Compression>,
     mut rows: &[&[u8]],
 ) -> Result<(Vec<u8>, ParquetMetaData)> {
     let single = [("value".to_owned(), typed.clone())];
     let fields = if let Typed::Record(_, fields) = typed { &fields[..] } else { &single };
     let (mut walk, mut content) = (Walk { leaves: 0, ids }, Vec::new());
-    let (types, node) = group_of(fields, Levels::default(), &mut walk)?;
+    let (types, node) = group_of(fields, omitted, Levels::default(), &mut walk)?;
     let schema = Type::group_type_builder("schema").with_fields(types).build()?;
     let schema = SchemaDescriptor::new(Arc::new(schema));
     let mut properties = WriterProperties::builder().set_compression(match compression {
@@ -63,8 +64,9 @@ pub fn file(
             properties = properties.set_column_dictionary_enabled(about.path().clone(), false);
         }
     }
-    let (schema, properties) = (schema.root_schema_ptr(), Arc::new(properties.build()));
-    let mut file = SerializedFileWriter::new(&mut content, schema, properties)?;
+    let properties = Arc::new(properties.build());
+    let mut file =
+        SerializedFileWriter::new(&mut content, schema.root_schema_ptr(), properties.clone())?;
     while !rows.is_empty() {
         let mut bytes = 0;
         let fits = |row: &&&[u8]| {
@@ -73,15 +75,22 @@ pub fn file(
         };
         let count = rows.iter().take_while(fits).count().max(1);
         let own = rows.split_off(..count).expect("they were counted");
-        let chunks = own.chunks(CHUNK_ROWS).map(|rows| node.columns(rows, walk.leaves));
-        let mut chunks = chunks.collect::<Result<Vec<_>>>()?;
-        let (mut group, mut leaf) = (file.next_row_group()?, 0);
-        while let Some(mut writer) = group.next_column()? {
-            for columns in &mut chunks {
-                std::mem::take(&mut columns[leaf]).write(writer.untyped())?;
+        // Columns wait as compressed pages: as numbers, they are up to eight times their rows.
+        let mut pages: Vec<_> = (0..walk.leaves).map(|_| TrackedWrite::new(Vec::new())).collect();
+        let writers = schema.columns().iter().zip(&mut pages).map(|(column, pages)| {
+            let pages = Box::new(SerializedPageWriter::new(pages));
+            get_column_writer(column.clone(), properties.clone(), pages)
+        });
+        let mut writers: Vec<_> = writers.collect();
+        for rows in own.chunks(CHUNK_ROWS) {
+            for (column, writer) in node.columns(rows, walk.leaves)?.into_iter().zip(&mut writers) {
+                column.write(writer)?;
             }
-            writer.close()?;
-            leaf += 1;
+        }
+        let closed = writers.into_iter().map(ColumnWriter::close).collect::<Result<Vec<_>>>()?;
+        let mut group = file.next_row_group()?;
+        for (pages, closed) in pages.into_iter().zip(closed) {
+            group.append_column(&Bytes::from(pages.into_inner()?), closed)?;
         }
         group.close()?;
     }
@@ -132,15 +141,25 @@ enum Node {
         inner: Box<Self>,
     },
     Fields(Vec<Self>),
+    Omitted(Typed),
 }
 
 fn group_of(
     fields: &[(String, Typed)],
+    omitted: &[&str],
     levels: Levels,
     walk: &mut Walk<'_>,
 ) -> Result<(Vec<TypePtr>, Node)> {
-    let all = fields.iter().map(|(name, it)| field(name, it, Repetition::REQUIRED, levels, walk));
-    let (types, nodes) = all.collect::<Result<(Vec<_>, Vec<_>)>>()?;
+    let (mut types, mut nodes) = (Vec::new(), Vec::new());
+    for (name, typed) in fields {
+        if omitted.contains(&&**name) {
+            nodes.push(Node::Omitted(typed.clone()));
+        } else {
+            let (it, node) = field(name, typed, Repetition::REQUIRED, levels, walk)?;
+            types.push(it);
+            nodes.push(node);
+        }
+    }
     Ok((types, Node::Fields(nodes)))
 }
 
@@ -167,7 +186,7 @@ fn field(
     let mut repeated = |logical, inner, fields: &[(String, Typed)]| {
         let levels =
             Levels { definition: levels.definition + 1, repetition: levels.repetition + 1 };
-        let (types, node) = group_of(fields, levels, walk)?;
+        let (types, node) = group_of(fields, &[], levels, walk)?;
         let items = group(inner, None, Repetition::REPEATED, None, types)?;
         let (columns, inner) = (first..walk.leaves, Box::new(node));
         let node = Node::Repeated { columns, repetition: levels.repetition, inner };
@@ -183,7 +202,7 @@ fn field(
             return repeated(LogicalType::Map, "key_value", &entry);
         }
         Typed::Record(_, fields) => {
-            let (types, node) = group_of(fields, levels, walk)?;
+            let (types, node) = group_of(fields, &[], levels, walk)?;
             return Ok((group(name, id, repetition, None, types)?, node));
         }
         Typed::Boolean => (Physical::BOOLEAN, None),
@@ -266,6 +285,7 @@ impl Node {
                 }
                 column.take_fixed(*physical, row.split_off(..*len)?);
             }
+            Self::Omitted(typed) => typed.skip(row)?,
             Self::Fields(fields) => {
                 for field in fields {
                     match field {

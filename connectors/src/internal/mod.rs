@@ -30,7 +30,9 @@ pub use crate::runtime::Polled;
 #[cfg(feature = "avro")]
 pub mod avro {
     #[cfg(feature = "rows")]
-    pub use crate::formats::avro::encode::{encode, put_bytes, put_long, take_bytes, take_long};
+    pub use crate::formats::avro::encode::{
+        encode, put_bytes, put_long, take_bytes, take_long, try_encode,
+    };
     pub use crate::formats::avro::logical::Logical;
     pub use crate::formats::avro::plan::{Member, Named, Part, Plan};
     #[cfg(feature = "rows")]

@@ -3,6 +3,7 @@
 mod cells;
 mod follow;
 mod rules;
+mod warehouse;
 
 use std::collections::BTreeMap;
 
@@ -63,7 +64,7 @@ fn file<T: Serialize + DeserializeOwned>(
     let (plan, mut rows) = (typed.plan(), vec![Vec::new(); records.len()]);
     records.iter().zip(&mut rows).for_each(|(record, row)| encode(&plan, record, row));
     let rows: Vec<&[u8]> = rows.iter().map(Vec::as_slice).collect();
-    pack(&typed, compression, &rows).unwrap()
+    pack(&typed, "", compression, &rows).unwrap()
 }
 
 /// Reads all records, and starts again from the positions after each `stride` of them. A record

@@ -18,9 +18,11 @@ use crate::fs::output_folders::OutputFolder;
 use crate::fs::{self, capabilities};
 use crate::kit::sink::state::SinkState as BatchSinkState;
 use at_most_once::Direct;
-use batched::{Batched, Compression, Pack, Packing};
+use batched::{Batched, Compression, Pack, Packing, Plan};
 use state::{Names, SinkState};
 use writer::Protocol;
+#[cfg(feature = "rows")]
+use {crate::formats::avro::typed::Typed, batched::Columns};
 
 mod admission;
 mod at_most_once;
@@ -55,6 +57,8 @@ pub struct FilesSink<T: Record, F: Faults = NoFaults> {
     format: Format<T>,
     packing: Packing,
     pack: Option<Pack>,
+    /// Makes the format for rows of another schema.
+    row_format: Option<fn(Plan) -> Format<T>>,
     faults: PhantomData<fn() -> F>,
 }
 
@@ -69,21 +73,70 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
         let output = OutputFolder::new(&names.folder, &names.prefix, false);
         let (roll_bytes, packing) = (ROLL_BYTES_DEFAULT, Packing::default());
         let (roll_after, pack, faults) = (None, None, PhantomData);
-        Self { names, output, roll_bytes, roll_after, format, packing, pack, faults }
+        Self {
+            names,
+            output,
+            roll_bytes,
+            roll_after,
+            format,
+            packing,
+            pack,
+            row_format: None,
+            faults,
+        }
     }
 
-    /// A sink whose format stages rows of this schema, and whose files `pack` makes of them.
+    /// A sink that stages rows of this schema, and whose files `pack` makes of them.
     #[cfg(feature = "rows")]
     #[doc(hidden)]
     pub fn of_rows(
         folder: String,
-        format: Format<T>,
-        typed: Result<crate::formats::avro::typed::Typed, String>,
+        format: fn(Plan) -> Format<T>,
+        typed: Result<Typed, String>,
         pack: Pack,
     ) -> Self {
-        let encoded = |typed| postcard::to_allocvec(&typed).expect("postcard encodes a schema");
-        let packing = Packing { compression: None, schema: Some(typed.map(encoded)) };
-        Self { packing, pack: Some(pack), ..Self::new(folder, format) }
+        let schema = Some(typed.map(|typed| Columns { typed, omits_partitions: true }.encode()));
+        let (packing, plain) =
+            (Packing { compression: None, schema }, Self::new(folder, format(Plan::default())));
+        Self { packing, pack: Some(pack), row_format: Some(format), ..plain }
+            .with_columns(|_| Ok(()))
+    }
+
+    /// Converts a field to a type of Parquet that Rust lacks: `date`, `uuid`, or a decimal such as
+    /// `decimal(12, 2)`. A record whose value does not fit is quarantined.
+    ///
+    /// A `String` can become any of them, an `EventTime` a date in UTC, and a number a decimal. A
+    /// field inside others has a path such as `lines.element.price`.
+    #[cfg(feature = "rows")]
+    #[must_use]
+    pub fn column(self, field: &str, kind: &str) -> Self {
+        self.with_columns(|it| it.typed.declare(field, kind))
+    }
+
+    /// Writes a column of Parquet also if a folder such as `shop=north` has its value, for programs
+    /// that load single files. pandas and pyarrow cannot read such files as one table.
+    #[cfg(feature = "rows")]
+    #[must_use]
+    pub fn keep_partition_columns(self) -> Self {
+        self.with_columns(|it| {
+            it.omits_partitions = false;
+            Ok(())
+        })
+    }
+
+    /// After an error the job does not start.
+    #[cfg(feature = "rows")]
+    fn with_columns(mut self, change: impl FnOnce(&mut Columns) -> Result<(), String>) -> Self {
+        let changed = || {
+            let found = self.row_format.zip(self.packing.schema.take());
+            let (format, schema) = found.ok_or("only `files::parquet` has options for columns")?;
+            let mut columns = Columns::decode(&schema?)?;
+            change(&mut columns)?;
+            self.format = format(columns.typed.plan());
+            Ok(columns.encode())
+        };
+        self.packing.schema = Some(changed());
+        self
     }
 
     /// Compresses each file with gzip, and adds `.gz` to its name. Parquet compresses its pages.
@@ -158,9 +211,21 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
     /// The same sink with other seeded bugs, for a simulator.
     #[must_use]
     pub fn with_faults<G: Faults>(self) -> FilesSink<T, G> {
-        let Self { names, output, roll_bytes, roll_after, format, packing, pack, .. } = self;
+        let Self {
+            names, output, roll_bytes, roll_after, format, packing, pack, row_format, ..
+        } = self;
         let faults = PhantomData;
-        FilesSink { names, output, roll_bytes, roll_after, format, packing, pack, faults }
+        FilesSink {
+            names,
+            output,
+            roll_bytes,
+            roll_after,
+            format,
+            packing,
+            pack,
+            row_format,
+            faults,
+        }
     }
 }
 

@@ -27,6 +27,12 @@ pub fn encode(plan: &Plan, value: &impl Serialize, out: &mut Vec<u8>) {
     }
 }
 
+/// A value, if the schema can hold it.
+pub fn try_encode(plan: &Plan, value: &impl Serialize) -> Option<Vec<u8>> {
+    let mut out = Vec::new();
+    value.serialize(Slot::new(plan, plan.whole(), &mut out)).is_ok().then_some(out)
+}
+
 #[inline]
 pub fn put_long(number: i64, out: &mut Vec<u8>) {
     let mut zigzag = ((number << 1) ^ (number >> 63)).cast_unsigned();

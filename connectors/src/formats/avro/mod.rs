@@ -15,6 +15,10 @@ pub(crate) mod logical;
 #[doc(hidden)]
 pub(crate) mod plan;
 #[cfg(feature = "rows")]
+mod sample;
+#[cfg(feature = "rows")]
+mod tracer;
+#[cfg(feature = "rows")]
 #[doc(hidden)]
 pub(crate) mod typed;
 pub(crate) mod value;

@@ -1,22 +1,24 @@
-//! The schema that a type has, as the code shows that serde derives for it. The type is asked to
-//! decode a value, and each thing that it asks for is noted.
+//! The schema that a type has.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
-use gear_core::time::EventTime;
-use serde::de::value::StrDeserializer;
-use serde::de::{
-    self, Deserialize, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess,
-    VariantAccess, Visitor,
-};
+use gear_core::api::Record;
+use serde::{Deserialize, Serialize};
 
-use super::DEPTH_MAX;
+use super::encode::{take_bytes, take_long};
 use super::logical::{Logical, Time, Unit};
 use super::plan::{Named, Part, Plan};
+use super::sample::Sample;
+use super::tracer::{Stop, Tracer, Why};
+use crate::formats::guard::guarded;
+
+/// The most digits of a decimal.
+const PRECISION_MAX: u8 = 38;
+/// As the encoding of a record, these bytes put one value into each option, list and text.
+static ONES: [u8; 16_384] = [1; _];
 
 /// The schema of a type. Batches of Parquet are saved with it, so its encoding must not change.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Typed {
     Boolean,
     /// A `u8`. A list of them is [`Self::Bytes`].
@@ -52,7 +54,7 @@ impl Typed {
     /// # Errors
     /// Which field has none, and what to do.
     pub fn of<T: Deserialize<'static>>() -> Result<Self, String> {
-        Tracer::default().trace::<T>().map_err(|stop| {
+        Tracer::default().trace::<T>().map(|it| it.0).map_err(|stop| {
             let (name, path) = (std::any::type_name::<T>(), stop.path.join("."));
             let place =
                 if path.is_empty() { "it".to_owned() } else { format!("its field `{path}`") };
@@ -60,11 +62,122 @@ impl Typed {
         })
     }
 
+    /// The schema of what a type writes. With `deserialize_with`, it may read something else.
+    ///
+    /// # Errors
+    /// As [`Self::of`].
+    pub fn written<T: Record>() -> Result<Self, String>
+    where
+        T::View<'static>: Serialize + Deserialize<'static>,
+    {
+        let (mut schema, sample) = match Tracer::default().trace::<T::View<'static>>() {
+            Ok((read, sample)) => (Some(read), Some(sample)),
+            Err(Stop { why: Why::Picky(_), .. }) => (None, None),
+            Err(_) => return Self::of::<T::View<'static>>(),
+        };
+        // A field's own function may refuse what the tracer gives it, or make `None` of it.
+        let decoded = guarded(|| T::decode(&mut &ONES[..]).ok()).unwrap_or(None);
+        for sample in sample.into_iter().chain(decoded) {
+            schema = Sample::schema(schema.as_ref(), &sample).or(schema);
+        }
+        schema.map_or_else(Self::of::<T::View<'static>>, Ok)
+    }
+
+    /// The schema for a type of SQL that no type of Rust stands for.
+    pub fn converted(kind: &str) -> Option<Self> {
+        let decimal = || {
+            let (precision, scale) =
+                kind.strip_prefix("decimal(")?.strip_suffix(')')?.split_once(',')?;
+            let [precision, scale] = [precision, scale].map(|it| it.trim().parse::<u8>().ok());
+            let precision = precision.filter(|it| (1..=PRECISION_MAX).contains(it))?;
+            Some(Self::Decimal { precision, scale: scale.filter(|it| *it <= precision)? })
+        };
+        match kind {
+            "date" => Some(Self::Date),
+            "uuid" => Some(Self::Uuid),
+            _ => decimal(),
+        }
+    }
+
+    /// Gives the field at a path another type, to which its values are converted.
+    pub fn declare(&mut self, path: &str, kind: &str) -> Result<(), String> {
+        let wrong = |what: &str| format!("`.column(\"{path}\", \"{kind}\")`: {what}");
+        let new = Self::converted(kind)
+            .ok_or_else(|| wrong("the types are `date`, `uuid` and `decimal(PRECISION, SCALE)`"))?;
+        let field = self.field_at(path).ok_or_else(|| wrong("the records have no such field"))?;
+        match (&*field, &new) {
+            (Self::Text, _)
+            | (Self::Time, Self::Date)
+            | (Self::Bytes, Self::Uuid)
+            | (
+                Self::Int | Self::Long | Self::Unsigned | Self::Float | Self::Double,
+                Self::Decimal { .. },
+            ) => {}
+            _ => return Err(wrong("its field cannot be converted to that; make it a `String`")),
+        }
+        *field = new;
+        Ok(())
+    }
+
+    /// A path has names of fields, `element` for the items of a list, and `value` for those of a map.
+    fn field_at(&mut self, path: &str) -> Option<&mut Self> {
+        let behind = |name: &str| match path.strip_prefix(name)? {
+            "" => Some(""),
+            rest => rest.strip_prefix('.'),
+        };
+        match self {
+            Self::Optional(inner) => inner.field_at(path),
+            _ if path.is_empty() => Some(self),
+            Self::List(items) => items.field_at(behind("element")?),
+            Self::Map(values) => values.field_at(behind("value")?),
+            Self::Record(_, fields) => {
+                fields.iter_mut().find_map(|(name, it)| it.field_at(behind(name)?))
+            }
+            _ => None,
+        }
+    }
+
+    /// Passes a value at the front of a row. `None` if that is damaged.
+    pub fn skip(&self, row: &mut &[u8]) -> Option<()> {
+        match self {
+            Self::Optional(inner) => {
+                if take_long(row)? != 0 {
+                    inner.skip(row)?;
+                }
+            }
+            Self::Text | Self::Bytes => _ = take_bytes(row)?,
+            Self::Boolean
+            | Self::Byte
+            | Self::Int
+            | Self::Long
+            | Self::Unsigned
+            | Self::Time
+            | Self::Date => _ = take_long(row)?,
+            Self::Uuid | Self::Decimal { .. } => _ = row.split_off(..self.fixed_len()?)?,
+            Self::Float => _ = row.split_off(..4)?,
+            Self::Double => _ = row.split_off(..8)?,
+            Self::Record(_, fields) => fields.iter().try_for_each(|it| it.1.skip(row))?,
+            Self::List(items) | Self::Map(items) => {
+                while let count @ 1.. = take_long(row)? {
+                    for _ in 0..count {
+                        if let Self::Map(_) = self {
+                            take_bytes(row)?;
+                        }
+                        items.skip(row)?;
+                    }
+                }
+            }
+        }
+        Some(())
+    }
+
     /// A field of a struct that has no default, and none of whose names passes `is_there`.
     pub fn lacking<T: Deserialize<'static>>(
         is_there: &dyn Fn(&str) -> bool,
     ) -> Option<&'static str> {
-        match (Tracer { is_there: Some(is_there), ..Tracer::default() }).trace::<T>() {
+        let mut tracer = Tracer::default();
+        tracer.is_there = Some(is_there);
+        match tracer.trace::<T>() {
             Err(Stop { why: Why::Missing(field), path }) if path.is_empty() => Some(field),
             _ => None,
         }
@@ -168,369 +281,5 @@ impl Typed {
                 json!({"type": "record", "name": name, "fields": fields})
             }
         }
-    }
-}
-
-/// Why a type has not decoded a value, and the fields that lead to the place.
-#[derive(Debug, thiserror::Error)]
-#[error("{why}")]
-struct Stop {
-    why: Why,
-    path: Vec<&'static str>,
-}
-
-#[derive(Debug, thiserror::Error)]
-enum Why {
-    #[error("{0}")]
-    Other(String),
-    /// A struct has got this field by two of its names.
-    #[error("has the field `{0}` twice")]
-    Twice(&'static str),
-    #[error("lacks the field `{0}`")]
-    Missing(&'static str),
-}
-
-impl From<Why> for Stop {
-    fn from(why: Why) -> Self {
-        Self { why, path: Vec::new() }
-    }
-}
-
-fn stop<T>(why: &str) -> Result<T, Stop> {
-    Err(Why::Other(why.to_owned()).into())
-}
-
-impl de::Error for Stop {
-    fn custom<T: fmt::Display>(what: T) -> Self {
-        Why::Other(format!("accepts only some values ({what}); make it a plain field")).into()
-    }
-
-    fn duplicate_field(field: &'static str) -> Self {
-        Why::Twice(field).into()
-    }
-
-    fn missing_field(field: &'static str) -> Self {
-        Why::Missing(field).into()
-    }
-}
-
-#[derive(Default)]
-struct Tracer<'a> {
-    /// Enums get the variant with this index, or their last.
-    variant: usize,
-    variants_max: usize,
-    /// Serde lists the aliases of a field beside its name. For each struct, these are the names
-    /// that proved to belong to the field before them, and that field's own name.
-    aliases: BTreeMap<(&'static [&'static str], usize), &'static str>,
-    /// The fields that the outermost struct gets.
-    is_there: Option<&'a dyn Fn(&str) -> bool>,
-}
-
-impl Tracer<'_> {
-    fn trace<T: Deserialize<'static>>(&mut self) -> Result<Typed, Stop> {
-        loop {
-            let (mut found, aliases) = (Typed::Text, self.aliases.len());
-            match T::deserialize(Place { tracer: self, found: &mut found, depth: 0 }) {
-                Err(_) if self.aliases.len() > aliases => {}
-                Err(stop) => return Err(stop),
-                Ok(_) if self.variant + 1 < self.variants_max => self.variant += 1,
-                Ok(_) => return Ok(found),
-            }
-        }
-    }
-}
-
-/// The place of one value.
-struct Place<'p, 'a> {
-    tracer: &'p mut Tracer<'a>,
-    found: &'p mut Typed,
-    depth: usize,
-}
-
-impl<'p, 'a> Place<'p, 'a> {
-    /// Gives a visitor up to `count` inner values. Returns their names, if any, and schemas too.
-    fn inner<T>(
-        &mut self,
-        count: usize,
-        names: &'static [&'static str],
-        visit: impl FnOnce(&mut Inner<'_, 'a>) -> Result<T, Stop>,
-    ) -> Result<(T, Vec<(String, Typed)>), Stop> {
-        if self.depth >= DEPTH_MAX / 2 {
-            return stop("contains itself, or is nested too deeply; make it a text of JSON");
-        }
-        let (tracer, depth) = (&mut *self.tracer, self.depth + 1);
-        let mut inner = Inner { tracer, depth, names, next: 0, count, found: Vec::new() };
-        match visit(&mut inner) {
-            Ok(value) => Ok((value, inner.found)),
-            Err(Stop { why: Why::Twice(name), path }) if path.is_empty() => {
-                inner.tracer.aliases.insert((names, inner.next - 1), name);
-                Err(Why::Twice(name).into())
-            }
-            Err(stop) => Err(stop),
-        }
-    }
-}
-
-macro_rules! plain {
-    ($($method:ident: $typed:ident, $visit:ident($value:expr);)*) => {$(
-        fn $method<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Stop> {
-            *self.found = Typed::$typed;
-            visitor.$visit($value)
-        }
-    )*};
-}
-
-impl Deserializer<'static> for Place<'_, '_> {
-    type Error = Stop;
-
-    plain! {
-        deserialize_bool: Boolean, visit_bool(true);
-        deserialize_u8: Byte, visit_u8(1);
-        deserialize_i8: Int, visit_i8(1);
-        deserialize_i16: Int, visit_i16(1);
-        deserialize_u16: Int, visit_u16(1);
-        deserialize_i32: Int, visit_i32(1);
-        deserialize_u32: Long, visit_u32(1);
-        deserialize_i64: Long, visit_i64(1);
-        deserialize_u64: Unsigned, visit_u64(1);
-        deserialize_f32: Float, visit_f32(1.0);
-        deserialize_f64: Double, visit_f64(1.0);
-        deserialize_char: Text, visit_char('1');
-        deserialize_str: Text, visit_borrowed_str("1");
-        deserialize_string: Text, visit_borrowed_str("1");
-        deserialize_bytes: Bytes, visit_borrowed_bytes(b"1");
-        deserialize_byte_buf: Bytes, visit_borrowed_bytes(b"1");
-    }
-
-    fn deserialize_any<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Stop> {
-        if !EventTime::is_read_by::<V>() {
-            return stop("can be any value; give it one type, or make it a text of JSON");
-        }
-        *self.found = Typed::Time;
-        visitor.visit_i64(1)
-    }
-
-    fn deserialize_i128<V: Visitor<'static>>(self, _: V) -> Result<V::Value, Stop> {
-        stop("has 128 bits; make it a smaller number, or a text")
-    }
-
-    fn deserialize_u128<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Stop> {
-        self.deserialize_i128(visitor)
-    }
-
-    fn deserialize_option<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Stop> {
-        let Self { tracer, found, depth } = self;
-        let value = visitor.visit_some(Place { tracer, found, depth })?;
-        if matches!(found, Typed::Optional(_)) {
-            return stop(
-                "is an `Option` of an `Option`, and there is only one null; leave one out",
-            );
-        }
-        *found = Typed::Optional(Box::new(found.clone()));
-        Ok(value)
-    }
-
-    fn deserialize_newtype_struct<V: Visitor<'static>>(
-        mut self,
-        _: &'static str,
-        visitor: V,
-    ) -> Result<V::Value, Stop> {
-        let (value, mut found) = self
-            .inner(1, &[], |inner| inner.value("", |place| visitor.visit_newtype_struct(place)))?;
-        *self.found = found.remove(0).1;
-        Ok(value)
-    }
-
-    fn deserialize_seq<V: Visitor<'static>>(mut self, visitor: V) -> Result<V::Value, Stop> {
-        let (value, mut found) = self.inner(1, &[], |inner| visitor.visit_seq(inner))?;
-        *self.found = match found.pop() {
-            None | Some((_, Typed::Byte)) => Typed::Bytes,
-            Some((_, items)) => Typed::List(Box::new(items)),
-        };
-        Ok(value)
-    }
-
-    fn deserialize_tuple<V: Visitor<'static>>(self, len: usize, it: V) -> Result<V::Value, Stop> {
-        self.deserialize_tuple_struct("Tuple", len, it)
-    }
-
-    fn deserialize_tuple_struct<V: Visitor<'static>>(
-        mut self,
-        name: &'static str,
-        len: usize,
-        visitor: V,
-    ) -> Result<V::Value, Stop> {
-        let (value, found) = self.inner(len, &[], |inner| visitor.visit_seq(inner))?;
-        let numbered = found.into_iter().enumerate().map(|(at, (_, it))| (format!("f{at}"), it));
-        *self.found = Typed::Record(name.to_owned(), numbered.collect());
-        Ok(value)
-    }
-
-    fn deserialize_map<V: Visitor<'static>>(mut self, visitor: V) -> Result<V::Value, Stop> {
-        let (value, found) = self.inner(1, &[], |inner| visitor.visit_map(inner))?;
-        let [(_, Typed::Text), (_, values)] = found.as_slice() else {
-            return stop("is a map whose keys are not texts; make it a `Vec` of pairs");
-        };
-        *self.found = Typed::Map(Box::new(values.clone()));
-        Ok(value)
-    }
-
-    fn deserialize_struct<V: Visitor<'static>>(
-        mut self,
-        name: &'static str,
-        fields: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value, Stop> {
-        if fields.is_empty() {
-            return stop("has no fields; leave it out with `#[serde(skip)]`");
-        }
-        let (value, found) = self.inner(fields.len(), fields, |inner| visitor.visit_map(inner))?;
-        *self.found = Typed::Record(name.to_owned(), found);
-        Ok(value)
-    }
-
-    fn deserialize_enum<V: Visitor<'static>>(
-        self,
-        _: &'static str,
-        variants: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value, Stop> {
-        self.tracer.variants_max = self.tracer.variants_max.max(variants.len());
-        *self.found = Typed::Text;
-        let chosen = variants.get(self.tracer.variant).or(variants.last());
-        visitor.visit_enum(Variant(chosen.copied().unwrap_or_default()))
-    }
-
-    fn deserialize_identifier<V: Visitor<'static>>(self, _: V) -> Result<V::Value, Stop> {
-        stop("has a `flatten` field, whose names serde does not tell; write out its fields")
-    }
-
-    fn deserialize_unit<V: Visitor<'static>>(self, _: V) -> Result<V::Value, Stop> {
-        stop("has no value; leave it out with `#[serde(skip)]`")
-    }
-
-    fn deserialize_unit_struct<V: Visitor<'static>>(
-        self,
-        _: &'static str,
-        visitor: V,
-    ) -> Result<V::Value, Stop> {
-        self.deserialize_unit(visitor)
-    }
-
-    fn deserialize_ignored_any<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value, Stop> {
-        self.deserialize_unit(visitor)
-    }
-}
-
-/// The values in a list, a map or a struct.
-struct Inner<'p, 'a> {
-    tracer: &'p mut Tracer<'a>,
-    depth: usize,
-    /// The names of a struct's fields.
-    names: &'static [&'static str],
-    next: usize,
-    count: usize,
-    found: Vec<(String, Typed)>,
-}
-
-impl<'a> Inner<'_, 'a> {
-    fn value<T>(
-        &mut self,
-        name: &'static str,
-        visit: impl FnOnce(Place<'_, 'a>) -> Result<T, Stop>,
-    ) -> Result<T, Stop> {
-        let mut found = Typed::Text;
-        let value = visit(Place { tracer: self.tracer, found: &mut found, depth: self.depth });
-        self.found.push((name.to_owned(), found));
-        value.map_err(|mut stop| {
-            stop.path.splice(..0, Some(name).filter(|name| !name.is_empty()));
-            stop.path.truncate(4);
-            stop
-        })
-    }
-
-    /// The name of the field that the name at this index is an alias of.
-    fn alias(&self, index: usize) -> Option<&'static str> {
-        self.tracer.aliases.get(&(self.names, index)).copied()
-    }
-}
-
-impl SeqAccess<'static> for Inner<'_, '_> {
-    type Error = Stop;
-
-    fn next_element_seed<T: DeserializeSeed<'static>>(
-        &mut self,
-        seed: T,
-    ) -> Result<Option<T::Value>, Stop> {
-        self.next += 1;
-        (self.next <= self.count).then(|| self.value("", |it| seed.deserialize(it))).transpose()
-    }
-}
-
-impl MapAccess<'static> for Inner<'_, '_> {
-    type Error = Stop;
-
-    fn next_key_seed<K: DeserializeSeed<'static>>(
-        &mut self,
-        seed: K,
-    ) -> Result<Option<K::Value>, Stop> {
-        if self.names.is_empty() {
-            return self.next_element_seed(seed);
-        }
-        let is_there = self.tracer.is_there.filter(|_| self.depth == 1);
-        let found = (self.next..self.count).find(|index| {
-            self.alias(*index).is_none() && is_there.is_none_or(|it| it(self.names[*index]))
-        });
-        let Some(index) = found else { return Ok(None) };
-        self.next = index + 1;
-        seed.deserialize(StrDeserializer::new(self.names[index])).map(Some)
-    }
-
-    fn next_value_seed<V: DeserializeSeed<'static>>(&mut self, seed: V) -> Result<V::Value, Stop> {
-        let name = self.alias(self.next).or_else(|| self.names.get(self.next - 1).copied());
-        self.value(name.unwrap_or_default(), |place| seed.deserialize(place))
-    }
-}
-
-/// A variant of an enum, by its name.
-struct Variant(&'static str);
-
-impl Variant {
-    fn with_data<T>(&self) -> Result<T, Stop> {
-        let remedy = "make it a struct with an `Option` for each variant";
-        stop(&format!("is an enum whose variant `{}` has data; {remedy}", self.0))
-    }
-}
-
-impl EnumAccess<'static> for Variant {
-    type Error = Stop;
-    type Variant = Self;
-
-    fn variant_seed<T: DeserializeSeed<'static>>(self, seed: T) -> Result<(T::Value, Self), Stop> {
-        Ok((seed.deserialize(StrDeserializer::<Stop>::new(self.0))?, self))
-    }
-}
-
-impl VariantAccess<'static> for Variant {
-    type Error = Stop;
-
-    fn unit_variant(self) -> Result<(), Stop> {
-        Ok(())
-    }
-
-    fn newtype_variant_seed<T: DeserializeSeed<'static>>(self, _: T) -> Result<T::Value, Stop> {
-        self.with_data()
-    }
-
-    fn tuple_variant<V: Visitor<'static>>(self, _: usize, _: V) -> Result<V::Value, Stop> {
-        self.with_data()
-    }
-
-    fn struct_variant<V: Visitor<'static>>(
-        self,
-        _: &'static [&'static str],
-        _: V,
-    ) -> Result<V::Value, Stop> {
-        self.with_data()
     }
 }

@@ -84,7 +84,7 @@ impl Writer {
         let (names, packer) = (&layout.names, self.pack);
         let files = layout.files(batch).map_err(stop(&names.folder))?;
         let pack = |(path, records): &(String, Vec<&[u8]>)| {
-            Ok((path.clone(), layout.pack(records, packer).map_err(stop(path))?))
+            Ok((path.clone(), layout.pack(path, records, packer).map_err(stop(path))?))
         };
         if !capabilities(&names.folder).renames {
             return files.chunks(FILES_AT_ONCE).try_for_each(|files| {

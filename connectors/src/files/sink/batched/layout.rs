@@ -115,10 +115,16 @@ impl Layout {
     }
 
     /// The content of a file.
-    pub(super) fn pack(&self, records: &[&[u8]], pack: Option<Pack>) -> Result<Vec<u8>, String> {
+    pub(super) fn pack(
+        &self,
+        path: &str,
+        records: &[&[u8]],
+        pack: Option<Pack>,
+    ) -> Result<Vec<u8>, String> {
         let Packing { compression, schema } = &self.packing;
         if let Some(schema) = schema {
-            return rows::pack(schema.as_ref()?, *compression, records, pack);
+            let below = path.strip_prefix(&self.names.folder).filter(|_| self.is_divided);
+            return rows::pack(schema.as_ref()?, below.unwrap_or(""), *compression, records, pack);
         }
         let text = self.text(records)?;
         Ok(match compression {
@@ -160,29 +166,49 @@ const NO_PACKER: &str = "output for Parquet waits, and no sink of this job can w
 
 /// Rows that are staged as values of Avro.
 #[cfg(feature = "rows")]
-mod rows {
+pub(super) mod rows {
     use super::{Compression, NO_PACKER, versioned};
+    pub(crate) use crate::formats::avro::plan::Plan;
     use crate::formats::avro::typed::Typed;
     use crate::formats::avro::value;
 
-    /// Makes a file of rows.
-    pub(crate) type Pack = fn(&Typed, Option<Compression>, &[&[u8]]) -> Result<Vec<u8>, String>;
+    /// Makes a file of rows, without the columns that the folders of a path have.
+    pub(crate) type Pack =
+        fn(&Typed, &str, Option<Compression>, &[&[u8]]) -> Result<Vec<u8>, String>;
 
-    fn decode(schema: &[u8]) -> Result<Typed, String> {
-        postcard::from_bytes(schema).map_err(|_| versioned::damaged("a staged schema"))
+    /// What the files have.
+    #[derive(serde::Serialize)]
+    pub(crate) struct Columns {
+        pub(crate) typed: Typed,
+        /// The release 137cd92b has saved only the schema, and ignores what follows it.
+        pub(crate) omits_partitions: bool,
+    }
+
+    impl Columns {
+        pub(crate) fn encode(&self) -> Vec<u8> {
+            postcard::to_allocvec(self).expect("postcard encodes a schema")
+        }
+
+        pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
+            let (typed, rest) = postcard::take_from_bytes(bytes)
+                .map_err(|_| versioned::damaged("a staged schema"))?;
+            Ok(Self { typed, omits_partitions: rest == [1] })
+        }
     }
 
     pub(super) fn pack(
         schema: &[u8],
+        path: &str,
         compression: Option<Compression>,
         rows: &[&[u8]],
         pack: Option<Pack>,
     ) -> Result<Vec<u8>, String> {
-        pack.ok_or(NO_PACKER)?(&decode(schema)?, compression, rows)
+        let Columns { typed, omits_partitions } = Columns::decode(schema)?;
+        pack.ok_or(NO_PACKER)?(&typed, if omits_partitions { path } else { "" }, compression, rows)
     }
 
     pub(super) fn as_json(schema: &[u8], rows: &[&[u8]]) -> Result<Vec<u8>, String> {
-        let (plan, mut text) = (decode(schema)?.plan(), Vec::new());
+        let (plan, mut text) = (Columns::decode(schema)?.typed.plan(), Vec::new());
         for row in rows {
             let row = value::decode::<serde_json::Value>(&plan, row, false);
             text.extend(row.map_err(|error| error.to_string())?.to_string().bytes().chain([b'\n']));
@@ -192,11 +218,13 @@ mod rows {
 }
 
 #[cfg(not(feature = "rows"))]
-mod rows {
+pub(super) mod rows {
     pub(crate) type Pack = std::convert::Infallible;
+    pub(crate) type Plan = std::convert::Infallible;
 
     pub(super) fn pack(
         schema: &[u8],
+        _: &str,
         _: Option<super::Compression>,
         rows: &[&[u8]],
         _: Option<Pack>,

@@ -27,7 +27,9 @@ use crate::kit::sink::state::SinkState as BatchSinkState;
 pub(crate) use driver::{SERVICE, WholeFiles, as_text};
 pub use layout::Compression;
 use layout::Layout;
-pub(crate) use layout::{Pack, Packing};
+#[cfg(feature = "rows")]
+pub(crate) use layout::rows::Columns;
+pub(crate) use layout::{Pack, Packing, rows::Plan};
 
 /// Default age at which a file is closed.
 const ROLL_AFTER_DEFAULT: Duration = Duration::from_secs(60);

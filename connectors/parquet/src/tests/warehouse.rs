@@ -1,0 +1,72 @@
+//! Columns as warehouses and data frames expect them.
+
+use serde::Deserializer;
+
+use super::*;
+
+fn from_millis<'de, D: Deserializer<'de>>(from: D) -> Result<EventTime, D::Error> {
+    i64::deserialize(from).map(EventTime::from_millis)
+}
+
+fn from_day<'de, D: Deserializer<'de>>(from: D) -> Result<EventTime, D::Error> {
+    format!("{}T00:00:00Z", String::deserialize(from)?).parse().map_err(serde::de::Error::custom)
+}
+
+fn perhaps_day<'de, D: Deserializer<'de>>(from: D) -> Result<Option<EventTime>, D::Error> {
+    String::deserialize(from).map(|text| format!("{text}T00:00:00Z").parse().ok())
+}
+
+#[test]
+fn columns_are_what_a_type_writes_whatever_it_reads() {
+    #[derive(Clone, Debug, Serialize, Deserialize, Record)]
+    struct Click {
+        #[serde(deserialize_with = "from_millis", rename(deserialize = "ts"))]
+        at: EventTime,
+        #[serde(deserialize_with = "perhaps_day")]
+        born: Option<EventTime>,
+        #[serde(skip_deserializing)]
+        score: u32,
+    }
+    #[derive(Clone, Debug, Serialize, Deserialize, Record)]
+    struct Visit {
+        #[serde(deserialize_with = "from_day")]
+        day: EventTime,
+        clicks: Vec<Click>,
+    }
+    let fields = [
+        ("at", Typed::Time),
+        ("born", Typed::Optional(Typed::Time.into())),
+        ("score", Typed::Long),
+    ];
+    let click = Typed::Record("Click".into(), fields.map(|it| (it.0.into(), it.1)).into());
+    assert_eq!(Typed::written::<Click>(), Ok(click.clone()));
+    let fields = vec![("day".into(), Typed::Time), ("clicks".into(), Typed::List(click.into()))];
+    assert_eq!(Typed::written::<Visit>(), Ok(Typed::Record("Visit".into(), fields)));
+    assert_eq!(Typed::written::<Order>(), Typed::of::<Order>());
+}
+
+#[test]
+fn a_column_is_left_to_its_folder_only_if_it_can_be_read_back() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Record)]
+    struct Sale {
+        price: String,
+        shop: String,
+        month: Option<u8>,
+        at: EventTime,
+    }
+    let mut typed = Typed::written::<Sale>().unwrap();
+    typed.declare("price", "decimal(12, 2)").unwrap();
+    let null = "__HIVE_DEFAULT_PARTITION__";
+    for (folder, shop, month, omitted) in [
+        ("month=03/shop=a%2Fb", "a/b", Some(3), &["shop", "month"][..]),
+        (&format!("shop={null}/month={null}"), "", None, &["shop", "month"]),
+        ("shop=north/month=0/at=1970-01-01", "North", None, &[]),
+    ] {
+        let sale = Sale { price: "1.50".into(), shop: shop.into(), month, at: EventTime(7) };
+        let (path, mut row, disk) = (format!("in/{folder}/a"), Vec::new(), &mut ModelDisk::new(0));
+        encode(&typed.plan(), &sale, &mut row);
+        assert_eq!(hive::redundant(&typed, &path, &[&row]), omitted);
+        disk.put(&path, pack(&typed, &path, None, &[&row]).unwrap());
+        assert_eq!(read_from(&parquet_source(["in"]), disk, 9), Ok(vec![sale]));
+    }
+}
