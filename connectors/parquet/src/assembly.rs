@@ -61,7 +61,7 @@ impl Assembly {
             {
                 let typed = typed_of(typed.as_ref(), name);
                 let (part, node) = builder.field(column, typed, Levels::default())?;
-                fields.push(Named { name: name.to_owned(), part });
+                fields.push(Named::new(name, part));
                 nodes.push(node);
             } else {
                 builder.next += leaves_of(column);
@@ -75,7 +75,7 @@ impl Assembly {
             {
                 let (part, value) =
                     hive::partition(text, field_in(typed.as_ref(), name), assumes_utc);
-                fields.push(Named { name: name.to_owned(), part: builder.plan.add(part, None) });
+                fields.push(Named::new(name, builder.plan.add(part, None)));
                 nodes.push(Node::Constant(value));
             }
         }
@@ -316,7 +316,7 @@ impl Builder {
         }
         let fields = field.get_fields().iter().map(|it| {
             let (part, node) = self.field(it, typed_of(typed, it.name()), levels)?;
-            Ok((Named { name: it.name().to_owned(), part }, node))
+            Ok((Named::new(it.name(), part), node))
         });
         let (fields, nodes) = fields.collect::<Result<(Vec<_>, Vec<_>), String>>()?;
         Ok((self.plan.add(Part::Record(fields), None), Node::Fields(nodes)))

@@ -30,6 +30,8 @@ pub use crate::runtime::Polled;
 #[cfg(feature = "avro")]
 pub mod avro {
     #[cfg(feature = "rows")]
+    pub use crate::formats::avro::defaults::{put_omitted, with_defaults};
+    #[cfg(feature = "rows")]
     pub use crate::formats::avro::encode::{
         encode, put_bytes, put_long, take_bytes, take_long, try_encode,
     };

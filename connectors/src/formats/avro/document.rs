@@ -27,8 +27,11 @@ pub(super) fn parse(schema: &str, referenced: &[&str]) -> Result<Schema, String>
     Schema::parse(&json!({"type": "record", "name": "_Schemas", "fields": fields})).map_err(reason)
 }
 
-/// One schema, without default values: they only matter in the schema of a reader, and registries
-/// accept wrong ones.
+/// The attribute that the default of a field moves to. Registries accept wrong defaults, which the
+/// parser would refuse.
+pub(super) const DEFAULT: &str = "gear.default";
+
+/// One schema.
 struct Document {
     json: Value,
     /// The full names of the types that it defines.
@@ -49,7 +52,7 @@ impl Document {
         self.used.difference(&self.defined).any(|name| other.defined.contains(name))
     }
 
-    /// Removes the defaults of a type, and notes its names. `serde_json` has limited the depth.
+    /// Hides the defaults of a type, and notes its names. `serde_json` has limited the depth.
     fn scan(&mut self, schema: &mut Value, namespace: &str) {
         match schema {
             Value::String(name) => {
@@ -85,7 +88,8 @@ impl Document {
 
     fn scan_fields(&mut self, fields: &mut [Value], namespace: &str) {
         for field in fields.iter_mut().filter_map(Value::as_object_mut) {
-            field.remove("default");
+            let default = field.remove("default");
+            field.extend(default.map(|it| (DEFAULT.to_owned(), it)));
             if let Some(schema) = field.get_mut("type") {
                 self.scan(schema, namespace);
             }

@@ -8,6 +8,7 @@ use gear_core::time::EventTime;
 use num_bigint::BigInt;
 use serde::ser::{self, Impossible, Serialize, Serializer};
 
+use super::defaults::{put_empty, put_omitted};
 use super::logical::{Logical, Time};
 use super::plan::{Member, Named, Part, Plan};
 use super::reason;
@@ -500,15 +501,23 @@ impl<'a> Fields<'a> {
         Ok((field, &mut self.early.push_mut((&field.name, Vec::new())).1))
     }
 
-    /// Writes the fields that came early. Those that the type has left out are null or empty.
+    /// A `None` that serde skips is still null, whatever the default is.
+    fn skip(&mut self, name: &str) {
+        if let Some(field) = self.rest.iter().find(|it| it.default.is_some() && it.name == name) {
+            let mut bytes = Vec::new();
+            self.early
+                .extend(put_empty(self.plan, field, &mut bytes).then_some((&*field.name, bytes)));
+        }
+    }
+
+    /// Writes the fields that came early, and those that the type has left out.
     #[inline]
     fn finish(self) -> Done {
         for field in self.rest {
-            let slot = Slot::new(self.plan, field.part, self.out);
-            match (self.early.iter().find(|(name, _)| *name == field.name), slot.part) {
-                (Some((_, bytes)), _) => slot.out.extend_from_slice(bytes),
-                (None, Part::Array(_) | Part::Map(_)) => slot.out.push(0),
-                (None, _) => slot.serialize_none().map_err(|misfit| misfit.within(field))?,
+            if let Some((_, bytes)) = self.early.iter().find(|(name, _)| *name == field.name) {
+                self.out.extend_from_slice(bytes);
+            } else if !put_omitted(self.plan, field, self.out) {
+                return misfit("is absent, and has no default").map_err(|it| it.within(field));
             }
         }
         Ok(())
@@ -525,6 +534,11 @@ macro_rules! fields {
             fn $method<T: Serialize + ?Sized>(&mut self, $($name: &'static str,)? it: &T) -> Done {
                 self.field(None$(.or(Some($name)))?, it)
             }
+
+            $(fn skip_field(&mut self, $name: &'static str) -> Done {
+                self.skip($name);
+                Ok(())
+            })?
 
             #[inline]
             fn end(self) -> Done {

@@ -6,6 +6,9 @@
 //! in its errors.
 
 mod buffered;
+#[cfg(feature = "rows")]
+#[doc(hidden)]
+pub(crate) mod defaults;
 mod document;
 #[cfg(feature = "rows")]
 #[doc(hidden)]

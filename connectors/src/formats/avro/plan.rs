@@ -9,6 +9,7 @@ use apache_avro::Schema;
 use apache_avro::schema::{InnerDecimalSchema, Name, UuidSchema};
 use serde::Deserialize;
 
+use super::document::DEFAULT;
 use super::logical::Logical;
 use super::reason;
 use crate::formats::names::{field_of, fields_at, fields_without_column};
@@ -25,6 +26,8 @@ type Keys = (Fields, Vec<Option<&'static str>>);
 pub struct Plan {
     parts: Vec<(Part, Option<Logical>)>,
     whole: usize,
+    /// The name of a whole value that is a record. It chooses the variant of an enum.
+    pub(super) name: Option<Member>,
     /// For each record: the keys for the first struct that has read it.
     keys: OnceLock<Box<[OnceLock<Keys>]>>,
     /// True if only times of the years 1 to 9999 may be written.
@@ -33,7 +36,7 @@ pub struct Plan {
 
 impl PartialEq for Plan {
     fn eq(&self, other: &Self) -> bool {
-        (&self.parts, self.whole) == (&other.parts, other.whole)
+        (&self.parts, self.whole, &self.name) == (&other.parts, other.whole, &other.name)
     }
 }
 
@@ -67,6 +70,14 @@ pub enum Part {
 pub struct Named {
     pub name: String,
     pub part: usize,
+    /// As the schema has it. It may not fit the type.
+    pub(super) default: Option<Box<serde_json::Value>>,
+}
+
+impl Named {
+    pub fn new(name: &str, part: usize) -> Self {
+        Self { name: name.to_owned(), part, default: None }
+    }
 }
 
 /// A type of a union.
@@ -89,7 +100,11 @@ impl Plan {
             _ => None,
         };
         let whole = last.ok_or("has no type")?;
-        Ok(Self { parts: builder.parts, whole, ..Self::default() })
+        let is_record = matches!(builder.parts[whole].0, Part::Record(_));
+        let name = builder.named.iter().find(|it| *it.1 == whole && is_record).map(|(name, _)| {
+            Member { name: name.name().to_owned(), full_name: name.fullname(None), part: whole }
+        });
+        Ok(Self { parts: builder.parts, whole, name, ..Self::default() })
     }
 
     /// Adds a type, and returns its index. The last one is the type of the whole value.
@@ -243,7 +258,8 @@ impl Builder {
             Schema::Record(record) => {
                 let fields = record.fields.iter().map(|field| {
                     let part = self.add(&field.schema, within)?;
-                    Ok(Named { name: field.name.clone(), part })
+                    let default = field.custom_attributes.get(DEFAULT).cloned().map(Box::new);
+                    Ok(Named { default, ..Named::new(&field.name, part) })
                 });
                 Part::Record(fields.collect::<Result<_, String>>()?)
             }

@@ -69,6 +69,9 @@ pub(super) struct Tracer<'a> {
     aliases: BTreeMap<(&'static [&'static str], usize), &'static str>,
     /// The fields that the outermost struct gets.
     pub(super) is_there: Option<&'a dyn Fn(&str) -> bool>,
+    /// The path of a field that gets no value, and the path to the present place.
+    pub(super) omitted: Vec<String>,
+    path: Vec<&'static str>,
 }
 
 impl Tracer<'_> {
@@ -286,13 +289,20 @@ impl<'a> Inner<'_, 'a> {
         visit: impl FnOnce(Place<'_, 'a>) -> Result<T, Stop>,
     ) -> Result<T, Stop> {
         let mut found = Typed::Text;
+        self.tracer.path.push(name);
         let value = visit(Place { tracer: self.tracer, found: &mut found, depth: self.depth });
+        self.tracer.path.pop();
         self.found.push((name.to_owned(), found));
         value.map_err(|mut stop| {
             stop.path.splice(..0, Some(name).filter(|name| !name.is_empty()));
             stop.path.truncate(4);
             stop
         })
+    }
+
+    fn is_omitted(&self, index: usize) -> bool {
+        let name = self.alias(index + 1).unwrap_or(self.names[index]);
+        self.tracer.path.iter().filter(|it| !it.is_empty()).chain([&name]).eq(&self.tracer.omitted)
     }
 
     /// The name of the field that the name at this index is an alias of.
@@ -325,7 +335,9 @@ impl MapAccess<'static> for Inner<'_, '_> {
         }
         let is_there = self.tracer.is_there.filter(|_| self.depth == 1);
         let found = (self.next..self.count).find(|index| {
-            self.alias(*index).is_none() && is_there.is_none_or(|it| it(self.names[*index]))
+            self.alias(*index).is_none()
+                && !self.is_omitted(*index)
+                && is_there.is_none_or(|it| it(self.names[*index]))
         });
         let Some(index) = found else { return Ok(None) };
         self.next = index + 1;

@@ -226,10 +226,7 @@ impl Typed {
             Self::List(items) => Part::Array(items.add_to(plan)),
             Self::Map(values) => Part::Map(values.add_to(plan)),
             Self::Record(_, fields) => {
-                let named = |(name, it): &(String, Self)| Named {
-                    name: name.clone(),
-                    part: it.add_to(plan),
-                };
+                let named = |(name, it): &(String, Self)| Named::new(name, it.add_to(plan));
                 Part::Record(fields.iter().map(named).collect())
             }
         };

@@ -66,7 +66,9 @@ fn decode_with<'r, V: Deserialize<'r>>(
 ) -> Result<V, Error> {
     buffered::decode(|offers| {
         let mut input = Input { plan, offers, rest: bytes, is_bare, values: 0, lender };
-        let decoded = input.value(plan.whole(), 0).and_then(V::deserialize);
+        let named =
+            input.value(plan.whole(), 0).map(|it| Value { member: plan.name.as_ref(), ..it });
+        let decoded = named.and_then(V::deserialize);
         let decoded = decoded.and_then(|value| match input.rest {
             [] => Ok(value),
             _ => Err(DecodeError::new("more bytes follow the end of the value")),
@@ -668,7 +670,8 @@ impl<'r> VariantAccess<'r> for Value<'_, 'r, '_> {
     type Error = DecodeError;
 
     fn unit_variant(self) -> Result<(), DecodeError> {
-        <()>::deserialize(self)
+        let is_record = matches!(self.part(), Part::Record(_));
+        if is_record { self.plain(IgnoredAny).map(drop) } else { <()>::deserialize(self) }
     }
 
     fn newtype_variant_seed<T: DeserializeSeed<'r>>(
