@@ -20,6 +20,7 @@ mod format;
 pub mod formats;
 mod fs;
 pub mod generate;
+mod generic;
 pub mod hdfs;
 #[doc(hidden)]
 pub mod internal;

@@ -14,7 +14,9 @@ use crate::formats::names::field_of;
 
 pub(super) const FIELDS: Fields = &["op", "before", "after"];
 
-pub(super) struct Envelope<T> {
+/// `S` takes what it says about its source.
+pub(super) struct Envelope<T, S = IgnoredAny> {
+    source: Option<S>,
     op: Option<char>,
     before: Option<T>,
     after: Option<T>,
@@ -22,7 +24,11 @@ pub(super) struct Envelope<T> {
     pub(super) payload: Option<Option<Box<Self>>>,
 }
 
-impl<T> Envelope<T> {
+impl<T, S> Envelope<T, S> {
+    pub(super) fn take_source(&mut self) -> Option<S> {
+        self.source.take().or_else(|| self.payload.as_mut()?.as_mut()?.take_source())
+    }
+
     pub(super) fn change(self) -> Result<Change<T>, &'static str> {
         match (self.op, self.before, self.after, self.payload) {
             (None, .., Some(Some(payload))) => payload.change(),
@@ -41,7 +47,7 @@ impl<T> Envelope<T> {
     }
 }
 
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for Envelope<T> {
+impl<'de, T: Deserialize<'de>, S: Deserialize<'de>> Deserialize<'de> for Envelope<T, S> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let reading = Reading { columns: &[], fields: &Cell::default(), rows: PhantomData };
         let found = deserializer.deserialize_struct("Envelope", FIELDS, reading)?;
@@ -55,6 +61,7 @@ enum Key {
     Op,
     Before,
     After,
+    Source,
     Schema,
     Payload,
     #[serde(other)]
@@ -62,23 +69,25 @@ enum Key {
 }
 
 /// Reads an envelope, or null.
-struct Reading<'a, T> {
+struct Reading<'a, T, S> {
     columns: &'a [Described<'a>],
     /// Gets those of the row's type.
     fields: &'a Cell<Fields>,
-    rows: PhantomData<T>,
+    rows: PhantomData<(T, S)>,
 }
 
-impl<'de, T: Deserialize<'de>> serde::de::DeserializeSeed<'de> for Reading<'_, T> {
-    type Value = Option<Envelope<T>>;
+impl<'de, T: Deserialize<'de>, S: Deserialize<'de>> serde::de::DeserializeSeed<'de>
+    for Reading<'_, T, S>
+{
+    type Value = Option<Envelope<T, S>>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
         deserializer.deserialize_any(self)
     }
 }
 
-impl<'de, T: Deserialize<'de>> Visitor<'de> for Reading<'_, T> {
-    type Value = Option<Envelope<T>>;
+impl<'de, T: Deserialize<'de>, S: Deserialize<'de>> Visitor<'de> for Reading<'_, T, S> {
+    type Value = Option<Envelope<T, S>>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Debezium's envelope")
@@ -89,7 +98,8 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Reading<'_, T> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let mut found = Envelope { op: None, before: None, after: None, payload: None };
+        let mut found =
+            Envelope { source: None, op: None, before: None, after: None, payload: None };
         let (Self { columns, fields, rows }, mut schema) = (self, Described::default());
         let row = |is_new| Context::new(columns, fields, is_new);
         while let Some(key) = map.next_key()? {
@@ -97,6 +107,7 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Reading<'_, T> {
                 Key::Op => found.op = map.next_value()?,
                 Key::Before => found.before = map.next_value_seed(row(false).seed())?,
                 Key::After => found.after = map.next_value_seed(row(true).seed())?,
+                Key::Source => found.source = map.next_value()?,
                 Key::Payload => {
                     let payload = Reading { columns: schema.columns(), fields, rows };
                     found.payload = Some(map.next_value_seed(payload)?.map(Box::new));

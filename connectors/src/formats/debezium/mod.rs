@@ -3,6 +3,7 @@
 //! [`Change`] decodes from Debezium's envelope in JSON, with or without its schema, and in Avro.
 
 mod envelope;
+mod event;
 mod flattened;
 mod row;
 pub(crate) mod schema;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::shape::Shape;
 use envelope::Envelope;
+pub use event::{Event, Source};
 
 /// A change of a row. It is written as JSON with the keys `insert`, `update` or `delete`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -133,7 +135,7 @@ pub fn is_change<'de, T: Deserialize<'de>>() -> bool {
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Change<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Envelope::deserialize(deserializer)?.change().map_err(D::Error::custom)
+        Envelope::<T>::deserialize(deserializer)?.change().map_err(D::Error::custom)
     }
 }
 
