@@ -33,5 +33,5 @@ pub mod kafka {
     /// Needs the feature `registry`.
     #[cfg(feature = "registry")]
     #[doc(inline)]
-    pub use gear_registry::avro;
+    pub use gear_registry::{avro, avro_messages};
 }

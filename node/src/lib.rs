@@ -124,7 +124,7 @@ pub mod prelude {
     pub use crate::connectors::postgres;
     /// Needs the feature `registry`.
     #[cfg(feature = "registry")]
-    pub use crate::connectors::registry::{self, AvroValues};
+    pub use crate::connectors::registry::{self, AvroMessages, AvroValues};
     pub use crate::{NoOptions, Result, counter, gauge, histogram, now};
 
     /// The description of a job, which its function gets; `O` are the job's own options.

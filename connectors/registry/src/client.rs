@@ -14,9 +14,10 @@ use reqwest::{Client, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::Registry;
+use super::{Registry, Side};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+const CONFLICT_PAUSE: Duration = Duration::from_secs(1);
 /// The largest answer, in bytes. Confluent's cloud accepts schemas of 1 MB.
 const ANSWER_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 /// The most schemas that one schema can refer to, directly or through others.
@@ -115,12 +116,17 @@ impl Registry {
     }
 
     /// The schema with an id in a topic. A number is unique only in the context of its subject.
-    pub(crate) async fn schema(&self, topic: &str, id: SchemaId) -> Result<Found, Trouble> {
+    pub(crate) async fn schema(
+        &self,
+        topic: &str,
+        side: Side,
+        id: SchemaId,
+    ) -> Result<Found, Trouble> {
         let kind = match id {
             SchemaId::Number(_) => "ids",
             SchemaId::Guid(_) => "guids",
         };
-        let (client, subject) = (self.client()?, format!("{topic}-value"));
+        let (client, subject) = (self.client()?, side.subject(topic));
         let query = (kind == "ids" && !topic.is_empty()).then_some(("subject", &*subject));
         match self.ask(&client, &["schemas", kind, &id.to_string()], query, None).await? {
             Some(answer) => self.parse(&client, answer, "READ").await,
@@ -128,11 +134,16 @@ impl Registry {
         }
     }
 
-    /// The id and the schema of the latest version of a subject, if there is one.
-    pub(crate) async fn latest(&self, subject: &str) -> Result<Option<(u32, Found)>, Trouble> {
+    /// The id and the schema of a version of a subject, by default the latest, if there is one.
+    pub(crate) async fn find(
+        &self,
+        subject: &str,
+        version: Option<u32>,
+    ) -> Result<Option<(u32, Found)>, Trouble> {
         let client = self.client()?;
+        let version = version.map_or_else(|| "latest".to_owned(), |it| it.to_string());
         let answer =
-            self.ask(&client, &["subjects", subject, "versions", "latest"], None, None).await?;
+            self.ask(&client, &["subjects", subject, "versions", &version], None, None).await?;
         let Some(answer) = answer else { return Ok(None) };
         Ok(Some((
             answer.id.ok_or_else(not_a_registry)?,
@@ -143,7 +154,16 @@ impl Registry {
     /// Registers a schema, unless the subject has it already, and returns its id.
     pub(crate) async fn add(&self, subject: &str, schema: &str) -> Result<u32, Trouble> {
         let (path, body) = (["subjects", subject, "versions"], json!({"schema": schema}));
-        let answer = self.ask(&self.client()?, &path, None, Some(body)).await?;
+        let client = self.client()?;
+        let post = || self.ask(&client, &path, None, Some(body.clone()));
+        let answer = match post().await {
+            // Apicurio refuses one of two processes that create a subject at the same moment.
+            Err(Trouble::Refused(_)) => {
+                tokio::time::sleep(CONFLICT_PAUSE).await;
+                post().await?
+            }
+            answer => answer?,
+        };
         // A new version inherits the rules of its subject.
         answer.iter().try_for_each(|it| it.check_rules("WRITE")).map_err(Trouble::Refused)?;
         answer.and_then(|answer| answer.id).ok_or_else(not_a_registry)

@@ -5,18 +5,16 @@ use std::collections::HashMap;
 use std::time::Instant;
 
 use gear_connectors::formats::avro::Schema;
-use gear_connectors::formats::{Error, confluent};
+use gear_connectors::formats::confluent;
 use gear_connectors::internal::{Doubts, Outage, Polled};
 use gear_connectors::kafka::Headers;
 use gear_connectors::kit::Failure;
 use gear_core::time::{Duration, Time};
 use serde::de::DeserializeOwned;
 
-use super::Registry;
 use super::client::{Found, SchemaId, Trouble};
+use super::{Registry, Side};
 
-/// Confluent's clients can put the id of the schema into this header, and not before the value.
-const HEADER: &str = "__value_schema_id";
 /// The first byte of an id that is a GUID.
 const GUID: u8 = 1;
 /// How long a task believes that a schema is missing. A replica of the registry may have been
@@ -38,10 +36,10 @@ pub(crate) struct Framed<'a> {
 }
 
 impl<'a> Framed<'a> {
-    /// The value of a message with these headers. `None` if it names no schema.
+    /// The key or the value of a message with these headers. `None` if it names no schema.
     #[inline]
-    pub(crate) fn of(value: &'a [u8], headers: Headers<'a>) -> Option<Self> {
-        match headers.get(HEADER) {
+    pub(crate) fn of(side: Side, value: &'a [u8], headers: Headers<'a>) -> Option<Self> {
+        match headers.get(side.header()) {
             Some(header) => Self::open(header).map(|framed| Self { value, ..framed }),
             None => Self::open(value),
         }
@@ -78,6 +76,7 @@ type Key = (usize, SchemaId);
 
 pub(crate) struct Schemas {
     registry: Registry,
+    side: Side,
     /// Those of the source.
     topics: Vec<String>,
     /// Each with the time until which it counts.
@@ -98,9 +97,10 @@ pub(crate) struct Schemas {
 }
 
 impl Schemas {
-    pub(crate) fn new(registry: Registry, topics: &[String]) -> Self {
+    pub(crate) fn new(registry: Registry, side: Side, topics: &[String]) -> Self {
         Self {
             registry,
+            side,
             topics: topics.to_vec(),
             known: HashMap::new(),
             present: None,
@@ -154,8 +154,9 @@ impl Schemas {
         }
         self.asking.take_if(|(asked, _)| *asked != key);
         let (_, asking) = self.asking.get_or_insert_with(|| {
-            let (registry, topic) = (self.registry.clone(), self.topics[topic].clone());
-            (key, Polled::new(async move { registry.schema(&topic, id).await }))
+            let (registry, side, topic) =
+                (self.registry.clone(), self.side, self.topics[topic].clone());
+            (key, Polled::new(async move { registry.schema(&topic, side, id).await }))
         });
         let answer = asking.poll()?;
         self.asking = None;
@@ -201,9 +202,8 @@ impl Schemas {
         }
     }
 
-    /// Decodes what [`Framed::kept`] has returned. Its schema may have been missing then.
-    pub(crate) fn decode_kept<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, String> {
-        let framed = Framed::open(bytes).ok_or_else(|| Error::NotFramed.to_string())?;
+    /// Decodes what the quarantine has kept. Its schema may have been missing then.
+    pub(crate) fn decode_kept<T: DeserializeOwned>(&self, framed: Framed<'_>) -> Result<T, String> {
         let (id, mut replayed) = (framed.id, self.replayed.borrow_mut());
         replayed.take_if(|(last, _, at)| *last != id || at.elapsed() > 5 * REPLAY_PATIENCE);
         let find = || self.given(id).unwrap_or_else(|| self.of_all_topics(id));
@@ -216,8 +216,9 @@ impl Schemas {
         let mut all = Vec::new();
         for index in 0..self.topics.len().max(1) {
             let topic = self.topics.get(index).map_or("", String::as_str);
-            let ask =
-                async { self.registry.schema(topic, id).await.map_err(|it| it.failure(true)) };
+            let ask = async {
+                self.registry.schema(topic, self.side, id).await.map_err(|it| it.failure(true))
+            };
             all.push(match self.known.get(&(index, id)) {
                 Some((found @ Ok(_), _)) => found.clone(),
                 _ => gear_connectors::internal::call(REPLAY_PATIENCE, ask)

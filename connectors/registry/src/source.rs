@@ -10,17 +10,18 @@ use gear_connectors::faults::{Faults, NoFaults};
 use gear_connectors::files::MALFORMED_BYTES_KEPT;
 use gear_connectors::formats::Error;
 use gear_connectors::internal::{Doubts, SKIPPED_PER_TURN, guarded, tombstone};
-use gear_connectors::kafka::{Headers, KafkaReader, KafkaSource, Parts, Whole};
+use gear_connectors::kafka::{self, Headers, KafkaReader, KafkaSource, Parts, Whole};
 use gear_core::api::record::Meta;
 use gear_core::api::source::{
     Advance, ConnectorFigure, Partition, ReadOrder, Source, SourceConnector, SourceContext,
 };
-use gear_core::api::{Driver, Files, Owned};
+use gear_core::api::{Driver, Files, Owned, Record as _};
 use gear_core::effect::IoError;
 use serde::de::DeserializeOwned;
 
-use super::Registry;
+use super::message::Plain;
 use super::schemas::{Framed, Schemas};
+use super::{Message, Origin, Registry, Side};
 
 /// Lets a Kafka source read Avro.
 pub trait AvroValues<F: Faults> {
@@ -40,21 +41,95 @@ impl<F: Faults> AvroValues<F> for KafkaSource<Whole, F> {
     }
 }
 
-/// A source of Avro values; made by [`AvroValues::avro`].
-pub struct AvroSource<T, F: Faults = NoFaults> {
-    messages: KafkaSource<Whole, F>,
-    registry: Registry,
-    records: PhantomData<fn() -> T>,
+/// Lets a Kafka source read whole messages of Avro.
+pub trait AvroMessages<F: Faults> {
+    /// As [`AvroValues::avro`], with keys, tombstones, headers and offsets. Keys are Avro, unless they
+    /// are [plain](Registry::plain_keys). With the type `()` they are not read.
+    #[must_use]
+    fn avro_messages<K, V>(self, registry: &Registry) -> AvroSource<Message<K, V>, F, Messages>;
 }
 
-impl<T, F: Faults> fmt::Debug for AvroSource<T, F> {
+impl<F: Faults> AvroMessages<F> for KafkaSource<Whole, F> {
+    fn avro_messages<K, V>(self, registry: &Registry) -> AvroSource<Message<K, V>, F, Messages> {
+        AvroSource { messages: self, registry: registry.clone(), records: PhantomData }
+    }
+}
+
+/// Makes the record of a source from a message.
+#[doc(hidden)]
+pub trait Reads<T>: 'static {
+    type Key: DeserializeOwned;
+    type Value: DeserializeOwned;
+    const IS_WHOLE: bool;
+
+    fn record<'a>(
+        key: Option<Self::Key>,
+        value: Self::Value,
+        rest: impl FnOnce() -> kafka::Message<'a>,
+    ) -> T;
+}
+
+/// Marks an [`AvroSource`] of values.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Values {}
+
+impl<T: DeserializeOwned> Reads<T> for Values {
+    type Key = ();
+    type Value = T;
+    const IS_WHOLE: bool = false;
+
+    #[inline]
+    fn record<'a>(_: Option<()>, value: T, _: impl FnOnce() -> kafka::Message<'a>) -> T {
+        value
+    }
+}
+
+/// Marks an [`AvroSource`] of whole messages.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Messages {}
+
+impl<K: DeserializeOwned, V: DeserializeOwned> Reads<Message<K, V>> for Messages {
+    type Key = K;
+    type Value = Option<V>;
+    const IS_WHOLE: bool = true;
+
+    fn record<'a>(
+        key: Option<K>,
+        value: Option<V>,
+        rest: impl FnOnce() -> kafka::Message<'a>,
+    ) -> Message<K, V> {
+        let kafka::Message { timestamp, headers, topic, partition, offset, .. } = rest();
+        // In another topic, these would name the wrong schemas.
+        let ids = [Side::Key, Side::Value].map(Side::header);
+        let own = headers.iter().filter(|header| !ids.contains(&header.name));
+        let headers = own.map(|it| (it.name.to_owned(), it.value.map(Vec::from))).collect();
+        Message {
+            key,
+            value,
+            headers,
+            timestamp,
+            origin: Origin { topic: topic.to_owned(), partition, offset },
+        }
+    }
+}
+
+/// A source of Avro; made by [`AvroValues::avro`] and [`AvroMessages::avro_messages`].
+pub struct AvroSource<T, F: Faults = NoFaults, R = Values> {
+    messages: KafkaSource<Whole, F>,
+    registry: Registry,
+    records: PhantomData<fn() -> (T, R)>,
+}
+
+impl<T, F: Faults, R> fmt::Debug for AvroSource<T, F, R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AvroSource").field("registry", &self.registry.shown()).finish()
     }
 }
 
-impl<T: Owned + DeserializeOwned, F: Faults> SourceConnector for AvroSource<T, F> {
-    type Source = AvroReader<T, F>;
+impl<T: Owned, F: Faults, R: Reads<T>> SourceConnector for AvroSource<T, F, R> {
+    type Source = AvroReader<T, F, R>;
 
     fn kind(&self) -> Option<&'static str> {
         self.messages.kind()
@@ -68,11 +143,15 @@ impl<T: Owned + DeserializeOwned, F: Faults> SourceConnector for AvroSource<T, F
         self.messages.partitions(files)
     }
 
-    fn source(&self) -> AvroReader<T, F> {
-        let schemas = Schemas::new(self.registry.clone(), self.messages.topics());
+    fn source(&self) -> AvroReader<T, F, R> {
+        let has_avro_keys = size_of::<R::Key>() > 0 && !self.registry.has_plain_keys;
+        let schemas = |side| Schemas::new(self.registry.clone(), side, self.messages.topics());
         AvroReader {
             messages: self.messages.source(),
-            schemas,
+            schemas: schemas(Side::Value),
+            keys: has_avro_keys.then(|| schemas(Side::Key)),
+            plain: Plain::of::<R::Key>(),
+            reads: PhantomData,
             doubts: Doubts::default(),
             record: Cell::new(None),
         }
@@ -88,37 +167,78 @@ impl<T: Owned + DeserializeOwned, F: Faults> SourceConnector for AvroSource<T, F
 }
 
 /// Reads the partitions of an [`AvroSource`] that one task has.
-pub struct AvroReader<T, F: Faults = NoFaults> {
+pub struct AvroReader<T, F: Faults = NoFaults, R = Values> {
     messages: KafkaReader<Whole, F>,
+    /// Those of the values, and of the keys if these are Avro.
     schemas: Schemas,
+    keys: Option<Schemas>,
+    plain: Plain,
+    reads: PhantomData<fn() -> R>,
     doubts: Doubts,
     /// The current record, until the engine takes it.
     record: Cell<Option<T>>,
 }
 
-impl<T, F: Faults> fmt::Debug for AvroReader<T, F> {
+impl<T, F: Faults, R> fmt::Debug for AvroReader<T, F, R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AvroReader").field("messages", &self.messages).finish_non_exhaustive()
     }
 }
 
 #[inline]
-fn framed<'a>(parts: &Parts<'a>) -> Option<Framed<'a>> {
-    Framed::of(parts.value?, Headers::trusted(parts.headers.unwrap_or_default()))
+fn framed<'a>(side: Side, parts: &Parts<'a>) -> Option<Framed<'a>> {
+    let bytes = [parts.key, parts.value][side as usize]?;
+    Framed::of(side, bytes, Headers::trusted(parts.headers.unwrap_or_default()))
 }
 
-impl<T: DeserializeOwned, F: Faults> AvroReader<T, F> {
+impl<T, F: Faults, R: Reads<T>> AvroReader<T, F, R> {
+    /// `is_kept` is true for a message from the quarantine, whose schemas are not prepared.
     #[inline]
-    fn decode(&self, parts: &Parts<'_>) -> Result<T, String> {
-        if parts.value.is_none() {
-            return guarded(tombstone::decode)?;
+    fn decode<'a>(
+        &self,
+        parts: &Parts<'_>,
+        is_kept: bool,
+        message: impl FnOnce() -> kafka::Message<'a>,
+    ) -> Result<T, String> {
+        guarded(|| {
+            let value = match (parts.value, framed(Side::Value, parts)) {
+                (None, _) => tombstone::decode()?,
+                (_, None) => return Err(Error::NotFramed.to_string()),
+                (_, Some(value)) if is_kept => self.schemas.decode_kept(value)?,
+                (_, Some(value)) => self.schemas.decode(value)?,
+            };
+            let key = parts.key.filter(|_| size_of::<R::Key>() > 0).map(|key| {
+                match (&self.keys, framed(Side::Key, parts)) {
+                    (None, _) => self.plain.decode(key),
+                    (_, None) => {
+                        Err("it is not Avro; call `.plain_keys()` of the registry".to_owned())
+                    }
+                    (Some(keys), Some(key)) if is_kept => keys.decode_kept(key),
+                    (Some(keys), Some(key)) => keys.decode(key),
+                }
+            });
+            Ok(R::record(key.transpose().map_err(|it| format!("its key: {it}"))?, value, message))
+        })?
+    }
+
+    /// What the quarantine keeps of the current message.
+    #[cold]
+    fn kept(&self, parts: &Parts<'_>) -> Vec<u8> {
+        if !R::IS_WHOLE {
+            return framed(Side::Value, parts)
+                .map_or_else(|| parts.value.unwrap_or_default().to_vec(), Framed::kept);
         }
-        let framed = framed(parts).ok_or_else(|| Error::NotFramed.to_string())?;
-        guarded(|| self.schemas.decode(framed))?
+        let mut kept = Vec::new();
+        kafka::Message::encode(&self.messages.current().1, &mut kept);
+        kept
+    }
+
+    fn waits(&self) -> bool {
+        self.schemas.waits() || self.keys.as_ref().is_some_and(Schemas::waits)
     }
 }
 
-impl<T: Owned + DeserializeOwned, F: Faults> Source for AvroReader<T, F> {
+impl<T: Owned, F: Faults, R: Reads<T>> Source for AvroReader<T, F, R> {
     type Out = T;
 
     fn open(&mut self, partitions: &[Partition], cx: &mut SourceContext<'_>) -> Result<(), String> {
@@ -128,33 +248,37 @@ impl<T: Owned + DeserializeOwned, F: Faults> Source for AvroReader<T, F> {
     #[inline]
     fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
         for _ in 0..SKIPPED_PER_TURN {
-            let (now, schemas) = (cx.now, &mut self.schemas);
+            let (now, values, keys) = (cx.now, &mut self.schemas, &mut self.keys);
             let is_ready = |topic: &str, parts: Parts<'_>| {
-                framed(&parts).is_none_or(|it| schemas.prepare(topic, it, now))
+                let prepare = |side, schemas: &mut Schemas| {
+                    framed(side, &parts).is_none_or(|it| schemas.prepare(topic, it, now))
+                };
+                prepare(Side::Value, values)
+                    && keys.as_mut().is_none_or(|it| prepare(Side::Key, it))
             };
             match self.messages.advance_if(cx, is_ready)? {
                 Advance::Record => {}
-                other => return self.schemas.refusal.clone().map_or(Ok(other), Err),
+                other => {
+                    let refusal =
+                        self.keys.iter().chain([&self.schemas]).find_map(|it| it.refusal.clone());
+                    return refusal.map_or(Ok(other), Err);
+                }
             }
             let (_, parts) = self.messages.current_parts();
             self.doubts.begin();
-            return Ok(match self.decode(&parts) {
+            return Ok(match self.decode(&parts, false, || self.messages.current().1) {
                 Ok(record) => {
                     if parts.value.is_some() {
-                        self.schemas.doubt::<T>(&mut self.doubts);
+                        self.schemas.doubt::<R::Value>(&mut self.doubts);
                     }
                     self.record.set(Some(record));
                     Advance::Record
                 }
-                Err(_) if parts.value.is_none() => {
-                    tombstone::leave_out::<T>("avro", &mut self.doubts);
+                Err(_) if parts.value.is_none() && !R::IS_WHOLE => {
+                    tombstone::leave_out::<R::Value>("avro", &mut self.doubts);
                     continue;
                 }
-                Err(reason) => {
-                    let kept = framed(&parts)
-                        .map_or_else(|| parts.value.unwrap_or_default().to_vec(), Framed::kept);
-                    self.messages.malformed(kept, reason)
-                }
+                Err(reason) => self.messages.malformed(self.kept(&parts), reason),
             });
         }
         Ok(Advance::Wait(cx.now))
@@ -164,13 +288,24 @@ impl<T: Owned + DeserializeOwned, F: Faults> Source for AvroReader<T, F> {
     fn current(&self) -> (Meta, T) {
         let (meta, parts) = self.messages.current_parts();
         // The engine asks a second time only after a panic, so the record is not cloned for that.
-        let again = || self.decode(&parts).expect("the value was decoded before");
+        let again = || {
+            self.decode(&parts, false, || self.messages.current().1)
+                .expect("the value was decoded before")
+        };
         (meta, self.record.take().unwrap_or_else(again))
     }
 
     fn decode_again(&self, bytes: &[u8]) -> Option<Result<T, String>> {
-        let is_whole = bytes.len() < MALFORMED_BYTES_KEPT;
-        is_whole.then(|| guarded(|| self.schemas.decode_kept(bytes)).flatten())
+        let message = match R::IS_WHOLE {
+            true => kafka::Message::decode(&mut &*bytes).ok()?,
+            false => kafka::Message::of_value(bytes),
+        };
+        let parts = Parts {
+            key: message.key,
+            value: message.value,
+            headers: Some(message.headers.bytes()),
+        };
+        (bytes.len() < MALFORMED_BYTES_KEPT).then(|| self.decode(&parts, true, || message))
     }
 
     fn positions(&self) -> Vec<Partition> {
@@ -182,7 +317,7 @@ impl<T: Owned + DeserializeOwned, F: Faults> Source for AvroReader<T, F> {
     }
 
     fn is_caught_up(&self) -> bool {
-        self.messages.is_caught_up() && !self.schemas.waits()
+        self.messages.is_caught_up() && !self.waits()
     }
 
     fn set_order(&mut self, order: ReadOrder<'_>) -> bool {
@@ -194,7 +329,7 @@ impl<T: Owned + DeserializeOwned, F: Faults> Source for AvroReader<T, F> {
     }
 
     fn is_unread(&self, partition: u32) -> bool {
-        self.messages.is_unread(partition) || self.schemas.waits()
+        self.messages.is_unread(partition) || self.waits()
     }
 
     fn bytes_read(&self) -> u64 {
@@ -202,7 +337,9 @@ impl<T: Owned + DeserializeOwned, F: Faults> Source for AvroReader<T, F> {
     }
 
     fn notice(&mut self) -> Option<String> {
-        self.schemas.notice.take().or_else(|| self.messages.notice()).or_else(|| self.doubts.take())
+        let notice =
+            self.keys.iter_mut().chain([&mut self.schemas]).find_map(|it| it.notice.take());
+        notice.or_else(|| self.messages.notice()).or_else(|| self.doubts.take())
     }
 
     fn figures(&self) -> Vec<ConnectorFigure> {

@@ -96,7 +96,8 @@ impl Outgoing {
         self.partitions
     }
 
-    pub(crate) fn key_buffer(&mut self) -> &mut Vec<u8> {
+    #[doc(hidden)]
+    pub fn key_buffer(&mut self) -> &mut Vec<u8> {
         put(&mut self.key, &mut self.spare[0])
     }
 

@@ -1,11 +1,15 @@
 //! Tests with the model of Kafka, and a registry on the loopback address that answers from a table.
 
+mod evolution;
+mod messages;
+
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use gear_connectors::faults::NoFaults;
 use gear_connectors::formats::avro::Schema;
 use gear_connectors::formats::debezium::Change;
 use gear_connectors::internal::avro::Typed;
@@ -75,25 +79,35 @@ struct Noted {
     note: Option<String>,
 }
 
-struct Task<T = Order> {
-    reader: AvroReader<T>,
+struct Task<T = Order, R = Values> {
+    reader: AvroReader<T, NoFaults, R>,
     disk: ModelDisk,
     now: Time,
+    /// The last record that was refused.
+    quarantined: Vec<u8>,
 }
 
 impl<T: gear_core::api::Owned + serde::de::DeserializeOwned + Shown> Task<T> {
     fn new(registry: &Registry, records: impl IntoIterator<Item = ModelRecord>) -> Self {
+        Self::of(&kafka::source("model", ["orders"]).until_end().avro(registry), records)
+    }
+}
+
+impl<T: gear_core::api::Owned + Shown, R: Reads<T>> Task<T, R> {
+    fn of(
+        source: &AvroSource<T, NoFaults, R>,
+        records: impl IntoIterator<Item = ModelRecord>,
+    ) -> Self {
         let (cluster, mut disk) = (ModelCluster::new(), ModelDisk::new(0));
         cluster.create("orders", 1);
         records.into_iter().for_each(|record| _ = cluster.append("orders", 0, record));
         disk.offer_kafka(ModelConsumers::new(cluster, 0));
-        let source = kafka::source("model", ["orders"]).until_end().avro::<T>(registry);
         let names = source.partitions(&mut disk).unwrap();
         let partitions: Vec<_> = names.iter().map(|name| Partition::new(name)).collect();
         let mut reader = source.source();
         let mut cx = SourceContext { now: Time::ZERO, wall: WallTime(0), files: &mut disk };
         reader.open(&partitions, &mut cx).unwrap();
-        Self { reader, disk, now: Time::ZERO }
+        Self { reader, disk, now: Time::ZERO, quarantined: Vec::new() }
     }
 
     /// The ids, reasons and notices up to the end, a notice or an error.
@@ -103,7 +117,10 @@ impl<T: gear_core::api::Owned + serde::de::DeserializeOwned + Shown> Task<T> {
             let mut cx = SourceContext { now: self.now, wall: WallTime(0), files: &mut self.disk };
             match self.reader.advance(&mut cx) {
                 Ok(Advance::Record) => found.push(self.reader.current().1.shown()),
-                Ok(Advance::Malformed { reason, .. }) => found.push(reason),
+                Ok(Advance::Malformed { reason, bytes, .. }) => {
+                    found.push(reason);
+                    self.quarantined = bytes;
+                }
                 Ok(Advance::End) => return found,
                 Ok(Advance::Wait(until)) => self.now = self.now.max(until),
                 Ok(_) => {}
@@ -228,7 +245,8 @@ fn values_that_a_rule_encrypts_are_neither_read_nor_written() {
     )
     .read();
     assert!(found[0].contains("ENCRYPT") && found[1] == "2", "{found:?}");
-    let latest = async { registry.latest("orders-value").await.map_err(|it| it.failure(false)) };
+    let latest =
+        async { registry.find("orders-value", None).await.map_err(|it| it.failure(false)) };
     let latest = gear_connectors::internal::call(Duration::from_secs(60), latest).unwrap();
     assert!(latest.unwrap().1.unwrap_err().contains("ENCRYPT"));
 }
