@@ -12,9 +12,25 @@ struct Click {
     sizes: Vec<u32>,
 }
 
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize, Record)]
+struct Sale {
+    id: u64,
+    shop: String,
+    till: u64,
+    price: String,
+    day: EventTime,
+    token: String,
+}
+
+fn sale(Click { id, at, .. }: Click) -> Sale {
+    let (shop, token) =
+        (["Köln 1", "a/b"][id as usize % 2].into(), format!("{id:08x}-0000-0000-0000-{id:012x}"));
+    Sale { id, shop, till: id % 3, price: format!("{id}.05"), day: at, token }
+}
+
 #[derive(clap::Args, Clone, Debug)]
 struct Options {
-    /// `write`, `pad`, `read`, `follow`, `produce` or `consume`
+    /// `write`, `pad`, `read`, `follow`, `sell`, `produce`, `consume` or `mirror`
     action: String,
     /// `parquet`, `json`, `lines`, `gzip` or `zstd`; or the URL of a schema registry
     format: String,
@@ -67,6 +83,21 @@ fn job(app: &mut App<Options>) -> Result<()> {
             .sink("lake", files::lines_sink::<String>(place).zstd()),
         ("consume", _) => {
             list(app.source("clicks", kafka::source(brokers, [place]).until_end().avro(&schemas)));
+        }
+        ("sell", _) => {
+            let sales = files::parquet::<Sale>(place)
+                .column("price", "decimal(12, 2)")
+                .column("day", "date")
+                .column("token", "uuid");
+            let folder =
+                |it: &Sale| files::Folder::new().column("shop", &it.shop).column("till", it.till);
+            app.source("clicks", clicks).map("sale", sale).sink("sales", sales.folder_by(folder));
+        }
+        ("mirror", _) => {
+            let source = kafka::source(&brokers, [&place]).until_end();
+            let source = source.avro_messages::<u64, Click>(&schemas);
+            let copy = kafka::avro_messages(brokers, format!("{place}-copy"), &schemas.register());
+            app.source("clicks", source).sink("copy", copy);
         }
         ("produce", _) => {
             let topic = kafka::avro::<Click>(brokers, place, &schemas.register());

@@ -12,9 +12,13 @@ import tempfile
 import time
 from collections.abc import Iterable
 from datetime import datetime, timedelta, timezone
+from decimal import Decimal
 from pathlib import Path
+from uuid import UUID
 
 import duckdb
+import pandas as pd
+import polars as pl
 import pyarrow as pa
 import pyarrow.parquet as pq
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -98,6 +102,47 @@ def files() -> None:
         expect_ids(f"Gear reads {name}", finish(*start("read", "parquet", Path(name).resolve())))
 
 
+def warehouse() -> None:
+    """Decimals, dates and UUIDs, in folders by two of the fields."""
+    folder = Path("sales").resolve()
+    finish(*start("sell", "parquet", folder))
+    table = duckdb.sql(f"FROM '{folder}/**/*.parquet'")
+    readers = {
+        "pandas": pd.read_parquet(folder).to_dict("records"),
+        "pyarrow": pq.read_table(folder).to_pylist(),
+        "polars": pl.read_parquet(folder).to_dicts(),
+        "DuckDB": [dict(zip(table.columns, row, strict=True)) for row in table.fetchall()],
+    }
+    for reader, rows in readers.items():
+        for row in rows:
+            id, token = row["id"], row.pop("token")
+            day, shop = BEGIN.date() + timedelta(days=id % 3), ["Köln 1", "a/b"][id % 2]
+            assert row == {"id": id, "shop": shop, "till": id % 3, "price": Decimal(f"{id}.05"), "day": day}, row
+            assert (token if isinstance(token, UUID) else UUID(bytes=token)).int == id << 96 | id
+        expect_ids(f"{reader} reads typed columns and folders", [row["id"] for row in rows])
+
+
+def messages() -> None:
+    """Keys in Avro, tombstones and headers pass through a job whose tasks all register."""
+    for topic in ["table", "table-copy"]:
+        subprocess.run([SERVICES / "topic", topic, "1"], env=os.environ | instance(), check=True)
+    client, producer = SchemaRegistryClient({"url": REGISTRY}), Producer({"bootstrap.servers": BROKERS})
+    keys = AvroSerializer(client, '"long"')
+    values = AvroSerializer(client, client.get_latest_version("ours-value").schema.schema_str)
+    key, value = (SerializationContext("table", it) for it in [MessageField.KEY, MessageField.VALUE])
+    sent = [(id, click if id % 5 else None, [("n", b"%d" % id)]) for id, click in enumerate(CLICKS)]
+    for id, click, headers in sent:
+        producer.produce("table", values(click, value), keys(id, key), headers=headers)
+    producer.flush()
+    finish(*start("mirror", REGISTRY, "table", "--parallelism=8"))
+    consumer, decode = Consumer({"bootstrap.servers": BROKERS, "group.id": "test"}), AvroDeserializer(client)
+    consumer.assign([TopicPartition("table-copy", 0, 0)])
+    got = [(decode(it.key(), key), decode(it.value(), value), it.headers()) for it in consumer.consume(COUNT, 30)]
+    consumer.close()
+    assert got == sent, got[:3]
+    print("right: Confluent's client reads whole messages", flush=True)
+
+
 def registry() -> None:
     """Avro in both directions. Their schema changes halfway, and the registry pauses."""
     for topic in ["ours", "theirs"]:
@@ -143,4 +188,6 @@ def instance() -> dict[str, str]:
 
 
 files()
+warehouse()
 registry()
+messages()

@@ -117,6 +117,10 @@ pub mod pages {
     #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/connectors/registry.md")]
     pub struct Registry;
+    #[doc = include_str!("../../docs/connectors/debezium.md")]
+    pub struct Debezium;
+    #[doc = include_str!("../../docs/connectors/following-buckets.md")]
+    pub struct FollowingBuckets;
     #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/connectors/postgres.md")]
     pub struct Postgres;
