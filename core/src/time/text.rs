@@ -33,6 +33,12 @@ enum Unreadable {
 /// Reads a time as in RFC 3339, or as databases write it. `local` is the zone of a time that has
 /// neither an offset nor a zone.
 pub(crate) fn read(text: &str, local: Option<&TimeZone>) -> Result<EventTime, WrongTime> {
+    // A day in UTC, as XML Schema and Debezium write it.
+    if let Some(day) = text.strip_suffix('Z').filter(|day| day.len() == "2026-11-20".len())
+        && let Some(time) = super::usual_time([day, "T00:00:00Z"].concat().as_bytes())
+    {
+        return Ok(time);
+    }
     standard(text.trim(), local)
         .map_err(|error| WrongTime::new(text, "such as 2026-11-20T08:00:00Z", error))
 }

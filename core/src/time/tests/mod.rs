@@ -52,6 +52,7 @@ fn a_time_is_read_from_numbers_and_from_text() {
     assert_eq!(read(-5_i64), Ok(EventTime(-5)));
     assert_eq!(read(5_u64), Ok(EventTime(5)));
     assert_eq!(read("1970-01-01T01:00:05+01:00"), Ok(EventTime::from_seconds(5)));
+    assert_eq!(read("1970-01-02Z"), Ok(EventTime::from_seconds(86_400)));
     assert!(read(u64::MAX).is_err_and(|it| it.contains("expected microseconds since 1970")));
     assert!(read("5 s").is_err_and(|it| it.starts_with("`5 s` is not a time such as 2026-")));
     // What a map in JSON has as the key of a value is a text.
