@@ -286,11 +286,9 @@ impl Range {
         if let Some(leaf) = assembly.leaves.get(self.columns.len()) {
             let ranges = assembly.leaves.iter().map(|leaf| group.column(*leaf).byte_range().1);
             let bytes = guarded(|| Ok(ranges.fold(0, u64::saturating_add)))?;
-            // Some builds of parquet-mr write 0 for a dictionary that is not there.
-            let meta = group.column(*leaf).clone();
-            let dictionary = meta.dictionary_page_offset().filter(|offset| *offset != 0);
+            let footer = at.len - TAIL_BYTES - self.footer_len.unwrap_or(0);
             let meta =
-                &guarded(|| meta.into_builder().set_dictionary_page_offset(dictionary).build())?;
+                &guarded(|| super::footer::corrected(group.column(*leaf), metadata, footer))?;
             let (start, len) = guarded(|| Ok(meta.byte_range()))?;
             if start.saturating_add(len) > at.len {
                 return Err(damaged("a column is outside the file"));

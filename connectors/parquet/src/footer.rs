@@ -2,7 +2,8 @@
 
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{
-    ParquetMetaData, ParquetMetaDataOptions, ParquetMetaDataReader, ParquetStatisticsPolicy,
+    ColumnChunkMetaData, ParquetMetaData, ParquetMetaDataOptions, ParquetMetaDataReader,
+    ParquetStatisticsPolicy,
 };
 
 /// The ids of the fields that lead to a `ColumnMetaData`, one in each byte.
@@ -11,6 +12,8 @@ const COLUMN: u64 = 0x04_01_03;
 const FIRST_UNNEEDED: u64 = 14;
 /// The footers of the format nest far less deeply.
 const DEPTH_MAX: u8 = 32;
+/// The header of a dictionary page has a few numbers.
+const PAGE_HEADER_BYTES_MAX: u64 = 100;
 
 /// Dremio has put fields of its own where the format later put others. Thrift skips a field of an
 /// unexpected type, but the library does not. So they get ids that it does not know.
@@ -24,6 +27,28 @@ pub(crate) fn decode(mut footer: Vec<u8>) -> Result<ParquetMetaData, ParquetErro
         let hidden = Walk { bytes: &mut footer, at: 0 }.fields(0, 0);
         hidden.and_then(|()| decode(&footer).ok()).ok_or(error)
     })
+}
+
+/// Where a column really is, in a file whose footer begins at `end`.
+pub(crate) fn corrected(
+    column: &ColumnChunkMetaData,
+    file: &ParquetMetaData,
+    end: u64,
+) -> Result<ColumnChunkMetaData, ParquetError> {
+    // Some builds of parquet-mr write 0 for a dictionary that is not there.
+    let dictionary = column.dictionary_page_offset().filter(|offset| *offset != 0);
+    let builder = column.clone().into_builder().set_dictionary_page_offset(dictionary);
+    if file.file_metadata().created_by() != Some("parquet-mr") {
+        return builder.build();
+    }
+    // Its first releases, which name no version, do not count a dictionary's header (PARQUET-816).
+    let (start, len) = column.byte_range();
+    let all =
+        file.row_groups().iter().flat_map(|group| group.columns()).map(|it| it.byte_range().0);
+    let size = all.filter(|other| *other > start).fold(end, u64::min).saturating_sub(start);
+    let is_short = (len..len + PAGE_HEADER_BYTES_MAX).contains(&size)
+        && column.column_index_offset().is_none();
+    builder.set_total_compressed_size(if is_short { size } else { len } as i64).build()
 }
 
 /// Passes all values, and renumbers the fields that are not needed. `None` means damage.
