@@ -107,8 +107,8 @@ impl EarlierRuns {
         let Some(finished) = self.finished.as_ref().filter(|_| is_stateless) else {
             return Ok(false);
         };
-        // A new sink would lack the earlier input.
-        if plan.processors.iter().any(|it| finished.partitions(&it.uid).is_none()) {
+        // A new sink would lack the earlier input, and a source that follows now would repeat it.
+        if plan.processors.iter().any(|it| it.discovers || finished.partitions(&it.uid).is_none()) {
             return Ok(false);
         }
         let mut all = BTreeMap::new();
