@@ -1,6 +1,6 @@
 //! Records with type parameters, for which `Record` cannot be derived.
 
-/// Implements `Record` for a struct of up to six fields. It is stored as their tuple, behind a name.
+/// Implements `Record` for a struct of up to six fields. It is stored as their tuple.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! generic_record {

@@ -6,8 +6,8 @@ use gear_connectors::internal::Arrivals;
 use gear_core::api::source::{Advance, Partition, SourceContext};
 use gear_core::effect::IoErrorKind;
 
-/// So many listings with new files are checked for the log of a table. Its first files come before
-/// its log does.
+/// This many listings with new files are checked for the log of a table. Its first files come
+/// before its log does.
 const TABLE_CHECKS: u8 = 2;
 
 /// What a reader keeps if its source follows.

@@ -24,8 +24,8 @@ fn unescaped(escaped: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// The fields whose value in all rows is the one that the path has. A file leaves them out, as those
-/// of Spark do: pyarrow refuses a column that is in both places.
+/// The fields whose value in all rows is the one that the path has. A file leaves them out, as in
+/// Spark: pyarrow refuses a column that is in both places.
 pub(crate) fn redundant<'a>(typed: &'a Typed, path: &str, rows: &[&[u8]]) -> Vec<&'a str> {
     let Typed::Record(_, fields) = typed else { return Vec::new() };
     let redundant = fields.iter().enumerate().filter_map(|(index, (name, typed))| {

@@ -43,8 +43,8 @@ impl<F: Faults> AvroValues<F> for KafkaSource<Whole, F> {
 
 /// Lets a Kafka source read whole messages of Avro.
 pub trait AvroMessages<F: Faults> {
-    /// As [`AvroValues::avro`], with keys, tombstones, headers and offsets. Keys are Avro, unless they
-    /// are [plain](Registry::plain_keys). With the type `()` they are not read.
+    /// As [`AvroValues::avro`], with keys, tombstones, headers and offsets. Keys are Avro, unless
+    /// they are [plain](Registry::plain_keys). With the type `()` they are not read.
     #[must_use]
     fn avro_messages<K, V>(self, registry: &Registry) -> AvroSource<Message<K, V>, F, Messages>;
 }

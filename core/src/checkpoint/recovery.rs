@@ -344,7 +344,7 @@ fn assign_partitions(partitions: Vec<Partition>, parallelism: u32) -> Vec<Vec<Pa
     let mut first = 0;
     if open.iter().any(|partition| called(&partition.name) == ARRIVALS) {
         shares[0].extend(open.extract_if(.., |partition| grows(called(&partition.name)).is_some()));
-        // This task holds the watermark afterwards, so it gets the last file: most often the newest.
+        // This task holds the watermark afterwards, so it gets the last file: usually the newest.
         first = shares.len() + 1 - open.len() % shares.len();
     }
     for (index, partition) in (first..).zip(open.into_iter().chain(done)) {

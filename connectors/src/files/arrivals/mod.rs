@@ -1,8 +1,8 @@
 //! Follows files that are whole when they appear: objects, and files of Parquet.
 //!
 //! Each is a partition that is read once, and then forgotten. The task with the partition
-//! [`ARRIVALS`] lists the patterns whenever it has read its files. So the watermark advances between
-//! two listings, also if files arrive faster than they are read.
+//! [`ARRIVALS`] lists the patterns whenever it has read its files. So the watermark advances
+//! between two listings, also if files arrive faster than they are read.
 
 mod known;
 #[cfg(test)]
@@ -184,7 +184,7 @@ impl Arrivals {
         if let [first, others @ ..] = &replaced[..] {
             let more = others.first().map(|_| format!(", and {} other files too", others.len()));
             self.warnings.push(format!(
-                "`{}` was replaced{}. The source reads each name once, so give new content a new name",
+                "`{}` was replaced{}. The source reads each name once; use a new name",
                 first.escape_debug(),
                 more.unwrap_or_default()
             ));
@@ -239,7 +239,7 @@ impl Arrivals {
         let unreadable = Unreadable { pause, next: Some((cx.now + pause, partition)) };
         if self.unreadable.insert(path, unreadable).is_none() {
             self.warnings.push(format!(
-                "{reason}. The source reads the other files, and retries this one until it is deleted"
+                "{reason}. The source reads the other files, and retries this one while it exists"
             ));
         }
         if self.unreadable.len() > UNREADABLE_MAX {

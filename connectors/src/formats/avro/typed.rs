@@ -119,7 +119,7 @@ impl Typed {
         Ok(())
     }
 
-    /// A path has names of fields, `element` for the items of a list, and `value` for those of a map.
+    /// A path has names of fields, `element` for the items of a list, and `value` in a map.
     fn field_at(&mut self, path: &str) -> Option<&mut Self> {
         let behind = |name: &str| match path.strip_prefix(name)? {
             "" => Some(""),

@@ -70,7 +70,7 @@ pub(super) async fn find(bucket: &Bucket, pattern: &str) -> Result<Vec<FileInfo>
                     ..Default::default()
                 })
             }
-            // The library refuses a whole page for one odd key, so ever shorter pages single it out.
+            // The library refuses a whole page for one odd key, so shorter pages single it out.
             Err(Error::InvalidPath { .. }) if keys > 1 => {
                 Some(PaginatedListOptions { max_keys: Some(keys.div_ceil(4)), ..options })
             }
