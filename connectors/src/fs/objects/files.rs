@@ -75,7 +75,13 @@ struct Read {
 }
 
 impl Read {
+    /// True if one request fetches all of it.
+    const fn is_small(&self) -> bool {
+        self.meta.size <= RANGE_BYTES_MIN
+    }
+
     fn ask(&mut self, bucket: &Bucket, start: u64, len: u64) {
+        let start = if self.is_small() { 0 } else { start };
         let end = self.meta.size.min(start + len.clamp(RANGE_BYTES_MIN, RANGE_BYTES_MAX));
         let (store, path) = (bucket.store.clone(), self.meta.location.clone());
         let options = GetOptions::new().with_range(Some(start..end));
@@ -201,6 +207,9 @@ impl Files for ObjectFiles {
         };
         let known = known.and_then(|known| self.reads.remove(known));
         if offset >= meta.size || buffer.is_empty() {
+            // A reader comes to the end of a small object several times: for its kind, its layout
+            // and its records.
+            known.filter(Read::is_small).into_iter().for_each(|it| self.reads.push_front(it));
             return Ok(0);
         }
         let mut read = known.filter(|read| read.meta.e_tag == meta.e_tag).unwrap_or_else(|| Read {
