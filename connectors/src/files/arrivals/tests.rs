@@ -152,6 +152,28 @@ fn objects_that_the_release_137cd92b_has_followed_as_logs_continue() {
     bucket.expect("", &[]);
 }
 
+#[cfg(feature = "csv")]
+#[test]
+fn the_position_of_a_log_of_csv_is_the_same_place_in_an_object() {
+    #[derive(Clone, Debug, serde::Deserialize, gear_core::api::Record)]
+    struct Row {
+        word: String,
+    }
+    let (mut disk, mut found) = (ModelDisk::new(0), Vec::new());
+    disk.put("hdfs://b/a", "\u{feff}word,note\r\n1,\"x\ny\"\r\n2,\r\n3,");
+    let mut partition = Partition::new("hdfs://b/a#0-");
+    for limit in [1, usize::MAX] {
+        let mut reader = crate::formats::csv::source::<Row>(["s3://b"]).follow().source();
+        reader.open(&[partition], &mut cx(&mut disk)).unwrap();
+        found.extend(read(&mut reader, &mut disk, limit, |row| row.word.into()).unwrap());
+        partition = Partition { name: "s3://b/a#0-".into(), ..reader.positions().remove(0) };
+        if limit == 1 {
+            disk.rename("hdfs://b/a", "s3://b/a");
+        }
+    }
+    assert_eq!(found, lines("1 2 3"));
+}
+
 /// A bucket that allows nothing but listings.
 struct OnlyListed(Vec<FileInfo>);
 
