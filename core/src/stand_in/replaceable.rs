@@ -105,6 +105,19 @@ impl<R: Source> Source for Replaceable<R, AnyReader> {
         }
     }
 
+    fn advance_with(
+        &mut self,
+        cx: &mut SourceContext<'_>,
+        mut take: impl FnMut(Meta, View<'_, R::Out>),
+    ) -> Result<Advance, String> {
+        let advance = self.advance(cx)?;
+        if matches!(advance, Advance::Record) {
+            let (meta, view) = self.current();
+            take(meta, view);
+        }
+        Ok(advance)
+    }
+
     #[inline]
     fn current(&self) -> (Meta, View<'_, R::Out>) {
         match self {
