@@ -185,7 +185,7 @@ impl<T, F: Faults, R> fmt::Debug for AvroReader<T, F, R> {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn framed<'a>(side: Side, parts: &Parts<'a>) -> Option<Framed<'a>> {
     let bytes = [parts.key, parts.value][side as usize]?;
     Framed::of(side, bytes, Headers::trusted(parts.headers.unwrap_or_default()))
@@ -193,7 +193,7 @@ fn framed<'a>(side: Side, parts: &Parts<'a>) -> Option<Framed<'a>> {
 
 impl<T, F: Faults, R: Reads<T>> AvroReader<T, F, R> {
     /// `is_kept` is true for a message from the quarantine, whose schemas are not prepared.
-    #[inline]
+    #[inline(always)]
     fn decode<'a>(
         &self,
         parts: &Parts<'_>,
@@ -245,8 +245,20 @@ impl<T: Owned, F: Faults, R: Reads<T>> Source for AvroReader<T, F, R> {
         self.messages.open(partitions, cx)
     }
 
-    #[inline]
     fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
+        let mut decoded = None;
+        let advance = self.advance_with(cx, |_, record| decoded = Some(record));
+        self.record.set(decoded);
+        advance
+    }
+
+    #[inline(always)]
+    fn advance_with(
+        &mut self,
+        cx: &mut SourceContext<'_>,
+        mut take: impl FnMut(Meta, T::View<'_>),
+    ) -> Result<Advance, String> {
+        self.record.take();
         for _ in 0..SKIPPED_PER_TURN {
             let (now, values, keys) = (cx.now, &mut self.schemas, &mut self.keys);
             let is_ready = |topic: &str, parts: Parts<'_>| {
@@ -264,14 +276,14 @@ impl<T: Owned, F: Faults, R: Reads<T>> Source for AvroReader<T, F, R> {
                     return refusal.map_or(Ok(other), Err);
                 }
             }
-            let (_, parts) = self.messages.current_parts();
+            let (meta, parts) = self.messages.current_parts();
             self.doubts.begin();
             return Ok(match self.decode(&parts, false, || self.messages.current().1) {
                 Ok(record) => {
                     if parts.value.is_some() {
                         self.schemas.doubt::<R::Value>(&mut self.doubts);
                     }
-                    self.record.set(Some(record));
+                    take(meta, record);
                     Advance::Record
                 }
                 Err(_) if parts.value.is_none() && !R::IS_WHOLE => {
