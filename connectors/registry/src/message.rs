@@ -1,7 +1,7 @@
 //! A whole message of a topic of Avro.
 
 use gear_connectors::internal::avro::Typed;
-use gear_core::api::Record;
+use gear_core::api::{Owned, Record};
 use gear_core::time::EventTime;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -22,13 +22,16 @@ pub struct Message<K, V> {
     pub origin: Origin,
 }
 
-gear_connectors::generic_record!("registry.Message", Message<K, V> {
-    key: Option<K>,
-    value: Option<V>,
-    headers: Vec<(String, Option<Vec<u8>>)>,
-    timestamp: Option<EventTime>,
-    origin: Origin
-});
+impl<K: Owned, V: Owned> Record for Message<K, V> {
+    gear_connectors::generic_record!(
+        "registry.Message",
+        key: Option<K>,
+        value: Option<V>,
+        headers: Vec<(String, Option<Vec<u8>>)>,
+        timestamp: Option<EventTime>,
+        origin: Origin
+    );
+}
 
 /// The place of a [`Message`] in Kafka.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Record)]

@@ -1,6 +1,6 @@
 //! A change with what Debezium says about its origin.
 
-use gear_core::api::Record;
+use gear_core::api::{Owned, Record};
 use gear_core::time::EventTime;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -20,7 +20,9 @@ pub struct Event<T> {
     pub source: Source,
 }
 
-crate::generic_record!("debezium.Event", Event<T> { change: Change<T>, source: Source });
+impl<T: Owned> Record for Event<T> {
+    crate::generic_record!("debezium.Event", change: Change<T>, source: Source);
+}
 
 /// The block `source` of Debezium's envelope. A text that a database lacks is empty.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Record)]
