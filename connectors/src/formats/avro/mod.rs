@@ -45,10 +45,11 @@ pub const VALUES_MAX: usize = 1_000_000;
 ///
 /// The type defines what is read: it takes the fields of a record by name and ignores others,
 /// accepts numbers that fit, and fills fields that are missing in an older schema if they have
-/// `#[serde(default)]`. The name of the record does not matter. A union with null becomes an
-/// `Option`. Any other union becomes the value itself, or an enum whose variants are named like the
-/// types of the union (`long`, `string`, the name of a record). The result may borrow from the
-/// bytes.
+/// `#[serde(default)]`. The name of the record only chooses the variant, if the type is an enum.
+///
+/// A union with null becomes an `Option`. Any other union becomes the value itself, or an enum
+/// whose variants are named like the types of the union (`long`, `string`, the name of a record).
+/// The result may borrow from the bytes.
 ///
 /// A timestamp or a date becomes an `EventTime` in the unit that the schema names; an integer gets
 /// the number as it was written. A decimal becomes a float, or an integer if it is whole. Each
