@@ -13,6 +13,7 @@ const TABLE_CHECKS: u8 = 2;
 /// What a reader keeps if its source follows.
 pub(crate) struct Following {
     pub(crate) arrivals: Arrivals,
+    patterns: Vec<String>,
     table_checks: u8,
     /// What the engine has to hear, with the number that a new partition has taken.
     pending: VecDeque<(Advance, Option<u32>)>,
@@ -20,9 +21,15 @@ pub(crate) struct Following {
 }
 
 impl Following {
-    pub(crate) const fn new(arrivals: Arrivals, is_plain: bool) -> Self {
+    pub(crate) fn new(arrivals: Arrivals, patterns: &[String], is_plain: bool) -> Self {
         let table_checks = if is_plain { 0 } else { TABLE_CHECKS };
-        Self { arrivals, table_checks, pending: VecDeque::new(), taken: None }
+        Self {
+            arrivals,
+            patterns: patterns.to_vec(),
+            table_checks,
+            pending: VecDeque::new(),
+            taken: None,
+        }
     }
 
     /// Adds the new files, and returns what the engine has to hear before the next record.
@@ -33,7 +40,8 @@ impl Following {
     ) -> Result<Option<Advance>, String> {
         let new = self.arrivals.poll(cx)?;
         if !new.is_empty() && self.table_checks > 0 {
-            match super::tables::refuse_followed(new.iter().map(|it| &*it.name), cx.files) {
+            let names = new.iter().map(|it| &*it.name);
+            match super::tables::refuse_followed(&self.patterns, names, cx.files) {
                 Ok(()) => self.table_checks -= 1,
                 Err(error) if error.kind == IoErrorKind::Unavailable => {}
                 Err(error) => return Err(error.to_string()),

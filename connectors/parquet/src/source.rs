@@ -113,7 +113,11 @@ impl<T: Decodable> SourceConnector for ParquetSource<T> {
         if self.follows {
             let names = self.arrivals().partitions(files)?;
             if !self.is_plain {
-                super::tables::refuse_followed(names.iter().map(String::as_str), files)?;
+                super::tables::refuse_followed(
+                    &self.patterns,
+                    names.iter().map(String::as_str),
+                    files,
+                )?;
             }
             return Ok(names);
         }
@@ -123,7 +127,7 @@ impl<T: Decodable> SourceConnector for ParquetSource<T> {
     fn source(&self) -> ParquetReader<T> {
         ParquetReader::new(
             self.assumes_utc,
-            self.follows.then(|| Following::new(self.arrivals(), self.is_plain)),
+            self.follows.then(|| Following::new(self.arrivals(), &self.patterns, self.is_plain)),
         )
     }
 

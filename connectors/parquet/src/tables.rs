@@ -36,26 +36,28 @@ pub(crate) fn refuse(
     if found.iter().all(|file| file.path == pattern) {
         return Ok(());
     }
-    let roots: BTreeSet<_> = found.iter().map(|file| root(&file.path)).collect();
-    let own =
-        Some(pattern.trim_end_matches('/')).filter(|it| !roots.contains(it) && !it.contains('*'));
-    refuse_folders(own.into_iter().chain(roots), files)
+    refuse_roots(&[pattern], found.iter().map(|file| &*file.path), files)
 }
 
 /// The same for the partitions of followed files.
 pub(crate) fn refuse_followed<'a>(
+    patterns: &[String],
     names: impl Iterator<Item = &'a str>,
     files: &mut dyn Files,
 ) -> Result<(), IoError> {
-    let roots: BTreeSet<_> = names.filter_map(Arrivals::path_of).map(root).collect();
-    refuse_folders(roots.into_iter(), files)
+    refuse_roots(patterns, names.filter_map(Arrivals::path_of), files)
 }
 
-fn refuse_folders<'a>(
-    folders: impl Iterator<Item = &'a str>,
+/// Looks for a log in the folders that the patterns name, and in those above the files.
+fn refuse_roots<'a>(
+    patterns: &[impl AsRef<str>],
+    paths: impl Iterator<Item = &'a str>,
     files: &mut dyn Files,
 ) -> Result<(), IoError> {
-    for folder in folders.take(FOLDERS_MAX) {
+    let roots: BTreeSet<_> = paths.map(root).collect();
+    let own = patterns.iter().map(|it| it.as_ref().trim_end_matches('/'));
+    let own = own.filter(|it| !roots.contains(it) && !it.contains('*'));
+    for folder in own.chain(roots.iter().map(|it| &**it)).take(FOLDERS_MAX * patterns.len()) {
         for (format, log) in LOGS {
             let has_log = match files.list(&format!("{folder}/{log}")) {
                 Err(error) if error.kind == IoErrorKind::Unavailable => return Err(error),

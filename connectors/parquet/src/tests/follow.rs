@@ -88,3 +88,14 @@ fn a_second_run_adds_files_only_if_the_others_are_as_they_were() {
     assert_eq!(added(disk), 0);
     assert!(follow(read, disk, 1).unwrap_err().contains("`.follow()` was added"));
 }
+
+#[test]
+fn a_followed_table_is_refused_whatever_its_folders_are_called() {
+    let (running, disk) = (&mut Vec::new(), &mut ModelDisk::new(0));
+    follow(running, disk, 1).unwrap();
+    disk.put("in/.hoodie/hoodie.properties", "a=b");
+    disk.put("in/2026/11/20/a", rows(0..1));
+    for saved in [running, &mut Vec::new()] {
+        assert!(follow(saved, disk, 3).unwrap_err().contains("a table of Hudi"));
+    }
+}
