@@ -191,7 +191,8 @@ impl Arrivals {
         if let [first, others @ ..] = &replaced[..] {
             let more = others.first().map(|_| format!(", and {} other files too", others.len()));
             self.warnings.push(format!(
-                "`{}` was replaced{}. The source reads each name once; use a new name",
+                "`{}` was replaced{}. The source reads each name once, so it has missed the \
+                 new content if it had read the old one. Only then upload it under a new name",
                 first.escape_debug(),
                 more.unwrap_or_default()
             ));
