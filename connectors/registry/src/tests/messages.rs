@@ -1,5 +1,7 @@
 //! Keys, tombstones and headers, and topics with several types of records.
 
+use gear_connectors::formats::debezium::Event;
+
 use super::*;
 use crate::message::Plain;
 
@@ -80,4 +82,19 @@ fn the_name_of_a_record_chooses_the_variant_of_an_enum() {
         let schema = Schema::parse(&FIRST.replace('O', name)).unwrap();
         assert_eq!(schema.decode(b"\x02"), Ok(Some(event)));
     }
+}
+
+#[test]
+fn an_event_of_debezium_in_avro_has_its_source() {
+    let schema = Schema::parse(
+        r#"{"type": "record", "name": "Envelope", "fields": [{"name": "after", "type": "long"},
+        {"name": "source", "type": {"type": "record", "name": "Source", "fields": [
+            {"name": "ts_ms", "type": "long"}, {"name": "snapshot", "type": ["string", "null"]},
+            {"name": "table", "type": "string"}, {"name": "lsn", "type": ["null", "long"]}]}},
+        {"name": "op", "type": "string"}]}"#,
+    );
+    let event: Event<u8> = schema.unwrap().decode(b"\x0e\x04\x02\x02t\x02\x12\x02c").unwrap();
+    let it = &event.source;
+    assert_eq!((it.at.0, &*it.position, &*it.table, it.is_snapshot), (2_000, "9", "t", false));
+    assert_eq!(event.change, Change::Insert(7));
 }
