@@ -12,19 +12,20 @@
 //!   each of its operators. The state stays as it is, because the record that changed it is done.
 
 mod absent;
+mod emitted;
 
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::marker::PhantomData;
 use core::ops::RangeInclusive;
 
+pub(crate) use self::emitted::Emitted;
 use crate::api::record::{Meta, Record};
 use crate::api::source::ConnectorFigure;
 use crate::api::table::TableCopy;
 use crate::api::window::{NEXT_RESULT, WINDOW_END, WINDOW_KEYS};
-use crate::batch::{Batch, Mark};
+use crate::batch::Batch;
 use crate::fault::Fault;
 use crate::flow::chain::push::{Guard, Push, Quarantined, ReplayOutcome, guarded};
 use crate::flow::chain::segment::Segment;
@@ -34,7 +35,7 @@ use crate::flow::outputs::Outputs;
 use crate::flow::state::saved::Snapshotted;
 use crate::flow::state::{Cache, SnapshotReader, SnapshotWriter};
 use crate::id::Epoch;
-use crate::limits::{BATCH_BYTES, RECORDS_PER_SLICE};
+use crate::limits::BATCH_BYTES;
 use crate::time::{EventTime, MICRO, WallTime};
 
 /// The port of an operator's second output: the side output of a process, the late records of
@@ -258,67 +259,6 @@ pub(crate) fn one_by_one<S: StatefulOperator + ?Sized>(
         }
     }
     Ok(())
-}
-
-/// What an operator has emitted and the chain behind it has not yet taken.
-pub(crate) struct Emitted<O, S> {
-    records: Batch,
-    side: Batch,
-    has_side: bool,
-    /// The end of both before the present call.
-    mark: (Mark, Mark),
-    /// The most records that the operator takes in the present slice.
-    pub(crate) slice: usize,
-    types: PhantomData<fn(O, S)>,
-}
-
-impl<O: Record, S: Record> Emitted<O, S> {
-    fn new(has_side: bool) -> Self {
-        Self {
-            records: Batch::new(Vec::new(), true),
-            side: Batch::new(Vec::new(), true),
-            has_side,
-            mark: (Mark::default(), Mark::default()),
-            slice: RECORDS_PER_SLICE,
-            types: PhantomData,
-        }
-    }
-
-    /// What follows belongs to another call.
-    #[inline(always)]
-    pub(crate) fn begin(&mut self) {
-        self.mark.0 = self.records.mark();
-        if self.has_side {
-            self.mark.1 = self.side.mark();
-        }
-    }
-
-    /// Removes what the present call has emitted.
-    fn cut(&mut self) {
-        self.records.cut(self.mark.0);
-        if self.has_side {
-            self.side.cut(self.mark.1);
-        }
-    }
-
-    #[inline(always)]
-    pub(crate) fn push(&mut self, at: EventTime, view: &O::View<'_>) {
-        self.records.push::<O>(at, view);
-    }
-
-    /// Both outputs; the second one only if anything reads it.
-    #[inline(always)]
-    pub(crate) fn outputs(&mut self) -> (&mut Batch, Option<&mut Batch>) {
-        (&mut self.records, self.has_side.then_some(&mut self.side))
-    }
-
-    /// Emits on [`SIDE_PORT`], if anything reads it.
-    #[inline(always)]
-    pub(crate) fn push_side(&mut self, at: EventTime, view: &S::View<'_>) {
-        if self.has_side {
-            self.side.push::<S>(at, view);
-        }
-    }
 }
 
 /// What a panic interrupts.
