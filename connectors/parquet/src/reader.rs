@@ -259,6 +259,7 @@ impl<T: Decodable> Source for ParquetReader<T> {
     fn set_order(&mut self, order: ReadOrder<'_>) -> bool {
         order.partitions.clone_into(&mut self.order);
         (self.pauses_others, self.must_choose) = (order.pauses_others, true);
+        self.following.iter_mut().for_each(|it| it.arrivals.keeps_order = order.is_strict);
         true
     }
 

@@ -223,19 +223,22 @@ pub struct ReadOrder<'a> {
     /// True if all other partitions are paused. If false, the source reads them as it likes
     /// whenever those of the list have no record ready.
     pub pauses_others: bool,
+    /// True if the results depend on this order, as for the changes of a table. The source must
+    /// then not put off a partition that it cannot read.
+    pub is_strict: bool,
 }
 
 impl<'a> ReadOrder<'a> {
     /// These partitions come first, and none is paused.
     #[must_use]
     pub const fn first(partitions: &'a [u32]) -> Self {
-        Self { partitions, pauses_others: false }
+        Self { partitions, pauses_others: false, is_strict: false }
     }
 
     /// All partitions but these are paused.
     #[must_use]
     pub const fn only(partitions: &'a [u32]) -> Self {
-        Self { partitions, pauses_others: true }
+        Self { partitions, pauses_others: true, is_strict: false }
     }
 }
 

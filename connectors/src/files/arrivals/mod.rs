@@ -67,6 +67,8 @@ pub struct Arrivals {
     /// This may not be the first task, whose state alone outlasts a restart.
     is_inherited: bool,
     waits_for_state: bool,
+    /// A file that cannot be read stops the task, because later ones must not overtake it.
+    pub keeps_order: bool,
     lister: Lister,
     /// The paths of the files that the reader has.
     open: BTreeSet<String>,
@@ -238,6 +240,9 @@ impl Arrivals {
             self.warnings
                 .push(format!("`{path}` is gone; what the source had not read of it is missing"));
             return Ok(());
+        }
+        if self.keeps_order {
+            return Err(reason.to_owned());
         }
         let reason = ADVICE_TO_RESTART.into_iter().fold(reason, str::trim_end_matches);
         self.open.remove(&path);

@@ -1,6 +1,6 @@
 //! Each object is read once, whenever it comes and whatever is wrong with the others.
 
-use gear_core::api::source::{Source as _, SourceConnector as _};
+use gear_core::api::source::{ReadOrder, Source as _, SourceConnector as _};
 
 use super::*;
 use crate::files::follow::discovery::GONE_FOR;
@@ -112,6 +112,21 @@ fn an_object_that_cannot_be_read_waits_beside_the_others_until_it_is_corrected()
     pass(RETRY_MAX);
     bucket.expect("", &["is gone"]);
     assert_eq!(bucket.reader.figures()[0].value, 0);
+}
+
+#[test]
+fn no_change_of_a_table_overtakes_an_object_that_cannot_be_read() {
+    let (mut bucket, mut order) = (Bucket::new(), ReadOrder::first(&[]));
+    let before = saved(&bucket.reader);
+    order.is_strict = true;
+    bucket.reader.set_order(order);
+    bucket.put("a.gz", &gzip(b"old")[..11]);
+    bucket.put("b", "new");
+    let refused = read(&mut bucket.reader, &mut bucket.disk, 1, text).unwrap_err();
+    assert!(refused.contains("a.gz: its gzip data is damaged"), "{refused}");
+    bucket.put("a.gz", gzip(b"old"));
+    bucket.reader = start(&followed(), &before, &mut bucket.disk);
+    bucket.expect("old new", &[]);
 }
 
 #[test]

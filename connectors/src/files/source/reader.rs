@@ -112,6 +112,7 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
 
     fn set_order(&mut self, order: ReadOrder<'_>) -> bool {
         self.scheduler.set_order(order);
+        self.parts.arrivals.keeps_order = order.is_strict;
         true
     }
 

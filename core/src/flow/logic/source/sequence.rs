@@ -32,7 +32,7 @@ impl Sequence {
         if core::mem::take(&mut self.is_stale) {
             let mut order: Vec<u32> = (0..names.len() as u32).collect();
             order.sort_by_cached_key(|partition| natural(&names[*partition as usize]));
-            source.set_order(ReadOrder::first(&order));
+            source.set_order(ReadOrder { is_strict: true, ..ReadOrder::first(&order) });
         }
     }
 }
