@@ -1,6 +1,7 @@
 //! Types and subjects that get new fields.
 
-use gear_connectors::internal::avro::with_defaults;
+use gear_connectors::internal::avro::{encode, with_defaults};
+use gear_connectors::internal::guarded;
 
 use super::*;
 use crate::subject::Subject;
@@ -107,4 +108,21 @@ fn the_defaults_of_a_type_are_in_its_schema() {
         json!([{"f0": 0, "f1": false}, ""])
     );
     apache_avro::Schema::parse(&schema).unwrap();
+}
+
+#[test]
+fn a_skipped_value_does_not_become_another_one() {
+    #[derive(Serialize)]
+    struct Account {
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        active: bool,
+    }
+    let written = |default: bool| {
+        let field = json!({"name": "active", "type": "boolean", "default": default});
+        let schema = json!({"type": "record", "name": "A", "fields": [field]}).to_string();
+        let (schema, mut bytes) = (Schema::parse(&schema).unwrap(), Vec::new());
+        guarded(|| encode(schema.plan(), &Account { active: false }, &mut bytes)).map(|()| bytes)
+    };
+    assert_eq!(written(false), Ok(vec![0]));
+    assert!(written(true).unwrap_err().contains("remove its `skip_serializing_if`"));
 }

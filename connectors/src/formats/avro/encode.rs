@@ -501,13 +501,21 @@ impl<'a> Fields<'a> {
         Ok((field, &mut self.early.push_mut((&field.name, Vec::new())).1))
     }
 
-    /// A `None` that serde skips is still null, whatever the default is.
-    fn skip(&mut self, name: &str) {
+    /// Serde does not say which value it skips. That is mostly `None`, an empty list or zero, so no
+    /// other default takes its place.
+    fn skip(&mut self, name: &str) -> Done {
         if let Some(field) = self.rest.iter().find(|it| it.default.is_some() && it.name == name) {
             let mut bytes = Vec::new();
-            self.early
-                .extend(put_empty(self.plan, field, &mut bytes).then_some((&*field.name, bytes)));
+            let is_known = put_empty(self.plan, field, &mut bytes)
+                || put_omitted(self.plan, field, &mut bytes) && bytes.iter().all(|it| *it == 0);
+            if !is_known {
+                let why = "is skipped, and may differ from the default of the schema: remove its \
+                           `skip_serializing_if`";
+                return misfit(why).map_err(|it| it.within(field));
+            }
+            self.early.push((&field.name, bytes));
         }
+        Ok(())
     }
 
     /// Writes the fields that came early, and those that the type has left out.
@@ -536,8 +544,7 @@ macro_rules! fields {
             }
 
             $(fn skip_field(&mut self, $name: &'static str) -> Done {
-                self.skip($name);
-                Ok(())
+                self.skip($name)
             })?
 
             #[inline]
