@@ -1,7 +1,6 @@
 //! A Kafka source whose values are Avro. It looks at a record before it takes it, so one that waits
 //! for its schema is in no position yet, and epochs continue.
 
-use std::cell::Cell;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -9,7 +8,7 @@ use std::sync::Arc;
 use gear_connectors::faults::{Faults, NoFaults};
 use gear_connectors::files::MALFORMED_BYTES_KEPT;
 use gear_connectors::formats::Error;
-use gear_connectors::internal::{Doubts, SKIPPED_PER_TURN, guarded, tombstone};
+use gear_connectors::internal::{Arena, Doubts, SKIPPED_PER_TURN, guarded, tombstone};
 use gear_connectors::kafka::{self, Headers, KafkaReader, KafkaSource, Parts, Whole};
 use gear_core::api::record::Meta;
 use gear_core::api::source::{
@@ -153,7 +152,7 @@ impl<T: Owned, F: Faults, R: Reads<T>> SourceConnector for AvroSource<T, F, R> {
             plain: Plain::of::<R::Key>(),
             reads: PhantomData,
             doubts: Doubts::default(),
-            record: Cell::new(None),
+            arena: Arena::default(),
         }
     }
 
@@ -173,10 +172,9 @@ pub struct AvroReader<T, F: Faults = NoFaults, R = Values> {
     schemas: Schemas,
     keys: Option<Schemas>,
     plain: Plain,
-    reads: PhantomData<fn() -> R>,
+    reads: PhantomData<fn() -> (T, R)>,
     doubts: Doubts,
-    /// The current record, until the engine takes it.
-    record: Cell<Option<T>>,
+    arena: Arena,
 }
 
 impl<T, F: Faults, R> fmt::Debug for AvroReader<T, F, R> {
@@ -246,10 +244,7 @@ impl<T: Owned, F: Faults, R: Reads<T>> Source for AvroReader<T, F, R> {
     }
 
     fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
-        let mut decoded = None;
-        let advance = self.advance_with(cx, |_, record| decoded = Some(record));
-        self.record.set(decoded);
-        advance
+        Arena::advance(self, cx, |reader| &mut reader.arena)
     }
 
     #[inline(always)]
@@ -258,7 +253,7 @@ impl<T: Owned, F: Faults, R: Reads<T>> Source for AvroReader<T, F, R> {
         cx: &mut SourceContext<'_>,
         mut take: impl FnMut(Meta, T::View<'_>),
     ) -> Result<Advance, String> {
-        self.record.take();
+        self.arena.clear();
         for _ in 0..SKIPPED_PER_TURN {
             let (now, values, keys) = (cx.now, &mut self.schemas, &mut self.keys);
             let is_ready = |topic: &str, parts: Parts<'_>| {
@@ -283,6 +278,9 @@ impl<T: Owned, F: Faults, R: Reads<T>> Source for AvroReader<T, F, R> {
                     if parts.value.is_some() {
                         self.schemas.doubt::<R::Value>(&mut self.doubts);
                     }
+                    if let Some(keys) = self.keys.as_mut().filter(|_| parts.key.is_some()) {
+                        keys.doubt::<R::Key>(&mut self.doubts);
+                    }
                     take(meta, record);
                     Advance::Record
                 }
@@ -299,12 +297,8 @@ impl<T: Owned, F: Faults, R: Reads<T>> Source for AvroReader<T, F, R> {
     #[inline]
     fn current(&self) -> (Meta, T) {
         let (meta, parts) = self.messages.current_parts();
-        // The engine asks a second time only after a panic, so the record is not cloned for that.
-        let again = || {
-            self.decode(&parts, false, || self.messages.current().1)
-                .expect("the value was decoded before")
-        };
-        (meta, self.record.take().unwrap_or_else(again))
+        let again = || self.decode(&parts, false, || self.messages.current().1).ok();
+        (meta, self.arena.current::<T>(again))
     }
 
     fn decode_again(&self, bytes: &[u8]) -> Option<Result<T, String>> {
