@@ -197,6 +197,10 @@ pub enum Fault {
     SinksIgnoreBudget,
     /// Records wait for a whole backlog of wall-clock timers.
     TimersBeforeRecords,
+    /// A task passes a watermark on while timers up to it are still to be loaded.
+    WatermarkBeforeBacklog,
+    /// A manifest counts the timer entries of a backlog as done.
+    BacklogCountsAsDone,
 }
 
 impl Fault {
@@ -211,6 +215,9 @@ impl Fault {
         Self::ForgetTombstones,
         Self::ForgetSlides,
     ];
+
+    /// More bugs of a state in an LSM tree. The length of [`Self::OF_LAYERS`] is released.
+    pub(crate) const OF_LSM: &[Self] = &[Self::TimersBeforeRecords, Self::BacklogCountsAsDone];
 
     /// The bugs of a state in an LSM tree.
     pub const OF_LAYERS: [Self; 17] = [

@@ -57,6 +57,11 @@ impl Alignment {
         self.inputs.iter().all(|input| input.has_ended)
     }
 
+    /// True if the task has not yet acted on the end of an input, or of all of them.
+    pub(super) fn is_ending(&self) -> bool {
+        self.has_new_end || self.all_ended()
+    }
+
     /// An input has delivered a barrier, which a source began at the time `born`.
     pub(super) fn barrier(&mut self, input: usize, start: EpochStart, born: WallTime) {
         self.inputs[input].barriers.push_back((start, born));

@@ -59,6 +59,12 @@ impl InputGate {
         self.channels.iter().flat_map(|it| &it.queue).any(|item| matches!(item, Item::Barrier(_)))
     }
 
+    /// True if the next item of a channel is its end, or the barrier of a stop.
+    pub(super) fn is_before_end(&self) -> bool {
+        let mut next = self.channels.iter().filter_map(|it| it.queue.front());
+        next.any(|it| matches!(it, Item::End) || matches!(it, Item::Barrier(it) if it.start.stop))
+    }
+
     pub(super) fn count_batch(&mut self, channel: usize, batch: &Batch) {
         self.channels[channel].records += u64::from(batch.count());
         self.records_in += u64::from(batch.count());

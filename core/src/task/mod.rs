@@ -374,6 +374,9 @@ impl<F: Faults> Task<F> {
 
     /// Sends the clock to the readers, after all output that its advance has caused.
     fn forward_watermark(&mut self) {
+        if self.forward_behind_backlog() {
+            return;
+        }
         if let Some(at) = self.forward.take() {
             let at = self.logic.reached(at);
             self.logic.outputs().watermark(at);

@@ -199,6 +199,10 @@ where
         Ok(true)
     }
 
+    fn may_overtake_timers(&self, at: EventTime) -> bool {
+        at >= self.rows.clocks().furthest_time()
+    }
+
     fn key_hash(&self, view: &T::View<'_>) -> Option<u64> {
         Some(K::hash(&self.key.key(view), 0))
     }

@@ -38,7 +38,7 @@ pub(crate) use keyed::{
 };
 pub(crate) use lsm::cache::Cache;
 pub(crate) use lsm::periods::{Periods, hashes_of_key};
-pub(crate) use lsm::residents::{Needed, Residents};
+pub(crate) use lsm::residents::{Backlog, Needed, Residents};
 pub(crate) use merge::LastObjects;
 #[cfg(test)]
 pub(crate) use merge::merge;

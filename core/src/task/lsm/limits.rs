@@ -19,6 +19,9 @@ const FILTERS_IN_SHARE: usize = 3;
 const INDEXES_IN_SHARE: usize = 8;
 /// The most timer entries of a backlog that records wait for.
 const TIMERS_PER_TURN: usize = 512;
+/// This many timer entries of event time run before the input gets a turn. That takes a few
+/// milliseconds, and their watermark is not delayed.
+const UNINTERRUPTED_TIMERS: usize = 2_048;
 /// SST files that the store has not confirmed, before flushes and compactions wait.
 const UNSTORED_SSTS: usize = 3;
 /// The most bytes that a compaction or a pass takes in one step.
@@ -48,6 +51,7 @@ pub(super) struct Limits {
     pub(super) load_bytes: u64,
     pub(super) load_keys: usize,
     pub(super) timers_per_turn: usize,
+    pub(super) uninterrupted_timers: usize,
     /// Entries that a flush or a sweep looks at in one step.
     pub(super) slice: usize,
 }
@@ -67,6 +71,7 @@ impl Limits {
             load_bytes: 1_000 * block as u64,
             load_keys: (share / 2).min(KEYS_PER_LOAD),
             timers_per_turn: (share / 5).clamp(3, TIMERS_PER_TURN),
+            uninterrupted_timers: 1,
             slice: 3 + block / 10,
         };
         let sparse = Self { budget: Budget { filters: 256, indexes: 256 }, ..tiny(24, 8, 1) };
@@ -91,6 +96,7 @@ impl Limits {
             load_bytes: file.min(LOAD_BYTES_MAX) as u64,
             load_keys: KEYS_PER_LOAD,
             timers_per_turn: TIMERS_PER_TURN,
+            uninterrupted_timers: UNINTERRUPTED_TIMERS,
             slice: ENTRIES_PER_SLICE,
         }
     }

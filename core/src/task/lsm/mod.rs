@@ -3,6 +3,7 @@
 //!
 //! `core/docs/large-state.md` has the rules that keep the results exact.
 
+mod backlog;
 mod import;
 mod limits;
 mod loads;
@@ -19,6 +20,7 @@ mod writes;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use self::backlog::HeldWatermark;
 use self::import::Import;
 use self::limits::Limits;
 use self::reading::Reading;
@@ -49,6 +51,7 @@ pub(super) struct Large {
     uploads: Uploads,
     /// How long records have waited for state.
     waited: Blocked,
+    held: Option<HeldWatermark>,
     /// The user knows that the state does not fit.
     has_told: bool,
     /// The user knows that large keys make the job slow.
@@ -76,6 +79,8 @@ struct LsmBackend {
     /// and hashes.
     due_timers: Vec<(i64, u64)>,
     turns: Turns,
+    /// Timer entries of event time that were taken since none was due.
+    taken_in_a_row: usize,
     /// The times up to which timer entries were asked for last.
     asked: ByClock<i64>,
     /// When keys that are not in memory may have a timer of the wall clock.
@@ -127,6 +132,8 @@ struct Moment {
     rests: bool,
     /// Its inputs have ended.
     is_end: bool,
+    /// What comes next must not overtake a timer of event time.
+    awaits_timers: bool,
 }
 
 /// What a state in an LSM tree uses of its task.
@@ -186,6 +193,7 @@ impl LsmBackend {
             keys_at_once: 1,
             due_timers: Vec::new(),
             turns: Turns::new(),
+            taken_in_a_row: 0,
             next_timer: None,
             pass: Some(0),
             is_scan: false,
@@ -236,11 +244,12 @@ impl Large {
             backend: None,
             uploads: Uploads::new(),
             waited: Blocked::default(),
+            held: None,
             has_told: false,
             has_told_keys: false,
             bug: Fault::OF_LAYERS
                 .into_iter()
-                .chain([Fault::TimersBeforeRecords])
+                .chain(Fault::OF_LSM.iter().copied())
                 .find(|bug| F::has(*bug)),
         }
     }

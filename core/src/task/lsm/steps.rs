@@ -128,7 +128,8 @@ impl<F: Faults> Task<F> {
             return Ok(None);
         }
         let is_end = self.phase == Phase::Ending;
-        let at = Moment { wall, rests: self.stopped, is_end };
+        let awaits_timers = self.large.backend.is_some() && (self.stopped || self.awaits_timers());
+        let at = Moment { wall, rests: self.stopped, is_end, awaits_timers };
         let (slot, mut cx) = self.backend_and_context();
         let Some(backend) = slot else {
             let size = cx.size_in_memory();
@@ -217,7 +218,7 @@ impl<F: Faults> Task<F> {
             }
             reading.on_reply(reply, || cx.snapshots.new_token(), fx);
             if let Some(backend) = backend
-                && matches!(backend.due_timers[..], [(i64::MIN, _), ..])
+                && !backend.due_timers.is_empty()
             {
                 backend.turns.note_read();
             }

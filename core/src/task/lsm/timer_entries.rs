@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use super::loads::FEW_KEYS;
 use super::{Context, LsmBackend, Moment, Next};
 use crate::fault::Fault;
+use crate::flow::state::Backlog;
 use crate::flow::state::lsm::{Due, EVENT, WALL};
 use crate::time::EventTime;
 
@@ -38,15 +39,28 @@ impl LsmBackend {
         residents.divides_keys() && before < now.min(horizon)
     }
 
+    /// Tells the operator whether the input overtakes timers of event time.
+    fn note_backlog(&mut self, cx: &mut Context<'_>) {
+        let is_over = self.tree.timers_done()[EVENT] >= self.asked[EVENT];
+        cx.cache().residents().backlog = if is_over { Backlog::None } else { Backlog::Interrupted };
+        if is_over {
+            self.taken_in_a_row = 0;
+        }
+    }
+
     /// Loads the keys whose timer entries are due. None when records need not wait for any more of
     /// them.
     pub(super) fn load_due_keys(&mut self, at: Moment, cx: &mut Context<'_>) -> Option<Next> {
         let (now, furthest) = cx.cache().event_times();
-        // A job that runs at most once drops what an earlier task may have emitted.
+        // A job that runs at most once drops what an earlier task may have emitted. After scaling,
+        // key groups that are ahead of the task may have a backlog.
         let residents = cx.cache().residents();
-        let drops = residents.is_at_most_once && residents.is_starting;
+        let catches_up = residents.is_starting && (residents.is_at_most_once || furthest > now);
+        let may_interrupt = !(at.awaits_timers || catches_up || residents.is_at_most_once)
+            && residents.backlog != Backlog::Awaited
+            && self.taken_in_a_row >= cx.limits.uninterrupted_timers;
         let wall = if at.rests { self.asked[WALL] } else { at.wall.0 };
-        let until = [if drops { furthest } else { now }.0, wall];
+        let until = [if catches_up { furthest } else { now }.0, wall];
         for clock in [EVENT, WALL].into_iter().filter(|it| until[*it] < self.asked[*it]) {
             self.tree.rewind_timers(clock, until[clock]);
         }
@@ -54,19 +68,27 @@ impl LsmBackend {
         if cx.cache().residents().is_whole() || cx.has_bug(Fault::PassColdWakes) {
             self.due_timers.clear();
             self.tree.skip_timers(until);
+            self.note_backlog(cx);
             return None;
         }
-        let has_backlog = self.tree.may_be_due([i64::MIN, wall]);
+        let in_turns = [if may_interrupt { now.0 } else { i64::MIN }, wall];
+        let has_backlog = self.tree.may_be_due(in_turns);
         // While the last timer entries are loaded, the next ones may come due. Records keep their
         // turn.
         let has_caught_up = !has_backlog && self.due_timers.is_empty();
         // The timers that were due before the end of the input all run.
-        if has_caught_up || drops || now == EventTime::MAX || cx.has_bug(Fault::TimersBeforeRecords)
+        if has_caught_up
+            || catches_up
+            || now == EventTime::MAX
+            || cx.has_bug(Fault::TimersBeforeRecords)
         {
             self.turns.reset();
         }
         let yields = self.turns.is_for_records || has_backlog && at.rests;
-        let until = [until[EVENT], if yields { i64::MIN } else { wall }];
+        let until = [
+            if yields && may_interrupt { i64::MIN } else { until[EVENT] },
+            if yields { i64::MIN } else { wall },
+        ];
         // A new SST file can have earlier timer entries than those that were taken before.
         let until =
             self.due_timers.first().map_or(until, |(at, _)| [at.saturating_sub(1), i64::MIN]);
@@ -77,12 +99,17 @@ impl LsmBackend {
         let longest = cx.limits.timers_per_turn;
         let keys = if has_backlog { keys.min(self.turns.next_length(longest)) } else { keys };
         match self.tree.due_timers(until, keys) {
-            Due::Nothing if self.due_timers.is_empty() => return None,
+            Due::Nothing if self.due_timers.is_empty() => {
+                self.note_backlog(cx);
+                return None;
+            }
             Due::Nothing => {}
             Due::Unread(read) => return Some(self.start(read, cx)),
             Due::Keys(earlier) => {
-                let count = earlier.partition_point(|(at, _)| *at == i64::MIN);
-                self.turns.note_timers(count, !self.tree.may_be_due([i64::MIN, wall]), longest);
+                let of_wall = earlier.partition_point(|(at, _)| *at == i64::MIN);
+                let count = if may_interrupt { earlier.len() } else { of_wall };
+                self.taken_in_a_row += earlier.len() - of_wall;
+                self.turns.note_timers(count, !self.tree.may_be_due(in_turns), longest);
                 self.due_timers.splice(..0, earlier);
             }
         }

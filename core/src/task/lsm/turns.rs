@@ -1,4 +1,4 @@
-//! Lets records and barriers pass while a task works off timers of the wall clock.
+//! Lets records and barriers pass while a task works off a backlog of timers.
 //!
 //! The keys of a backfill all expire within a short time, and to load them takes much longer than
 //! it took to write them. Records need not wait for that, because each runs after the timers of its

@@ -191,6 +191,9 @@ impl LsmBackend {
         if cx.has_bug(Fault::WakesDoneAhead) {
             done = done.map(|at| at.saturating_add(1_000_000));
         }
+        if cx.has_bug(Fault::BacklogCountsAsDone) {
+            done = self.asked;
+        }
         let content = (xxh3_64(&snapshot), self.tree.revision(), history.clone());
         // With earlier times, some timer entries only run again.
         let serves = |last: &LastManifest| {

@@ -1,5 +1,6 @@
 //! A task with memory for three keys, at moments that simulations seldom reach.
 
+mod backlog;
 mod pauses;
 
 use std::cell::Cell;

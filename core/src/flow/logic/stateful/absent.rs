@@ -34,8 +34,10 @@ impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
     /// Notes what a record needs that ends at this place of its batch. This runs code of the job.
     fn note_ahead(&mut self, end: usize, at: EventTime, view: &<S::In as Record>::View<'_>) {
         let (hash, times) = (self.step.key_hash(view), self.step.times(at, view));
+        let may_overtake = self.step.may_overtake_timers(at);
         if let Some(residents) = self.step.store_mut().absent() {
-            let needed = hash.map_or(Needed::NOTHING, |hash| residents.needed_hashes(hash, &times));
+            let mut needed = hash.map_or(Needed::NOTHING, |it| residents.needed_hashes(it, &times));
+            needed.may_overtake |= may_overtake;
             residents.ahead.push_back((end, needed));
         }
     }
@@ -69,6 +71,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
             self.running = Running::Other;
         }
         let most = self.emitted.slice;
+        let most = self.residents().map_or(most, |residents| residents.pass_backlog(most));
         self.emitted.slice = self.residents().map_or(most, |residents| residents.use_next(most));
         if self.emitted.slice == 0 {
             return Ok(false);

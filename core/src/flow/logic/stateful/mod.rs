@@ -150,6 +150,11 @@ pub(crate) trait StatefulOperator: Send {
         at..=at
     }
 
+    /// True if a record of this time has no result yet, and touches nothing that is due.
+    fn may_overtake_timers(&self, _at: EventTime) -> bool {
+        false
+    }
+
     /// Hands over what the operator itself has quarantined.
     #[inline(always)]
     fn flush(&mut self, _outputs: &mut Outputs) {}

@@ -356,6 +356,10 @@ where
         Ok(true)
     }
 
+    fn may_overtake_timers(&self, at: EventTime) -> bool {
+        !R::IS_EARLY && at >= self.store.clocks().furthest_time()
+    }
+
     fn key_hash(&self, view: &T::View<'_>) -> Option<u64> {
         Some(K::hash(&self.key.key(view), 0))
     }

@@ -35,13 +35,15 @@ fn table_hash(hash: &[u8; 8]) -> u64 {
 pub(crate) struct Needed {
     first: u64,
     last: u64,
+    /// Its results are the same if it comes before the due timers of its key.
+    pub(crate) may_overtake: bool,
 }
 
 impl Needed {
-    pub(crate) const NOTHING: Self = Self { first: 1, last: 0 };
+    pub(crate) const NOTHING: Self = Self { first: 1, last: 0, may_overtake: true };
 
     pub(crate) const fn only(hash: u64) -> Self {
-        Self { first: hash, last: hash }
+        Self { first: hash, last: hash, may_overtake: false }
     }
 
     #[inline(always)]
@@ -63,6 +65,16 @@ pub struct Swept {
     pub(crate) needs_flush: bool,
 }
 
+/// Timers of event time that are due, and whose entries are not in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Backlog {
+    None,
+    /// The task takes its input meanwhile.
+    Interrupted,
+    /// The next record has to wait for them.
+    Awaited,
+}
+
 /// The keys of a task that are in memory.
 pub struct Residents {
     own: Range<u32>,
@@ -70,6 +82,7 @@ pub struct Residents {
     periods: Option<Periods>,
     /// No entry that is not in memory wakes before this event time.
     pub(crate) horizon: EventTime,
+    pub(crate) backlog: Backlog,
     /// By key group, counted from the task's first one: none if it is whole. Empty if all are.
     groups: Vec<Option<HashTable<Present>>>,
     /// Groups that are not whole.
@@ -98,6 +111,7 @@ impl Residents {
             total,
             periods,
             horizon: EventTime::MIN,
+            backlog: Backlog::None,
             groups,
             partial: 0,
             len: 0,
@@ -138,7 +152,7 @@ impl Residents {
     #[inline]
     pub(crate) fn needed_hashes(&self, of_key: u64, times: &RangeInclusive<EventTime>) -> Needed {
         let [first, last] = [times.start(), times.end()].map(|at| self.hash(of_key, || *at));
-        Needed { first, last }
+        Needed { first, last, may_overtake: false }
     }
 
     /// The key groups of the task.
@@ -192,6 +206,20 @@ impl Residents {
         let Some(Some(present)) = self.groups.get(self.group_index(hash)) else { return true };
         let hash = hash.to_le_bytes();
         present.find(table_hash(&hash), |it| it.0 == hash).is_some()
+    }
+
+    /// How many of the next records may run during a backlog, up to `most`. A load runs the timers
+    /// of a key, unless that is divided.
+    pub(crate) fn pass_backlog(&mut self, most: usize) -> usize {
+        if self.backlog == Backlog::None {
+            return most;
+        }
+        let waits = |needed: &Needed| !needed.may_overtake && self.has_periods();
+        let count = self.ahead.iter().take(most).position(|(_, it)| waits(it)).unwrap_or(most);
+        if count == 0 {
+            self.backlog = Backlog::Awaited;
+        }
+        count
     }
 
     /// How many of the next records have their keys in memory, up to `most`. These count as used.
