@@ -201,6 +201,20 @@ pub enum Fault {
     WatermarkBeforeBacklog,
     /// A manifest counts the timer entries of a backlog as done.
     BacklogCountsAsDone,
+    /// A timer that becomes a page also stays in its root.
+    SplitKeepsBoth,
+    /// A page is written or removed without being read.
+    WritePageUnread,
+    /// A page is read from the sorted runs although it is in memory.
+    PageOverPresent,
+    /// A page that cannot be read counts as absent.
+    FailedPageIsAbsent,
+    /// A panic also undoes the read of a page.
+    UndoPageRead,
+    /// Pages in memory wake before earlier ones of their key have been loaded.
+    TimerBeyondHorizon,
+    /// Pages wake in the last pass, which forgets what they change.
+    LastPassForgetsPage,
 }
 
 impl Fault {
@@ -217,7 +231,17 @@ impl Fault {
     ];
 
     /// More bugs of a state in an LSM tree. The length of [`Self::OF_LAYERS`] is released.
-    pub(crate) const OF_LSM: &[Self] = &[Self::TimersBeforeRecords, Self::BacklogCountsAsDone];
+    pub(crate) const OF_LSM: &[Self] = &[
+        Self::TimersBeforeRecords,
+        Self::BacklogCountsAsDone,
+        Self::SplitKeepsBoth,
+        Self::WritePageUnread,
+        Self::PageOverPresent,
+        Self::FailedPageIsAbsent,
+        Self::UndoPageRead,
+        Self::TimerBeyondHorizon,
+        Self::LastPassForgetsPage,
+    ];
 
     /// The bugs of a state in an LSM tree.
     pub const OF_LAYERS: [Self; 17] = [

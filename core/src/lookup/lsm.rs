@@ -6,6 +6,7 @@ use core::mem::take;
 
 use crate::flow::state::entries::{Entry, Stored};
 use crate::flow::state::lsm::{Found, Outside};
+use crate::flow::state::pages::TAIL;
 use crate::flow::state::{SnapshotReader, hashes_of_key};
 use crate::request::Ranges;
 
@@ -20,6 +21,8 @@ pub(super) struct LsmLookup {
     pass: Option<Outside>,
     /// The pass reads the neighbours of a key.
     samples: bool,
+    /// What the pass has found of large entries, without their last parts.
+    parts: Vec<Found>,
     /// The entries of the last pass.
     pub(super) found: Vec<Entry>,
     pub(super) found_bytes: u64,
@@ -46,7 +49,18 @@ impl LsmLookup {
         let types = |it: Outside| SnapshotReader::open(it.snapshot()).map(|it| Stored::of(&it));
         let stored = Outside::open(&manifest, 0, 0).and_then(types).map_err(|it| it.to_string())?;
         let (pass, found) = (None, Vec::new());
-        Ok((Self { manifest, group_bytes, pass, samples: false, found, found_bytes: 0 }, stored))
+        Ok((
+            Self {
+                manifest,
+                group_bytes,
+                pass,
+                samples: false,
+                parts: Vec::new(),
+                found,
+                found_bytes: 0,
+            },
+            stored,
+        ))
     }
 
     fn begin(&mut self, (first, last): (u64, u64)) {
@@ -69,6 +83,7 @@ impl LsmLookup {
             if let Some(ranges) = self.pass.as_mut().and_then(Outside::request) {
                 return Some(ranges);
             }
+            self.join_parts();
             let was_sample = take(&mut self.samples);
             self.pass = None;
             // A key may be missing because the job hashes it in another way. Its neighbours tell.
@@ -83,11 +98,29 @@ impl LsmLookup {
     /// Takes the bytes of the last request.
     pub(super) fn answer(&mut self, bytes: Vec<u8>) -> Result<(), String> {
         let Some(pass) = &mut self.pass else { return Ok(()) };
-        for Found { is_timer, key, values } in pass.answer(bytes)? {
-            let entry = Entry { is_timer, key, value: values.concat() };
-            self.found_bytes += (size_of::<Entry>() + entry.key.len() + entry.value.len()) as u64;
-            self.found.push(entry);
+        for found in pass.answer(bytes)? {
+            let values: usize = found.values.iter().map(Vec::len).sum();
+            self.found_bytes += (size_of::<Entry>() + found.key.len() + values) as u64;
+            if found.part == TAIL { self.found.push(entry(found)) } else { self.parts.push(found) }
         }
         Ok(())
     }
+
+    /// Puts the parts of each large entry in front of its last one.
+    fn join_parts(&mut self) {
+        self.parts.sort_by(|one, next| (&one.key, one.part).cmp(&(&next.key, next.part)));
+        let (parts, siblings): (Vec<_>, _) = self.parts.drain(..).partition(|it| it.is_continued);
+        for Entry { key, value, .. } in self.found.iter_mut().filter(|it| !it.is_timer) {
+            let own = parts[parts.partition_point(|it| it.key < *key)..].iter();
+            let earlier = own.take_while(|it| it.key == *key).flat_map(|it| &it.values);
+            value.splice(..0, earlier.flatten().copied());
+        }
+        self.found.splice(..0, siblings.into_iter().map(entry));
+        // The entries of a split map lie in the order of their hashes.
+        self.found.sort_by(|one, next| (one.is_timer, &one.key).cmp(&(next.is_timer, &next.key)));
+    }
+}
+
+fn entry(Found { is_timer, key, values, .. }: Found) -> Entry {
+    Entry { is_timer, key, value: values.concat() }
 }

@@ -18,7 +18,7 @@ use crate::id::ExecutorId;
 use crate::limits::REASON_CHARS_MAX;
 pub(crate) use question::answer_now;
 pub use question::{AnswerFuture, Answering, BlockingCall, Kept, Question, Service};
-pub use ranges::{ObjectRanges, Ranges};
+pub use ranges::{BlockingRanges, ObjectRanges, Ranges};
 
 /// A sender or receiver of messages inside an app.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

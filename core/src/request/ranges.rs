@@ -65,6 +65,17 @@ impl ObjectRanges {
     }
 }
 
+/// Reads ranges while the thread of a task waits. Operators read the pages of large keys so.
+pub trait BlockingRanges: Send + Sync {
+    /// Answers as the store does, or fails after a deadline.
+    fn read(&self, ranges: Ranges) -> StoreReply;
+
+    /// Ends the call that needed a page. A driver can do so without reporting a panic.
+    fn unwind(&self) -> ! {
+        panic!("a page of the state cannot be read")
+    }
+}
+
 impl Ranges {
     pub(crate) fn is(request: &StoreRequest) -> bool {
         let is_first = |name: &str| FIRST_LINES.iter().any(|line| name.starts_with(line));

@@ -14,6 +14,7 @@ use crate::clock::PartitionClocks;
 use crate::flow::outputs::Outputs;
 use crate::id::TaskId;
 use crate::metrics::own::OwnMetrics;
+use crate::request::BlockingRanges;
 use crate::time::{EventTime, Time};
 
 /// The next operator of a fused chain, down to the tail that owns the task's [`Outputs`].
@@ -133,6 +134,11 @@ pub trait Guard {
     /// can the state of a task be larger than its memory.
     fn reads_ranges(&self) -> bool {
         false
+    }
+
+    /// How it reads them while the task waits. Without that, large keys are loaded as a whole.
+    fn blocking_ranges(&self) -> Option<Arc<dyn BlockingRanges>> {
+        None
     }
 
     /// How the driver asks a task to end a time slice that takes too long; none if it never does.

@@ -504,6 +504,14 @@ impl<K: Key, V: State> Group<K, V> {
         grown
     }
 
+    /// Counts a change of a value's heap memory at once.
+    pub(super) fn note_heap(&mut self, index: u32, before: usize, now: usize) {
+        let heap = &mut self.metas[index as usize / CHUNK].heap;
+        let before = before.min(*heap);
+        (*heap, self.bytes) = (*heap + now - before, self.bytes + now - before);
+        self.newest = Newest::NONE;
+    }
+
     /// Takes a value out of its entry.
     pub(super) fn take_value(&mut self, index: u32, instead: Slot<V>) -> Option<V> {
         let Slot::Live { value, .. } = mem::replace(self.slot_mut(index), instead) else {
@@ -532,16 +540,16 @@ impl<K: Key, V: State> Group<K, V> {
         value
     }
 
-    /// Frees an entry that was added in the epoch `open`, so that no snapshot has its key. False if
+    /// Frees an entry that was added in the epoch `open`, so that no snapshot has its key. None if
     /// it is an older one, which stays.
-    pub(super) fn free_if_new(&mut self, index: u32, open: Stamp) -> bool {
+    pub(super) fn free_if_new(&mut self, index: u32, open: Stamp) -> Option<V> {
         if !matches!(self.slot(index), Slot::Live { is_new: true, stamp, .. } if *stamp == open) {
-            return false;
+            return None;
         }
-        self.take_value(index, Slot::Dead { stamp: 0 });
+        let value = self.take_value(index, Slot::Dead { stamp: 0 });
         self.free_slot(index, self.hash_of(index));
         self.compact_arena();
-        true
+        value
     }
 
     /// Frees removed entries up to the stamp `limit`, which no later snapshot needs as tombstones.

@@ -22,6 +22,7 @@ mod keyed;
 pub mod lsm;
 mod merge;
 mod newest;
+pub(crate) mod pages;
 mod panes;
 mod restore;
 pub(super) mod saved;
@@ -34,7 +35,7 @@ mod table;
 mod tests;
 
 pub(crate) use keyed::{
-    Handle, Keep, Lookup, PerKey, PerWindow, Row, RowValue, Rows, Shape, Slides,
+    Handle, Keep, Lookup, PerKey, PerWindow, Row, RowValue, Rows, Shape, Slides, Weight,
 };
 pub(crate) use lsm::cache::Cache;
 pub(crate) use lsm::periods::{Periods, hashes_of_key};

@@ -162,6 +162,11 @@ pub(crate) trait Format<K: Key, V>: Send {
         Ok(value)
     }
 
+    /// False if [`Self::check`] accepts every value.
+    fn has_checks(&self) -> bool {
+        false
+    }
+
     /// Decodes the records that a restored value holds as bytes, if their type can have changed
     /// unnoticed. Later, a failure would count as a panic of the job, and drop a record or a timer.
     fn check(&self, _: &K::View<'_>, _: &V) -> Result<(), Malformed> {

@@ -312,13 +312,43 @@ impl<K: Key, V: State> Table<K, V> {
 
     /// Removes an entry for good. One that no snapshot has needs no tombstone, so its slot is free
     /// at once.
-    pub(crate) fn discard(&mut self, id: EntryId) {
+    pub(crate) fn discard(&mut self, id: EntryId) -> Option<V> {
         let (at, open) = (self.group_of_entry(id), self.epochs.open);
-        if self.change_group(at, |group| group.free_if_new(id.index, open)) {
-            self.len -= 1;
-        } else {
-            self.remove_at(at, id.index);
-        }
+        let freed = self.change_group(at, |group| group.free_if_new(id.index, open));
+        self.len -= usize::from(freed.is_some());
+        freed.or_else(|| self.remove_at(at, id.index))
+    }
+
+    /// Sets or discards a value. Returns its slot and the value before; none if nothing changes.
+    pub(super) fn replace(
+        &mut self,
+        hash: u64,
+        key: &K::View<'_>,
+        mut value: Option<V>,
+    ) -> Option<(EntryId, Option<V>)> {
+        let Some(heap) = value.as_ref().map(V::heap_bytes) else {
+            let (id, _) = self.get(hash, key)?;
+            return Some((id, self.discard(id)));
+        };
+        let (id, there, _) =
+            self.get_or_insert_with(hash, key, || value.take().expect("it is set"));
+        let before = value.map(|value| core::mem::replace(there, value));
+        before.iter().for_each(|it| self.note_heap(id, it.heap_bytes(), heap));
+        Some((id, before))
+    }
+
+    /// The heap memory of a value has changed. Otherwise only the next snapshot would notice.
+    pub(crate) fn note_heap(&mut self, id: EntryId, before: usize, now: usize) {
+        self.change_group(self.group_of_entry(id), |group| group.note_heap(id.index, before, now));
+    }
+
+    /// The entries of a group, which is counted from the table's first one.
+    pub(super) fn entries_of(&self, at: usize) -> impl Iterator<Item = (EntryId, K::View<'_>, &V)> {
+        let group = &self.groups[at];
+        (0..group.used_entries()).filter_map(move |index| match group.slot(index) {
+            Slot::Live { value, .. } => Some((self.id(at, index), group.key(index), value)),
+            _ => None,
+        })
     }
 
     /// Undoes a removal of the open epoch: the entry has this value again, in its place.

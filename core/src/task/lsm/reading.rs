@@ -7,14 +7,10 @@ use alloc::vec::Vec;
 use super::super::error::TaskError;
 use super::super::store::{Requests, misdirected};
 use crate::effect::Effect;
-use crate::flow::state::lsm::{Answer, LsmTree, Read};
+use crate::flow::state::lsm::{Answer, FAILURES_MAX, LsmTree, Read};
 use crate::id::Token;
 use crate::request::StoreReply;
 use crate::time::Time;
-
-/// Reads in a row that may find an SST file damaged or missing. A cache may have spoilt it, or a
-/// compaction may have replaced it since the read was planned.
-const FAILURES_MAX: u32 = 4;
 
 pub(super) struct Reading {
     requests: Requests<()>,

@@ -17,7 +17,10 @@ use crate::flow::state::group::Change;
 use crate::flow::state::lsm::cache::Cache;
 use crate::flow::state::lsm::lazy_expiry::LazyExpiry;
 use crate::flow::state::lsm::residents::{Residents, Swept};
-use crate::flow::state::lsm::{ByClock, EVENT, Encoded, Entry, Unsorted, WALL, for_each_key};
+use crate::flow::state::lsm::{
+    ByClock, EVENT, Encoded, Entry, TableKind, Unsorted, WALL, for_each_key,
+};
+use crate::flow::state::pages::{Page, PageId, PageKind, PageName, Pages, fold_page};
 use crate::flow::state::snapshot::{GROWTH, LIVE, SnapshotReader, TOMBSTONE};
 use crate::flow::state::storage::Storage;
 use crate::flow::state::table::{Cursor, EntryId};
@@ -26,13 +29,16 @@ use crate::time::{EventTime, WallTime};
 
 const OF_RUN: Malformed = Malformed::new("entry");
 
+/// How stored values are converted: as a whole, and the records in them.
+type Conversions = (Conversion, Vec<Conversion>);
+
 /// Adds an entry to a flush. `wakes` is asked if it has a value.
 #[inline]
 fn add_to_flush<K: Key, V: State>(
     key: &K::View<'_>,
     hash: u64,
     change: Change<&V>,
-    is_timer: bool,
+    table: TableKind,
     wakes: impl FnOnce(&V) -> ByClock<Option<i64>>,
     out: &mut Unsorted,
 ) {
@@ -45,7 +51,7 @@ fn add_to_flush<K: Key, V: State>(
     let key_len = out.scratch.len();
     value.inspect(|value| value.save(&mut out.scratch));
     let timers = value.map(wakes).unwrap_or_default();
-    out.add(Entry { hash, is_timer, flag, timers, key: &[], value: &[] }, key_len);
+    out.add(Entry { hash, table, flag, timers, key: &[], value: &[] }, key_len);
 }
 
 /// The value of the first entry with what the others add to it. `load` reads each of them.
@@ -57,11 +63,6 @@ fn fold_entries<V: State>(
     let mut value = load(&mut { first.value })?;
     growths.iter().try_for_each(|growth| value.grow(load(&mut { growth.value })?))?;
     Ok(value)
-}
-
-fn move_timer(time_index: &mut TimeIndex, at: Timer, from: EntryId, to: Option<EntryId>) {
-    time_index.remove(at, from);
-    to.inspect(|to| time_index.insert(at, *to));
 }
 
 impl<S: Storage, M, T: Key> Keyed<S, M, T> {
@@ -86,8 +87,43 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
         id
     }
 
-    /// How the values that an object describes are converted: as a whole, and the records in them.
-    fn conversions(&mut self, types: &SnapshotReader<'_>) -> Option<(Conversion, Vec<Conversion>)> {
+    #[inline]
+    fn load_value(
+        &self,
+        key: &KeyView<'_, S>,
+        input: &mut &[u8],
+        conversions: Option<&Conversions>,
+    ) -> Result<S::Value, Malformed> {
+        match conversions {
+            None => S::Value::load(input),
+            Some((whole, records)) if records.is_empty() => whole.load(input),
+            Some((whole, records)) => self.format.convert(key, whole.load(input)?, records),
+        }
+    }
+
+    /// Inserts a page. An import has `conversions`.
+    fn load_page(
+        &mut self,
+        entry: &Entry<'_>,
+        conversions: Option<&Conversions>,
+    ) -> Result<(), Malformed> {
+        let (name, mut page) = (PageName::decode(entry.key)?, Page::stored(entry));
+        if conversions.is_some() && name.has_values() {
+            let key = S::Key::decode(&mut { name.key })?;
+            let value = fold_page(entry.value, |it| self.load_value(&key, it, conversions))?;
+            page = Page::of(&value, page.wake);
+        }
+        self.check_page(entry.key, &page.bytes)?;
+        let pages = self.pages.as_mut().ok_or(OF_RUN)?;
+        pages.insert_stored(entry, page, &self.clocks);
+        if conversions.is_some() && name.kind != PageKind::Timer && !name.key.is_empty() {
+            pages.imported.push(PageId { hash: entry.hash, name: entry.key.to_vec() });
+        }
+        Ok(())
+    }
+
+    /// Those of the values that an object describes.
+    fn conversions(&mut self, types: &SnapshotReader<'_>) -> Option<Conversions> {
         let mut clocks = GroupClocks::new(self.clocks.groups());
         let mut records = self.format.load("", types, &mut clocks).ok()?.conversions;
         if records.iter().all(Conversion::is_same) {
@@ -101,6 +137,28 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
 impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
     fn residents(&mut self) -> &mut Residents {
         &mut self.residents
+    }
+
+    fn pages(&mut self) -> Option<&mut Pages> {
+        self.pages.as_deref_mut()
+    }
+
+    fn expect_pages(&mut self) {
+        self.pages_or_new();
+    }
+
+    fn check_page(&self, name: &[u8], bytes: &[u8]) -> Result<(), Malformed> {
+        let mut name = PageName::decode(name)?;
+        if !name.has_values() || !self.format.has_checks() {
+            return Ok(());
+        }
+        self.format.check(&S::Key::decode(&mut name.key)?, &fold_page(bytes, S::Value::load)?)
+    }
+
+    fn pass_backlog(&mut self, most: usize) -> usize {
+        // Unlike other entries, the timers in a root do not wait for the horizon.
+        let pages = self.pages.as_ref().filter(|_| self.timers.is_some());
+        self.residents.pass_backlog(most, &|hash| pages.is_none_or(|it| it.has_waking(hash)))
     }
 
     fn lazy_expiry(&mut self) -> Option<&mut LazyExpiry> {
@@ -117,7 +175,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
     }
 
     fn entries(&self) -> usize {
-        self.storage.len() + self.timer_count()
+        self.storage.len() + self.timer_count() + self.pages.as_ref().map_or(0, |it| it.len())
     }
 
     fn is_slow_in_lsm(&self) -> bool {
@@ -157,7 +215,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
     }
 
     fn end_lsm(&mut self, epoch: Epoch) {
-        self.is_lsm = false;
+        (self.is_lsm, self.pages, self.residents.has_pages) = (false, None, false);
         self.storage.table().abort_snapshot();
         self.storage.end_lsm(epoch);
         if let Some(timers) = &mut self.timers {
@@ -180,6 +238,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
         if let Some(timers) = &mut self.timers {
             timers.begin_flush(is_full);
         }
+        self.pages.iter_mut().for_each(|pages| pages.begin_flush(is_full));
     }
 
     fn flush_group(&mut self, out: &mut Unsorted) -> Option<usize> {
@@ -191,7 +250,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
                 [format.wake(&key, value).map(|at| at.0), unseen.map(|at| at.0)]
             };
             let hash = residents.hash(S::Key::hash(&key, 0), || format.time(&key));
-            add_to_flush::<S::Key, _>(&key, hash, change, false, wakes, out);
+            add_to_flush::<S::Key, _>(&key, hash, change, TableKind::Values, wakes, out);
         });
         let timers = self.timers.as_mut().and_then(|timers| {
             timers.flush_group(&mut |key, arena, change| {
@@ -200,10 +259,11 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
                 let wakes =
                     |wakes: &bool| [!is_wall, is_wall].map(|is| (is && *wakes).then_some(at));
                 let hash = TimerKey::<T>::hash(&key, 0);
-                add_to_flush::<TimerKey<T>, _>(&key, hash, change, true, wakes, out);
+                add_to_flush::<TimerKey<T>, _>(&key, hash, change, TableKind::Timers, wakes, out);
             })
         });
-        Some(entries? + timers.unwrap_or(0))
+        let pages = self.pages.as_mut().and_then(|pages| pages.flush_group(out));
+        Some(entries? + timers.unwrap_or(0) + pages.unwrap_or(0))
     }
 
     fn load(
@@ -214,13 +274,17 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
         let conversions = types.map(|types| self.conversions(types).ok_or(OF_RUN)).transpose()?;
         self.lazy_expiry.iter_mut().for_each(LazyExpiry::note_load);
         self.loaded = types.map(|_| Vec::new());
+        self.pages.iter_mut().for_each(|pages| pages.imported.clear());
         // The pass of the end has given all entries that were in memory before, and these are gone.
         self.pass = self.has_passed.then(Cursor::default);
         for_each_key(entries, &mut |of_key| {
             let Some(last) = of_key.last().filter(|last| !last.is_tombstone()) else {
                 return Ok(());
             };
-            if last.is_timer {
+            if last.table == TableKind::Pages {
+                return self.load_page(last, conversions.as_ref());
+            }
+            if last.table == TableKind::Timers {
                 let key = TimerKey::<T>::decode(&mut { last.key })?;
                 let (timers, wakes) = (self.timers.as_mut().ok_or(OF_RUN)?, last.timers);
                 let id = timers.insert_stored(last.hash, &key, wakes != [None; 2]);
@@ -232,11 +296,8 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
                 return Ok(());
             }
             let key = S::Key::decode(&mut { last.key })?;
-            let mut value = fold_entries(of_key, |input| match &conversions {
-                None => S::Value::load(input),
-                Some((whole, records)) if records.is_empty() => whole.load(input),
-                Some((whole, records)) => self.format.convert(&key, whole.load(input)?, records),
-            })?;
+            let mut value =
+                fold_entries(of_key, |it| self.load_value(&key, it, conversions.as_ref()))?;
             self.format.check(&key, &value)?;
             let wakes = (last.timers[EVENT].map(EventTime), last.timers[WALL].map(WallTime));
             wakes.0.inspect(|at| self.format.set_wake(&mut value, *at));
@@ -268,6 +329,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
         if let Some(timers) = &self.timers {
             entries += timers.for_each_changed(group, &mut |hash, _| changed.push(hash));
         }
+        entries += self.pages.as_ref().map_or(0, |pages| pages.list_changed(group, &mut changed));
         changed.retain(|_| *bug != Some(Fault::EvictBeforeStored));
         let swept = residents.sweep(group, entries, &changed, is_urgent);
         if !swept.evicts {
@@ -280,16 +342,17 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
             if *bug != Some(Fault::KeepStalePlace) {
                 format
                     .wake(key, value)
-                    .inspect(|at| move_timer(time_index, Timer::Event(*at), from, to));
+                    .inspect(|at| time_index.on_moved(Timer::Event(*at), from, to));
                 pace.on_moved(from, to);
             }
         });
         if let Some(timers) = &mut self.timers {
             let stays = |hash| residents.is_resident(hash) && *bug != Some(Fault::EvictTimersAlone);
             timers.retain(group, &|hash, _| stays(hash), &mut |key, _, from, to| {
-                move_timer(time_index, timer_of(key.0), from, to)
+                time_index.on_moved(timer_of(key.0), from, to)
             });
         }
+        self.pages.iter_mut().for_each(|it| it.retain(group, &|hash| residents.is_resident(hash)));
         swept
     }
 
@@ -298,6 +361,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
         if let Some(timers) = &mut self.timers {
             timers.drop_entries();
         }
+        self.pages.iter_mut().for_each(|pages| pages.clear());
         (self.time_index, self.loaded) = (TimeIndex::default(), None);
         self.pace.clear();
     }

@@ -7,6 +7,7 @@
 //! Invariant: between two calls of an operator, only the store knows where an entry is.
 
 mod cache;
+mod paging;
 mod rows;
 mod slides;
 mod time_index;
@@ -22,9 +23,11 @@ use core::ops::Range;
 
 use arrayvec::ArrayVec;
 
+pub(crate) use self::paging::Weight;
 pub(crate) use self::rows::{Row, RowValue, Rows, Shape};
 pub(crate) use self::slides::Slides;
-use self::time_index::{Pace, TimeIndex};
+use self::time_index::Pace;
+pub(super) use self::time_index::TimeIndex;
 use self::timers::{TIMERS, TimerKey};
 pub(crate) use self::undo::Keep;
 use self::undo::{Undo, UndoLog};
@@ -33,17 +36,18 @@ use super::clocks::GroupClocks;
 use super::lsm::cache::Cache;
 use super::lsm::lazy_expiry::LazyExpiry;
 use super::lsm::residents::Residents;
+use super::pages::Pages;
 use super::saved::{Format, Loaded, Snapshotted, restore};
 use super::snapshot::{SnapshotReader, SnapshotWriter};
 use super::storage::Storage;
 use super::table::{AHEAD, Cursor, EntryId, Table};
 use crate::api::conversion::Conversion;
 use crate::api::key::Key;
+use crate::api::process::Timer;
 use crate::api::record::Record;
 use crate::api::state::State;
 use crate::fault::Fault;
 use crate::flow::logic::{Captured, SnapshotOrder};
-use crate::flow::state::group::Slot;
 use crate::id::Epoch;
 use crate::time::{Duration, EventTime, WallTime};
 
@@ -74,6 +78,8 @@ pub(crate) struct Keyed<S: Storage, M = (), T: Key = u8> {
     storage: S,
     /// Timers that are saved as entries of their own. The value of a quiet one is false.
     timers: Option<Table<TimerKey<T>, bool>>,
+    /// None until a key is split.
+    pages: Option<Box<Pages>>,
     clocks: GroupClocks,
     time_index: TimeIndex,
     pace: Pace,
@@ -119,6 +125,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
         Self {
             storage: S::new(groups.0.clone(), groups.1),
             timers: None,
+            pages: None,
             clocks: GroupClocks::new(groups.clone()),
             time_index: TimeIndex::default(),
             pace: Pace::new(None),
@@ -187,6 +194,11 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
         self.storage.value_mut(entry.0).expect(IS_LIVE)
     }
 
+    /// Counts a change of the heap memory of a value in the table, before a snapshot measures it.
+    pub(crate) fn note_heap(&mut self, entry: Handle, before: usize, now: usize) {
+        self.storage.table().note_heap(entry.0, before, now);
+    }
+
     /// A value, for a change that a panic undoes. `keep` says how.
     #[inline(always)]
     pub(crate) fn change_value(
@@ -240,10 +252,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     /// The next entry whose event time has come, and that time.
     #[inline]
     pub(crate) fn next_woken(&mut self) -> Option<(EventTime, Handle)> {
-        let mut until = self.clocks.now();
-        if self.residents.divides_keys() && self.bug != Some(Fault::WakeBeyondHorizon) {
-            until = until.min(self.residents.horizon);
-        }
+        let until = self.clocks.now().min(self.horizon());
         loop {
             let (at, id) = self.time_index.pop_event(until)?;
             if let Some(entry) = self.still_live(id) {
@@ -255,7 +264,8 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
 
     /// The earliest event time for which an entry or a timer waits.
     pub(crate) fn next_wake(&self) -> Option<EventTime> {
-        self.time_index.event_timers().next().map(|(at, _)| at)
+        let of_pages = self.pages.as_ref().and_then(|pages| pages.next_wake());
+        self.time_index.event_timers().next().map(|(at, _)| at).into_iter().chain(of_pages).min()
     }
 
     /// An entry has something to show at the next multiple of the span of [`Self::with_pace`].
@@ -356,11 +366,19 @@ impl<K: Key, V: State, M, T: Key> PerKey<K, V, M, T> {
         self.storage.discard(entry.0);
     }
 
+    /// As [`Self::discard`], for a value that moves to a page.
+    pub(crate) fn take(&mut self, entry: Handle) -> V {
+        let wake = self.format.wake(&self.key(entry), self.value(entry));
+        wake.inspect(|at| self.time_index.remove(Timer::Event(*at), entry.0));
+        self.storage.discard(entry.0).expect(IS_LIVE)
+    }
+
     /// Discards the restored entries of the keys for which `is_gone` is true.
     pub(crate) fn discard_where(&mut self, is_gone: impl Fn(K::View<'_>) -> bool) {
         let mut gone = self.restored_entries();
         gone.retain(|entry| is_gone(self.key(*entry)));
         gone.into_iter().for_each(|entry| self.discard(entry));
+        self.retain_imported(|key, _| !is_gone(key));
     }
 
     /// Requests from memory what a write of this key reads, and where a new entry would go.
@@ -373,11 +391,8 @@ impl<K: Key, V: State, M, T: Key> PerKey<K, V, M, T> {
 
     /// The entries in memory of the key group that has this hash.
     pub(crate) fn entries_near(&self, hash: u64) -> impl Iterator<Item = (K::View<'_>, &V)> {
-        let group = &self.storage.groups[self.storage.group_of_hash(hash)];
-        (0..group.used_entries()).filter_map(|index| match group.slot(index) {
-            Slot::Live { value, .. } => Some((group.key(index), value)),
-            _ => None,
-        })
+        let entries = self.storage.entries_of(self.storage.group_of_hash(hash));
+        entries.map(|(_, key, value)| (key, value))
     }
 
     /// From now on, [`Self::next_of_pass`] gives each entry once.
@@ -526,7 +541,10 @@ impl<S: Storage, M, T: Key> Snapshotted for Keyed<S, M, T> {
         let timers = self.timers.as_ref().map_or(0, Table::allocated);
         let lists =
             self.time_index.allocated() + self.pace.allocated() + self.residents.allocated();
-        self.storage.allocated() + timers + lists
+        self.storage.allocated()
+            + timers
+            + lists
+            + self.pages.as_ref().map_or(0, |it| it.allocated())
     }
 
     fn late(&self) -> u64 {

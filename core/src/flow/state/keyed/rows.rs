@@ -346,6 +346,10 @@ impl<K: Key, V: RowValue<K>> Format<K, Row<V>> for Shape {
         conversions.iter().try_fold(row.value, |value, it| value.convert(key, it)).map(Row::new)
     }
 
+    fn has_checks(&self) -> bool {
+        self.records.as_ref().is_some_and(|it| it.check.is_some())
+    }
+
     fn check(&self, key: &K::View<'_>, row: &Row<V>) -> Result<(), Malformed> {
         let Some(check) = self.records.as_ref().and_then(|it| it.check) else { return Ok(()) };
         row.value.clone().convert(key, &Conversion::Same(check)).map(drop)

@@ -8,7 +8,7 @@ use crate::time::{Duration, EventTime, WallTime, micros};
 
 /// Entries by the time at which they wake.
 #[derive(Default)]
-pub(super) struct TimeIndex {
+pub(crate) struct TimeIndex {
     events: BTreeSet<(EventTime, EntryId)>,
     walls: BTreeSet<(WallTime, EntryId)>,
     /// Restored wakes that an earlier task may have run, because its watermark was ahead. They are
@@ -18,7 +18,7 @@ pub(super) struct TimeIndex {
 
 impl TimeIndex {
     #[inline]
-    pub(super) fn insert(&mut self, at: Timer, id: EntryId) {
+    pub(crate) fn insert(&mut self, at: Timer, id: EntryId) {
         match at {
             Timer::Event(at) => self.events.insert((at, id)),
             Timer::Wall(at) => self.walls.insert((at, id)),
@@ -26,7 +26,7 @@ impl TimeIndex {
     }
 
     /// Inserts the timer entry of a restored entry, whose key had reached the event time `clock`.
-    pub(super) fn restore(&mut self, at: Timer, id: EntryId, clock: EventTime) {
+    pub(crate) fn restore(&mut self, at: Timer, id: EntryId, clock: EventTime) {
         self.insert(at, id);
         if let Timer::Event(at) = at
             && at <= clock
@@ -35,21 +35,27 @@ impl TimeIndex {
         }
     }
 
-    pub(super) fn remove(&mut self, at: Timer, id: EntryId) {
+    pub(crate) fn remove(&mut self, at: Timer, id: EntryId) {
         match at {
             Timer::Event(at) => self.events.remove(&(at, id)),
             Timer::Wall(at) => self.walls.remove(&(at, id)),
         };
     }
 
+    /// An entry has another slot, or has been evicted.
+    pub(crate) fn on_moved(&mut self, at: Timer, from: EntryId, to: Option<EntryId>) {
+        self.remove(at, from);
+        to.inspect(|to| self.insert(at, *to));
+    }
+
     /// As [`Self::restore`], for a task that has reached the event time `now`.
-    pub(super) fn load(&mut self, at: Timer, id: EntryId, (now, clock): (EventTime, EventTime)) {
+    pub(crate) fn load(&mut self, at: Timer, id: EntryId, (now, clock): (EventTime, EventTime)) {
         if clock > now { self.restore(at, id, clock) } else { self.insert(at, id) }
     }
 
     /// Removes the next timer entry that is due at this watermark.
     #[inline]
-    pub(super) fn pop_event(&mut self, clock: EventTime) -> Option<(EventTime, EntryId)> {
+    pub(crate) fn pop_event(&mut self, clock: EventTime) -> Option<(EventTime, EntryId)> {
         // These come first: one timer may set another that is earlier than the next restored one.
         if self.events.first().is_some_and(|(at, _)| *at <= clock) {
             return self.events.pop_first();
@@ -59,21 +65,21 @@ impl TimeIndex {
     }
 
     /// Removes the next timer entry that is due at this wall-clock time.
-    pub(super) fn pop_wall(&mut self, wall: WallTime) -> Option<(WallTime, EntryId)> {
+    pub(crate) fn pop_wall(&mut self, wall: WallTime) -> Option<(WallTime, EntryId)> {
         self.next_wall().filter(|at| *at <= wall)?;
         self.walls.pop_first()
     }
 
     /// What waits for event time, the earliest first.
-    pub(super) fn event_timers(&self) -> impl Iterator<Item = (EventTime, EntryId)> {
+    pub(crate) fn event_timers(&self) -> impl Iterator<Item = (EventTime, EntryId)> {
         self.events.iter().copied()
     }
 
-    pub(super) fn next_wall(&self) -> Option<WallTime> {
+    pub(crate) fn next_wall(&self) -> Option<WallTime> {
         self.walls.first().map(|(at, _)| *at)
     }
 
-    pub(super) fn allocated(&self) -> usize {
+    pub(crate) fn allocated(&self) -> usize {
         // Times mostly come in their order, which leaves the nodes of a tree half full.
         2 * (self.events.len() + self.walls.len() + self.overdue.len())
             * size_of::<(EventTime, EntryId)>()

@@ -7,6 +7,11 @@ use super::Keyed;
 use super::undo::Undo;
 use crate::api::key::{Key, Scoped};
 use crate::api::process::{Overdue, Timer};
+use crate::api::record::{Record, encoded};
+use crate::fault::Fault;
+use crate::flow::state::Periods;
+use crate::flow::state::clocks::LAST;
+use crate::flow::state::pages::{Page, PageId, PageKind, Pager, TAIL};
 use crate::flow::state::storage::Storage;
 use crate::flow::state::table::{EntryId, Table};
 use crate::time::{EventTime, WallTime};
@@ -45,6 +50,9 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     /// Sets a timer, unless the key has it. A panic undoes that. It is quiet until it is set once
     /// without `is_quiet`.
     pub(crate) fn set_timer(&mut self, hash: u64, key: T::View<'_>, timer: Timer, is_quiet: bool) {
+        if let Some(at) = self.paged_time(hash, timer) {
+            return self.set_timer_page(hash, at, &encoded::<T>(&key), true);
+        }
         let (id, wakes, inserted) =
             self.timers().get_or_insert_with(hash, &(scope(timer), key), || false);
         *wakes |= !is_quiet;
@@ -56,9 +64,51 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
 
     /// Clears a timer, if the key has it. A panic undoes that.
     pub(crate) fn clear_timer(&mut self, hash: u64, key: T::View<'_>, timer: Timer) {
+        if let Some(at) = self.paged_time(hash, timer) {
+            return self.set_timer_page(hash, at, &encoded::<T>(&key), false);
+        }
         let Some((id, _)) = self.timers().get(hash, &(scope(timer), key)) else { return };
         self.remove_timer(timer, id);
         self.undo.push(id, Undo::TimerCleared(timer));
+    }
+
+    /// The time of a timer that is a page. The last pass finds those of the end in their root.
+    #[inline(always)]
+    fn paged_time(&self, hash: u64, timer: Timer) -> Option<EventTime> {
+        let Timer::Event(at) = timer else { return None };
+        (at < EventTime::MAX && self.has_waking_pages(hash)).then_some(at)
+    }
+
+    fn set_timer_page(&mut self, root: u64, at: EventTime, key: &[u8], is_set: bool) {
+        let (mut pager, key) = (self.pager(), [&at.0.to_le_bytes()[..], &[0], key].concat());
+        let id = PageId::new(pager.hash_at(root, Periods::SHORT, at), PageKind::Timer, TAIL, &key);
+        pager.set_counted(Pager::waking(root), id, is_set.then(|| Page::of(&true, Some(at))));
+    }
+
+    /// Moves a timer of event time from its root to a page.
+    #[cold]
+    pub(super) fn split_timer(&mut self, id: EntryId) {
+        let (root, at, key) = {
+            let ((at, _), key) = self.timers().key(id);
+            (T::hash(&key, 0), EventTime(at), encoded::<T>(&key))
+        };
+        if self.bug != Some(Fault::SplitKeepsBoth) || self.has_waking_pages(root) {
+            self.timers().discard(id);
+            self.time_index.remove(Timer::Event(at), id);
+        }
+        self.set_timer_page(root, at, &key, true);
+        self.pages_or_new().begin_call();
+    }
+
+    #[cold]
+    fn take_paged_timer(&mut self, key: &mut Vec<u8>) -> Option<Timer> {
+        self.take_due_page::<TimerKey<T>, bool>(key)?;
+        // A panic of its call does not bring it back.
+        self.pages_or_new().begin_call();
+        let mut rest = key.as_slice();
+        let scope = <(i64, bool)>::decode(&mut rest).expect("invariant: it was decoded just now");
+        key.drain(..key.len() - rest.len());
+        Some(timer_of(scope))
     }
 
     pub(super) fn remove_timer(&mut self, timer: Timer, id: EntryId) {
@@ -69,8 +119,15 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     /// Removes the next timer that is due for good, and puts its encoded key into `key`. Timers of
     /// event time come first.
     pub(crate) fn take_timer(&mut self, wall: WallTime, key: &mut Vec<u8>) -> Option<Timer> {
-        let event =
-            self.time_index.pop_event(self.clocks.now()).map(|(at, id)| (Timer::Event(at), id));
+        let mut until = self.clocks.now();
+        if self.has_pages() {
+            if let Some(timer) = self.take_paged_timer(key) {
+                return Some(timer);
+            }
+            // Of the timers in roots, only those of the end can have pages before them.
+            until = until.min(self.horizon().max(LAST));
+        }
+        let event = self.time_index.pop_event(until).map(|(at, id)| (Timer::Event(at), id));
         let due =
             event.or_else(|| self.time_index.pop_wall(wall).map(|(at, id)| (Timer::Wall(at), id)));
         self.lazy_expiry

@@ -12,6 +12,7 @@ use crate::api::state::State;
 use crate::fault::Fault;
 use crate::flow::state::SnapshotReader;
 use crate::flow::state::group::{Change, Group, Slot};
+use crate::flow::state::pages::Pages;
 use crate::flow::state::scan::Scan;
 use crate::flow::state::table::{EntryId, Table};
 use crate::id::Epoch;
@@ -25,6 +26,18 @@ use crate::time::EventTime;
 pub trait Cache {
     /// Which keys are in memory.
     fn residents(&mut self) -> &mut Residents;
+
+    /// None unless a key was split.
+    fn pages(&mut self) -> Option<&mut Pages>;
+
+    /// The restored sorted runs may have pages.
+    fn expect_pages(&mut self);
+
+    /// Decodes a page, if the type of its records can have changed unnoticed.
+    fn check_page(&self, name: &[u8], bytes: &[u8]) -> Result<(), Malformed>;
+
+    /// How many of the next records may run during a backlog of timers, up to `most`.
+    fn pass_backlog(&mut self, most: usize) -> usize;
 
     /// Some if keys expire without being loaded.
     fn lazy_expiry(&mut self) -> Option<&mut LazyExpiry>;

@@ -5,7 +5,8 @@
 //! entry: hash u64, length of the rest, bits u8, timers i64 (0 to 2), length of the key, key, value
 //! ```
 //! Integers are little endian, and lengths in an entry LEB128. The two lowest bits are the flag of
-//! a snapshot's entry. Then follow the table, and one bit for each timer entry.
+//! a snapshot's entry. Then follow one bit for the table of timers, one for each timer entry, and
+//! one for the table of pages.
 
 use alloc::vec::Vec;
 
@@ -17,6 +18,7 @@ pub(super) const FRAME: usize = 8;
 const FLAG: u8 = 0b11;
 const IS_TIMER: u8 = 0b100;
 const HAS_TIMER: [u8; 2] = [0b1000, 0b1_0000];
+const IS_PAGE: u8 = 0b10_0000;
 const ENTRY: &str = "entry";
 
 /// Something for event time, and the same for the wall clock.
@@ -25,12 +27,20 @@ pub(crate) type ByClock<T> = [T; 2];
 pub(crate) const EVENT: usize = 0;
 pub(crate) const WALL: usize = 1;
 
+/// A table of the keyed store, as its bits in an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
+pub(crate) enum TableKind {
+    Values = 0,
+    Timers = IS_TIMER,
+    Pages = IS_PAGE,
+}
+
 /// A change of one key in one table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry<'a> {
     pub(crate) hash: u64,
-    /// It belongs to the table of timers.
-    pub(crate) is_timer: bool,
+    pub(crate) table: TableKind,
     /// As in a snapshot: a tombstone, a value, or what was added to the value.
     pub(crate) flag: u8,
     /// When its key has to be in memory again, in microseconds.
@@ -54,8 +64,7 @@ impl Entry<'_> {
         u64::encode(&self.hash, out);
         put_len(1 + 8 * timers.clone().count() + key_len + self.key.len() + self.value.len(), out);
         let has_timer = |clock: usize| self.timers[clock].map_or(0, |_| HAS_TIMER[clock]);
-        let table = if self.is_timer { IS_TIMER } else { 0 };
-        out.push(self.flag | table | has_timer(EVENT) | has_timer(WALL));
+        out.push(self.flag | self.table as u8 | has_timer(EVENT) | has_timer(WALL));
         timers.for_each(|at| i64::encode(at, out));
         put_len(self.key.len(), out);
         out.extend_from_slice(self.key);
@@ -88,14 +97,17 @@ impl<'a> Encoded<'a> {
         take_len(input, ENTRY)?;
         let bits = u8::decode(input)?;
         let flag = bits & FLAG;
-        if flag > GROWTH || bits >= 2 * HAS_TIMER[WALL] {
-            return Err(Malformed::new(ENTRY));
-        }
+        let table = match (bits & !(FLAG | HAS_TIMER[EVENT] | HAS_TIMER[WALL]), flag) {
+            (0, ..=GROWTH) => TableKind::Values,
+            (IS_TIMER, ..=GROWTH) => TableKind::Timers,
+            (IS_PAGE, ..GROWTH) => TableKind::Pages,
+            _ => return Err(Malformed::new(ENTRY)),
+        };
         let mut timer = |clock: usize| (bits & HAS_TIMER[clock] != 0).then(|| i64::decode(input));
         let timers = [timer(EVENT).transpose()?, timer(WALL).transpose()?];
         let len = take_len(input, ENTRY)?;
         let key = take(input, len, ENTRY)?;
-        Ok(Entry { hash, is_timer: bits & IS_TIMER != 0, flag, timers, key, value: input })
+        Ok(Entry { hash, table, flag, timers, key, value: input })
     }
 }
 
@@ -115,7 +127,7 @@ pub(crate) fn for_each_key<'a>(
         for entry in of_hash {
             decoded.push(entry.decode()?);
         }
-        let key = |entry: &Entry<'a>| (entry.is_timer, entry.key);
+        let key = |entry: &Entry<'a>| (entry.table, entry.key);
         decoded.sort_by_key(key);
         for of_key in decoded.chunk_by(|one, other| key(one) == key(other)) {
             each(&of_key[of_key.iter().rposition(|it| !it.is_growth()).unwrap_or(0)..])?;

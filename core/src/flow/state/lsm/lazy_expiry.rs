@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ByClock, EVENT, Encoded, Entry, WALL, for_each_key};
+use super::{ByClock, EVENT, Encoded, Entry, TableKind, WALL, for_each_key};
 use crate::api::process::{Lifetime, Overdue};
 use crate::api::record::{Malformed, Record};
 
@@ -192,7 +192,7 @@ impl LazyExpiry {
         let history = &self.history;
         Ok(if entry.is_tombstone() {
             false
-        } else if entry.is_timer {
+        } else if entry.table == TableKind::Timers {
             let at = i64::decode(&mut { entry.key })?;
             // Earlier releases gave each such key a timer for the end of the input.
             !(history.is_wall && at == i64::MAX) && (at > until || entry.timers != [None; 2])

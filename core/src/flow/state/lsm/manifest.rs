@@ -20,13 +20,18 @@ use crate::flow::state::lsm::lazy_expiry::History;
 pub const LSM_VERSION: u16 = 5;
 /// The first version of the protocol between processes whose builds read that format.
 pub const LSM_VERSION_SINCE: u16 = 13;
-/// What SST files and manifests begin with.
+/// The format of a manifest whose SST files may have the pages of large keys.
+pub const PAGES_VERSION: u16 = 6;
+/// The first version of the protocol between processes whose builds read that format.
+pub const PAGES_VERSION_SINCE: u16 = 14;
+const HEADER_WITH_PAGES: [u8; 6] = [b'G', b'S', b'N', b'P', PAGES_VERSION as u8, 0];
+/// What SST files and other manifests begin with.
 pub(super) const HEADER: [u8; 6] = [b'G', b'S', b'N', b'P', LSM_VERSION as u8, 0];
 
 /// True if an object of a chain that begins like this is an SST file or a manifest.
 #[must_use]
 pub fn is_lsm(beginning: &[u8]) -> bool {
-    beginning.starts_with(&HEADER)
+    beginning.starts_with(&HEADER) || beginning.starts_with(&HEADER_WITH_PAGES)
 }
 
 /// True if this is the name of an SST file of a large state. SST files are read in
@@ -53,16 +58,23 @@ pub(crate) struct Manifest {
     runs: Vec<Vec<Span>>,
     /// Only for a task whose keys expire lazily.
     pub(crate) history: Option<History>,
+    /// The header says this.
+    #[serde(skip)]
+    pub(crate) has_pages: bool,
 }
 
 impl Manifest {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let malformed = |what| SnapshotError::Malformed { at: HEADER.len(), what };
-        let mut rest = bytes.strip_prefix(&HEADER).ok_or(SnapshotError::NotASnapshot)?;
+        let mut rest = bytes
+            .get(HEADER.len()..)
+            .filter(|_| is_lsm(bytes))
+            .ok_or(SnapshotError::NotASnapshot)?;
         let block = take_block(&mut rest).filter(|_| rest.is_empty());
         let block = block.ok_or(malformed("its list of SST files is damaged"))?;
         let manifest = postcard::from_bytes(block).ok().filter(Self::is_consistent);
-        manifest.ok_or(malformed("its list of SST files contradicts itself"))
+        let manifest = manifest.ok_or(malformed("its list of SST files contradicts itself"))?;
+        Ok(Self { has_pages: bytes.starts_with(&HEADER_WITH_PAGES), ..manifest })
     }
 
     fn is_consistent(&self) -> bool {
@@ -95,8 +107,9 @@ impl LsmTree {
             run.spans.iter().map(|span| Span { file: indexes[span.file], ..*span }).collect()
         };
         let runs = self.runs.iter().map(spans).collect();
-        let manifest = Manifest { snapshot, groups, done, files, runs, history };
-        let mut bytes = HEADER.to_vec();
+        let manifest =
+            Manifest { snapshot, groups, done, files, runs, history, has_pages: self.has_pages };
+        let mut bytes = if self.has_pages { HEADER_WITH_PAGES } else { HEADER }.to_vec();
         put_block(
             &postcard::to_allocvec(&manifest).expect("invariant: it has only lists"),
             &mut bytes,

@@ -33,13 +33,15 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::budget::Budget;
 pub(crate) use self::compaction::{Compaction, CompactionPolicy};
-pub(crate) use self::entry::{ByClock, EVENT, Encoded, Entry, WALL, for_each_key};
+pub(crate) use self::entry::{ByClock, EVENT, Encoded, Entry, TableKind, WALL, for_each_key};
 use self::filter::Filter;
 pub(crate) use self::filter::spread_hash;
 pub(crate) use self::manifest::Manifest;
-pub use self::manifest::{LSM_VERSION, LSM_VERSION_SINCE, is_lsm, is_sst_file};
+pub use self::manifest::{
+    LSM_VERSION, LSM_VERSION_SINCE, PAGES_VERSION, PAGES_VERSION_SINCE, is_lsm, is_sst_file,
+};
 pub use self::outside::{Found, Outside};
-pub(crate) use self::read::{Answer, Covers, Read};
+pub(crate) use self::read::{Answer, Covers, FAILURES_MAX, Read};
 use self::sst::{Index, SstInfo};
 pub(crate) use self::sst::{Lengths, SstWriter, Unsorted, Written};
 pub(crate) use self::timer_entries::Due;
@@ -135,6 +137,8 @@ pub(crate) struct LsmTree {
     /// Counts the changes of the spans.
     revision: u64,
     pub(crate) budget: Budget,
+    /// Its SST files may have pages, so earlier releases must refuse its manifest.
+    pub(crate) has_pages: bool,
     /// Bytes of memory, without the contents of SST files.
     bytes: usize,
     /// The timer entries up to these times have run.

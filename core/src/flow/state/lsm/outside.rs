@@ -3,8 +3,9 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::{Covers, LsmTree, Manifest, Read, for_each_key};
+use super::{Covers, LsmTree, Manifest, Read, TableKind, for_each_key};
 use crate::flow::state::SnapshotError;
+use crate::flow::state::pages::{PageKind, PageName, TAIL};
 use crate::request::Ranges;
 
 /// Bytes that are read at a time.
@@ -20,6 +21,10 @@ pub struct Found {
     pub key: Vec<u8>,
     /// The encoded value, and behind it what was added to it, as in the objects of a chain.
     pub values: Vec<Vec<u8>>,
+    /// A large entry is found in several parts, which have the order of this number.
+    pub part: u64,
+    /// False if the next part does not add to this value, but stands beside it.
+    pub is_continued: bool,
 }
 
 /// Reads the entries of a range of hashes: call [`Self::request`] and [`Self::answer`] in turns.
@@ -80,11 +85,21 @@ impl Outside {
         let mut found = Vec::new();
         let decoded = for_each_key(&answer.entries()?, &mut |entries| {
             let values = entries.iter().map(|entry| entry.value.to_vec()).collect();
-            let first = entries.first().filter(|first| !first.is_tombstone());
-            found.extend(first.map(|it| Found {
-                is_timer: it.is_timer,
-                key: it.key.into(),
+            let Some(first) = entries.first().filter(|it| !it.is_tombstone()) else {
+                return Ok(());
+            };
+            let in_root = |kind| PageName { kind, number: TAIL, key: first.key };
+            let PageName { kind, number, key } = match first.table {
+                TableKind::Values => in_root(PageKind::Part),
+                TableKind::Timers => in_root(PageKind::Timer),
+                TableKind::Pages => PageName::decode(first.key)?,
+            };
+            found.extend((kind != PageKind::Counts).then(|| Found {
+                is_timer: kind == PageKind::Timer,
+                key: key.into(),
                 values,
+                part: number,
+                is_continued: kind == PageKind::Part && number != TAIL,
             }));
             Ok(())
         });

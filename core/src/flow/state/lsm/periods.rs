@@ -21,6 +21,12 @@ pub(crate) fn hashes_of_key(hash: u64, groups: u32) -> (u64, u64) {
     (last - (COUNT - 1), last)
 }
 
+/// One of those hashes, by its number. The numbers wrap around.
+#[inline]
+pub(crate) fn nth_hash(of_key: u64, number: u64, groups: u32) -> u64 {
+    hashes_of_key(of_key, groups).0 + number % COUNT
+}
+
 /// Periods of one length, in microseconds. Stored hashes depend on it, so it has to follow from
 /// what an operator cannot change without losing its state.
 #[derive(Clone, Copy, Debug)]
@@ -39,7 +45,7 @@ impl Periods {
     #[inline]
     pub(crate) fn hash(self, of_key: u64, at: EventTime, groups: u32) -> u64 {
         let number = at.0.div_euclid(self.0).saturating_add_unsigned(COUNT / 2);
-        hashes_of_key(of_key, groups).0 + number.max(0).cast_unsigned().min(COUNT - 1)
+        nth_hash(of_key, number.max(0).cast_unsigned().min(COUNT - 1), groups)
     }
 }
 

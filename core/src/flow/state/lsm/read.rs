@@ -16,6 +16,9 @@ use crate::request::{Blob, ObjectRanges, Ranges};
 /// Blocks that a range may take of a sorted run beyond its share. Otherwise each block of a small
 /// sorted run would end a range, and the next range would read a block of every sorted run again.
 const SPARE_BLOCKS: usize = 2;
+/// Reads in a row that may find an SST file damaged or missing. A cache may have spoilt it, or a
+/// compaction may have replaced it since the read was planned.
+pub(crate) const FAILURES_MAX: u32 = 4;
 
 /// What some bytes of an SST file are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -187,6 +190,13 @@ impl LsmTree {
             }
         }
         Read::of(pieces, Covers::Nothing)
+    }
+
+    /// False if the filters in memory show that no sorted run has this hash.
+    pub(crate) fn may_have(&self, hash: u64) -> bool {
+        let spans = self.runs.iter().filter_map(|run| run.span_from(hash));
+        let mut files = spans.filter(|span| span.first <= hash).map(|span| self.file(span.file));
+        files.any(|file| file.filter.as_ref().is_none_or(|filter| filter.may_have(hash)))
     }
 
     /// Reads all entries of the first of these hashes: of at least one, and of as many as need

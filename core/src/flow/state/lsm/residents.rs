@@ -16,7 +16,7 @@ use crate::api::key::key_group;
 use crate::time::EventTime;
 
 /// A key that is used again and again outlasts this many sweeps.
-const USES_MAX: u8 = 3;
+pub(crate) const USES_MAX: u8 = 3;
 /// A mark beside the uses: the key has a change that no sorted run has.
 const IS_CHANGED: u8 = 0x80;
 /// To age this many keys takes as long as to look at one entry of a table.
@@ -80,6 +80,7 @@ pub struct Residents {
     own: Range<u32>,
     total: u32,
     periods: Option<Periods>,
+    pub(crate) has_pages: bool,
     /// No entry that is not in memory wakes before this event time.
     pub(crate) horizon: EventTime,
     pub(crate) backlog: Backlog,
@@ -110,6 +111,7 @@ impl Residents {
             own,
             total,
             periods,
+            has_pages: false,
             horizon: EventTime::MIN,
             backlog: Backlog::None,
             groups,
@@ -139,7 +141,7 @@ impl Residents {
     /// entries do not wake beyond the horizon then.
     #[inline(always)]
     pub(crate) const fn divides_keys(&self) -> bool {
-        self.has_periods() && !self.is_whole()
+        (self.has_periods() || self.has_pages) && !self.is_whole()
     }
 
     /// The hash in the LSM tree of an entry with this hash of its key, and this time.
@@ -158,6 +160,11 @@ impl Residents {
     /// The key groups of the task.
     pub(crate) fn own_groups(&self) -> Range<u32> {
         self.own.clone()
+    }
+
+    /// The number of key groups that the app has.
+    pub(crate) const fn all_groups(&self) -> u32 {
+        self.total
     }
 
     /// The lowest and the highest hash of the task.
@@ -208,13 +215,22 @@ impl Residents {
         present.find(table_hash(&hash), |it| it.0 == hash).is_some()
     }
 
+    /// As [`Self::is_resident`], and the hash counts as used, up to `most` times.
+    #[inline]
+    pub(crate) fn use_hash(&mut self, hash: u64, most: u8) -> bool {
+        let (at, hash) = (self.group_index(hash), hash.to_le_bytes());
+        let Some(Some(present)) = self.groups.get_mut(at) else { return true };
+        let found = present.find_mut(table_hash(&hash), |it| it.0 == hash);
+        found.map(|(_, uses)| *uses += u8::from(*uses < most)).is_some()
+    }
+
     /// How many of the next records may run during a backlog, up to `most`. A load runs the timers
     /// of a key, unless that is divided.
-    pub(crate) fn pass_backlog(&mut self, most: usize) -> usize {
-        if self.backlog == Backlog::None {
+    pub(crate) fn pass_backlog(&mut self, most: usize, is_divided: &dyn Fn(u64) -> bool) -> usize {
+        if self.backlog == Backlog::None || !self.divides_keys() {
             return most;
         }
-        let waits = |needed: &Needed| !needed.may_overtake && self.has_periods();
+        let waits = |needed: &Needed| !needed.may_overtake && is_divided(needed.first);
         let count = self.ahead.iter().take(most).position(|(_, it)| waits(it)).unwrap_or(most);
         if count == 0 {
             self.backlog = Backlog::Awaited;
@@ -226,15 +242,8 @@ impl Residents {
     pub(crate) fn use_next(&mut self, most: usize) -> usize {
         let mut count = 0;
         while let Some(&(_, needed)) = self.ahead.get(count).filter(|_| count < most) {
-            let at = self.group_index(needed.first);
-            if let Some(Some(present)) = self.groups.get_mut(at) {
-                for hash in needed.hashes().map(u64::to_le_bytes) {
-                    let Some((_, uses)) = present.find_mut(table_hash(&hash), |it| it.0 == hash)
-                    else {
-                        return count;
-                    };
-                    *uses = USES_MAX.min(*uses + 1);
-                }
+            if !needed.hashes().all(|hash| self.use_hash(hash, USES_MAX)) {
+                return count;
             }
             (count, self.last) = (count + 1, needed);
         }
@@ -307,6 +316,14 @@ impl Residents {
             }
             self.change_group(at, |group| *group = None);
         }
+    }
+
+    /// True if a sweep of this group would only age its keys, and there are many of them.
+    pub(crate) fn only_ages_many(&self, at: usize, is_urgent: bool) -> bool {
+        let present = self.groups.get(at).and_then(Option::as_ref);
+        present.filter(|it| it.len() > AGED_PER_ENTRY).is_some_and(|present| {
+            !are_many(present.iter().filter(|it| it.1 == 0).count(), present.len(), is_urgent)
+        })
     }
 
     /// Sweeps a group without its tables, if too few of its keys are unused for any to go.

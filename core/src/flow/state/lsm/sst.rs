@@ -298,6 +298,12 @@ impl Unsorted {
         self.scratch.clear();
     }
 
+    /// Adds an entry that has its key and its value.
+    pub(crate) fn push(&mut self, entry: &Entry<'_>) {
+        self.offsets.push((entry.hash, self.bytes.len()));
+        entry.encode(&mut self.bytes);
+    }
+
     /// The entries, sorted by their hashes.
     pub(crate) fn sorted(&mut self) -> impl Iterator<Item = (Entry<'_>, Encoded<'_>)> {
         self.offsets.sort_unstable_by_key(|(hash, _)| *hash);

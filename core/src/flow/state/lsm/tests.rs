@@ -51,8 +51,14 @@ impl Rig {
                 unsorted.scratch.push(byte);
             }
             let timers = [self.model.get(&key).map(|value| value[0].into()), None];
-            let entry =
-                Entry { hash: hash(key), is_timer: false, flag, timers, key: &[], value: &[] };
+            let entry = Entry {
+                hash: hash(key),
+                table: TableKind::Values,
+                flag,
+                timers,
+                key: &[],
+                value: &[],
+            };
             unsorted.add(entry, 1);
         }
         let (run, mut writer) = (self.tree.new_run(), SstWriter::default());
@@ -289,7 +295,14 @@ fn many_small_ssts() -> Rig {
     let (run, mut writer) = (rig.tree.new_run(), SstWriter::default());
     for hash in 1..=KEYS {
         let timers = [Some((u64::hash(&hash, 0) >> 2) as i64), None];
-        let entry = Entry { hash, is_timer: false, flag: LIVE, timers, key: &[], value: &[0; 400] };
+        let entry = Entry {
+            hash,
+            table: TableKind::Values,
+            flag: LIVE,
+            timers,
+            key: &[],
+            value: &[0; 400],
+        };
         writer.put(&entry, lengths);
         if writer.is_full(lengths) || hash == KEYS {
             let file = writer.finish(false, lengths).expect("it has keys");
@@ -332,7 +345,7 @@ fn a_pass_reads_few_bytes_twice_however_many_small_lsm_there_are() {
         for hash in hashes {
             let entry = Entry {
                 hash,
-                is_timer: false,
+                table: TableKind::Values,
                 flag: LIVE,
                 timers: [None; 2],
                 key: &[],

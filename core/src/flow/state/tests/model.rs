@@ -341,7 +341,7 @@ fn an_entry_that_no_snapshot_has_leaves_no_tombstone() {
     let new = set(&mut table, 2, 2);
     assert_eq!(entries(&mut table), 1);
     table.committed(Epoch(1));
-    [old, new].into_iter().for_each(|id| table.discard(id));
+    [old, new].into_iter().for_each(|id| _ = table.discard(id));
     assert!(table.is_empty());
     assert_eq!(set(&mut table, 3, 3), new);
     assert_eq!(table.recount_bytes(), table.allocated());
