@@ -360,7 +360,7 @@ impl<F: Faults> Task<F> {
         }
         // Between two batches. A barrier waits until the object's last record was processed.
         if self.replays.is_at_hand() && self.work.is_none() && !self.is_past_stop() {
-            self.replay_step(world, fx)?;
+            self.with_pages(world, |task, world| task.replay_step(world, fx))??;
             return Ok(Turn::Busy);
         }
         self.replays.read(world.now, &mut self.snapshots, fx);
@@ -404,20 +404,21 @@ impl<F: Faults> Task<F> {
         world: &mut World<'_>,
         mut call: impl FnMut(&mut dyn Logic, Option<&mut Work>, &mut Cx<'_>) -> Result<(), String>,
     ) -> Result<(), TaskError> {
-        let logic = self.logic.as_mut();
-        let (mut cx, guard) = world.cx_and_guard(&mut self.io);
-        let work = &mut self.work;
-        match guarded(guard, || call(logic, work.as_mut(), &mut cx)) {
-            Ok(result) => result.map_err(|reason| TaskError::of(self.logic.as_ref(), reason)),
-            Err(panic) => {
-                let logic = self.logic.as_mut();
-                let rerun = logic.rerun(self.work.as_mut(), panic, guard, &mut cx);
-                rerun.map_err(|panic| {
-                    let text = ["panicked where no record was at hand: ", &panic].concat();
-                    TaskError::defect(text)
-                })
-            }
-        }
+        let called = self.with_pages(world, |Self { logic, work, io, .. }, world| {
+            let (mut cx, guard) = world.cx_and_guard(io);
+            guarded(guard, || call(logic.as_mut(), work.as_mut(), &mut cx))
+        })?;
+        let panic = match called {
+            Ok(result) => return result.map_err(|it| TaskError::of(self.logic.as_ref(), it)),
+            Err(panic) => panic,
+        };
+        let rerun = self.with_pages(world, |Self { logic, work, io, .. }, world| {
+            let (mut cx, guard) = world.cx_and_guard(io);
+            logic.rerun(work.as_mut(), panic, guard, &mut cx)
+        })?;
+        rerun.map_err(|it| {
+            TaskError::defect(["panicked where no record was at hand: ", &it].concat())
+        })
     }
 
     /// True if neither a source nor its state holds the next barrier back.

@@ -6,6 +6,7 @@ pub(crate) mod ties;
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use core::cell::RefCell;
 use core::marker::PhantomData;
 
 use self::forgotten::Forgotten;
@@ -161,7 +162,11 @@ handle! {
 
 /// The state of the key at hand.
 pub(crate) trait KeyedStates {
-    fn read(&self, state: u16, field: &[u8]) -> Option<&[u8]>;
+    fn read(&mut self, state: u16, field: &[u8]) -> Option<&[u8]>;
+    /// The length of that. It takes no longer for a long list.
+    fn len(&mut self, state: u16, field: &[u8]) -> Option<usize> {
+        self.read(state, field).map(<[u8]>::len)
+    }
     fn write(&mut self, state: u16, field: &[u8], bytes: &[u8]);
     fn append(&mut self, state: u16, field: &[u8], bytes: &[u8]);
     fn remove(&mut self, state: u16, field: &[u8]);
@@ -184,6 +189,9 @@ pub(crate) trait KeyedStates {
 ///   `map_get`, `map_set` and `map_remove` do not depend on the size of the map; `map_keys` and
 ///   `clear_map` decode all keys.
 /// - A timer is an entry. Its time is logarithmic in the number of the task's timers.
+///
+/// These costs also hold for state that is larger than the memory. Large lists and maps are then
+/// read by the page, and an append reads nothing.
 pub struct ProcessContext<'a, O: Record, S: Record> {
     /// The event time of the record or timer.
     pub at: EventTime,
@@ -193,7 +201,8 @@ pub struct ProcessContext<'a, O: Record, S: Record> {
     pub wall: WallTime,
     /// Set if the timer at hand runs late, because its key was not in memory.
     pub(crate) overdue: Option<Overdue>,
-    pub(crate) states: &'a mut dyn KeyedStates,
+    /// A read may load a page.
+    pub(crate) states: RefCell<&'a mut dyn KeyedStates>,
     pub(crate) emit: &'a mut dyn FnMut(EventTime, O::View<'_>),
     pub(crate) side: &'a mut dyn FnMut(EventTime, S::View<'_>),
     pub(crate) scratch: &'a mut Vec<u8>,
@@ -239,32 +248,32 @@ impl<O: Record, S: Record> ProcessContext<'_, O, S> {
     /// The value, if it was set.
     #[must_use]
     pub fn get<T: Owned>(&self, state: ValueState<T>) -> Option<T> {
-        self.states.read(state.id, &[]).map(decode)
+        self.states.borrow_mut().read(state.id, &[]).map(decode)
     }
 
     /// Sets the value.
     pub fn set<T: Owned>(&mut self, state: ValueState<T>, value: &T) {
         self.scratch.clear();
         T::encode(value, self.scratch);
-        self.states.write(state.id, &[], self.scratch);
+        self.states.get_mut().write(state.id, &[], self.scratch);
     }
 
     /// Removes the value.
     pub fn clear<T: Owned>(&mut self, state: ValueState<T>) {
-        self.states.remove(state.id, &[]);
+        self.states.get_mut().remove(state.id, &[]);
     }
 
     /// Appends to the list. The cost does not depend on the length of the list.
     pub fn append<T: Owned>(&mut self, state: ListState<T>, element: &T) {
         self.scratch.clear();
         T::encode(element, self.scratch);
-        self.states.append(state.id, &[], self.scratch);
+        self.states.get_mut().append(state.id, &[], self.scratch);
     }
 
     /// The elements of the list, in the order in which they were appended. Decodes all of them.
     #[must_use]
     pub fn list<T: Owned>(&self, state: ListState<T>) -> Vec<T> {
-        decode_all(self.states.read(state.id, &[]).unwrap_or_default())
+        decode_all(self.states.borrow_mut().read(state.id, &[]).unwrap_or_default())
     }
 
     /// Replaces the elements of the list, for example by those that are still needed:
@@ -283,45 +292,45 @@ impl<O: Record, S: Record> ProcessContext<'_, O, S> {
         self.scratch.clear();
         elements.iter().for_each(|element| T::encode(element, self.scratch));
         if elements.is_empty() {
-            self.states.remove(state.id, &[]);
+            self.states.get_mut().remove(state.id, &[]);
         } else {
-            self.states.write(state.id, &[], self.scratch);
+            self.states.get_mut().write(state.id, &[], self.scratch);
         }
     }
 
     /// Removes the list.
     pub fn clear_list<T: Owned>(&mut self, state: ListState<T>) {
-        self.states.remove(state.id, &[]);
+        self.states.get_mut().remove(state.id, &[]);
     }
 
     /// The value of a key of the map.
     #[must_use]
     pub fn map_get<K: Owned, V: Owned>(&self, state: MapState<K, V>, key: &K) -> Option<V> {
-        self.states.read(state.id, &map_key(key)).map(decode)
+        self.states.borrow_mut().read(state.id, &map_key(key)).map(decode)
     }
 
     /// Sets the value of a key of the map. The cost does not depend on the size of the map.
     pub fn map_set<K: Owned, V: Owned>(&mut self, state: MapState<K, V>, key: &K, value: &V) {
         let key = map_key(key);
-        if self.states.read(state.id, &key).is_none() {
-            self.states.append(state.id, MAP_KEYS, &key[1..]);
+        if self.states.borrow_mut().len(state.id, &key).is_none() {
+            self.states.get_mut().append(state.id, MAP_KEYS, &key[1..]);
         }
         self.scratch.clear();
         V::encode(value, self.scratch);
-        self.states.write(state.id, &key, self.scratch);
+        self.states.get_mut().write(state.id, &key, self.scratch);
     }
 
     /// Removes a key of the map. The cost does not depend on the size of the map, on average.
     pub fn map_remove<K: Owned, V: Owned>(&mut self, state: MapState<K, V>, key: &K) {
         let key = map_key(key);
-        if self.states.read(state.id, &key).is_none() {
+        if self.states.borrow_mut().len(state.id, &key).is_none() {
             return;
         }
-        self.states.remove(state.id, &key);
-        let listed = self.states.read(state.id, MAP_KEYS).map_or(0, <[u8]>::len);
+        self.states.get_mut().remove(state.id, &key);
+        let listed = self.states.get_mut().len(state.id, MAP_KEYS).unwrap_or(0);
         let removed = self.removed_key_bytes(state.id) + key.len() - 1;
         if removed * 2 < listed {
-            self.states.write(state.id, MAP_REMOVED, &(removed as u64).to_le_bytes());
+            self.states.get_mut().write(state.id, MAP_REMOVED, &(removed as u64).to_le_bytes());
             return;
         }
         // The list is written again when half of it is removed keys: each of them has paid for it.
@@ -329,21 +338,21 @@ impl<O: Record, S: Record> ProcessContext<'_, O, S> {
         for key in self.live_keys::<K>(state.id, true) {
             K::encode(&key, self.scratch);
         }
-        self.states.remove(state.id, MAP_REMOVED);
+        self.states.get_mut().remove(state.id, MAP_REMOVED);
         if self.scratch.is_empty() {
-            self.states.remove(state.id, MAP_KEYS);
+            self.states.get_mut().remove(state.id, MAP_KEYS);
         } else {
-            self.states.write(state.id, MAP_KEYS, self.scratch);
+            self.states.get_mut().write(state.id, MAP_KEYS, self.scratch);
         }
     }
 
     /// Removes all keys of the map. Decodes all of them.
     pub fn clear_map<K: Owned, V: Owned>(&mut self, state: MapState<K, V>) {
-        for key in self.map_keys(state) {
-            self.states.remove(state.id, &map_key(&key));
+        for key in self.live_keys::<K>(state.id, false) {
+            self.states.get_mut().remove(state.id, &map_key(&key));
         }
-        self.states.remove(state.id, MAP_KEYS);
-        self.states.remove(state.id, MAP_REMOVED);
+        self.states.get_mut().remove(state.id, MAP_KEYS);
+        self.states.get_mut().remove(state.id, MAP_REMOVED);
     }
 
     /// The keys of the map, in the order in which they were first set. Decodes all of them.
@@ -354,36 +363,41 @@ impl<O: Record, S: Record> ProcessContext<'_, O, S> {
 
     /// False only if the map is empty. It takes no longer for a large one.
     pub(crate) fn map_may_have_keys<K, V>(&self, state: MapState<K, V>) -> bool {
-        self.states.read(state.id, MAP_KEYS).is_some()
+        self.states.borrow_mut().len(state.id, MAP_KEYS).is_some()
     }
 
     fn removed_key_bytes(&self, state: u16) -> usize {
-        self.states.read(state, MAP_REMOVED).map_or(0, |bytes| decode::<u64>(bytes) as usize)
+        self.states
+            .borrow_mut()
+            .read(state, MAP_REMOVED)
+            .map_or(0, |bytes| decode::<u64>(bytes) as usize)
     }
 
     /// The keys that have a value. `some_removed` says whether the list may hold others.
     fn live_keys<K: Owned>(&self, state: u16, some_removed: bool) -> Vec<K> {
-        let mut bytes = self.states.read(state, MAP_KEYS).unwrap_or_default();
-        let mut keys = Vec::new();
+        let mut states = self.states.borrow_mut();
+        let listed = states.read(state, MAP_KEYS).unwrap_or_default();
+        if !some_removed {
+            return decode_all(listed);
+        }
+        let (listed, mut keys) = (listed.to_vec(), Vec::new());
+        let mut bytes = listed.as_slice();
         while !bytes.is_empty() {
             let before = bytes;
             let key = K::decode(&mut bytes).expect("the map encoded it");
             keys.push((key, &before[..before.len() - bytes.len()]));
         }
-        if some_removed {
-            // A key that was removed and set again is listed twice: the last time counts.
-            let mut seen = BTreeSet::new();
-            let mut field = Vec::new();
-            keys.reverse();
-            keys.retain(|(_, encoded)| {
-                field.clear();
-                field.push(MAP_KEY);
-                field.extend_from_slice(encoded);
-                self.states.read(state, &field).is_some() && seen.insert(*encoded)
-            });
-            keys.reverse();
-        }
-        keys.into_iter().map(|(key, _)| key).collect()
+        // A key that was removed and set again is listed twice: the last time counts.
+        let mut seen = BTreeSet::new();
+        let mut field = Vec::new();
+        keys.reverse();
+        keys.retain(|(_, encoded)| {
+            field.clear();
+            field.push(MAP_KEY);
+            field.extend_from_slice(encoded);
+            states.len(state, &field).is_some() && seen.insert(*encoded)
+        });
+        keys.into_iter().rev().map(|(key, _)| key).collect()
     }
 
     /// Appends to the list of a key of the map. Such a map has only lists, and does not know its
@@ -396,14 +410,15 @@ impl<O: Record, S: Record> ProcessContext<'_, O, S> {
     ) {
         self.scratch.clear();
         V::encode(element, self.scratch);
-        self.states.append(state.id, &map_key(key), self.scratch);
+        self.states.get_mut().append(state.id, &map_key(key), self.scratch);
     }
 
     /// Removes the list of a key of the map, and returns its elements.
     pub(crate) fn take_at<K: Owned, V: Owned>(&mut self, state: MapState<K, V>, key: &K) -> Vec<V> {
         let key = map_key(key);
-        let elements = decode_all(self.states.read(state.id, &key).unwrap_or_default());
-        self.states.remove(state.id, &key);
+        let elements =
+            decode_all(self.states.borrow_mut().read(state.id, &key).unwrap_or_default());
+        self.states.get_mut().remove(state.id, &key);
         elements
     }
 
@@ -419,12 +434,12 @@ impl<O: Record, S: Record> ProcessContext<'_, O, S> {
     /// Records of exactly this time can still follow. To be called after them, set the timer a
     /// microsecond later.
     pub fn set_event_timer(&mut self, at: EventTime) {
-        self.states.set_timer(Timer::Event(at));
+        self.states.get_mut().set_timer(Timer::Event(at));
     }
 
     /// Cancels an event-time timer.
     pub fn clear_event_timer(&mut self, at: EventTime) {
-        self.states.clear_timer(Timer::Event(at));
+        self.states.get_mut().clear_timer(Timer::Event(at));
     }
 
     /// Sets a timer: [`Process::on_wall_timer`] is called at this wall-clock time. A key has at
@@ -476,12 +491,12 @@ impl<O: Record, S: Record> ProcessContext<'_, O, S> {
     /// that are left when the input ends are not called. If an operator still has to emit something
     /// then, also call `set_event_timer(EventTime::MAX)`.
     pub fn set_wall_timer(&mut self, at: WallTime) {
-        self.states.set_timer(Timer::Wall(at));
+        self.states.get_mut().set_timer(Timer::Wall(at));
     }
 
     /// Cancels a wall-clock timer.
     pub fn clear_wall_timer(&mut self, at: WallTime) {
-        self.states.clear_timer(Timer::Wall(at));
+        self.states.get_mut().clear_timer(Timer::Wall(at));
     }
 }
 

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use core::marker::PhantomData;
 
 use super::{Lifetime, ListState, MAP_KEYS, MAP_REMOVED, MapState, ValueState};
-use crate::api::conversion::{Compare, Conversion, KnownType, Skip, StoredType};
+use crate::api::conversion::{Compare, Conversion, KnownType, Skip, StoredType, skip};
 use crate::api::record::{Malformed, Owned, Record, encoded};
 
 /// The states that an operator declares.
@@ -19,6 +19,7 @@ pub struct States {
     pub(crate) lifetime: Option<Lifetime>,
 }
 
+const LIST: &str = "list";
 /// The kind of a state that an operator had in an earlier version.
 const REMOVED: &str = "removed";
 /// The kind of a state with records of the input that wait for the watermark.
@@ -32,6 +33,8 @@ struct DeclaredType {
     values: KnownType,
     /// Checks a key of a map.
     keys: Option<Skip>,
+    /// Takes an element of a list, or a value of a map; none for a single value.
+    element: Option<Skip>,
 }
 
 impl States {
@@ -42,7 +45,8 @@ impl States {
         );
         let values = KnownType::new::<T>(compare);
         self.declared.push((name.to_string(), [kind, " ", &values.name].concat()));
-        self.types.push(DeclaredType { kind, values, keys: None });
+        let element = [LIST, WAITING].contains(&kind).then_some(skip::<T> as Skip);
+        self.types.push(DeclaredType { kind, values, keys: None, element });
         (self.declared.len() - 1) as u16
     }
 
@@ -53,13 +57,14 @@ impl States {
 
     /// A list for each key.
     pub fn list<T: Owned>(&mut self, name: &str) -> ListState<T> {
-        ListState { id: self.declare::<T>(name, "list", T::stored_type), types: PhantomData }
+        ListState { id: self.declare::<T>(name, LIST, T::stored_type), types: PhantomData }
     }
 
     /// A map for each key.
     pub fn map<K: Owned, V: Owned>(&mut self, name: &str) -> MapState<K, V> {
         let id = self.declare::<(K, V)>(name, "map", values_of_map::<K, V>);
         self.types[usize::from(id)].keys = Some(skip_same_key::<K>);
+        self.types[usize::from(id)].element = Some(skip::<V>);
         MapState { id, types: PhantomData }
     }
 
@@ -95,6 +100,20 @@ impl States {
             let fields = self.types.iter().map(|it| it.values.fields.clone());
             Vec::encode(&fields.collect::<Vec<_>>(), out);
         }
+    }
+
+    /// Takes an element of a field that can be split into pages; none for any other field.
+    pub(crate) fn element_of(&self, state: u16, field: &[u8]) -> Option<Skip> {
+        self.types.get(usize::from(state)).and_then(|it| match field {
+            MAP_KEYS => it.keys,
+            MAP_REMOVED => None,
+            _ => it.element,
+        })
+    }
+
+    /// True if [`Self::check_field`] decodes any field.
+    pub(crate) fn checks_fields(&self) -> bool {
+        self.types.iter().any(|it| it.values.check.is_some())
     }
 
     /// Decodes a restored field of a state, if its type needs a [`KnownType::check`].

@@ -7,7 +7,7 @@ use super::*;
 struct OneKey(BTreeMap<(u16, Vec<u8>), Vec<u8>>);
 
 impl KeyedStates for OneKey {
-    fn read(&self, state: u16, field: &[u8]) -> Option<&[u8]> {
+    fn read(&mut self, state: u16, field: &[u8]) -> Option<&[u8]> {
         self.0.get(&(state, field.to_vec())).map(Vec::as_slice)
     }
 
@@ -36,7 +36,7 @@ fn call(states: &mut OneKey, f: impl FnOnce(&mut ProcessContext<'_, (), ()>)) {
         watermark: EventTime::MIN,
         wall: WallTime(0),
         overdue: None,
-        states,
+        states: RefCell::new(states),
         emit: &mut |_, ()| {},
         side: &mut |_, ()| {},
         scratch: &mut Vec::new(),

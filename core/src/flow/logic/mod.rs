@@ -19,6 +19,7 @@ use crate::batch::Batch;
 use crate::fault::Fault;
 use crate::flow::chain::push::{Guard, Quarantined, ReplayOutcome, guarded, view_of};
 use crate::flow::outputs::Outputs;
+use crate::flow::state::pages::Paging;
 use crate::flow::state::{Cache, SnapshotReader, SnapshotWriter};
 use crate::id::{Attempt, Epoch, TaskId, Token};
 use crate::pace::{Limit, Standing};
@@ -264,6 +265,13 @@ pub trait Logic: Send {
     /// Puts into the cache what the operator holds beside it, because the state changes to an LSM
     /// tree.
     fn before_layers(&mut self) {}
+
+    /// Looks for large keys in a key group, which is counted from the task's first one. True if
+    /// [`Self::drain`] will split some into pages.
+    #[doc(hidden)]
+    fn find_large_keys(&mut self, _group: usize, _limits: Paging) -> bool {
+        false
+    }
 
     /// True if [`Self::repair`] has to see every restored entry, although their types are the same.
     fn has_gap_to_repair(&self) -> bool {

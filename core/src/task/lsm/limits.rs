@@ -2,6 +2,7 @@
 
 use crate::fault::{Faults, Rare};
 use crate::flow::state::lsm::{Budget, CompactionPolicy, Lengths, Size};
+use crate::flow::state::pages::Paging;
 use crate::limits::{
     KEYS_PER_LOAD, LSM_FROM_BYTES, SORTED_RUNS_MAX, SST_BLOCK_BYTES, SST_BYTES_MAX, SST_BYTES_MIN,
 };
@@ -30,6 +31,11 @@ const RANGE_BYTES_MAX: usize = 1 << 20;
 const LOAD_BYTES_MAX: usize = 16 << 20;
 /// Entries that a flush writes or a sweep moves in one step, which then takes a few milliseconds.
 const ENTRIES_PER_SLICE: usize = 4_096;
+/// To load a larger collection takes longer than to read a page of it while the thread waits.
+const KEY_BYTES_MAX: usize = 8 << 10;
+const KEY_ENTRIES_MAX: usize = 32;
+/// The end of a list is written with each flush until it has this length, and then once more.
+const PAGE_BYTES: usize = 2 << 10;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
@@ -46,6 +52,7 @@ pub(super) struct Limits {
     pub(super) compaction: CompactionPolicy,
     pub(super) lengths: Lengths,
     pub(super) budget: Budget,
+    pub(super) paging: Paging,
     pub(super) unstored_bytes: usize,
     pub(super) range_bytes: u64,
     pub(super) load_bytes: u64,
@@ -66,6 +73,12 @@ impl Limits {
             compaction: CompactionPolicy { fewest: 2, most: 8 },
             lengths: Lengths { file: 300 * block, block },
             budget: Budget::default(),
+            paging: Paging {
+                key_bytes: 24,
+                key_entries: 1,
+                page_bytes: 16,
+                step_bytes: 100 * block,
+            },
             unstored_bytes: 2_000 * block,
             range_bytes: 300 * block as u64,
             load_bytes: 1_000 * block as u64,
@@ -91,6 +104,12 @@ impl Limits {
             compaction: CompactionPolicy { fewest: 4, most: SORTED_RUNS_MAX },
             lengths: Lengths { file, block: SST_BLOCK_BYTES },
             budget: Budget { filters: share / FILTERS_IN_SHARE, indexes: share / INDEXES_IN_SHARE },
+            paging: Paging {
+                key_bytes: KEY_BYTES_MAX,
+                key_entries: KEY_ENTRIES_MAX,
+                page_bytes: PAGE_BYTES,
+                step_bytes: file,
+            },
             unstored_bytes: UNSTORED_SSTS * file,
             range_bytes: (file / 2).min(RANGE_BYTES_MAX) as u64,
             load_bytes: file.min(LOAD_BYTES_MAX) as u64,

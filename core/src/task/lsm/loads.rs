@@ -27,12 +27,20 @@ impl LsmBackend {
         at: Moment,
         cx: &mut Context<'_>,
     ) -> Result<Next, TaskError> {
-        if at.is_end {
+        // A page that wakes changes its root, so it cannot wait for the last pass.
+        let residents = cx.cache().residents();
+        let wakes_pages = residents.has_pages
+            && !residents.has_periods()
+            && !cx.has_bug(Fault::LastPassForgetsPage);
+        if at.is_end && (self.is_at_end || !wakes_pages) {
             return self.last_pass(cx);
         }
         self.pass_timers(at, cx);
         let next = self.load_or_evict(at, cx)?;
         let next = if self.move_horizon(cx) { Next::Again } else { next };
+        if at.is_end && next == Next::Record {
+            return self.last_pass(cx);
+        }
         self.last_next = Some(next);
         Ok(next)
     }
@@ -138,6 +146,11 @@ impl LsmBackend {
     fn insert(&mut self, answer: &Answer, cx: &mut Context<'_>) -> Result<(), TaskError> {
         let mut entries = answer.entries().map_err(|reason| unreadable(&reason))?;
         let skips_present = !cx.has_bug(Fault::LoadOverPresent);
+        let reads_pages = self.is_at_end && cx.cache().residents().has_pages;
+        if reads_pages {
+            cx.evict_all();
+            cx.cache().residents().horizon = EventTime::MAX;
+        }
         let before = cx.logic.state_bytes();
         let cache = cx.cache();
         let residents = cache.residents();
@@ -151,6 +164,9 @@ impl LsmBackend {
             }
             Covers::Range(_, last) if self.is_at_end => {
                 self.pass = last.checked_add(1);
+                if reads_pages {
+                    entries.iter().for_each(|entry| residents.add(entry.hash, false));
+                }
                 cache.clear();
             }
             Covers::Range(first, last) => {

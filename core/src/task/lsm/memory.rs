@@ -20,6 +20,15 @@ pub(super) fn too_large(key: usize, budget: usize) -> Option<String> {
     })
 }
 
+/// What a sweep has achieved.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// Keys have gone, or can go later.
+    Evicts,
+    /// The operator has to split keys first.
+    Splits,
+}
+
 impl LsmBackend {
     /// The memory in use, in the unit of the task's share. Buffers have limits of their own: if
     /// they counted, each flush would fill the memory, and stop the records. The SST files count
@@ -52,24 +61,30 @@ impl LsmBackend {
         if self.load.is_open() {
             return Ok(is_urgent.then_some(self.after_load()));
         }
-        if self.sweep_groups(is_urgent, cx) {
+        if let Some(splits) = self.sweep_groups(is_urgent, cx).map(|it| it == Progress::Splits) {
             self.has_worked = true;
-            return Ok(is_urgent.then_some(Next::Again));
+            return Ok((is_urgent || splits).then_some(Next::Again));
         }
         // Only what the store has not confirmed can still go.
         self.is_exhausted = cx.uploads.is_idle();
         Ok((is_urgent && !self.is_exhausted).then_some(Next::Waits))
     }
 
-    /// Sweeps the next key groups. False if none has anything that can go.
-    fn sweep_groups(&mut self, is_urgent: bool, cx: &mut Context<'_>) -> bool {
+    /// Sweeps the next key groups. None if they have nothing that can go.
+    fn sweep_groups(&mut self, is_urgent: bool, cx: &mut Context<'_>) -> Option<Progress> {
+        let groups = cx.cache().residents().own_groups().len();
         if self.needs_full {
+            if Self::find_large_keys(0..groups, cx) {
+                return Some(Progress::Splits);
+            }
             self.begin_flush(None, cx);
-            return true;
+            return Some(Progress::Evicts);
         }
-        let (groups, mut left, mut has_found) =
-            (cx.cache().residents().own_groups().len(), cx.limits.slice, false);
+        let (mut left, mut has_found) = (cx.limits.slice, false);
         for _ in 0..groups {
+            if Self::splits_before_sweep((self.swept + 1) % groups, is_urgent, cx) {
+                return Some(Progress::Splits);
+            }
             self.swept = (self.swept + 1) % groups;
             let swept = cx.cache().sweep(self.swept, is_urgent);
             has_found |= swept.evicts || swept.has_aged;
@@ -81,13 +96,13 @@ impl LsmBackend {
                 has_found = true;
             } else if swept.needs_flush {
                 self.begin_flush(None, cx);
-                return true;
+                return Some(Progress::Evicts);
             }
             if has_found && (left == 0 || swept.evicts && self.memory_used(cx) <= cx.limits.share) {
                 break;
             }
         }
-        has_found
+        has_found.then_some(Progress::Evicts)
     }
 
     fn note_eviction(&mut self, cx: &Context<'_>) {

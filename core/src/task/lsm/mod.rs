@@ -8,6 +8,7 @@ mod import;
 mod limits;
 mod loads;
 mod memory;
+mod pages;
 mod reading;
 mod restore;
 mod steps;
@@ -18,6 +19,7 @@ mod uploads;
 mod writes;
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use self::backlog::HeldWatermark;
@@ -36,6 +38,7 @@ use crate::flow::logic::Logic;
 use crate::flow::state::Cache;
 use crate::flow::state::lsm::{ByClock, Compaction, LsmTree};
 use crate::id::Epoch;
+use crate::request::BlockingRanges;
 use crate::time::{Time, WallTime};
 
 /// What a task keeps for a state that is large, or may become so.
@@ -45,6 +48,8 @@ pub(super) struct Large {
     budget: usize,
     /// The driver can read ranges.
     is_allowed: bool,
+    /// How the driver reads pages, if it does.
+    store: Option<Arc<dyn BlockingRanges>>,
     manifests: Option<Box<Manifests>>,
     /// None while the state is small.
     backend: Option<Box<LsmBackend>>,
@@ -143,6 +148,7 @@ struct Context<'a> {
     uploads: &'a mut Uploads,
     limits: Limits,
     budget: usize,
+    reads_pages: bool,
     bug: Option<Fault>,
 }
 
@@ -240,6 +246,7 @@ impl Large {
             limits,
             budget: 0,
             is_allowed: limits.counts_entries,
+            store: None,
             manifests: None,
             backend: None,
             uploads: Uploads::new(),
@@ -292,7 +299,15 @@ impl Large {
         let Self { limits, budget, bug, .. } = *self;
         (
             &mut self.backend,
-            Context { logic, snapshots, uploads: &mut self.uploads, limits, budget, bug },
+            Context {
+                logic,
+                snapshots,
+                uploads: &mut self.uploads,
+                limits,
+                budget,
+                reads_pages: self.store.is_some(),
+                bug,
+            },
         )
     }
 }

@@ -28,6 +28,9 @@ impl Large {
             let (tree, done) = (LsmTree::new([i64::MIN; 2]), [i64::MAX; 2]);
             Box::new(Manifests { tree, groups: Vec::new(), done, types: Vec::new() })
         });
+        if manifest.has_pages {
+            cache.expect_pages();
+        }
         manifests.groups.push(manifest.groups.clone());
         manifests.done = [EVENT, WALL].map(|clock| manifests.done[clock].min(manifest.done[clock]));
         manifests.types = core::mem::take(&mut manifest.snapshot);

@@ -98,8 +98,9 @@ impl<F: Faults> Task<F> {
 
     /// Writes a slice of a flush or of the compactions; true if there was one, or may be one next.
     pub(in crate::task) fn write_lsm(&mut self) -> Result<bool, TaskError> {
-        let may_compact = self.phase == Phase::Running && !self.stopped;
+        let runs = matches!(self.phase, Phase::Running | Phase::Ending) && !self.stopped;
         let (Some(backend), mut cx) = self.backend_and_context() else { return Ok(false) };
+        let may_compact = runs && !backend.is_at_end;
         backend.tree.budget = cx.limits.budget;
         backend.has_worked =
             backend.take_precedence(&mut cx) || backend.write(may_compact, &mut cx)?;
@@ -187,6 +188,8 @@ impl<F: Faults> Task<F> {
     fn end_lsm_if_small(&mut self, epoch: Epoch) {
         let (slot @ Some(_), mut cx) = self.backend_and_context() else { return };
         let is_small = cx.size_in_memory() < (cx.limits.lsm_from / 4).min(cx.limits.share / 8);
+        // An ordinary snapshot has no pages.
+        let is_small = is_small && cx.cache().pages().is_none_or(|pages| pages.len() == 0);
         if is_small && cx.cache().residents().is_whole() && !cx.uploads.has_unlisted() {
             cx.cache().end_lsm(epoch);
             *slot = None;

@@ -59,7 +59,7 @@ impl LsmBackend {
         let may_interrupt = !(at.awaits_timers || catches_up || residents.is_at_most_once)
             && residents.backlog != Backlog::Awaited
             && self.taken_in_a_row >= cx.limits.uninterrupted_timers;
-        let wall = if at.rests { self.asked[WALL] } else { at.wall.0 };
+        let wall = if at.rests || at.is_end { self.asked[WALL] } else { at.wall.0 };
         let until = [if catches_up { furthest } else { now }.0, wall];
         for clock in [EVENT, WALL].into_iter().filter(|it| until[*it] < self.asked[*it]) {
             self.tree.rewind_timers(clock, until[clock]);

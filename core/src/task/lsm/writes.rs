@@ -164,7 +164,7 @@ impl LsmBackend {
                         flush.complete_sst(&mut self.tree, cx);
                     }
                 }
-                key.1 += encoded.bytes.len();
+                key.1 += if entry.is_tombstone() { 0 } else { encoded.bytes.len() };
                 self.largest_key = self.largest_key.max(key.1);
                 flush.writer.put_encoded(&entry, encoded, lengths);
                 flush.entries += 1;
@@ -200,6 +200,7 @@ impl LsmBackend {
             last.content == content && last.done.iter().zip(done).all(|(last, done)| *last <= done)
         };
         let last = self.last_manifest.take().filter(serves).unwrap_or_else(|| {
+            self.tree.has_pages = cx.cache().pages().is_some();
             let bytes = self.tree.encode_manifest(
                 cx.cache().residents().own_groups(),
                 snapshot,

@@ -2,7 +2,7 @@
 //!
 //! It first hashes the keys of the next records. It then processes the records in their order, as
 //! far as their keys are present, and leaves it to the task to load the others. So an operator
-//! never waits, and never sees a key without its state.
+//! waits only for the pages of large keys, and never sees a key without its state.
 
 use alloc::string::{String, ToString};
 
@@ -10,6 +10,7 @@ use super::{Running, Stateful, StatefulOperator, one_by_one};
 use crate::api::record::{Meta, Record};
 use crate::flow::chain::push::{Guard, Push, Quarantined, guarded, view_of};
 use crate::flow::logic::{Cx, Work};
+use crate::flow::state::pages::Reader;
 use crate::flow::state::saved::Snapshotted;
 use crate::flow::state::{Needed, Residents};
 use crate::limits::KEYS_PER_LOAD;
@@ -18,6 +19,10 @@ use crate::time::EventTime;
 impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
     fn residents(&mut self) -> Option<&mut Residents> {
         self.step.store_mut().cache().map(|cache| cache.residents())
+    }
+
+    pub(super) fn page_reader(&mut self) -> Option<&Reader> {
+        self.step.store_mut().cache()?.pages()?.reader.as_ref()
     }
 
     /// True if the key of this record belongs to this task.
@@ -53,13 +58,16 @@ impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
         }
     }
 
-    /// Processes the next records whose keys are present. False if the first one has to be loaded.
+    /// Processes the next records whose keys are present. False if the task has to load or evict.
     #[inline(never)]
     pub(super) fn slice_of_present(
         &mut self,
         work: &mut Work,
         cx: &Cx<'_>,
     ) -> Result<bool, String> {
+        if self.page_reader().is_some_and(Reader::has_read_enough) {
+            return Ok(false);
+        }
         if !self.is_ahead() {
             self.running = Running::Key;
             let mut reader = work.batch.reader(work.cursor);
@@ -71,7 +79,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
             self.running = Running::Other;
         }
         let most = self.emitted.slice;
-        let most = self.residents().map_or(most, |residents| residents.pass_backlog(most));
+        let most = self.step.store_mut().cache().map_or(most, |cache| cache.pass_backlog(most));
         self.emitted.slice = self.residents().map_or(most, |residents| residents.use_next(most));
         if self.emitted.slice == 0 {
             return Ok(false);

@@ -32,6 +32,7 @@ use crate::flow::chain::segment::Segment;
 use crate::flow::logic::at_most_once::ClockClaims;
 use crate::flow::logic::{Assignment, Captured, Cx, Logic, SnapshotOrder, Work, run_alone};
 use crate::flow::outputs::Outputs;
+use crate::flow::state::pages::Paging;
 use crate::flow::state::saved::Snapshotted;
 use crate::flow::state::{Cache, SnapshotReader, SnapshotWriter};
 use crate::id::Epoch;
@@ -194,6 +195,11 @@ pub(crate) trait StatefulOperator: Send {
 
     /// The state changes to an LSM tree, in which each entry that wakes may cost a read.
     fn before_layers(&mut self) {}
+
+    /// As [`Logic::find_large_keys`]. [`Self::due`] splits them.
+    fn find_large_keys(&mut self, _group: usize, _limits: Paging) -> bool {
+        false
+    }
 
     /// Bytes of memory of the state.
     fn allocated(&self) -> usize {
@@ -433,6 +439,10 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
 
     fn drain(&mut self, cx: &mut Cx<'_>) -> Result<bool, String> {
         loop {
+            // Code of the job may have caught the unwinding, and continued without the page.
+            if self.page_reader().is_some_and(|reader| reader.failure.is_some()) {
+                return Err("a page of its state cannot be read".into());
+            }
             self.send_side()?;
             if !self.pass_on()? {
                 return Ok(false);
@@ -536,6 +546,10 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
     fn before_layers(&mut self) {
         self.step.before_snapshot();
         self.step.before_layers();
+    }
+
+    fn find_large_keys(&mut self, group: usize, limits: Paging) -> bool {
+        self.step.find_large_keys(group, limits)
     }
 
     fn has_gap_to_repair(&self) -> bool {

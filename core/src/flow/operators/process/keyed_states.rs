@@ -6,12 +6,14 @@
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use super::paged::Root;
 use crate::api::key::{Key, Scoped};
 use crate::api::process::{KeyedStates, States, Timer};
 use crate::api::record::Ref;
 use crate::flow::state::growth::Blob;
+use crate::flow::state::pages::Pager;
 use crate::flow::state::saved::Snapshotted;
-use crate::flow::state::{Keep, PerKey};
+use crate::flow::state::{Cache, Keep, PerKey};
 
 /// A value of more bytes is moved aside when it is replaced, instead of copied: that allocates
 /// memory for the new value.
@@ -47,6 +49,9 @@ impl<K: Key> NamedStates<K> {
     pub(super) fn begin(&mut self) {
         self.store.begin_call();
         self.copied.clear();
+        if let Some(pages) = self.store.pages() {
+            pages.begin_call();
+        }
     }
 
     /// Undoes what the present call has changed.
@@ -57,6 +62,9 @@ impl<K: Key> NamedStates<K> {
             Before::Shorter(len) => value.truncate(len),
         };
         self.store.undo_call::<()>(None, cut, |_, _, _, _, ()| {});
+        if self.store.has_pages() {
+            self.store.pager().undo_call();
+        }
     }
 }
 
@@ -73,8 +81,14 @@ pub(crate) fn view<K: Key>(mut key: &[u8]) -> K::View<'_> {
     K::decode(&mut key).expect("it was encoded as a key")
 }
 
+impl<K: Key> Root for AtKey<'_, K> {
+    fn pager(&mut self) -> Pager<'_> {
+        self.states.store.pager()
+    }
+}
+
 impl<K: Key> KeyedStates for AtKey<'_, K> {
-    fn read(&self, state: u16, field: &[u8]) -> Option<&[u8]> {
+    fn read(&mut self, state: u16, field: &[u8]) -> Option<&[u8]> {
         let place = ((state, field), view::<K>(self.key));
         let (_, value) = self.states.store.get(self.hash, &place)?;
         Some(&value.bytes)
@@ -83,8 +97,10 @@ impl<K: Key> KeyedStates for AtKey<'_, K> {
     fn write(&mut self, state: u16, field: &[u8], bytes: &[u8]) {
         let place = ((state, field), view::<K>(self.key));
         let NamedStates { store, copied } = &mut *self.states;
+        let mut freed = None;
         let replace = |value: &mut Blob| {
             if value.bytes.len() > COPIED_BYTES_MAX {
+                freed = Some(value.bytes.capacity());
                 return Keep::Mark(Before::Moved(value.replace(bytes.to_vec())));
             }
             let from = copied.len();
@@ -92,17 +108,26 @@ impl<K: Key> KeyedStates for AtKey<'_, K> {
             value.copy_from(bytes);
             Keep::Mark(Before::Copied(from))
         };
-        store.update(self.hash, &place, || Blob::new(bytes.to_vec()), replace);
+        let (entry, ..) = store.update(self.hash, &place, || Blob::new(bytes.to_vec()), replace);
+        if let Some(freed) = freed {
+            store.note_heap(entry, freed, bytes.len());
+        }
     }
 
     fn append(&mut self, state: u16, field: &[u8], bytes: &[u8]) {
         let place = ((state, field), view::<K>(self.key));
+        let mut heap = (0, 0);
         let append = |value: &mut Blob| {
-            let len = value.bytes.len();
+            let (len, capacity) = (value.bytes.len(), value.bytes.capacity());
             value.bytes.extend_from_slice(bytes);
+            heap = (capacity, value.bytes.capacity());
             Keep::Mark(Before::Shorter(len))
         };
-        self.states.store.update(self.hash, &place, || Blob::new(bytes.to_vec()), append);
+        let store = &mut self.states.store;
+        let (entry, ..) = store.update(self.hash, &place, || Blob::new(bytes.to_vec()), append);
+        if heap.0 != heap.1 {
+            store.note_heap(entry, heap.0, heap.1);
+        }
     }
 
     fn remove(&mut self, state: u16, field: &[u8]) {

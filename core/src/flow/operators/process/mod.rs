@@ -1,12 +1,14 @@
 //! The logic of a [`Process`]: its calls, with the state of one key at hand.
 
 pub(super) mod keyed_states;
+mod paged;
 mod released;
 
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cell::RefCell;
 use core::ops::Range;
 
 use crate::api::conversion::Conversion;
@@ -14,7 +16,7 @@ use crate::api::key::Key;
 use crate::api::process::forgotten::Forgotten;
 use crate::api::process::ties::Ties;
 use crate::api::process::{
-    Again, Lifetime, Process, ProcessContext, States, Timer, is_bookkeeping,
+    Again, KeyedStates, Lifetime, Process, ProcessContext, States, Timer, is_bookkeeping,
 };
 use crate::api::record::{Malformed, Meta, Record, take_len};
 use crate::api::table::TableCopy;
@@ -22,13 +24,15 @@ use crate::flow::chain::tail::KeyFn;
 pub(crate) use crate::flow::logic::stateful::SIDE_PORT;
 use crate::flow::logic::stateful::{Emitted, StatefulOperator};
 use crate::flow::logic::{Cx, Work};
-use crate::flow::state::SnapshotReader;
 use crate::flow::state::clocks::{GroupClocks, LAST};
 use crate::flow::state::growth::Blob;
+use crate::flow::state::pages::Paging;
 use crate::flow::state::saved::{Format, Loaded, Snapshotted};
+use crate::flow::state::{Cache, Handle, SnapshotReader};
 use crate::limits::TIMERS_IN_A_ROW_MAX;
 use crate::time::{EventTime, WallTime};
 use keyed_states::{AtKey, NamedStates, StateKey, Store, view};
+use paged::PagedKey;
 use released::Released;
 
 const STATES: &str = "states";
@@ -38,6 +42,7 @@ pub(crate) struct ProcessStep<R: Process, KF> {
     name: Arc<str>,
     process: R,
     key: KF,
+    declared: States,
     /// The states that the process had in an earlier version.
     removed: Vec<u16>,
     /// The state with records that wait for the watermark, if it has one.
@@ -58,6 +63,8 @@ pub(crate) struct ProcessStep<R: Process, KF> {
     timer: Timer,
     /// Its call has more to emit.
     more: bool,
+    /// A panic would lose the entry at hand, so it fails the task.
+    is_splitting: bool,
     /// How many more event timers may be due after the end of the input; none before it.
     timers_left: Option<u64>,
     /// Why timers of event time wait for the end of the input, and what to do about it; none if
@@ -84,7 +91,8 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
             removed: declared.all_removed(),
             waiting: declared.of_waiting(),
             has_unreadable: false,
-            states: NamedStates::new(groups, declared),
+            states: NamedStates::new(groups, declared.clone()),
+            declared,
             again: Again::default(),
             forgotten: Forgotten::at_start(EventTime::MIN),
             ties: Ties::default(),
@@ -94,6 +102,7 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
             scratch: Vec::new(),
             timer: Timer::Event(EventTime::MIN),
             more: false,
+            is_splitting: false,
             timers_left: None,
             timers_wait,
             notice: None,
@@ -123,13 +132,21 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
             }
         };
         let (watermark, mut late) = (self.states.store.clocks().time_of_key(hash), 0);
-        let mut states = AtKey { states: &mut self.states, key: &self.encoded, hash };
+        let (has_pages, key) = (self.states.store.has_pages(), self.encoded.as_slice());
+        let root = &mut AtKey { states: &mut self.states, key, hash };
+        let mut paged;
+        let states: &mut dyn KeyedStates = if has_pages {
+            paged = PagedKey { root, declared: &self.declared, key, hash, joined: Vec::new() };
+            &mut paged
+        } else {
+            root
+        };
         let mut cx = ProcessContext {
             at,
             watermark,
             wall,
             overdue: None,
-            states: &mut states,
+            states: RefCell::new(states),
             emit: &mut emit,
             side: &mut emit_side,
             scratch: &mut self.scratch,
@@ -147,6 +164,21 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
         if !self.again.records.is_empty() {
             self.released.add(&self.encoded, core::mem::take(&mut self.again.records));
         }
+    }
+
+    /// Moves an entry of a large map or list to pages.
+    #[cold]
+    fn split(&mut self, entry: Handle) {
+        self.encoded.clear();
+        let (state, field, hash) = {
+            let ((state, field), key) = self.states.store.key(entry);
+            R::Key::encode(&key, &mut self.encoded);
+            (state, field.to_vec(), R::Key::hash(&key, 0))
+        };
+        let (value, key) = (self.states.store.take(entry), self.encoded.as_slice());
+        let root = &mut AtKey { states: &mut self.states, key, hash };
+        let mut paged = PagedKey { root, declared: &self.declared, key, hash, joined: Vec::new() };
+        paged.split(state, &field, &value.bytes);
     }
 
     /// Gives the process the next released record, unless a timer comes before that. False if it
@@ -269,6 +301,12 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
                 self.name
             ));
         }
+        if let Some(entry) = self.states.store.next_to_split() {
+            self.is_splitting = true;
+            self.split(entry);
+            self.is_splitting = false;
+            return Ok(true);
+        }
         if self.more {
             self.fire(out, cx.wall);
             return Ok(true);
@@ -277,7 +315,7 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
             return Ok(true);
         }
         let store = &mut self.states.store;
-        let timers = store.timer_count() as u64;
+        let timers = (store.timer_count() + store.pages().map_or(0, |pages| pages.len())) as u64;
         let Some(timer) = store.take_timer(cx.wall, &mut self.encoded) else {
             // Other keys may be loaded next, with timers of their own.
             self.timers_left = None;
@@ -302,7 +340,7 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
     }
 
     fn due_at(&self) -> Option<EventTime> {
-        Some(self.store().clocks().now())
+        (!self.is_splitting).then(|| self.store().clocks().now())
     }
 
     fn take_due_record(&mut self) -> Option<(EventTime, Vec<u8>)> {
@@ -315,6 +353,19 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
 
     fn start(&mut self, _: &mut Emitted<R::Out, R::Side>, _: &Cx<'_>) {
         self.forgotten = Forgotten::at_start(self.states.store.clocks().furthest_time());
+    }
+
+    fn find_large_keys(&mut self, group: usize, limits: Paging) -> bool {
+        let (declared, store) = (&self.declared, &mut self.states.store);
+        // A compaction lets a key expire only as a whole.
+        if declared.lifetime.is_some() {
+            return false;
+        }
+        // Released records cannot wait until the timers before them are loaded.
+        let has_timers = self.waiting.is_none() && store.find_many_timers(group, limits);
+        store.find_large(group, limits, |((state, field), _), value| {
+            paged::weigh(declared, state, field, value.bytes.len())
+        }) || has_timers
     }
 
     fn has_gap_to_repair(&self) -> bool {
@@ -335,6 +386,10 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
             self.has_unreadable |= store.restored_entries().into_iter().any(|entry| {
                 let ((state, _), _) = store.key(entry);
                 Some(state) == self.waiting && store.value(entry).bytes.is_empty()
+            });
+            store.retain_imported(|((state, _), _), page| {
+                self.has_unreadable |= Some(state) == self.waiting && page == [0];
+                true
             });
         }
     }
@@ -415,6 +470,10 @@ impl<K: Key> Format<StateKey<K>, Blob> for States {
             clocks.holds.restore(&mut meta).map_err(malformed)?;
         }
         Ok(Loaded { conversions, lacks_fields, has_gap })
+    }
+
+    fn has_checks(&self) -> bool {
+        self.checks_fields()
     }
 
     fn check(

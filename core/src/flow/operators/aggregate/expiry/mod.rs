@@ -104,7 +104,7 @@ impl Expiry {
     /// A key has one timer for each time, whatever it was set for. So timers of event time are not
     /// cleared: one that is out of date finds nothing to do.
     fn set_timer<O: Record, S: Record>(self, at: i64, cx: &mut ProcessContext<'_, O, S>) {
-        cx.states.set_timer(self.timer(at));
+        cx.states.get_mut().set_timer(self.timer(at));
     }
 
     fn timer(self, at: i64) -> Timer {
@@ -214,7 +214,7 @@ impl<V: Owned> Values<V> {
         cx: &mut ProcessContext<'_, O, T>,
     ) {
         if self.is_quiet() && !has_waiting {
-            cx.states.set_quiet_timer(self.expiry.timer(at));
+            cx.states.get_mut().set_quiet_timer(self.expiry.timer(at));
         } else {
             self.expiry.set_timer(at, cx);
         }

@@ -152,7 +152,7 @@ impl<V: Owned> Waiting<V> {
             cx.scratch.clear();
             <(u64, EventTime)>::encode(&(arrival, cx.at), cx.scratch);
             T::encode(&record, cx.scratch);
-            cx.states.append(self.records, &number.to_le_bytes(), cx.scratch);
+            cx.states.get_mut().append(self.records, &number.to_le_bytes(), cx.scratch);
         }
     }
 
@@ -171,14 +171,14 @@ impl<V: Owned> Waiting<V> {
         }
         cx.map_remove(self.times, &number);
         let field = number.to_le_bytes();
-        let mut rest = cx.states.read(self.records, &field).unwrap_or_default();
+        let mut rest = cx.states.get_mut().read(self.records, &field).unwrap_or_default();
         while !rest.is_empty() {
             let (arrival, at) = <(u64, EventTime)>::decode(&mut rest).expect(WAS_ENCODED);
             let record = rest;
             T::decode(&mut rest).expect(WAS_ENCODED);
             cx.again.records.push((arrival, at, record[..record.len() - rest.len()].to_vec()));
         }
-        cx.states.remove(self.records, &field);
+        cx.states.get_mut().remove(self.records, &field);
         let value = cx.map_get(self.values, &number)?;
         cx.map_remove(self.values, &number);
         Some(value)
