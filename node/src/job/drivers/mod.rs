@@ -6,6 +6,7 @@ pub mod store;
 pub(crate) mod transport;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use gear_connectors::driver::Registry;
 use gear_connectors::schemes::{AnyFiles, IoEnd, IoThreads};
@@ -41,13 +42,17 @@ impl Platform for JobMachine {
     type Guard = WatchedGuard;
 }
 
+/// How long a call waits for a page of its state. The other tasks of its executor wait too.
+const PAGE_DEADLINE: Duration = Duration::from_secs(20);
+
 /// The drivers of a job's process.
 pub(crate) fn of_job(
     transport: ProcessTransport,
     store: RemoteStore,
     io: IoThread,
-    guard: WatchedGuard,
+    mut guard: WatchedGuard,
 ) -> Drivers<JobMachine> {
+    guard.pages = Some(store.own.blocking(&store.runtime, PAGE_DEADLINE));
     Drivers {
         transport,
         disk: Nothing,

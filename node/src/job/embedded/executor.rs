@@ -84,7 +84,7 @@ pub(crate) fn run(
 ) {
     inbox.receive_here();
     let mut files = crate::job::drivers::files(&channels.io.registry);
-    let mut guard = TimedGuard::new(status.pause.clone());
+    let mut guard = TimedGuard::new(status.pause.clone(), Arc::clone(&channels.pages));
     let mut mail = Vec::new();
     let mut fx = Vec::new();
     let (mut metrics_at, mut all_metrics_at) = (Time::ZERO, Time::ZERO);

@@ -4,13 +4,14 @@ use std::any::Any;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind};
-use std::sync::{Mutex, Once, PoisonError};
+use std::sync::{Arc, Mutex, Once, PoisonError};
 
 use gear_connectors::formats::refusal::is_refusal;
 use gear_core::effect::Level;
 use gear_core::flow::chain::push::{Guard, Pause};
 use gear_core::id::TaskId;
 use gear_core::metrics::own::OwnMetrics;
+use gear_core::request::BlockingRanges;
 use gear_core::time::Time;
 
 use super::{clock, notice};
@@ -70,11 +71,12 @@ impl Guard for CatchPanic {
 pub(super) struct TimedGuard {
     inner: CatchPanic,
     pause: Pause,
+    pages: Arc<dyn BlockingRanges>,
 }
 
 impl TimedGuard {
-    pub(super) fn new(pause: Pause) -> Self {
-        Self { inner: CatchPanic::new(), pause }
+    pub(super) fn new(pause: Pause, pages: Arc<dyn BlockingRanges>) -> Self {
+        Self { inner: CatchPanic::new(), pause, pages }
     }
 }
 
@@ -89,6 +91,10 @@ impl Guard for TimedGuard {
 
     fn reads_ranges(&self) -> bool {
         true
+    }
+
+    fn blocking_ranges(&self) -> Option<Arc<dyn BlockingRanges>> {
+        Some(Arc::clone(&self.pages))
     }
 
     fn pause(&self) -> Option<&Pause> {

@@ -33,6 +33,7 @@ use gear_core::effect::{IoError, Level, Place};
 use gear_core::executor::{Executor, Program};
 use gear_core::id::{ExecutorId, TaskId};
 use gear_core::message::Input;
+use gear_core::request::BlockingRanges;
 use gear_core::task::{QuarantinePolicy, TaskOptions};
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -64,6 +65,7 @@ struct ThreadChannels {
     master: Arc<Inbox>,
     executors: Vec<Arc<Inbox>>,
     store: UnboundedSender<store::Request>,
+    pages: Arc<dyn BlockingRanges>,
     io: IoThread,
 }
 

@@ -2,14 +2,20 @@
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use gear_core::effect::StoreRequest;
 use gear_core::id::Token;
 use gear_core::message::Input;
+use gear_core::request::BlockingRanges;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::Inbox;
 use crate::job::drivers::store::{JobStore, local_runtime};
+
+/// How long a call waits for a page of its state. A task that fails ends a job in one process, so
+/// this outlasts most outages of a store.
+const PAGE_DEADLINE: Duration = Duration::from_secs(3_600);
 
 /// A request, and the inbox for the answer.
 pub(crate) struct Request {
@@ -22,16 +28,18 @@ pub(crate) struct Request {
 pub(crate) struct StoreDriver {
     requests: Option<UnboundedSender<Request>>,
     thread: Option<JoinHandle<()>>,
+    pub(crate) pages: Arc<dyn BlockingRanges>,
 }
 
 impl StoreDriver {
     pub(crate) fn start(store: JobStore) -> std::io::Result<Self> {
         let (requests, incoming) = unbounded_channel();
         let runtime = local_runtime()?;
+        let pages = store.blocking(runtime.handle(), PAGE_DEADLINE);
         let thread = std::thread::Builder::new()
             .name("gear-store".into())
             .spawn(move || runtime.block_on(serve(store, incoming)))?;
-        Ok(Self { requests: Some(requests), thread: Some(thread) })
+        Ok(Self { requests: Some(requests), thread: Some(thread), pages })
     }
 
     pub(crate) fn sender(&self) -> UnboundedSender<Request> {

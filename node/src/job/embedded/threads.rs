@@ -41,6 +41,7 @@ impl Threads {
             master: Arc::new(Inbox::new()),
             executors: (0..executors).map(|_| Arc::new(Inbox::new())).collect(),
             store: store.sender(),
+            pages: Arc::clone(&store.pages),
             io: io.clone(),
         };
         Ok(Self { channels, executors: Vec::new(), drivers: Some((store, io)) })

@@ -13,6 +13,7 @@ use gear_core::executor::{Program, TurnWatch};
 use gear_core::flow::chain::push::{self, Guard, Pause};
 use gear_core::id::{ProcessorId, TaskId};
 use gear_core::metrics::own::OwnMetrics;
+use gear_core::request::BlockingRanges;
 use gear_core::time::Time;
 use gear_net::Clock;
 use gear_net::clock::SystemClock;
@@ -66,6 +67,7 @@ pub(crate) struct WatchedGuard {
     turn: Arc<CurrentTurn>,
     /// The clock of the event loop.
     clock: SystemClock,
+    pub(crate) pages: Option<Arc<dyn BlockingRanges>>,
 }
 
 impl WatchedGuard {
@@ -73,7 +75,12 @@ impl WatchedGuard {
         let (number, task, read) = (AtomicU64::new(0), AtomicU64::new(IDLE), AtomicU64::new(0));
         let (pause, names) = (Pause::default(), Mutex::default());
         let turn = CurrentTurn { number, task, read, pause, names };
-        Self { inner: CatchPanic::new(), turn: Arc::new(turn), clock: SystemClock::default() }
+        Self {
+            inner: CatchPanic::new(),
+            turn: Arc::new(turn),
+            clock: SystemClock::default(),
+            pages: None,
+        }
     }
 
     /// The guard of the executor's watchdog.
@@ -132,6 +139,10 @@ impl Guard for WatchedGuard {
 
     fn reads_ranges(&self) -> bool {
         true
+    }
+
+    fn blocking_ranges(&self) -> Option<Arc<dyn BlockingRanges>> {
+        self.pages.clone()
     }
 
     fn pause(&self) -> Option<&Pause> {

@@ -74,6 +74,10 @@ impl Cache {
         Arc::new(Self { store, disk, fetches, turns, tidies, has_warned })
     }
 
+    pub(super) fn copies(&self) -> Option<&Arc<OpenFiles>> {
+        self.disk.as_ref().map(|(_, files)| files)
+    }
+
     /// Reads from the copies what they have, and the rest from the store.
     pub(super) async fn read(self: &Arc<Self>, read: Ranges) -> StoreReply {
         let Some((folder, files)) = &self.disk else {

@@ -74,7 +74,8 @@ impl OpenFiles {
         })
     }
 
-    fn fill(self: &Arc<Self>, answer: &mut Answer) -> Failures {
+    /// The same on this thread.
+    pub(super) fn fill(self: &Arc<Self>, answer: &mut Answer) -> Failures {
         let (mut failures, mut announced) = (Vec::new(), Vec::new());
         for number in 0..answer.read.objects.len() {
             match self.begin(answer, number) {

@@ -2,6 +2,7 @@
 //!
 //! A store in a local folder is read in place. Of other stores, a process keeps a [`Cache`].
 
+mod blocking;
 mod cache;
 mod files;
 mod folder;

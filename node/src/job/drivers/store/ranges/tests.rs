@@ -363,3 +363,23 @@ async fn requests_to_a_store_are_joined_and_bounded_and_a_load_passes_a_merge() 
     };
     tokio::join!(biased; merge, passing);
 }
+
+#[tokio::test]
+async fn a_waiting_thread_reads_a_copy_and_otherwise_outlasts_an_outage_until_its_deadline() {
+    let (node, part) = (Node::new(), Part::new(1, 100));
+    let read = |deadline| {
+        let store = node.start().0.blocking(&tokio::runtime::Handle::current(), deadline);
+        let ranges = Ranges::of(&request(vec![part.ranges(Some(3..9))], false)).unwrap();
+        tokio::task::spawn_blocking(move || store.read(ranges))
+    };
+    let right = StoreReply::Bytes(part.bytes[3..9].to_vec());
+    assert_eq!(node.start().0.perform(part.put()).await, StoreReply::Done);
+    node.remote.is_away.store(true, Relaxed);
+    assert_eq!(read(Duration::ZERO).await.unwrap(), right);
+    fs::remove_file(node.copy(&part)).unwrap();
+    let patient = read(Duration::from_secs(600));
+    let failed = read(Duration::from_millis(300)).await.unwrap();
+    assert!(matches!(failed, StoreReply::Failed { retriable: true, .. }), "{failed}");
+    node.remote.is_away.store(false, Relaxed);
+    assert_eq!(patient.await.unwrap(), right);
+}
