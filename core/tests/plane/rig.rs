@@ -29,6 +29,8 @@ use gear_core::task::{
 };
 use gear_core::time::{Duration, EventTime, Time, WallTime};
 
+use crate::large::store::Lent;
+
 /// More time slices than any task should need in the time of a test.
 const TURNS_MAX: u32 = 10_000;
 
@@ -40,6 +42,10 @@ thread_local! {
 pub(crate) struct Catch;
 
 impl Guard for Catch {
+    fn blocking_ranges(&self) -> Option<std::sync::Arc<dyn gear_core::request::BlockingRanges>> {
+        Some(std::sync::Arc::new(Lent))
+    }
+
     fn run(&mut self, call: &mut dyn FnMut()) -> Result<(), String> {
         static HOOK: Once = Once::new();
         HOOK.call_once(|| {
@@ -422,7 +428,7 @@ impl Rig {
         let mut files = Pausing(self.pauses_until.filter(|until| *until > self.now));
         let mut world =
             World { now: self.now, wall: self.wall, files: &mut files, guard: &mut Catch };
-        let turn = self.task.step(&mut world, &mut effects);
+        let turn = Lent::during(&mut self.store, || self.task.step(&mut world, &mut effects));
         let mut has_acted = !effects.is_empty();
         self.perform(effects);
         while let Some((slot, item)) = self.task.take_ready() {
@@ -466,7 +472,7 @@ impl Rig {
         let mut files = NoFiles;
         let mut world =
             World { now: self.now, wall: self.wall, files: &mut files, guard: &mut Catch };
-        let turn = self.task.step(&mut world, &mut effects);
+        let turn = Lent::during(&mut self.store, || self.task.step(&mut world, &mut effects));
         self.perform(effects);
         turn
     }
@@ -526,7 +532,10 @@ impl Rig {
                         self.snapshots.insert(epoch.0, snapshot);
                     }
                     Message::Finished { snapshot, .. } => self.finished = Some(snapshot),
-                    Message::Failed { reason, .. } => self.failed = Some(reason),
+                    Message::Failed { reason, .. }
+                    | Message::FailedForGood { kind: ErrorKind::Unavailable, reason, .. } => {
+                        self.failed = Some(reason);
+                    }
                     Message::FailedForGood { kind: ErrorKind::Final, reason, .. } => {
                         self.failed_for_good = Some(reason);
                     }

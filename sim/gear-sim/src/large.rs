@@ -23,16 +23,27 @@ pub const CLUSTER_NAME: &str = "large-cluster";
 const LATEST_SEEDS: u64 = 1 << 56;
 /// One of this many reads of ranges gets a wrong byte, as from a damaged cache.
 const DAMAGED_ONE_IN: u64 = 20;
+/// One of this many reads of pages fails, and its task with it.
+const FAILED_ONE_IN: u64 = 300;
+/// With more such failures, a run whose epochs read many pages would never end.
+const FAILURES_MAX: u32 = 5;
 
 std::thread_local! {
     /// What decides the next draw; none outside these scenarios.
     static DRAWS: Cell<Option<u64>> = const { Cell::new(None) };
+    static FAILURES: Cell<u32> = const { Cell::new(0) };
 }
 
 /// A random number, if this thread runs one of these scenarios.
 pub(crate) fn draw() -> Option<u64> {
     DRAWS.set(DRAWS.get().map(|draws| draws.wrapping_add(1)));
     DRAWS.get().map(mix)
+}
+
+/// True if the next read of a page fails.
+pub(crate) fn fails_page() -> bool {
+    draw().is_some_and(|drawn| drawn.is_multiple_of(FAILED_ONE_IN))
+        && FAILURES.replace(FAILURES.get() + 1) < FAILURES_MAX
 }
 
 /// Damages some answers to reads of ranges, unless they go past the cache.
@@ -59,6 +70,7 @@ pub(crate) fn with_little_memory(
         }
     }
     DRAWS.set(Some(mix(seed)));
+    FAILURES.set(0);
     let _reset = Reset;
     Report { seed, scenario, ..run(seed.wrapping_add(LATEST_SEEDS)) }
 }

@@ -18,6 +18,7 @@ pub mod large;
 pub mod model;
 #[doc(hidden)]
 pub mod oracle;
+mod pages;
 mod random;
 pub mod report;
 #[doc(hidden)]

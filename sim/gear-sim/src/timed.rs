@@ -4,10 +4,12 @@
 //! for a pause if the time slice lasts too long, as the watching thread of production does.
 
 use std::cell::RefCell;
+use std::sync::Arc;
 
 use gear_core::flow::chain::push::{CurrentTurn, Guard, Pause};
 use gear_core::id::TaskId;
 use gear_core::limits::SLOW_CALL;
+use gear_core::request::BlockingRanges;
 use gear_core::time::{Duration, Time};
 
 use crate::direct::catch;
@@ -106,6 +108,10 @@ impl Guard for Timed<'_> {
 
     fn reads_ranges(&self) -> bool {
         true
+    }
+
+    fn blocking_ranges(&self) -> Option<Arc<dyn BlockingRanges>> {
+        Some(crate::pages::reader())
     }
 
     fn pause(&self) -> Option<&Pause> {

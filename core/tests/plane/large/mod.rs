@@ -1,7 +1,10 @@
 //! A task with memory for three keys, at moments that simulations seldom reach.
 
 mod backlog;
+mod pages;
 mod pauses;
+mod script;
+pub(crate) mod store;
 
 use std::cell::Cell;
 
@@ -10,7 +13,7 @@ use gear_core::api::window::WINDOW_END;
 use gear_core::api::{Either, Owned, Record, Window};
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, Settings, Stream, Tumbling, Within};
-use gear_core::flow::state::lsm::{LSM_VERSION, is_lsm, is_sst_file};
+use gear_core::flow::state::lsm::{LSM_VERSION, PAGES_VERSION, is_lsm, is_sst_file};
 use gear_core::host::{Fault, Faults, Rare};
 use gear_core::limits::KEY_GROUPS_DEFAULT;
 use gear_core::time::{Duration, WallTime};
@@ -482,7 +485,7 @@ fn the_bytes_of_lsm_change_only_with_their_version() {
 
 #[test]
 fn lsm_of_another_version_are_refused() {
-    for version in [LSM_VERSION as u8 - 1, LSM_VERSION as u8 + 1] {
+    for version in [LSM_VERSION as u8 - 1, PAGES_VERSION as u8 + 1] {
         let mut stored = stored(&counts());
         for object in &mut stored.snapshots[0].chain {
             let bytes = stored.store.get_mut(&object.name).expect("it is stored");

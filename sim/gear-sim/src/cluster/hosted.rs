@@ -23,7 +23,7 @@ use super::simulation::{self, Child, LogState};
 use super::subject::Subject;
 use super::threads::Sees;
 use super::world::{Event, World};
-use crate::direct::{Catch, catch};
+use crate::direct::{Catch, Store, catch};
 use crate::timed::{Thread, Timed};
 
 /// A process of the direct simulator.
@@ -154,6 +154,8 @@ impl World<'_> {
         let mut nothing = NoFiles;
         let reads = self.reads(process, now);
         let mut paced = None;
+        let (mut store, has_faults) = (Store::default(), self.rates().store_errors > 0);
+        self.swap_store(process, &mut store);
         let home = self.files_home(app);
         let files: &mut dyn Files = match self.services.get_mut(&home) {
             Some(services) => {
@@ -163,7 +165,9 @@ impl World<'_> {
             None => &mut nothing,
         };
         let mut world = task::World { now, wall, files, guard };
-        let result = catch(|| call(subject.as_mut(), &mut world, &mut effects));
+        let step = || catch(|| call(subject.as_mut(), &mut world, &mut effects));
+        let result = crate::pages::with_store(&mut store, has_faults, step);
+        self.swap_store(process, &mut store);
         let took = if is_timed { Timed::spent() } else { Duration::ZERO };
         if let Some(thread) = thread {
             self.processes[process].backend.thread = thread;

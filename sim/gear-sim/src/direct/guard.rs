@@ -3,9 +3,10 @@
 use std::any::Any;
 use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe};
-use std::sync::Once;
+use std::sync::{Arc, Once};
 
 use gear_core::flow::chain::push::Guard;
+use gear_core::request::BlockingRanges;
 
 thread_local! {
     static SILENT: Cell<u32> = const { Cell::new(0) };
@@ -44,5 +45,9 @@ pub struct Catch;
 impl Guard for Catch {
     fn run(&mut self, call: &mut dyn FnMut()) -> Result<(), String> {
         catch(call)
+    }
+
+    fn blocking_ranges(&self) -> Option<Arc<dyn BlockingRanges>> {
+        Some(crate::pages::reader())
     }
 }

@@ -137,7 +137,7 @@ fn run_chosen<F: Faults>(
 fn judge<F: Faults>(config: &Config, world: &mut World<'_, F>, report: &mut Report) {
     let mut random = Part::EmbeddedEnd.random(config.seed);
     let mut built = process::built(config, world.backfill, 0);
-    let failures = ["crash", "zombie", "disk refuses"];
+    let failures = ["page unread", "crash", "zombie", "disk refuses"];
     if !failures.iter().any(|what| world.fired.contains_key(what)) {
         // Without a failure, nothing comes again: a stop takes a last epoch.
         built.at_least_once = false;

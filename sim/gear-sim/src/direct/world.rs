@@ -370,6 +370,7 @@ impl<'c, F: Faults> World<'c, F> {
         self.events += 1;
         let single = self.random.permille(self.config.faults.single_turns);
         let (mut fx, reads) = (std::mem::take(&mut self.fx), self.reads());
+        let has_faults = self.config.faults.store_failures > 0;
         let process = &mut self.processes[number as usize];
         process.turns[executor] = None;
         let random = &mut self.random;
@@ -379,9 +380,9 @@ impl<'c, F: Faults> World<'c, F> {
             has_read: None,
             programs: self.programs.as_mut(),
         };
-        let turn = catch(|| {
-            process.turn(self.now, &mut files, executor, single.then_some(random), &mut fx)
-        });
+        let random = single.then_some(random);
+        let turn = || catch(|| process.turn(self.now, &mut files, executor, random, &mut fx));
+        let turn = crate::pages::with_store(&mut self.store, has_faults, turn);
         let activity = match turn {
             Ok(activity) => activity,
             Err(panic) => {
@@ -629,7 +630,11 @@ impl<'c, F: Faults> World<'c, F> {
             }
             Outcome::Stopped { .. } => self.start_process(),
             Outcome::Failed(failure) => {
-                let injected = failure.to_string().contains(INJECTED);
+                let lacks_page = failure.to_string().contains(crate::pages::OUTAGE);
+                if lacks_page {
+                    self.count("page unread");
+                }
+                let injected = lacks_page || failure.to_string().contains(INJECTED);
                 // Two processes may both think that they lead. The fenced one may fail in any way,
                 // and the job is started again.
                 let term = self.processes[number as usize].master.term();

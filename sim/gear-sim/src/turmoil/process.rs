@@ -21,7 +21,7 @@ use super::shared::Shared;
 use super::transport::Sockets;
 use crate::cluster::simulation::{Hosted, LogState};
 use crate::cluster::{Doom, FaultKind, Subject};
-use crate::direct::{Catch, catch};
+use crate::direct::{Catch, Store, catch};
 use crate::trace::Trace;
 
 /// Stands between the event loop and the process: passes inputs and effects on, and records them.
@@ -47,7 +47,10 @@ impl Watched {
             simulation.processes[self.process].subject.take()
         };
         let Some(mut subject) = subject else { return self.nothing() };
-        let result = catch(|| call(subject.as_mut(), out));
+        let (mut store, step) = (Store::default(), || catch(|| call(subject.as_mut(), out)));
+        self.shared.simulation().swap_store(self.process, &mut store);
+        let result = crate::pages::with_store(&mut store, false, step);
+        self.shared.simulation().swap_store(self.process, &mut store);
         self.next_timeout = subject.next_timeout();
         let look = subject.look(local);
         let shared = Rc::clone(&self.shared);

@@ -22,6 +22,15 @@ impl<B: Backend> Simulation<B> {
         self.heirs.get(&home).copied().unwrap_or(home)
     }
 
+    /// Exchanges the store of a process's app for this one, so that a step can read pages of it. A
+    /// second call takes it back.
+    pub(crate) fn swap_store(&mut self, process: usize, store: &mut Store) {
+        let home = self.home(self.processes[process].app());
+        if let Some(services) = self.services.get_mut(&home) {
+            std::mem::swap(&mut services.store, store);
+        }
+    }
+
     /// The store of an app that is not an heir, and what is known of its log.
     pub(crate) fn first_store(&self) -> (Store, Commits) {
         let mut store = Store::default();

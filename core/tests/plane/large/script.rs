@@ -1,0 +1,88 @@
+//! Random records, watermarks, epochs and restarts, for tasks with little and with ample memory.
+
+use gear_core::message::Item;
+
+use super::*;
+
+const ROUNDS: usize = 25;
+
+/// The next random number below this one.
+pub(super) fn number(draw: &mut u64, below: u64) -> u64 {
+    *draw = draw.wrapping_add(1);
+    u64::hash(draw, 0) % below
+}
+
+/// A record with its time and its key.
+type Keyed<T> = (i64, u64, T);
+
+pub(super) struct Script<T> {
+    seed: u64,
+    /// A watermark, and the records that follow it.
+    rounds: Vec<(i64, Vec<Keyed<T>>)>,
+}
+
+impl<T: Owned + Clone> Script<T> {
+    /// `record` gets the watermark.
+    pub(super) fn new(seed: u64, record: impl Fn(&mut u64, i64) -> Keyed<T>) -> Self {
+        let (mut draw, mut now) = (u64::hash(&seed, 0), 0);
+        let round = |_| {
+            now += [0, 0, 1, 50, 500][number(&mut draw, 5) as usize];
+            (now, (0..number(&mut draw, 24)).map(|_| record(&mut draw, now)).collect())
+        };
+        Self { seed, rounds: (0..ROUNDS).map(round).collect() }
+    }
+
+    /// The results; none if a task fails. A restart discards those behind the barrier.
+    fn run<O: Owned>(&self, plane: &Plane, limits: Option<usize>) -> Option<Vec<(i64, O)>> {
+        LIMITS.set(limits);
+        let (mut rigs, mut draw, mut all) = (vec![plane.task("s", 1)], self.seed, Vec::new());
+        for (epoch, (now, records)) in (1..).zip(&self.rounds) {
+            let (tasks, then) = (rigs.len() as u32, number(&mut draw, 10) as u32);
+            let owner = |key| {
+                let group = key_group(u64::hash(key, 0), KEY_GROUPS_DEFAULT);
+                task_of_group(group, tasks, KEY_GROUPS_DEFAULT)
+            };
+            for (task, rig) in (0..).zip(&mut rigs) {
+                let own = records.iter().filter(|it| owner(&it.1) == task);
+                rig.watermark(0, *now);
+                rig.batch::<T>(0, &own.map(|(at, _, it)| (*at, it.clone())).collect::<Vec<_>>());
+                if then < 5 {
+                    commit(rig, epoch)
+                } else {
+                    rig.settle()
+                }
+                rig.failed.is_none().then_some(())?;
+                if then < 2 {
+                    let barrier = rig.out.iter().rposition(|it| matches!(it.1, Item::Barrier(_)));
+                    rig.out.truncate(barrier?);
+                }
+                all.extend(rig.records(0));
+            }
+            if then < 2 {
+                let stored = || restore(epoch, &rigs.iter().collect::<Vec<_>>());
+                let start = |it| plane.start_one_of("s", it, then + 1, 1, stored());
+                rigs = (0..=then).map(start).collect();
+            }
+        }
+        for rig in &mut rigs {
+            rig.end();
+            rig.finished.as_ref()?;
+            all.extend(rig.records(0));
+        }
+        Some(all)
+    }
+
+    /// True if each key has the same results, in the same order.
+    pub(super) fn is_the_same_whatever_the_memory<O: Owned + PartialEq>(
+        &self,
+        plane: &Plane,
+        key: fn(&O) -> u64,
+    ) -> bool {
+        let [little, ample] = [Some(self.seed as usize % 3), None].map(|limits| {
+            let mut all = self.run::<O>(plane, limits)?;
+            all.sort_by_key(|(_, it)| key(it));
+            Some(all)
+        });
+        ample.as_ref().is_some_and(|it| !it.is_empty()) && little == ample
+    }
+}
