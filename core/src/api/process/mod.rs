@@ -4,7 +4,7 @@ pub(crate) mod forgotten;
 mod states;
 pub(crate) mod ties;
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::cell::RefCell;
 use core::marker::PhantomData;
@@ -166,6 +166,10 @@ pub(crate) trait KeyedStates {
     /// The length of that. It takes no longer for a long list.
     fn len(&mut self, state: u16, field: &[u8]) -> Option<usize> {
         self.read(state, field).map(<[u8]>::len)
+    }
+    /// True if each entry of this map is a page, and may cost a read.
+    fn is_split(&mut self, _map: u16) -> bool {
+        false
     }
     fn write(&mut self, state: u16, field: &[u8], bytes: &[u8]);
     fn append(&mut self, state: u16, field: &[u8], bytes: &[u8]);
@@ -329,16 +333,20 @@ impl<O: Record, S: Record> ProcessContext<'_, O, S> {
         self.states.get_mut().remove(state.id, &key);
         let listed = self.states.get_mut().len(state.id, MAP_KEYS).unwrap_or(0);
         let removed = self.removed_key_bytes(state.id) + key.len() - 1;
+        if self.states.get_mut().is_split(state.id) {
+            self.states.get_mut().append(state.id, MAP_GONE, &key[1..]);
+        }
         if removed * 2 < listed {
             self.states.get_mut().write(state.id, MAP_REMOVED, &(removed as u64).to_le_bytes());
             return;
         }
         // The list is written again when half of it is removed keys: each of them has paid for it.
         self.scratch.clear();
-        for key in self.live_keys::<K>(state.id, true) {
+        for key in self.live_keys::<K>(state.id, removed) {
             K::encode(&key, self.scratch);
         }
         self.states.get_mut().remove(state.id, MAP_REMOVED);
+        self.states.get_mut().remove(state.id, MAP_GONE);
         if self.scratch.is_empty() {
             self.states.get_mut().remove(state.id, MAP_KEYS);
         } else {
@@ -348,17 +356,18 @@ impl<O: Record, S: Record> ProcessContext<'_, O, S> {
 
     /// Removes all keys of the map. Decodes all of them.
     pub fn clear_map<K: Owned, V: Owned>(&mut self, state: MapState<K, V>) {
-        for key in self.live_keys::<K>(state.id, false) {
+        for key in self.map_keys(state) {
             self.states.get_mut().remove(state.id, &map_key(&key));
         }
-        self.states.get_mut().remove(state.id, MAP_KEYS);
-        self.states.get_mut().remove(state.id, MAP_REMOVED);
+        for field in [MAP_KEYS, MAP_REMOVED, MAP_GONE] {
+            self.states.get_mut().remove(state.id, field);
+        }
     }
 
     /// The keys of the map, in the order in which they were first set. Decodes all of them.
     #[must_use]
     pub fn map_keys<K: Owned, V: Owned>(&self, state: MapState<K, V>) -> Vec<K> {
-        self.live_keys(state.id, self.removed_key_bytes(state.id) > 0)
+        self.live_keys(state.id, self.removed_key_bytes(state.id))
     }
 
     /// False only if the map is empty. It takes no longer for a large one.
@@ -373,19 +382,23 @@ impl<O: Record, S: Record> ProcessContext<'_, O, S> {
             .map_or(0, |bytes| decode::<u64>(bytes) as usize)
     }
 
-    /// The keys that have a value. `some_removed` says whether the list may hold others.
-    fn live_keys<K: Owned>(&self, state: u16, some_removed: bool) -> Vec<K> {
+    /// The keys that have a value. The list has `removed` bytes of others.
+    fn live_keys<K: Owned>(&self, state: u16, removed: usize) -> Vec<K> {
         let mut states = self.states.borrow_mut();
         let listed = states.read(state, MAP_KEYS).unwrap_or_default();
-        if !some_removed {
+        if removed == 0 {
             return decode_all(listed);
         }
-        let (listed, mut keys) = (listed.to_vec(), Vec::new());
-        let mut bytes = listed.as_slice();
-        while !bytes.is_empty() {
-            let before = bytes;
-            let key = K::decode(&mut bytes).expect("the map encoded it");
-            keys.push((key, &before[..before.len() - bytes.len()]));
+        let listed = listed.to_vec();
+        let mut keys: Vec<(K, &[u8])> = with_bytes(&listed).collect();
+        // It lacks the keys that were removed before the split.
+        if let Some(gone) = states.read(state, MAP_GONE).filter(|it| it.len() == removed) {
+            let mut times = BTreeMap::<&[u8], usize>::new();
+            with_bytes::<K>(gone).for_each(|(_, key)| *times.entry(key).or_default() += 1);
+            keys.retain(|(_, key)| {
+                times.get_mut(key).filter(|left| **left > 0).map(|left| *left -= 1).is_none()
+            });
+            return keys.into_iter().map(|(key, _)| key).collect();
         }
         // A key that was removed and set again is listed twice: the last time counts.
         let mut seen = BTreeSet::new();
@@ -516,10 +529,12 @@ const MAP_KEYS: &[u8] = &[0];
 const MAP_KEY: u8 = 1;
 /// The field that says how many bytes of the list are removed keys.
 const MAP_REMOVED: &[u8] = &[2];
+/// The field that lists those keys while the map is split.
+const MAP_GONE: &[u8] = &[3];
 
 /// True for the fields of a map that hold no value of it. The other states have no fields.
 pub(crate) fn is_bookkeeping(field: &[u8]) -> bool {
-    field == MAP_KEYS || field == MAP_REMOVED
+    matches!(field, MAP_KEYS | MAP_REMOVED | MAP_GONE)
 }
 
 fn map_key<K: Owned>(key: &K) -> Vec<u8> {
@@ -535,6 +550,15 @@ fn decode_all<T: Owned>(mut bytes: &[u8]) -> Vec<T> {
         elements.push(T::decode(&mut bytes).expect("the list encoded it"));
     }
     elements
+}
+
+/// The same, each with its bytes.
+fn with_bytes<T: Owned>(mut bytes: &[u8]) -> impl Iterator<Item = (T, &[u8])> {
+    core::iter::from_fn(move || {
+        let before = Some(bytes).filter(|it| !it.is_empty())?;
+        let element = T::decode(&mut bytes).expect("the list encoded it");
+        Some((element, &before[..before.len() - bytes.len()]))
+    })
 }
 
 fn decode<T: Owned>(mut bytes: &[u8]) -> T {

@@ -6,7 +6,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 
-use super::{Lifetime, ListState, MAP_KEYS, MAP_REMOVED, MapState, ValueState};
+use super::{Lifetime, ListState, MAP_GONE, MAP_KEYS, MAP_REMOVED, MapState, ValueState};
 use crate::api::conversion::{Compare, Conversion, KnownType, Skip, StoredType, skip};
 use crate::api::record::{Malformed, Owned, Record, encoded};
 
@@ -105,7 +105,7 @@ impl States {
     /// Takes an element of a field that can be split into pages; none for any other field.
     pub(crate) fn element_of(&self, state: u16, field: &[u8]) -> Option<Skip> {
         self.types.get(usize::from(state)).and_then(|it| match field {
-            MAP_KEYS => it.keys,
+            MAP_KEYS | MAP_GONE => it.keys,
             MAP_REMOVED => None,
             _ => it.element,
         })
@@ -124,7 +124,7 @@ impl States {
         mut bytes: &[u8],
     ) -> Result<(), Malformed> {
         let check = self.types.get(usize::from(state)).and_then(|it| match field {
-            MAP_KEYS => it.values.check.and(it.keys),
+            MAP_KEYS | MAP_GONE => it.values.check.and(it.keys),
             MAP_REMOVED => None,
             _ => it.values.check,
         });

@@ -10,7 +10,7 @@ use crate::api::record::{Malformed, Record, Ref};
 use crate::flow::state::Weight;
 use crate::flow::state::pages::{Page, PageId, PageKind, Pager, TAIL};
 
-/// The numbers of the counts of a map's entries, and of the sealed pages of a list with their bytes.
+/// The numbers of the counts of a map's entries, and of a list's sealed pages with their bytes.
 const OF_MAP: u64 = 1;
 const OF_LIST: u64 = 2;
 
@@ -27,7 +27,9 @@ pub(super) const fn is_of_map(field: &[u8]) -> bool {
 /// What a field with this many bytes adds to its map or list.
 pub(super) fn weigh(declared: &States, state: u16, field: &[u8], bytes: usize) -> Option<Weight> {
     declared.element_of(state, field)?;
-    let collection = 2 * i64::from(state) + i64::from(is_of_map(field));
+    // The lists of a map's keys are sealed each by itself.
+    let list = if let [only] = field { 1 + i64::from(*only) } else { 0 };
+    let collection = (i64::from(state) << 16) + list;
     Some(Weight { collection, entries: is_of_map(field).into(), bytes: field.len() + bytes })
 }
 
@@ -88,8 +90,7 @@ impl PagedKey<'_> {
     fn find<'f>(&mut self, state: u16, field: &'f [u8]) -> Option<Place<'f>> {
         self.declared.element_of(state, field)?;
         if is_of_map(field) {
-            let counts = self.counts_of_map(state);
-            return (self.root.pager().counts(&counts).0 > 0).then(|| self.place(state, field));
+            return self.is_split(state).then(|| self.place(state, field));
         }
         Some(self.place(state, field)).filter(|it| self.root.pager().counts(&it.sealed).0 > 0)
     }
@@ -183,6 +184,11 @@ impl KeyedStates for PagedKey<'_> {
         self.joined.clear();
         self.join_tail(&place)
             .then(|| self.root.pager().counts(&place.sealed).1 as usize + self.joined.len())
+    }
+
+    fn is_split(&mut self, map: u16) -> bool {
+        let counts = self.counts_of_map(map);
+        self.root.pager().counts(&counts).0 > 0
     }
 
     fn write(&mut self, state: u16, field: &[u8], bytes: &[u8]) {
