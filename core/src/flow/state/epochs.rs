@@ -2,11 +2,48 @@
 
 use core::ops::Range;
 
-use super::group::{Stamp, Wanted};
+use super::group::Stamp;
 use super::snapshot::SectionHead;
+use crate::api::state::State;
 use crate::id::Epoch;
 
 const TOO_MANY: &str = "invariant: a task sees fewer than 2^32 epochs";
+
+/// Which old contents the active scan needs from the part of the table that it has not reached.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wanted {
+    /// The epoch that ended at the barrier.
+    pub(super) epoch: Stamp,
+    /// The snapshot leaves out what was last written in this epoch or before. If there is none, it
+    /// is a full one, which has no tombstones.
+    pub(super) base: Option<Stamp>,
+}
+
+impl Wanted {
+    #[inline(always)]
+    pub(super) const fn wants_value(self, stamp: Stamp) -> bool {
+        stamp <= self.epoch && self.may_have_change(stamp)
+    }
+
+    #[inline(always)]
+    pub(super) const fn wants_tombstone(self, stamp: Stamp) -> bool {
+        self.base.is_some() && self.wants_value(stamp)
+    }
+
+    /// What was added to a value since the base, if nothing else has changed in it.
+    #[inline(always)]
+    pub(super) fn growth<V: State>(self, value: &V) -> Option<V> {
+        value.growth_since(self.base?)
+    }
+
+    /// True if something with this stamp may hold a change that the snapshot has to write.
+    pub(super) const fn may_have_change(self, stamp: Stamp) -> bool {
+        match self.base {
+            Some(base) => stamp > base,
+            None => true,
+        }
+    }
+}
 
 /// Counts epochs as stamps, from the one that was restored.
 pub(super) struct Epochs {

@@ -4,6 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::mem;
 
+use super::epochs::Wanted;
 use super::index::Index;
 use super::newest::Newest;
 use crate::api::key::{Key, KeyArena};
@@ -78,42 +79,6 @@ struct ChunkMeta {
     kept: u32,
     /// Bytes that its values held on the heap when they were last measured.
     heap: usize,
-}
-
-/// Which old contents the active scan needs from the part of the table that it has not reached.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted {
-    /// The epoch that ended at the barrier.
-    pub(super) epoch: Stamp,
-    /// The snapshot leaves out what was last written in this epoch or before. If there is none, it
-    /// is a full one, which has no tombstones.
-    pub(super) base: Option<Stamp>,
-}
-
-impl Wanted {
-    #[inline(always)]
-    pub(super) const fn wants_value(self, stamp: Stamp) -> bool {
-        stamp <= self.epoch && self.may_have_change(stamp)
-    }
-
-    #[inline(always)]
-    pub(super) const fn wants_tombstone(self, stamp: Stamp) -> bool {
-        self.base.is_some() && self.wants_value(stamp)
-    }
-
-    /// What was added to a value since the base, if nothing else has changed in it.
-    #[inline(always)]
-    pub(super) fn growth<V: State>(self, value: &V) -> Option<V> {
-        value.growth_since(self.base?)
-    }
-
-    /// True if something with this stamp may hold a change that the snapshot has to write.
-    pub(super) const fn may_have_change(self, stamp: Stamp) -> bool {
-        match self.base {
-            Some(base) => stamp > base,
-            None => true,
-        }
-    }
 }
 
 // The fields of the hit path come first and share a cache line. The next line has what the first
@@ -543,13 +508,23 @@ impl<K: Key, V: State> Group<K, V> {
     /// Frees an entry that was added in the epoch `open`, so that no snapshot has its key. None if
     /// it is an older one, which stays.
     pub(super) fn free_if_new(&mut self, index: u32, open: Stamp) -> Option<V> {
-        if !matches!(self.slot(index), Slot::Live { is_new: true, stamp, .. } if *stamp == open) {
+        if !self.is_new(index, open) {
             return None;
         }
-        let value = self.take_value(index, Slot::Dead { stamp: 0 });
-        self.free_slot(index, self.hash_of(index));
-        self.compact_arena();
+        let value = self.take_value(index, Slot::Dead { stamp: open });
+        self.free_if_removed(index, open);
         value
+    }
+
+    pub(super) fn is_new(&self, index: u32, open: Stamp) -> bool {
+        matches!(self.slot(index), Slot::Live { is_new: true, stamp, .. } if *stamp == open)
+    }
+
+    pub(super) fn free_if_removed(&mut self, index: u32, open: Stamp) {
+        if matches!(self.slot(index), Slot::Dead { stamp } if *stamp == open) {
+            self.free_slot(index, self.hash_of(index));
+            self.compact_arena();
+        }
     }
 
     /// Frees removed entries up to the stamp `limit`, which no later snapshot needs as tombstones.

@@ -3,7 +3,8 @@
 use alloc::vec::Vec;
 use core::{fmt, mem};
 
-use super::group::{CHUNK, OldValue, Stamp, Wanted};
+use super::epochs::Wanted;
+use super::group::{CHUNK, OldValue, Stamp};
 use super::snapshot::SnapshotWriter;
 use super::table::Table;
 use crate::api::key::Key;

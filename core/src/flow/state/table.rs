@@ -5,7 +5,8 @@ use core::fmt;
 use core::ops::Range;
 
 use super::epochs::Epochs;
-use super::group::{Group, Slot, Wanted};
+use super::epochs::Wanted;
+use super::group::{Group, Slot};
 use super::scan::Scan;
 use crate::api::key::{Key, key_group};
 use crate::api::state::State;
@@ -317,6 +318,17 @@ impl<K: Key, V: State> Table<K, V> {
         let freed = self.change_group(at, |group| group.free_if_new(id.index, open));
         self.len -= usize::from(freed.is_some());
         freed.or_else(|| self.remove_at(at, id.index))
+    }
+
+    /// True if an entry was added in the open epoch, so that no snapshot has its key.
+    pub(super) fn is_new(&self, id: EntryId) -> bool {
+        self.groups[self.group_of_entry(id)].is_new(id.index, self.epochs.open)
+    }
+
+    /// Frees such an entry if it was removed in the open epoch.
+    pub(super) fn free_if_removed(&mut self, id: EntryId) {
+        let open = self.epochs.open;
+        self.change_group(self.group_of_entry(id), |group| group.free_if_removed(id.index, open));
     }
 
     /// Sets or discards a value. Returns its slot and the value before; none if nothing changes.

@@ -49,6 +49,7 @@ impl<K: Key> NamedStates<K> {
     pub(super) fn begin(&mut self) {
         self.store.begin_call();
         self.copied.clear();
+        self.store.drop_needless_tombstones();
         if let Some(pages) = self.store.pages() {
             pages.begin_call();
         }

@@ -33,6 +33,7 @@ pub(crate) use self::undo::Keep;
 use self::undo::{Undo, UndoLog};
 pub(crate) use self::windows::PerWindow;
 use super::clocks::GroupClocks;
+use super::lsm::TableKind;
 use super::lsm::cache::Cache;
 use super::lsm::lazy_expiry::LazyExpiry;
 use super::lsm::residents::Residents;
@@ -84,6 +85,8 @@ pub(crate) struct Keyed<S: Storage, M = (), T: Key = u8> {
     time_index: TimeIndex,
     pace: Pace,
     undo: UndoLog<S::Value, M>,
+    /// What the present call of a process has removed before any sorted run had it.
+    never_stored: Vec<(TableKind, EntryId)>,
     /// The entry with which the next call continues, because one call was not enough.
     half_done: Option<EntryId>,
     /// How far a pass over all entries has come.
@@ -130,6 +133,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
             time_index: TimeIndex::default(),
             pace: Pace::new(None),
             undo: UndoLog::new(),
+            never_stored: Vec::new(),
             half_done: None,
             pass: None,
             has_passed: false,
@@ -356,6 +360,9 @@ impl<K: Key, V: State, M, T: Key> PerKey<K, V, M, T> {
 
     /// Removes an entry. A panic brings it back.
     pub(crate) fn remove(&mut self, entry: Handle) {
+        if self.is_lsm && self.timers.is_some() && self.storage.is_new(entry.0) {
+            self.never_stored.push((TableKind::Values, entry.0));
+        }
         let value = self.storage.remove_id(entry.0).expect(IS_LIVE);
         self.undo.push(entry.0, Undo::Removed(value));
     }

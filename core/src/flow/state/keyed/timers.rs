@@ -11,6 +11,7 @@ use crate::api::record::{Record, encoded};
 use crate::fault::Fault;
 use crate::flow::state::Periods;
 use crate::flow::state::clocks::LAST;
+use crate::flow::state::lsm::TableKind;
 use crate::flow::state::pages::{Page, PageId, PageKind, Pager, TAIL};
 use crate::flow::state::storage::Storage;
 use crate::flow::state::table::{EntryId, Table};
@@ -68,6 +69,9 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
             return self.set_timer_page(hash, at, &encoded::<T>(&key), false);
         }
         let Some((id, _)) = self.timers().get(hash, &(scope(timer), key)) else { return };
+        if self.is_lsm && self.timers().is_new(id) {
+            self.never_stored.push((TableKind::Timers, id));
+        }
         self.remove_timer(timer, id);
         self.undo.push(id, Undo::TimerCleared(timer));
     }
@@ -134,11 +138,23 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
             .iter_mut()
             .for_each(|it| it.note_timer(due.map(|(timer, _)| scope(timer).0)));
         let (timer, id) = due?;
-        let timers = self.timers();
+        let (is_lsm, timers) = (self.is_lsm, self.timers());
         key.clear();
         T::encode(&timers.key(id).1, key);
-        timers.remove_id(id);
+        _ = if is_lsm { timers.discard(id) } else { timers.remove_id(id) };
         Some(timer)
+    }
+
+    /// The last call cannot be undone any more. Drops the tombstones that hide nothing: each load
+    /// of their key would read them.
+    #[inline]
+    pub(crate) fn drop_needless_tombstones(&mut self) {
+        while let Some((table, id)) = self.never_stored.pop() {
+            match table {
+                TableKind::Timers => self.timers().free_if_removed(id),
+                _ => self.storage.table().free_if_removed(id),
+            }
+        }
     }
 
     /// None unless that timer runs late, because its key has just been loaded.
