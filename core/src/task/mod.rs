@@ -520,10 +520,14 @@ impl<F: Faults> Task<F> {
     /// so that the epoch does not wait.
     fn takes_input(&self) -> bool {
         let held = self.logic.held_bytes();
-        let has_barrier = || self.alignment.last_open().is_some() || self.gate.has_barrier();
         held == 0
             || held < F::choose(Rare::AskedBytes, ASKED_BYTES_MAX, &[1])
-            || held < ASKED_BYTES_BEFORE_BARRIER_MAX && has_barrier()
+            || held < ASKED_BYTES_BEFORE_BARRIER_MAX && self.has_barrier()
+    }
+
+    /// True if an input has the barrier of an epoch that the task has not begun.
+    fn has_barrier(&self) -> bool {
+        self.alignment.last_open().is_some() || self.gate.has_barrier()
     }
 
     fn nothing_waits(

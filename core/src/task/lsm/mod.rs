@@ -139,6 +139,8 @@ struct Moment {
     is_end: bool,
     /// What comes next must not overtake a timer of event time.
     awaits_timers: bool,
+    /// An epoch waits for the task, which has a backlog of those.
+    has_barrier: bool,
 }
 
 /// What a state in an LSM tree uses of its task.

@@ -130,7 +130,9 @@ impl<F: Faults> Task<F> {
         }
         let is_end = self.phase == Phase::Ending;
         let awaits_timers = self.large.backend.is_some() && (self.stopped || self.awaits_timers());
-        let at = Moment { wall, rests: self.stopped, is_end, awaits_timers };
+        let has_barrier = self.large.backend.as_ref().is_some_and(|it| it.taken_in_a_row > 0)
+            && self.has_barrier();
+        let at = Moment { wall, rests: self.stopped, is_end, awaits_timers, has_barrier };
         let (slot, mut cx) = self.backend_and_context();
         let Some(backend) = slot else {
             let size = cx.size_in_memory();

@@ -107,8 +107,9 @@ impl LsmBackend {
             Due::Unread(read) => return Some(self.start(read, cx)),
             Due::Keys(earlier) => {
                 let of_wall = earlier.partition_point(|(at, _)| *at == i64::MIN);
-                let count = if may_interrupt { earlier.len() } else { of_wall };
                 self.taken_in_a_row += earlier.len() - of_wall;
+                let count = if may_interrupt { earlier.len() } else { of_wall };
+                self.turns.is_hurried = of_wall > 0 || at.has_barrier;
                 self.turns.note_timers(count, !self.tree.may_be_due(in_turns), longest);
                 self.due_timers.splice(..0, earlier);
             }

@@ -12,6 +12,9 @@ const TIMERS_PER_STEP: usize = 16;
 /// The reads of the store that records should wait for. Large keys and compactions that are behind
 /// make a timer entry cost many times more, so the length of a turn follows that of the last one.
 const READS_PER_TURN: usize = 16;
+/// Records that overtake timers of event time take the memory that these need. Unless a barrier
+/// waits behind them, they get only this fraction of their turn.
+const UNHURRIED: usize = 8;
 /// The length of the first turn, as in TCP's slow start.
 const FIRST_TIMERS: usize = 16;
 
@@ -21,6 +24,8 @@ pub(super) struct Turns {
     credit: isize,
     /// Only a step ends their turn, so the keys that they have loaded are used.
     pub(super) is_for_records: bool,
+    /// False if the timers hold back a watermark, and no barrier waits.
+    pub(super) is_hurried: bool,
     /// The timer entries of the last turn, how many it might have had, and its reads so far.
     taken: usize,
     length: usize,
@@ -29,7 +34,14 @@ pub(super) struct Turns {
 
 impl Turns {
     pub(super) const fn new() -> Self {
-        Self { credit: 0, is_for_records: false, taken: 0, length: FIRST_TIMERS, reads: 0 }
+        Self {
+            credit: 0,
+            is_for_records: false,
+            is_hurried: true,
+            taken: 0,
+            length: FIRST_TIMERS,
+            reads: 0,
+        }
     }
 
     /// The backlog is over.
@@ -54,7 +66,9 @@ impl Turns {
     pub(super) fn note_timers(&mut self, count: usize, is_last: bool, most: usize) {
         if count > 0 {
             (self.length, self.taken, self.reads) = (self.next_length(most), count, 0);
-            self.credit += if is_last { most } else { count }.cast_signed();
+            let earned = if is_last { most } else { count };
+            self.credit +=
+                earned.div_ceil(if self.is_hurried { 1 } else { UNHURRIED }).cast_signed();
         }
         self.is_for_records = self.credit > 0;
     }
