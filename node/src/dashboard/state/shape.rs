@@ -247,7 +247,7 @@ impl<'a> Shape<'a> {
                 let (_, at) = decode::<(bool, EventTime)>(&mut scope)?;
                 let versions = each(input, moment)?;
                 let lefts: Vec<u8> = versions.iter().flat_map(|it| it.1).copied().collect();
-                let row = versions.last()?.0.map(|(at, row)| {
+                let row = versions.iter().rev().find_map(|it| it.0).map(|(at, row)| {
                     let row = row.map_or_else(|| "null".into(), |row| whole(right.as_ref(), row));
                     ("right".into(), time(at), row)
                 });

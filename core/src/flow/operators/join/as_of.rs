@@ -7,6 +7,8 @@
 //! A right record that comes after the clock has passed its time becomes the newest, too, unless
 //! there is a newer one. Otherwise a table would lack this change until the next one of its key.
 //! If left records that would have got it were emitted before, the join tells the user.
+//!
+//! If many rows of a key wait while the memory is short, each becomes a page until it is due.
 
 use alloc::format;
 use alloc::string::String;
@@ -20,7 +22,7 @@ use crate::api::either::Either;
 use crate::api::key::{Key, Scoped};
 use crate::api::process::forgotten::{DELETION_KEPT, Forgotten};
 use crate::api::process::ties::Ties;
-use crate::api::record::{Malformed, Meta, Record, Ref};
+use crate::api::record::{Malformed, Meta, Record, Ref, encoded as encoding};
 use crate::api::state::State;
 use crate::flow::chain::tail::KeyFn;
 use crate::flow::logic::Cx;
@@ -29,7 +31,8 @@ use crate::flow::operators::join::interval::{Matching, convert, decode, encode};
 use crate::flow::operators::process::keyed_states::view;
 use crate::flow::operators::sorted::Together;
 use crate::flow::state::clocks::LAST;
-use crate::flow::state::{Row, RowValue, Rows, Shape};
+use crate::flow::state::pages::{Page, PageId, PageKind, Pager, Paging, TAIL};
+use crate::flow::state::{Handle, Periods, Row, RowValue, Rows, Shape, Weight};
 use crate::time::{Duration, EventTime, MICRO};
 
 /// A left record is looked at a microsecond after its time. So the right one that it may get stays
@@ -141,7 +144,7 @@ impl State for Moment {
     }
 
     fn grow(&mut self, growth: Self) -> Result<(), Malformed> {
-        self.right = growth.right;
+        self.right = growth.right.or(self.right.take());
         self.lefts.grow(growth.lefts)
     }
 }
@@ -254,6 +257,34 @@ fn renew<K: Key>(
     true
 }
 
+/// The page for what waits at a time before [`LAST`].
+fn page_at<K: Key>(
+    rows: &mut Rows<Place<K>, Moment>,
+    hash: u64,
+    at: EventTime,
+    key: &[u8],
+) -> PageId {
+    PageId::new(rows.pager().hash_at(hash, Periods::SHORT, at), PageKind::Part, TAIL, key)
+}
+
+/// Turns a row into a page.
+#[cold]
+fn split<K: Key>(rows: &mut Rows<Place<K>, Moment>, entry: Handle) {
+    let (hash, at, place) = {
+        let place = rows.key(entry);
+        (K::hash(&place.1, 0), place.0.1, encoding::<Place<K>>(&place))
+    };
+    let (id, row) = (page_at(rows, hash, at, &place), rows.take(entry));
+    rows.pager().append(hash, id, &row.value, at + MICRO);
+}
+
+/// The next row that is due. It may have been a page.
+fn next_due<K: Key>(rows: &mut Rows<Place<K>, Moment>, place: &mut Vec<u8>) -> Option<Handle> {
+    let Some(moment) = rows.next_due_page(place) else { return rows.next_due() };
+    let place = view::<Place<K>>(place);
+    Some(rows.get_or_insert_with(K::hash(&place.1, 0), &place, || Row::new(moment)).0)
+}
+
 impl<T: Record, U: Record, K: Key, KF, M> AsOfStep<T, U, K, KF, M> {
     pub(crate) fn new(
         key: KF,
@@ -279,6 +310,21 @@ impl<T: Record, U: Record, K: Key, KF, M> AsOfStep<T, U, K, KF, M> {
             from: 0,
             types: PhantomData,
         }
+    }
+
+    /// Lets a right record wait in a page, or else the encoded left one.
+    #[cold]
+    fn wait_in_page(&mut self, hash: u64, at: EventTime, place: &[u8], right: Option<Right>) {
+        let id = page_at(&mut self.rows, hash, at, place);
+        let (mut pager, mut moment) = (self.rows.pager(), Moment::default());
+        let Some(right) = right else {
+            moment.lefts.push(&self.encoded);
+            return pager.append(hash, id, &moment, at + MICRO);
+        };
+        moment = pager.value(&id).unwrap_or(moment);
+        self.ties.iter_mut().filter(|_| moment.has_other(at, &right)).for_each(|it| it.note(at));
+        moment.right = Some((at, right));
+        pager.set_counted(Pager::waking(hash), id, Some(Page::of(&moment, Some(at + MICRO))));
     }
 }
 
@@ -349,6 +395,9 @@ where
         }
         let at = meta.at.min(LAST);
         let place = ((false, at), key);
+        if at < LAST && rows.has_waking_pages(hash) {
+            return self.wait_in_page(hash, at, &encoding::<Place<K>>(&place), right);
+        }
         let make = || Row::new(Moment::default());
         let (entry, row, inserted) = rows.get_or_insert_with(hash, &place, make);
         match right {
@@ -364,13 +413,18 @@ where
     fn due(&mut self, out: &mut Emitted<M::Out, Self::Side>, _: &Cx<'_>) -> Result<bool, String> {
         let Self { rows, encoded, within, missed, forgotten, .. } = self;
         let from = core::mem::take(&mut self.from);
-        let Some(entry) = rows.next_due() else { return Ok(false) };
+        if let Some(entry) = rows.next_to_split() {
+            split(rows, entry);
+            return Ok(true);
+        }
+        let Some(entry) = next_due(rows, encoded) else { return Ok(false) };
         let ((is_newest, at), _) = rows.key(entry);
         if is_newest {
             // At the end, left records may still wait for it.
             let Some(over) = rows.value(entry).value.over(*within) else { return Ok(true) };
             // If the clock has advanced far at once, left records that may get it still wait.
-            if over > rows.clock_of(entry).min(rows.next_wake().unwrap_or(EventTime::MAX)) {
+            let next = rows.next_wake().unwrap_or(EventTime::MAX).min(rows.horizon());
+            if over > rows.clock_of(entry).min(next) {
                 rows.wake_at(entry, over);
             } else {
                 if let Some((since, Right::Deleted(_))) = rows.value(entry).value.right {
@@ -410,6 +464,17 @@ where
             rows.discard(entry);
         }
         Ok(true)
+    }
+
+    fn may_overtake_timers(&self, at: EventTime) -> bool {
+        at >= self.rows.clocks().furthest_time()
+    }
+
+    fn find_large_keys(&mut self, group: usize, limits: Paging) -> bool {
+        self.rows.find_large(group, limits, |((is_newest, at), _), row| {
+            let weight = Weight { collection: 0, entries: 1, bytes: row.heap_bytes() };
+            (!is_newest && at < LAST).then_some(weight)
+        })
     }
 
     fn key_hash(&self, view: &<Self::In as Record>::View<'_>) -> Option<u64> {

@@ -189,6 +189,17 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
         }
     }
 
+    /// Removes the next page that is due before any row. Returns its value, and puts its encoded
+    /// key into `key`.
+    #[inline]
+    pub(crate) fn next_due_page(&mut self, key: &mut Vec<u8>) -> Option<V> {
+        if self.has_pages() && self.half_done.is_none() {
+            self.take_due_page::<K, V>(key)
+        } else {
+            None
+        }
+    }
+
     /// A row has too much to do for one call, so [`Self::next_due`] gives it again.
     pub(crate) const fn resume_later(&mut self, row: Handle) {
         self.half_done = Some(row.0);

@@ -208,6 +208,19 @@ impl<'a> Pager<'a> {
         }
     }
 
+    /// Adds to the value of a page that wakes, or begins one. A panic does not undo that.
+    pub(crate) fn append(&mut self, root: u64, id: PageId, value: &impl State, wake: EventTime) {
+        self.fetch(id.hash);
+        let table = &mut pages_of(self.0).table;
+        let Some((slot, Page { bytes, .. })) = table.get_mut(id.hash, &id.view()) else {
+            return self.set_counted(Self::waking(root), id, Some(Page::of(value, Some(wake))));
+        };
+        let before = bytes.capacity();
+        value.save(bytes);
+        let now = bytes.capacity();
+        table.note_heap(slot, before, now);
+    }
+
     /// The counts of the pages of a root that wake.
     pub(crate) fn waking(root: u64) -> PageId {
         PageId { hash: root, name: WAKING.into() }

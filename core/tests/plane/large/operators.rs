@@ -1,0 +1,40 @@
+//! Gear's own operators give the same results when their keys are split into pages.
+
+use gear_core::dsl::AsOf;
+
+use super::script::{Script, number};
+use super::*;
+
+/// A key and a number.
+type Row = (u64, u64);
+
+/// A record of one of three keys. A few are late, and most are far ahead.
+fn row(draw: &mut u64, now: i64) -> (i64, u64, Row) {
+    let (key, ahead) = (number(draw, 3), [30, 300, 300][number(draw, 3) as usize]);
+    (now + 10 * number(draw, ahead) as i64 - 50, key, (key, number(draw, 40)))
+}
+
+fn as_of(within: Option<u64>) -> Plane {
+    let settings = Settings { parallelism: 1, key_groups: KEY_GROUPS_DEFAULT };
+    let mut app = App::new("plane", (), settings);
+    let [left, right] = ["left", "right"].map(|name| {
+        app.source(name, endless::<Row>()).watermarks(Watermarks::monotonic()).key_by(|it| it.0)
+    });
+    let kind = AsOf::event_time();
+    let kind = within.map_or(kind, |micros| kind.within(Duration::from_micros(micros)));
+    left.join(right, kind).left("s").sink("out", drain());
+    Plane { job: app.finish().expect("it is a job") }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(12))]
+    #[test]
+    fn joins_as_of_a_time(seed: u64, within in prop::option::of(1..300_u64)) {
+        let script = Script::<Either<Row, Row>>::new(seed, |draw, now| {
+            let (at, key, row) = row(draw, now);
+            (at, key, if row.1 % 3 == 0 { Either::Right(row) } else { Either::Left(row) })
+        });
+        let key = |it: &(Row, Option<Row>)| it.0.0;
+        prop_assert!(script.is_the_same_whatever_the_memory(&as_of(within), key));
+    }
+}
