@@ -1,6 +1,6 @@
 //! Gear's own operators give the same results when their keys are split into pages.
 
-use gear_core::dsl::AsOf;
+use gear_core::dsl::{AsOf, Session};
 
 use super::script::{Script, number};
 use super::*;
@@ -26,6 +26,19 @@ fn as_of(within: Option<u64>) -> Plane {
     Plane { job: app.finish().expect("it is a job") }
 }
 
+/// The order of its records changes the value of a session, and some of them panic.
+fn sessions(gap: u64, lateness: u64) -> Plane {
+    Plane::of(true, |rows: Stream<Row>| {
+        let [gap, lateness] = [gap, lateness].map(Duration::from_micros);
+        let sessions = rows.key_by(|it| it.0).window(Session::gap(gap).allowed_lateness(lateness));
+        let reduce = |one: Row, next: Row| {
+            assert_ne!(next.1, 7, "it is refused");
+            (one.0, u64::hash(&one.1, next.1))
+        };
+        sessions.reduce("s", reduce).sink("out", drain());
+    })
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
     #[test]
@@ -36,5 +49,16 @@ proptest! {
         });
         let key = |it: &(Row, Option<Row>)| it.0.0;
         prop_assert!(script.is_the_same_whatever_the_memory(&as_of(within), key));
+    }
+
+    #[test]
+    fn sessions_in_any_order(seed: u64, gap in 2..40_u64, lateness in prop_oneof![0..1_u64, 1..99_u64]) {
+        let script = Script::new(seed, |draw, now| match row(draw, now) {
+            // These make a session that is too long for the lowest level.
+            (_, 0, row) if row.1 > 3 => (3_000 + (number(draw, 25) * (gap - 1)) as i64, 0, row),
+            other => other,
+        });
+        let key = |it: &(u64, Window, Row)| it.0;
+        prop_assert!(script.is_the_same_whatever_the_memory(&sessions(gap, lateness), key));
     }
 }

@@ -21,8 +21,10 @@ use crate::flow::logic::{Cx, Work};
 use crate::flow::operators::aggregate::mergeable::Merging;
 use crate::flow::operators::window::journal::Journals;
 use crate::flow::operators::window::opens::{Open, Opens};
+use crate::flow::operators::window::paged_sessions::{PagedSessions, weigh};
 use crate::flow::operators::window::spans::saved_span;
 use crate::flow::operators::window::triggers::{Emission, Results};
+use crate::flow::state::pages::Paging;
 use crate::flow::state::saved::Snapshotted;
 use crate::flow::state::{Handle, Keep, Row, Rows, Shape};
 use crate::time::{Duration, EventTime, MICRO};
@@ -62,13 +64,22 @@ impl Bounds {
         }
     }
 
+    /// Where the windows begin that a record touches.
+    pub(super) fn touched_firsts<V>(
+        self,
+        opens: &Opens<V>,
+        at: EventTime,
+    ) -> ArrayVec<EventTime, 2> {
+        firsts(&touched(self, opens, at))
+    }
+
     /// True if a window ends with this number of records.
     const fn is_full(self, records: u64) -> bool {
         matches!(self, Self::Records(most) if records >= most)
     }
 
     /// The end of a window: the first time behind it.
-    fn end<V>(self, open: &Open<V>) -> EventTime {
+    pub(super) fn end<V>(self, open: &Open<V>) -> EventTime {
         match self {
             Self::Gap { gap, .. } => open.last + gap,
             Self::Records(_) => open.last + MICRO,
@@ -76,7 +87,7 @@ impl Bounds {
     }
 
     /// The gap and the lateness. Count windows have neither: they are due at the end of the input.
-    const fn spans(self) -> (Duration, Duration) {
+    pub(super) const fn spans(self) -> (Duration, Duration) {
         match self {
             Self::Gap { gap, lateness } => (gap, lateness),
             Self::Records(_) => (Duration::ZERO, Duration::ZERO),
@@ -84,7 +95,7 @@ impl Bounds {
     }
 
     /// When a window has something to do next: to be emitted, to be over, or to be forgotten.
-    fn next_due<V>(self, open: &Open<V>) -> EventTime {
+    pub(super) fn next_due<V>(self, open: &Open<V>) -> EventTime {
         let Self::Gap { gap, lateness } = self else { return EventTime::MAX };
         match (open.emission.fired, &open.value) {
             (false, _) => self.end(open),
@@ -326,6 +337,10 @@ where
         let hash = K::hash(&key, 0);
         let clock = rows.clocks().time_of_key(hash);
         journals.begin();
+        let split_key = rows.has_waking_pages(hash).then(|| encoded::<K>(&key));
+        if let Some(key) = &split_key {
+            PagedSessions::new(rows, *bounds, key.clone()).page_in(meta.at);
+        }
         let make = || Row::new(Opens::new());
         let (entry, row, inserted) = rows.update(hash, &key, make, |row| {
             let opens = &mut row.value;
@@ -341,10 +356,14 @@ where
             journals.keep(opens, &begins, offset);
             Keep::Mark(Mark::InJournal(clock))
         });
-        let opens = &mut row.value;
+        let (before, opens) = (row.value.own_bytes(), &mut row.value);
         let (added, due) =
             add::<T, K, A, R>(*bounds, aggregator, results, opens, meta.at, clock, view.clone());
-        let is_empty = opens.is_empty();
+        let (is_empty, now) = (opens.is_empty(), opens.own_bytes());
+        // The next insertion measures a new row.
+        if now != before && (!inserted || split_key.is_some()) {
+            rows.note_heap(entry, before, now);
+        }
         match added {
             Added::Kept => rows.note_changed(entry),
             Added::Late => {
@@ -361,6 +380,12 @@ where
         } else if inserted || due < EventTime::MAX {
             rows.wake_at(entry, due);
         }
+        if let Some(key) = split_key.filter(|_| !is_empty) {
+            // The next record must not be undone by repeating this one.
+            rows.value_mut(entry).value.journal = 0;
+            rows.begin_call();
+            PagedSessions::new(rows, *bounds, key).page_back(entry, meta.at);
+        }
     }
 
     fn begin_work(&mut self) {
@@ -373,7 +398,7 @@ where
         let cut = |row: &mut Row<Opens<A::Value>>, mark| match (mark, &mut row.value) {
             (Mark::Begun(at), opens) => _ = opens.remove(at),
             (Mark::Grown { at, before, mark }, opens) => {
-                let first = firsts(&touched(*bounds, opens, at))[0];
+                let first = bounds.touched_firsts(opens, at)[0];
                 let open = opens.move_start(first, before.0);
                 (_, open.last, open.records, open.emission) = before;
                 if let Some(value) = &mut open.value {
@@ -401,6 +426,10 @@ where
 
     /// Looks at the windows of one key.
     fn due(&mut self, out: &mut Emitted<Self::Out, T>, cx: &Cx<'_>) -> Result<bool, String> {
+        if self.rows.has_pages() && PagedSessions::step(&mut self.rows, self.bounds) {
+            self.journals.clear();
+            return Ok(true);
+        }
         let Some(entry) = self.rows.next_due() else {
             let Some(entry) = self.rows.next_changed(cx.wall) else { return Ok(false) };
             self.journals.clear();
@@ -408,7 +437,7 @@ where
             return Ok(true);
         };
         self.journals.clear();
-        let (bounds, clock) = (self.bounds, self.rows.clock_of(entry));
+        let (bounds, clock) = (self.bounds, self.rows.clock_before_pages(entry));
         let (gap, lateness) = bounds.spans();
         let mut opens = core::mem::replace(&mut self.rows.value_mut(entry).value, Opens::new());
         let done = core::mem::replace(&mut opens.done, clock);
@@ -441,6 +470,10 @@ where
         self.rows.value_mut(entry).value = opens;
         self.rows.wake_at(entry, due);
         Ok(true)
+    }
+
+    fn find_large_keys(&mut self, group: usize, limits: Paging) -> bool {
+        self.rows.find_large(group, limits, |_, row| weigh(self.bounds, &row.value))
     }
 
     fn key_hash(&self, view: &T::View<'_>) -> Option<u64> {

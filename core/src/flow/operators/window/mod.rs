@@ -5,6 +5,7 @@ mod ahead;
 pub mod gaps;
 mod journal;
 mod opens;
+mod paged_sessions;
 mod pane;
 mod snapshot;
 pub(super) mod spans;

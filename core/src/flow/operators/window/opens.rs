@@ -82,6 +82,16 @@ impl<V> Opens<V> {
         self.few.iter().chain(self.many.values())
     }
 
+    pub(super) fn into_sessions(self) -> impl Iterator<Item = Open<V>> {
+        self.few.into_iter().chain(self.many.into_values())
+    }
+
+    /// Bytes on the heap, without those of the values.
+    pub(super) fn own_bytes(&self) -> usize {
+        // The nodes of a tree are about half full.
+        (self.few.capacity() + 2 * self.many.len()) * size_of::<Open<V>>()
+    }
+
     /// The caller must not change their order, nor the beginning of a window.
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Open<V>> {
         self.few.iter_mut().chain(self.many.values_mut())
@@ -161,13 +171,14 @@ impl<V: State> State for Opens<V> {
     }
 
     fn load(input: &mut &[u8]) -> Result<Self, Malformed> {
-        (0..u64::decode(input)?).map(|_| Open::load(input)).collect()
+        let (count, mut opens) = (u64::decode(input)?, Self::new());
+        opens.few.reserve_exact(LISTED_MAX.min(count as usize));
+        (0..count).try_for_each(|_| Open::load(input).map(|open| opens.insert(open)))?;
+        Ok(opens)
     }
 
     fn heap_bytes(&self) -> usize {
-        // The nodes of a tree are about half full.
-        let own = (self.few.capacity() + 2 * self.many.len()) * size_of::<Open<V>>();
-        own + self.iter().map(State::heap_bytes).sum::<usize>()
+        self.own_bytes() + self.iter().map(State::heap_bytes).sum::<usize>()
     }
 
     fn state_name(out: &mut String) {

@@ -115,6 +115,16 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
         if counts { self.residents.horizon } else { EventTime::MAX }
     }
 
+    /// The event time up to which an entry may do its work without overtaking a page of its key.
+    pub(crate) fn clock_before_pages(&self, entry: Handle) -> EventTime {
+        let clock = self.clock_of(entry);
+        // What an earlier task may have emitted is all due at once.
+        let pages = self.pages.as_ref().filter(|pages| {
+            clock == self.clocks.now() && pages.has_waking(S::Key::hash(&self.key(entry), 0))
+        });
+        pages.map_or(clock, |it| it.next_wake().unwrap_or(clock).min(self.horizon()).min(clock))
+    }
+
     /// Removes the next page that is due before any other entry, and loads its root. Returns its
     /// value, and puts its encoded key, which has the type `K`, into `key`.
     pub(super) fn take_due_page<K: Key, V: State>(&mut self, key: &mut Vec<u8>) -> Option<V> {
