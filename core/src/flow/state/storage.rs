@@ -33,6 +33,7 @@ pub(crate) trait Storage: Send {
     /// Removes an entry and gives its value. Its key can still be read.
     fn take(&mut self, id: EntryId) -> Option<Self::Value>;
     fn put_back(&mut self, id: EntryId, value: Self::Value);
+    fn note_heap(&mut self, id: EntryId, before: usize, now: usize);
 
     /// The table into which the objects of the restored epoch are read. It has all entries while
     /// the state is in an LSM tree.
@@ -105,6 +106,10 @@ impl<K: Key, V: State> Storage for Table<K, V> {
 
     fn put_back(&mut self, id: EntryId, value: V) {
         Self::put_back(self, id, value);
+    }
+
+    fn note_heap(&mut self, id: EntryId, before: usize, now: usize) {
+        Self::note_heap(self, id, before, now);
     }
 
     fn table(&mut self) -> &mut Self {

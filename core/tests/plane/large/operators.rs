@@ -1,6 +1,6 @@
 //! Gear's own operators give the same results when their keys are split into pages.
 
-use gear_core::dsl::{AsOf, Session};
+use gear_core::dsl::{AsOf, Session, Sliding};
 
 use super::script::{Script, number};
 use super::*;
@@ -39,6 +39,11 @@ fn sessions(gap: u64, lateness: u64) -> Plane {
     })
 }
 
+fn sliding(lateness: u64) -> Sliding {
+    let [size, slide, lateness] = [2_000, 1_000, lateness].map(Duration::from_micros);
+    Sliding::of(size, slide).allowed_lateness(lateness)
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
     #[test]
@@ -52,7 +57,11 @@ proptest! {
     }
 
     #[test]
-    fn sessions_in_any_order(seed: u64, gap in 2..40_u64, lateness in prop_oneof![0..1_u64, 1..99_u64]) {
+    fn sessions_in_any_order(
+        seed: u64,
+        gap in 2..40_u64,
+        lateness in prop_oneof![0..1_u64, 1..99_u64],
+    ) {
         let script = Script::new(seed, |draw, now| match row(draw, now) {
             // These make a session that is too long for the lowest level.
             (_, 0, row) if row.1 > 3 => (3_000 + (number(draw, 25) * (gap - 1)) as i64, 0, row),
@@ -60,5 +69,24 @@ proptest! {
         });
         let key = |it: &(u64, Window, Row)| it.0;
         prop_assert!(script.is_the_same_whatever_the_memory(&sessions(gap, lateness), key));
+    }
+
+    #[test]
+    fn sets_in_windows(seed: u64, lateness in prop_oneof![0..1_u64, 1..999_u64]) {
+        let plane = Plane::of(true, |rows: Stream<Row>| {
+            let windows = rows.key_by(|it| it.0).window(sliding(lateness));
+            windows.distinct_count("s", |it| it.1.to_string().repeat(9)).sink("out", drain());
+        });
+        let key = |it: &(u64, Window, u64)| it.0;
+        prop_assert!(Script::new(seed, row).is_the_same_whatever_the_memory(&plane, key));
+    }
+
+    #[test]
+    fn lists_in_windows(seed: u64, lateness in prop_oneof![0..1_u64, 1..999_u64]) {
+        let plane = Plane::of(true, |rows: Stream<Row>| {
+            rows.key_by(|it| it.0).window(sliding(lateness)).gather("s").sink("out", drain());
+        });
+        let key = |it: &(u64, Window, Vec<Row>)| it.0;
+        prop_assert!(Script::new(seed, row).is_the_same_whatever_the_memory(&plane, key));
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! These are stored formats, so they do not change. The tests read the state of each operator.
 
+use std::collections::HashSet;
+
 use gear_core::api::record::take_len;
 use gear_core::api::{Record, Ref};
 use gear_core::lookup::{Entry, Lengths, Stored};
@@ -28,6 +30,8 @@ pub(super) struct Shape<'a> {
     scope: Option<Layout<'a>>,
     key: Layout<'a>,
     kind: Kind<'a>,
+    /// Its windows have sets, whose parts can have the same element.
+    has_sets: bool,
 }
 
 /// A layout is missing where only the job can decode the values.
@@ -124,7 +128,7 @@ impl<'a> Shape<'a> {
             }
             _ => return None,
         };
-        Some(Self { operator, scope, key, kind })
+        Some(Self { operator, scope, key, kind, has_sets: value.starts_with("pane set ") })
     }
 
     /// What stands in front of the key of an entry, and the rest.
@@ -209,7 +213,12 @@ impl<'a> Shape<'a> {
                     (*length > 0).then(|| EventTime(start.0.saturating_add_unsigned(*length)));
                 let bounds = [("start", Some(start)), ("end", end)].into_iter();
                 let window = object(bounds.filter_map(|(name, at)| Some((name, time(at?)))));
-                vec![("window".into(), window, grown(each(input, |it| pane(layout, it))?)?)]
+                let value = grown(each(input, |it| pane(layout, it))?)?;
+                vec![(
+                    "window".into(),
+                    window,
+                    if self.has_sets { distinct(&value)? } else { value },
+                )]
             }
             Kind::Sessions(layout) => {
                 let mut versions = each(input, |it| sessions(layout, it))?.into_iter();
@@ -295,6 +304,12 @@ fn grown(mut parts: Vec<String>) -> Option<String> {
     }
     let elements = parts.iter().map(|list| list.strip_prefix('[')?.strip_suffix(']'));
     array(elements.filter(|it| *it != Some("")).map(|it| it.map(str::to_owned)))
+}
+
+/// An array of JSON with each of its elements once.
+fn distinct(all: &str) -> Option<String> {
+    let (elements, mut seen) = (serde_json::from_str::<Vec<&RawValue>>(all).ok()?, HashSet::new());
+    array(elements.iter().filter(|it| seen.insert(it.get())).map(|it| Some(it.get().to_owned())))
 }
 
 /// The bytes of an encoded state, with what was added to them.

@@ -1,6 +1,6 @@
 //! Aggregators for windows: how a value becomes a result, and how two values become one.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -22,6 +22,25 @@ pub trait Shown<T: Record>: Aggregator<T> {
     /// Looks at the result that a value would have.
     fn peek(&self, value: &Self::Value, look: &dyn Fn(&Self::Out) -> bool) -> bool {
         look(&self.show(value.clone()))
+    }
+
+    /// True if its value is a collection that can be kept in parts. [`State::grow`] joins them, and
+    /// [`State::heap_bytes`] takes constant time.
+    #[doc(hidden)]
+    const HAS_PARTS: bool = false;
+
+    /// True if several parts can have the same element, so that joining them saves space.
+    #[doc(hidden)]
+    const PARTS_OVERLAP: bool = false;
+
+    /// Moves the elements of a value into this many parts at most, and gives each to `take`.
+    #[doc(hidden)]
+    fn drain_parts(_value: &mut Self::Value, _parts: usize, _take: &mut dyn FnMut(Self::Value)) {}
+
+    /// The result of a value with this many parts, if that does not need all of them in memory.
+    #[doc(hidden)]
+    fn show_parts(_parts: u64, _read: &mut dyn FnMut(u64) -> Self::Value) -> Option<Self::Out> {
+        None
     }
 }
 
@@ -116,6 +135,15 @@ where
     fn merge(&self, value: &mut A, later: A) {
         (self.merge)(value, later);
     }
+}
+
+/// Divides elements into at most this many lists of the same length.
+fn in_parts<T>(
+    mut all: impl ExactSizeIterator<Item = T>,
+    parts: usize,
+) -> impl Iterator<Item = Vec<T>> {
+    let len = all.len().div_ceil(parts.max(1));
+    core::iter::from_fn(move || (all.len() > 0).then(|| all.by_ref().take(len).collect()))
 }
 
 /// Keeps all records, in the order in which they came.
@@ -248,6 +276,13 @@ impl<T: Owned> Shown<T> for Gather {
     fn peek(&self, value: &Gathered<T>, look: &dyn Fn(&Vec<T>) -> bool) -> bool {
         value.with_records(look)
     }
+
+    const HAS_PARTS: bool = true;
+
+    fn drain_parts(value: &mut Gathered<T>, parts: usize, take: &mut dyn FnMut(Gathered<T>)) {
+        let records = core::mem::replace(value, Gathered::new(Vec::new())).into_records();
+        in_parts(records.into_iter(), parts).map(Gathered::new).for_each(take);
+    }
 }
 
 impl<T: Owned> Merging<T> for Gather {
@@ -328,14 +363,25 @@ where
     }
 }
 
-/// Different values, each with a number in the order in which they came first.
+/// Different values, each with a number in the order in which they came first, and the bytes that
+/// they hold on the heap.
 #[derive(Clone, Debug)]
-pub struct ValueSet<V>(BTreeMap<V, usize>);
+pub struct ValueSet<V>(BTreeMap<V, usize>, usize);
 
 impl<V: Owned + Ord> ValueSet<V> {
+    /// It is quick for values that are sorted, as those of a stored set are.
+    fn of(mut values: Vec<V>) -> Self {
+        // Values of an earlier type can have another order, or have become equal.
+        values.sort();
+        values.dedup_by(|next, one| V::cmp(one, next).is_eq());
+        let held = held(&values);
+        Self(values.into_iter().zip(0..).collect(), held)
+    }
+
     fn put(&mut self, value: V) {
-        let number = self.0.len();
+        let (number, held) = (self.0.len(), held(core::slice::from_ref(&value)));
         self.0.entry(value).or_insert(number);
+        self.1 += held * (self.0.len() - number);
     }
 }
 
@@ -346,20 +392,18 @@ impl<V: Owned + Ord> State for ValueSet<V> {
     }
 
     fn load(input: &mut &[u8]) -> Result<Self, Malformed> {
-        let mut values = Self(BTreeMap::new());
-        // Values of an earlier type can have become equal.
-        for _ in 0..take_len(input, "set")? {
-            values.put(V::decode(input)?);
-        }
-        Ok(values)
+        let values = (0..take_len(input, "set")?).map(|_| V::decode(input));
+        values.collect::<Result<_, _>>().map(Self::of)
     }
 
     fn heap_bytes(&self) -> usize {
-        let own = self.0.len() * size_of::<(V, usize)>();
-        if !core::mem::needs_drop::<V>() {
-            return own;
-        }
-        own + self.0.keys().map(|value| V::bytes_on_heap(value)).sum::<usize>()
+        // The nodes of the tree are about two thirds full.
+        self.0.len() * size_of::<(V, usize)>() * 3 / 2 + self.1
+    }
+
+    fn grow(&mut self, growth: Self) -> Result<(), Malformed> {
+        growth.0.into_keys().for_each(|value| self.put(value));
+        Ok(())
     }
 
     fn state_name(out: &mut String) {
@@ -396,7 +440,7 @@ where
     const ADDS_IN_PLACE: bool = true;
 
     fn first(&self, view: T::View<'_>) -> ValueSet<V> {
-        let mut values = ValueSet(BTreeMap::new());
+        let mut values = ValueSet(BTreeMap::new(), 0);
         values.put((self.of)(&view));
         values
     }
@@ -413,6 +457,7 @@ where
     fn cut(&self, values: &mut ValueSet<V>, mark: usize) {
         if values.0.len() > mark {
             values.0.retain(|_, number| *number < mark);
+            values.1 = values.0.keys().map(|value| V::bytes_on_heap(value)).sum();
         }
     }
 }
@@ -431,6 +476,28 @@ where
 
     fn peek(&self, values: &ValueSet<V>, look: &dyn Fn(&u64) -> bool) -> bool {
         look(&(values.0.len() as u64))
+    }
+
+    const HAS_PARTS: bool = true;
+    const PARTS_OVERLAP: bool = true;
+
+    fn drain_parts(values: &mut ValueSet<V>, parts: usize, take: &mut dyn FnMut(ValueSet<V>)) {
+        let all = core::mem::replace(values, ValueSet::of(Vec::new())).0.into_keys();
+        in_parts(all, parts).map(ValueSet::of).for_each(take);
+    }
+
+    /// A merge of sorted runs. The parts of one run follow each other, so one of each is in memory.
+    fn show_parts(parts: u64, read: &mut dyn FnMut(u64) -> ValueSet<V>) -> Option<u64> {
+        let firsts = (0..parts).filter_map(|part| Some((read(part).0.pop_first()?.0, part)));
+        let mut firsts: Vec<_> = firsts.collect();
+        firsts.sort();
+        let (mut count, mut open) = (0, BTreeSet::new());
+        for (first, part) in firsts {
+            let later = open.split_off(&first);
+            count += core::mem::replace(&mut open, later).len();
+            open.extend(read(part).0.into_keys());
+        }
+        Some((count + open.len()) as u64)
     }
 }
 

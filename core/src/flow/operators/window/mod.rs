@@ -7,6 +7,7 @@ mod journal;
 mod opens;
 mod paged_sessions;
 mod pane;
+mod parts;
 mod snapshot;
 pub(super) mod spans;
 pub mod triggers;
@@ -19,8 +20,10 @@ use core::ops::{Range, RangeInclusive};
 use serde::{Deserialize, Serialize};
 
 use self::pane::Pane;
+use self::parts::Parts;
 use crate::api::key::Key;
 use crate::api::record::{Meta, Record};
+use crate::api::state::State;
 use crate::api::window::Firing;
 pub use crate::api::window::Window;
 use crate::fault::Fault;
@@ -28,8 +31,9 @@ use crate::flow::chain::tail::KeyFn;
 use crate::flow::logic::stateful::{Emitted, StatefulOperator, one_by_one};
 use crate::flow::logic::{Cx, Work};
 use crate::flow::operators::aggregate::mergeable::Shown;
+use crate::flow::state::pages::Paging;
 use crate::flow::state::saved::Snapshotted;
-use crate::flow::state::{AHEAD, Handle, Keep, PerWindow, Slides};
+use crate::flow::state::{AHEAD, Handle, Keep, PerWindow, Slides, Weight};
 use crate::time::{Duration, EventTime};
 pub use spans::Spans;
 use spans::even;
@@ -107,12 +111,24 @@ fn add_to_pane<'s, T: Record, K: Key, A: Shown<T>>(
     view: T::View<'_>,
     is_undone: bool,
 ) -> &'s mut Pane<A::Value> {
-    let pane = store.change_value(pane, |pane| match aggregator.mark(&pane.value) {
+    let keep = |pane: &Pane<A::Value>| match aggregator.mark(&pane.value) {
         _ if !is_undone => Keep::Nothing,
         Some(mark) => Keep::Mark((pane.emission, Some(mark))),
         None => Keep::Copy { offset, mark: Some((pane.emission, None)) },
-    });
-    aggregator.add(&mut pane.value, view);
+    };
+    let pane = if A::HAS_PARTS {
+        // A few such panes can outgrow the memory before a snapshot measures them.
+        let value = &mut store.change_value(pane, keep).value;
+        let before = value.heap_bytes();
+        aggregator.add(value, view);
+        let now = value.heap_bytes();
+        store.note_heap(pane, before, now);
+        store.value_mut(pane)
+    } else {
+        let pane = store.change_value(pane, keep);
+        aggregator.add(&mut pane.value, view);
+        pane
+    };
     // Even an open window may have been emitted, when it was shorter: a zone's rules can change.
     pane.emission.fired = false;
     pane
@@ -179,6 +195,22 @@ where
                 aggregator.combine(&mut pane.value, &slide.value)
             });
         }
+    }
+
+    /// Joins the parts of a pane whose window has ended, or emits its last result without that.
+    #[cold]
+    fn end_parts(
+        store: &mut Store<K, A::Value>,
+        pane: Handle,
+        bounds: Window,
+        is_last: bool,
+        out: &mut Emitted<R::Out, T>,
+    ) {
+        let mut parts = Parts::of(store, pane);
+        let shown = if A::HAS_PARTS && is_last { parts.take_result::<T, A>() } else { None };
+        let Some(shown) = shown else { return parts.join() };
+        let firing = store.value_mut(pane).emission.fire();
+        out.push(EventTime(bounds.end.0 - 1), &R::result(store.key(pane).1, bounds, shown, firing));
     }
 
     /// Emits the value of a pane that stays, unless that was done before.
@@ -257,6 +289,9 @@ where
             }
             let first = || Pane::new(aggregator.first(view.clone()));
             let (pane, is_new) = store.find_or_insert_with(bounds.start, hash, &key, first);
+            if (R::IS_EARLY || bounds.end <= clock) && store.has_pages() {
+                Parts::of(store, pane).join();
+            }
             let holds = |value: &A::Value| aggregator.peek(value, &|shown| results.holds(shown));
             let held = R::IS_EARLY && !is_new && holds(&store.value(pane).value);
             let Pane { value, emission } = if is_new {
@@ -320,9 +355,24 @@ where
     /// Emits some panes of a window, removes them, or both.
     fn due(&mut self, out: &mut Emitted<Self::Out, T>, cx: &Cx<'_>) -> Result<bool, String> {
         let Self { aggregator, spans, store, .. } = self;
+        if A::HAS_PARTS
+            && let Some(pane) = store.next_to_split()
+        {
+            Parts::of(store, pane).split::<T, A>();
+            return Ok(true);
+        }
         if let Some((_, pane)) = store.next_woken() {
             let (bounds, clock) = (spans.starting(store.key(pane).0), store.clock_of(pane));
             if bounds.end <= clock {
+                if store.has_pages() {
+                    Self::end_parts(
+                        store,
+                        pane,
+                        bounds,
+                        bounds.end + spans.lateness() <= clock,
+                        out,
+                    );
+                }
                 Self::emit(store, aggregator, pane, bounds, false, out);
             }
             if store.is_lsm() && bounds.end + spans.lateness() <= clock {
@@ -359,6 +409,15 @@ where
 
     fn may_overtake_timers(&self, at: EventTime) -> bool {
         !R::IS_EARLY && at >= self.store.clocks().furthest_time()
+    }
+
+    fn find_large_keys(&mut self, group: usize, limits: Paging) -> bool {
+        A::HAS_PARTS
+            && !R::IS_EARLY
+            && self.store.find_large(group, limits, |(start, _), pane| {
+                let weight = Weight { collection: start.0, entries: 0, bytes: pane.heap_bytes() };
+                (!pane.emission.fired && pane.emission.unseen == 0).then_some(weight)
+            })
     }
 
     fn key_hash(&self, view: &T::View<'_>) -> Option<u64> {

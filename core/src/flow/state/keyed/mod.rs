@@ -198,9 +198,9 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
         self.storage.value_mut(entry.0).expect(IS_LIVE)
     }
 
-    /// Counts a change of the heap memory of a value in the table, before a snapshot measures it.
+    /// Counts a change of the heap memory of a value, before a snapshot measures it.
     pub(crate) fn note_heap(&mut self, entry: Handle, before: usize, now: usize) {
-        self.storage.table().note_heap(entry.0, before, now);
+        self.storage.note_heap(entry.0, before, now);
     }
 
     /// A value, for a change that a panic undoes. `keep` says how.

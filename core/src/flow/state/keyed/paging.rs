@@ -60,6 +60,12 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
         self.pages.as_ref().is_some_and(|pages| pages.has_waking(hash))
     }
 
+    /// The hash of an entry in the LSM tree. A page with this hash is loaded with it.
+    pub(crate) fn stored_hash(&self, entry: Handle) -> u64 {
+        let key = self.key(entry);
+        self.residents.hash(S::Key::hash(&key, 0), || self.format.time(&key))
+    }
+
     fn split_later(&mut self, table: TableKind, entries: &[EntryId]) -> bool {
         entries.iter().for_each(|id| self.pages_or_new().to_split.push((table, *id)));
         !entries.is_empty()

@@ -440,6 +440,18 @@ impl<K: Key, V: State> Storage for Panes<K, V> {
         self.windows().flat_map(panes).chain(self.memtable().into_iter().flat_map(Table::ids))
     }
 
+    #[inline]
+    fn note_heap(&mut self, id: EntryId, before: usize, now: usize) {
+        if self.is_lsm {
+            return self.table().note_heap(id, before, now);
+        }
+        let heap =
+            &mut self.window_tables[id.group as usize].chunks[id.index as usize / CHUNK].heap;
+        let before = before.min(*heap);
+        (*heap, self.bytes) = (*heap + now - before, self.bytes + now - before);
+        self.newest = Newest::NONE;
+    }
+
     fn put_back(&mut self, id: EntryId, value: V) {
         match self.memtable_mut() {
             Some(table) => table.put_back(id, value),
