@@ -64,6 +64,8 @@ enum Case {
     Large,
     /// The state of a single key grows without limit
     LargeKey,
+    /// Every second record has a key of 3 MiB, and the others have new keys
+    HotKey,
     /// A single call lasts until a file exists
     Slow,
     /// A single call takes longer than a silent process may live
@@ -102,10 +104,19 @@ enum Case {
     Metrics,
 }
 
-fn large_key(app: &mut App<Options>, count: u64, out: String) {
-    app.source("numbers", generate::from_fn(count, 1, |number| number).rate(5_000))
-        .key_by(|_| 7_u64)
-        .fold("large", String::new(), |text: &mut String, _| text.push_str(&"x".repeat(1_000)))
+fn long_values(app: &mut App<Options>, count: u64, has_others: bool, out: String) {
+    // The key of a record, and the bytes by which its value grows.
+    let added = move |number: u64| match number {
+        _ if !has_others => (7, 1_000_u64),
+        0 => (0, 3 << 20),
+        _ if number.is_multiple_of(2) => (0, 0),
+        _ => (number, 10_000),
+    };
+    app.source("numbers", generate::from_fn(count, 1, added).rate(5_000))
+        .key_by(|(key, _)| *key)
+        .fold("large", String::new(), |text: &mut String, (_, bytes)| {
+            text.push_str(&"x".repeat(bytes as usize))
+        })
         .map("length", |(_, text)| text.len() as u64)
         .sink("out", files::lines_sink::<u64>(out));
 }
@@ -139,7 +150,7 @@ fn job(app: &mut App<Options>) -> Result<()> {
             .key_by(|number| *number)
             .count("large")
             .sink("out", files::sink::<(u64, u64)>(out, pair)),
-        Case::LargeKey => large_key(app, count, out),
+        Case::LargeKey | Case::HotKey => long_values(app, count, matches!(case, Case::HotKey), out),
         Case::Slow => held_up(app, count, path, out),
         Case::Stuck => held_up(app, count, None, out),
         Case::Heavy | Case::HeavySource => heavy(app),

@@ -1,7 +1,7 @@
 //! Keys, to which state belongs. Their hash never changes.
 
 use alloc::vec::Vec;
-use core::fmt::Debug;
+use core::fmt::{self, Debug, Formatter};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -68,6 +68,12 @@ pub trait Key: Record {
     #[inline(always)]
     fn encode_stored(stored: &Self::Stored, arena: &KeyArena, out: &mut Vec<u8>) {
         Self::encode(&Self::load(stored, arena), out);
+    }
+
+    /// Writes the key for a message, without what an operator has put in front of it.
+    #[doc(hidden)]
+    fn show_key(view: &Self::View<'_>, out: &mut Formatter<'_>) -> fmt::Result {
+        view.fmt(out)
     }
 
     /// Stores a key again, in another arena.
@@ -446,6 +452,10 @@ impl<S: Key, K: Key> Key for Scoped<S, K> {
     #[inline(always)]
     fn probe(view: &Self::View<'_>, hash: u64) -> u64 {
         S::hash(&view.0, hash)
+    }
+
+    fn show_key(view: &Self::View<'_>, out: &mut Formatter<'_>) -> fmt::Result {
+        K::show_key(&view.1, out)
     }
 
     #[inline(always)]

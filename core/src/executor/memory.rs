@@ -76,8 +76,8 @@ impl<F: Faults> Executor<F> {
             if let Some(bytes) = self.tasks[index].task.take_thrashing() {
                 let text = format!(
                     "{} is slow because it loads large keys again and again, of about {} KiB each: \
-                     a record needs all state of its key in memory. Give the job more with \
-                     --memory, or choose a key with more values",
+                     a record needs the whole value of its key in memory. Give the job more with \
+                     --memory, or keep that value in a `MapState` or a `ListState`",
                     self.task_name(index).unwrap_or_default(),
                     bytes >> 10
                 );

@@ -118,8 +118,23 @@ fn at_the_memory_limit_the_job_goes_on() {
 fn a_key_that_does_not_fit_stops_the_job_and_names_the_processor() {
     let room = Room::new(HOSTILE);
     let arguments = ["--case", "large-key", "--count", "200000", "--memory", "8M"];
-    room.run(&arguments).refused(&["the state of one of its keys", "large", "--memory"]);
+    room.run(&arguments).refused(&[
+        "the state of one of its keys",
+        "That key is `7`",
+        "large",
+        "--memory",
+    ]);
     assert!(room.lines("out").is_empty());
+}
+
+#[test]
+fn a_hot_key_with_a_large_value_stays_in_memory_beside_keys_that_do_not_fit() {
+    let room = Room::new(HOSTILE);
+    let arguments = ["--case=hot-key", "--count=3000", "--memory=8M", "--parallelism=1"];
+    let said = room.run(&arguments).ok().says(&["does not fit into the memory"]).err;
+    assert!(!said.contains("loads large keys again and again"), "{said}");
+    let lengths = room.lines("out").into_iter().map(|it| it.parse::<u64>().expect("a length"));
+    assert_eq!(lengths.sum::<u64>(), (3 << 20) + 1_500 * 10_000);
 }
 
 #[test]

@@ -183,10 +183,12 @@ impl LsmBackend {
         cache.load(&entries, None).map_err(undecodable)?;
         // The sorted runs may have a value several times, so their bytes alone would say too much.
         let keys = entries.chunk_by(|one, next| one.hash == next.hash);
-        let stored = keys.map(|of_key| of_key.iter().map(|entry| entry.bytes.len()).sum()).max();
+        let sizes =
+            keys.map(|of_key| (of_key.iter().map(|it| it.bytes.len()).sum(), of_key[0].hash));
+        let (stored, hash) = sizes.max().unwrap_or_default();
         let grown = cx.logic.state_bytes().saturating_sub(before);
-        let key = grown.min(stored.unwrap_or(0));
-        self.largest_key = self.largest_key.max(key);
+        let key = grown.min(stored);
+        self.largest_key = self.largest_key.max((key, hash));
         if self.has_evicted && matches!(answer.covers(), Covers::Keys(_)) {
             let (count, bytes) = self.large_loads;
             self.large_loads = if key >= LARGE_KEY_BYTES {

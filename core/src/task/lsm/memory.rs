@@ -1,24 +1,9 @@
 //! How a task keeps its state within its share of the memory, and when it loads all of it.
 
-use alloc::format;
-use alloc::string::String;
-
 use super::super::error::TaskError;
+use super::large_values::pinned_beyond;
 use super::{Context, LsmBackend, Next};
 use crate::fault::Fault;
-
-/// Why a job stops that has a key of this size, and is short of memory; none if it can continue.
-pub(super) fn too_large(key: usize, budget: usize) -> Option<String> {
-    (budget > 0 && key > budget / 2).then(|| {
-        format!(
-            "the state of one of its keys has {} MiB, which is more than half of the memory budget \
-             of its executor, {} MiB; all state of a key has to be in memory at once: give the job \
-             more with --memory and start it again, or divide the key",
-            key >> 20,
-            budget >> 20
-        )
-    })
-}
 
 /// What a sweep has achieved.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,7 +20,8 @@ impl LsmBackend {
     /// only up to two thirds: with less room for keys, tiny flushes would make ever more SST files.
     pub(super) fn memory_used(&self, cx: &mut Context<'_>) -> usize {
         let others = if cx.limits.counts_entries { 0 } else { self.bytes_of_ssts() };
-        cx.size_in_memory() + others.min(cx.limits.share / 3 * 2)
+        let beyond = pinned_beyond(cx.limits.share, cx.cache());
+        cx.size_in_memory().saturating_sub(beyond) + others.min(cx.limits.share / 3 * 2)
     }
 
     /// Evicts some keys if the memory is short. None if records need not wait for that.
@@ -46,13 +32,9 @@ impl LsmBackend {
         cx: &mut Context<'_>,
     ) -> Result<Option<Next>, TaskError> {
         let (used, limits) = (self.memory_used(cx), cx.limits);
-        let largest_key = core::mem::take(&mut self.largest_key);
         self.is_exhausted = false;
         if used <= limits.share {
             return Ok(None);
-        }
-        if let Some(reason) = too_large(largest_key, cx.budget) {
-            return Err(TaskError::lasting(reason));
         }
         if let Some(flush) = &self.flush {
             return Ok((used > flush.allowed_memory(cx)).then_some(Next::Waits));
@@ -60,6 +42,9 @@ impl LsmBackend {
         let is_urgent = used > limits.hard_limit();
         if self.load.is_open() {
             return Ok(is_urgent.then_some(self.after_load()));
+        }
+        if self.weigh_largest_key(cx)? {
+            return Ok(Some(Next::Again));
         }
         if let Some(splits) = self.sweep_groups(is_urgent, cx).map(|it| it == Progress::Splits) {
             self.has_worked = true;

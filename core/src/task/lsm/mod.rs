@@ -5,6 +5,7 @@
 
 mod backlog;
 mod import;
+mod large_values;
 mod limits;
 mod loads;
 mod memory;
@@ -104,8 +105,10 @@ struct LsmBackend {
     has_evicted: bool,
     /// The memory is short, and nothing more can be evicted.
     is_exhausted: bool,
-    /// The most bytes that a flush or a load has had for one key since the memory was last checked.
-    largest_key: usize,
+    /// The bytes and the hash of the largest key in the flushes and loads since the last sweep.
+    largest_key: (usize, u64),
+    /// A flush has ended since the pinned keys were weighed.
+    has_flushed: bool,
     /// How many more of the recent loads had a large key than had none, and the bytes of such keys.
     large_loads: (usize, usize),
     /// Keys that were loaded for records and timer entries.
@@ -211,7 +214,8 @@ impl LsmBackend {
             fits_below: usize::MAX,
             has_evicted: false,
             is_exhausted: false,
-            largest_key: 0,
+            largest_key: (0, 0),
+            has_flushed: false,
             large_loads: (0, 0),
             loads: 0,
             last_next: None,

@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use super::super::error::TaskError;
 use super::super::{Phase, Task, Turn, World};
 use super::import::Import;
+use super::large_values::{pinned_beyond, too_large};
 use super::limits::Limits;
-use super::memory::too_large;
 use super::writes::Barrier;
 use super::{Context, LsmBackend, Moment, Next};
 use crate::api::ConnectorFigure;
@@ -52,6 +52,7 @@ impl<F: Faults> Task<F> {
     /// True if the task holds more than its share of the memory, and is giving some back.
     pub(crate) fn is_shedding(&mut self) -> bool {
         let share = self.large.limits.share;
+        let share = share + self.logic.cache().map_or(0, |cache| pinned_beyond(share, cache));
         let is_stuck = |it: &LsmBackend| it.is_exhausted || it.bytes_of_ssts() > share;
         !self.large.backend.as_deref().is_some_and(is_stuck)
             && self.evictable_bytes().is_some_and(|bytes| bytes > share)
@@ -73,9 +74,13 @@ impl<F: Faults> Task<F> {
 
     /// Why the memory is used up, if the reason is the one key that the task cannot evict.
     pub(crate) fn oversized_key(&mut self) -> Option<String> {
+        let cache = self.logic.cache().filter(|cache| cache.entries() > 0)?;
+        if let Some(pin) = cache.residents().pins.all().max_by_key(|pin| pin.bytes) {
+            let (bytes, key) = cache.weigh(pin.hash);
+            return too_large(bytes, &key, self.large.budget);
+        }
         self.large.backend.as_ref().filter(|backend| backend.is_exhausted)?;
-        self.logic.cache().filter(|cache| cache.entries() > 0)?;
-        too_large(self.logic.state_bytes(), self.large.budget)
+        too_large(self.logic.state_bytes(), "", self.large.budget)
     }
 
     /// The task's state may take `share` bytes of its executor's `budget`.

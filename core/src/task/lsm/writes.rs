@@ -165,7 +165,7 @@ impl LsmBackend {
                     }
                 }
                 key.1 += if entry.is_tombstone() { 0 } else { encoded.bytes.len() };
-                self.largest_key = self.largest_key.max(key.1);
+                self.largest_key = self.largest_key.max((key.1, key.0));
                 flush.writer.put_encoded(&entry, encoded, lengths);
                 flush.entries += 1;
             }
@@ -177,7 +177,7 @@ impl LsmBackend {
             }
         }
         flush.complete_sst(&mut self.tree, cx);
-        self.last_flush = flush.entries;
+        (self.last_flush, self.has_flushed) = (flush.entries, true);
         if let Some(barrier) = flush.barrier {
             self.write_manifest(barrier, cx);
         }

@@ -1,7 +1,9 @@
 //! The keyed store as a [`Cache`] of its sorted runs. It owns every list of slots, so it is the one
 //! that corrects them when entries come, move and go.
 
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::fmt;
 
 use super::time_index::TimeIndex;
 use super::timers::{TimerKey, timer_of};
@@ -176,6 +178,21 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
 
     fn entries(&self) -> usize {
         self.storage.len() + self.timer_count() + self.pages.as_ref().map_or(0, |it| it.len())
+    }
+
+    fn weigh(&mut self, hash: u64) -> (usize, String) {
+        let (mut bytes, mut found) = (0, None);
+        for (_, key, value) in self.storage.table().entries_of(self.residents.group_index(hash)) {
+            if self.residents.hash(S::Key::hash(&key, 0), || self.format.time(&key)) == hash {
+                (bytes, found) = (bytes + size_of_val(value) + value.heap_bytes(), Some(key));
+            }
+        }
+        for (name, len) in self.pages.iter().flat_map(|pages| pages.with_hash(hash)) {
+            let name = PageName::decode(name).ok().filter(PageName::has_values);
+            (bytes, found) = (bytes + len, found.or_else(|| S::Key::decode(&mut name?.key).ok()));
+        }
+        let text = found.map(|key| fmt::from_fn(|out| S::Key::show_key(&key, out)).to_string());
+        (bytes, text.unwrap_or_default())
     }
 
     fn is_slow_in_lsm(&self) -> bool {

@@ -1,6 +1,7 @@
 //! The tables of an operator as a cache of its LSM tree: what a task needs of them, without their
 //! types.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::lazy_expiry::LazyExpiry;
@@ -51,6 +52,9 @@ pub trait Cache {
 
     /// Entries in memory.
     fn entries(&self) -> usize;
+
+    /// The bytes that the values and pages with this hash take in memory, and their key as text.
+    fn weigh(&mut self, hash: u64) -> (usize, String);
 
     /// True if the operator is much slower with an LSM tree, so that it takes one only if it must.
     fn is_slow_in_lsm(&self) -> bool;

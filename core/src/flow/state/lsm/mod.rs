@@ -18,6 +18,7 @@ pub(crate) mod lazy_expiry;
 mod manifest;
 mod outside;
 pub(super) mod periods;
+mod pins;
 mod read;
 pub(super) mod residents;
 mod sst;

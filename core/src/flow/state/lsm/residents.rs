@@ -11,6 +11,7 @@ use core::ops::{Range, RangeInclusive};
 use hashbrown::HashTable;
 
 use super::periods::Periods;
+use super::pins::Pins;
 use super::spread_hash;
 use crate::api::key::key_group;
 use crate::time::EventTime;
@@ -97,6 +98,7 @@ pub struct Residents {
     pub(crate) loaded_range: Option<(u64, u64)>,
     /// What the last record has needed.
     last: Needed,
+    pub(crate) pins: Pins,
     /// Keys that are not in memory may have had something due at the start.
     pub(crate) is_starting: bool,
     /// The job runs at most once, so the results of that are dropped.
@@ -122,6 +124,7 @@ impl Residents {
             wanted_range: None,
             loaded_range: None,
             last: Needed::NOTHING,
+            pins: Pins::default(),
             is_starting: false,
             is_at_most_once: false,
         }
@@ -182,7 +185,7 @@ impl Residents {
     }
 
     #[inline(always)]
-    fn group_index(&self, hash: u64) -> usize {
+    pub(crate) fn group_index(&self, hash: u64) -> usize {
         key_group(hash, self.total).wrapping_sub(self.own.start) as usize
     }
 
@@ -245,6 +248,7 @@ impl Residents {
             if !needed.hashes().all(|hash| self.use_hash(hash, USES_MAX)) {
                 return count;
             }
+            self.pins.note_record(|hash| needed.hashes().contains(&hash));
             (count, self.last) = (count + 1, needed);
         }
         count
@@ -350,16 +354,18 @@ impl Residents {
         is_urgent: bool,
     ) -> Swept {
         let next = self.ahead.front().map_or(self.last, |(_, needed)| *needed);
-        let next = if self.group_index(next.first) == at { next } else { Needed::NOTHING };
+        let stay = next.hashes().chain(self.pins.all().map(|pin| pin.hash));
+        let mut stay: Vec<u64> = stay.filter(|hash| self.group_index(*hash) == at).collect();
+        stay.sort_unstable();
         self.change_group(at, |group| match group {
-            Some(present) => sweep(present, changed, next, is_urgent),
+            Some(present) => sweep(present, changed, &stay, is_urgent),
             None if 2 * changed.len() > entries => {
                 Swept { seen: entries, needs_flush: true, ..Swept::default() }
             }
             None if entries == 0 => Swept::default(),
             None => {
                 let present = group.insert(HashTable::with_capacity(changed.len()));
-                changed.iter().copied().chain(next.hashes()).for_each(|it| add(present, it, 1));
+                changed.iter().copied().chain(stay).for_each(|it| add(present, it, 1));
                 Swept { seen: entries, evicts: true, ..Swept::default() }
             }
         })
@@ -382,7 +388,7 @@ fn add(present: &mut HashTable<Present>, hash: u64, uses: u8) {
 fn sweep(
     present: &mut HashTable<Present>,
     changed: &[u64],
-    next: Needed,
+    stay: &[u64],
     is_urgent: bool,
 ) -> Swept {
     for hash in changed.iter().map(|hash| hash.to_le_bytes()) {
@@ -391,13 +397,13 @@ fn sweep(
         }
     }
     let seen = present.len();
-    let is_next = |hash: [u8; 8]| next.hashes().contains(&u64::from_le_bytes(hash));
-    let count = |wanted: u8| present.iter().filter(|it| it.1 == wanted && !is_next(it.0)).count();
+    let must_stay = |hash: [u8; 8]| stay.binary_search(&u64::from_le_bytes(hash)).is_ok();
+    let count = |wanted: u8| present.iter().filter(|it| it.1 == wanted && !must_stay(it.0)).count();
     let (unused, unstored) = (count(0), count(IS_CHANGED));
     let is_many = |keys| are_many(keys, seen, is_urgent);
     let (evicts, mut has_aged) = (is_many(unused), false);
     present.retain(|(hash, uses)| {
-        let stays = !evicts || *uses > 0 || is_next(*hash);
+        let stays = !evicts || *uses > 0 || must_stay(*hash);
         *uses &= !IS_CHANGED;
         has_aged |= *uses > 0;
         *uses = uses.saturating_sub(1);

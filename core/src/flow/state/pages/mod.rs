@@ -153,6 +153,12 @@ impl Pages {
         Some(PageId { hash, name: name.to_vec() })
     }
 
+    /// The names and the lengths of the pages in memory that have this hash.
+    pub(super) fn with_hash(&self, hash: u64) -> impl Iterator<Item = (&[u8], usize)> {
+        let near = self.table.entries_of(self.table.group_of_hash(hash));
+        near.filter(move |(_, key, _)| key.1 == hash).map(|(_, key, it)| (key.0, it.heap_bytes()))
+    }
+
     /// A page whose hash is present.
     pub(super) fn get(&self, id: &PageId) -> Option<&Page> {
         self.table.get(id.hash, &id.view()).map(|(_, page)| page)

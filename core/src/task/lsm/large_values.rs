@@ -1,0 +1,64 @@
+//! What a task does about a key that takes much of its memory: it splits it, pins it, or stops.
+
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+
+use super::super::error::TaskError;
+use super::{Context, LsmBackend};
+use crate::flow::state::Cache;
+
+/// A key is pinned from this fraction of the task's memory on.
+const PINNED_FROM: usize = 16;
+/// It is weighed from this fraction on. A value can take many times its stored bytes in memory.
+const WEIGHED_FROM: usize = 256;
+/// The characters of a key that a message shows.
+const SHOWN_MAX: usize = 100;
+
+/// Why a job stops that has a key of this size, and is short of memory; none if it can continue.
+pub(super) fn too_large(bytes: usize, key: &str, budget: usize) -> Option<String> {
+    (budget > 0 && bytes > budget / 2).then(|| {
+        let key: String = key.chars().take(SHOWN_MAX).collect();
+        let key = if key.is_empty() { key } else { format!(". That key is `{key}`") };
+        format!(
+            "the state of one of its keys has {} MiB, which is more than half of the memory budget \
+             of its executor, {} MiB{key}. One value has to be in memory as a whole: give the job \
+             more with --memory and start it again, or keep it in a `MapState` or a `ListState`",
+            bytes >> 20,
+            budget >> 20
+        )
+    })
+}
+
+/// The bytes of pinned keys that do not count for a task's share. Other keys always have half of
+/// that, because each flush for them may write the pinned ones.
+pub(super) fn pinned_beyond(share: usize, cache: &mut dyn Cache) -> usize {
+    cache.residents().pins.bytes().saturating_sub(share / 2)
+}
+
+impl LsmBackend {
+    /// The memory is short. Looks at the largest key of the last flushes and loads, and at those
+    /// that are pinned. True if the operator or the task has to look again before the next sweep.
+    pub(super) fn weigh_largest_key(&mut self, cx: &mut Context<'_>) -> Result<bool, TaskError> {
+        let ((stored, hash), share) = (core::mem::take(&mut self.largest_key), cx.limits.share);
+        let is_large = stored > share / WEIGHED_FROM && !cx.limits.counts_entries;
+        let residents = cx.cache().residents();
+        let is_stale = residents.pins.bytes() > 0 && core::mem::take(&mut self.has_flushed);
+        if !is_large && !is_stale {
+            return Ok(false);
+        }
+        let group = residents.group_index(hash);
+        if is_large && Self::find_large_keys(group..group + 1, cx) {
+            return Ok(true);
+        }
+        let (most, budget, cache) = (cx.budget / 8 * 5, cx.budget, cx.cache());
+        let pinned = cache.residents().pins.all().map(|pin| pin.hash).filter(|_| is_stale);
+        for other in pinned.chain(is_large.then_some(hash)).collect::<BTreeSet<_>>() {
+            let (bytes, key) = cache.weigh(other);
+            let stored = if other == hash { stored.min(bytes) } else { 0 };
+            too_large(stored, &key, budget).map_or(Ok(()), |it| Err(TaskError::lasting(it)))?;
+            cache.residents().pins.set(other, (bytes > share / PINNED_FROM).then_some(bytes), most);
+        }
+        Ok(true)
+    }
+}
