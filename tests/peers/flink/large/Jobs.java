@@ -9,6 +9,10 @@ import java.util.Map;
 import java.util.concurrent.atomic.AtomicLong;
 import org.apache.flink.api.common.eventtime.WatermarkStrategy;
 import org.apache.flink.api.common.functions.OpenContext;
+import org.apache.flink.api.common.state.ListState;
+import org.apache.flink.api.common.state.ListStateDescriptor;
+import org.apache.flink.api.common.state.MapState;
+import org.apache.flink.api.common.state.MapStateDescriptor;
 import org.apache.flink.api.common.state.StateTtlConfig;
 import org.apache.flink.api.common.state.ValueState;
 import org.apache.flink.api.common.state.ValueStateDescriptor;
@@ -35,6 +39,7 @@ import org.apache.flink.util.Collector;
 public final class Jobs {
   private static final int TASKS = 2;
   private static final long STEP = 1_024;
+  private static final long SENSORS = 1_000;
   private static final AtomicLong RESULTS = new AtomicLong();
   private static final TypeInformation<byte[]> BYTES =
       PrimitiveArrayTypeInfo.BYTE_PRIMITIVE_ARRAY_TYPE_INFO;
@@ -134,6 +139,32 @@ public final class Jobs {
     }
   }
 
+  /** Adds each record to the map of its sensor, or appends it to a list. */
+  private static final class Collections
+      extends KeyedProcessFunction<Long, Tuple3<Long, Long, byte[]>, Boolean> {
+    private final boolean appends;
+    private transient MapState<Long, byte[]> map;
+    private transient ListState<byte[]> list;
+
+    Collections(boolean appends) {
+      this.appends = appends;
+    }
+
+    @Override
+    public void open(OpenContext context) {
+      if (appends) list = getRuntimeContext().getListState(new ListStateDescriptor<>("list", BYTES));
+      else map = getRuntimeContext().getMapState(new MapStateDescriptor<>("map", Types.LONG, BYTES));
+    }
+
+    @Override
+    public void processElement(
+        Tuple3<Long, Long, byte[]> event, Context context, Collector<Boolean> out) throws Exception {
+      if (appends) list.add(event.f2);
+      else map.put(event.f0, add(map.get(event.f0), event.f2));
+      out.collect(true);
+    }
+  }
+
   private final StreamExecutionEnvironment env;
   private final Input input;
   private final boolean isAsync;
@@ -212,6 +243,10 @@ public final class Jobs {
       case "sessions" ->
           keyed(timed()).window(EventTimeSessionWindows.withGap(span)).reduce(Jobs::reduce);
       case "join" -> join(span);
+      case "map", "list" ->
+          events()
+              .keyBy(it -> it.f0 % SENSORS, Types.LONG)
+              .process(new Collections(input.work().equals("list")), Types.BOOLEAN);
       case "window" -> keyed(timed()).window(TumblingEventTimeWindows.of(span)).reduce(Jobs::reduce);
       default -> throw new IllegalArgumentException(input.work() + " is not a work");
     };

@@ -13,7 +13,7 @@ use gear_node::prelude::*;
 
 /// The job prints a line each time it has passed this number of records, or of results.
 const STEP: u64 = 1_024;
-/// The keys that share all records of `history`.
+/// The keys that share all records of `history`, `map` and `list`.
 const SENSORS: u64 = 1_000;
 
 type Half = (u64, u64, u64, u64, u64, u64);
@@ -33,6 +33,8 @@ enum Work {
     Join,
     Window,
     History,
+    Map,
+    List,
 }
 
 #[derive(clap::Args, Clone, Copy, Debug)]
@@ -64,7 +66,9 @@ impl Options {
         let recent = number - 1 - random % (keys / 2);
         match work {
             Work::Hot if dice < 95 => random % hot_keys,
-            Work::Fold | Work::Hot | Work::Count | Work::Window => random % keys,
+            Work::Fold | Work::Hot | Work::Count | Work::Window | Work::Map | Work::List => {
+                random % keys
+            }
             Work::Distinct | Work::Expiry if dice < 10 => recent,
             Work::Sessions if dice < 50 => recent,
             Work::Join if number % 2 == 1 => recent & !1,
@@ -100,6 +104,36 @@ fn text(key: u64) -> String {
 /// Keeps the newest content, and counts in its last four bytes.
 fn add(value: &mut Payload, (_, _, new): Event) {
     *value = (new.0, new.1, value.2.wrapping_add(1));
+}
+
+/// Adds each record to the map of its sensor, as `fold` does to a key, or appends it to a list.
+#[derive(Clone, Default)]
+struct Collections {
+    appends: bool,
+    map: MapState<u64, Payload>,
+    list: ListState<Payload>,
+}
+
+impl Process for Collections {
+    type Key = u64;
+    type In = Event;
+    type Out = bool;
+    type Side = ();
+
+    fn open(&mut self, states: &mut States) {
+        (self.map, self.list) = (states.map("map"), states.list("list"));
+    }
+
+    fn on_record(&mut self, event: Event, cx: &mut ProcessContext<'_, bool, ()>) {
+        if self.appends {
+            cx.append(self.list, &event.2);
+        } else {
+            let mut value = cx.map_get(self.map, &event.0).unwrap_or_default();
+            add(&mut value, event);
+            cx.map_set(self.map, &event.0, &value);
+        }
+        cx.emit(true);
+    }
 }
 
 fn source<T: Owned>(
@@ -158,6 +192,10 @@ fn job(app: &mut App<Options>) -> Result<()> {
         Work::Window => {
             let windows = timed(app).key_by(key).window(Tumbling::of(span));
             drain(windows.fold("state", empty, add));
+        }
+        Work::Map | Work::List => {
+            let process = Collections { appends: matches!(work, Work::List), ..Default::default() };
+            drain(events(app).key_by(|event| event.0 % SENSORS).process("state", process));
         }
         Work::History => {
             let time =
