@@ -13,18 +13,23 @@ fn in_one_process(bug: Bug, known: u64, rule: &str) {
 
 bugs! {
     Fault, in_one_process;
-    evict_timers_alone: EvictTimersAlone, 14, OUTPUT;
+    evict_timers_alone: EvictTimersAlone, 60, OUTPUT;
     evict_before_stored: EvictBeforeStored, 0, OUTPUT;
-    load_over_present: LoadOverPresent, 38, OUTPUT;
+    load_over_present: LoadOverPresent, 13, OUTPUT;
     load_lowers_stamp: LoadLowersStamp, 2, OUTPUT;
-    keep_stale_place: KeepStalePlace, 224, OUTPUT;
+    keep_stale_place: KeepStalePlace, 13, OUTPUT;
     cut_only_at_barrier: CutOnlyAtBarrier, 0, "liveness:";
     pass_cold_wakes: PassColdWakes, 13, OUTPUT;
     record_before_expiry: RecordBeforeExpiry, 13, OUTPUT;
     drop_tombstones_early: DropTombstonesEarly, 13, OUTPUT;
-    ignore_part_range: IgnorePartRange, 2_330, OUTPUT;
+    ignore_part_range: IgnorePartRange, 293, OUTPUT;
     list_part_later: ListPartLater, 38, "the job failed:";
     failed_read_is_absent: FailedReadIsAbsent, 0, OUTPUT;
     forget_interrupted_cut: ForgetInterruptedCut, 433, OUTPUT;
     wake_beyond_horizon: WakeBeyondHorizon, 13, OUTPUT;
+    backlog_counts_as_done: BacklogCountsAsDone, 1_676, OUTPUT;
+    watermark_before_backlog: WatermarkBeforeBacklog, 13, OUTPUT;
+    write_page_unread: WritePageUnread, 14, OUTPUT;
+    failed_page_is_absent: FailedPageIsAbsent, 53, OUTPUT;
+    timer_beyond_horizon: TimerBeyondHorizon, 749, OUTPUT;
 }
