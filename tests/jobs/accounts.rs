@@ -16,6 +16,10 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 0)]
     pub(crate) mended: u8,
 
+    /// Also count the accounts that pay on each day
+    #[arg(long)]
+    pub(crate) daily: bool,
+
     /// What no capture may hold
     #[arg(long)]
     pub(crate) password: Option<String>,
@@ -52,6 +56,11 @@ where
     minutes
         .map("minute", |(_, window, count)| (window.start.0 / 60_000_000, count))
         .sink("minutes", files::json("minutes").roll_bytes(1));
+    if app.options().daily {
+        let days = payments.clone().key_by(|_| 0_u8).window(Tumbling::of(hours(24)));
+        let payers = days.distinct_count("payers", |it| it.account.clone());
+        payers.map("day", |(.., count)| count).sink("days", files::json("days"));
+    }
     payments
         .union("bookings", refunds)
         .key_by(|it| it.account.clone())

@@ -128,3 +128,28 @@ fn state_that_is_larger_than_the_memory_is_captured_while_its_job_runs() {
     let cluster = cluster.expect_output("balances", judge).expect_lines(["[1,1]"]);
     cluster.check(gear_sim::Seeds::first(gear_tests::size(1, 8)));
 }
+
+#[test]
+fn a_harness_reads_the_pages_of_a_set_that_is_larger_than_the_memory() {
+    let room = Room::new(PROGRAM);
+    let line = |second, account| {
+        format!("{{\"second\": {second}, \"account\": \"{account:02000}\", \"cents\": 1}}\n")
+    };
+    let lines: String = (0..4_000).map(|it| line(1, it % 3_500)).collect();
+    room.write("payments/all.log", lines + &line(60, 7));
+    room.write("refunds/none.log", "");
+    let arguments = ["--daily", "--memory=6M", "--parallelism=1", "--epoch-interval=20ms"];
+    let mut running = room.start(&arguments);
+    assert!(running.wait_until(|| !room.lines("minutes").is_empty()), "{}", running.err());
+    drop(running);
+    let mut log = File::options().append(true).open(room.path("payments/all.log")).unwrap();
+    // Event time does not follow a single record that is a day ahead.
+    log.write_all(line(90_000, 7).repeat(200).as_bytes()).unwrap();
+    let _ = room.run(&["--daily", "--capture=day"]).ok();
+
+    let setup = Harness::setup_with(Options { daily: true, ..Options::default() }, accounts::job);
+    let mut test = setup.capture(room.path("day")).output("days").start().unwrap();
+    test.run();
+    test.epoch();
+    assert_eq!(test.output::<u64>("days"), [3_500]);
+}

@@ -1,6 +1,6 @@
 //! The harness: an app master and an executor, which each call runs until they have nothing to do.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -21,9 +21,10 @@ use gear_core::stand_in::{ErasedType, Recording};
 use gear_core::task::{Figures, World, decode_quarantine};
 use gear_core::time::{Duration, EventTime, Time, WallTime};
 
+use super::store::{Store, StoreGuard};
 use crate::job::command::{self, NoOptions, Result};
 use crate::job::drivers::requests::ServiceRequests;
-use crate::job::embedded::{self, CatchPanic};
+use crate::job::embedded;
 use crate::job::options::{BadRecord, RuntimeOptions};
 
 /// After this many rounds a job must have nothing left to do: far more than the records of any test
@@ -51,10 +52,9 @@ pub struct Harness {
     pub(super) executor: Executor,
     /// Messages that are not delivered yet, in order.
     mail: VecDeque<(Place, Input)>,
-    pub(super) store: BTreeMap<String, Vec<u8>>,
+    pub(super) store: Arc<Store>,
     disk: ModelDisk,
     requests: ServiceRequests,
-    guard: CatchPanic,
     now: Time,
     wall: WallTime,
     /// The app master's time, which moves only when the test asks for an epoch.
@@ -171,10 +171,9 @@ impl<O: Clone + 'static, F: Fn(&mut App<O>) -> Result<()> + 'static> Setup<O, F>
             master,
             executor,
             mail: VecDeque::new(),
-            store: capture.iter().flat_map(|capture| capture.savepoint()).collect(),
+            store: Store::new(capture.iter().flat_map(|capture| capture.savepoint()).collect()),
             disk,
             requests: ServiceRequests::default(),
-            guard: CatchPanic::new(),
             now: Time::ZERO,
             wall: wall.or(capture.map(|capture| capture.wall)).unwrap_or(WallTime(0)),
             master_now: Time::ZERO,
@@ -353,7 +352,8 @@ impl Harness {
     pub fn quarantined(&self) -> Vec<Quarantined> {
         let committed = self.committed().0;
         let of = |name: &str| name.rsplit_once("-e")?.1.parse::<u64>().ok();
-        let objects = self.store.iter().filter(|(name, _)| name.starts_with("quarantine/"));
+        let store = self.store.objects();
+        let objects = store.iter().filter(|(name, _)| name.starts_with("quarantine/"));
         let objects = objects.filter(|(name, _)| of(name).is_some_and(|epoch| epoch <= committed));
         objects.flat_map(|(_, bytes)| decode_quarantine(bytes).expect("it was stored so")).collect()
     }
@@ -393,7 +393,8 @@ impl Harness {
 
     /// The record of the last committed epoch.
     pub(super) fn record(&self) -> Option<Box<EpochRecord>> {
-        let log = self.store.iter().rev().filter(|(name, _)| name.starts_with("log/"));
+        let store = self.store.objects();
+        let log = store.iter().rev().filter(|(name, _)| name.starts_with("log/"));
         log.filter_map(|(_, bytes)| Record::decode(bytes).ok()).find_map(|record| match record {
             Record::Epoch(record) => Some(Box::new(record)),
             _ => None,
@@ -424,9 +425,10 @@ impl Harness {
             return busy || !self.mail.is_empty();
         }
         let mut fx = Vec::new();
-        let Self { now, wall, disk, guard, .. } = self;
+        let Self { now, wall, disk, store, .. } = self;
         let simulated = SimulatedClock::show(*wall);
-        let mut world = World { now: *now, wall: *wall, files: disk, guard };
+        let mut world =
+            World { now: *now, wall: *wall, files: disk, guard: &mut StoreGuard(store) };
         let activity = self.executor.run(&mut world, &mut fx);
         drop(simulated);
         self.perform(Place::Executor(EXECUTOR), fx);
@@ -442,9 +444,10 @@ impl Harness {
         match to {
             Place::AppMaster => self.master.handle(self.master_now, input, &mut fx),
             Place::Executor(_) => {
-                let Self { now, wall, disk, guard, .. } = self;
+                let Self { now, wall, disk, store, .. } = self;
                 let simulated = SimulatedClock::show(*wall);
-                let mut world = World { now: *now, wall: *wall, files: disk, guard };
+                let mut world =
+                    World { now: *now, wall: *wall, files: disk, guard: &mut StoreGuard(store) };
                 self.executor.handle(input, &mut world, &mut fx);
                 drop(simulated);
             }
@@ -459,7 +462,7 @@ impl Harness {
                     self.mail.push_back((to, Input::Message { from, message }));
                 }
                 Effect::Store { token, request } => {
-                    let reply = request.perform(&mut self.store);
+                    let reply = request.perform(&mut self.store.objects());
                     self.mail.push_back((from, Input::Stored { token, reply }));
                 }
                 Effect::Io { task, token, request } => {

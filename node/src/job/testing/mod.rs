@@ -49,6 +49,7 @@ mod large_state;
 mod metrics;
 mod output;
 mod state;
+mod store;
 
 #[doc(inline)]
 pub use gear_core::flow::chain::push::Quarantined;

@@ -157,12 +157,13 @@ impl Harness {
         let Some(record) = self.record() else { return };
         let tasks = record.tasks.iter().filter(|(key, _)| key.uid == uid);
         for (task, snapshot) in tasks {
-            if snapshot.chain.last().is_some_and(|it| is_lsm(&self.store[&it.name])) {
+            let store = self.store.objects();
+            if snapshot.chain.last().is_some_and(|it| is_lsm(&store[&it.name])) {
                 let read = large_state::for_each::<K, V>(
                     *record.clone(),
                     task,
                     section,
-                    &self.store,
+                    &store,
                     &mut each,
                 );
                 read.unwrap_or_else(|error| panic!("{uid}: {error}"));
@@ -171,7 +172,7 @@ impl Harness {
             let mut table = Table::<K, V>::new(0..record.key_groups, record.key_groups);
             let mut meta = Vec::new();
             for object in &snapshot.chain {
-                let bytes = &self.store[&object.name];
+                let bytes = &store[&object.name];
                 let reader = SnapshotReader::open(bytes).expect("the store loses nothing");
                 table.restore(&reader, section).unwrap_or_else(|error| panic!("{uid}: {error}"));
                 meta = reader.meta().to_vec();
