@@ -92,6 +92,45 @@ fn state_that_is_larger_than_memory_is_shown_in_the_same_way() {
     check_all(&room, users);
 }
 
+#[test]
+fn a_key_that_is_split_into_pages_is_shown_as_a_whole_also_after_a_kill() {
+    let lines = |numbers: std::ops::Range<u64>| -> String {
+        // Sessions of a few records, and one that is too long for a page.
+        let second = |it: u64| if it.is_multiple_of(5) { 0 } else { it * 7_919 % 700 * 61 + 3_600 };
+        numbers.map(|it| format!("ann {}\n", second(it))).collect()
+    };
+    let others: String = (0..600).map(|it| format!("{it:02000} 1\n")).collect();
+    let operators = ["own", "as-of", "sessions", "hours"];
+    let [little, ample] = ["24M", "1G"].map(|memory| {
+        let room = Room::new(KEPT);
+        room.write("in.txt", "");
+        let arguments = ["--parallelism=1", "--epoch-interval=200ms", "--memory", memory];
+        let mut job = room.start(&arguments);
+        feed(
+            &room,
+            &mut job,
+            &[lines(0..1_500), others.clone(), lines(1_500..2_000)].concat(),
+            2_000,
+        );
+        let _ = job.kill();
+        let mut job = room.start(&arguments);
+        feed(&room, &mut job, &lines(2_000..2_500), 2_500);
+        let _ = job.kill();
+        operators.map(|operator| {
+            let has_pages = |path: &PathBuf| {
+                path.to_string_lossy().contains(&format!("state/{operator}-"))
+                    && fs::read(path).is_ok_and(|it| it.get(4) == Some(&(lsm::PAGES_VERSION as u8)))
+            };
+            assert_eq!(objects(&room).iter().any(has_pages), memory == "24M", "{operator}");
+            let mut parts: Vec<_> =
+                of_key(&room, operator, "ann").split("; ").map(String::from).collect();
+            parts.sort();
+            parts
+        })
+    });
+    assert!(little == ample && ample.iter().all(|parts| parts.len() > 10));
+}
+
 fn check_all(room: &Room, others: u64) {
     let each = |name: &str| {
         let times = [("00:00:10", 10), ("00:00:20", 20), ("00:02:10", 130)];
