@@ -83,10 +83,17 @@ type Exchange<T, C> = Box<dyn FnOnce(Stream<T, C>) -> (Shared, Upstream, Draft)>
 /// key, so keep keys short. Old values stay until files are merged. Replaced files stay until no
 /// kept epoch names them.
 ///
-/// - **Timers keep their order for each key, but not between keys** that are not in memory. All
-///   that are due by event time still run before the watermark continues. Those of the wall clock
-///   take turns with the records of other keys, so they are late if more come due than the disk can
-///   load.
+/// - **Timers keep their order for each key, but not between keys** that are not in memory. Many
+///   due timers take turns with epochs and with the records of other keys. The watermark continues
+///   only after those of event time. Those of the wall clock are late if more come due than the
+///   disk can load.
+/// - **Some records wait for all due timers**, and epochs with them: those of joins within a time
+///   or a window, of windows with early results, of sessions once a key is split, and of a key
+///   whose timers are pages.
+/// - **Some parts of a large key are not split into pages:** timers of the wall clock or of a time
+///   to live, sessions of more than 4 KiB, and windows with early or late results. `list`,
+///   `map_keys` and the result of `gather` have to fit into memory, and so do the keys of a map
+///   when half of them have been removed.
 /// - **A task writes and evicts a whole key group at a time.** With far fewer than the usual 1,024,
 ///   or with few keys, it pauses for longer.
 /// - **Except in `distinct`, a key is read once more when it expires**, twice if that is by event
