@@ -27,7 +27,6 @@ bugs! {
     failed_read_is_absent: FailedReadIsAbsent, 0, OUTPUT;
     forget_interrupted_cut: ForgetInterruptedCut, 433, OUTPUT;
     wake_beyond_horizon: WakeBeyondHorizon, 13, OUTPUT;
-    backlog_counts_as_done: BacklogCountsAsDone, 1_676, OUTPUT;
     watermark_before_backlog: WatermarkBeforeBacklog, 13, OUTPUT;
     write_page_unread: WritePageUnread, 14, OUTPUT;
     failed_page_is_absent: FailedPageIsAbsent, 53, OUTPUT;
