@@ -85,7 +85,8 @@ impl<F: Faults> Task<F> {
         };
         backend.tree = reader.tree;
         backend.loads += reader.loads as u64;
-        backend.turns.note_load(reader.loads);
+        // Timers have paid for their pages, so only a batch takes from the turn of the records.
+        backend.turns.note_load(if self.work.is_some() { reader.loads } else { 0 });
         reader.failure.map_or(Ok(()), |error| Err(error.into()))
     }
 
