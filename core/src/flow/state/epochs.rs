@@ -14,7 +14,7 @@ const TOO_MANY: &str = "invariant: a task sees fewer than 2^32 epochs";
 pub(super) struct Wanted {
     /// The epoch that ended at the barrier.
     pub(super) epoch: Stamp,
-    /// The snapshot leaves out what was last written in this epoch or before. If there is none, it
+    /// The snapshot leaves out what was last written in this epoch or before. Without a base, it
     /// is a full one, which has no tombstones.
     pub(super) base: Option<Stamp>,
 }

@@ -30,13 +30,13 @@ impl LsmBackend {
 
     /// Follows each load and eviction. True if the operator can now do more of what is due.
     pub(super) fn move_horizon(&self, cx: &mut Context<'_>) -> bool {
-        let (now, _) = cx.cache().event_times();
+        let (_, furthest) = cx.cache().event_times();
         let residents = cx.cache().residents();
         let absent = self.due_timers.iter().find(|(_, hash)| !residents.is_resident(*hash));
         let next = absent.map_or(i64::MAX, |(at, _)| *at).min(self.tree.next_event_timer());
         let horizon = EventTime(next.max(self.tree.timers_done()[EVENT]));
         let before = core::mem::replace(&mut residents.horizon, horizon);
-        residents.divides_keys() && before < now.min(horizon)
+        residents.divides_keys() && before < furthest.min(horizon)
     }
 
     /// Tells the operator whether the input overtakes timers of event time.

@@ -25,6 +25,11 @@ impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
         self.step.store_mut().cache()?.pages()?.reader.as_ref()
     }
 
+    /// True if a panic has interrupted a move that cannot be undone.
+    pub(super) fn was_moving_pages(&mut self) -> bool {
+        self.step.store_mut().cache().and_then(|it| it.pages()).is_some_and(|it| it.is_moving)
+    }
+
     /// True if the key of this record belongs to this task.
     pub(super) fn owns(&mut self, view: &<S::In as Record>::View<'_>) -> bool {
         let hash = self.step.key_hash(view);

@@ -387,6 +387,9 @@ impl<S: StatefulOperator, P: Push<S::Out>> Stateful<S, P> {
             self.step.record(meta, work.cursor, &view, &mut self.emitted, cx);
         });
         if let Err(panic) = ran {
+            if self.was_moving_pages() {
+                return Err(panic);
+            }
             self.undo_call(Some(work), guard)?;
             self.quarantine::<S::In>(meta, &view, panic);
         }
@@ -503,6 +506,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
     ) -> Result<(), String> {
         match core::mem::replace(&mut self.running, Running::Other) {
             Running::Other => Err(panic),
+            _ if self.was_moving_pages() => Err(panic),
             Running::Chain => self.chain.rerun(&self.emitted.records, &mut self.taken, 0, guard),
             Running::Due => {
                 let Some(at) = self.step.due_at() else { return Err(panic) };

@@ -63,8 +63,6 @@ pub(crate) struct ProcessStep<R: Process, KF> {
     timer: Timer,
     /// Its call has more to emit.
     more: bool,
-    /// A panic would lose the entry at hand, so it fails the task.
-    is_splitting: bool,
     /// How many more event timers may be due after the end of the input; none before it.
     timers_left: Option<u64>,
     /// Why timers of event time wait for the end of the input, and what to do about it; none if
@@ -102,7 +100,6 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
             scratch: Vec::new(),
             timer: Timer::Event(EventTime::MIN),
             more: false,
-            is_splitting: false,
             timers_left: None,
             timers_wait,
             notice: None,
@@ -302,9 +299,9 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
             ));
         }
         if let Some(entry) = self.states.store.next_to_split() {
-            self.is_splitting = true;
+            self.states.store.set_moving(true);
             self.split(entry);
-            self.is_splitting = false;
+            self.states.store.set_moving(false);
             return Ok(true);
         }
         if self.more {
@@ -315,15 +312,17 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
             return Ok(true);
         }
         let store = &mut self.states.store;
-        let timers = (store.timer_count() + store.pages().map_or(0, |pages| pages.len())) as u64;
+        let timers = store.timer_count() as u64;
         let Some(timer) = store.take_timer(cx.wall, &mut self.encoded) else {
-            // Other keys may be loaded next, with timers of their own.
-            self.timers_left = None;
+            // Other keys may be loaded next, with timers of their own. Those of pages were counted.
+            self.timers_left.take_if(|_| store.horizon() == EventTime::MAX);
             self.check_timers();
             return Ok(false);
         };
         if store.clocks().now() == EventTime::MAX && matches!(timer, Timer::Event(_)) {
-            let left = self.timers_left.get_or_insert((timers + 1) * TIMERS_IN_A_ROW_MAX);
+            let left = self.timers_left.get_or_insert_with(|| {
+                (timers + store.pages().map_or(0, |pages| pages.most()) + 1) * TIMERS_IN_A_ROW_MAX
+            });
             if *left == 0 {
                 return Err(format!(
                     "{}: after the end of the input, its event timers set new ones again and \
@@ -340,7 +339,7 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
     }
 
     fn due_at(&self) -> Option<EventTime> {
-        (!self.is_splitting).then(|| self.store().clocks().now())
+        Some(self.store().clocks().now())
     }
 
     fn take_due_record(&mut self) -> Option<(EventTime, Vec<u8>)> {

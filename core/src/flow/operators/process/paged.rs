@@ -95,7 +95,7 @@ impl PagedKey<'_> {
         Some(self.place(state, field)).filter(|it| self.root.pager().counts(&it.sealed).0 > 0)
     }
 
-    /// Appends the content of a page to `joined`. False if there is no such page.
+    /// Appends the content of a page to `joined`. False if the page does not exist.
     fn join_page(&mut self, id: &PageId) -> bool {
         let Some(mut bytes) = self.root.pager().into_bytes(id) else { return false };
         let joined = Ref::<[u8]>::decode(&mut bytes).map(|it| self.joined.extend_from_slice(it));

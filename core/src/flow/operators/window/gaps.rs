@@ -378,7 +378,7 @@ where
         if is_empty {
             rows.remove(entry);
         } else if inserted || due < EventTime::MAX {
-            rows.wake_at(entry, due);
+            rows.wake_among_pages(entry, due);
         }
         if let Some(key) = split_key.filter(|_| !is_empty) {
             // The next record must not be undone by repeating this one.
@@ -468,7 +468,7 @@ where
         }
         let due = bounds.wake(&opens, clock);
         self.rows.value_mut(entry).value = opens;
-        self.rows.wake_at(entry, due);
+        self.rows.wake_among_pages(entry, due);
         Ok(true)
     }
 

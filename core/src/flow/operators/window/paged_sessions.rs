@@ -40,8 +40,9 @@ fn level_of<V: State>(bounds: Bounds, open: &Open<V>) -> Option<u32> {
 /// What a row has that can become pages. A single session gains nothing from that.
 pub(super) fn weigh<V: State>(bounds: Bounds, opens: &Opens<V>) -> Option<Weight> {
     opens.iter().nth(1)?;
-    let entries = opens.iter().filter(|open| level_of(bounds, open).is_some()).count();
-    Some(Weight { collection: 0, entries, bytes: 0 })
+    let movable = opens.iter().filter(|open| level_of(bounds, open).is_some());
+    let (entries, bytes) = movable.fold((0, 0), |sum, it| (sum.0 + 1, sum.1 + it.heap_bytes()));
+    Some(Weight { collection: 0, entries, bytes })
 }
 
 /// The row and the pages of one key.
@@ -103,13 +104,14 @@ impl<'a, K: Key, V: State> PagedSessions<'a, K, V> {
         }
         let now = row.value.own_bytes();
         self.rows.note_heap(entry, before, now);
-        self.rows.wake_at(entry, due);
+        self.rows.wake_among_pages(entry, due);
     }
 
     /// Moves the sessions that a record of this time touches into the row.
     pub(super) fn page_in(&mut self, at: EventTime) {
         let (bounds, (gap, _)) = (self.bounds, self.bounds.spans());
         let (_, levels) = self.rows.pager().counts(&Pager::waking(self.hash));
+        self.rows.set_moving(true);
         for level in (0..LEVELS).filter(|level| levels & (1 << level) != 0) {
             let length = page_length(bounds, level);
             let earliest = (at - gap).0.saturating_sub(length / 4);
@@ -123,6 +125,7 @@ impl<'a, K: Key, V: State> PagedSessions<'a, K, V> {
                 }
             }
         }
+        self.rows.set_moving(false);
     }
 
     /// Moves the session of a record back.
@@ -131,7 +134,9 @@ impl<'a, K: Key, V: State> PagedSessions<'a, K, V> {
         // To measure a value can take as long as it has records.
         let own = own.filter(|it| it.records <= SESSION_BYTES_MAX as u64);
         if let Some(first) = own.map(|open| open.first) {
+            self.rows.set_moving(true);
             self.page_out(entry, &[first]);
+            self.rows.set_moving(false);
         }
     }
 

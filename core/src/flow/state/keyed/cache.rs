@@ -79,11 +79,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     ) -> EntryId {
         let id = self.storage.table().insert_stored(hash, key, value);
         if let Some(at) = wake {
-            self.time_index.load(
-                Timer::Event(at),
-                id,
-                (self.clocks.now(), self.clocks.time_of_key(hash)),
-            );
+            self.time_index.load(Timer::Event(at), id, hash, &self.clocks);
         }
         unseen.inspect(|at| self.pace.note_for(id, *at));
         id
@@ -143,6 +139,10 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
 
     fn pages(&mut self) -> Option<&mut Pages> {
         self.pages.as_deref_mut()
+    }
+
+    fn replace_page(&mut self, id: &PageId, page: Option<Page>) -> Option<Page> {
+        self.pages.as_mut()?.replace(id, page, &self.clocks)
     }
 
     fn expect_pages(&mut self) {
@@ -305,11 +305,7 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
                 let key = TimerKey::<T>::decode(&mut { last.key })?;
                 let (timers, wakes) = (self.timers.as_mut().ok_or(OF_RUN)?, last.timers);
                 let id = timers.insert_stored(last.hash, &key, wakes != [None; 2]);
-                self.time_index.load(
-                    timer_of(key.0),
-                    id,
-                    (self.clocks.now(), self.clocks.time_of_key(last.hash)),
-                );
+                self.time_index.load(timer_of(key.0), id, last.hash, &self.clocks);
                 return Ok(());
             }
             let key = S::Key::decode(&mut { last.key })?;

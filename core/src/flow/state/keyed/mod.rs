@@ -256,9 +256,9 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     /// The next entry whose event time has come, and that time.
     #[inline]
     pub(crate) fn next_woken(&mut self) -> Option<(EventTime, Handle)> {
-        let until = self.clocks.now().min(self.horizon());
+        let (now, horizon) = (self.clocks.now(), self.horizon());
         loop {
-            let (at, id) = self.time_index.pop_event(until)?;
+            let (at, id) = self.time_index.pop_event(now, horizon)?;
             if let Some(entry) = self.still_live(id) {
                 self.undo.forget_copies();
                 return Some((at, entry));

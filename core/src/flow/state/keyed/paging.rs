@@ -79,10 +79,9 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
         limits: Paging,
         weigh: impl Fn(KeyView<'_, S>, &S::Value) -> Option<Weight>,
     ) -> bool {
-        let weighed =
-            self.storage.table().entries_of(group).filter_map(|(id, key, value)| {
-                Some((S::Key::hash(&key, 0), weigh(key, value)?, id))
-            });
+        let weighed = self.storage.table().entries_of(group).filter_map(|(id, key, value)| {
+            weigh(key.clone(), value).map(|weight| (S::Key::hash(&key, 0), weight, id))
+        });
         let large = of_large(weighed.collect(), limits);
         self.split_later(TableKind::Values, &large)
     }
@@ -122,24 +121,28 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     }
 
     /// The event time up to which an entry may do its work without overtaking a page of its key.
-    pub(crate) fn clock_before_pages(&self, entry: Handle) -> EventTime {
-        let clock = self.clock_of(entry);
-        // What an earlier task may have emitted is all due at once.
-        let pages = self.pages.as_ref().filter(|pages| {
-            clock == self.clocks.now() && pages.has_waking(S::Key::hash(&self.key(entry), 0))
-        });
-        pages.map_or(clock, |it| it.next_wake().unwrap_or(clock).min(self.horizon()).min(clock))
+    pub(crate) fn clock_before_pages(&mut self, entry: Handle) -> EventTime {
+        let (clock, now) = (self.clock_of(entry), self.clocks.now());
+        if !self.has_pages() || !self.has_waking_pages(S::Key::hash(&self.key(entry), 0)) {
+            return clock;
+        }
+        self.pages_or_new().next_due(now).unwrap_or(clock).min(self.horizon()).min(clock)
+    }
+
+    /// Says whether entries are on their way between a root and its pages.
+    pub(crate) fn set_moving(&mut self, is_moving: bool) {
+        self.pages_or_new().is_moving = is_moving;
     }
 
     /// Removes the next page that is due before any other entry, and loads its root. Returns its
     /// value, and puts its encoded key, which has the type `K`, into `key`.
     pub(super) fn take_due_page<K: Key, V: State>(&mut self, key: &mut Vec<u8>) -> Option<V> {
-        let others = self.time_index.event_timers().next().map_or(EventTime::MAX, |(at, _)| at);
-        let mut until = self.clocks.now().min(others);
+        let now = self.clocks.now();
+        let mut limit = self.time_index.next_due(now).map_or(EventTime::MAX, |(at, _)| at);
         if self.bug != Some(Fault::TimerBeyondHorizon) {
-            until = until.min(self.horizon());
+            limit = limit.min(self.horizon());
         }
-        let id = self.pages.as_mut()?.pop_due(until)?;
+        let id = self.pages.as_mut()?.pop_due(now, limit)?;
         let mut pager = self.pager();
         pager.or_fail(PageName::decode(&id.name)).key.clone_into(key);
         let root = K::hash(&pager.or_fail(K::decode(&mut key.as_slice())), 0);
@@ -158,7 +161,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
             let found = Self::entry_of(id).ok().zip(pages.get(id));
             let stays = found.is_none_or(|(key, page)| keeps(key, &page.bytes));
             if !stays {
-                pages.replace(id, None);
+                pages.replace(id, None, &self.clocks);
             }
             stays
         });

@@ -123,6 +123,15 @@ impl<K: Key, V: State, M> Rows<K, V, M> {
         }
     }
 
+    /// As [`Self::wake_at`], for a row that the overdue pages of its key must not overtake.
+    pub(crate) fn wake_among_pages(&mut self, row: Handle, at: EventTime) {
+        self.wake_at(row, at);
+        if self.has_pages() && at == self.value(row).wake && at <= self.clock_of(row) {
+            let hash = K::hash(&self.key(row), 0);
+            self.time_index.load(Timer::Event(at), row.0, hash, &self.clocks);
+        }
+    }
+
     /// When to wake a row only to remove it, if many others are over at the same time `at`. In
     /// an LSM tree each may cost a read, so the key groups take turns over the next `micros`.
     #[inline]

@@ -3,6 +3,7 @@
 use alloc::collections::BTreeSet;
 
 use crate::api::process::Timer;
+use crate::flow::state::clocks::GroupClocks;
 use crate::flow::state::table::EntryId;
 use crate::time::{Duration, EventTime, WallTime, micros};
 
@@ -46,22 +47,46 @@ impl TimeIndex {
     pub(crate) fn on_moved(&mut self, at: Timer, from: EntryId, to: Option<EntryId>) {
         self.remove(at, from);
         to.inspect(|to| self.insert(at, *to));
+        if let Timer::Event(at) = at
+            && self.overdue.remove(&(at, from))
+        {
+            self.overdue.extend(to.map(|to| (at, to)));
+        }
     }
 
-    /// As [`Self::restore`], for a task that has reached the event time `now`.
-    pub(crate) fn load(&mut self, at: Timer, id: EntryId, (now, clock): (EventTime, EventTime)) {
-        if clock > now { self.restore(at, id, clock) } else { self.insert(at, id) }
+    /// As [`Self::restore`], for the key with this hash, if its key group is ahead of the task.
+    pub(crate) fn load(&mut self, at: Timer, id: EntryId, hash: u64, clocks: &GroupClocks) {
+        let clock = clocks.time_of_key(hash);
+        if clock > clocks.now() { self.restore(at, id, clock) } else { self.insert(at, id) }
     }
 
-    /// Removes the next timer entry that is due at this watermark.
+    /// The next timer entry that is due at this watermark, or overdue.
     #[inline]
-    pub(crate) fn pop_event(&mut self, clock: EventTime) -> Option<(EventTime, EntryId)> {
+    pub(crate) fn next_due(&mut self, clock: EventTime) -> Option<(EventTime, EntryId)> {
         // These come first: one timer may set another that is earlier than the next restored one.
-        if self.events.first().is_some_and(|(at, _)| *at <= clock) {
-            return self.events.pop_first();
+        if let Some(first) = self.events.first().filter(|(at, _)| *at <= clock) {
+            return Some(*first);
         }
         // An earlier timer may have cleared it.
-        core::iter::from_fn(|| self.overdue.pop_first()).find(|wake| self.events.remove(wake))
+        while !self.events.contains(self.overdue.first()?) {
+            self.overdue.pop_first();
+        }
+        self.overdue.first().copied()
+    }
+
+    /// Removes that timer entry, unless it is later than `limit`.
+    #[inline]
+    pub(crate) fn pop_event(
+        &mut self,
+        clock: EventTime,
+        limit: EventTime,
+    ) -> Option<(EventTime, EntryId)> {
+        let next = self.next_due(clock).filter(|(at, _)| *at <= limit)?;
+        if next.0 <= clock {
+            return self.events.pop_first();
+        }
+        self.events.remove(&next);
+        self.overdue.pop_first()
     }
 
     /// Removes the next timer entry that is due at this wall-clock time.
@@ -184,7 +209,7 @@ mod tests {
         }
         index.remove(Timer::Event(EventTime(6)), entry(4));
         let mut due = |clock| {
-            let wakes = core::iter::from_fn(|| index.pop_event(EventTime(clock)));
+            let wakes = core::iter::from_fn(|| index.pop_event(EventTime(clock), EventTime::MAX));
             wakes.map(|(_, id)| id.index).collect::<alloc::vec::Vec<_>>()
         };
         assert_eq!(due(0), [3, 2]);

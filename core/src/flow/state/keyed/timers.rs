@@ -58,7 +58,12 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
             self.timers().get_or_insert_with(hash, &(scope(timer), key), || false);
         *wakes |= !is_quiet;
         if inserted {
-            self.time_index.insert(timer, id);
+            if self.is_lsm {
+                // It must not fall behind the overdue timers of its key.
+                self.time_index.load(timer, id, hash, &self.clocks);
+            } else {
+                self.time_index.insert(timer, id);
+            }
             self.undo.push(id, Undo::TimerSet(timer));
         }
     }
@@ -123,15 +128,15 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
     /// Removes the next timer that is due for good, and puts its encoded key into `key`. Timers of
     /// event time come first.
     pub(crate) fn take_timer(&mut self, wall: WallTime, key: &mut Vec<u8>) -> Option<Timer> {
-        let mut until = self.clocks.now();
+        let (now, mut limit) = (self.clocks.now(), EventTime::MAX);
         if self.has_pages() {
             if let Some(timer) = self.take_paged_timer(key) {
                 return Some(timer);
             }
             // Of the timers in roots, only those of the end can have pages before them.
-            until = until.min(self.horizon().max(LAST));
+            limit = self.horizon().max(LAST);
         }
-        let event = self.time_index.pop_event(until).map(|(at, id)| (Timer::Event(at), id));
+        let event = self.time_index.pop_event(now, limit).map(|(at, id)| (Timer::Event(at), id));
         let due =
             event.or_else(|| self.time_index.pop_wall(wall).map(|(at, id)| (Timer::Wall(at), id)));
         self.lazy_expiry

@@ -13,7 +13,7 @@ use crate::api::state::State;
 use crate::fault::Fault;
 use crate::flow::state::SnapshotReader;
 use crate::flow::state::group::{Change, Group, Slot};
-use crate::flow::state::pages::Pages;
+use crate::flow::state::pages::{Page, PageId, Pages};
 use crate::flow::state::scan::Scan;
 use crate::flow::state::table::{EntryId, Table};
 use crate::id::Epoch;
@@ -46,6 +46,9 @@ pub trait Cache {
     /// Removes the keys that have expired lazily from what a compaction of all sorted runs has
     /// read.
     fn drop_expired(&self, entries: &mut Vec<Encoded<'_>>) -> Result<(), Malformed>;
+
+    /// Sets or removes a page whose hash is present, and returns what it was.
+    fn replace_page(&mut self, id: &PageId, page: Option<Page>) -> Option<Page>;
 
     /// The event time of the task, and the latest one that was reached for any of its keys.
     fn event_times(&self) -> (EventTime, EventTime);

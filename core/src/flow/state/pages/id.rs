@@ -48,7 +48,7 @@ impl<'a> PageName<'a> {
 
 /// A page, whether it exists or not.
 #[derive(Clone, Debug)]
-pub(crate) struct PageId {
+pub struct PageId {
     pub(crate) hash: u64,
     pub(crate) name: Vec<u8>,
 }

@@ -43,7 +43,7 @@ pub struct Paging {
 
 /// The content of a page.
 #[derive(Clone, Debug)]
-pub(crate) struct Page {
+pub struct Page {
     pub(crate) bytes: Vec<u8>,
     /// When it has something to do; before the end of time.
     pub(crate) wake: Option<EventTime>,
@@ -111,6 +111,8 @@ pub struct Pages {
     pub(super) to_split: Vec<(TableKind, EntryId)>,
     /// The pages of the last range of an import.
     pub(super) imported: Vec<PageId>,
+    /// Entries move between a root and its pages. A panic would lose them, so it fails the task.
+    pub(crate) is_moving: bool,
 }
 
 impl Pages {
@@ -122,11 +124,17 @@ impl Pages {
             reader: None,
             to_split: Vec::new(),
             imported: Vec::new(),
+            is_moving: false,
         }
     }
 
     pub(crate) const fn len(&self) -> usize {
         self.table.len()
+    }
+
+    /// The most pages that there can be, with those that are only in the LSM tree.
+    pub(crate) fn most(&self) -> u64 {
+        self.len() as u64 + self.reader.as_ref().map_or(0, |reader| reader.tree.size().entries)
     }
 
     pub(super) fn allocated(&self) -> usize {
@@ -147,9 +155,14 @@ impl Pages {
         self.time_index.event_timers().next().map(|(at, _)| at)
     }
 
-    /// The next page that is due at this time. The caller has to remove it.
-    pub(super) fn pop_due(&mut self, until: EventTime) -> Option<PageId> {
-        let (name, hash) = self.table.key(self.time_index.pop_event(until)?.1);
+    /// The time of the next page that is due at this watermark.
+    pub(super) fn next_due(&mut self, now: EventTime) -> Option<EventTime> {
+        self.time_index.next_due(now).map(|(at, _)| at)
+    }
+
+    /// That page, unless it is later than `limit`. The caller has to remove it.
+    pub(super) fn pop_due(&mut self, now: EventTime, limit: EventTime) -> Option<PageId> {
+        let (name, hash) = self.table.key(self.time_index.pop_event(now, limit)?.1);
         Some(PageId { hash, name: name.to_vec() })
     }
 
@@ -165,13 +178,18 @@ impl Pages {
     }
 
     /// Sets or removes a page whose hash is present, and returns what it was.
-    pub(super) fn replace(&mut self, id: &PageId, page: Option<Page>) -> Option<Page> {
+    pub(super) fn replace(
+        &mut self,
+        id: &PageId,
+        page: Option<Page>,
+        clocks: &GroupClocks,
+    ) -> Option<Page> {
         let wake = page.as_ref().and_then(|page| page.wake);
         let (slot, before) = self.table.replace(id.hash, &id.view(), page)?;
         let woke = before.as_ref().and_then(|page| page.wake);
         if woke != wake {
             woke.inspect(|at| self.time_index.remove(Timer::Event(*at), slot));
-            wake.inspect(|at| self.time_index.insert(Timer::Event(*at), slot));
+            wake.inspect(|at| self.time_index.load(Timer::Event(*at), slot, id.hash, clocks));
         }
         before
     }
@@ -180,7 +198,7 @@ impl Pages {
         let (hash, wake) = (entry.hash, page.wake);
         let slot = self.table.insert_stored(hash, &(entry.key, hash), page);
         if let Some(at) = wake {
-            self.time_index.load(Timer::Event(at), slot, (clocks.now(), clocks.time_of_key(hash)));
+            self.time_index.load(Timer::Event(at), slot, hash, clocks);
         }
     }
 

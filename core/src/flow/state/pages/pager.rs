@@ -189,10 +189,9 @@ impl<'a> Pager<'a> {
             self.0.residents().add(id.hash, false);
         }
         let was_stored = self.fetch(id.hash);
-        let pages = pages_of(self.0);
-        let before = pages.replace(&id, page);
+        let before = self.0.replace_page(&id, page);
         let existed = before.is_some();
-        if let Some(undo) = &mut pages.undo {
+        if let Some(undo) = &mut pages_of(self.0).undo {
             undo.push((id, if was_stored { Before::Stored } else { Before::Was(before) }));
         }
         existed
@@ -226,7 +225,7 @@ impl<'a> Pager<'a> {
         PageId { hash: root, name: WAKING.into() }
     }
 
-    /// A number of pages, and what else the operator notes about them. Zeros if there are none.
+    /// A number of pages, and what else the operator notes about them. Zeros without pages.
     pub(crate) fn counts(&mut self, id: &PageId) -> (u64, u64) {
         let Some(mut bytes) = Pager(self.0).into_bytes(id) else { return (0, 0) };
         let counts = <(u64, u64)>::decode(&mut bytes);
@@ -247,7 +246,7 @@ impl<'a> Pager<'a> {
                 Before::Stored if self.has_bug(Fault::UndoPageRead) => None,
                 Before::Stored => Pager(self.0).stored(&id).cloned(),
             };
-            pages_of(self.0).replace(&id, page);
+            self.0.replace_page(&id, page);
         }
     }
 }
