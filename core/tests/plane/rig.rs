@@ -533,7 +533,11 @@ impl Rig {
                     }
                     Message::Finished { snapshot, .. } => self.finished = Some(snapshot),
                     Message::Failed { reason, .. }
-                    | Message::FailedForGood { kind: ErrorKind::Unavailable, reason, .. } => {
+                    | Message::FailedForGood {
+                        kind: ErrorKind::Unavailable | ErrorKind::Defect,
+                        reason,
+                        ..
+                    } => {
                         self.failed = Some(reason);
                     }
                     Message::FailedForGood { kind: ErrorKind::Final, reason, .. } => {

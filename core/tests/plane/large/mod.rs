@@ -74,6 +74,10 @@ fn has_lsm(rig: &Rig, epoch: u64) -> bool {
     rig.snapshots[&epoch].chain.iter().all(|object| is_lsm(&rig.store[&object.name]))
 }
 
+fn format(rig: &Rig, epoch: u64) -> u16 {
+    rig.store[&rig.snapshots[&epoch].chain.last().expect("it has state").name][4].into()
+}
+
 fn counts() -> Plane {
     Plane::of(true, |numbers: Stream<u64>| {
         let count = |count: &mut u64, _| {

@@ -129,6 +129,11 @@ proptest! {
 }
 
 #[test]
+fn stored_pages_of_a_process_are_found() {
+    assert!(script(1).continues_from_fixture::<Said>(&plain(), "process"));
+}
+
+#[test]
 fn the_seeded_bugs_of_pages_are_found() {
     use Fault::*;
     for bug in [
@@ -162,10 +167,6 @@ fn restored(plane: &Plane, numbers: u64) -> Rig {
     commit(&mut rig, 1);
     assert_eq!(format(&rig, 1), PAGES_VERSION);
     plane.start("s", 1, restore(1, &[&rig]))
-}
-
-fn format(rig: &Rig, epoch: u64) -> u16 {
-    rig.store[&rig.snapshots[&epoch].chain.last().expect("it has state").name][4].into()
 }
 
 fn said(rig: &mut Rig) -> Vec<u64> {

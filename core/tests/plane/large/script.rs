@@ -5,6 +5,7 @@ use gear_core::message::Item;
 use super::*;
 
 const ROUNDS: usize = 25;
+const FIXTURE_ROUNDS: usize = 3;
 
 /// The next random number below this one.
 pub(super) fn number(draw: &mut u64, below: u64) -> u64 {
@@ -46,6 +47,10 @@ impl<T: Owned + Clone> Script<T> {
                 let own = records.iter().filter(|it| owner(&it.1) == task);
                 rig.watermark(0, *now);
                 rig.batch::<T>(0, &own.map(|(at, _, it)| (*at, it.clone())).collect::<Vec<_>>());
+                // The next task gets key groups that are ahead of it, and have a backlog.
+                if let Some((next, _)) = self.rounds.get(epoch as usize).filter(|_| task == 1) {
+                    rig.watermark(0, *next);
+                }
                 if then < 5 {
                     commit(rig, epoch)
                 } else {
@@ -70,6 +75,47 @@ impl<T: Owned + Clone> Script<T> {
             all.extend(rig.records(0));
         }
         Some(all)
+    }
+
+    /// Starts from the pages that an earlier build has stored for all records, and adds each record
+    /// once more. That finds a page only if its hash and its name are as they were.
+    pub(super) fn continues_from_fixture<O: Owned + Ord>(&self, plane: &Plane, name: &str) -> bool {
+        let give = |rig: &mut Rig| {
+            for (_, records) in &self.rounds[..FIXTURE_ROUNDS] {
+                let records = records.iter().map(|(at, _, it)| (*at, it.clone()));
+                rig.batch::<T>(0, &records.collect::<Vec<_>>());
+                rig.settle();
+            }
+        };
+        let stored = |limits| {
+            LIMITS.set(limits);
+            let mut rig = plane.task("s", 1);
+            give(&mut rig);
+            commit(&mut rig, 1);
+            assert!(limits.is_none() || format(&rig, 1) == PAGES_VERSION, "no key is split");
+            restore(1, &[&rig])
+        };
+        let (mut little, ample) = (stored(Some(0)), stored(None));
+        let path = format!("{}/plane/large/fixtures/{name}", env!("CARGO_MANIFEST_DIR"));
+        if std::env::var_os("GEAR_TEST_REWRITE").is_some() && std::fs::metadata(&path).is_err() {
+            little
+                .store
+                .retain(|name, _| little.snapshots[0].chain.iter().any(|it| it.name == *name));
+            let bytes = postcard::to_allocvec(&(&little.snapshots, &little.store));
+            std::fs::write(&path, bytes.expect("it is plain data")).expect("the folder exists");
+        }
+        let bytes = std::fs::read(&path).expect("GEAR_TEST_REWRITE=1 writes a new fixture");
+        (little.snapshots, little.store) = postcard::from_bytes(&bytes).expect("it is a fixture");
+        three_keys();
+        let [little, ample] = [little, ample].map(|stored| {
+            let mut rig = plane.start("s", 1, stored);
+            give(&mut rig);
+            rig.end();
+            let mut all = rig.records::<O>(0);
+            all.sort();
+            all
+        });
+        !ample.is_empty() && little == ample
     }
 
     /// True if each key has the same results, in the same order.
