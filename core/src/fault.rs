@@ -215,6 +215,12 @@ pub enum Fault {
     TimerBeyondHorizon,
     /// Pages wake in the last pass, which forgets what they change.
     LastPassForgetsPage,
+    /// The autoscaler trusts the samples right after a step, while caches are cold.
+    AutoscaleUnsettled,
+    /// It keeps a step that has gained nothing.
+    AutoscaleUnjudged,
+    /// It shrinks without waiting whether the load returns.
+    ShrinkAtOnce,
 }
 
 impl Fault {

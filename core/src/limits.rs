@@ -99,6 +99,8 @@ pub const MESSAGE_BYTES_MAX: usize = 64 * 1_024 * 1_024;
 pub const MESSAGE_BYTES_MAX_V2: usize = 16 * 1_024 * 1_024;
 /// Largest message from a peer that has not said yet who it is. A hello has about 100 bytes.
 pub const HANDSHAKE_BYTES_MAX: usize = 4 * 1_024;
+/// Most executors of an app. Its app master has a link with each, and its orders list them all.
+pub const EXECUTORS_PER_APP_MAX: u32 = 1_024;
 /// After the end of the input every event timer is due at once. One timer can set another, this
 /// many times on average.
 pub const TIMERS_IN_A_ROW_MAX: u64 = 100_000;

@@ -11,6 +11,7 @@
 //! `previous_runs` decides what a run has to do before its app master starts.
 
 mod all_refused;
+mod autoscale;
 mod deploy;
 mod epochs;
 mod fleet;

@@ -4,6 +4,7 @@
 //! until this is done. They may be lost, and may arrive twice or out of order. No message here is
 //! an event that would be lost for good.
 
+mod autoscaling;
 mod earlier;
 pub(crate) mod health;
 mod quorum;
@@ -17,6 +18,9 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+pub use autoscaling::{
+    AUTOSCALING_SINCE, AutoscaledApp, AutoscalingStatus, Decision, Demand, ExecutorRange,
+};
 pub use earlier::{EarlierVersions, FoundEpoch};
 pub use health::{Complaint, HealthMessage, HealthStatus, Removal};
 pub use quorum::{Position, QuorumContent, QuorumMessage};

@@ -63,8 +63,8 @@ use orders::{Orders, Sender};
 pub use placement::UNPLACED;
 use requests::Requests;
 pub use requests::{
-    APPS_RUNNING_MAX, EXECUTORS_PER_APP_MAX, FOLDER_BYTES_MAX, NAME_BYTES_MAX, REQUESTS_REMEMBERED,
-    REQUESTS_WAITING_MAX, SPEC_BYTES_MAX,
+    APPS_RUNNING_MAX, FOLDER_BYTES_MAX, NAME_BYTES_MAX, REQUESTS_REMEMBERED, REQUESTS_WAITING_MAX,
+    SPEC_BYTES_MAX,
 };
 pub(super) use status::{status, workers};
 use supervision::Failures;
@@ -81,7 +81,7 @@ pub use versions::update::UPDATE_FAILURES_MAX;
 use workers::Workers;
 pub use workers::{WORKER_FORGOTTEN_AFTER, WORKERS_MAX};
 
-pub use crate::limits::RESTARTS_MAX;
+pub use crate::limits::{EXECUTORS_PER_APP_MAX, RESTARTS_MAX};
 
 /// Number of ended apps that are remembered, with their requests. So users can see how these apps
 /// ended, and clients can repeat their requests.

@@ -16,6 +16,7 @@ use crate::control::{AppOutcome, AppSpec, Peer, Reply, Request, Wish};
 use crate::crdt::{Lattice, Max, Register};
 use crate::fault::{Fault, Faults};
 use crate::id::{AppId, AppTerm, NodeId, RequestId};
+use crate::limits::EXECUTORS_PER_APP_MAX;
 use crate::limits::GRACE;
 use crate::master::state::{App, AppMasterRecord, Assignment, State, Submission};
 use crate::master::{MasterEffect, reply};
@@ -32,8 +33,6 @@ pub const REQUESTS_WAITING_MAX: usize = 1_024;
 pub const REQUESTS_REMEMBERED: usize = 256;
 /// Most apps that have not ended. Each has processes, and every change checks them all.
 pub const APPS_RUNNING_MAX: usize = 1_000;
-/// Most executors of an app. Its app master has a link with each, and its orders list them all.
-pub const EXECUTORS_PER_APP_MAX: u32 = 1_024;
 /// Most bytes of an app's name, which has to fit into a column of a table.
 pub const NAME_BYTES_MAX: usize = 128;
 /// Most bytes of an app's arguments, labels and other texts together. Every order contains them.

@@ -1,0 +1,284 @@
+//! How many executors an app wants. The policy gets a sample of the load about once a second, and
+//! counts time in samples: while they are missing, nothing becomes due.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use super::load::Load;
+use super::reason::Reason;
+use crate::control::ExecutorRange;
+use crate::fault::{Fault, Faults};
+
+/// The share of its time for which the busiest executor should work.
+const BUSY_TARGET: f64 = 0.7;
+/// Below this share, an app with back-pressure waits for something else than its threads.
+const BUSY_UNDER_PRESSURE: f64 = 0.6;
+/// From this share on, lag counts without back-pressure. Alone it can be an open transaction.
+const BUSY_WITH_LAG: f64 = 0.9;
+/// The samples on which a step up, and the verdict on it, are based.
+const WINDOW: usize = 5;
+/// An app is behind for this long before it grows if its rate has fallen: a window may be firing.
+const PATIENT_WINDOW: usize = 30;
+/// The rate has fallen if it is below this share of its mean.
+const RATE_FALLEN: f64 = 0.9;
+/// The time constant of that mean, and the longest wait for caches after a step.
+const FIVE_MINUTES: usize = 300;
+const HOUR: usize = 3_600;
+/// A lag that vanishes within this many seconds needs no step.
+const VANISHES_WITHIN: f64 = 30.0;
+/// A step is sized to work the lag off within this many seconds.
+const CATCHES_UP_WITHIN: f64 = 120.0;
+/// A smaller speedup cannot be told from noise.
+const SPEEDUP_MIN: f64 = 1.1;
+/// If the rate rises by this factor, the limit that a step has met is gone.
+const LIMIT_GONE: f64 = 1.25;
+/// The need for executors is measured over this many samples.
+const PERIOD: usize = 10;
+/// The wait before a step down, and before another try of a useless step up. Each doubles.
+const WAIT_MIN: usize = 120;
+const WAIT_MAX: usize = 16 * WAIT_MIN;
+/// A step down leaves at most this share of the executors.
+const SHRINKS_TO: f64 = 0.85;
+
+/// A step up has gained too little.
+#[derive(Clone, Copy, Debug)]
+struct Ceiling {
+    rate: f64,
+    wait: usize,
+    until: usize,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Policy {
+    range: ExecutorRange,
+    executors: u32,
+    wanted: u32,
+    /// The samples so far, and those at the time when the present tasks began.
+    now: usize,
+    began: usize,
+    is_settled: bool,
+    mean_rate: f64,
+    /// The last samples in a row in which the app was behind, and how many there were.
+    behind: Vec<Load>,
+    behind_for: usize,
+    /// The last of these, counted from 1, in which it has read less than half of the usual.
+    stalled_at: Option<usize>,
+    /// The load that has caused a step up, and the growth of its lag, until the step is judged.
+    before_step: Option<(Load, f64)>,
+    ceiling: Option<Ceiling>,
+    /// The app was said to be behind without a remedy.
+    is_limited: bool,
+    /// The samples of the present period, and the executors that the last periods have needed.
+    period: Vec<Load>,
+    needs: VecDeque<u32>,
+    shrunk_at: Option<usize>,
+    shrink_wait: usize,
+}
+
+fn is_behind(load: &Load) -> bool {
+    load.is_pressed || load.busiest() >= BUSY_WITH_LAG && load.lag > Some(load.rate)
+}
+
+impl Policy {
+    pub(super) const fn new(range: ExecutorRange, executors: u32) -> Self {
+        Self {
+            range,
+            executors,
+            wanted: executors,
+            now: 0,
+            began: 0,
+            is_settled: false,
+            mean_rate: 0.0,
+            behind: Vec::new(),
+            behind_for: 0,
+            stalled_at: None,
+            before_step: None,
+            ceiling: None,
+            is_limited: false,
+            period: Vec::new(),
+            needs: VecDeque::new(),
+            shrunk_at: None,
+            shrink_wait: WAIT_MIN,
+        }
+    }
+
+    pub(super) const fn wanted(&self) -> u32 {
+        self.wanted
+    }
+
+    /// Tasks start again, after a step or a failure. Their first samples say little.
+    pub(super) fn on_new_tasks(&mut self) {
+        (self.began, self.is_settled, self.behind_for) = (self.now, false, 0);
+        self.behind.clear();
+        self.period.clear();
+    }
+
+    /// A step that has found the machines full is worth another try.
+    pub(super) fn on_node_joined(&mut self) {
+        self.ceiling.iter_mut().for_each(|ceiling| ceiling.until = self.now);
+    }
+
+    /// Takes the next sample. The result says why [`Self::wanted`] has changed, or cannot.
+    pub(super) fn observe<F: Faults>(&mut self, load: Load) -> Option<Reason> {
+        if load.executors != self.executors {
+            self.executors = load.executors;
+            self.needs.clear();
+            self.on_new_tasks();
+        }
+        self.now += 1;
+        if self.now.is_multiple_of(HOUR) {
+            self.shrink_wait = WAIT_MIN.max(self.shrink_wait / 2);
+        }
+        let age = self.now - self.began;
+        self.is_settled |= age > 1 && !load.is_cold || age > FIVE_MINUTES;
+        if !self.is_settled && !F::has(Fault::AutoscaleUnsettled) {
+            return None;
+        }
+        self.mean_rate += (load.rate - self.mean_rate) / self.now.min(FIVE_MINUTES) as f64;
+        if !is_behind(&load) {
+            (self.behind_for, self.before_step) = (0, None);
+            self.behind.clear();
+            return self.add_to_period::<F>(load);
+        }
+        self.behind_for += 1;
+        let earlier = self.stalled_at.filter(|_| self.behind_for > 1);
+        self.stalled_at = (load.rate < self.mean_rate / 2.0).then_some(self.behind_for).or(earlier);
+        if self.ceiling.is_none_or(|it| self.now >= it.until) {
+            // A step down that has not begun comes too late.
+            self.wanted = self.wanted.max(self.executors);
+        }
+        // A moment of work, such as a snapshot, must not keep an idle app large.
+        if self.behind_for < WINDOW {
+            self.period.push(load.clone());
+        }
+        self.behind.push(load);
+        self.behind.drain(..self.behind.len().saturating_sub(WINDOW));
+        (self.behind_for >= WINDOW).then(|| self.when_behind::<F>())?
+    }
+
+    fn when_behind<F: Faults>(&mut self) -> Option<Reason> {
+        self.needs.clear();
+        let load = Load::mean(&self.behind);
+        let first = &self.behind[0];
+        let seconds = load.at.since(first.at).as_secs_f64().max(1.0);
+        let growth = load.lag.zip(first.lag).map_or(0.0, |(is, was)| (is - was) / seconds);
+        // A step that turns the lag around has helped, even if only one partition was behind.
+        if let Some((before, grew)) = self.before_step.take_if(|it| it.0.executors < load.executors)
+            && !(grew > 0.0 && growth < 0.0)
+            && !F::has(Fault::AutoscaleUnjudged)
+            && let Some(undone) = self.judge(&before, &load)
+        {
+            return Some(undone);
+        }
+        self.ceiling.take_if(|it| load.rate > LIMIT_GONE * it.rate || self.now > it.until + HOUR);
+        let is_busy = load.busiest() >= BUSY_UNDER_PRESSURE;
+        // Only the lag can tell a rise of the input from the backlog that a stall has left.
+        let has_stalled =
+            self.stalled_at.is_some_and(|at| load.lag.is_none() || at + WINDOW > self.behind_for);
+        let may_pass = !is_busy || has_stalled || load.rate < RATE_FALLEN * self.mean_rate;
+        if may_pass && self.behind_for < PATIENT_WINDOW
+            || load.lag.is_some_and(|lag| lag + VANISHES_WITHIN * growth <= 0.0)
+            || self.ceiling.is_some_and(|it| self.now < it.until)
+        {
+            return None;
+        }
+        if !is_busy {
+            (self.wanted, self.is_limited) = (self.executors, true);
+            return load.waiting.map(Reason::CannotHelp);
+        }
+        // Without a record, nothing says what one costs.
+        (load.rate > 0.0).then(|| self.grow(load, growth))?
+    }
+
+    /// Sizes a step for a lag that grows by this many records a second.
+    fn grow(&mut self, load: Load, growth: f64) -> Option<Reason> {
+        let (from, max, lag) = (self.executors, self.range.max, load.lag);
+        let arrival = 1.0 + growth / load.rate;
+        let needed = lag.map(|lag| (arrival + lag / load.rate / CATCHES_UP_WITHIN) / BUSY_TARGET);
+        if needed.is_some_and(|speedup| speedup <= 1.0) {
+            return None;
+        }
+        let most = if lag.is_none() || self.ceiling.is_some() { max.min(2 * from) } else { max };
+        let enough = needed.map_or(most, |speedup| load.executors_for(speedup, from..=most));
+        let to = load.worthwhile(from..=enough);
+        if to == from {
+            (self.wanted, self.is_limited) = (from, true);
+            let would_gain = load.worthwhile(from..=2 * max) > from;
+            let limit = load.limit(2 * max).filter(|_| !would_gain);
+            return Some(limit.map_or(Reason::AtMaximum(max), Reason::CannotHelp));
+        }
+        self.before_step = Some((load, growth));
+        // It still waits for room, and the wish should not follow the noise.
+        if self.wanted > from && f64::from(self.wanted) > SHRINKS_TO * f64::from(to) {
+            return None;
+        }
+        if self.shrunk_at.take().is_some_and(|at| self.now < at + FIVE_MINUTES) {
+            self.shrink_wait = WAIT_MAX.min(2 * self.shrink_wait);
+        }
+        (self.wanted, self.is_limited) = (to, false);
+        Some(Reason::Grows { from, to, arrival, lag })
+    }
+
+    /// Takes back what a step up has added in vain.
+    fn judge(&mut self, before: &Load, load: &Load) -> Option<Reason> {
+        let (was, from, speedup) = (before.executors, load.executors, load.rate / before.rate);
+        let disappoints = |promised: f64| speedup - 1.0 < (promised - 1.0) / 2.0;
+        // Tasks that read at their own pace were all busy, however unevenly partitions were dealt.
+        let promised = before.speedup(from).min(f64::from(from) / before.busy.iter().sum::<f64>());
+        if promised < SPEEDUP_MIN || !disappoints(promised) {
+            return None;
+        }
+        // Skew may show only now that there are more tasks.
+        let is_busy = load.busiest() >= BUSY_UNDER_PRESSURE;
+        let explained = 1.0 / load.speedup(was);
+        let is_skewed = is_busy && (explained < SPEEDUP_MIN || !disappoints(explained));
+        let (to, limit) = match load.limit(from).filter(|_| is_skewed) {
+            Some(limit) => (load.worthwhile(was..=from), limit),
+            None => {
+                let waiting = load.waiting.clone().filter(|_| !is_busy);
+                let gained = if speedup < SPEEDUP_MIN { 1.0 } else { speedup };
+                let limit = waiting.unwrap_or_else(|| load.slowdown_since(before));
+                (before.executors_for(gained, was..=from), limit)
+            }
+        };
+        let wait = self.ceiling.map_or(WAIT_MIN, |it| WAIT_MAX.min(2 * it.wait));
+        let rate = load.rate.max(before.rate);
+        self.ceiling = Some(Ceiling { rate, wait, until: self.now + wait });
+        (self.wanted, self.is_limited) = (to, true);
+        Some(match to < from {
+            true => Reason::Undoes { from, to, speedup, limit },
+            false => Reason::CannotHelp(limit),
+        })
+    }
+
+    /// Shrinks to the highest need of the last periods.
+    fn add_to_period<F: Faults>(&mut self, load: Load) -> Option<Reason> {
+        self.period.push(load);
+        if self.period.len() < PERIOD {
+            return None;
+        }
+        let (load, from) = (Load::mean(&core::mem::take(&mut self.period)), self.executors);
+        // An executor with a hot key is above the target however many others there are.
+        let speedup = (load.busiest() / BUSY_TARGET).min(0.95);
+        self.needs.push_back(load.executors_for(speedup, self.range.min..=from));
+        let wait = if F::has(Fault::ShrinkAtOnce) { PERIOD } else { self.shrink_wait };
+        self.needs.drain(..self.needs.len().saturating_sub(wait / PERIOD));
+        let has_wished = self.wanted > from && load.busiest() <= BUSY_TARGET;
+        if has_wished || core::mem::take(&mut self.is_limited) {
+            self.wanted = from;
+            return Some(Reason::KeepsUp(from));
+        }
+        let need =
+            self.needs.iter().copied().max().filter(|_| self.needs.len() >= wait / PERIOD)?;
+        let (to, is_worth) = (need.max(load.executors_for_state), |to: u32| {
+            f64::from(to) <= SHRINKS_TO * f64::from(from) || to < from && to == self.range.min
+        });
+        if !is_worth(to) {
+            self.wanted = self.wanted.max(from);
+            return is_worth(need).then_some(Reason::KeepsMemory(from));
+        }
+        self.shrunk_at = Some(self.now);
+        let is_new = core::mem::replace(&mut self.wanted, to) != to;
+        is_new.then_some(Reason::Shrinks { from, to, minutes: wait / 60 })
+    }
+}

@@ -1,0 +1,164 @@
+//! The decisions of the autoscaler, each as one sentence.
+
+use alloc::string::String;
+use core::fmt;
+use core::mem::discriminant;
+
+/// Why more executors do not make an app faster.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Limit {
+    HotTask {
+        uid: String,
+        task: usize,
+        share: f64,
+    },
+    Partitions {
+        uid: String,
+        count: u32,
+    },
+    FixedTasks {
+        uid: String,
+        tasks: u32,
+    },
+    /// These leave the threads idle.
+    WaitingSource(String),
+    WaitingOperator(String),
+    WaitingSink(String),
+    /// These keep them busy.
+    SlowerOperator(String),
+    SlowerSink(String),
+    Machines,
+}
+
+/// A decision, and what it follows from.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Reason {
+    /// Input comes `arrival` times as fast as it is read, and `lag` records wait.
+    Grows {
+        from: u32,
+        to: u32,
+        arrival: f64,
+        lag: Option<f64>,
+    },
+    Shrinks {
+        from: u32,
+        to: u32,
+        minutes: usize,
+    },
+    Undoes {
+        from: u32,
+        to: u32,
+        speedup: f64,
+        limit: Limit,
+    },
+    CannotHelp(Limit),
+    AtMaximum(u32),
+    KeepsMemory(u32),
+    KeepsUp(u32),
+    LacksRoom {
+        wanted: u32,
+        room: u32,
+    },
+    HasRoom {
+        from: u32,
+        to: u32,
+    },
+    Failed {
+        from: u32,
+        to: u32,
+        why: String,
+    },
+}
+
+impl Reason {
+    /// True if it says what `other` has said, apart from measured values.
+    pub(super) fn repeats(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::CannotHelp(one), Self::CannotHelp(other)) => {
+                discriminant(one) == discriminant(other)
+            }
+            _ => self == other,
+        }
+    }
+}
+
+/// A number with a noun, which is in the plural unless the number is 1.
+fn counted(count: u32, noun: &str) -> impl fmt::Display {
+    fmt::from_fn(move |f| write!(f, "{count} {noun}{}", if count == 1 { "" } else { "s" }))
+}
+
+impl fmt::Display for Limit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::HotTask { uid, task, share } => write!(
+                f,
+                "task {task} of `{uid}` gets {:.0} % of the records, so a key or partition is hot",
+                100.0 * share
+            ),
+            Self::Partitions { uid, count } => {
+                write!(f, "`{uid}` has only {}", counted(*count, "partition"))
+            }
+            Self::FixedTasks { uid, tasks } => {
+                write!(f, "`{uid}` is fixed at {}", counted(*tasks, "task"))
+            }
+            Self::WaitingSource(uid) => write!(f, "`{uid}` waits for its server"),
+            Self::WaitingOperator(uid) => write!(f, "`{uid}` waits for its service or its state"),
+            Self::WaitingSink(uid) => write!(f, "the sink `{uid}` waits for its target"),
+            Self::SlowerOperator(uid) => write!(
+                f,
+                "`{uid}` got slower, so the machines are full, or a service that it calls is the \
+                 limit"
+            ),
+            Self::SlowerSink(uid) => {
+                write!(f, "the sink `{uid}` got slower, so its target is probably the limit")
+            }
+            Self::Machines => write!(f, "the machines or their network are probably full"),
+        }
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let executors = |count: &u32| counted(*count, "executor");
+        match self {
+            Self::Grows { from, to, arrival, lag } => {
+                write!(f, "{from} to {to} executors: ")?;
+                match lag {
+                    None => write!(f, "the sources do not reach the end of their input"),
+                    Some(_) if *arrival >= 1.1 => {
+                        write!(f, "input comes {arrival:.1} times as fast as it is read")
+                    }
+                    Some(lag) => write!(f, "they are busy, and {lag:.0} records wait"),
+                }
+            }
+            Self::Shrinks { from, to, minutes } => {
+                write!(
+                    f,
+                    "{from} to {}: the load has been low for {minutes} minutes",
+                    executors(to)
+                )
+            }
+            Self::Undoes { from, to, speedup, limit } => {
+                let more = (100.0 * (speedup - 1.0)).max(0.0);
+                write!(f, "back to {}: {from} read only {more:.0} % more; {limit}", executors(to))
+            }
+            Self::CannotHelp(limit) => write!(f, "more executors cannot help: {limit}"),
+            Self::AtMaximum(max) => {
+                write!(f, "the app is behind, and needs more than its maximum of {max} executors")
+            }
+            Self::KeepsMemory(count) => {
+                write!(f, "the load is low, but the state needs the memory of {count} executors")
+            }
+            Self::KeepsUp(count) => write!(f, "the app keeps up with {}", executors(count)),
+            Self::LacksRoom { wanted, room } => {
+                write!(f, "wants {wanted} executors, has room for {room}: add a node")
+            }
+            Self::HasRoom { from, to } => {
+                write!(f, "{from} to {to} executors: the cluster has room for them now")
+            }
+            Self::Failed { from, to, why } => {
+                write!(f, "stays at {}, and tries {to} again later: {why}", executors(from))
+            }
+        }
+    }
+}
