@@ -540,6 +540,9 @@ pub(crate) const FOLLOWS_CLOCK: &str = "follows_clock";
 /// The metric of any task that is idle, because all of its partitions or inputs are. Its value is
 /// 1; other tasks do not have it.
 pub const IDLE: &str = "idle";
+/// The metric of a source that says how many records it has yet to read. With it, autoscaling can
+/// size a step; without it, each step doubles the executors.
+pub const LAG_RECORDS: &str = "lag_records";
 
 /// The last character of the name of a partition that stands for later ones.
 const GROWING: char = '+';

@@ -8,7 +8,7 @@ use super::wiring::{input_channels, outputs, store_prefix};
 use super::{Deployed, Executor, Program};
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
-use crate::id::{AppTerm, Attempt, TaskId};
+use crate::id::{AppTerm, Attempt, ExecutorId, TaskId};
 use crate::message::Deployment;
 use crate::task::World;
 
@@ -19,6 +19,10 @@ pub(super) struct Parallelism {
     pub(super) tasks: Vec<u32>,
     /// Paused tasks that continue with what they hold, each with its attempt until now.
     pub(super) kept: BTreeMap<TaskId, Attempt>,
+}
+
+fn has_task(program: &Program, task: TaskId) -> bool {
+    program.graph.processor(task.processor).is_some_and(|it| task.index < it.parallelism)
 }
 
 impl<F: Faults> Executor<F> {
@@ -69,11 +73,13 @@ impl<F: Faults> Executor<F> {
             self.program = Arc::new(program);
         }
         // No deployment names them any more, and a sink among them would still hear of commits.
-        let graph = &self.program.graph;
-        self.tasks.retain(|there| {
-            let task = there.task.id();
-            graph.processor(task.processor).is_some_and(|it| task.index < it.parallelism)
-        });
+        self.tasks.retain(|there| has_task(&self.program, there.task.id()));
+    }
+
+    /// True if a task of the app was last placed on this executor.
+    pub(crate) fn has_tasks_on(&self, executor: ExecutorId) -> bool {
+        let mut there = self.placement.iter().filter(|(_, (place, _))| *place == executor);
+        there.any(|(task, _)| has_task(&self.program, *task))
     }
 
     /// Lets a task continue in this attempt. Its neighbours may be other tasks than before.

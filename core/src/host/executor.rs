@@ -24,6 +24,7 @@ use crate::limits::FIGURES_INTERVAL;
 use crate::link::handshake::{Door, Hello, Purpose, Refusal, Standing, Welcome};
 use crate::link::{Link, LinkEvent, RECEIPTS_SINCE};
 use crate::message::{Input, Message};
+use crate::metrics::{EXECUTOR_BUSY, STARVED, Stopwatch};
 use crate::pace::PACE_SINCE;
 use crate::request::{Level, Notice, Place};
 use crate::task::World;
@@ -65,6 +66,8 @@ pub struct ExecutorProcess<F: Faults> {
     watchdog: Option<Address>,
     /// When the app master gets the next metrics.
     metrics_at: Time,
+    /// Runs from an input or a time slice until the tasks have nothing to do.
+    busy: Stopwatch,
     heard: Vec<(Peer, LinkEvent)>,
     effects: Vec<Effect>,
     /// The buffer of the bytes that were read last.
@@ -99,6 +102,7 @@ impl<F: Faults> ExecutorProcess<F> {
             exits: false,
             watchdog: None,
             metrics_at: Time::ZERO,
+            busy: Stopwatch::default(),
             heard: Vec::new(),
             effects: Vec::new(),
             spent: None,
@@ -146,9 +150,17 @@ impl<F: Faults> ExecutorProcess<F> {
 
     fn figures(&mut self, now: Time) -> ProcessFigures {
         let (mut tasks, links) = (self.executor.task_figures(), self.links.figures());
-        let value = now.since(Time::ZERO).as_micros() as u64;
-        let sampled = ConnectorFigure { name: SAMPLED.into(), of: String::new(), value };
-        tasks.values_mut().for_each(|task| task.connector.push(sampled.clone()));
+        let (sampled, busy) = (now.since(Time::ZERO), self.busy.total_until(now));
+        for task in self.executor.tasks() {
+            let Some(figures) = tasks.get_mut(&task.id()) else { continue };
+            let starved = task.starved(now).map(|time| (STARVED, time));
+            for (name, time) in
+                [(SAMPLED, sampled), (EXECUTOR_BUSY, busy)].into_iter().chain(starved)
+            {
+                let (name, value) = (name.into(), time.as_micros() as u64);
+                figures.connector.push(ConnectorFigure { name, of: String::new(), value });
+            }
+        }
         ProcessFigures { tasks, links }
     }
 
@@ -282,8 +294,11 @@ impl<F: Faults> ExecutorProcess<F> {
                     }
                 }
                 LinkEvent::Lost { reason } => {
-                    let text = format!("{peer} is lost: {reason}");
-                    out.push(ProcessEffect::Notice(Notice { level: Level::Warning, text }));
+                    // Autoscaling ends the executors that it has emptied.
+                    if !matches!(peer, Peer::Executor(_, id) if !self.executor.has_tasks_on(id)) {
+                        let text = format!("{peer} is lost: {reason}");
+                        out.push(ProcessEffect::Notice(Notice { level: Level::Warning, text }));
+                    }
                     if let Peer::Executor(_, executor) = peer {
                         let reason = reason.to_string();
                         self.lost.add(executor, reason.clone());
@@ -431,6 +446,7 @@ impl<F: Faults> ExecutorProcess<F> {
 impl<F: Faults> Process for ExecutorProcess<F> {
     fn handle(&mut self, world: &mut World<'_>, input: ProcessInput, out: &mut Vec<ProcessEffect>) {
         let now = world.now;
+        self.busy.set_running(true, now);
         self.links.before_input(now);
         match self.sockets.handle(now, input, out) {
             Some(ProcessInput::Stored { token, reply }) => {
@@ -470,9 +486,13 @@ impl<F: Faults> Process for ExecutorProcess<F> {
     }
 
     fn turn(&mut self, world: &mut World<'_>, out: &mut Vec<ProcessEffect>) -> Activity {
+        self.busy.set_running(true, world.now);
         self.executor.hold_senders_to(self.links.congested_executors());
         let activity = self.executor.run(world, &mut self.effects);
         self.run_until_idle(world, out);
+        if activity != Activity::Busy {
+            self.busy.set_running(false, world.guard.now().unwrap_or(world.now));
+        }
         activity
     }
 

@@ -3,6 +3,7 @@
 mod held;
 mod latency;
 pub mod own;
+mod stopwatch;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub use held::{HeldBy, HeldWindow, held_windows, late_from_sorted};
 pub use latency::{LATENCY_BOUNDS, Latency};
+pub(crate) use stopwatch::Stopwatch;
 
 use crate::api::ConnectorFigure;
 use crate::api::source::IDLE;
@@ -25,6 +27,10 @@ use crate::time::{Duration, EventTime};
 pub const BUSY: &str = "busy_microseconds";
 /// The name under which [`TaskFigures::connector`] has [`TaskFigures::sampled`], as for [`BUSY`].
 pub const SAMPLED: &str = "sampled_microseconds";
+/// The time for which the executor of a task has not been idle. Unlike [`BUSY`], it includes links.
+pub const EXECUTOR_BUSY: &str = "executor_busy_microseconds";
+/// The time for which a source has waited for input.
+pub const STARVED: &str = "starved_microseconds";
 /// The metric of a task whose state is in an LSM tree that says how many bytes that has.
 pub const STATE_STORED_BYTES: &str = "state_stored_bytes";
 /// The metric that says how many sorted runs there are.
@@ -178,16 +184,21 @@ impl TaskFigures {
     /// Tasks of earlier builds do not measure it.
     #[must_use]
     pub fn busy(&self) -> Option<Duration> {
-        let busy = self.connector.iter().find(|figure| figure.name == BUSY)?;
-        Some(Duration::from_micros(busy.value))
+        self.sum_of(BUSY).map(Duration::from_micros)
+    }
+
+    /// The sum of the metrics with this name in [`Self::connector`]; none without any.
+    #[must_use]
+    pub fn sum_of(&self, name: &str) -> Option<u64> {
+        let named = self.connector.iter().filter(|figure| figure.name == name);
+        named.map(|figure| figure.value).reduce(u64::saturating_add)
     }
 
     /// When these metrics were read, on the monotonic clock of the task's process. Only the
     /// executors of a cluster say so, and not those of earlier builds.
     #[must_use]
     pub fn sampled(&self) -> Option<Duration> {
-        let sampled = self.connector.iter().find(|figure| figure.name == SAMPLED)?;
-        Some(Duration::from_micros(sampled.value))
+        self.sum_of(SAMPLED).map(Duration::from_micros)
     }
 
     /// True if the task holds back no event time, because all of its partitions or inputs are idle.

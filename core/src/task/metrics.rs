@@ -14,7 +14,7 @@ use crate::flow::outputs::dead_letters::DeadLetters;
 use crate::metrics::{BUSY, Figures};
 use crate::request::{Level, Notice};
 use crate::tail::TailRecord;
-use crate::time::Duration;
+use crate::time::{Duration, Time};
 
 /// Most metrics of its connector that a task reports: enough for the partitions of a topic, and few
 /// enough for a report.
@@ -43,6 +43,11 @@ impl<F: Faults> Task<F> {
         figures.extend(self.logic.figures());
         figures.truncate(CONNECTOR_METRICS_MAX);
         figures
+    }
+
+    /// How long a source has waited for input; none for any other task.
+    pub(crate) fn starved(&self, now: Time) -> Option<Duration> {
+        self.is_source.then(|| self.starved.total_until(now))
     }
 
     /// Bytes of state, of the batches that wait at the inputs, and of the outputs' buffers.

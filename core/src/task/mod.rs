@@ -4,7 +4,6 @@
 //! a slice of a snapshot, and then it takes one item from an input.
 
 mod alignment;
-mod blocked;
 mod channels;
 mod completion;
 mod drain;
@@ -43,8 +42,8 @@ use crate::message::{EpochStart, Item, TaskDeployment};
 pub use crate::metrics::{Figures, LATENCY_BOUNDS, Latency};
 use crate::time::{EventTime, Time, WallTime};
 
+use crate::metrics::Stopwatch;
 use alignment::Alignment;
-use blocked::Blocked;
 use drain::Drained;
 use error::TaskError;
 use input::InputGate;
@@ -134,7 +133,9 @@ pub struct Task<F: Faults = NoFaults> {
     forward_idle: bool,
     latency: Latency,
     /// How long there was no room for its output, and since when there is none.
-    blocked: Blocked,
+    blocked: Stopwatch,
+    /// Runs while a source waits for input.
+    starved: Stopwatch,
     /// None if the driver has no clock for steps.
     steps: Option<Steps>,
     /// The time of the timers that it was firing when its last step had to end.
@@ -225,7 +226,8 @@ impl<F: Faults> Task<F> {
             idle_sent: false,
             forward_idle: false,
             latency: Latency::default(),
-            blocked: Blocked::default(),
+            blocked: Stopwatch::default(),
+            starved: Stopwatch::default(),
             steps: None,
             fires_until: None,
             now: Time::ZERO,
@@ -289,7 +291,7 @@ impl<F: Faults> Task<F> {
                 self.quarantine_warnings.show_due(&self.info.uid, world.now, fx);
                 // A task without room reads no object. It does so as soon as it has room again, so
                 // until then this is not a deadline: it would stay in the past.
-                let replay = self.replays.next_retry().filter(|_| !self.blocked.is_blocked());
+                let replay = self.replays.next_retry().filter(|_| !self.blocked.is_running());
                 let due = [
                     self.snapshots.next_retry(),
                     self.large.next_retry(),
@@ -332,7 +334,7 @@ impl<F: Faults> Task<F> {
             return Ok(turn);
         }
         let drained = self.drain_output(world)?;
-        self.blocked.set_blocked(drained == Drained::Waits, world.now);
+        self.blocked.set_running(drained == Drained::Waits, world.now);
         match drained {
             Drained::All(wall) => {
                 if let Some(turn) = self.prepare_next_record(wall)? {
@@ -346,6 +348,7 @@ impl<F: Faults> Task<F> {
                 return Ok(Turn::Busy);
             }
             Drained::Waits => {
+                self.starved.set_running(false, world.now);
                 self.store_quarantined()?;
                 busy |= self.begin_epoch_without_room(world)?;
                 return Ok(if busy { Turn::Busy } else { Turn::Waits(None) });
@@ -446,6 +449,7 @@ impl<F: Faults> Task<F> {
             return Ok(Turn::Waits(Some(until)));
         }
         self.waits_until = None;
+        self.starved.set_running(false, world.now);
         let mut polled = self.prepare_poll(world);
         if polled.is_none() {
             self.call_logic(world, |logic, _, cx| logic.poll(cx).map(|it| polled = Some(it)))?;
@@ -455,6 +459,7 @@ impl<F: Faults> Task<F> {
             Polled::Wait(until) => {
                 self.logic.outputs().flush();
                 self.waits_until = Some(until);
+                self.starved.set_running(true, world.guard.now().unwrap_or(world.now));
                 Ok(Turn::Waits(Some(until)))
             }
             Polled::End => {

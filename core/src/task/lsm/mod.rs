@@ -32,13 +32,13 @@ use self::throttle::Throttle;
 use self::turns::Turns;
 use self::uploads::Uploads;
 use self::writes::{Flush, LastManifest};
-use super::blocked::Blocked;
 use super::snapshot::Snapshots;
 use crate::fault::{Fault, Faults};
 use crate::flow::logic::Logic;
 use crate::flow::state::Cache;
 use crate::flow::state::lsm::{ByClock, Compaction, LsmTree};
 use crate::id::Epoch;
+use crate::metrics::Stopwatch;
 use crate::request::BlockingRanges;
 use crate::time::{Time, WallTime};
 
@@ -56,7 +56,7 @@ pub(super) struct Large {
     backend: Option<Box<LsmBackend>>,
     uploads: Uploads,
     /// How long records have waited for state.
-    waited: Blocked,
+    waited: Stopwatch,
     held: Option<HeldWatermark>,
     /// The user knows that the state does not fit.
     has_told: bool,
@@ -256,7 +256,7 @@ impl Large {
             manifests: None,
             backend: None,
             uploads: Uploads::new(),
-            waited: Blocked::default(),
+            waited: Stopwatch::default(),
             held: None,
             has_told: false,
             has_told_keys: false,

@@ -154,7 +154,7 @@ impl<F: Faults> Task<F> {
     }
 
     fn turn_after(&mut self, next: Next) -> Option<Turn> {
-        self.large.waited.set_blocked(next != Next::Record, self.now);
+        self.large.waited.set_running(next != Next::Record, self.now);
         if let Some(backend) = &mut self.large.backend {
             backend.has_worked |= next == Next::Again;
         }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gear_core::api::ConnectorFigure;
-use gear_core::host::figures::{AppFigures, BUSY, RegionState, SAMPLED, TaskFigures};
+use gear_core::host::figures::{
+    AppFigures, BUSY, EXECUTOR_BUSY, RegionState, SAMPLED, STARVED, TaskFigures,
+};
 use gear_core::id::{ExecutorId, TaskId};
 use gear_core::metrics::own::is_own;
 use serde::{Deserialize, Serialize};
@@ -37,9 +39,9 @@ impl From<&ConnectorFigure> for ConnectorInfo {
 /// The metrics of a task's connector, without the task's times and the job's own metrics, which
 /// travel among them.
 pub(crate) fn connector_figures(of: &TaskFigures) -> impl Iterator<Item = &ConnectorFigure> {
-    of.connector
-        .iter()
-        .filter(|figure| ![BUSY, SAMPLED].contains(&&*figure.name) && !is_own(figure))
+    of.connector.iter().filter(|figure| {
+        ![BUSY, EXECUTOR_BUSY, SAMPLED, STARVED].contains(&&*figure.name) && !is_own(figure)
+    })
 }
 
 /// A metric of a task, as Prometheus gets it.

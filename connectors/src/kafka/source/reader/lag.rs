@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::api::source::ConnectorFigure;
+use gear_core::api::source::{ConnectorFigure, LAG_RECORDS};
 
 use super::KafkaReader;
 use crate::faults::Faults;
@@ -51,7 +51,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
         }
         let figure = |((topic, partition), value): ((&str, Option<u32>), u64)| {
             let of = partition.map_or_else(|| topic.to_owned(), |number| name(topic, number));
-            ConnectorFigure { name: "lag_records".to_owned(), of, value }
+            ConnectorFigure { name: LAG_RECORDS.to_owned(), of, value }
         };
         lags.into_iter().map(figure).collect()
     }
