@@ -221,6 +221,16 @@ pub enum Fault {
     AutoscaleUnjudged,
     /// It shrinks without waiting whether the load returns.
     ShrinkAtOnce,
+    /// It takes a task that has not reported for an idle one.
+    SilenceIsIdleness,
+    /// It gives executors back before their tasks have moved.
+    ReleaseBeforeStep,
+    /// After a take-over, it has the seats with which the app was submitted.
+    SeatsFromSpec,
+    /// The leader counts the executors of a step as replacements.
+    StepCountsAsRestart,
+    /// The leader lets an app grow into room for which another one waits.
+    GrowIntoAwaitedRoom,
 }
 
 impl Fault {

@@ -35,6 +35,7 @@ impl<F: Faults> AppMaster<F> {
         reason: &str,
         out: &mut Vec<Effect>,
     ) {
+        let is_released = self.is_released(executor);
         let Some(fleet) = &mut self.fleet else {
             let reason = reason.into();
             return self.fail(Failure::Executor { executor, reason }, out);
@@ -42,8 +43,15 @@ impl<F: Faults> AppMaster<F> {
         if !fleet.mark_lost(now, executor) {
             return;
         }
+        if is_released {
+            return notice(
+                Level::Info,
+                format!("{executor} is no longer needed, and has ended"),
+                out,
+            );
+        }
         let Some(run) = &self.run else { return };
-        self.scaling.note_trouble(reason);
+        self.scaling.note_trouble(&format!("{executor} is lost ({reason})"));
         self.inheritance.remove_executor(executor);
         let committed = run.coordinator.committed();
         let wait = F::choose(Rare::DeployDelay, None, &[Some(RETRY_BACKOFF_MIN)]);

@@ -109,6 +109,18 @@ impl Fleet {
         self.sit_down();
     }
 
+    /// Changes the number of seats, while no task runs. The newest executors lose theirs.
+    pub(super) fn resize(&mut self, seats: u32) {
+        if self.seats.len() != seats as usize {
+            self.seats.resize(seats as usize, None);
+            self.seat_again();
+        }
+    }
+
+    pub(super) fn has_vacant_seat(&self) -> bool {
+        self.seats.contains(&None)
+    }
+
     /// Starts to wait for executors.
     pub(super) fn begin_wait(&mut self, now: Time) {
         self.until = Some(now + self.executors_wait);
@@ -141,7 +153,7 @@ impl Fleet {
     /// True if tasks can be placed now: every seat is taken, or the wait is over and there is at
     /// least one executor.
     pub(super) fn is_ready(&self) -> bool {
-        self.seats.iter().all(Option::is_some)
+        !self.has_vacant_seat()
             || (self.until.is_none() && self.usable_executors().next().is_some())
     }
 

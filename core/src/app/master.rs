@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 use core::marker::PhantomData;
 
 use super::all_refused::AllRefused;
+use super::autoscale::Autoscaler;
 use super::fleet::{EXECUTORS_WAIT, Fleet, REPLACEMENT_WAIT};
 use super::handover::Inheritance;
 use super::outcome::{Failure, Outcome};
@@ -59,6 +60,8 @@ pub struct AppMaster<F: Faults = NoFaults> {
     /// The last check of an app that has finished.
     pub(super) all_refused: Option<AllRefused>,
     pub(super) scaling: Scaling,
+    /// None without a range of executors.
+    pub(super) autoscaler: Option<Autoscaler>,
     pub(super) spreading: Spreading,
     pub(super) inheritance: Inheritance,
     pub(super) paces: Paces,
@@ -201,6 +204,7 @@ impl<F: Faults> AppMaster<F> {
             savepoints: Savepoints::default(),
             replays: Replays::new(),
             all_refused: None,
+            autoscaler: None,
             spreading: Spreading::default(),
             inheritance: Inheritance::default(),
             paces: Paces::default(),
@@ -530,6 +534,7 @@ impl<F: Faults> AppMaster<F> {
         if let Some(fleet) = &mut self.fleet {
             fleet.begin_wait(now);
         }
+        self.follow_parallelism(now, out);
         self.fleet
             .iter()
             .flat_map(Fleet::connected_executors)

@@ -7,7 +7,8 @@
 //!
 //! Its parts own their state, and borrow what they need: `Savepoints`, `Replays` of the quarantine,
 //! `Scaling` while the app runs, the `Inheritance` of executors from the version before, and the
-//! `Paces` of sources that wait for each other. `Tasks` and `Fleet` know where the tasks run.
+//! `Paces` of sources that wait for each other. `Tasks` and `Fleet` know where the tasks run, and
+//! the `Autoscaler` follows the load.
 //! `previous_runs` decides what a run has to do before its app master starts.
 
 mod all_refused;

@@ -149,6 +149,7 @@ impl<F: Faults> AppMaster<F> {
         let is_elsewhere = self.fleet.is_none() || self.plan.guarantee == Guarantee::AtMostOnce;
         let hindrances = [
             (self.outcome().is_some() || self.stop_asked, ENDS),
+            (self.autoscaler.is_some(), "the app has a range of executors, and scales itself"),
             (self.scaling.is_under_way(), "its parallelism is being changed: try again later"),
             (self.replays.is_busy(), "quarantined records are replayed: try again later"),
             // Other numbers of tasks may be what lets its tasks run.
@@ -173,6 +174,7 @@ impl<F: Faults> AppMaster<F> {
         let (plan, tasks, stop_asked) = (&mut self.plan, &mut self.tasks, self.stop_asked);
         let mut app = ScaledApp { plan, run, tasks, term: self.log.term(), can_place, stop_asked };
         let step = self.scaling.advance_change::<F>(now, &mut app, out);
+        self.follow_parallelism(now, out);
         self.carry_out(now, step, out);
     }
 

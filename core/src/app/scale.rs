@@ -62,12 +62,14 @@ pub(super) struct Scaling {
     logged: BTreeMap<String, (u32, Attempt)>,
     change: Option<Change>,
     scaled: Vec<Scaled>,
+    /// Why the last change without a request was given up.
+    failure: Option<String>,
 }
 
 /// A change that is not complete.
 #[derive(Clone, Debug)]
 struct Change {
-    /// The request; none if tasks only move to other executors.
+    /// The request; none if tasks move to other executors, or the autoscaler takes a step.
     id: Option<u64>,
     phase: Phase,
     /// The numbers of tasks that the processors do not have now: up to the exchange those that they
@@ -112,6 +114,7 @@ impl Scaling {
             logged: BTreeMap::new(),
             change: None,
             scaled: Vec::new(),
+            failure: None,
         }
     }
 
@@ -160,9 +163,14 @@ impl Scaling {
     }
 
     fn finish(&mut self, result: Result<Epoch, String>) {
-        if let Some(id) = self.change.take().and_then(|change| change.id) {
-            self.scaled.push((id, result));
+        match self.change.take().and_then(|change| change.id) {
+            Some(id) => self.scaled.push((id, result)),
+            None => self.failure = result.err(),
         }
+    }
+
+    pub(super) const fn take_failure(&mut self) -> Option<String> {
+        self.failure.take()
     }
 
     /// Answers a request with an error.
@@ -239,6 +247,22 @@ impl Scaling {
         self.change = Some(Change::new::<F>(now, moving, plan));
     }
 
+    /// Begins to give these processors this many tasks each. All tasks of the app move, so that
+    /// none stays on an executor that leaves. The caller then holds the coordinator.
+    pub(super) fn begin_resize<F: Faults>(
+        &mut self,
+        now: Time,
+        followers: &BTreeSet<ProcessorId>,
+        tasks: u32,
+        plan: &AppPlan,
+    ) {
+        let all = plan.processors.iter();
+        let next =
+            |it: &ProcessorPlan| if followers.contains(&it.id) { tasks } else { it.parallelism };
+        let (other, all) = (all.clone().map(next).collect(), all.map(|it| it.id).collect());
+        self.change = Some(Change { other, ..Change::new::<F>(now, all, plan) });
+    }
+
     /// Moves a change to its next phase, if that is possible now.
     pub(super) fn advance_change<F: Faults>(
         &mut self,
@@ -251,7 +275,8 @@ impl Scaling {
         let committed = app.run.coordinator.committed();
         match (change.phase, change.reason_to_abandon(app)) {
             (Phase::Try(from), _) if committed > from => {
-                let new = if change.id.is_some() { "parallelism" } else { "places of the tasks" };
+                let has_moved = change.other == app.plan.parallelism();
+                let new = if has_moved { "places of the tasks" } else { "parallelism" };
                 self.finish(Ok(committed));
                 let text = format!("{committed} is the first one with the new {new}");
                 notice(Level::Info, text, out);
@@ -304,12 +329,12 @@ impl Scaling {
         change.take_down::<F>(app);
         app.tasks.kept.clear();
         self.replace_tasks(&mut change, app);
-        let Some(id) = change.id else { return };
         let seconds = SCALE_DEADLINE.as_secs();
         let why = match change.deadline {
             None => format!("the new tasks have not committed an epoch within {seconds} s"),
             Some(_) => change.trouble,
         };
+        let Some(id) = change.id else { return self.failure = Some(why) };
         let why = format!(
             "the app has its earlier parallelism again: {why}; when the cause is gone, try again"
         );
@@ -374,7 +399,12 @@ impl Change {
         if app.run.coordinator.ending().is_some() || app.stop_asked {
             return Some(ENDS);
         }
-        if !app.tasks.regions.iter().all(Region::is_running) {
+        let is_running = app.tasks.regions.iter().all(Region::is_running);
+        if self.id.is_none() {
+            let late = self.deadline.is_none().then_some("an epoch took too long");
+            return if is_running { late } else { Some("a task was lost") };
+        }
+        if !is_running {
             return Some("a task was lost, so the app keeps its parallelism: try again");
         }
         self.deadline.is_none().then_some(

@@ -32,20 +32,22 @@ pub(super) struct Spreading {
 }
 
 impl<F: Faults> AppMaster<F> {
+    /// True if all tasks run, and nothing else is under way that moving them would disturb.
+    pub(super) fn is_calm(&self) -> bool {
+        let coordinator = self.run.as_ref().map(|run| &run.coordinator);
+        coordinator.is_some_and(|it| it.is_running() && it.ending().is_none())
+            && self.outcome().is_none()
+            && !(self.stop_asked || self.scaling.is_under_way() || self.replays.is_busy())
+            && self.plan.guarantee != Guarantee::AtMostOnce
+            && self.tasks.regions.iter().all(Region::is_running)
+    }
+
     /// Begins to move tasks, if two looks in a row find that more executors could have some.
     pub(super) fn rebalance_tasks(&mut self, now: Time, out: &mut Vec<Effect>) {
         let Some(run) = &self.run else { return };
         let committed = run.coordinator.committed();
         let is_new = core::mem::replace(&mut self.spreading.committed, committed) < committed;
-        if !is_new || now < self.spreading.not_before {
-            return;
-        }
-        let is_calm = run.coordinator.is_running()
-            && run.coordinator.ending().is_none()
-            && !(self.stop_asked || self.scaling.is_under_way() || self.replays.is_busy())
-            && self.plan.guarantee != Guarantee::AtMostOnce
-            && self.tasks.regions.iter().all(Region::is_running);
-        if !is_calm {
+        if !is_new || now < self.spreading.not_before || !self.is_calm() {
             return;
         }
         let moving = self.misplaced_processors();

@@ -5,8 +5,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use alloc::{format, vec};
 
+use crate::control::{AppSpec, ExecutorRange};
+
 /// The option with which a job continues without the state of operators that it no longer has.
 pub const DROP_STATE: &str = "--drop-state";
+/// The option of a job that has its range of executors.
+pub const AUTOSCALE: &str = "--autoscale-executors";
 const PARALLELISM_OF: &str = "--parallelism-of";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +19,7 @@ enum Meaning {
     Parallelism,
     /// The numbers of tasks of the operators with these names.
     TasksOf(Vec<String>),
+    Range(ExecutorRange),
     AtMostOnce,
     DropState,
     FallBack,
@@ -52,7 +57,7 @@ impl JobArguments {
             let mut words = vec![word.clone()];
             let (name, value) = word.split_once('=').unwrap_or((word.as_str(), ""));
             match word.as_str() {
-                "--parallelism" | PARALLELISM_OF | "--guarantee" => {
+                "--parallelism" | PARALLELISM_OF | AUTOSCALE | "--guarantee" => {
                     words.extend(rest.next().cloned());
                 }
                 "--" => words.extend(rest.by_ref().cloned()),
@@ -65,6 +70,7 @@ impl JobArguments {
                     Meaning::TasksOf(value.split(',').map(name).collect())
                 }
                 ("--guarantee", "at-most-once") => Meaning::AtMostOnce,
+                (AUTOSCALE, value) => value.parse().map_or(Meaning::Other, Meaning::Range),
                 (DROP_STATE, "") => Meaning::DropState,
                 ("--fall-back", "") => Meaning::FallBack,
                 _ => Meaning::Other,
@@ -78,6 +84,25 @@ impl JobArguments {
     #[must_use]
     pub fn into_words(self) -> Vec<String> {
         self.0.into_iter().flat_map(|it| it.words).collect()
+    }
+
+    /// The range of executors, if they have one.
+    #[must_use]
+    pub fn range(&self) -> Option<ExecutorRange> {
+        self.0.iter().find_map(|it| match it.meaning {
+            Meaning::Range(range) => Some(range),
+            _ => None,
+        })
+    }
+
+    /// Sets the parallelism, and sets or removes the range of executors.
+    #[must_use]
+    pub fn with_size(mut self, parallelism: u32, range: Option<ExecutorRange>) -> Self {
+        self.0.retain(|it| !matches!(it.meaning, Meaning::Parallelism | Meaning::Range(_)));
+        let mut words = vec![format!("--parallelism={parallelism}")];
+        words.extend(range.map(|range| format!("{AUTOSCALE}={range}")));
+        self.0.splice(..0, Self::parse(&words).0);
+        self
     }
 
     pub(crate) fn is_at_most_once(&self) -> bool {
@@ -101,11 +126,13 @@ impl JobArguments {
     /// The new arguments, with the parallelism of these unless they set it. By default a job has
     /// as many tasks as the machine that describes it has cores, and that may be another one now.
     pub(crate) fn replaced_by(self, new: Self) -> Self {
+        let keeps_range = new.range().is_none();
         let keeps_single = !new.sets_parallelism();
         let keeps_all = !new.0.iter().any(|it| it.meaning == Meaning::Parallelism);
         let kept = self.0.into_iter().filter(|it| match it.meaning {
             Meaning::Parallelism => keeps_all,
             Meaning::TasksOf(_) => keeps_single,
+            Meaning::Range(_) => keeps_range,
             _ => false,
         });
         Self(kept.map(Argument::in_one_word).chain(new.0).collect())
@@ -136,5 +163,15 @@ impl JobArguments {
             _ => true,
         });
         self
+    }
+}
+
+impl AppSpec {
+    /// The range in which the app scales itself. A version that replaces a part does not, because
+    /// its executors run different programs.
+    #[must_use]
+    pub fn range(&self) -> Option<ExecutorRange> {
+        self.arguments.iter().find(|word| word.starts_with(AUTOSCALE))?;
+        JobArguments::parse(&self.arguments).range().filter(|_| self.part().is_none())
     }
 }

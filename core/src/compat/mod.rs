@@ -8,7 +8,7 @@ mod arguments;
 mod part;
 mod reason;
 
-pub use arguments::{DROP_STATE, JobArguments};
+pub use arguments::{AUTOSCALE, DROP_STATE, JobArguments};
 pub use reason::{
     ENDED_MEANWHILE, MAY_PASS, NOT_READY, ONLY_BY_RESTART, Reason, ReasonKind, Remedy,
 };

@@ -93,7 +93,7 @@ pub struct Decision {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AutoscalingStatus {
-    /// The nodes that all apps want together. None while a new leader has not heard them all.
+    /// The nodes that all apps want together. None while no worker has slots.
     pub nodes_wanted: Option<u32>,
     /// The running apps that have a range.
     pub apps: BTreeMap<AppId, AutoscaledApp>,

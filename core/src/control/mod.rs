@@ -106,7 +106,7 @@ pub struct AppSpec {
     pub binary: Vec<u8>,
     /// The job's arguments, resolved at submission.
     pub arguments: Vec<String>,
-    /// The number of executors that the app wants.
+    /// The number of executors that the app wants. With a range, it begins with this many.
     pub executors: u32,
     /// The resources of each executor.
     pub executor: Resources,
@@ -225,6 +225,25 @@ pub enum ControlMessage {
     },
     /// Complaints and checks. A peer knows them since version 13 of the protocol.
     Health(HealthMessage),
+    /// As `OriginReport`, from an app with a range of executors. A peer knows this and the next
+    /// message since version 14 of the protocol.
+    DemandReport {
+        /// The report.
+        report: AppReport,
+        /// Records that the sources had read up to the last committed epoch.
+        records: u64,
+        /// What keeps the app from going on, for people; empty if nothing does.
+        trouble: String,
+        /// What the app master has found in the commit log.
+        found: FoundEpoch,
+        /// The executors that it asks for.
+        demand: Box<Demand>,
+    },
+    /// The leader's answer to that, unless the app is being stopped or replaced.
+    MayScale {
+        /// How many workers are alive.
+        workers: u32,
+    },
 }
 
 impl ControlMessage {
@@ -241,6 +260,13 @@ impl ControlMessage {
     /// The report that a process of an earlier version gets in place of this one; none if it gets
     /// the message as it is.
     pub(crate) fn for_earlier(&self, version: u16) -> Option<Self> {
+        if let Self::DemandReport { report, records, trouble, found, .. } = self
+            && version < AUTOSCALING_SINCE
+        {
+            let (report, trouble) = (report.clone(), trouble.clone());
+            let plain = Self::OriginReport { report, records: *records, trouble, found: *found };
+            return plain.for_earlier(version).or(Some(plain));
+        }
         let Self::OriginReport { report, records, trouble, .. } = self else { return None };
         if version >= Self::ORIGIN_SINCE {
             return None;
@@ -460,6 +486,8 @@ pub enum Request {
     },
     /// Say which nodes are blocklisted, and why processes were moved or given up.
     Health,
+    /// Say how many nodes the apps want, and what those with a range of executors have decided.
+    Autoscaling,
 }
 
 impl Request {
@@ -468,6 +496,7 @@ impl Request {
     #[must_use]
     pub const fn since(&self) -> u16 {
         match self {
+            Self::Autoscaling => AUTOSCALING_SINCE,
             Self::Health => 13,
             Self::CallOff { .. } => 9,
             Self::Input { .. } => 5,
@@ -515,6 +544,8 @@ pub enum Reply {
     },
     /// The answer to [`Request::Health`].
     Health(HealthStatus),
+    /// The answer to [`Request::Autoscaling`].
+    Autoscaling(AutoscalingStatus),
 }
 
 /// What the masters know about an app.

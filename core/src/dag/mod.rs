@@ -13,7 +13,7 @@ pub use explain::{explain_dot, explain_text};
 pub use graph::{Cycle, Edge, Graph, Kind, Partitioner, Port, Processor};
 pub(crate) use graph::{LATE_OUTPUT, TABLE_INPUT};
 pub use part::{PartError, part};
-pub use scale::{ScaleError, scale};
+pub use scale::{ScaleError, fit_to_range, scale};
 pub use validate::{GraphError, GraphWarning, validate, warnings};
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 
 use super::graph::{Graph, Partitioner};
 use super::validate::{GraphError, has_idle_tasks, validate};
@@ -39,6 +40,18 @@ pub enum ScaleError {
         /// How many were asked for.
         tasks: u32,
     },
+    /// Autoscaling would have nothing to change.
+    #[error(
+        "each operator of the job has a fixed number of tasks, \
+             so a range of executors cannot scale it"
+    )]
+    NothingFollows,
+    /// The job is another one with another parallelism.
+    #[error(
+        "the job has other operators or streams with another parallelism, \
+             so a range of executors cannot scale it"
+    )]
+    ShapeDiffers,
     /// The graph could not run.
     #[error("{}", lines(.0))]
     Graph(Vec<GraphError>),
@@ -66,6 +79,44 @@ pub fn scale(graph: &mut Graph, wishes: &[(String, u32)]) -> Result<(), ScaleErr
         }
     }
     if wishes.is_empty() { Ok(()) } else { validate(graph).map_err(ScaleError::Graph) }
+}
+
+/// Makes a graph that can have each parallelism of a range. `graph` was built for the highest one
+/// and `lowest` for the lowest. Returns the processors that follow it, which get `tasks` each.
+///
+/// # Errors
+/// [`ScaleError`], for the user. The graph may have changed then.
+pub fn fit_to_range(
+    graph: &mut Graph,
+    lowest: &Graph,
+    range: RangeInclusive<u32>,
+    tasks: u32,
+) -> Result<BTreeSet<ProcessorId>, ScaleError> {
+    let shape = |it: &Graph| {
+        let uids: Vec<_> = it.processors.iter().map(|it| it.uid.clone()).collect();
+        (uids, it.edges.iter().map(|it| (it.from, it.output, it.to, it.input)).collect::<Vec<_>>())
+    };
+    if shape(graph) != shape(lowest) {
+        return Err(ScaleError::ShapeDiffers);
+    }
+    let mut followers = BTreeSet::new();
+    for ((id, low), high) in lowest.with_ids().zip(&mut graph.processors) {
+        if (low.parallelism..=high.parallelism) == range {
+            followers.insert(id);
+            high.parallelism = tasks;
+        }
+    }
+    // A fixed number of tasks may happen to be the highest parallelism.
+    for edge in graph.edges.iter_mut().filter(|it| it.partitioner == Partitioner::Forward) {
+        if followers.contains(&edge.from) != followers.contains(&edge.to) {
+            edge.partitioner = Partitioner::Rebalance;
+        }
+    }
+    if followers.iter().any(|id| !companions(graph, *id).is_subset(&followers)) {
+        return Err(ScaleError::ShapeDiffers);
+    }
+    validate(graph).map_err(ScaleError::Graph)?;
+    if followers.is_empty() { Err(ScaleError::NothingFollows) } else { Ok(followers) }
 }
 
 /// The processor with this name, or with an operator of this name.

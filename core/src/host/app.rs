@@ -20,10 +20,11 @@ use crate::checkpoint::LogError;
 use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
 use crate::compat::{Reason, ReasonKind};
 use crate::control::{
-    Address, AppOutcome, AppReport, ControlMessage, HealthMessage, LaunchOrder, Peer, Role, Wish,
+    Address, AppOutcome, AppReport, AppSpec, ControlMessage, HealthMessage, LaunchOrder, Peer,
+    Role, Wish,
 };
 use crate::effect::Effect;
-use crate::id::{AppId, Epoch, ExecutorId, Incarnation, NodeId};
+use crate::id::{AppId, Epoch, ExecutorId, Incarnation, NodeId, ProcessorId};
 use crate::limits::{GRACE, PROGRESS_EPOCHS, SUCCESSOR_INTERVAL};
 use crate::link::handshake::{Purpose, Refusal};
 use crate::link::{Link, LinkEvent};
@@ -80,6 +81,8 @@ pub struct AppProcess<F: Faults> {
     up: BTreeSet<ExecutorId>,
     /// Executors that are lost for good.
     lost: BTreeSet<ExecutorId>,
+    /// How many of them autoscaling has released.
+    released: usize,
     /// Executors that have to end although the app continues, and when they are given up.
     ending: BTreeMap<ExecutorId, Time>,
     /// The last metrics of each executor that is not lost.
@@ -135,6 +138,7 @@ impl<F: Faults> AppProcess<F> {
             watchdogs: BTreeMap::new(),
             up: BTreeSet::new(),
             lost: BTreeSet::new(),
+            released: 0,
             ending: BTreeMap::new(),
             figures: BTreeMap::new(),
             trouble: None,
@@ -162,6 +166,16 @@ impl<F: Faults> AppProcess<F> {
         let mut process = Self::new(config);
         process.app_master.refuse_job(reason);
         process
+    }
+
+    /// Lets an app with a range of executors follow its load. `followers` are the processors that
+    /// have one task for each executor, as [`fit_to_range`](crate::dag::fit_to_range) finds them.
+    #[must_use]
+    pub fn autoscaled(mut self, spec: &AppSpec, followers: BTreeSet<ProcessorId>) -> Self {
+        if let Some(range) = spec.range() {
+            self.app_master.autoscale(range, followers, spec.executor.memory);
+        }
+        self
     }
 
     /// Its app.
@@ -224,13 +238,15 @@ impl<F: Faults> AppProcess<F> {
         out.push(ProcessEffect::Answer { id, answer });
     }
 
-    fn status(&self, now: Time) -> AppFigures {
+    /// The answer to [`Command::Status`].
+    #[must_use]
+    pub fn status(&self, now: Time) -> AppFigures {
         let mut audit = AuditFigures::default();
         for link in self.figures.values().flat_map(|figures| figures.links.values()) {
             audit += link.audit;
         }
         AppFigures {
-            restarts: self.lost.len() as u64,
+            restarts: (self.lost.len() - self.released) as u64,
             executors: self.figures.clone(),
             links: self.links.figures(),
             audit,
@@ -257,6 +273,7 @@ impl<F: Faults> AppProcess<F> {
         if !self.lost.insert(executor) {
             return;
         }
+        self.released += usize::from(self.app_master.is_released(executor));
         self.links.end_link(Peer::Executor(self.app, executor), &mut self.sockets, out);
         self.reports.give_up(executor);
         self.addresses.remove(&executor);
@@ -350,6 +367,9 @@ impl<F: Faults> AppProcess<F> {
                     changes.into_iter().for_each(|change| self.on_change(now, change, out));
                 }
                 (Peer::Node(_), ControlMessage::Successor) => self.expect_successor(now),
+                (Peer::Node(_), ControlMessage::MayScale { workers }) => {
+                    self.app_master.on_may_scale(now, workers, &mut self.effects);
+                }
                 _ => {}
             }
         }
@@ -386,6 +406,7 @@ impl<F: Faults> AppProcess<F> {
                     self.complaints.on_complaints(now, executor, complaints);
                 }
                 LinkEvent::Message(Message::Figures(figures)) => {
+                    self.app_master.on_figures(now, &figures, &mut self.effects);
                     self.figures.insert(executor, *figures);
                 }
                 LinkEvent::Message(message) => {
@@ -486,7 +507,12 @@ impl<F: Faults> AppProcess<F> {
         let warning = warning.and_then(|text| self.app_master.current_warning(text, now));
         let trouble = describe_trouble(warning.as_deref().map(shortened), failure);
         let (trouble, found) = (trouble.unwrap_or_default(), self.app_master.found());
-        let message = ControlMessage::OriginReport { report, records, trouble, found };
+        let message = match self.app_master.demand(now).map(Box::new) {
+            Some(demand) => {
+                ControlMessage::DemandReport { report, records, trouble, found, demand }
+            }
+            None => ControlMessage::OriginReport { report, records, trouble, found },
+        };
         self.tell_masters(now, &message, out);
     }
 

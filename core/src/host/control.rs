@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use super::process::ProcessEffect;
 use super::sockets::{Sockets, write_effect};
 use crate::control::health::HEALTH_SINCE;
-use crate::control::{Address, ControlMessage, Peer};
+use crate::control::{AUTOSCALING_SINCE, Address, ControlMessage, Peer};
 use crate::id::ConnectionId;
 use crate::limits::{
     CONTROL_QUEUE_MAX, DIAL_BACKOFF, GRACE, MESSAGE_BYTES_MAX_V2, PING_INTERVAL, SILENCE_MAX,
@@ -135,6 +135,7 @@ impl Control {
         let version = self.version(to, sockets);
         let since = match message {
             ControlMessage::Successor => Some(ControlMessage::SUCCESSOR_SINCE),
+            ControlMessage::MayScale { .. } => Some(AUTOSCALING_SINCE),
             ControlMessage::Health(_) => Some(HEALTH_SINCE),
             _ => None,
         };

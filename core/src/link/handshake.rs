@@ -34,7 +34,8 @@ use crate::id::AppTerm;
 /// [receipts](crate::message::Message::Receipts), processes [complain](crate::control::Complaint)
 /// about what they cannot reach, masters answer
 /// [`Request::Health`](crate::control::Request::Health), and tasks read state in an LSM tree. With
-/// version 14, sinks show their [last records](crate::tail).
+/// version 14, sinks show their [last records](crate::tail), and apps
+/// [ask for executors](crate::control::Demand).
 ///
 /// [`Request::CallOff`]: crate::control::Request::CallOff
 /// [`Request::Forget`]: crate::control::Request::Forget

@@ -355,11 +355,17 @@ impl<F: Faults> Master<F> {
                 self.on_app_report(now, from, news, said);
             }
             ControlMessage::ProgressReport { report, records, trouble } => {
-                let news = AppNews { report, records: Some(records), trouble, found: None };
+                let news = AppNews { records: Some(records), trouble, ..AppNews::from(report) };
                 self.on_app_report(now, from, news, said);
             }
             ControlMessage::OriginReport { report, records, trouble, found } => {
-                let news = AppNews { report, records: Some(records), trouble, found: Some(found) };
+                let (records, found) = (Some(records), Some(found));
+                let news = AppNews { report, records, trouble, found, demand: None };
+                self.on_app_report(now, from, news, said);
+            }
+            ControlMessage::DemandReport { report, records, trouble, found, demand } => {
+                let (records, found) = (Some(records), Some(found));
+                let news = AppNews { report, records, trouble, found, demand: Some(*demand) };
                 self.on_app_report(now, from, news, said);
             }
             ControlMessage::Health(message) => {
@@ -413,6 +419,7 @@ impl<F: Faults> Master<F> {
         said: &mut Vec<MasterEffect>,
     ) {
         let hint = self.hint(now);
+        let voters = self.quorum.voters().current().len();
         let voter = match &request {
             Request::Forget { node } if self.quorum.voters().addresses().contains_key(node) => {
                 Some(*node)
@@ -453,6 +460,10 @@ impl<F: Faults> Master<F> {
                 reply(from, id, Reply::Cluster(status), said);
             }
             Request::Health => reply(from, id, Reply::Health(leader.health_status()), said),
+            Request::Autoscaling => {
+                let status = leader.autoscaling_status(now, state, voters);
+                reply(from, id, Reply::Autoscaling(status), said);
+            }
             Request::Input { job, nodes } => {
                 leader.note_input(job, nodes);
                 reply(from, id, Reply::Done, said);

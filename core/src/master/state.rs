@@ -20,6 +20,8 @@ use crate::id::{AppId, AppTerm, Epoch, ExecutorId, Incarnation, NodeId, RequestI
 /// Number of parts into which the apps are divided on disk. Even with the most apps allowed, each
 /// part contains few of them, so an update of one app writes little.
 const PARTS: u64 = 256;
+/// Each gap in the numbers of executors takes a few bytes of every update of its app.
+const GAPS_MAX: usize = 1_000;
 /// The name of the part with the requests that were carried out.
 const REQUESTS: &str = "requests";
 /// The name of the part with everything else: workers, drains, and which apps were removed.
@@ -200,7 +202,19 @@ impl App {
         // A version that replaces a part of an app skips the numbers that others have used.
         let gone: u64 = self.executors.gone().map(|(first, last)| last - first + 1).sum();
         let executors = self.executors.len() as u64 + gone;
-        masters + executors.saturating_sub(u64::from(self.spec().executors))
+        masters
+            + match self.spec().range() {
+                Some(_) => (self.executors.next() - 1).saturating_sub(executors),
+                None => executors.saturating_sub(u64::from(self.spec().executors)),
+            }
+    }
+
+    /// The number of an executor that replaces another one, if `next` is the first unused one.
+    ///
+    /// The steps of an app with a range take numbers too, and the stored format has no counter. So
+    /// there each replacement skips a number, and the gaps count the restarts.
+    pub(crate) fn replacement_number(&self, next: u64) -> u64 {
+        next + u64::from(self.spec().range().is_some() && self.executors.gone().count() < GAPS_MAX)
     }
 
     /// How it has ended; none before that.

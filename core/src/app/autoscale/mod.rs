@@ -1,8 +1,236 @@
 //! Autoscaling: an app with a range of executors follows its load.
-#![allow(dead_code, reason = "the app master does not ask the policy yet")]
+//!
+//! It scales one number: n executors, with n tasks of each processor that follows `--parallelism`.
+//! So the commit log has n. The `Sampler` measures the `Load`, the `Policy` says how many executors
+//! the app wants, and the leader grants what it has room for. A step is an ordinary change of the
+//! parallelism. When its first epoch has committed, the leader ends the executors without tasks.
 
 mod load;
 mod policy;
 mod reason;
+mod sampler;
 #[cfg(test)]
 mod tests;
+
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use self::policy::Policy;
+use self::reason::Reason;
+use self::sampler::{Sampled, Sampler};
+use super::fleet::{EXECUTORS_WAIT, Fleet};
+use super::master::{AppMaster, notice};
+use crate::backoff::Backoff;
+use crate::checkpoint::plan::AppPlan;
+use crate::control::{Decision, Demand, ExecutorRange};
+use crate::effect::Effect;
+use crate::fault::{Fault, Faults};
+use crate::id::{Attempt, ExecutorId, ProcessorId};
+use crate::metrics::ProcessFigures;
+use crate::request::Level;
+use crate::time::{Duration, Time, seconds};
+
+/// The leader has granted all that it has room for within this time.
+const GRANT_WAIT: Duration = seconds(2);
+/// The tasks of a lost executor share the others for this long. Then the app has fewer tasks, which
+/// evens the load. A node that restarts is back sooner.
+const SHARING_MAX: Duration = seconds(30);
+/// The time after a failed step. It may have cost a roll-back.
+const RETRIES: Backoff = Backoff::new(seconds(5), seconds(10 * 60));
+
+/// The part of an app master that scales its app.
+#[derive(Clone, Debug)]
+pub(super) struct Autoscaler {
+    range: ExecutorRange,
+    /// The processors that have one task for each executor. There is at least one.
+    followers: BTreeSet<ProcessorId>,
+    /// The bytes of each executor.
+    memory: u64,
+    /// None until the log has been read.
+    policy: Option<Policy>,
+    /// The sampler, and the last attempt of the tasks that it has seen.
+    sampler: (Sampler, Attempt),
+    /// How many workers the leader has named last.
+    workers: u32,
+    /// What the app wants and has, and since when.
+    supply: (u32, u32, Time),
+    /// The executors before and after the step that is under way.
+    step: Option<(u32, u32)>,
+    failures: u32,
+    not_before: Time,
+    /// The last decision, its number and its time.
+    last: Option<(Reason, u64, Time)>,
+}
+
+impl Autoscaler {
+    /// The number of executors for which the app has tasks.
+    fn executors(&self, plan: &AppPlan) -> u32 {
+        let follower = self.followers.first().and_then(|id| plan.processor(*id));
+        follower.map_or(self.range.min, |it| it.parallelism)
+    }
+
+    /// The executors to ask for. A step that fails returns to those that it has left.
+    fn wanted(&self, plan: &AppPlan) -> Option<u32> {
+        let (from, to) = self.step.unwrap_or_default();
+        Some(self.policy.as_ref()?.wanted().max(self.executors(plan)).max(from).max(to))
+    }
+
+    fn say(&mut self, now: Time, reason: Reason, out: &mut Vec<Effect>) {
+        if self.last.as_ref().is_none_or(|(last, ..)| !reason.repeats(last)) {
+            notice(Level::Info, format!("autoscaling: {reason}"), out);
+            self.last = Some((reason, self.last.as_ref().map_or(1, |it| it.1 + 1), now));
+        }
+    }
+
+    /// The number of executors to step to now, if the app has tasks for `from`.
+    fn next_step(
+        &mut self,
+        now: Time,
+        from: u32,
+        fleet: &Fleet,
+        out: &mut Vec<Effect>,
+    ) -> Option<u32> {
+        if now < self.not_before {
+            return None;
+        }
+        let (wanted, room) =
+            (self.policy.as_ref()?.wanted(), fleet.usable_executors().count() as u32);
+        if (wanted, room) != (self.supply.0, self.supply.1) {
+            self.supply = (wanted, room, now);
+        }
+        let to = self.range.clamp(wanted.min(room));
+        if room < wanted {
+            let wait = if fleet.is_unheard() { EXECUTORS_WAIT } else { GRANT_WAIT };
+            if now.since(self.supply.2) < if room < from { SHARING_MAX } else { wait } {
+                return None;
+            }
+            self.say(now, Reason::LacksRoom { wanted, room }, out);
+        } else if to > from && matches!(self.last, Some((Reason::LacksRoom { .. }, ..))) {
+            self.say(now, Reason::HasRoom { from, to }, out);
+        }
+        (to != from).then_some(to)
+    }
+
+    fn end_step(&mut self, now: Time, failure: Option<String>, out: &mut Vec<Effect>) {
+        let Some((from, to)) = self.step.take() else { return };
+        let Some(why) = failure else { return self.failures = 0 };
+        self.not_before = now + RETRIES.pause(self.failures);
+        self.failures = self.failures.saturating_add(1);
+        self.say(now, Reason::Failed { from, to, why }, out);
+    }
+}
+
+impl<F: Faults> AppMaster<F> {
+    /// Lets the app follow its load. Each executor has `memory` bytes.
+    pub(crate) fn autoscale(
+        &mut self,
+        range: ExecutorRange,
+        followers: BTreeSet<ProcessorId>,
+        memory: u64,
+    ) {
+        self.autoscaler = (!followers.is_empty()).then(|| Autoscaler {
+            range,
+            followers,
+            memory,
+            policy: None,
+            sampler: Default::default(),
+            workers: 0,
+            supply: (0, 0, Time::ZERO),
+            step: None,
+            failures: 0,
+            not_before: Time::ZERO,
+            last: None,
+        });
+    }
+
+    /// What to ask the leader for; none without a range, or before the log has been read.
+    #[must_use]
+    pub fn demand(&self, now: Time) -> Option<Demand> {
+        let (scaler, fleet) = self.autoscaler.as_ref().zip(self.fleet.as_ref())?;
+        let used: BTreeSet<_> = self.tasks.placement.values().collect();
+        let (is_calm, is_hasty) = (self.is_calm(), F::has(Fault::ReleaseBeforeStep));
+        let spare = fleet.usable_executors().filter(|it| is_calm && !used.contains(it) || is_hasty);
+        let wanted =
+            if is_hasty { scaler.policy.as_ref()?.wanted() } else { scaler.wanted(&self.plan)? };
+        let decision = scaler.last.as_ref().map(|(reason, number, at)| {
+            (*number, Decision { age: now.since(*at), text: reason.to_string() })
+        });
+        Some(Demand { wanted, spare: spare.collect(), decision })
+    }
+
+    /// True if the app has more executors than it wants, and this one has no task.
+    pub(crate) fn is_released(&self, executor: ExecutorId) -> bool {
+        let wanted = self.autoscaler.as_ref().and_then(|it| it.wanted(&self.plan));
+        let has = self.fleet.as_ref().map_or(0, |fleet| fleet.usable_executors().count() as u32);
+        wanted.is_some_and(|wanted| has > wanted)
+            && self.is_calm()
+            && !self.tasks.placement.values().any(|it| *it == executor)
+    }
+
+    /// The leader allows a step, and has this many workers. Only this begins one: without a leader
+    /// that grants executors, an app that has shrunk could not grow again.
+    pub(crate) fn on_may_scale(&mut self, now: Time, workers: u32, out: &mut Vec<Effect>) {
+        let Some(scaler) = &mut self.autoscaler else { return };
+        if workers > core::mem::replace(&mut scaler.workers, workers) {
+            scaler.policy.iter_mut().for_each(Policy::on_node_joined);
+        }
+        self.begin_step(now, out);
+    }
+
+    /// Takes the metrics of an executor.
+    pub(crate) fn on_figures(&mut self, now: Time, report: &ProcessFigures, out: &mut Vec<Effect>) {
+        let is_calm = self.autoscaler.is_some() && self.is_calm();
+        let (Some(scaler), Some(run)) = (&mut self.autoscaler, &self.run) else { return };
+        let executors = scaler.executors(&self.plan);
+        let Autoscaler { followers, memory, policy: Some(policy), sampler, .. } = scaler else {
+            return;
+        };
+        // Tasks that share an executor would look like skew.
+        let is_short = self.fleet.as_ref().is_some_and(Fleet::has_vacant_seat);
+        if !is_calm || is_short || sampler.1 != run.attempt {
+            *sampler = (Sampler::default(), run.attempt);
+            policy.on_new_tasks();
+        }
+        let (plan, tasks, memory) = (&self.plan, &self.tasks, *memory);
+        let app = Sampled { plan, run, tasks, followers, executors, memory };
+        let load = sampler.0.add::<F>(now, report, &app);
+        if let Some(reason) = load.and_then(|load| policy.observe::<F>(load)) {
+            scaler.say(now, reason, out);
+        }
+    }
+
+    fn begin_step(&mut self, now: Time, out: &mut Vec<Effect>) {
+        let is_calm = self.is_calm();
+        let (Some(scaler), Some(fleet), true) = (&mut self.autoscaler, &self.fleet, is_calm) else {
+            return;
+        };
+        let from = scaler.executors(&self.plan);
+        let Some(to) = scaler.next_step(now, from, fleet, out) else { return };
+        scaler.step = Some((from, to));
+        self.scaling.begin_resize::<F>(now, &scaler.followers, to, &self.plan);
+        self.call_coordinator(out, |coordinator, _| coordinator.hold());
+        self.continue_scaling(now, out);
+    }
+
+    /// Gives the fleet a seat for each executor that has tasks. Their number comes from the log,
+    /// and changes when a step exchanges the tasks or takes that back.
+    pub(super) fn follow_parallelism(&mut self, now: Time, out: &mut Vec<Effect>) {
+        let (Some(scaler), Some(fleet), Some(run)) =
+            (&mut self.autoscaler, &mut self.fleet, &self.run)
+        else {
+            return;
+        };
+        let executors = scaler.executors(&self.plan);
+        // The state may have fewer key groups than the job asks for.
+        let range = ExecutorRange { max: scaler.range.clamp(run.key_groups), ..scaler.range };
+        scaler.policy.get_or_insert_with(|| Policy::new(range, executors));
+        if scaler.step.is_some() || !F::has(Fault::SeatsFromSpec) {
+            fleet.resize(executors);
+        }
+        if !self.scaling.is_under_way() {
+            scaler.end_step(now, self.scaling.take_failure(), out);
+        }
+    }
+}

@@ -5,10 +5,11 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use super::autoscaling::Decisions;
 use super::versions::attribution::Origin;
 use super::versions::handover::awaits_executors;
 use super::{COMMITTED_INTERVAL, Change, View, Workers};
-use crate::control::{AppOutcome, AppReport, FoundEpoch, ProcessId, Role};
+use crate::control::{AppOutcome, AppReport, Demand, FoundEpoch, ProcessId, Role};
 use crate::crdt::{Max, Register};
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId};
 use crate::master::MasterEffect;
@@ -27,11 +28,13 @@ pub(in crate::master) struct AppNews {
     pub(in crate::master) trouble: String,
     /// What the app master has found in the commit log; none if it is of an earlier version.
     pub(in crate::master) found: Option<FoundEpoch>,
+    /// None unless the app has a range of executors.
+    pub(in crate::master) demand: Option<Demand>,
 }
 
 impl From<AppReport> for AppNews {
     fn from(report: AppReport) -> Self {
-        Self { report, records: None, trouble: String::new(), found: None }
+        Self { report, records: None, trouble: String::new(), found: None, demand: None }
     }
 }
 
@@ -49,6 +52,8 @@ pub(super) struct LastReport {
     pub(super) outcome: Option<AppOutcome>,
     /// What keeps the app from going on; empty if nothing does.
     pub(super) trouble: String,
+    pub(super) demand: Option<Demand>,
+    pub(super) decisions: Decisions,
 }
 
 /// The last report on each app that has not ended.
@@ -66,7 +71,7 @@ impl AppReports {
         state: &State,
         out: &mut Vec<MasterEffect>,
     ) -> bool {
-        let AppNews { report, records, trouble, found } = news;
+        let AppNews { report, records, trouble, found, demand } = news;
         let AppReport { app: id, term, number, lost, committed, outcome } = report;
         let Some(app) = state.app(id).filter(|app| app.outcome.is_none() && app.term() == term)
         else {
@@ -110,9 +115,25 @@ impl AppReports {
             .map(|executor| (executor, since(&executor).unwrap_or(now)))
             .collect();
         let is_urgent = !lost.is_empty() || outcome.is_some();
+        let mut decisions = self.0.remove(&id).map(|it| it.decisions).unwrap_or_default();
+        if let Some(text) = demand.as_ref().and_then(|demand| decisions.add(now, term, demand)) {
+            let text = format!("{id} `{}`: autoscaling: {text}", app.spec().name);
+            out.push(MasterEffect::Notice(Notice { level: Level::Info, text }));
+        }
         let at = now;
-        let heard =
-            LastReport { at, term, number, lost, origin, committed, records, outcome, trouble };
+        let heard = LastReport {
+            at,
+            term,
+            number,
+            lost,
+            origin,
+            committed,
+            records,
+            outcome,
+            trouble,
+            demand,
+            decisions,
+        };
         self.0.insert(id, heard);
         is_urgent
     }

@@ -19,12 +19,14 @@
 //! | `apps` | reports of app masters: outcomes, commits, executors that were given up |
 //! | `supervision` | lost and failed processes: when they are replaced, and when their app fails |
 //! | `placement` | finds places for processes that have none |
+//! | `autoscaling` | adds and removes executors of apps that have a range |
 //! | `inputs` | which nodes have the input of a job |
 //! | `drain` | moves processes away from drained workers |
 //! | `health/` | complaints, checks, and hosts that are half broken |
 //! | `orders` | orders to workers and app masters |
 
 mod apps;
+mod autoscaling;
 mod drain;
 mod health;
 mod hearing;
@@ -45,7 +47,9 @@ use core::marker::PhantomData;
 
 use super::quorum::UpdateNumber;
 use super::state::{App, AppMasterRecord, Assignment, State};
-use crate::control::{HealthMessage, Peer, ProcessId, Removal, Reply, WorkerReport};
+use crate::control::{
+    ControlMessage, HealthMessage, Peer, ProcessId, Removal, Reply, WorkerReport,
+};
 use crate::crdt::{Register, Stamp};
 use crate::fault::Faults;
 use crate::id::{AppId, ExecutorId, MasterTerm, NodeId, RequestId};
@@ -291,6 +295,7 @@ impl<F: Faults> Leader<F> {
         let returned = health::move_one(view, &mut change);
         drain::drain(view, &mut self.waiting, &mut change);
         versions::update::return_from_failed::<F>(view, &mut change);
+        autoscaling::resize::<F>(view, &self.failures, &mut change);
         forget_ended(view, &mut change);
         returned.into_iter().for_each(|returned| self.health.returned(returned));
         if change.is_empty() {
@@ -417,8 +422,14 @@ impl<F: Faults> Leader<F> {
         out: &mut Vec<MasterEffect>,
     ) {
         let (app, term) = (news.report.app, news.report.term);
+        let may_scale = news.demand.is_some() && autoscaling::may_scale(app, state);
         self.needs_decision |= self.apps.take_app_report(&self.workers, now, news, state, out);
         self.sender(state, out).answer_app(app, term);
+        if may_scale {
+            let living = state.workers.keys().filter_map(|node| self.workers.living(now, *node));
+            let message = ControlMessage::MayScale { workers: living.count() as u32 };
+            out.push(MasterEffect::Send { to: Peer::AppMaster(app, term), message });
+        }
     }
 }
 

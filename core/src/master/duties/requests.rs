@@ -115,7 +115,11 @@ impl<F: Faults> Leader<F> {
                 Request::Update { app: old, spec, only_check } => {
                     update::<F>(view, id, old, *spec, only_check, change)
                 }
-                Request::Apps | Request::Cluster | Request::Health | Request::Input { .. } => {
+                Request::Apps
+                | Request::Cluster
+                | Request::Health
+                | Request::Autoscaling
+                | Request::Input { .. } => {
                     unreachable!("the master answers requests that do not change the state")
                 }
             };

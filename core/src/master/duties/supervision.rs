@@ -263,6 +263,7 @@ impl Failures {
             };
             let mut successor = executor;
             if assignment.place.is_none() && !F::has(Fault::ReuseExecutorIds) {
+                fresh = app.replacement_number(fresh);
                 successor = ExecutorId(u32::try_from(fresh).unwrap_or(u32::MAX));
                 fresh += 1;
                 remove(id, executor, change);

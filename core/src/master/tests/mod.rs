@@ -1,5 +1,6 @@
 //! What a cluster does, end to end: masters, workers, and what a user sees.
 
+mod autoscaling;
 mod called_off;
 mod counted;
 mod next_leader;

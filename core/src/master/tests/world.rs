@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 
 use crate::control::{
-    Address, AppOrders, AppOutcome, AppReport, AppSpec, ControlMessage, FoundEpoch, Grant,
+    Address, AppOrders, AppOutcome, AppReport, AppSpec, ControlMessage, Demand, FoundEpoch, Grant,
     LaunchOrder, Peer, ProcessId, ProcessState, Reply, Request, Resources, Role, Wish,
 };
 use crate::fault::Faults;
@@ -46,6 +46,7 @@ pub(super) struct Child {
     pub(super) found: Option<FoundEpoch>,
     /// What an app master says that keeps its app from going on; empty if nothing does.
     pub(super) trouble: String,
+    pub(super) demand: Option<Demand>,
     pub(super) silent: bool,
     pub(super) heard: Option<AppOrders>,
 }
@@ -280,6 +281,10 @@ impl<F: Faults + Debug> World<F> {
             let (report, trouble) = (child.report.clone(), child.trouble.clone());
             let records = child.records.unwrap_or_default();
             let message = match (child.found, child.records) {
+                (found, _) if let Some(demand) = child.demand.clone().map(Box::new) => {
+                    let found = found.unwrap_or_default();
+                    ControlMessage::DemandReport { report, records, trouble, found, demand }
+                }
                 (Some(found), _) => {
                     ControlMessage::OriginReport { report, records, trouble, found }
                 }
@@ -352,6 +357,7 @@ impl<F: Faults + Debug> World<F> {
                 (Peer::AppMaster(app, _), ControlMessage::Successor) => {
                     self.followed.insert(app);
                 }
+                (Peer::AppMaster(..), ControlMessage::MayScale { .. }) => {}
                 (Peer::Client(_), ControlMessage::Reply { id, reply }) => {
                     self.replies.push((id, reply));
                 }
@@ -471,6 +477,7 @@ impl<F: Faults + Debug> World<F> {
             records: None,
             found: None,
             trouble: String::new(),
+            demand: None,
             silent: false,
             heard: None,
         };

@@ -192,6 +192,12 @@ impl Room {
         })
     }
 
+    /// Leaves out the workers on which a process of the request could run, and blocklisted ones.
+    pub(in crate::master::duties) fn keep_for(&mut self, request: &Request) {
+        self.workers.iter_mut().for_each(|it| it.drains |= it.could_ever_run(request));
+        self.blocklisted.clear();
+    }
+
     /// Frees what one process of the request takes on this worker.
     pub(in crate::master::duties) fn vacate(&mut self, node: NodeId, request: &Request) {
         for worker in self.workers.iter_mut().filter(|worker| worker.node == node) {

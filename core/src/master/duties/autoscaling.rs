@@ -1,0 +1,175 @@
+//! Gives apps with a range of executors as many as they want, as far as there is room.
+//!
+//! A further executor enters the state only together with its place. So it never waits, and takes
+//! no room for which a process of another app waits.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::drain::remove;
+use super::placement::request;
+use super::versions::prepare::runs_on;
+use super::versions::room::Room;
+use super::{Change, Failures, Leader, View};
+use crate::control::{AutoscaledApp, AutoscalingStatus, Decision, Demand, Resources, Role, Wish};
+use crate::fault::{Fault, Faults};
+use crate::id::{AppId, AppTerm, ExecutorId};
+use crate::master::state::{App, Assignment, State};
+use crate::scheduler::{Request, covers, difference};
+use crate::time::Time;
+
+/// The decisions of each app that a leader remembers: about those of a day.
+const DECISIONS_KEPT: usize = 50;
+
+/// The last decisions of an app.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Decisions {
+    last: (AppTerm, u64),
+    /// Each with the time at which this leader has heard it.
+    heard: VecDeque<(Time, Decision)>,
+}
+
+impl Decisions {
+    /// Returns the sentence of a demand if it is new.
+    pub(super) fn add<'a>(
+        &mut self,
+        now: Time,
+        term: AppTerm,
+        demand: &'a Demand,
+    ) -> Option<&'a String> {
+        let (number, decision) = demand.decision.as_ref().filter(|it| (term, it.0) > self.last)?;
+        self.last = (term, *number);
+        self.heard.push_back((now, decision.clone()));
+        self.heard.drain(..self.heard.len().saturating_sub(DECISIONS_KEPT));
+        Some(&decision.text)
+    }
+}
+
+/// True unless the app is to end, or its next version prepares to take over.
+pub(super) fn may_scale(id: AppId, state: &State) -> bool {
+    state.app(id).is_some_and(|app| app.outcome.is_none() && app.wish.0 == Wish::Run)
+        && !state.running().filter_map(|(_, it)| runs_on(it, state)).any(|(before, _)| before == id)
+}
+
+/// Adds and removes executors. It does nothing if this change already concerns a process, because
+/// that may need the same room.
+pub(super) fn resize<F: Faults>(view: &View<'_>, failures: &Failures, change: &mut Change) {
+    let is_changed = |(_, it): (_, &App)| *it != App { committed: it.committed, ..App::default() };
+    if change.delta.apps().any(is_changed) || !view.workers.has_heard_workers(view.now, view.state)
+    {
+        return;
+    }
+    let demands = view.state.running().filter_map(|(id, app)| {
+        let demand = view.apps.heard_master(id, app.term())?.demand.as_ref()?;
+        // An executor that replaces another one has no task yet, and would be taken for a spare.
+        let moves = app.executors().any(|(_, it)| it.replaces.is_some());
+        let wanted = app.spec().range()?.clamp(demand.wanted) as usize;
+        (wanted != app.executors.len() && !moves && may_scale(id, view.state)).then_some((
+            id,
+            app,
+            wanted,
+            &demand.spare,
+        ))
+    });
+    let mut demands: Vec<_> = demands.collect();
+    demands.sort_by_key(|(_, app, ..)| core::cmp::Reverse(app.spec().priority));
+    let mut room = None;
+    for (id, app, wanted, spare) in demands {
+        let Some(count) = wanted.checked_sub(app.executors.len()) else {
+            let unplaced = app.executors().filter(|(_, it)| it.place.is_none()).map(|it| it.0);
+            let spare =
+                spare.iter().rev().copied().filter(|it| !app.executors.is_gone(it.0.into()));
+            let leaving = unplaced.chain(spare).take(app.executors.len() - wanted);
+            leaving.for_each(|executor| remove(id, executor, change));
+            continue;
+        };
+        let (count, avoid) = (count as u32, failures.avoided(view.now, id));
+        let one = request(view.inputs, id, app, Role::Executor(ExecutorId(1)));
+        let room = room.get_or_insert_with(|| unclaimed_room::<F>(view, change));
+        let answer = room.place(&[Request { count, avoid, ..one }], view.scheduler).pop();
+        let first = match F::has(Fault::StepCountsAsRestart) {
+            true => app.replacement_number(app.executors.next()),
+            false => app.executors.next(),
+        };
+        for (number, worker) in (first..).zip(answer.unwrap_or_default().placed) {
+            let executor = ExecutorId(u32::try_from(number).unwrap_or(u32::MAX));
+            let place = Some(view.workers.place_on(worker));
+            change.executor(id, executor, Assignment { place, ..Assignment::default() });
+        }
+    }
+}
+
+/// The room on the workers that no waiting process could ever use.
+fn unclaimed_room<F: Faults>(view: &View<'_>, change: &Change) -> Room {
+    let mut room = Room::new(view, change, None);
+    for (id, app) in view.state.running().filter(|_| !F::has(Fault::GrowIntoAwaitedRoom)) {
+        if let Some((process, _)) = app.processes(id).find(|(_, it)| it.place.is_none()) {
+            room.keep_for(&request(view.inputs, id, app, process.role));
+        }
+    }
+    room
+}
+
+/// The nodes of this size that the processes need, by first-fit decreasing. Those that are too
+/// large for it do not count, because no number of nodes would help.
+fn nodes_for(mut processes: Vec<(Resources, u32)>, size: Resources) -> u32 {
+    processes.retain(|(each, _)| covers(size, *each));
+    processes.sort_unstable();
+    let mut nodes: Vec<Resources> = Vec::new();
+    for (each, count) in processes.into_iter().rev() {
+        let mut node = 0;
+        for _ in 0..count {
+            node += nodes[node..].iter().take_while(|free| !covers(**free, each)).count();
+            nodes.resize(nodes.len().max(node + 1), size);
+            nodes[node] = difference(nodes[node], each);
+        }
+    }
+    nodes.len() as u32
+}
+
+impl<F: Faults> Leader<F> {
+    pub(in crate::master) fn autoscaling_status(
+        &self,
+        now: Time,
+        state: &State,
+        voters: usize,
+    ) -> AutoscalingStatus {
+        let (mut apps, mut processes) = (BTreeMap::new(), Vec::new());
+        for (id, app) in state.running() {
+            let (spec, heard) = (app.spec(), self.apps.heard_master(id, app.term()));
+            let wanted = heard.and_then(|it| it.demand.as_ref()).map(|it| it.wanted);
+            let wanted = wanted.unwrap_or(app.executors.len() as u32);
+            // A version that prepares will have the room of the one before.
+            if runs_on(app, state).is_none() {
+                processes.extend([(spec.executor, wanted), (spec.app_master, 1)]);
+            }
+            let aged = |(at, it): &(Time, Decision)| Decision {
+                age: it.age + now.since(*at),
+                ..it.clone()
+            };
+            let decisions = heard.iter().flat_map(|it| &it.decisions.heard).map(aged).collect();
+            apps.extend(spec.range().map(|range| (id, AutoscaledApp { range, wanted, decisions })));
+        }
+        let living = state.workers.keys().filter_map(|node| self.workers.living(now, *node));
+        let smallest = living.map(|it| it.record.capacity).filter(|it| it.slots > 0).min();
+        // With a spare node, a step and a failover need not wait for a machine.
+        let nodes_wanted = smallest.map(|size| (nodes_for(processes, size) + 1).max(voters as u32));
+        AutoscalingStatus { nodes_wanted, apps }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_are_counted_for_slots_and_memory_and_whole_processes() {
+        let of = |slots, memory| Resources { slots, memory };
+        let nodes = |processes: &[(Resources, u32)]| nodes_for(processes.to_vec(), of(4, 50));
+        assert_eq!(nodes(&[]), 0);
+        assert_eq!(nodes(&[(of(0, 10), 1), (of(1, 10), 8)]), 2);
+        assert_eq!(nodes(&[(of(1, 20), 8)]), 4);
+        assert_eq!(nodes(&[(of(1, 1), 4), (of(3, 1), 4), (of(5, 1), 9)]), 4);
+    }
+}
