@@ -111,6 +111,12 @@ pub static SCENARIOS: &[Scenario] = &[
         shrinks: true,
     },
     Scenario {
+        name: cluster::autoscaling::NAME,
+        about: "the cluster with a job that has a range of executors, and a load that changes",
+        run: cluster::autoscaling::run,
+        shrinks: false,
+    },
+    Scenario {
         name: cluster::memory::NAME,
         about: "the cluster with a hard memory budget, and ten times as much state that expires",
         run: cluster::memory::run,

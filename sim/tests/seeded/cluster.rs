@@ -75,6 +75,21 @@ bugs! {
     steps_without_limit: StepsWithoutLimit, 2, "overload:";
 }
 
+fn in_autoscaling(bug: Bug, known: u64, rule: &str) {
+    let run = scenario::find("autoscaling").expect("the scenario is known").run;
+    bug::found_in(run, bug, known, rule, 0..60);
+}
+
+bugs! {
+    Fault, in_autoscaling;
+    autoscale_unjudged: AutoscaleUnjudged, 13, "autoscaling: SlowSink";
+    shrink_at_once: ShrinkAtOnce, 12, "autoscaling: Spikes";
+    silence_is_idleness: SilenceIsIdleness, 16, "autoscaling:";
+    release_before_step: ReleaseBeforeStep, 13, "without a fault";
+    seats_from_spec: SeatsFromSpec, 31, "tasks run on";
+    step_counts_as_restart: StepCountsAsRestart, 0, "a restart is counted";
+}
+
 fn in_memory(bug: Bug, known: u64, rule: &str) {
     let run = scenario::find("memory").expect("the scenario is known").run;
     bug::found_in(run, bug, known, rule, 0..20);

@@ -64,6 +64,13 @@ fn jobs_are_updated_and_scaled_with_memory_for_a_few_keys() {
 }
 
 #[test]
+fn apps_follow_their_load() {
+    let run = scenario::find("autoscaling").expect("the scenario is known").run;
+    let all = run_seeds(60, |seed| run(seed, &Wanted::default(), &Options::default()));
+    assert!(all.epochs > 0);
+}
+
+#[test]
 fn epochs_stay_fresh_under_overload() {
     let all = run_seeds(120, |seed| run_overload(seed, &Wanted::default(), &Options::default()));
     let states = [
@@ -180,7 +187,7 @@ fn connectors_of_the_kit_count_each_record_once() {
 }
 
 /// The scenarios that draw everything from the seed. They have tests of their own.
-const RANDOM: [&str; 19] = [
+const RANDOM: [&str; 20] = [
     "large-state",
     "large-cluster",
     "embedded",
@@ -194,6 +201,7 @@ const RANDOM: [&str; 19] = [
     "parts",
     "changes",
     "overload",
+    "autoscaling",
     "memory",
     "founding",
     "upgrade",

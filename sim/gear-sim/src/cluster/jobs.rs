@@ -1,11 +1,14 @@
 //! A job as the processes of a cluster run it.
 
+use std::collections::BTreeSet;
+
 use gear_core::api::Files;
 use gear_core::app::{AppPlan, Guarantee, Placement, plan_job};
 use gear_core::checkpoint::Identity;
 use gear_core::control::{AppSpec, LaunchOrder, Resources};
 use gear_core::dsl::Job;
 use gear_core::executor::Program;
+use gear_core::id::ProcessorId;
 use gear_core::limits::KEY_GROUPS_DEFAULT;
 use gear_core::task::{QuarantinePolicy, TaskOptions};
 use gear_core::time::Duration;
@@ -34,6 +37,11 @@ pub trait Jobs: Work {
     #[deprecated(note = "the graph of `Jobs::job` has the number of key groups")]
     fn key_groups(&self) -> u32 {
         KEY_GROUPS_DEFAULT
+    }
+
+    /// The processors that follow the number of executors, if the app has a range.
+    fn followers(&self) -> BTreeSet<ProcessorId> {
+        BTreeSet::new()
     }
 
     /// Time between two epochs; none for no epoch but the last.

@@ -4,6 +4,7 @@
 //! It drives the same processes as production, as [`gear_core::host::process::Process`]es, and
 //! knows nothing about the content of their messages.
 
+pub(crate) mod autoscaling;
 mod brokers;
 mod changes;
 mod client;
@@ -21,6 +22,7 @@ mod kit;
 pub(crate) mod memory;
 mod nemesis;
 mod network;
+mod numbers;
 mod operator;
 mod overload;
 mod pauses;

@@ -5,8 +5,9 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use gear_core::app::Stage;
-use gear_core::control::{Address, Peer, Role};
+use gear_core::control::{Address, Demand, Peer, Role};
 use gear_core::executor::{PreparedState, Program};
+use gear_core::host::figures::AppFigures;
 use gear_core::host::{
     AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, Faults, NodeConfig, NodeProcess,
     ReadAhead,
@@ -14,6 +15,7 @@ use gear_core::host::{
 use gear_core::id::{AppId, Attempt, Epoch, Incarnation, MasterTerm, NodeId};
 use gear_core::link::Link;
 use gear_core::master::quorum::{Formation, QuorumRole, UpdateNumber};
+use gear_core::master::state::State;
 use gear_core::time::Time;
 
 use super::client::Client;
@@ -100,7 +102,10 @@ impl<F: Faults> Assembly for Real<'_, F> {
                 let plan = app_plan(&job, &order.spec, self.jobs, &mut files)?;
                 let masters = start.masters.clone();
                 let config = AppConfig { cluster, order, incarnation, masters, plan };
-                Box::new(AppProcess::<F>::new(config))
+                Box::new(
+                    AppProcess::<F>::new(config)
+                        .autoscaled(&start.order.spec, self.jobs.followers()),
+                )
             }
             Role::Executor(_) => {
                 let program = Arc::new(program_with(job, self.jobs.guarantee()));
@@ -152,8 +157,12 @@ impl<F: Faults> Subject for NodeProcess<F> {
         })
     }
 
+    fn masters_state(&self, now: Time) -> Option<&State> {
+        self.master()?.status(now).acknowledged_state
+    }
+
     fn known(&self, now: Time) -> Option<BTreeMap<AppId, KnownApp>> {
-        let state = self.master()?.status(now).acknowledged_state?;
+        let state = self.masters_state(now)?;
         let known = state.apps().map(|(id, app)| {
             let (spec, outcome) = (app.spec().clone(), app.outcome().cloned());
             let (request, after) = (app.submission().request, app.submission().after);
@@ -191,7 +200,7 @@ impl<F: Faults> Subject for NodeProcess<F> {
     }
 
     fn stamps(&self, now: Time) -> Option<Stamps> {
-        let state = self.master()?.status(now).acknowledged_state?;
+        let state = self.masters_state(now)?;
         let mut stamps = Stamps::new();
         for (id, app) in state.apps() {
             if let Some(master) = &app.master {
@@ -223,6 +232,10 @@ impl<F: Faults> Subject for AppProcess<F> {
             open: app_master.in_flight(),
             missing: app_master.missing(),
         })
+    }
+
+    fn app_status(&self, now: Time) -> Option<(AppFigures, Option<Demand>)> {
+        Some((self.status(now), self.app_master().demand(now)))
     }
 
     fn describe(&mut self, now: Time) -> String {

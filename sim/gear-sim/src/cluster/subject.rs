@@ -6,12 +6,14 @@ use std::sync::Arc;
 use gear_connectors::kafka::model::ModelCluster;
 use gear_connectors::model::ModelDisk;
 use gear_core::capture::Capture;
-use gear_core::control::{Address, AppOutcome, AppSpec, LaunchOrder, Resources, Wish};
+use gear_core::control::{Address, AppOutcome, AppSpec, Demand, LaunchOrder, Resources, Wish};
+use gear_core::host::figures::AppFigures;
 use gear_core::host::process::Process;
 use gear_core::id::{
     AppId, AppTerm, Attempt, Epoch, Incarnation, MasterTerm, NodeId, RequestId, TaskId,
 };
 use gear_core::link::{LinkFigures, ReceiverFigures, SenderFigures};
+use gear_core::master::state::State;
 use gear_core::time::{Duration, EventTime, Time};
 
 use super::brokers::Brokers;
@@ -31,6 +33,16 @@ pub trait Subject: Process {
     /// master does not lead.
     fn stamps(&self, now: Time) -> Option<Stamps> {
         let _ = now;
+        None
+    }
+
+    /// The state that a majority has on disk. `None` unless this is the leader.
+    fn masters_state(&self, _now: Time) -> Option<&State> {
+        None
+    }
+
+    /// The metrics of an app master, and the executors that it asks for.
+    fn app_status(&self, _now: Time) -> Option<(AppFigures, Option<Demand>)> {
         None
     }
 
@@ -442,6 +454,15 @@ pub trait Work {
     /// The rule that is broken.
     fn watch(&self, now: Time, app: &AppLook) -> Result<(), String> {
         let _ = (now, app);
+        Ok(())
+    }
+
+    /// The same for any process. `local` is the time on its own clock.
+    ///
+    /// # Errors
+    /// The rule that is broken.
+    fn watch_process(&self, now: Time, local: Time, process: &dyn Subject) -> Result<(), String> {
+        let _ = (now, local, process);
         Ok(())
     }
 

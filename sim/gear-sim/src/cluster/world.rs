@@ -300,13 +300,17 @@ impl World<'_> {
         }
     }
 
-    /// Lets the work judge each app master that runs.
+    /// Lets the work judge each process that runs.
     fn watch_apps(&mut self) {
-        let watch = |hosted: &Hosted| match &hosted.look {
-            Look::App(app) if hosted.alive => self.work.watch(self.now, app).err(),
-            _ => None,
+        let watch = |(number, hosted): (usize, &Hosted)| {
+            let subject = hosted.subject.as_deref().filter(|_| hosted.alive)?;
+            let watched = self.work.watch_process(self.now, self.local(number), subject);
+            match &hosted.look {
+                Look::App(app) => watched.and(self.work.watch(self.now, app)).err(),
+                _ => watched.err(),
+            }
         };
-        if let Some(violation) = self.processes.iter().find_map(watch) {
+        if let Some(violation) = self.processes.iter().enumerate().find_map(watch) {
             self.wrong(violation);
         }
     }

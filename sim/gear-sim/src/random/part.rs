@@ -46,6 +46,8 @@ pub(crate) enum Part {
     Tables = 61,
     /// A job whose connectors are made with the kit.
     Kit = 62,
+    /// The job and the load of the scenario `autoscaling`.
+    Autoscaling = 63,
     /// Requests of a job to a service.
     ServiceRequests = 153,
 

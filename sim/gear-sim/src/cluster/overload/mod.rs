@@ -172,7 +172,7 @@ impl Work for Overload {
     }
 
     fn judge(&self, _: &Output<'_>) -> (Vec<String>, u64) {
-        self.shared.load().judge()
+        self.shared.load().numbers.ledger().judge(|number| number)
     }
 }
 

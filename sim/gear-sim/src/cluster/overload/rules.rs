@@ -81,7 +81,7 @@ impl Rules {
         app: &AppLook,
         load: &mut Load,
     ) -> Result<(), String> {
-        load.offer(now);
+        load.numbers.ledger().offer(now);
         let last = std::mem::replace(&mut self.last, *app);
         if app.roll_backs > last.roll_backs {
             if plan.kill.is_none() || app.roll_backs > 1 {

@@ -1,0 +1,145 @@
+//! What has to be true of an app that scales itself. In every run:
+//!
+//! * Its number of tasks stays in the range, and they spread over the executors that it has.
+//! * When the load has gone, it returns to its minimum, and the leader ends the other executors.
+//!   Only then does its input end.
+//!
+//! Without faults:
+//!
+//! * Nothing rolls back, and nothing counts as a restart.
+//! * It catches up with a step within a minute and three steps, and does not shrink between spikes.
+//! * A useless step is undone within 20 s, and the app says what its limit is.
+
+use std::collections::BTreeSet;
+
+use gear_core::app::Stage;
+use gear_core::host::figures::AppFigures;
+use gear_core::id::AppTerm;
+use gear_core::time::Time;
+
+use super::{FALL, Plan, RISE, Shape, Subject};
+use crate::cluster::numbers::Ledger;
+
+/// The seconds for which tasks may share executors while others are idle.
+const CROWDED_MAX: f64 = 100.0;
+
+#[derive(Default)]
+pub(super) struct Rules {
+    /// The latest app master.
+    term: AppTerm,
+    /// The second of each step and the executors after it.
+    steps: Vec<(f64, u32)>,
+    said: Vec<(f64, String)>,
+    /// The executors that the leader has for the app.
+    granted: usize,
+    /// The last seconds in which the input had a backlog, and in which the tasks were spread.
+    behind_until: f64,
+    spread_at: f64,
+    has_fallen: bool,
+    has_ended: bool,
+}
+
+impl Rules {
+    pub(super) fn describe(&self) -> String {
+        let behind = (self.behind_until - RISE).max(0.0);
+        let said: Vec<_> =
+            self.said.iter().map(|(at, text)| format!("{at:.0} s: {text}")).collect();
+        format!("behind for {behind:.0} s; steps {:.0?}; {}", self.steps, said.join("; "))
+    }
+
+    pub(super) fn watch(
+        &mut self,
+        plan: &Plan,
+        now: Time,
+        local: Time,
+        process: &dyn Subject,
+        ledger: &mut Ledger,
+    ) -> Result<(), String> {
+        if self.has_ended {
+            return Ok(());
+        }
+        let second = now.since(Time::ZERO).as_secs_f64();
+        ledger.rate = plan.rate(second) / f64::from(plan.partitions());
+        ledger.offer(now);
+        if second < FALL && ledger.backlog() > plan.rate(second) {
+            self.behind_until = second;
+        }
+        if second >= FALL && !std::mem::replace(&mut self.has_fallen, true) {
+            ledger.restart(Some(0.0));
+            if !plan.has_faults {
+                self.judge_steps(plan)?;
+            }
+        }
+        for (_, app) in process.masters_state(local).iter().flat_map(|state| state.running()) {
+            self.granted = app.executors.len();
+            if !plan.has_faults && app.restarts() > 0 {
+                return Err("a restart is counted, although no process was lost".into());
+            }
+        }
+        let Some((app, demand)) = process.app_status(local).filter(|it| it.0.term >= self.term)
+        else {
+            return Ok(());
+        };
+        let said = demand.and_then(|it| it.decision).map(|(_, it)| it.text);
+        let said = said.filter(|text| self.said.last().is_none_or(|it| it.1 != *text));
+        self.said.extend(said.map(|text| (second, text)));
+        let executors = self.watch_tasks(plan, second, &app)?;
+        let min = plan.range.min;
+        if self.has_fallen
+            && executors == Some(min)
+            && app.executors.len().max(self.granted) == min as usize
+        {
+            self.has_ended = true;
+            ledger.restart(None);
+        }
+        Ok(())
+    }
+
+    /// Returns the number of executors for which the app has tasks, if they run.
+    fn watch_tasks(
+        &mut self,
+        plan: &Plan,
+        second: f64,
+        app: &AppFigures,
+    ) -> Result<Option<u32>, String> {
+        self.term = app.term;
+        if !plan.has_faults && app.recoveries + app.restarts > 0 {
+            return Err("tasks rolled back or an executor counts as lost, without a fault".into());
+        }
+        let tasks = app.processors[0].parallelism;
+        let used = app.placement.values().collect::<BTreeSet<_>>().len();
+        if app.stage != Stage::Running || used >= app.executors.len().min(tasks as usize) {
+            self.spread_at = second;
+        }
+        if plan.range.clamp(tasks) != tasks || second > self.spread_at + CROWDED_MAX {
+            return Err(format!(
+                "{tasks} tasks run on {used} of {} executors",
+                app.executors.len()
+            ));
+        }
+        let running = (app.stage == Stage::Running).then_some(tasks);
+        let before = self.steps.last().map_or(plan.range.min, |it| it.1);
+        self.steps.extend(running.filter(|it| *it != before).map(|it| (second, it)));
+        Ok(running)
+    }
+
+    /// Judges what the app has done while the load was high.
+    fn judge_steps(&self, plan: &Plan) -> Result<(), String> {
+        let says = |words: &str| self.said.iter().any(|(_, text)| text.contains(words));
+        let (min, steps) = (plan.range.min, &self.steps[..]);
+        let (last, only_grows) =
+            (steps.last().map_or(min, |it| it.1), steps.is_sorted_by_key(|it| it.1));
+        let is_right = match plan.shape {
+            Shape::Step => steps.len() <= 3 && only_grows && self.behind_until <= RISE + 60.0,
+            Shape::Wave | Shape::Spikes => (1..=4).contains(&steps.len()) && only_grows,
+            Shape::Bursts => steps.is_empty(),
+            Shape::HotKey => last <= 3 && says("of `count` gets"),
+            Shape::FewPartitions => last == plan.partitions() && says("`numbers` has only"),
+            Shape::SlowSink => {
+                matches!(steps, [up, down] if down.0 - up.0 <= 20.0) && last == min && says("`sum`")
+            }
+            Shape::FullCluster => last == 3 * min - 1 && says("has room for"),
+        };
+        if is_right { Ok(()) } else { Err(format!("{:?}: {}", plan.shape, self.describe())) }
+    }
+}
