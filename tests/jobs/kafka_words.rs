@@ -29,6 +29,10 @@ struct Options {
     #[arg(long)]
     until_end: bool,
 
+    /// Sleep for this long with each word
+    #[arg(long, default_value_t = 0)]
+    sleep_micros: u64,
+
     /// User whose password is in the environment as SASL_PASSWORD
     #[arg(long)]
     user: Option<String>,
@@ -44,7 +48,8 @@ fn main() -> ExitCode {
 }
 
 fn job(app: &mut App<Options>) -> Result<()> {
-    let Options { brokers, from, to, until_end, user, tls_ca } = app.options().clone();
+    let Options { brokers, from, to, until_end, sleep_micros, user, tls_ca } =
+        app.options().clone();
     let mut words = kafka::source(&brokers, [from]);
     let mut counts = kafka::sink::<(Ref<str>, u64)>(brokers, to);
     if let Some(user) = user {
@@ -71,6 +76,7 @@ fn job(app: &mut App<Options>) -> Result<()> {
         words = words.until_end();
     }
     app.source("words", words.text())
+        .inspect("sleep", move |_| std::thread::sleep(Duration::from_micros(sleep_micros)))
         .key_by_ref(|word| *word)
         .count("counts")
         .updates()

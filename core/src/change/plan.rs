@@ -218,7 +218,8 @@ impl Facts {
 
     /// What a scale does that changes no number of tasks.
     fn changes_executors(&self, executors: Option<u32>) -> Result<Replaces, Refusal> {
-        let differs = executors.is_some_and(|it| it != self.spec.whole().executors);
+        let whole = self.spec.whole();
+        let differs = executors.is_some_and(|it| it != whole.executors || whole.range().is_some());
         differs.then_some(Replaces::Whole).ok_or(Refusal::SameParallelism(self.app))
     }
 

@@ -3,6 +3,7 @@
 use alloc::string::String;
 
 use crate::compat::Reason;
+use crate::control::ExecutorRange;
 use crate::dag::{PartError, ScaleError};
 use crate::id::AppId;
 
@@ -25,6 +26,9 @@ pub enum Refusal {
          ask for the same number"
     )]
     SharedTasks(String, u32, u32),
+    /// Numbers of tasks were asked for, and the app has this range.
+    #[error("{0} scales itself within {1} executors")]
+    ScalesItself(AppId, ExecutorRange),
     /// The scale changes nothing.
     #[error("{0} has this parallelism already")]
     SameParallelism(AppId),

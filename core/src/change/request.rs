@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::{Job, Refusal, Versions};
 use crate::compat::JobArguments;
-use crate::control::{AppSpec, AppStatus};
+use crate::control::{AppSpec, AppStatus, ExecutorRange};
 use crate::id::AppId;
 
 /// A change that a user asks for. What is not given stays as it is.
@@ -29,6 +29,8 @@ pub enum ChangeRequest {
         /// The number of executors.
         executors: Option<u32>,
     },
+    /// A range of executors, in which the app scales itself.
+    Autoscale(ExecutorRange),
     /// This earlier version, or else the last other one that has worked.
     Rollback(Option<AppId>),
 }
@@ -50,8 +52,21 @@ impl ChangeRequest {
             Self::Update { binary, arguments, .. } => {
                 next.binary = binary.clone().unwrap_or(next.binary);
                 if let Some(new) = arguments {
-                    next.arguments = before.replaced_by(JobArguments::parse(new)).into_words();
+                    let after = before.replaced_by(JobArguments::parse(new));
+                    let range = after.range();
+                    next.arguments = after.into_words();
+                    if range.is_some() {
+                        next = next.resized(next.executors, range);
+                    }
                 }
+            }
+            Self::Autoscale(range) if before.range() == Some(*range) => {
+                return Err(Refusal::SameParallelism(app.app));
+            }
+            Self::Autoscale(range) => next = next.resized(next.executors, Some(*range)),
+            Self::Scale { tasks, executors } if let Some(range) = before.range() => {
+                next.arguments = before.with_tasks(tasks).into_words();
+                next = next.resized(executors.ok_or(Refusal::ScalesItself(app.app, range))?, None);
             }
             // Binaries report their graph since they know the parallelism of single operators.
             Self::Scale { tasks, .. }

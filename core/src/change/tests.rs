@@ -6,7 +6,7 @@ use super::*;
 use crate::api::sink::ObjectRef;
 use crate::checkpoint::EpochRecord;
 use crate::checkpoint::record::TaskKey;
-use crate::compat::Reason;
+use crate::compat::{JobArguments, Reason};
 use crate::control::{AppOutcome, AppSpec};
 use crate::dag::{Edge, Graph, Kind, Partitioner, Port, Processor};
 use crate::id::{AppId, LogNumber, ProcessorId};
@@ -185,4 +185,16 @@ fn only_state_that_neither_stays_nor_is_read_in_advance_counts() {
         let plan = planned(&update(only), differ).unwrap();
         assert_eq!(plan.saved[0].is_read_in_pause, expected, "row {row}");
     }
+}
+
+#[test]
+fn a_range_sets_the_parallelism_and_outlasts_new_arguments() {
+    let spec = AppSpec { arguments: words("--parallelism 9 in"), ..AppSpec::default() };
+    let ranged = spec.resized(9, "2..6".parse().ok());
+    assert_eq!(ranged.arguments, words("--parallelism=6 --autoscale-executors=2..6 in"));
+    let next = JobArguments::parse(&ranged.arguments).replaced_by(JobArguments::parse(&words("x")));
+    assert_eq!((ranged.executors, next.range()), (6, ranged.range()));
+    assert_eq!(ranged.in_part(["count".into()].into(), 1).range(), None);
+    assert_eq!(ranged.resized(3, None).arguments, words("--parallelism=3 in"));
+    assert_eq!(JobArguments::parse(&words("-- --autoscale-executors=2..6")).range(), None);
 }

@@ -167,6 +167,15 @@ impl JobArguments {
 }
 
 impl AppSpec {
+    /// The whole app with this range, or without any. It begins with as many executors, and tasks
+    /// of each processor, as the range allows of `executors`.
+    #[must_use]
+    pub fn resized(&self, executors: u32, range: Option<ExecutorRange>) -> Self {
+        let executors = range.map_or(executors, |range| range.clamp(executors));
+        let arguments = JobArguments::parse(self.job_arguments()).with_size(executors, range);
+        Self { executors, arguments: arguments.into_words(), ..self.clone() }
+    }
+
     /// The range in which the app scales itself. A version that replaces a part does not, because
     /// its executors run different programs.
     #[must_use]

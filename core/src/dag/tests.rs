@@ -63,6 +63,19 @@ fn a_good_graph_passes_without_warnings() {
     assert_eq!(warnings(&words()), []);
 }
 
+#[test]
+fn a_range_leaves_a_fixed_number_of_tasks_alone_also_if_it_is_a_bound() {
+    let (mut high, mut low) = (words(), words());
+    (high.processors[0].parallelism, high.edges[0].partitioner) = (4, Partitioner::Forward);
+    let fit = |mut high: Graph, low: &Graph| fit_to_range(&mut high, low, 2..=4, 3).map(|_| high);
+    let fitted = fit(high.clone(), &low).expect("`lines` follows");
+    assert!(fitted.processors.iter().map(|it| it.parallelism).eq([3, 4, 1]));
+    assert_eq!(fitted.edges[0].partitioner, Partitioner::Rebalance);
+    assert_eq!(fit(high.clone(), &high), Err(ScaleError::NothingFollows));
+    low.processors[1].uid = "other".into();
+    assert_eq!(fit(high, &low), Err(ScaleError::ShapeDiffers));
+}
+
 fn scaled(mut graph: Graph, name: &str, tasks: u32) -> Result<Vec<u32>, ScaleError> {
     scale(&mut graph, &[(name.into(), tasks)])?;
     Ok(graph.processors.iter().map(|processor| processor.parallelism).collect())

@@ -1,6 +1,6 @@
 //! The command line of a job's binary.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::process::ExitCode;
 
@@ -9,9 +9,11 @@ use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, V
 use gear_connectors::driver::Registry;
 use gear_connectors::os::is_unread;
 use gear_core::app::{AppPlan, Placement};
-use gear_core::dag::{explain_dot, explain_text, scale};
+use gear_core::control::ExecutorRange;
+use gear_core::dag::{explain_dot, explain_text, fit_to_range, scale};
 use gear_core::dsl::{App, Job, Settings};
 use gear_core::executor::Program;
+use gear_core::id::ProcessorId;
 use gear_core::request::ShellWord;
 use tracing_subscriber::EnvFilter;
 
@@ -36,6 +38,9 @@ struct Cli<O: Args> {
     job: O,
     #[command(flatten)]
     runtime: RuntimeOptions,
+    /// What `gear-node submit --executors 2..16` passes on.
+    #[arg(long, hide = true)]
+    autoscale_executors: Option<ExecutorRange>,
 }
 
 /// The complete `main` of a job's binary: parses the command line, then runs the job or explains
@@ -165,6 +170,7 @@ pub(crate) struct ParsedCommand<'a> {
     /// The job's own options.
     options: Arguments,
     runtime: RuntimeOptions,
+    range: Option<ExecutorRange>,
     capture: Option<CaptureOptions>,
     describe: Box<Describe<'a>>,
 }
@@ -185,13 +191,14 @@ impl<'a> ParsedCommand<'a> {
         O: Args + Clone + Debug + 'a,
         F: Fn(&mut App<O>) -> Result<()>,
     {
-        let Cli { job, runtime } = cli;
+        let Cli { job, runtime, autoscale_executors: range } = cli;
         let options = Arguments::new(format!("{job:?}"), &command_of::<O>(""), &matches, varying);
         Self {
             command: || command_of::<O>(""),
             matches,
             options,
             runtime,
+            range,
             capture: None,
             describe: Box::new(move |name, settings| build(name, job.clone(), settings, describe)),
         }
@@ -229,7 +236,7 @@ impl<'a> ParsedCommand<'a> {
             }
         }
         if self.runtime.parallelism.is_none() {
-            resolved.push(format!("--parallelism={}", self.runtime.parallelism()));
+            resolved.push(format!("--parallelism={}", self.parallelism()));
         }
         resolved.extend(given);
         resolved
@@ -237,16 +244,43 @@ impl<'a> ParsedCommand<'a> {
 
     /// Number of tasks of each processor that does not set its own.
     pub(crate) fn parallelism(&self) -> u32 {
-        self.runtime.parallelism()
+        let first = self.range.map(|range| range.clamp(self.runtime.parallelism.unwrap_or(0)));
+        first.unwrap_or_else(|| self.runtime.parallelism())
     }
 
     /// Builds the job.
     pub(crate) fn build(&self, name: &str) -> Result<Job> {
-        let RuntimeOptions { key_groups, .. } = self.runtime;
-        let settings = Settings { parallelism: self.parallelism(), key_groups };
-        let mut job = (self.describe)(name, settings)?;
-        scale(&mut job.graph, &self.runtime.parallelism_of)?;
-        Ok(job)
+        self.build_for_range(name).map(|(job, _)| job)
+    }
+
+    /// The job, and the processors that follow its number of executors, if it has a range.
+    pub(crate) fn build_for_range(&self, name: &str) -> Result<(Job, BTreeSet<ProcessorId>)> {
+        let RuntimeOptions { key_groups, guarantee, .. } = self.runtime;
+        let build = |parallelism| -> Result<Job> {
+            let mut job = (self.describe)(name, Settings { parallelism, key_groups })?;
+            scale(&mut job.graph, &self.runtime.parallelism_of)?;
+            Ok(job)
+        };
+        let Some(range @ ExecutorRange { min, max, .. }) = self.range else {
+            return Ok((build(self.parallelism())?, BTreeSet::new()));
+        };
+        let refused =
+            |why: &str| Err(format!("the job cannot have {range} executors: {why}").into());
+        if max > key_groups {
+            return refused(&format!("it has only {key_groups} key groups, see --key-groups"));
+        }
+        if guarantee == Some(GuaranteeOption::AtMostOnce) {
+            return refused("it runs at most once, so give it a fixed number");
+        }
+        let (mut job, lowest) = (build(max)?, build(min)?);
+        if let Some(source) = job.sources.iter().find(|source| !source.connector.rewinds()) {
+            return refused(&format!(
+                "`{}` cannot rewind, so each step would lose input",
+                source.name
+            ));
+        }
+        let followers = fit_to_range(&mut job.graph, &lowest.graph, min..=max, self.parallelism())?;
+        Ok((job, followers))
     }
 
     /// The options that count for every task, each with its value in effect.
@@ -292,6 +326,9 @@ impl<'a> ParsedCommand<'a> {
         }
         if let Some(option) = self.options.unknown_option() {
             return Err(format!("`{option}`: the job has no such option").into());
+        }
+        if self.range.is_some() && self.runtime.explain.is_none() {
+            return Err("a range of executors needs a cluster: see `gear-node submit`".into());
         }
         let job = self.build(name)?;
         if let Some(capture) = &self.capture

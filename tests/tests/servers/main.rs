@@ -6,6 +6,7 @@ mod accounts;
 mod documents;
 mod hdfs;
 mod kafka_access;
+mod kafka_autoscaling;
 mod kafka_cluster;
 mod kafka_company;
 mod kafka_examples;

@@ -16,8 +16,8 @@ use std::time::Duration;
 use gear_core::change::Versions;
 use gear_core::checkpoint::history::{History, settle};
 use gear_core::control::{
-    AppOutcome, AppStatus, ClusterStatus, HealthStatus, ProcessId, ProcessState, Reply, Request,
-    Role,
+    AppOutcome, AppStatus, AutoscalingStatus, ClusterStatus, HealthStatus, ProcessId, ProcessState,
+    Reply, Request, Role,
 };
 use gear_core::host::process::Answer;
 use gear_core::id::{AppId, AppTerm, NodeId, RequestId};
@@ -250,6 +250,14 @@ impl Api {
     async fn health(&self) -> Result<HealthStatus, Problem> {
         match self.ask(Request::Health).await? {
             Reply::Health(status) => Ok(status),
+            other => Err(Problem::of_reply(&other)),
+        }
+    }
+
+    /// What the apps want. A leader of an earlier version refuses to say it.
+    async fn autoscaling(&self) -> Result<AutoscalingStatus, Problem> {
+        match self.ask(Request::Autoscaling).await? {
+            Reply::Autoscaling(status) => Ok(status),
             other => Err(Problem::of_reply(&other)),
         }
     }

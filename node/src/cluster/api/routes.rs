@@ -14,7 +14,7 @@ use utoipa_axum::routes;
 
 use super::apps::{activity, dates, jobs};
 use super::apps::{binaries, forgotten, logs, output, quarantine, savepoints, state, submit};
-use super::changes::{part, preview, rollback, versions};
+use super::changes::{autoscaling, part, preview, rollback, versions};
 use super::http::errors::{Code, Problem};
 use super::http::{auth, serve, staleness, ui};
 use super::nodes::{checkpoints, checkup, cluster, events, health, metrics, voters};
@@ -54,6 +54,7 @@ fn viewer() -> Endpoints {
         .routes(routes!(checkup::cluster))
         .routes(routes!(checkup::node))
         .routes(routes!(checkup::echo))
+        .routes(routes!(autoscaling::get))
         .routes(routes!(apps::list))
         .routes(routes!(apps::detail))
         .routes(routes!(apps::live))
@@ -87,6 +88,8 @@ fn operator() -> Endpoints {
         .routes(routes!(rollback::rollback))
         .routes(routes!(preview::rollback))
         .routes(routes!(preview::scale))
+        .routes(routes!(autoscaling::autoscale))
+        .routes(routes!(autoscaling::preview))
         .routes(routes!(quarantine::records))
         .routes(routes!(output::latest))
         .routes(routes!(state::key))

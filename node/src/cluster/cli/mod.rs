@@ -4,6 +4,7 @@
 //! no cluster is reachable; 4 not allowed; 5 not found.
 
 mod apps;
+mod autoscaling;
 mod cert;
 mod connection;
 mod doctor;

@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::Args;
+use gear_core::compat::AUTOSCALE;
 use indicatif::{ProgressBar, ProgressStyle};
 
+use super::autoscaling::{self, Executors};
 use super::lines::Lines;
 use super::output::Output;
 use super::versions::QUIET_MAX;
@@ -27,10 +29,11 @@ pub(super) struct Submit {
     /// Name of the app [default: the job's]
     #[arg(long)]
     name: Option<String>,
-    /// Number of executors; each is a process with one thread for its tasks [default: the job's
-    /// parallelism, but not more than the cluster has slots]
+    /// Number of executors; each is a process with one thread for its tasks. With a range such as
+    /// 2..16, the app follows its load [default: the job's parallelism, but not more than the
+    /// cluster has slots]
     #[arg(long, value_name = "N")]
-    executors: Option<u32>,
+    executors: Option<Executors>,
     /// Slots that each executor takes [default: 1]
     #[arg(long, value_name = "N")]
     slots: Option<u32>,
@@ -75,11 +78,12 @@ impl Submit {
             parts.ok_or_else(|| CliError::Usage(format!("--label {text}: write KEY=VALUE")))
         };
         let memory = self.memory.as_deref().map(parse_bytes).transpose();
+        let range = self.executors.and_then(Executors::range).map(|it| format!("{AUTOSCALE}={it}"));
         Ok(SubmitRequest {
             binary: digest.to_string(),
-            arguments: self.arguments.clone(),
+            arguments: range.into_iter().chain(self.arguments.clone()).collect(),
             name: self.name.clone(),
-            executors: self.executors,
+            executors: self.executors.and_then(Executors::fixed),
             slots: self.slots,
             memory_bytes: memory
                 .map_err(|reason| CliError::Usage(format!("--memory: {reason}")))?,
@@ -161,6 +165,9 @@ pub(super) async fn run(client: &Client, what: &Submit, mut out: Output<'_>) -> 
     let digest = digest(&what.path)?;
     let request = what.request(digest)?;
     warn_of_paths(&what.arguments);
+    if what.executors.and_then(Executors::range).is_some() {
+        autoscaling::status(client).await?;
+    }
     upload(client, &what.path, digest, out.json).await?;
     let path = match &what.continues {
         Some(app) => apps::path(app) + "/continue",

@@ -10,12 +10,13 @@ use gear_core::compat::{DROP_STATE, Reason, Remedy};
 use serde::Serialize;
 
 use super::apps::{AppName, dated, look_until, may_pass, past, path};
+use super::autoscaling::{self, Executors};
 use super::lines::Lines;
 use super::output::{Output, bytes, count, staleness, table};
 use super::{CliError, CliResult, savepoints, submit};
 use crate::cluster::api::types::{
-    AppDetail, AppState, AppSummary, ChangePreview, QuarantineSummary, RollbackRequest, SavedState,
-    ScaleRequest, Submitted, UpdateRequest, VersionInfo,
+    AppDetail, AppState, AppSummary, AutoscaleRequest, ChangePreview, QuarantineSummary,
+    RollbackRequest, SavedState, ScaleRequest, Submitted, UpdateRequest, VersionInfo,
 };
 use crate::cluster::api::{Problem, SAVEPOINT_TIME_MAX};
 use crate::cluster::client::{Client, ClientError};
@@ -64,9 +65,10 @@ pub(super) struct Scale {
     /// An operator and its number of tasks, such as count=8; can be repeated
     #[arg(value_name = "NAME=N", value_parser = parse_tasks)]
     parallelism: Vec<(String, u32)>,
-    /// Number of executors; each is a process with one thread for its tasks
+    /// Number of executors; each is a process with one thread for its tasks. With a range such as
+    /// 2..16, the app follows its load
     #[arg(long, value_name = "N")]
-    executors: Option<u32>,
+    executors: Option<Executors>,
     /// Return at once, without waiting for the first epoch of the new version. If the app keeps its
     /// number, the command waits all the same until the change is done
     #[arg(long)]
@@ -151,7 +153,17 @@ pub(super) async fn scale(client: &Client, what: &Scale, out: Output<'_>) -> Cli
     if parallelism.len() < what.parallelism.len() {
         return Err(CliError::Usage("give each operator one number of tasks".into()));
     }
-    let request = ScaleRequest { parallelism, executors: what.executors };
+    if let Some(range) = what.executors.and_then(Executors::range) {
+        if !parallelism.is_empty() {
+            return Err(CliError::Usage("with a range of executors, leave out NAME=N".into()));
+        }
+        autoscaling::status(client).await?;
+        let request = AutoscaleRequest { min: range.min, max: range.max };
+        return change(client, &what.app, "autoscale", &request, what.dry_run, what.no_wait, out)
+            .await;
+    }
+    let request =
+        ScaleRequest { parallelism, executors: what.executors.and_then(Executors::fixed) };
     // A running app answers when its new tasks have committed an epoch.
     let patient = client.clone().within(SAVEPOINT_TIME_MAX);
     change(&patient, &what.app, "scale", &request, what.dry_run, what.no_wait, out).await
@@ -215,7 +227,7 @@ async fn change(
         with_hint(error.into(), &hint)
     })?;
     // Another parallelism does not change what the job refuses.
-    let may_refuse_more = action != "scale";
+    let may_refuse_more = !["scale", "autoscale"].contains(&action);
     show_start(client, &new, no_wait, may_refuse_more, out).await
 }
 

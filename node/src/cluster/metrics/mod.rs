@@ -11,6 +11,8 @@ mod node;
 mod proc;
 mod query;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::SystemTime;
 
 use gear_core::control::ClusterStatus;
@@ -50,6 +52,8 @@ pub struct Metrics {
     node: NodeId,
     registry: Registry,
     requests: IntCounterVec,
+    /// 0 unless this node leads. [`Scrape`] is released, and cannot get a field for it.
+    nodes_wanted: Arc<AtomicU32>,
 }
 
 impl Metrics {
@@ -62,7 +66,7 @@ impl Metrics {
         let requests = IntCounterVec::new(requests, &["endpoint", "status"])
             .expect("its name and its labels are constants");
         registry.register(Box::new(requests.clone())).expect("nothing else is registered");
-        Self { node, registry, requests }
+        Self { node, registry, requests, nodes_wanted: Arc::default() }
     }
 
     /// Counts a REST request that was answered. `endpoint` is the pattern of its route, of which
@@ -71,9 +75,17 @@ impl Metrics {
         self.requests.with_label_values(&[endpoint, &status.to_string()]).inc();
     }
 
+    pub(crate) fn set_nodes_wanted(&self, nodes: Option<u32>) {
+        self.nodes_wanted.store(nodes.unwrap_or(0), Ordering::Relaxed);
+    }
+
     fn families(&self, scrape: &Scrape, now: SystemTime) -> Vec<prometheus::proto::MetricFamily> {
         let mut all = Families::new(SERIES_MAX);
         node::collect(&mut all, self.node, scrape);
+        if let nodes @ 1.. = self.nodes_wanted.load(Ordering::Relaxed) {
+            let help = "Nodes for all executors that the apps want, and one to spare";
+            all.gauge("gear_nodes_wanted", help, &[], nodes.into());
+        }
         for process in &scrape.processes {
             proc::collect_child(&mut all, process);
             if let Some(figures) = &process.app {

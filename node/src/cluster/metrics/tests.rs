@@ -215,18 +215,22 @@ fn the_reference_page_has_the_metrics_of_a_scrape() {
     let (metrics, mut scrape, mut figures) = (Metrics::new(NodeId(1)), scrape(), executor());
     let (id, task) = figures.tasks.iter_mut().next().expect("it has one");
     let figure = |name: &str| ConnectorFigure { name: name.into(), of: String::new(), value: 1 };
-    task.connector = [gear_core::metrics::BUSY, "own refused", "lag_records"].map(figure).into();
+    task.connector =
+        [gear_core::metrics::BUSY, gear_core::metrics::EXECUTOR_BUSY, "own refused", "lag_records"]
+            .map(figure)
+            .into();
     scrape.processes[1].app =
         Some(AppFigures { min_clock: Some((EventTime(1), *id)), ..app() }.into());
     scrape.processes[0].figures = Some(figures.into());
     metrics.answered("/", 200);
+    metrics.set_nodes_wanted(Some(3));
     let mut families = metrics.families(&scrape, SystemTime::now());
     for (part, beginnings) in [
-        ("leader", "master_replicated workers app_state app_condition app_restarts"),
+        ("leader", "master_replicated nodes_wanted workers app_state app_condition app_restarts"),
         ("masters", "master"),
         ("apps", "app"),
         ("tasks", "task connector"),
-        ("processes", "process link"),
+        ("processes", "process executor link"),
         ("node", ""),
     ] {
         let own = families.extract_if(.., |family| {

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use gear_core::control::Peer;
-use gear_core::host::figures::{AuditFigures, LinkFigures, ProcessFigures, TaskFigures};
+use gear_core::host::figures::{
+    AuditFigures, EXECUTOR_BUSY, LinkFigures, ProcessFigures, TaskFigures,
+};
 use gear_core::id::AppId;
 use gear_core::task::{LATENCY_BOUNDS, Latency};
 use gear_core::time::EventTime;
@@ -34,6 +36,11 @@ pub(crate) fn collect(
         connector(all, labels, figures);
         let (clock, lag) = ("gear_task_watermark_seconds", "gear_task_watermark_lag_seconds");
         watermark(all, clock, lag, labels, figures.watermark, now);
+    }
+    if let Some(micros) = figures.tasks.values().find_map(|task| task.sum_of(EXECUTOR_BUSY)) {
+        let help = "Seconds during which the executor worked, for its tasks and its links";
+        let labels: &[Label<'_>] = &[("app", &app), ("process", process)];
+        all.counter("gear_executor_busy_seconds_total", help, labels, micros as f64 / 1e6);
     }
     links(all, &[("app", &app)], process, &figures.links);
 }

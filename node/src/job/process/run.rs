@@ -202,7 +202,7 @@ fn run_role(
 ) -> Result<String, String> {
     let spec = &launch.order.spec;
     let called = parse(spec.job_arguments()).map_err(|error| error.to_string())?;
-    let job = called.build(name).map_err(|error| error.to_string())?;
+    let (job, followers) = called.build_for_range(name).map_err(|error| error.to_string())?;
     let store = CheckpointStore::open(&launch.checkpoints).map_err(|error| error.to_string())?;
     // All processes of an app write to its output, and an app that replaces it has the same state.
     let registry = Registry::of(&job).owned_by(format!("{}, {}", launch.checkpoints, spec.state));
@@ -234,9 +234,10 @@ fn run_role(
                     (AppPlan::new(Identity::default(), 0), Some(error.to_string()))
                 }
             };
+            let spec = order.spec.clone();
             let config = AppConfig { cluster, order, incarnation, masters, plan };
             let process = match refusal {
-                None => AppProcess::<NoFaults>::new(config),
+                None => AppProcess::<NoFaults>::new(config).autoscaled(&spec, followers),
                 Some(reason) => AppProcess::refusing(config, reason),
             };
             run.run(process, worker)

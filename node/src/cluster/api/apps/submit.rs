@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use gear_core::compat::JobArguments;
 use gear_core::control::{AppSpec, ClusterStatus, Reply, Request, Resources, WorkerStatus};
 use gear_core::id::{AppTerm, NodeId, RequestId};
 use gear_core::master::duties::{EXECUTORS_PER_APP_MAX, lowest_inherited_term};
@@ -12,6 +13,7 @@ use super::binaries::spread;
 use super::forgotten::{UnknownApp, avoid_old_state, check_state, unknown_app};
 use super::locality::tell_input;
 use super::savepoints::{find_savepoint, note_on};
+use crate::cluster::api::changes::autoscaling::check_range;
 use crate::cluster::api::changes::versions::submitted;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::http::extract::{Idempotency, Json as Body};
@@ -117,6 +119,7 @@ async fn start(
         note = note_on(api, &from).await?;
         request.from = Some(from);
     }
+    check_range(api, digest, &request.arguments).await?;
     let description = api.describer().describe(digest, &request.arguments).await?;
     if !description.problems.is_empty() {
         return Err(Problem::new(Code::BadJob, description.problems.join("\n")));
@@ -235,6 +238,12 @@ fn spec(
     let slots: u64 = workers().map(|it| u64::from(it.capacity.slots)).sum();
     let each = request.slots.unwrap_or(1);
     let most = u32::try_from(slots / u64::from(each)).unwrap_or(u32::MAX).max(1);
+    let has_range = JobArguments::parse(&description.arguments).range().is_some();
+    if has_range && request.executors.is_some() {
+        let what = "an app has a fixed number of executors or a range, but not both";
+        return Err(Problem::new(Code::BadRequest, what));
+    }
+    let most = if has_range { u32::MAX } else { most };
     let executors = request.executors.unwrap_or_else(|| description.parallelism.clamp(1, most));
     // Each worker reserves the memory of one slot for app masters, which take no slot.
     let share = workers().map(|it| it.capacity.memory / (u64::from(it.capacity.slots) + 1));

@@ -16,6 +16,7 @@ use gear_core::flow::state::lsm::{
 use gear_core::flow::state::{SNAPSHOT_HEADER, SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE};
 use object_store::{GetOptions, ObjectStore};
 
+use super::autoscaling::check_range;
 use crate::cluster::api::apps::forgotten::check_state;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::{Api, Backend, Describer, Digest};
@@ -48,6 +49,9 @@ pub(super) fn refused(refusal: &Refusal) -> Problem {
         Refusal::PartAtMostOnce => {
             let what = "an app with --guarantee at-most-once can only be replaced as a whole";
             return Problem::new(Code::Refused, format!("{what}: {whole}"));
+        }
+        Refusal::ScalesItself(..) => {
+            ": --executors gives it another range, or a fixed number".into()
         }
         Refusal::PartUnsupported => format!(": {whole}"),
         Refusal::Part(PartError::Others { .. }) => {
@@ -108,10 +112,10 @@ pub(super) async fn plan(
     request: &ChangeRequest,
 ) -> Result<Planned, Problem> {
     let describer = api.describer();
-    let is_sst_file = request.part(app.outcome.is_some()).is_some();
+    let is_part = request.part(app.outcome.is_some()).is_some();
     // Without its binary, an app can still be replaced as a whole.
     let old = describer.describe_app(app).await;
-    let old = if is_sst_file { Some(old?) } else { old.ok() };
+    let old = if is_part { Some(old?) } else { old.ok() };
     let (all, _) = api.apps().await?;
     let mut facts = Facts::default();
     (facts.app, facts.spec, facts.outcome) = (app.app, app.spec.clone(), app.outcome.clone());
@@ -122,6 +126,7 @@ pub(super) async fn plan(
     let digest = Digest::from_bytes(&next.binary).ok_or_else(|| {
         Problem::not_found(format!("the masters do not know the binary of {}", app.app))
     })?;
+    check_range(api, digest, &next.arguments).await?;
     if request.inherits_tasks() {
         forget_gone(describer, digest, &mut next).await?;
     }
@@ -131,7 +136,7 @@ pub(super) async fn plan(
     }
     facts.new = job(&new);
     if let (true, Some(old), Some(binary)) =
-        (is_sst_file, &mut facts.old, Digest::from_bytes(&app.spec.binary))
+        (is_part, &mut facts.old, Digest::from_bytes(&app.spec.binary))
     {
         old.streams = describer.streams(binary, app.spec.job_arguments()).await.as_deref().cloned();
         facts.new.streams = describer.streams(digest, &next.arguments).await.as_deref().cloned();

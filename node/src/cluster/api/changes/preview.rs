@@ -136,7 +136,7 @@ impl ChangePreview {
     }
 }
 
-async fn preview_of(
+pub(super) async fn preview_of(
     api: &Api,
     app: AppStatus,
     request: &ChangeRequest,

@@ -28,8 +28,9 @@ pub(super) async fn as_scaled(api: &Api, app: AppStatus) -> Result<AppStatus, Pr
     let job = api.describer().describe_app(&app).await.ok();
     let Some(graph) = job.as_ref().and_then(|job| job.graph.as_ref()) else { return Ok(app) };
     let changed = changed_parallelism(record, &app.spec, graph);
-    if changed.is_empty() {
-        return Ok(app);
+    let Some(tasks) = changed.values().next() else { return Ok(app) };
+    if let Some(range) = app.spec.range() {
+        return Ok(AppStatus { spec: app.spec.resized(*tasks, Some(range)), ..app });
     }
     let arguments = JobArguments::parse(app.spec.job_arguments()).with_tasks(&changed).into_words();
     Ok(AppStatus { spec: app.spec.with_arguments(arguments), ..app })

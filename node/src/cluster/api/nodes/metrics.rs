@@ -46,9 +46,11 @@ async fn scrape_within(api: &Api, most: Duration) -> Scrape {
         let cluster = api.cluster().await.ok();
         let leads = cluster.as_ref().is_some_and(|it| it.leader == Some(here));
         let apps = if leads { api.apps().await.ok() } else { None };
-        (cluster, apps)
+        let wanted = if leads { api.autoscaling().await.ok() } else { None };
+        (cluster, apps, wanted)
     };
-    let (cluster, apps) = timeout(most, known).await.unwrap_or_default();
+    let (cluster, apps, wanted) = timeout(most, known).await.unwrap_or_default();
+    api.0.metrics.set_nodes_wanted(wanted.and_then(|it| it.nodes_wanted));
     let mut summaries = Vec::new();
     if let Some((all, false)) = apps {
         let current = current(&all);

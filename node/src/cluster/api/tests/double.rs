@@ -246,7 +246,10 @@ impl Backend for Double {
             let reason = self.waits.lock().expect("not poisoned").clone();
             return Answer::Refused { reason };
         }
-        let read = matches!(request, Request::Apps | Request::Cluster | Request::Health);
+        let read = matches!(
+            request,
+            Request::Apps | Request::Cluster | Request::Health | Request::Autoscaling
+        );
         if let Some(refused) = self.refuses.lock().expect("not poisoned").clone().filter(|_| !read)
         {
             return refused;
@@ -267,6 +270,7 @@ impl Backend for Double {
                 Reply::Apps { stale: self.is_stale.load(Ordering::Relaxed), apps }
             }
             Request::Cluster => Reply::Cluster(self.cluster()),
+            Request::Autoscaling => Reply::Autoscaling(Default::default()),
             Request::Health => Reply::Health(self.health.lock().expect("not poisoned").clone()),
             Request::Update { only_check: true, .. } => Reply::Done,
             Request::Submit(_) | Request::Restart { .. } | Request::Update { .. } => {

@@ -25,11 +25,11 @@ impl AppState {
                 let runs = |grant: &Grant| matches!(grant.state, ProcessState::Running { .. });
                 let all = status.app_master.iter().chain(status.executors.values());
                 let running = all.filter(|grant| runs(grant)).count() as u64;
-                if running == u64::from(status.spec.executors) + 1 {
-                    Self::Running
-                } else {
-                    Self::Waiting
-                }
+                let has_all = match status.spec.range() {
+                    Some(range) => running > range.min.into() && status.app_master.iter().any(runs),
+                    None => running == u64::from(status.spec.executors) + 1,
+                };
+                if has_all { Self::Running } else { Self::Waiting }
             }
         }
     }
@@ -50,7 +50,10 @@ impl From<&AppStatus> for AppSummary {
             },
             committed: of.committed.0,
             executors_running: u32::try_from(running).unwrap_or(u32::MAX),
-            executors: of.spec.executors,
+            executors: of
+                .spec
+                .range()
+                .map_or(of.spec.executors, |it| it.clamp(of.executors.len() as u32)),
             restarts: of.restarts,
             priority: of.spec.priority,
             ..Self::default()

@@ -5,6 +5,7 @@
 //! times are in seconds since 1970.
 
 mod apps;
+mod autoscaling;
 mod checkup;
 mod cluster;
 mod incidents;
@@ -16,6 +17,7 @@ pub use apps::{
     AppDates, AppDetail, AppErrors, AppFailure, ExecutorInfo, LogEnd, Logs, PlacedProcess,
     SavepointInfo, Spec, VersionInfo,
 };
+pub(crate) use autoscaling::{AutoscaleRequest, AutoscaledApp, Autoscaling, ScalingDecision};
 pub use checkup::{
     CheckedNode, ClusterCheckup, Finding, NodeCheckup, PeerCheckup, Reach, Severity,
 };

@@ -9,7 +9,6 @@ use std::sync::{Mutex, PoisonError};
 
 use gear_connectors::model::ModelDisk;
 use gear_core::api::{Process, ProcessContext, States};
-use gear_core::compat::JobArguments;
 use gear_core::control::{AppSpec, ExecutorRange};
 use gear_core::dag::fit_to_range;
 use gear_core::dsl::{App, Job, Settings};
@@ -234,9 +233,7 @@ impl Jobs for Autoscaled {
 
 impl Work for Autoscaled {
     fn specs(&self) -> Vec<AppSpec> {
-        let range = self.plan.range;
-        let arguments = JobArguments::parse(&[]).with_size(range.min, Some(range)).into_words();
-        vec![AppSpec { arguments, ..super::spec(NAME, range.min) }]
+        vec![super::spec(NAME, 1).resized(1, Some(self.plan.range))]
     }
 
     fn version(&self, of: &AppSpec, number: u64, _: bool) -> Option<AppSpec> {

@@ -5,16 +5,18 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use gear_core::compat::JobArguments;
 use gear_core::time::EventTime;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
+use super::autoscaling;
 use super::lines::Lines;
 use super::output::{Output, bytes, count, staleness, table, warning};
 use super::{CliError, CliResult, savepoints};
 use crate::cluster::api::types::{
-    AppDetail, AppLive, AppState, AppSummary, AppView, AppWhy, ClockHolder, Dag, Done, LogEnd,
-    Logs as LogEnds, NodeEntry, PlacedProcess, QuarantineDropped, QuarantineGroup,
+    AppDetail, AppLive, AppState, AppSummary, AppView, AppWhy, AutoscaledApp, ClockHolder, Dag,
+    Done, LogEnd, Logs as LogEnds, NodeEntry, PlacedProcess, QuarantineDropped, QuarantineGroup,
     QuarantineReplayed, QuarantineSummary, Submitted, TaskInfo,
 };
 use crate::cluster::api::{Code, Problem, SAVEPOINT_TIME_MAX};
@@ -183,8 +185,18 @@ pub(super) async fn show(client: &Client, what: &App, mut out: Output<'_>) -> Cl
     let stale = staleness(client, out.json);
     let nodes = if out.json { None } else { client.get("/api/v1/nodes").await.ok() };
     let nodes: Vec<NodeEntry> = nodes.unwrap_or_default();
+    let has_range = !out.json && JobArguments::parse(&detail.spec.arguments).range().is_some();
+    let scaled = if has_range { autoscaling::status(client).await.ok() } else { None };
+    let scaled = scaled.iter().flat_map(|it| &it.apps).find(|it| it.app == detail.summary.app);
     out.show(&detail, || {
-        stale + &text(&detail, &dag.unwrap_or_default().output, &view.unwrap_or_default(), &nodes)
+        stale
+            + &text(
+                &detail,
+                &dag.unwrap_or_default().output,
+                &view.unwrap_or_default(),
+                &nodes,
+                scaled,
+            )
     })
 }
 
@@ -193,6 +205,7 @@ fn text(
     output: &BTreeMap<String, String>,
     view: &AppView,
     nodes: &[NodeEntry],
+    scaled: Option<&AutoscaledApp>,
 ) -> Lines {
     let AppDetail { summary, spec, .. } = detail;
     let mut text =
@@ -205,6 +218,7 @@ fn text(
     line("reason", summary.shown_reason());
     line("epoch", count(summary.committed));
     line("executors", format!("{} of {}", summary.executors_running, summary.executors));
+    scaled.into_iter().flat_map(autoscaling::lines).for_each(|(name, text)| line(name, text));
     line("restarts", summary.restarts.to_string());
     line("submitted", dated(summary.submitted_at, summary.by.as_deref()));
     line("ended", dated(summary.ended_at, None));
@@ -595,103 +609,4 @@ fn fresh(before: &[LogEnd], now: &[LogEnd]) -> Vec<LogEnd> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_log_that_is_followed_shows_each_line_once() {
-        let log = |process: &str, text: &str| LogEnd {
-            address: None,
-            node: "1".into(),
-            process: process.into(),
-            text: text.into(),
-            cut: true,
-        };
-        let before = [log("a", "one\ntwo\n"), log("b", "x\n"), log("c", "old\n")];
-        let now =
-            [log("a", "two\nthree\n"), log("b", "x\n"), log("c", "new\n"), log("d", "first\n")];
-        let told = fresh(&before, &now).into_iter().map(|it| (it.process, it.text));
-        let expected = [("a", "three\n"), ("c", "new\n"), ("d", "first\n")];
-        let expected = expected.map(|(process, text)| (process.to_owned(), text.to_owned()));
-        assert_eq!(told.collect::<Vec<_>>(), expected);
-    }
-
-    #[test]
-    fn an_app_that_has_failed_is_listed_until_it_is_started_again() {
-        let app = |app, name: &str, state| AppSummary {
-            app,
-            name: name.into(),
-            state,
-            ..AppSummary::default()
-        };
-        let mut apps = vec![
-            app(1, "a", AppState::Failed),
-            app(2, "b", AppState::Failed),
-            app(3, "c", AppState::Stopped),
-            app(4, "a", AppState::Running),
-        ];
-        keep_current(&mut apps);
-        assert_eq!(apps.iter().map(|app| app.app).collect::<Vec<_>>(), [2, 4]);
-    }
-
-    #[test]
-    fn who_ends_a_version_by_its_number_hears_of_the_next_one() {
-        let app = |app, name: &str, state| {
-            let name = name.into();
-            AppSummary { app, name, state, ..AppSummary::default() }
-        };
-        let all = [
-            app(1, "words", AppState::Running),
-            app(2, "other", AppState::Running),
-            app(3, "words", AppState::Stopped),
-            app(4, "words", AppState::Waiting),
-        ];
-        let next = ["1", "words", "2", "4", "9"].map(|name| followed_by(name, &all));
-        assert_eq!(next, [Some(4), None, None, None, None]);
-    }
-
-    #[test]
-    fn a_silent_partition_is_named_as_what_holds_the_watermark_back() {
-        let mut holder = ClockHolder {
-            task: "p0[2]".into(),
-            processor: "clicks".into(),
-            source: Some("clicks".into()),
-            partition: Some("clicks#4".into()),
-            since_seconds: Some(3),
-            ..ClockHolder::default()
-        };
-        assert_eq!(held_back(&holder), "held back by `clicks` (task 2)");
-        holder.since_seconds = Some(40);
-        let expected = "held back by `clicks` (task 2): partition clicks#4 of clicks had its last \
-                        record 40 s ago";
-        assert_eq!(held_back(&holder), expected);
-    }
-
-    #[test]
-    fn what_a_job_has_said_stays_text() {
-        let said = "a\x1b[2J\nstate  fine";
-        let mut detail = AppDetail::default();
-        detail.summary.reason = said.into();
-        detail.spec.arguments = vec![said.into()];
-        let shown = text(&detail, &BTreeMap::new(), &AppView::default(), &[]);
-        assert_eq!(shown.as_str().matches(r"a\u001b[2J\nstate  fine").count(), 2, "{shown:?}");
-        let (node, process) = ("1".into(), "executor-1".into());
-        let logs =
-            vec![LogEnd { address: None, node, process, text: "a\x1b[2J\tb\n".into(), cut: false }];
-        let shown = log_text(&LogEnds { logs, missing: Vec::new() });
-        assert_eq!(shown.as_str(), "== executor-1 on node 1\na\\u001b[2J\tb\n\n");
-    }
-
-    #[test]
-    fn a_date_has_its_zone_and_the_name_of_a_token() {
-        assert_eq!(dated(Some(1_795_161_600), Some("anna")), "2026-11-20T08:00:00Z by anna");
-        assert_eq!(dated(Some(1_795_161_600), None), "2026-11-20T08:00:00Z");
-        assert_eq!(dated(None, None), "");
-    }
-
-    #[test]
-    fn a_name_stays_one_part_of_the_path() {
-        assert_eq!(path("word-count_2"), "/api/v1/apps/word-count_2");
-        assert_eq!(path("a/b ?"), "/api/v1/apps/a%2Fb%20%3F");
-    }
-}
+mod tests;

@@ -1,0 +1,88 @@
+//! Endpoints for apps that scale themselves within a range of executors.
+
+use std::time::SystemTime;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use gear_core::change::ChangeRequest;
+use gear_core::compat::JobArguments;
+use gear_core::control::{AUTOSCALING_SINCE, Decision, ExecutorRange};
+
+use super::preview::preview_of;
+use super::versions::change;
+use crate::cluster::api::apps::TAG;
+use crate::cluster::api::http::errors::{Code, Problem};
+use crate::cluster::api::http::extract::{Forwarded, Idempotency, Json as Body};
+use crate::cluster::api::types::{
+    AutoscaleRequest, AutoscaledApp, Autoscaling, ChangePreview, ScalingDecision, Submitted,
+};
+use crate::cluster::api::{Api, Digest};
+use crate::cluster::metrics::since_epoch;
+
+/// Refuses arguments with a range of executors if the leader or the job is too old for one.
+pub(crate) async fn check_range(
+    api: &Api,
+    binary: Digest,
+    arguments: &[String],
+) -> Result<(), Problem> {
+    let arguments = JobArguments::parse(arguments);
+    let Some(range) = arguments.range() else { return Ok(()) };
+    api.autoscaling().await?;
+    let without = arguments.with_size(range.min, None).with_tasks_only_of(|_| false).into_words();
+    if api.describer().describe(binary, &without).await?.wire.highest < AUTOSCALING_SINCE {
+        let what = "the job was built with a version of Gear that cannot scale itself: build it \
+                    again, or give the app a fixed number with --executors";
+        return Err(Problem::new(Code::BadJob, what));
+    }
+    Ok(())
+}
+
+impl AutoscaleRequest {
+    fn to_change(&self) -> Result<ChangeRequest, Problem> {
+        let range = ExecutorRange::new(self.min, self.max);
+        range.map(ChangeRequest::Autoscale).map_err(|why| Problem::new(Code::BadRequest, why))
+    }
+}
+
+/// Shows how many nodes the cluster wants, and the decisions of the apps that scale themselves.
+#[utoipa::path(get, path = "/autoscaling", operation_id = "get_autoscaling", tag = TAG,
+    responses((status = 200, body = Autoscaling), (status = "default", body = Problem)))]
+pub(crate) async fn get(State(api): State<Api>) -> Result<Json<Autoscaling>, Problem> {
+    let (status, now) = (api.autoscaling().await?, since_epoch(SystemTime::now()));
+    let dated = |it: Decision| ScalingDecision { at: now - it.age.as_secs_f64(), text: it.text };
+    let apps = status.apps.into_iter().map(|(app, it)| AutoscaledApp {
+        app: app.0,
+        min: it.range.min,
+        max: it.range.max,
+        wanted: it.wanted,
+        decisions: it.decisions.into_iter().map(dated).collect(),
+    });
+    Ok(Json(Autoscaling { nodes_wanted: status.nodes_wanted, apps: apps.collect() }))
+}
+
+/// Lets an app scale itself within a range of executors. Another version replaces it.
+#[utoipa::path(post, path = "/apps/{app}/autoscale", tag = TAG, request_body = AutoscaleRequest,
+    params(("app" = String, Path), ("idempotency-key" = Option<String>, Header)),
+    responses((status = 200, body = Submitted), (status = "default", body = Problem)))]
+pub(crate) async fn autoscale(
+    State(api): State<Api>,
+    Path(app): Path<String>,
+    forwarded: Forwarded,
+    Idempotency(id): Idempotency,
+    Body(request): Body<AutoscaleRequest>,
+) -> Result<Json<Submitted>, Problem> {
+    change(&api, id, api.app(&app).await?, &request.to_change()?, forwarded).await
+}
+
+/// What an app would do with a range of executors.
+#[utoipa::path(post, path = "/apps/{app}/autoscale/preview", tag = TAG,
+    request_body = AutoscaleRequest, params(("app" = String, Path)),
+    operation_id = "preview_autoscale",
+    responses((status = 200, body = ChangePreview), (status = "default", body = Problem)))]
+pub(crate) async fn preview(
+    State(api): State<Api>,
+    Path(app): Path<String>,
+    Body(request): Body<AutoscaleRequest>,
+) -> Result<Json<ChangePreview>, Problem> {
+    preview_of(&api, api.app(&app).await?, &request.to_change()?).await
+}

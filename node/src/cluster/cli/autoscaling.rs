@@ -1,0 +1,61 @@
+//! The option `--executors` with a range, and what `app` shows of it.
+
+use std::str::FromStr;
+
+use gear_core::control::ExecutorRange;
+
+use super::apps::dated;
+use super::{CliError, CliResult};
+use crate::cluster::api::Code;
+use crate::cluster::api::types::{AutoscaledApp, Autoscaling};
+use crate::cluster::client::{Client, ClientError};
+
+const DECISIONS_SHOWN: usize = 5;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Executors {
+    Fixed(u32),
+    Range(ExecutorRange),
+}
+
+impl FromStr for Executors {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text.contains("..") {
+            return text.parse().map(Self::Range);
+        }
+        text.parse().map(Self::Fixed).map_err(|_| "write a number, or a range such as 2..16".into())
+    }
+}
+
+impl Executors {
+    pub(super) const fn fixed(self) -> Option<u32> {
+        if let Self::Fixed(count) = self { Some(count) } else { None }
+    }
+
+    pub(super) const fn range(self) -> Option<ExecutorRange> {
+        if let Self::Range(range) = self { Some(range) } else { None }
+    }
+}
+
+/// Fails if the node or its leader is too old: it would run the job without ever scaling it.
+pub(super) async fn status(client: &Client) -> CliResult<Autoscaling> {
+    client.get("/api/v1/autoscaling").await.map_err(|error| match error {
+        ClientError::Problem(problem) if problem.code == Code::NotFound => CliError::Failed(
+            "the node runs an earlier version of Gear, which knows no range of executors: upgrade \
+             all nodes first"
+                .into(),
+        ),
+        other => other.into(),
+    })
+}
+
+/// The range of an app and its last decisions, each line with its name.
+pub(super) fn lines(app: &AutoscaledApp) -> impl Iterator<Item = (&'static str, String)> {
+    let last = &app.decisions[app.decisions.len().saturating_sub(DECISIONS_SHOWN)..];
+    let last =
+        last.iter().map(|it| ("", format!("{}: {}", dated(Some(it.at as u64), None), it.text)));
+    let range = format!("{}..{} executors, wants {}", app.min, app.max, app.wanted);
+    [("autoscaling", range)].into_iter().chain(last)
+}
