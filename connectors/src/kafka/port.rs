@@ -56,8 +56,8 @@ pub trait Consumer: Send {
         None
     }
 
-    /// Where partitions end at least, by their numbers in the last [`Request::Fetch`]. Only needed
-    /// if the task takes no events, and so does not hear of [`Event::Ends`].
+    /// Where partitions end at least, by their numbers in the last [`Request::Fetch`]. A task that
+    /// is behind hears of [`Event::Ends`] only after the records before it.
     fn later_ends(&self) -> Vec<(u32, u64)> {
         Vec::new()
     }

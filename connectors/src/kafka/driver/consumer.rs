@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::sync::mpsc::{
     Receiver, Sender, SyncSender, TryRecvError, TrySendError, channel, sync_channel,
 };
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -18,14 +18,15 @@ use super::connection::{
     ALONE_MAX, ConsumerEvents, POLL, RdConsumer, addresses, client, count, count_in_time, end,
     knows_a_broker, refuses, with_brokers,
 };
+use super::ends::{Ends, EndsWatch};
 use super::errors::{Errors, is_unknown};
 use super::fetched::{Fetched, Fetcher};
 use super::numbers::PartitionNumbers;
-use super::offsets::{ask, explain, look_up};
+use super::offsets::{explain, look_up};
 use super::pauses::Pauses;
 use crate::kafka::error::KafkaError;
 use crate::kafka::port::{
-    Batch, Consumer, Consumers, Event, Fetch, NO_TIMESTAMP, OffsetSpec, Request, TopicPartition,
+    Batch, Consumer, Consumers, Event, Fetch, NO_TIMESTAMP, Request, TopicPartition,
 };
 use crate::kafka::record::{Header, Headers};
 use crate::kafka::settings::ClientSettings;
@@ -47,11 +48,6 @@ const REPORT_EVERY: Duration = Duration::from_millis(50);
 /// Pause before the thread looks again whether the task has room for an event: the first and the
 /// longest.
 const FULL: (Duration, Duration) = (Duration::from_micros(100), Duration::from_millis(100));
-/// If the task takes no event for this time, the thread asks where the partitions end, and again
-/// after each such time. People want to know the lag of a job that is stuck.
-const BLOCKED: Duration = Duration::from_secs(5);
-/// Timeout of this request. A task that takes events again may have to wait for the answer.
-const ENDS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an error of a connection counts. The library repeats it every 30 s as long as it lasts.
 const BROKEN_MAX: Duration = Duration::from_secs(60);
 
@@ -81,7 +77,7 @@ impl Consumers for RdConsumers {
         let (sender, events) = sync_channel(QUEUE_BATCHES);
         let (give, spent) = channel();
         let cluster = Arc::new(OnceLock::new());
-        let later_ends = Arc::new(Mutex::new(Vec::new()));
+        let later_ends = Ends::default();
         let reader = Reader {
             fetcher: Fetcher::new(client),
             settings: settings.clone(),
@@ -99,7 +95,7 @@ impl Consumers for RdConsumers {
             alone_since: None,
             addresses: Vec::new(),
             cluster: Arc::clone(&cluster),
-            later_ends: Arc::clone(&later_ends),
+            watch: EndsWatch::new(later_ends.clone()),
             spent,
         };
         let thread = thread::Builder::new().name("gear-kafka-read".to_owned());
@@ -129,7 +125,7 @@ struct Handle {
     give: Sender<Batch>,
     settings: ClientSettings,
     cluster: Arc<OnceLock<String>>,
-    later_ends: Arc<Mutex<Vec<(u32, u64)>>>,
+    later_ends: Ends,
 }
 
 // Sending fails only if the thread has ended, and the next poll reports that.
@@ -163,7 +159,7 @@ impl Consumer for Handle {
     }
 
     fn later_ends(&self) -> Vec<(u32, u64)> {
-        self.later_ends.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.later_ends.lock().iter().map(|(number, end)| (*number, *end)).collect()
     }
 }
 
@@ -194,8 +190,7 @@ struct Reader {
     addresses: Vec<String>,
     /// The id of the cluster, once it is known.
     cluster: Arc<OnceLock<String>>,
-    /// Where partitions ended when the task last took no events for some time, by their numbers.
-    later_ends: Arc<Mutex<Vec<(u32, u64)>>>,
+    watch: EndsWatch,
     spent: Receiver<Batch>,
 }
 
@@ -302,7 +297,7 @@ impl Reader {
         self.failed_at.clear();
         self.pauses = Pauses::default();
         self.errors.clear();
-        self.later_ends.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.watch.ends.lock().clear();
         self.batch.clear(round);
         let named = from.iter().map(|Fetch { partition: it, .. }| it);
         let named = named.map(|it| (it.topic.as_str(), it.partition as i32));
@@ -363,6 +358,7 @@ impl Reader {
         if self.round > 0 {
             self.batch.set_topic_ids(self.client().context().topic_ids());
         }
+        self.watch.refresh(&self.fetcher, &self.numbers, false);
         self.hand_over(events)?;
         self.report_errors(events)?;
         if let Some((code, said, place)) = failure {
@@ -413,34 +409,10 @@ impl Reader {
     /// Gives the task an event. While it takes none, the library goes on to write reports, which
     /// would fill the memory of a job whose output is blocked for hours.
     fn give(&mut self, event: Event, events: &SyncSender<Event>) -> Result<(), TaskGone> {
-        let mut asked = Instant::now();
         give(event, events, || {
             self.listen();
-            if asked.elapsed() >= BLOCKED {
-                self.ask_for_ends();
-                asked = Instant::now();
-            }
+            self.watch.refresh(&self.fetcher, &self.numbers, true);
         })
-    }
-
-    /// Asks where the partitions end. A client whose queue is full fetches nothing, and so it does
-    /// not hear of new records.
-    fn ask_for_ends(&self) {
-        let (mut numbers, mut partitions) = (Vec::new(), Vec::new());
-        for (topic, of) in &self.numbers.all {
-            for (partition, number) in of {
-                numbers.push(*number);
-                let partition = *partition as u32;
-                partitions.push(TopicPartition { topic: topic.clone(), partition });
-            }
-        }
-        let partitions: Vec<_> = partitions.iter().collect();
-        // Without an answer now, there is one next time.
-        let found = ask(self.client(), OffsetSpec::Latest, &partitions, ENDS_TIMEOUT);
-        let Ok(found) = found else { return };
-        let ends = numbers.into_iter().zip(found);
-        let ends = ends.filter_map(|(number, end)| Some((number, end.ok()??))).collect();
-        *self.later_ends.lock().unwrap_or_else(PoisonError::into_inner) = ends;
     }
 
     fn hand_over(&mut self, events: &SyncSender<Event>) -> Result<(), TaskGone> {

@@ -14,9 +14,9 @@ use std::slice;
 use std::time::Duration;
 
 use rdkafka::bindings::{
-    rd_kafka_consume_batch_queue, rd_kafka_header_get_all, rd_kafka_message_destroy,
-    rd_kafka_message_errstr, rd_kafka_message_headers, rd_kafka_message_t,
-    rd_kafka_message_timestamp, rd_kafka_queue_destroy, rd_kafka_queue_forward,
+    rd_kafka_consume_batch_queue, rd_kafka_get_watermark_offsets, rd_kafka_header_get_all,
+    rd_kafka_message_destroy, rd_kafka_message_errstr, rd_kafka_message_headers,
+    rd_kafka_message_t, rd_kafka_message_timestamp, rd_kafka_queue_destroy, rd_kafka_queue_forward,
     rd_kafka_queue_get_partition, rd_kafka_queue_new, rd_kafka_queue_t, rd_kafka_resp_err_t,
     rd_kafka_timestamp_type_t, rd_kafka_topic_name,
 };
@@ -89,6 +89,23 @@ impl<C: ConsumerContext + 'static> Fetcher<C> {
             }
         }
         Ok(())
+    }
+
+    /// Where a partition ended according to the last fetch. This asks no broker.
+    pub(super) fn fetched_end(&self, topic: &str, partition: i32) -> Option<u64> {
+        let (client, name) = (self.client.client().native_ptr(), CString::new(topic).ok()?);
+        let (mut low, mut high) = (0, 0);
+        // SAFETY: the client is alive, and the name and both offsets outlive the call.
+        let result = unsafe {
+            rd_kafka_get_watermark_offsets(
+                client,
+                name.as_ptr(),
+                partition,
+                &raw mut low,
+                &raw mut high,
+            )
+        };
+        u64::try_from(high).ok().filter(|_| result == OK)
     }
 
     /// Calls `each` for the fetched records, until it breaks or there are no more; the rest stays

@@ -3,6 +3,7 @@
 mod client_events;
 mod connection;
 mod consumer;
+mod ends;
 mod errors;
 mod fetched;
 mod marks;
