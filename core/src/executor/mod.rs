@@ -24,7 +24,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use self::time_slices::SlowStep;
+use self::time_slices::{Parked, SlowStep};
 use crate::dag::Graph;
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults, NoFaults};
@@ -109,6 +109,8 @@ struct Deployed<F: Faults> {
     routes: Vec<Route>,
     /// What the functions of the job have recorded. The driver has it while they run.
     metrics: Option<Box<OwnMetrics>>,
+    /// Set while it has nothing to do.
+    parked: Option<Parked>,
 }
 
 /// The tasks of one thread or process.
@@ -262,6 +264,14 @@ impl<F: Faults> Executor<F> {
         if self.stopped {
             return;
         }
+        // What comes over a channel wakes only its task.
+        use Message::{Credit, Item, Receipts};
+        if !matches!(
+            input,
+            Input::Message { message: Item { .. } | Credit { .. } | Receipts(_), .. }
+        ) {
+            self.wake_all();
+        }
         match input {
             Input::Message { message, .. } => self.on_message(message, world, fx),
             Input::Stored { token, reply } => {
@@ -409,6 +419,7 @@ impl<F: Faults> Executor<F> {
     fn sender(&mut self, channel: ChannelId, attempt: Attempt) -> Option<(&mut Task<F>, usize)> {
         let (index, slot) = self.senders.get(channel)?;
         let there = &mut self.tasks[index];
+        there.parked = None;
         (there.attempt == attempt).then_some((&mut there.task, slot))
     }
 
@@ -422,7 +433,7 @@ impl<F: Faults> Executor<F> {
         if let Some((task, input)) = self.receivers.get(channel)
             && self.tasks[task].attempt == attempt
         {
-            self.tasks[task].task.receive(input, item);
+            self.tasks[task].receive(input, item);
             return;
         }
         let receiver = self.receiver(channel);
@@ -513,6 +524,7 @@ impl<F: Faults> Executor<F> {
                 serial: self.serials,
                 routes: Vec::new(),
                 metrics,
+                parked: None,
             });
         }
         // To drop this can take long as well.
@@ -583,6 +595,7 @@ impl<F: Faults> Executor<F> {
         self.keep_pace(checks, fx);
         if checks {
             self.check_memory(fx);
+            self.wake_all();
         }
     }
 

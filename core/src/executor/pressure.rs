@@ -128,6 +128,7 @@ impl<F: Faults> Executor<F> {
             if pressure != self.pacing.pressure {
                 self.pacing.pressure = pressure;
                 self.throttle_sources();
+                self.wake_all();
                 has_news = true;
             }
         }

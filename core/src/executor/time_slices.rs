@@ -3,7 +3,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use super::{Activity, Executor, Route};
+use super::{Activity, Deployed, Executor, Route};
 use crate::effect::Effect;
 use crate::fault::Faults;
 use crate::flow::chain::push::Pause;
@@ -53,6 +53,24 @@ impl SlowStep {
     }
 }
 
+/// A parked task gets a time slice after this long if others do: the wall clock may have been set.
+const PARKED_MAX: Duration = Duration::from_millis(10);
+
+/// A task has nothing to do until its deadline, unless something comes for it. Rounds leave it out,
+/// or else each record would cost a step of every task of the executor.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Parked {
+    deadline: Option<Time>,
+    until: Time,
+}
+
+impl<F: Faults> Deployed<F> {
+    pub(super) fn receive(&mut self, input: usize, item: Item) {
+        self.parked = None;
+        self.task.receive(input, item);
+    }
+}
+
 /// The result of a task's step.
 struct Step {
     turn: Turn,
@@ -66,6 +84,10 @@ impl<F: Faults> Executor<F> {
     /// the others, because watermarks need none.
     pub fn hold_senders_to(&mut self, crowded: BTreeSet<ExecutorId>) {
         self.crowded = crowded;
+    }
+
+    pub(super) fn wake_all(&mut self) {
+        self.tasks.iter_mut().for_each(|there| there.parked = None);
     }
 
     fn is_held(&self, index: usize) -> bool {
@@ -102,7 +124,11 @@ impl<F: Faults> Executor<F> {
     pub fn turn(&mut self, index: usize, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
         let began = world.now;
         self.pacing.now = began;
-        let turn = match self.slow.take_turn() {
+        let slow = self.slow.take_turn();
+        if let Some(parked) = self.tasks[index].parked.filter(|it| began < it.until) {
+            return Turn::Waits(parked.deadline);
+        }
+        let turn = match slow {
             Some(took) => self.catch_up(index, began + took.min(STEP_TARGET), world, fx),
             None => self.usual_turn(index, world, fx),
         };
@@ -180,7 +206,7 @@ impl<F: Faults> Executor<F> {
             may_continue &= matches!(item, Item::Batch(_));
             match self.tasks[number].routes[slot] {
                 Route::Local { task, input } => {
-                    self.tasks[task].task.receive(input, item);
+                    self.tasks[task].receive(input, item);
                     turn = Turn::Busy;
                 }
                 Route::Remote(_) if is_too_large(&item) => {
@@ -209,6 +235,15 @@ impl<F: Faults> Executor<F> {
                 fx.push(Effect::Send { to: Place::Executor(to), message });
             }
         }
+        self.tasks[number].parked = match turn {
+            Turn::Busy => None,
+            // A driver without a clock may move the wall clock alone.
+            _ if !self.tasks[number].task.is_timed() => None,
+            Turn::Waits(deadline) => Some(Parked {
+                deadline,
+                until: deadline.unwrap_or(Time::MAX).min(began + PARKED_MAX),
+            }),
+        };
         Step { turn, may_continue }
     }
 }

@@ -479,18 +479,22 @@ impl<F: Faults> Task<F> {
             self.try_align(world)?;
             return Ok(Turn::Busy);
         }
-        if self.work.is_none() {
+        // Most watermarks of many senders change nothing, and need no step of their own.
+        while self.work.is_none() {
             let Some(input) = self.next_input() else {
                 return self.nothing_waits(world, fx);
             };
             let Some(item) = self.gate.pop(input) else {
                 return Ok(Turn::Waits(None));
             };
-            let clock = self.clock.current();
+            let (clock, is_watermark) = (self.clock.current(), matches!(item, Item::Watermark(_)));
             self.take_item(input, item, world)?;
             if self.clock.current() > clock {
                 // What is due now comes before the records of the batch that has moved the clock.
                 return Ok(Turn::Busy);
+            }
+            if !is_watermark || self.forward.is_some() {
+                break;
             }
         }
         // The operators may take the records out of the batch.

@@ -37,7 +37,12 @@ impl Steps {
 }
 
 impl<F: Faults> Task<F> {
-    /// One step: takes at most one item, or polls a source once. If the guard has a clock, `world`
+    /// True if its driver has a clock for steps.
+    pub(crate) const fn is_timed(&self) -> bool {
+        self.steps.is_some()
+    }
+
+    /// One step: takes at most one batch, or polls a source once. If the guard has a clock, `world`
     /// shows the time after the step.
     pub fn step(&mut self, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Turn {
         let limit = self.steps.filter(|_| !F::has(Fault::StepsWithoutLimit));
