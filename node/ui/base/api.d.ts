@@ -120,6 +120,17 @@ export type Audit = {
   duplicates: number;
   gaps: number;
 };
+export type AutoscaledApp = {
+  app: number;
+  decisions: ScalingDecision[];
+  max: number;
+  min: number;
+  wanted: number;
+};
+export type Autoscaling = {
+  apps: AutoscaledApp[];
+  nodes_wanted: number | null;
+};
 export type ChangePreview = {
   app: number;
   dag: Dag | null;
@@ -509,6 +520,10 @@ export type SavepointTaken = {
   from: string;
   name: string;
   note?: string;
+};
+export type ScalingDecision = {
+  at: number;
+  text: string;
 };
 export type Severity = "error" | "warning";
 export type ShunnedNode = {

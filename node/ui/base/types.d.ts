@@ -7,6 +7,7 @@ export type {
   AppHistory,
   AppMetrics,
   AppWhy,
+  Autoscaling,
   CheckedNode,
   ClusterCheckup,
   ClusterInfo,

@@ -207,6 +207,8 @@ function header({ watch, summary, view, committed }) {
   const now = watch.isLive ? view?.records_per_second : null;
   const state = view?.processors.reduce((all, it) => all + it.state_bytes, 0);
   const began = submitted(summary);
+  const scaled = watch.autoscaling;
+  const decision = scaled?.decisions.at(-1);
   return h(
     "header",
     { class: watch.isOld ? "app old" : "app" },
@@ -229,6 +231,15 @@ function header({ watch, summary, view, committed }) {
         )
       : null,
     hasEnded(summary) ? afterEnd(summary) : null,
+    decision &&
+      h(
+        "p",
+        { class: "reason" },
+        "Autoscaling, ",
+        when(decision.at),
+        ": ",
+        sentence(decision.text),
+      ),
     why(watch.model.sentences),
     h(
       "dl",
@@ -245,6 +256,7 @@ function header({ watch, summary, view, committed }) {
               ? summary.executors
               : `${summary.executors_running} of ${summary.executors}`,
           ),
+      scaled && fact("Range", `${scaled.min} to ${scaled.max}`),
       store.isJob ? null : fact("Restarts", summary.restarts),
       began ? fact(store.isJob ? "Started" : "Submitted", began) : null,
       summary.ended_at ? fact("Ended", when(summary.ended_at)) : null,

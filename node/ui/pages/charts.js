@@ -4,7 +4,7 @@ import { bytes, percent, rate, seconds } from "../base/format.js";
 import { Poll } from "../base/poll.js";
 import { keep, place } from "../base/route.js";
 import { redraw, store } from "../base/store.js";
-import { named, sentence } from "../base/text.js";
+import { named, sentence, visible } from "../base/text.js";
 import { h } from "../base/view.js";
 import { bars, line } from "../parts/chart.js";
 import { when } from "../parts/when.js";
@@ -76,6 +76,8 @@ export class Charts {
     this.poll = null;
     /** @type {Lineage | null} */
     this.lineage = null;
+    /** @type {{of: unknown[], answer: import("./lineage.js").Joined} | null} */
+    this.marked = null;
     /** The time under the pointer, in seconds since 1970. @type {number | null} */
     this.cursor = null;
     /** Whether the person can choose how far the charts go back. */
@@ -106,7 +108,8 @@ export class Charts {
       this.lineage = new Lineage(app, query);
     }
     const { isUnknown, problem } = this.poll;
-    const answer = this.poll.answer && this.lineage.before(this.poll.answer);
+    const joined = this.poll.answer && this.lineage.before(this.poll.answer);
+    const answer = joined && this.withDecisions(joined, watch.autoscaling?.decisions);
     if (isUnknown) return processor === null ? this.sinceOpened(watch) : null;
     if (!answer) return problem ? h("p", { class: "quiet" }, sentence(problem.message)) : null;
     const asked = this.hasSpans ? place().query.get("span") : null;
@@ -147,6 +150,20 @@ export class Charts {
       ),
       changes(answer.marks.filter((it) => it.at >= from)),
     ];
+  }
+
+  /**
+   * The history with a mark for each decision of the autoscaler.
+   * @param {import("./lineage.js").Joined} joined @param {{at: number, text: string}[]} [decisions]
+   */
+  withDecisions(joined, decisions) {
+    if (!decisions) return joined;
+    if (this.marked?.of[0] !== joined || this.marked.of[1] !== decisions) {
+      const own = decisions.map(({ at, text }) => ({ at, text: visible(text), style: "change" }));
+      const marks = [...joined.marks, ...own].sort((one, other) => one.at - other.at);
+      this.marked = { of: [joined, decisions], answer: { ...joined, marks } };
+    }
+    return this.marked.answer;
   }
 
   /**

@@ -1,6 +1,7 @@
 /** Looks at an app again and again, while its page is open and visible. */
 
 import { find, hasEnded } from "../base/apps.js";
+import { Poll } from "../base/poll.js";
 import { get, isUnknownEndpoint, problemOf } from "../base/rest.js";
 import { noteRefusal, redraw, SIGNED_IN, store } from "../base/store.js";
 import { graphOf } from "../graph/dot.js";
@@ -49,6 +50,8 @@ export class Watch {
     /** @type {import("../base/rest.js").Problem | null} */
     this.problem = null;
     this.looks = new Looks();
+    /** @type {Poll<import("../base/types.js").Autoscaling> | null} */
+    this.scaling = null;
     /** @type {{at: number, value: number | null}[]} */
     this.points = [];
     /** @type {import("../graph/dot.js").Graph} */
@@ -86,6 +89,7 @@ export class Watch {
 
   close() {
     this.cancel.abort();
+    this.scaling?.close();
     clearTimeout(this.timer);
     document.removeEventListener("visibilitychange", this.wake);
   }
@@ -102,6 +106,12 @@ export class Watch {
   /** The app in short; null while it is not known. @returns {AppSummary | null} */
   get summary() {
     return this.detail?.summary ?? (store.apps && find(store.apps, this.name));
+  }
+
+  /** The range and the decisions of an app that scales itself. */
+  get autoscaling() {
+    const app = this.summary?.app;
+    return this.scaling?.answer?.apps.find((it) => it.app === app);
   }
 
   /** True if the report is of this moment. */
@@ -219,6 +229,8 @@ export class Watch {
     this.points.push({ at: now, value: view?.records_per_second ?? null });
     while (this.points.length > POINTS_MAX) this.points.shift();
     this.described = app;
+    if (app > 0 && !store.isJob && !this.isOlder)
+      this.scaling ??= new Poll("autoscaling", 2 * LOOK_MS);
     if (isOther || isScaled || this.graph.processors.length === 0) void this.describe();
   }
 

@@ -487,6 +487,7 @@ export class MadeCluster {
     // True if its app master reports. To make a whole report takes long for a large app.
     const isLive = found !== undefined && ![...ENDED, "waiting"].includes(found.state);
     if (method === "GET" && path === "incidents") return incidents();
+    if (method === "GET" && path === "autoscaling") return { nodes_wanted: 3, apps: [] };
     if (method === "GET" && path === "shunned") return this.shunned;
     if (method === "GET" && /^nodes\/\w+\/processes$/.test(path)) {
       const of = answer("NodeProcesses");

@@ -98,6 +98,21 @@ test("charts go on across versions, with a mark at each change", async () => {
   });
 });
 
+test("a decision of the autoscaler stands above the app and in its charts, as text", async () => {
+  const cluster = new MadeCluster();
+  const now = Date.now() / 1000;
+  const decisions = [{ at: now - 10, text: "more executors cannot help: <b>x</b> is hot" }];
+  Object.assign(cluster.answers, {
+    "GET autoscaling": { apps: [{ app: 12, min: 2, max: 16, wanted: 3, decisions }] },
+    "GET apps/12/history": { ...answer("AppHistory"), at: [now - 100, now] },
+  });
+  await visit({ cluster, at: "#/apps/12" }, async (page) => {
+    await page.locator("header.app").getByText("<b>x</b> is hot").waitFor();
+    await page.locator("header.app").getByText("2 to 16").waitFor();
+    await page.locator(".marks").getByText("<b>x</b> is hot").waitFor();
+  });
+});
+
 test("what has ended as planned is not red", async () => {
   const cluster = new MadeCluster();
   const [exit] = answer("Incidents").incidents;
