@@ -66,6 +66,9 @@ pub(super) struct Policy {
     /// The load that has caused a step up, and the growth of its lag, until the step is judged.
     before_step: Option<(Load, f64)>,
     ceiling: Option<Ceiling>,
+    /// Records a second for each executor, if the last step up was not for busy threads. Each task
+    /// has its own connection or its own limit of requests, so busy time would understate the need.
+    waiting_capacity: Option<f64>,
     /// The app was said to be behind without a remedy.
     is_limited: bool,
     /// The samples of the present period, and the executors that the last periods have needed.
@@ -73,6 +76,10 @@ pub(super) struct Policy {
     needs: VecDeque<u32>,
     shrunk_at: Option<usize>,
     shrink_wait: usize,
+}
+
+fn is_busy(load: &Load) -> bool {
+    load.busiest() >= BUSY_UNDER_PRESSURE
 }
 
 fn is_behind(load: &Load) -> bool {
@@ -94,6 +101,7 @@ impl Policy {
             stalled_at: None,
             before_step: None,
             ceiling: None,
+            waiting_capacity: None,
             is_limited: false,
             period: Vec::new(),
             needs: VecDeque::new(),
@@ -158,6 +166,7 @@ impl Policy {
 
     fn when_behind<F: Faults>(&mut self) -> Option<Reason> {
         self.needs.clear();
+        self.period.clear();
         let load = Load::mean(&self.behind);
         let first = &self.behind[0];
         let seconds = load.at.since(first.at).as_secs_f64().max(1.0);
@@ -171,42 +180,57 @@ impl Policy {
             return Some(undone);
         }
         self.ceiling.take_if(|it| load.rate > LIMIT_GONE * it.rate || self.now > it.until + HOUR);
-        let is_busy = load.busiest() >= BUSY_UNDER_PRESSURE;
+        let is_busy = is_busy(&load);
         // Only the lag can tell a rise of the input from the backlog that a stall has left.
         let has_stalled =
             self.stalled_at.is_some_and(|at| load.lag.is_none() || at + WINDOW > self.behind_for);
-        let may_pass = !is_busy || has_stalled || load.rate < RATE_FALLEN * self.mean_rate;
+        let may_pass = !is_busy && self.waiting_capacity.is_none()
+            || has_stalled
+            || load.rate < RATE_FALLEN * self.mean_rate;
         if may_pass && self.behind_for < PATIENT_WINDOW
             || load.lag.is_some_and(|lag| lag + VANISHES_WITHIN * growth <= 0.0)
             || self.ceiling.is_some_and(|it| self.now < it.until)
         {
             return None;
         }
-        if !is_busy {
-            (self.wanted, self.is_limited) = (self.executors, true);
-            return load.waiting.map(Reason::CannotHelp);
+        if load.rate > 0.0 {
+            return self.grow(load, growth);
         }
         // Without a record, nothing says what one costs.
-        (load.rate > 0.0).then(|| self.grow(load, growth))?
+        self.stay(Reason::CannotHelp(load.waiting.filter(|_| !is_busy)?))
+    }
+
+    /// The app is behind without a remedy. Tasks that catch up one after the other would change the
+    /// diagnosis each time, so it is repeated only now and then.
+    fn stay(&mut self, reason: Reason) -> Option<Reason> {
+        self.wanted = self.executors;
+        let is_new = !core::mem::replace(&mut self.is_limited, true);
+        (is_new || self.behind_for.is_multiple_of(FIVE_MINUTES)).then_some(reason)
     }
 
     /// Sizes a step for a lag that grows by this many records a second.
     fn grow(&mut self, load: Load, growth: f64) -> Option<Reason> {
         let (from, max, lag) = (self.executors, self.range.max, load.lag);
+        let is_busy = is_busy(&load);
         let arrival = 1.0 + growth / load.rate;
         let needed = lag.map(|lag| (arrival + lag / load.rate / CATCHES_UP_WITHIN) / BUSY_TARGET);
         if needed.is_some_and(|speedup| speedup <= 1.0) {
             return None;
         }
-        let most = if lag.is_none() || self.ceiling.is_some() { max.min(2 * from) } else { max };
+        let most = if lag.is_none() || !is_busy || self.ceiling.is_some() {
+            max.min(2 * from)
+        } else {
+            max
+        };
         let enough = needed.map_or(most, |speedup| load.executors_for(speedup, from..=most));
         let to = load.worthwhile(from..=enough);
         if to == from {
-            (self.wanted, self.is_limited) = (from, true);
             let would_gain = load.worthwhile(from..=2 * max) > from;
             let limit = load.limit(2 * max).filter(|_| !would_gain);
-            return Some(limit.map_or(Reason::AtMaximum(max), Reason::CannotHelp));
+            let limit = load.waiting.filter(|_| !is_busy && !would_gain).or(limit);
+            return self.stay(limit.map_or(Reason::AtMaximum(max), Reason::CannotHelp));
         }
+        self.waiting_capacity = (!is_busy).then_some(load.rate / f64::from(from));
         self.before_step = Some((load, growth));
         // It still waits for room, and the wish should not follow the noise.
         if self.wanted > from && f64::from(self.wanted) > SHRINKS_TO * f64::from(to) {
@@ -229,7 +253,7 @@ impl Policy {
             return None;
         }
         // Skew may show only now that there are more tasks.
-        let is_busy = load.busiest() >= BUSY_UNDER_PRESSURE;
+        let is_busy = is_busy(load);
         let explained = 1.0 / load.speedup(was);
         let is_skewed = is_busy && (explained < SPEEDUP_MIN || !disappoints(explained));
         let (to, limit) = match load.limit(from).filter(|_| is_skewed) {
@@ -241,6 +265,7 @@ impl Policy {
                 (before.executors_for(gained, was..=from), limit)
             }
         };
+        self.waiting_capacity.take_if(|_| to == was);
         let wait = self.ceiling.map_or(WAIT_MIN, |it| WAIT_MAX.min(2 * it.wait));
         let rate = load.rate.max(before.rate);
         self.ceiling = Some(Ceiling { rate, wait, until: self.now + wait });
@@ -258,12 +283,14 @@ impl Policy {
             return None;
         }
         let (load, from) = (Load::mean(&core::mem::take(&mut self.period)), self.executors);
+        let waiting = self.waiting_capacity.map_or(0.0, |each| load.rate / each / f64::from(from));
+        let used = load.busiest().max(waiting);
         // An executor with a hot key is above the target however many others there are.
-        let speedup = (load.busiest() / BUSY_TARGET).min(0.95);
+        let speedup = (used / BUSY_TARGET).min(0.95);
         self.needs.push_back(load.executors_for(speedup, self.range.min..=from));
         let wait = if F::has(Fault::ShrinkAtOnce) { PERIOD } else { self.shrink_wait };
         self.needs.drain(..self.needs.len().saturating_sub(wait / PERIOD));
-        let has_wished = self.wanted > from && load.busiest() <= BUSY_TARGET;
+        let has_wished = self.wanted > from && used <= BUSY_TARGET;
         if has_wished || core::mem::take(&mut self.is_limited) {
             self.wanted = from;
             return Some(Reason::KeepsUp(from));

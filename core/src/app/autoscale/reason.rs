@@ -128,7 +128,7 @@ impl fmt::Display for Reason {
                     Some(_) if *arrival >= 1.1 => {
                         write!(f, "input comes {arrival:.1} times as fast as it is read")
                     }
-                    Some(lag) => write!(f, "they are busy, and {lag:.0} records wait"),
+                    Some(lag) => write!(f, "they do not catch up, and {lag:.0} records wait"),
                 }
             }
             Self::Shrinks { from, to, minutes } => {

@@ -1,7 +1,5 @@
 //! The policy against a fluid model of an app, with hours of loads that seeds draw.
 
-extern crate std;
-
 use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
@@ -33,6 +31,8 @@ struct App {
     hot: f64,
     /// The most executors' worth that the sink takes, and whether threads idle meanwhile.
     sink: (f64, bool),
+    /// The share of a record's time in which its thread works, and does not wait for a service.
+    working: f64,
     /// For this many seconds after a step, records take four times as long.
     cold: u64,
     /// In each minute, a window takes all threads for this many seconds.
@@ -61,6 +61,7 @@ fn app(seed: u64, executors: u32) -> App {
         units: Units::Records,
         hot: 0.0,
         sink: (f64::MAX / SPEED, false),
+        working: 1.0,
         cold: 0,
         firing: 0,
         executors_for_state: 0,
@@ -109,6 +110,7 @@ impl App {
                 run.behind_until = second;
             }
             let busy = if lag > 0.0 && !self.sink.1 { 1.0 / shares[0] } else { rate / speed };
+            let busy = busy * self.working;
             let (uid, rates) = ("p".into(), shares.iter().map(|it| it * rate).collect());
             let reason = policy.observe::<F>(Load {
                 at: Time::ZERO + seconds(second),
@@ -221,10 +223,9 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(3))]
     #[test]
-    fn a_daily_wave_costs_little_more_than_the_ideal(seed: u64, low in 1.0..3.0, high in 9.0..18.0) {
+    fn a_daily_wave_costs_close_to_the_ideal(seed: u64, low in 1.0..3.0, high in 9.0..18.0) {
         let phase = |second| (second as f64 / 86_400.0 * core::f64::consts::TAU).cos();
         let run = app(seed, 2).run(86_400, |it| low + (high - low) * (1.0 - phase(it)) / 2.0);
-        std::println!("wave {low:.1} to {high:.1}: {:.2}, {} steps", run.cost, run.steps.len());
         prop_assert!(run.cost <= 1.6 && run.steps.len() <= 30, "{run:?}");
     }
 }
@@ -236,6 +237,13 @@ fn executors_follow_the_partitions() {
     assert!(run.sizes() == [4] && run.says("`p` has only 4 partitions"), "{run:?}");
     // With 9 to 15, one task would still read two.
     assert_eq!(of(16, 8).run(600, rise(5.0, 8.5)).sizes(), [16]);
+}
+
+#[test]
+fn tasks_that_each_wait_for_a_service_multiply_and_stay_until_the_load_falls() {
+    let input = |second| if second < 1_800 { 3.0 } else { 0.3 };
+    let run = App { working: 0.05, ..app(1, 1) }.run(2_400, input);
+    assert!(run.behind_until < 200 && run.sizes().last() == Some(&1), "{run:?}");
 }
 
 #[test]
