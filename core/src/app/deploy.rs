@@ -46,7 +46,7 @@ impl<F: Faults> AppMaster<F> {
         if is_released {
             return notice(
                 Level::Info,
-                format!("{executor} is no longer needed, and has ended"),
+                format!("{executor} has ended, because the app has scaled in"),
                 out,
             );
         }

@@ -99,9 +99,8 @@ impl ProcessorLoad {
         if is_chance || most <= SKEW_MIN * expected { 0.0 } else { excess / all / (1.0 - even) }
     }
 
-    /// Its work on the busiest of this many executors.
-    fn peak(&self, executors: u32, samples: usize) -> f64 {
-        let hot = self.hot_share(samples);
+    /// Its work on the busiest of this many executors, if the share `hot` does not divide.
+    fn peak(&self, executors: u32, hot: f64) -> f64 {
         self.busy * (hot + (1.0 - hot) * self.even_share(executors))
     }
 }
@@ -131,30 +130,39 @@ impl Load {
 
     /// How many times as many records this number of executors could process.
     pub(super) fn speedup(&self, executors: u32) -> f64 {
-        let peak = |executors| -> f64 {
-            self.processors.iter().map(|it| it.peak(executors, self.samples)).sum()
+        self.speedups()(executors)
+    }
+
+    /// [`Self::speedup`] for many numbers: it looks at the tasks only once.
+    fn speedups(&self) -> impl Fn(u32) -> f64 {
+        let hot: Vec<_> = self.processors.iter().map(|it| it.hot_share(self.samples)).collect();
+        let peak = move |executors| -> f64 {
+            self.processors.iter().zip(&hot).map(|(it, hot)| it.peak(executors, *hot)).sum()
         };
-        match peak(executors) {
-            then if then > 0.0 => peak(self.executors) / then,
+        let present = peak(self.executors);
+        move |executors| match peak(executors) {
+            then if then > 0.0 => present / then,
             _ => f64::from(executors) / f64::from(self.executors),
         }
     }
 
     /// The fewest executors among these that reach a speedup, or else the most.
     pub(super) fn executors_for(&self, speedup: f64, among: RangeInclusive<u32>) -> u32 {
-        among.clone().find(|it| self.speedup(*it) >= speedup).unwrap_or(*among.end())
+        let speedup_of = self.speedups();
+        among.clone().find(|it| speedup_of(*it) >= speedup).unwrap_or(*among.end())
     }
 
     /// The number among these beyond which further executors bring too little.
     pub(super) fn worthwhile(&self, among: RangeInclusive<u32>) -> u32 {
-        let price = MARGINAL_GAIN_MIN * self.speedup(1);
-        let profits = among.map(|it| (self.speedup(it) - price * f64::from(it), it));
+        let speedup_of = self.speedups();
+        let price = MARGINAL_GAIN_MIN * speedup_of(1);
+        let profits = among.map(|it| (speedup_of(it) - price * f64::from(it), it));
         profits.max_by(|one, other| one.0.total_cmp(&other.0)).map_or(self.executors, |it| it.1)
     }
 
     /// What keeps even this many executors from being faster.
     pub(super) fn limit(&self, executors: u32) -> Option<Limit> {
-        let peak = |it: &&ProcessorLoad| it.peak(executors, self.samples);
+        let peak = |it: &&ProcessorLoad| it.peak(executors, it.hot_share(self.samples));
         let worst =
             self.processors.iter().max_by(|one, other| peak(one).total_cmp(&peak(other)))?;
         let (uid, most) = (worst.uid.clone(), largest(&worst.rates));

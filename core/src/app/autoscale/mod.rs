@@ -50,18 +50,32 @@ pub(super) struct Autoscaler {
     memory: u64,
     /// None until the log has been read.
     policy: Option<Policy>,
-    /// The sampler, and the last attempt of the tasks that it has seen.
-    sampler: (Sampler, Attempt),
+    sampler: Sampler,
+    /// The attempt of the tasks that the sampler has seen.
+    sampled: Attempt,
     /// How many workers the leader has named last.
     workers: u32,
-    /// What the app wants and has, and since when.
-    supply: (u32, u32, Time),
+    supply: Supply,
     /// The executors before and after the step that is under way.
     step: Option<(u32, u32)>,
     failures: u32,
     not_before: Time,
-    /// The last decision, its number and its time.
-    last: Option<(Reason, u64, Time)>,
+    last: Option<LastDecision>,
+}
+
+/// The executors that the app wants, and those that it has.
+#[derive(Clone, Copy, Debug)]
+struct Supply {
+    wanted: u32,
+    room: u32,
+    since: Time,
+}
+
+#[derive(Clone, Debug)]
+struct LastDecision {
+    reason: Reason,
+    number: u64,
+    at: Time,
 }
 
 impl Autoscaler {
@@ -78,9 +92,10 @@ impl Autoscaler {
     }
 
     fn say(&mut self, now: Time, reason: Reason, out: &mut Vec<Effect>) {
-        if self.last.as_ref().is_none_or(|(last, ..)| !reason.repeats(last)) {
+        if self.last.as_ref().is_none_or(|last| !reason.repeats(&last.reason)) {
             notice(Level::Info, format!("autoscaling: {reason}"), out);
-            self.last = Some((reason, self.last.as_ref().map_or(1, |it| it.1 + 1), now));
+            let number = self.last.as_ref().map_or(1, |it| it.number + 1);
+            self.last = Some(LastDecision { reason, number, at: now });
         }
     }
 
@@ -97,17 +112,19 @@ impl Autoscaler {
         }
         let (wanted, room) =
             (self.policy.as_ref()?.wanted(), fleet.usable_executors().count() as u32);
-        if (wanted, room) != (self.supply.0, self.supply.1) {
-            self.supply = (wanted, room, now);
+        if (wanted, room) != (self.supply.wanted, self.supply.room) {
+            self.supply = Supply { wanted, room, since: now };
         }
         let to = self.range.clamp(wanted.min(room));
         if room < wanted {
             let wait = if fleet.is_unheard() { EXECUTORS_WAIT } else { GRANT_WAIT };
-            if now.since(self.supply.2) < if room < from { SHARING_MAX } else { wait } {
+            if now.since(self.supply.since) < if room < from { SHARING_MAX } else { wait } {
                 return None;
             }
             self.say(now, Reason::LacksRoom { wanted, room }, out);
-        } else if to > from && matches!(self.last, Some((Reason::LacksRoom { .. }, ..))) {
+        } else if to > from
+            && matches!(self.last, Some(LastDecision { reason: Reason::LacksRoom { .. }, .. }))
+        {
             self.say(now, Reason::HasRoom { from, to }, out);
         }
         (to != from).then_some(to)
@@ -135,9 +152,10 @@ impl<F: Faults> AppMaster<F> {
             followers,
             memory,
             policy: None,
-            sampler: Default::default(),
+            sampler: Sampler::default(),
+            sampled: Attempt::default(),
             workers: 0,
-            supply: (0, 0, Time::ZERO),
+            supply: Supply { wanted: 0, room: 0, since: Time::ZERO },
             step: None,
             failures: 0,
             not_before: Time::ZERO,
@@ -154,7 +172,7 @@ impl<F: Faults> AppMaster<F> {
         let spare = fleet.usable_executors().filter(|it| is_calm && !used.contains(it) || is_hasty);
         let wanted =
             if is_hasty { scaler.policy.as_ref()?.wanted() } else { scaler.wanted(&self.plan)? };
-        let decision = scaler.last.as_ref().map(|(reason, number, at)| {
+        let decision = scaler.last.as_ref().map(|LastDecision { reason, number, at }| {
             (*number, Decision { age: now.since(*at), text: reason.to_string() })
         });
         Some(Demand { wanted, spare: spare.collect(), decision })
@@ -184,18 +202,19 @@ impl<F: Faults> AppMaster<F> {
         let is_calm = self.autoscaler.is_some() && self.is_calm();
         let (Some(scaler), Some(run)) = (&mut self.autoscaler, &self.run) else { return };
         let executors = scaler.executors(&self.plan);
-        let Autoscaler { followers, memory, policy: Some(policy), sampler, .. } = scaler else {
+        let Autoscaler { followers, memory, policy: Some(policy), sampler, sampled, .. } = scaler
+        else {
             return;
         };
         // Tasks that share an executor would look like skew.
         let is_short = self.fleet.as_ref().is_some_and(Fleet::has_vacant_seat);
-        if !is_calm || is_short || sampler.1 != run.attempt {
-            *sampler = (Sampler::default(), run.attempt);
+        if !is_calm || is_short || *sampled != run.attempt {
+            (*sampler, *sampled) = (Sampler::default(), run.attempt);
             policy.on_new_tasks();
         }
         let (plan, tasks, memory) = (&self.plan, &self.tasks, *memory);
         let app = Sampled { plan, run, tasks, followers, executors, memory };
-        let load = sampler.0.add::<F>(now, report, &app);
+        let load = sampler.add::<F>(now, report, &app);
         if let Some(reason) = load.and_then(|load| policy.observe::<F>(load)) {
             scaler.say(now, reason, out);
         }
