@@ -78,7 +78,14 @@ impl ChangeRequest {
                 next.arguments = before.with_tasks(tasks).into_words();
                 next.executors = executors.unwrap_or(next.executors);
             }
-            Self::Rollback(to) => next = Versions::of(app, all).earlier(*to)?.spec.clone(),
+            Self::Rollback(to) => {
+                let executors = next.executors;
+                next = Versions::of(app, all).earlier(*to)?.spec.clone();
+                // The load is still that of today.
+                if let Some(range) = next.range() {
+                    next = next.resized(executors, Some(range));
+                }
+            }
         }
         Ok(next)
     }

@@ -115,6 +115,17 @@ mod tests {
     }
 
     #[test]
+    fn an_app_with_a_range_returns_with_its_present_size() {
+        let mut apps = versions(&[(1, 5), (2, 7)]);
+        apps[0].spec = apps[0].spec.resized(2, "2..8".parse().ok());
+        for (present, expected) in [(6, 6), (12, 8)] {
+            apps[1].spec = apps[1].spec.resized(present, "1..16".parse().ok());
+            let next = ChangeRequest::Rollback(None).next_version(&apps[1], &apps, None).unwrap();
+            assert_eq!((next.executors, next.range()), (expected, apps[0].spec.range()));
+        }
+    }
+
+    #[test]
     fn a_rollback_after_a_change_that_was_taken_back_does_not_go_too_far() {
         let back = |versions: &[AppStatus], now: usize, to| {
             earlier(&versions[now], versions, to).map_err(|it| it.detail)
