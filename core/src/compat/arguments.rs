@@ -176,6 +176,19 @@ impl AppSpec {
         Self { executors, arguments: arguments.into_words(), ..self.clone() }
     }
 
+    /// The app with the numbers of tasks that these processors have got while it ran.
+    #[must_use]
+    pub fn rescaled(&self, tasks: &BTreeMap<String, u32>) -> Self {
+        match (tasks.values().next(), self.range()) {
+            (None, _) => self.clone(),
+            (Some(executors), Some(range)) => self.resized(*executors, Some(range)),
+            (Some(_), None) => {
+                let arguments = JobArguments::parse(self.job_arguments()).with_tasks(tasks);
+                self.with_arguments(arguments.into_words())
+            }
+        }
+    }
+
     /// The range in which the app scales itself. A version that replaces a part does not, because
     /// its executors run different programs.
     #[must_use]

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gear_core::app::changed_parallelism;
-use gear_core::compat::JobArguments;
 use gear_core::control::AppStatus;
 use gear_core::host::process::{Answer, Command};
 
@@ -28,12 +27,7 @@ pub(super) async fn as_scaled(api: &Api, app: AppStatus) -> Result<AppStatus, Pr
     let job = api.describer().describe_app(&app).await.ok();
     let Some(graph) = job.as_ref().and_then(|job| job.graph.as_ref()) else { return Ok(app) };
     let changed = changed_parallelism(record, &app.spec, graph);
-    let Some(tasks) = changed.values().next() else { return Ok(app) };
-    if let Some(range) = app.spec.range() {
-        return Ok(AppStatus { spec: app.spec.resized(*tasks, Some(range)), ..app });
-    }
-    let arguments = JobArguments::parse(app.spec.job_arguments()).with_tasks(&changed).into_words();
-    Ok(AppStatus { spec: app.spec.with_arguments(arguments), ..app })
+    Ok(AppStatus { spec: app.spec.rescaled(&changed), ..app })
 }
 
 /// The same for an answer that only shows the app. If the checkpoint store does not answer, the
