@@ -42,14 +42,16 @@ fn current(all: &[AppStatus]) -> BTreeSet<u64> {
 async fn scrape_within(api: &Api, most: Duration) -> Scrape {
     let backend = api.backend();
     let here = backend.here().node;
-    let known = async {
-        let cluster = api.cluster().await.ok();
-        let leads = cluster.as_ref().is_some_and(|it| it.leader == Some(here));
-        let apps = if leads { api.apps().await.ok() } else { None };
-        let wanted = if leads { api.autoscaling().await.ok() } else { None };
-        (cluster, apps, wanted)
+    let (mut cluster, mut apps, mut wanted) = (None, None, None);
+    let asking = async {
+        cluster = api.cluster().await.ok();
+        if cluster.as_ref().is_some_and(|it| it.leader == Some(here)) {
+            apps = api.apps().await.ok();
+            wanted = api.autoscaling().await.ok();
+        }
     };
-    let (cluster, apps, wanted) = timeout(most, known).await.unwrap_or_default();
+    // A late answer does not take the earlier ones with it.
+    let _ = timeout(most, asking).await;
     api.0.metrics.set_nodes_wanted(wanted.and_then(|it| it.nodes_wanted));
     let mut summaries = Vec::new();
     if let Some((all, false)) = apps {
