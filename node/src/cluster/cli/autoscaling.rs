@@ -7,7 +7,7 @@ use gear_core::control::ExecutorRange;
 use super::apps::dated;
 use super::{CliError, CliResult};
 use crate::cluster::api::Code;
-use crate::cluster::api::types::{AutoscaledApp, Autoscaling};
+use crate::cluster::api::types::{AppState, AppSummary, Autoscaling};
 use crate::cluster::client::{Client, ClientError};
 
 const DECISIONS_SHOWN: usize = 5;
@@ -52,10 +52,16 @@ pub(super) async fn status(client: &Client) -> CliResult<Autoscaling> {
 }
 
 /// The range of an app and its last decisions, each line with its name.
-pub(super) fn lines(app: &AutoscaledApp) -> impl Iterator<Item = (&'static str, String)> {
+pub(super) fn lines(all: &Autoscaling, app: &AppSummary) -> Vec<(&'static str, String)> {
+    let Some(app) = all.apps.iter().find(|it| it.app == app.app) else {
+        let text = "paused by `update --only`; an update of the whole app resumes it";
+        return Vec::from_iter(
+            (app.state == AppState::Running).then(|| ("autoscaling", text.into())),
+        );
+    };
     let last = &app.decisions[app.decisions.len().saturating_sub(DECISIONS_SHOWN)..];
     let last =
         last.iter().map(|it| ("", format!("{}: {}", dated(Some(it.at as u64), None), it.text)));
     let range = format!("{}..{} executors, wants {}", app.min, app.max, app.wanted);
-    [("autoscaling", range)].into_iter().chain(last)
+    [("autoscaling", range)].into_iter().chain(last).collect()
 }

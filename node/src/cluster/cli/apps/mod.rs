@@ -15,8 +15,8 @@ use super::lines::Lines;
 use super::output::{Output, bytes, count, staleness, table, warning};
 use super::{CliError, CliResult, savepoints};
 use crate::cluster::api::types::{
-    AppDetail, AppLive, AppState, AppSummary, AppView, AppWhy, AutoscaledApp, ClockHolder, Dag,
-    Done, LogEnd, Logs as LogEnds, NodeEntry, PlacedProcess, QuarantineDropped, QuarantineGroup,
+    AppDetail, AppLive, AppState, AppSummary, AppView, AppWhy, Autoscaling, ClockHolder, Dag, Done,
+    LogEnd, Logs as LogEnds, NodeEntry, PlacedProcess, QuarantineDropped, QuarantineGroup,
     QuarantineReplayed, QuarantineSummary, Submitted, TaskInfo,
 };
 use crate::cluster::api::{Code, Problem, SAVEPOINT_TIME_MAX};
@@ -187,7 +187,6 @@ pub(super) async fn show(client: &Client, what: &App, mut out: Output<'_>) -> Cl
     let nodes: Vec<NodeEntry> = nodes.unwrap_or_default();
     let has_range = !out.json && JobArguments::parse(&detail.spec.arguments).range().is_some();
     let scaled = if has_range { autoscaling::status(client).await.ok() } else { None };
-    let scaled = scaled.iter().flat_map(|it| &it.apps).find(|it| it.app == detail.summary.app);
     out.show(&detail, || {
         stale
             + &text(
@@ -195,7 +194,7 @@ pub(super) async fn show(client: &Client, what: &App, mut out: Output<'_>) -> Cl
                 &dag.unwrap_or_default().output,
                 &view.unwrap_or_default(),
                 &nodes,
-                scaled,
+                scaled.as_ref(),
             )
     })
 }
@@ -205,7 +204,7 @@ fn text(
     output: &BTreeMap<String, String>,
     view: &AppView,
     nodes: &[NodeEntry],
-    scaled: Option<&AutoscaledApp>,
+    scaled: Option<&Autoscaling>,
 ) -> Lines {
     let AppDetail { summary, spec, .. } = detail;
     let mut text =
@@ -218,7 +217,10 @@ fn text(
     line("reason", summary.shown_reason());
     line("epoch", count(summary.committed));
     line("executors", format!("{} of {}", summary.executors_running, summary.executors));
-    scaled.into_iter().flat_map(autoscaling::lines).for_each(|(name, text)| line(name, text));
+    scaled
+        .into_iter()
+        .flat_map(|it| autoscaling::lines(it, summary))
+        .for_each(|(name, text)| line(name, text));
     line("restarts", summary.restarts.to_string());
     line("submitted", dated(summary.submitted_at, summary.by.as_deref()));
     line("ended", dated(summary.ended_at, None));
