@@ -12,7 +12,6 @@ use std::time::{Duration, SystemTime};
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::versioned::damaged;
 use gear_connectors::kit::{Batch, Failure};
-use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::catalog::Session;
@@ -20,7 +19,6 @@ use super::data::Files;
 use super::manifest::{self, Format, Listed};
 use super::merge::Merged;
 use super::metadata::Metadata;
-use super::schema::Type;
 use super::{container, narrow, storage};
 
 /// After this many conflicts the kit warns, and the delivery begins again.
@@ -47,7 +45,7 @@ pub(crate) async fn append(
     }
     // Nothing is ever replaced or deleted, because a commit that seems lost may still succeed.
     let (name, uuid) = (format!("gear-{}-{:016x}", batch.id(), random()), table.table_uuid.clone());
-    let schema = Type::deserialize(table.schema()).map_err(Failure::stop)?;
+    let schema = table.columns().map_err(Failure::stop)?;
     let typed = narrow::narrowed(staged, &schema, present, dropped);
     let narrow = (!dropped.is_empty()).then(|| narrow::rows(staged, &typed, batch.bytes()));
     let narrow = narrow.map(|it| it.ok_or_else(|| Failure::stop(damaged("a staged row"))));

@@ -7,13 +7,11 @@ use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::versioned::damaged;
 use gear_connectors::kit::Failure;
 use gear_parquet::write::{self, FieldId};
-use parquet::basic::ConvertedType;
 use parquet::file::metadata::ParquetMetaData;
-use parquet::file::statistics::Statistics;
-use serde::Deserialize as _;
 
 use super::metadata::Metadata;
-use super::partition::{Kind, Part, Partition, Scalar};
+use super::partition::{Part, Partition};
+use super::scalar::Scalar;
 use super::schema::{NOT_A_STRUCT, Type, fit};
 use super::storage;
 
@@ -47,15 +45,16 @@ pub(crate) struct Column {
 
 impl Files {
     pub(crate) fn new(metadata: &Metadata, typed: &Typed) -> Result<Self, String> {
-        let schema = Type::deserialize(metadata.schema()).map_err(|error| error.to_string())?;
-        let (Type::Struct { fields: columns }, Typed::Record(_, fields)) = (&schema, typed) else {
+        let schema = metadata.columns()?;
+        let (Type::Struct { fields: columns }, Typed::Record(..)) = (&schema, typed) else {
             return Err(NOT_A_STRUCT.into());
         };
         let mut ids = Vec::new();
         let fitted = fit(typed, &schema, "", &mut ids);
         let typed =
             fitted.map_err(|reason| format!("{reason}; change the table or the job's type"))?;
-        Ok(Self { typed, ids, partitions: Partition::all(metadata.spec(), columns, fields)? })
+        let partitions = Partition::all(metadata.spec(), columns, typed.fields())?;
+        Ok(Self { typed, ids, partitions })
     }
 
     /// Stores the rows of a batch in files whose URLs begin with `prefix`.
@@ -77,7 +76,7 @@ impl Files {
             let made = write::file(&self.typed, &self.ids, &[], None, &rows);
             let (content, footer) = made.map_err(Failure::stop)?;
             let (rows, bytes, columns) =
-                (rows.len() as i64, content.len() as i64, columns(&footer));
+                (rows.len() as i64, content.len() as i64, columns(&self.typed, &footer));
             uploads.push(storage::create(url.clone(), content));
             files.push(DataFile { url, partition, rows, bytes, columns });
             if uploads.len() == FILES_AT_ONCE {
@@ -109,36 +108,17 @@ impl Files {
 }
 
 /// The statistics of the columns that are not nested, over all row groups. Floats get no bounds:
-/// a reader would also have to know of NaN. Nor do decimals, whose bounds have another encoding.
-fn columns(footer: &ParquetMetaData) -> Vec<Column> {
+/// a reader would also have to know of NaN. Nor do UUIDs, which Java compares in another order.
+fn columns(typed: &Typed, footer: &ParquetMetaData) -> Vec<Column> {
     let described = footer.file_metadata().schema_descr().columns().iter().enumerate();
     let column = |(index, column): (usize, &parquet::schema::types::ColumnDescPtr)| {
-        let (mut nulls, mut kind, mut bounds) = (0, Kind::Text, Some(Vec::new()));
-        for group in footer.row_groups() {
-            let statistics = group.column(index).statistics()?;
-            nulls += statistics.null_count_opt()? as i64;
-            let own = match statistics {
-                _ if column.converted_type() == ConvertedType::DECIMAL => [None, None],
-                Statistics::Int32(it) => {
-                    kind = Kind::Int;
-                    [it.min_opt(), it.max_opt()].map(|it| it.map(|it| Scalar::Number((*it).into())))
-                }
-                Statistics::Int64(it) => {
-                    kind = Kind::Long;
-                    [it.min_opt(), it.max_opt()].map(|it| it.copied().map(Scalar::Number))
-                }
-                Statistics::ByteArray(it) => {
-                    [it.min_bytes_opt(), it.max_bytes_opt()].map(|it| it.map(Scalar::Text))
-                }
-                _ => [None, None],
-            };
-            match (own, &mut bounds) {
-                ([Some(least), Some(most)], Some(bounds)) => bounds.extend([least, most]),
-                _ => bounds = None,
-            }
-        }
-        let bounds = bounds.and_then(|all| Some([*all.iter().min()?, *all.iter().max()?]));
-        let bounds = bounds.map(|it| it.map(|scalar| kind.bound(scalar)));
+        let (_, typed) = typed.fields().iter().find(|(name, _)| name == column.name())?;
+        let all = || footer.row_groups().iter().map(|group| group.column(index).statistics());
+        let nulls = all().map(|it| it?.null_count_opt()).sum::<Option<u64>>()? as i64;
+        let ranges = all().map(|it| Scalar::range(typed, it?));
+        let range = ranges.reduce(|all, it| Some([all?[0].min(it?[0]), all?[1].max(it?[1])]))?;
+        let range = range.filter(|_| *typed.required() != Typed::Uuid);
+        let bounds = range.map(|it| it.map(|scalar| scalar.bound(typed)));
         Some(Column { id: column.self_type().get_basic_info().id(), nulls, bounds })
     };
     described.filter(|(_, column)| column.path().parts().len() == 1).filter_map(column).collect()

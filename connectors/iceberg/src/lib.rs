@@ -29,10 +29,12 @@ mod merge;
 mod metadata;
 mod narrow;
 mod partition;
+mod scalar;
 mod schema;
 mod storage;
 #[cfg(test)]
 mod tests;
+mod transform;
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -132,7 +134,7 @@ pub struct Table {
     /// Fields and the types that they are converted to.
     columns: Vec<(String, String)>,
     /// Fields and their transforms, for a table that is created.
-    partitions: Vec<(String, &'static str)>,
+    partitions: Vec<(String, String)>,
 }
 
 impl Table {
@@ -173,8 +175,33 @@ impl Table {
         self.by(field, "hour")
     }
 
-    fn by(mut self, field: &str, transform: &'static str) -> Self {
-        self.partitions.push((field.to_owned(), transform));
+    /// A table that is created gets a partition for each month, in UTC, of this time or date.
+    #[must_use]
+    pub fn by_month(self, field: &str) -> Self {
+        self.by(field, "month")
+    }
+
+    /// A table that is created gets a partition for each year, in UTC, of this time or date.
+    #[must_use]
+    pub fn by_year(self, field: &str) -> Self {
+        self.by(field, "year")
+    }
+
+    /// A table that is created gets this many partitions, by a hash of the field.
+    #[must_use]
+    pub fn by_bucket(self, field: &str, buckets: u32) -> Self {
+        self.by(field, &format!("bucket[{buckets}]"))
+    }
+
+    /// A table that is created gets partitions by the first `width` characters of a text, or by a
+    /// number that is rounded down to a multiple of `width`.
+    #[must_use]
+    pub fn by_truncation(self, field: &str, width: u32) -> Self {
+        self.by(field, &format!("truncate[{width}]"))
+    }
+
+    fn by(mut self, field: &str, transform: &str) -> Self {
+        self.partitions.push((field.to_owned(), transform.to_owned()));
         self
     }
 

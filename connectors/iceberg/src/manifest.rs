@@ -9,6 +9,7 @@ use super::container;
 use super::data::{Column, DataFile};
 use super::metadata::Metadata;
 use super::partition::Partition;
+use super::scalar::Scalar;
 
 /// The status of a file that an earlier snapshot has added, and of one that this one adds.
 const EXISTING: i64 = 0;
@@ -106,7 +107,7 @@ impl<'a> Format<'a> {
     /// Ends the names of the manifests whose entries are encoded in this way, and of no others.
     pub(crate) fn ending(&self) -> String {
         // Names do not change the encoding. So a merge also gives older entries the present ones.
-        let unnamed = entry_schema(self.partitions, |it| (format!("p{}", it.id), it.kind.avro()));
+        let unnamed = entry_schema(self.partitions, |it| (format!("p{}", it.id), it.avro_type()));
         let schema = crc32c::crc32c(unnamed.to_string().as_bytes());
         format!("-gear-{}-{schema:08x}.avro", self.spec)
     }
@@ -122,8 +123,8 @@ impl<'a> Format<'a> {
             Summary {
                 contains_null: parts().any(|part| part.is_none()),
                 contains_nan: Some(false),
-                lower_bound: parts().flatten().min().map(|it| partition.kind.bound(it)),
-                upper_bound: parts().flatten().max().map(|it| partition.kind.bound(it)),
+                lower_bound: parts().flatten().min().map(|it| it.bound(&partition.typed)),
+                upper_bound: parts().flatten().max().map(|it| it.bound(&partition.typed)),
             }
         };
         let listed = Listed {
@@ -168,14 +169,14 @@ impl<'a> Format<'a> {
         let summaries = |index| manifests.iter().map(move |it| it.partitions.as_ref()?.get(index));
         let all: Vec<Vec<&Summary>> =
             (0..self.partitions.len()).map(|it| summaries(it).collect()).collect::<Option<_>>()?;
-        let summary = |(index, Partition { kind, .. }): (usize, &Partition)| {
+        let summary = |(index, Partition { typed, .. }): (usize, &Partition)| {
             let all = || all[index].iter();
             let bounds = || all().flat_map(|it| [&it.lower_bound, &it.upper_bound]).flatten();
             Summary {
                 contains_null: all().any(|it| it.contains_null),
                 contains_nan: Some(false),
-                lower_bound: bounds().min_by_key(|it| kind.of_bound(it)).cloned(),
-                upper_bound: bounds().max_by_key(|it| kind.of_bound(it)).cloned(),
+                lower_bound: bounds().min_by_key(|it| Scalar::of_bound(typed, it)).cloned(),
+                upper_bound: bounds().max_by_key(|it| Scalar::of_bound(typed, it)).cloned(),
             }
         };
         let rows = |it: &Listed| it.added_rows_count + it.existing_rows_count;
@@ -209,7 +210,9 @@ impl<'a> Format<'a> {
         put_long(0, out);
         put_bytes(file.url.as_bytes(), out);
         put_bytes(b"PARQUET", out);
-        self.partitions.iter().zip(&file.partition).for_each(|(it, part)| it.kind.put(*part, out));
+        for (partition, part) in self.partitions.iter().zip(&file.partition) {
+            put_optional(*part, out, |it, out| it.put(&partition.typed, out));
+        }
         put_long(file.rows, out);
         put_long(file.bytes, out);
         for is_nulls in [false, true] {

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::schema::Type;
+
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Metadata {
@@ -60,6 +62,15 @@ impl Metadata {
     pub(crate) fn schema(&self) -> &Value {
         let found = self.schemas.iter().find(|it| it["schema-id"] == self.current_schema_id);
         found.unwrap_or(&Value::Null)
+    }
+
+    /// The present columns, with the names that they have had in all schemas.
+    pub(crate) fn columns(&self) -> Result<Type, String> {
+        let mut columns = Type::deserialize(self.schema()).map_err(|it| it.to_string())?;
+        for earlier in self.schemas.iter().flat_map(Type::deserialize) {
+            columns.add_aliases(&earlier);
+        }
+        Ok(columns)
     }
 
     /// The fields of the partitions that new files get.

@@ -3,7 +3,7 @@
 
 use gear_connectors::internal::avro::{Typed, take_bytes, take_long};
 
-use super::schema::Type;
+use super::schema::{Field, Type};
 
 /// The staged type without these fields. Adds their names to `dropped`.
 pub(crate) fn narrowed(
@@ -31,7 +31,7 @@ pub(crate) fn narrowed(
                     Some(Typed::Record(_, all)) => all.iter().find(|it| it.0 == *name),
                     _ => None,
                 };
-                let kept = match fields.iter().find(|it| it.name == *name) {
+                let kept = match Field::find(fields, name, own) {
                     Some(it) => Some(narrowed(typed, &it.kind, present.map(|it| &it.1), dropped)),
                     None => present.map(|_| typed.clone()),
                 };

@@ -15,6 +15,26 @@ pub(crate) struct Field {
     required: bool,
     #[serde(rename = "type")]
     pub(crate) kind: Type,
+    /// Its names before it was renamed.
+    #[serde(skip)]
+    aliases: Vec<String>,
+}
+
+impl Field {
+    /// The column of the field `name`, which is one of `own`: that with this name, or else the
+    /// newest that has had it and that no other field names.
+    pub(crate) fn find<'a>(
+        columns: &'a [Self],
+        name: &str,
+        own: &[(String, Typed)],
+    ) -> Option<&'a Self> {
+        let is_renamed = |it: &&Self| {
+            let first = own.iter().find(|field| it.aliases.contains(&field.0));
+            first.is_some_and(|field| field.0 == name) && own.iter().all(|field| field.0 != it.name)
+        };
+        let named = columns.iter().find(|it| it.name == name);
+        named.or_else(|| columns.iter().filter(is_renamed).max_by_key(|it| it.id))
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -37,6 +57,57 @@ pub(crate) enum Type {
     },
     #[serde(untagged)]
     Primitive(String),
+}
+
+impl Type {
+    /// Notes the names that its fields have in another schema of the table.
+    pub(crate) fn add_aliases(&mut self, other: &Self) {
+        match (self, other) {
+            (Self::Struct { fields }, Self::Struct { fields: others }) => {
+                for field in fields {
+                    let Some(other) = others.iter().find(|it| it.id == field.id) else { continue };
+                    field.aliases.extend((other.name != field.name).then(|| other.name.clone()));
+                    field.kind.add_aliases(&other.kind);
+                }
+            }
+            (Self::List { element: own, .. }, Self::List { element: other, .. })
+            | (Self::Map { value: own, .. }, Self::Map { value: other, .. }) => {
+                own.add_aliases(other);
+            }
+            _ => {}
+        }
+    }
+
+    /// The type that holds all of its values, if the sink can write them.
+    pub(crate) fn typed(&self) -> Option<Typed> {
+        let inner = |kind: &Self, is_required: bool| {
+            kind.typed().map(|it| if is_required { it } else { Typed::Optional(it.into()) })
+        };
+        Some(match self {
+            Self::Struct { fields } => {
+                let field = |it: &Field| Some((it.name.clone(), inner(&it.kind, it.required)?));
+                Typed::Record(String::new(), fields.iter().map(field).collect::<Option<_>>()?)
+            }
+            Self::List { element, element_required, .. } => {
+                Typed::List(inner(element, *element_required)?.into())
+            }
+            Self::Map { key, .. } if key.typed()? != Typed::Text => return None,
+            Self::Map { value, value_required, .. } => {
+                Typed::Map(inner(value, *value_required)?.into())
+            }
+            Self::Primitive(name) => match &**name {
+                "boolean" => Typed::Boolean,
+                "int" => Typed::Int,
+                "long" => Typed::Long,
+                "float" => Typed::Float,
+                "double" => Typed::Double,
+                "string" => Typed::Text,
+                "binary" => Typed::Bytes,
+                "timestamp" | "timestamptz" => Typed::Time,
+                _ => Typed::converted(name)?,
+            },
+        })
+    }
 }
 
 /// Iceberg has no unsigned integers. So a `u64` is a `long`, and one that is too large is refused
@@ -78,7 +149,8 @@ fn new_type(typed: &Typed, ids: &mut i32) -> Type {
         Typed::Record(_, fields) => {
             let field = |(name, typed): &(String, Typed)| {
                 let (id, kind) = next(typed, ids);
-                Field { id, name: name.clone(), required: is_required(typed), kind: *kind }
+                let (name, required) = (name.clone(), is_required(typed));
+                Field { id, name, required, kind: *kind, aliases: Vec::new() }
             };
             return Type::Struct { fields: fields.iter().map(field).collect() };
         }
@@ -99,20 +171,22 @@ fn new_type(typed: &Typed, ids: &mut i32) -> Type {
 }
 
 /// The request that creates a table for a type, without the table's name.
-pub(crate) fn of(typed: &Typed, partitions: &[(String, &str)]) -> Result<Value, String> {
+pub(crate) fn of(typed: &Typed, partitions: &[(String, String)]) -> Result<Value, String> {
     let schema = new_type(typed, &mut 0);
     let Type::Struct { fields } = &schema else { return Err(NOT_A_STRUCT.into()) };
-    let partition = |(id, (name, transform)): (usize, &(String, &str))| {
+    let partition = |(id, (name, transform)): (usize, &(String, String))| {
         let field = fields.iter().find(|field| field.name == *name);
         let field =
             field.ok_or_else(|| format!("the type has no field `{name}` to partition by"))?;
-        super::partition::kind(transform, field)?;
-        let name =
-            if *transform == "identity" { name.clone() } else { format!("{name}_{transform}") };
+        let name = match transform.split('[').next() {
+            None | Some("identity") => name.clone(),
+            Some(kind) => format!("{name}_{kind}"),
+        };
         Ok(json!({"source-id": field.id, "field-id": id, "name": name, "transform": transform}))
     };
     let spec =
         (PARTITION_IDS..).zip(partitions).map(partition).collect::<Result<Value, String>>()?;
+    super::partition::Partition::all(&spec, fields, &[])?;
     let spec = json!({"spec-id": 0, "fields": spec});
     Ok(json!({"schema": schema, "partition-spec": spec, "properties": {"format-version": "2"}}))
 }
@@ -148,15 +222,17 @@ pub(crate) fn fit(
             Typed::Map(Box::new(field(values, (*value_id, *value_required, value), "value")?))
         }
         (Typed::Record(name, own), Type::Struct { fields }) => {
-            let lacks = |it: &&Field| it.required && own.iter().all(|(name, _)| *name != it.name);
+            let found: Vec<_> =
+                own.iter().map(|(name, _)| Field::find(fields, name, own)).collect();
+            let lacks =
+                |it: &&Field| it.required && found.iter().flatten().all(|own| own.id != it.id);
             if let Some(Field { name, .. }) = fields.iter().find(lacks) {
                 return Err(format!("the column `{name}` is required, and no field has its name"));
             }
-            let fitted = own.iter().map(|(name, typed)| {
-                let it = fields.iter().find(|it| it.name == *name);
+            let fitted = own.iter().zip(found).map(|((name, typed), it)| {
                 let it =
                     it.ok_or_else(|| format!("no column has the name of the field `{name}`"))?;
-                Ok((name.clone(), field(typed, (it.id, it.required, &it.kind), name)?))
+                Ok((it.name.clone(), field(typed, (it.id, it.required, &it.kind), name)?))
             });
             Typed::Record(name.clone(), fitted.collect::<Result<_, String>>()?)
         }

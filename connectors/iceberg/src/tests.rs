@@ -129,7 +129,7 @@ fn a_table_that_does_not_fit_stops_the_job_at_its_start() {
         ("/schemas/0/fields/1/type", json!("decimal(9,2)"), r#"`.column("shop", "decimal(9,2)")`"#),
         ("/schemas/0/fields/1/required", json!(true), "its field is an `Option`"),
         ("/schemas/0/fields/1/name", json!("store"), "the name of the field `shop`"),
-        ("/partition-specs/0/fields/0/transform", json!("bucket[8]"), "by `bucket[8]` of `at`"),
+        ("/partition-specs/0/fields/0/transform", json!("truncate[8]"), "by `truncate[8]` of `at`"),
         ("/location", json!("/nowhere"), "does not exist on this host"),
     ] {
         let mut table = table(folder.path());

@@ -20,12 +20,24 @@ use crate::formats::refusal::refuse;
 /// If the schema cannot hold it. The message has the field, and the record is quarantined.
 #[inline]
 pub fn encode(plan: &Plan, value: &impl Serialize, out: &mut Vec<u8>) {
-    if let Err(Misfit(misfit)) = value.serialize(Slot::new(plan, plan.whole(), out)) {
+    if let Err(reason) = checked_encode(plan, value, out) {
+        refuse(format_args!("{reason}"));
+    }
+}
+
+/// As [`encode`], with an error instead of a panic. `out` may then have a part of the value.
+#[inline]
+pub fn checked_encode(
+    plan: &Plan,
+    value: &impl Serialize,
+    out: &mut Vec<u8>,
+) -> Result<(), String> {
+    value.serialize(Slot::new(plan, plan.whole(), out)).map_err(|Misfit(misfit)| {
         let (what, mut path) = *misfit;
         path.reverse();
         let place = if path.is_empty() { "it".into() } else { format!("`{}`", path.join(".")) };
-        refuse(format_args!("the record does not fit its schema: {place} {what}"));
-    }
+        format!("the record does not fit its schema: {place} {what}")
+    })
 }
 
 /// A value, if the schema can hold it.
@@ -490,6 +502,9 @@ impl<'a> Fields<'a> {
             }
             _ => self.early(name.unwrap_or("at its end"))?,
         };
+        if plan.is_projection && matches!(plan.part(field.part), Part::Null) {
+            return Ok(());
+        }
         value.serialize(Slot::new(plan, field.part, out)).map_err(|misfit| misfit.within(field))
     }
 

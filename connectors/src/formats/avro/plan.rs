@@ -32,6 +32,8 @@ pub struct Plan {
     keys: OnceLock<Box<[OnceLock<Keys>]>>,
     /// True if only times of the years 1 to 9999 may be written.
     pub has_years_of_sql: bool,
+    /// True if fields of the type null are left out, whatever their values are.
+    pub is_projection: bool,
 }
 
 impl PartialEq for Plan {

@@ -208,6 +208,24 @@ impl Typed {
         plan
     }
 
+    /// The fields of a struct.
+    pub fn fields(&self) -> &[(String, Self)] {
+        if let Self::Record(_, fields) = self { fields } else { &[] }
+    }
+
+    /// The plan that encodes only the fields of a struct that have these indexes.
+    pub fn projection(&self, kept: &[usize]) -> Plan {
+        let mut plan = Plan::default();
+        let null = plan.add(Part::Null, None);
+        let fields = self.fields().iter().enumerate().map(|(index, (name, typed))| {
+            Named::new(name, if kept.contains(&index) { typed.add_to(&mut plan) } else { null })
+        });
+        let record = Part::Record(fields.collect());
+        plan.add(record, None);
+        plan.is_projection = true;
+        plan
+    }
+
     fn add_to(&self, plan: &mut Plan) -> usize {
         let part = match self {
             Self::Boolean => Part::Boolean,
