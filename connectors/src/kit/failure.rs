@@ -73,11 +73,23 @@ impl fmt::Display for Failure {
 /// Why a record can never be written. It is quarantined. `?` and `.into()` make one of any error
 /// or text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused(pub(crate) String);
+pub struct Refused {
+    pub(crate) reason: String,
+    pub(crate) keeps_output: bool,
+}
+
+impl Refused {
+    /// What the writer has appended is delivered in place of the record, such as the deletion of
+    /// its key. A replay from the quarantine that is refused again delivers nothing.
+    #[must_use]
+    pub fn keep_output(self) -> Self {
+        Self { keeps_output: true, ..self }
+    }
+}
 
 impl<E: Into<Box<dyn Error>>> From<E> for Refused {
     fn from(error: E) -> Self {
-        Self(with_causes(&*error.into()))
+        Self { reason: with_causes(&*error.into()), keeps_output: false }
     }
 }
 

@@ -58,6 +58,11 @@ pub trait SinkConnector: Send + Sync + 'static {
         false
     }
 
+    /// True if all records have to go to one task, whatever the parallelism of the job.
+    fn needs_one_task(&self) -> bool {
+        false
+    }
+
     /// True if it writes to standard output, which may be a terminal.
     fn writes_stdout(&self) -> bool {
         false
@@ -363,6 +368,7 @@ pub struct IoQueue {
     warnings: Vec<String>,
     /// The user stops the job with the epoch of the present barrier.
     stops: bool,
+    pub(crate) is_replaying: bool,
     memory: Option<usize>,
 }
 
@@ -508,6 +514,12 @@ impl IoQueue {
     #[must_use]
     pub const fn is_stopping(&self) -> bool {
         self.stops
+    }
+
+    /// True if the current record comes from the quarantine, so that later ones have passed it.
+    #[must_use]
+    pub const fn is_replaying(&self) -> bool {
+        self.is_replaying
     }
 
     /// The bytes that the sink should hold at most, as its share of the executor's memory budget;

@@ -111,6 +111,12 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
+    /// Sends all records to one task, also after the processors before it were scaled.
+    pub(crate) fn make_global(&mut self) {
+        self.parallelism = Some(1);
+        self.upstream.iter_mut().for_each(|it| it.connect = Connect::Chosen(Partitioner::Global));
+    }
+
     /// A processor that reads this stream of `T`, and has no operators yet.
     pub(crate) fn reader<T: Record>(
         &self,

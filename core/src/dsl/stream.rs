@@ -620,7 +620,10 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
         let mut builder = builder.borrow_mut();
         builder.check_copies(name, &before);
         let draft = builder.operator::<T>(name, ModelOp::Sink, upstream, &before);
-        let draft = Draft { kind: Kind::Sink, parallelism: before.parallelism, ..draft };
+        let mut draft = Draft { kind: Kind::Sink, parallelism: before.parallelism, ..draft };
+        if connector.needs_one_task() {
+            draft.make_global();
+        }
         let connector = Arc::new(connector);
         let stand_in =
             builder.replacer.as_ref().and_then(|it| it.sink(name, ErasedType::of::<T>()));

@@ -69,7 +69,7 @@ impl Sink for Sender {
         view: <String as Record>::View<'_>,
         cx: &mut SinkContext<'_>,
     ) -> Result<(), String> {
-        if view.len() > 5 {
+        if view.len() > 5 && !cx.io.is_replaying() {
             cx.io.refuse("it is too long".to_owned());
             return Ok(());
         }
@@ -236,6 +236,21 @@ fn a_refused_record_is_quarantined_and_the_next_one_is_taken() {
     assert_eq!(quarantined.len(), 1);
     assert_eq!((&*quarantined[0].error, &*quarantined[0].operator), ("it is too long", "out"));
     assert_eq!(rig.store[&rig.snapshots[&1].objects[0].name], b"abc");
+}
+
+#[test]
+fn a_sink_knows_which_record_comes_from_the_quarantine() {
+    let mut rig = open();
+    rig.batch(0, &[(0, "replayed".to_owned())]);
+    rig.barrier(0, 1, None);
+    rig.settle();
+    let object = rig.snapshots[&1].quarantine[0].name.clone();
+    rig.replay(&[&object]);
+    rig.settle();
+    rig.batch(0, &[(0, "too long".to_owned())]);
+    rig.barrier(0, 2, Some(1));
+    rig.settle();
+    assert_eq!(rig.store[&rig.snapshots[&2].objects.last().unwrap().name], b"replayed");
 }
 
 #[test]

@@ -87,3 +87,44 @@ fn changes_that_can_overtake_each_other_cause_a_warning_unless_an_operator_order
     assert!(table.contains("`rules` reads its files side by side"), "{table}");
     assert!(sink.starts_with("`a` keeps the last change") && sink.contains("in turn"), "{sink}");
 }
+
+/// Notes who has delivered what. It refuses odd numbers, and writes 0 for them.
+#[derive(Clone, Default)]
+struct Even(Arc<Mutex<Vec<(String, u8)>>>);
+
+impl kit::Writer for Even {
+    type In = u64;
+
+    fn place(&self) -> String {
+        "even".into()
+    }
+
+    fn encode(&self, number: &u64, out: &mut Vec<u8>) -> Result<(), kit::Refused> {
+        let is_even = number.is_multiple_of(2);
+        out.push(if is_even { *number as u8 } else { 0 });
+        if is_even { Ok(()) } else { Err(kit::Refused::from("it is odd").keep_output()) }
+    }
+
+    async fn deliver(&self, batch: &kit::Batch<'_>) -> Result<(), kit::Failure> {
+        let all = batch.bytes().iter().map(|byte| (batch.writer(), *byte));
+        self.0.lock().expect("nothing has panicked").extend(all);
+        Ok(())
+    }
+}
+
+#[test]
+fn one_task_delivers_the_records_of_all_and_what_stands_for_refused_ones() {
+    let even = Even::default();
+    let (seen, driver) = (Arc::clone(&even.0), kit::Deliverer::new(even.clone()));
+    let job = move |app: &mut App| {
+        let sink = kit::sink(even.clone()).in_one_task();
+        app.source("numbers", generate::from_fn(6, 3, |it| it + 1)).sink("even", sink);
+        Ok(())
+    };
+    let mut job = Harness::setup(job).parallelism(3).driver(driver).start().unwrap();
+    job.run();
+    let mut seen = seen.lock().unwrap();
+    seen.sort();
+    assert_eq!(*seen, [0, 0, 0, 2, 4, 6].map(|it| (seen[0].0.clone(), it)));
+    assert_eq!((job.figures("even").len(), job.quarantined().len()), (1, 3));
+}

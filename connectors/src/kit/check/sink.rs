@@ -54,7 +54,8 @@ pub fn check_sink<W: Writer<In: Owned>>(
         let mut bytes = Vec::new();
         for number in written.replace(written.get() + count)..written.get() {
             let encoded = writer.encode(&record(number), &mut bytes);
-            encoded.unwrap_or_else(|refused| panic!("record {number} is refused: {}", refused.0));
+            encoded
+                .unwrap_or_else(|refused| panic!("record {number} is refused: {}", refused.reason));
         }
         Sealed { id: *task, layout: writer.layout(), bytes }
     };

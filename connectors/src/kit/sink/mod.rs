@@ -85,7 +85,14 @@ pub fn sink<W: Writer>(writer: W) -> KitSink<W> {
     let driver = Deliverer::new(writer);
     let (service, place) = (driver.name.clone(), driver.writer.place());
     let batching = Batching { service, place, bytes: BATCH_BYTES_DEFAULT, age: Duration::ZERO };
-    KitSink { driver, batching, is_transactional: true, needs_order: false, faults: PhantomData }
+    KitSink {
+        driver,
+        batching,
+        is_transactional: true,
+        needs_order: false,
+        needs_one_task: false,
+        faults: PhantomData,
+    }
 }
 
 /// A sink with a [`Writer`]; made by [`sink`].
@@ -94,6 +101,7 @@ pub struct KitSink<W, F = NoFaults> {
     batching: Batching,
     is_transactional: bool,
     needs_order: bool,
+    needs_one_task: bool,
     faults: PhantomData<fn() -> F>,
 }
 
@@ -135,6 +143,14 @@ impl<W: Writer, F: Faults> KitSink<W, F> {
         self
     }
 
+    /// Gives the sink one task, whatever the parallelism of the job. Its batches then arrive in
+    /// the order of their records, also after the job was scaled.
+    #[must_use]
+    pub const fn in_one_task(mut self) -> Self {
+        self.needs_one_task = true;
+        self
+    }
+
     /// Its writer, for [`check_sink`](super::check_sink); `None` while a job uses it.
     #[must_use]
     pub fn into_writer(self) -> Option<W> {
@@ -144,8 +160,15 @@ impl<W: Writer, F: Faults> KitSink<W, F> {
     /// The same sink with other seeded bugs, for a simulator.
     #[must_use]
     pub fn with_faults<G: Faults>(self) -> KitSink<W, G> {
-        let Self { driver, batching, is_transactional, needs_order, .. } = self;
-        KitSink { driver, batching, is_transactional, needs_order, faults: PhantomData }
+        let Self { driver, batching, is_transactional, needs_order, needs_one_task, .. } = self;
+        KitSink {
+            driver,
+            batching,
+            is_transactional,
+            needs_order,
+            needs_one_task,
+            faults: PhantomData,
+        }
     }
 }
 
@@ -169,6 +192,10 @@ impl<W: Writer, F: Faults> SinkConnector for KitSink<W, F> {
 
     fn needs_order(&self) -> bool {
         self.needs_order
+    }
+
+    fn needs_one_task(&self) -> bool {
+        self.needs_one_task
     }
 
     fn driver(&self) -> Option<Arc<dyn Driver>> {
@@ -228,7 +255,12 @@ impl<W: Writer, F: Faults> Sink for KitWriter<W, F> {
     ) -> Result<(), String> {
         match self.writer.encode(&view, self.batches.buffer()) {
             Ok(()) => self.batches.note_record(cx),
-            Err(Refused(reason)) => cx.io.refuse(reason),
+            Err(Refused { reason, keeps_output }) => {
+                if keeps_output && !cx.io.is_replaying() {
+                    self.batches.note_record(cx);
+                }
+                cx.io.refuse(reason);
+            }
         }
         Ok(())
     }

@@ -160,7 +160,10 @@ impl<S: Sink> Logic for SinkLogic<S> {
         if *self.name != *entry.operator {
             return Ok(ReplayOutcome::Missing);
         }
-        run_alone::<S::In, _>(self, entry, guard, cx, |_, _| true)
+        cx.io.is_replaying = true;
+        let outcome = run_alone::<S::In, _>(self, entry, guard, cx, |_, _| true);
+        cx.io.is_replaying = false;
+        outcome
     }
 
     fn tail(&self, task: u32) -> Vec<TailRecord> {
