@@ -2,13 +2,19 @@
 
 use std::panic::{set_hook, take_hook};
 
+use gear_connectors::internal::avro::Typed;
 use gear_connectors::model::ModelDisk;
 use gear_core::api::Record;
-use gear_core::api::source::{Advance, Partition, Source as _, SourceConnector as _, SourceContext};
+use gear_core::api::source::{
+    Advance, Partition, Source as _, SourceConnector as _, SourceContext,
+};
 use gear_core::time::{Time, WallTime};
+use gear_parquet::read::Projection;
+use gear_parquet::write::FieldId;
 
 /// A file can have any number of rows in a few bytes.
 const STEPS: usize = 300;
+const COLUMNS: usize = 16;
 
 /// Takes all columns, whatever they have.
 #[derive(Clone, Debug, serde::Deserialize, Record)]
@@ -34,5 +40,33 @@ pub fn run(bytes: &[u8]) {
     let hook = cfg!(fuzzing).then(take_hook);
     let steps = (0..STEPS).map_while(|_| reader.advance(&mut cx).ok());
     steps.take_while(|advance| *advance != Advance::End).for_each(drop);
+    let _ = read_as_table(bytes);
     hook.into_iter().for_each(set_hook);
+}
+
+/// Reads each column as several types that a table could have for it.
+fn read_as_table(bytes: &[u8]) -> Option<()> {
+    let ids = [FieldId { id: 1, is_local: false }; 3];
+    let open = |fields, names: &[_]| {
+        Projection::new(bytes, &Typed::Record(String::new(), fields), &ids, names).ok()
+    };
+    let (empty, optional) = (open(Vec::new(), &[])?, |typed| Typed::Optional(Box::new(typed)));
+    let group = empty.row_groups().first()?;
+    let read = |name: &String, typed| {
+        let projection = open(vec![(String::new(), optional(typed))], &[(1, name.clone())])?;
+        let ranges = projection.ranges(group).ok()?.into_iter();
+        let chunks = ranges.map(|it| bytes.get(it.start as usize..it.end as usize).map(Vec::from));
+        projection.rows(group, chunks.collect::<Option<_>>()?).ok()?.step(|_| ()).ok()
+    };
+    for column in group.columns().iter().take(COLUMNS) {
+        let nested = [Typed::List, Typed::Map].map(|it| it(optional(Typed::Long).into()));
+        let decimal = Typed::Decimal { precision: 9, scale: 2 };
+        for typed in [Typed::Time, Typed::Double, Typed::Text, Typed::Uuid, decimal]
+            .into_iter()
+            .chain(nested)
+        {
+            let _ = read(column.column_path().parts().first()?, typed);
+        }
+    }
+    Some(())
 }

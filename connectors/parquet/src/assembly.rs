@@ -12,7 +12,7 @@ use parquet::basic::{ConvertedType, LogicalType, Repetition, TimeUnit, Type as P
 use parquet::schema::types::Type;
 use serde::Deserialize;
 
-use super::columns::{Column, Number};
+use super::columns::{Column, Conversion, Number};
 use super::flat::{Origin, Plain, Row};
 use super::hive;
 
@@ -20,8 +20,10 @@ use super::hive;
 const ROW_BYTES_MAX: usize = 64 * 1_024 * 1_024;
 
 /// Says where the parts of a value come from. A level is that of a value which is there.
-enum Node {
+pub(crate) enum Node {
     Leaf { column: usize, number: Number },
+    Converted { column: usize, to: Conversion },
+    Present { column: usize, definition: i16, inner: Box<Self> },
     Constant(Vec<u8>),
     Optional { columns: Range<usize>, definition: i16, inner: Box<Self> },
     Repeated { columns: Range<usize>, definition: i16, repetition: i16, inner: Box<Self> },
@@ -165,9 +167,14 @@ impl Node {
         Plain::new(column, is_optional, number, plan.part(part), plan.logical(part), typed)
     }
 
-    fn put(&self, all: &mut [Column], row: &mut Vec<u8>) -> Option<()> {
+    pub(crate) fn put(&self, all: &mut [Column], row: &mut Vec<u8>) -> Option<()> {
         match self {
             Self::Leaf { column, number } => all[*column].put(*number, row)?,
+            Self::Converted { column, to } => all[*column].put_converted(*to, row)?,
+            Self::Present { column, definition, inner } => {
+                all[*column].definition().filter(|own| own >= definition)?;
+                inner.put(all, row)?;
+            }
             Self::Constant(bytes) => row.extend_from_slice(bytes),
             Self::Fields(fields) => fields.iter().try_for_each(|field| field.put(all, row))?,
             Self::Optional { columns, definition, .. }
@@ -195,7 +202,7 @@ impl Node {
     }
 }
 
-fn leaves_of(field: &Type) -> usize {
+pub(crate) fn leaves_of(field: &Type) -> usize {
     if field.is_group() { field.get_fields().iter().map(|it| leaves_of(it)).sum() } else { 1 }
 }
 
@@ -355,7 +362,7 @@ fn is_text(key: &Type) -> bool {
 }
 
 /// What the values of a column are in a row. Older programs only name a converted type.
-fn meaning(field: &Type) -> (Part, Option<Logical>, Number) {
+pub(crate) fn meaning(field: &Type) -> (Part, Option<Logical>, Number) {
     use ConvertedType as Converted;
 
     let info = field.get_basic_info();

@@ -29,6 +29,16 @@ pub(crate) enum Number {
     Half,
 }
 
+/// How a value becomes one of a table's column.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Conversion {
+    /// A UUID, or a decimal in this many bytes.
+    Fixed(usize),
+    Double,
+    FromMillis,
+    FromNanos,
+}
+
 struct Values<T: DataType>(ColumnReaderImpl<T>, Vec<T::T>);
 
 enum AnyValues {
@@ -176,6 +186,29 @@ impl Column {
     #[inline]
     pub(crate) fn put(&mut self, number: Number, row: &mut Vec<u8>) -> Option<()> {
         self.copy(number, row)?;
+        (self.level, self.value) = (self.level + 1, self.value + 1);
+        Some(())
+    }
+
+    /// As [`Self::put`]. `None` also if the value is too large.
+    pub(crate) fn put_converted(&mut self, to: Conversion, row: &mut Vec<u8>) -> Option<()> {
+        match to {
+            Conversion::Double => row.extend(self.float()?.0.to_le_bytes()),
+            Conversion::FromMillis => put_long(self.long()?.checked_mul(1_000)?, row),
+            Conversion::FromNanos => put_long(self.long()?.div_euclid(1_000), row),
+            Conversion::Fixed(len) => {
+                let bytes = match &self.values {
+                    AnyValues::Bytes(it) => it.1.get(self.value)?.data(),
+                    AnyValues::Fixed(it) => it.1.get(self.value)?.data(),
+                    _ => &self.long()?.to_be_bytes(),
+                };
+                let (spare, bytes) = bytes.split_at(bytes.len().saturating_sub(len));
+                let sign = if *bytes.first()? < 0x80 { 0 } else { 0xff };
+                spare.iter().all(|byte| *byte == sign).then_some(())?;
+                row.resize(row.len() + len - bytes.len(), sign);
+                row.extend(bytes);
+            }
+        }
         (self.level, self.value) = (self.level + 1, self.value + 1);
         Some(())
     }

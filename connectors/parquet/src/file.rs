@@ -21,14 +21,14 @@ use super::flat::Row;
 /// saved positions.
 pub(crate) const RANGE_BYTES: u64 = 32 * 1_024 * 1_024;
 /// The largest footer, in bytes: enough for 100 columns in 5,000 row groups.
-const FOOTER_BYTES_MAX: u64 = 64 * 1_024 * 1_024;
+pub(crate) const FOOTER_BYTES_MAX: u64 = 64 * 1_024 * 1_024;
 /// The most bytes of a row group's columns that a task reads into memory, as the file has them.
-const GROUP_BYTES_MAX: u64 = 1_024 * 1_024 * 1_024;
+pub(crate) const GROUP_BYTES_MAX: u64 = 1_024 * 1_024 * 1_024;
 /// The most bytes that are read, and the most rows that are decoded, in one step.
 const STEP_BYTES: usize = 8 * 1_024 * 1_024;
-const STEP_ROWS: u64 = 1_024;
+pub(crate) const STEP_ROWS: u64 = 1_024;
 /// The length of the footer, and four letters.
-const TAIL_BYTES: u64 = 8;
+pub(crate) const TAIL_BYTES: u64 = 8;
 
 /// How far a range is read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,13 +64,11 @@ fn damaged(what: impl std::fmt::Display) -> Pause {
     Pause::Refused(format!("it is damaged, or is not Parquet: {}", what.escape_debug()))
 }
 
-/// Calls the library, which panics at some damaged files.
 fn guarded<T>(call: impl FnOnce() -> Result<T, ParquetError>) -> Result<T, Pause> {
-    match catch_unwind(AssertUnwindSafe(call)) {
-        Ok(Err(ParquetError::General(what))) => Err(damaged(what)),
-        Ok(result) => result.map_err(damaged),
-        Err(_) => Err(damaged("its parts contradict each other")),
-    }
+    super::read::guarded(call).map_err(|error| match error {
+        ParquetError::General(what) => damaged(what),
+        other => damaged(other),
+    })
 }
 
 /// Bytes of the file that are being read.

@@ -14,6 +14,8 @@ mod follow;
 mod footer;
 mod hive;
 mod pages;
+#[doc(hidden)]
+pub mod read;
 mod reader;
 mod source;
 mod tables;

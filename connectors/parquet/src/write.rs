@@ -20,7 +20,7 @@ use parquet::file::writer::{SerializedFileWriter, SerializedPageWriter, TrackedW
 use parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
 
 /// The rows of a row group have at most about this many bytes.
-const GROUP_BYTES: usize = 32 * 1_024 * 1_024;
+pub const GROUP_BYTES: usize = 32 * 1_024 * 1_024;
 /// Rows that the library gets at once. It needs 32 bytes for each text of them.
 const CHUNK_ROWS: usize = 4_096;
 
@@ -46,56 +46,95 @@ pub fn file(
     ids: &[FieldId],
     omitted: &[&str],
     compression: Option<Compression>,
-    mut rows: &[&[u8]],
+    rows: &[&[u8]],
 ) -> Result<(Vec<u8>, ParquetMetaData)> {
-    let single = [("value".to_owned(), typed.clone())];
-    let fields = if let Typed::Record(_, fields) = typed { &fields[..] } else { &single };
-    let (mut walk, mut content) = (Walk { leaves: 0, ids }, Vec::new());
-    let (types, node) = group_of(fields, omitted, Levels::default(), &mut walk)?;
-    let schema = Type::group_type_builder("schema").with_fields(types).build()?;
-    let schema = SchemaDescriptor::new(Arc::new(schema));
-    let mut properties = WriterProperties::builder().set_compression(match compression {
-        None => basic::Compression::SNAPPY,
-        Some(Compression::Gzip) => basic::Compression::GZIP(basic::GzipLevel::default()),
-        Some(Compression::Zstd) => basic::Compression::ZSTD(basic::ZstdLevel::default()),
-    });
-    for (column, about) in node.columns(&sample(rows), walk.leaves)?.iter().zip(schema.columns()) {
-        if column.overflows_dictionary(about.physical_type()) {
-            properties = properties.set_column_dictionary_enabled(about.path().clone(), false);
-        }
-    }
-    let properties = Arc::new(properties.build());
-    let mut file =
-        SerializedFileWriter::new(&mut content, schema.root_schema_ptr(), properties.clone())?;
-    while !rows.is_empty() {
-        let mut bytes = 0;
-        let fits = |row: &&&[u8]| {
-            bytes += row.len();
-            bytes <= GROUP_BYTES
-        };
-        let count = rows.iter().take_while(fits).count().max(1);
-        let own = rows.split_off(..count).expect("they were counted");
-        // Columns wait as compressed pages: as numbers, they are up to eight times their rows.
-        let mut pages: Vec<_> = (0..walk.leaves).map(|_| TrackedWrite::new(Vec::new())).collect();
-        let writers = schema.columns().iter().zip(&mut pages).map(|(column, pages)| {
-            let pages = Box::new(SerializedPageWriter::new(pages));
-            get_column_writer(column.clone(), properties.clone(), pages)
+    FileWriter::new(typed, ids, omitted, compression, rows)?.finish()
+}
+
+/// A file in memory that can get further row groups.
+pub struct FileWriter {
+    file: SerializedFileWriter<Vec<u8>>,
+    node: Node,
+}
+
+impl FileWriter {
+    /// Begins what [`file()`] makes. These rows decide which columns have dictionaries.
+    pub fn new(
+        typed: &Typed,
+        ids: &[FieldId],
+        omitted: &[&str],
+        compression: Option<Compression>,
+        rows: &[&[u8]],
+    ) -> Result<Self> {
+        let single = [("value".to_owned(), typed.clone())];
+        let fields = if let Typed::Record(_, fields) = typed { &fields[..] } else { &single };
+        let mut walk = Walk { leaves: 0, ids };
+        let (types, node) = group_of(fields, omitted, Levels::default(), &mut walk)?;
+        let schema = Type::group_type_builder("schema").with_fields(types).build()?;
+        let schema = SchemaDescriptor::new(Arc::new(schema));
+        let mut properties = WriterProperties::builder().set_compression(match compression {
+            None => basic::Compression::SNAPPY,
+            Some(Compression::Gzip) => basic::Compression::GZIP(basic::GzipLevel::default()),
+            Some(Compression::Zstd) => basic::Compression::ZSTD(basic::ZstdLevel::default()),
         });
-        let mut writers: Vec<_> = writers.collect();
-        for rows in own.chunks(CHUNK_ROWS) {
-            for (column, writer) in node.columns(rows, walk.leaves)?.into_iter().zip(&mut writers) {
-                column.write(writer)?;
+        for (column, about) in
+            node.columns(&sample(rows), walk.leaves)?.iter().zip(schema.columns())
+        {
+            if column.overflows_dictionary(about.physical_type()) {
+                properties = properties.set_column_dictionary_enabled(about.path().clone(), false);
             }
         }
-        let closed = writers.into_iter().map(ColumnWriter::close).collect::<Result<Vec<_>>>()?;
-        let mut group = file.next_row_group()?;
-        for (pages, closed) in pages.into_iter().zip(closed) {
-            group.append_column(&Bytes::from(pages.into_inner()?), closed)?;
-        }
-        group.close()?;
+        let properties = Arc::new(properties.build());
+        let file = SerializedFileWriter::new(Vec::new(), schema.root_schema_ptr(), properties)?;
+        let mut writer = Self { file, node };
+        writer.write(rows).map(|()| writer)
     }
-    let footer = file.close()?;
-    Ok((content, footer))
+
+    pub fn write(&mut self, mut rows: &[&[u8]]) -> Result<()> {
+        let Self { file, node } = self;
+        let (columns, properties) =
+            (file.schema_descr().columns().to_vec(), file.properties().clone());
+        while !rows.is_empty() {
+            let mut bytes = 0;
+            let fits = |row: &&&[u8]| {
+                bytes += row.len();
+                bytes <= GROUP_BYTES
+            };
+            let count = rows.iter().take_while(fits).count().max(1);
+            let own = rows.split_off(..count).expect("they were counted");
+            // Columns wait as compressed pages: as numbers, they are up to eight times their rows.
+            let mut pages: Vec<_> = columns.iter().map(|_| TrackedWrite::new(Vec::new())).collect();
+            let writers = columns.iter().zip(&mut pages).map(|(column, pages)| {
+                let pages = Box::new(SerializedPageWriter::new(pages));
+                get_column_writer(column.clone(), properties.clone(), pages)
+            });
+            let mut writers: Vec<_> = writers.collect();
+            for rows in own.chunks(CHUNK_ROWS) {
+                for (column, writer) in
+                    node.columns(rows, columns.len())?.into_iter().zip(&mut writers)
+                {
+                    column.write(writer)?;
+                }
+            }
+            let closed =
+                writers.into_iter().map(ColumnWriter::close).collect::<Result<Vec<_>>>()?;
+            let mut group = file.next_row_group()?;
+            for (pages, closed) in pages.into_iter().zip(closed) {
+                group.append_column(&Bytes::from(pages.into_inner()?), closed)?;
+            }
+            group.close()?;
+        }
+        Ok(())
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.file.bytes_written()
+    }
+
+    pub fn finish(mut self) -> Result<(Vec<u8>, ParquetMetaData)> {
+        let footer = self.file.finish()?;
+        Ok((std::mem::take(self.file.inner_mut()), footer))
+    }
 }
 
 /// Random rows, for one chunk at most. Rows that follow each other would hide values that repeat in
@@ -112,9 +151,9 @@ fn sample<'a>(rows: &[&'a [u8]]) -> Vec<&'a [u8]> {
 
 /// How many fields around a value can be absent, and how many of them are lists.
 #[derive(Clone, Copy, Debug, Default)]
-struct Levels {
-    definition: i16,
-    repetition: i16,
+pub(crate) struct Levels {
+    pub(crate) definition: i16,
+    pub(crate) repetition: i16,
 }
 
 /// Says where the parts of a value go.

@@ -33,7 +33,7 @@ pub mod avro {
     pub use crate::formats::avro::defaults::{put_omitted, with_defaults};
     #[cfg(feature = "rows")]
     pub use crate::formats::avro::encode::{
-        encode, put_bytes, put_long, take_bytes, take_long, try_encode,
+        checked_encode, encode, put_bytes, put_long, take_bytes, take_long, try_encode,
     };
     pub use crate::formats::avro::logical::Logical;
     pub use crate::formats::avro::plan::{Member, Named, Part, Plan};
@@ -45,7 +45,7 @@ pub mod avro {
 
 #[cfg(feature = "cloud")]
 pub mod objects {
-    pub use crate::fs::objects::upload::{TIMEOUT, create, is_object, probe, read};
+    pub use crate::fs::objects::upload::{TIMEOUT, create, is_object, probe, read, read_range};
 }
 
 pub mod versioned {

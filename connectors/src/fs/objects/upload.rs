@@ -1,6 +1,7 @@
 //! Writes objects. Each is one request, which creates it only if it does not exist. So a file
 //! appears whole, a repeat changes nothing, and nothing has to be renamed or cleaned up.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -36,6 +37,12 @@ pub async fn read(url: &str) -> Result<Vec<u8>, IoError> {
     let (bucket, path) = Bucket::object(url, TIMEOUT)?;
     let read = async { bucket.store.get(&path).await?.bytes().await };
     read.await.map(Vec::from).map_err(|error| failed(url, &error))
+}
+
+/// Reads these bytes of an object.
+pub async fn read_range(url: &str, range: Range<u64>) -> Result<Vec<u8>, IoError> {
+    let (bucket, path) = Bucket::object(url, TIMEOUT)?;
+    bucket.store.get_range(&path, range).await.map(Vec::from).map_err(|error| failed(url, &error))
 }
 
 /// Creates these objects side by side, unless they exist.
