@@ -1,4 +1,4 @@
-//! The requests of Iceberg's REST protocol that appends need.
+//! The requests of Iceberg's REST protocol that the sinks need.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use reqwest::{Client, RequestBuilder, StatusCode, Url};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::commit::Transactions;
 use super::metadata::Metadata;
 use super::{Login, Table};
 
@@ -111,11 +112,6 @@ impl<'a> Session<'a> {
         Ok(Some(metadata))
     }
 
-    pub(crate) async fn load(&self) -> Result<Metadata, Failure> {
-        let missing = "the table does not exist; correct its name, or call `.create()`";
-        self.find().await?.ok_or_else(|| Failure::stop(missing))
-    }
-
     /// Creates the namespace, and the table with this schema and these partitions. Another task may
     /// be faster.
     pub(crate) async fn create(&self, mut table: Value) -> Result<(), Failure> {
@@ -133,11 +129,6 @@ impl<'a> Session<'a> {
             self.post(tables, &table).await?;
         }
         Ok(())
-    }
-
-    /// Changes the table. False if a requirement does not hold.
-    pub(crate) async fn commit(&self, change: &Value) -> Result<bool, Failure> {
-        Ok(matches!(self.post(self.table_url()?, change).await?, Answer::Body(_)))
     }
 
     async fn post(&self, url: Url, body: &Value) -> Result<Answer, Failure> {
@@ -190,6 +181,17 @@ impl<'a> Session<'a> {
             _ if status.is_client_error() => Failure::stop(said),
             _ => Failure::again(said),
         })
+    }
+}
+
+impl Transactions for Session<'_> {
+    async fn load(&self) -> Result<Metadata, Failure> {
+        let missing = "the table does not exist; correct its name, or call `.create()`";
+        self.find().await?.ok_or_else(|| Failure::stop(missing))
+    }
+
+    async fn commit(&self, change: &Value) -> Result<bool, Failure> {
+        Ok(matches!(self.post(self.table_url()?, change).await?, Answer::Body(_)))
     }
 }
 

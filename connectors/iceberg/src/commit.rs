@@ -1,4 +1,4 @@
-//! Adds a batch to a table, once.
+//! Adds a snapshot to a table, once, with optimistic concurrency.
 //!
 //! A property of the table has the number of each writer's last batch, its *mark*. One commit adds
 //! the snapshot and raises the mark, and requires that the table has no other new snapshot. After a
@@ -9,17 +9,12 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, SystemTime};
 
-use gear_connectors::internal::avro::Typed;
-use gear_connectors::internal::versioned::damaged;
-use gear_connectors::kit::{Batch, Failure};
+use gear_connectors::kit::Failure;
 use serde_json::{Value, json};
 
-use super::catalog::Session;
-use super::data::Files;
-use super::manifest::{self, Format, Listed};
-use super::merge::Merged;
+use super::manifest::{self, Listed};
 use super::metadata::Metadata;
-use super::{container, narrow, storage};
+use super::{container, storage};
 
 /// After this many conflicts the kit warns, and the delivery begins again.
 const CONFLICTS_MAX: u64 = 50;
@@ -30,104 +25,153 @@ pub(crate) fn random() -> u64 {
     RandomState::new().hash_one(())
 }
 
-/// Adds a batch whose rows have the type `staged`. `present` is the type that the job has now. Adds
-/// the names of the fields that it leaves out to `dropped`.
-pub(crate) async fn append(
-    session: &Session<'_>,
-    batch: &Batch<'_>,
-    staged: &Typed,
-    present: Option<&Typed>,
-    dropped: &mut Vec<String>,
-) -> Result<(), Failure> {
-    let mut table = session.load().await?;
-    if has(&table, batch)? {
-        return Ok(());
+/// A table in its catalog.
+pub(crate) trait Transactions {
+    async fn load(&self) -> Result<Metadata, Failure>;
+
+    /// Changes the table. False if a requirement does not hold.
+    async fn commit(&self, change: &Value) -> Result<bool, Failure>;
+
+    async fn back_off(&self, time: Duration) {
+        tokio::time::sleep(time).await;
     }
-    // Nothing is ever replaced or deleted, because a commit that seems lost may still succeed.
-    let (name, uuid) = (format!("gear-{}-{:016x}", batch.id(), random()), table.table_uuid.clone());
-    let schema = table.columns().map_err(Failure::stop)?;
-    let typed = narrow::narrowed(staged, &schema, present, dropped);
-    let narrow = (!dropped.is_empty()).then(|| narrow::rows(staged, &typed, batch.bytes()));
-    let narrow = narrow.map(|it| it.ok_or_else(|| Failure::stop(damaged("a staged row"))));
-    let (narrow, files) = (narrow.transpose()?, Files::new(&table, &typed).map_err(Failure::stop)?);
-    let rows = narrow.as_deref().unwrap_or(batch.bytes());
-    let stored = files.store(rows, &format!("{}/{name}", table.folder("data"))).await?;
-    let (format, prefix) =
-        (Format::new(&table, &files.partitions), format!("{}/{name}", table.folder("metadata")));
-    let (content, new) = format.of_files(format!("{prefix}{}", format.ending()), &stored);
-    storage::create(new.manifest_path.clone(), content).await?;
-    let mut merged: Option<Merged> = None;
-    let bytes = stored.iter().map(|file| file.bytes).sum();
+}
+
+/// Names a batch.
+pub(crate) struct Mark {
+    pub(crate) writer: String,
+    pub(crate) batch: u64,
+}
+
+impl Mark {
+    fn property(&self) -> String {
+        format!("gear.{}", self.writer)
+    }
+
+    /// Begins the names of new files. Nothing is ever replaced or deleted, because a commit that
+    /// seems lost may still succeed.
+    pub(crate) fn new_name(&self) -> String {
+        format!("gear-{}-{}-{:016x}", self.writer, self.batch, random())
+    }
+
+    /// True if the table has the batch.
+    pub(crate) fn is_in(&self, table: &Metadata) -> Result<bool, Failure> {
+        let (name, next) = (self.property(), self.batch);
+        let last = table.property::<u64>(&name).unwrap_or(0);
+        if last < next - 1 {
+            return Err(Failure::stop(format_args!(
+                "the table was dropped and created again, or its property `{name}` was changed: it \
+                 has batch {last}, and the next one is {next}. Start from an older savepoint, or \
+                 set the property to {} to go on without the rows between",
+                next - 1
+            )));
+        }
+        Ok(last >= next)
+    }
+}
+
+/// One try of a commit.
+pub(crate) struct Attempt {
+    pub(crate) table: Metadata,
+    /// Those of the table's present snapshot.
+    pub(crate) manifests: Vec<Listed>,
+    /// The id and the sequence number of the new snapshot.
+    pub(crate) id: i64,
+    pub(crate) sequence: i64,
+}
+
+/// The snapshot that an attempt wants to add.
+pub(crate) struct Proposal {
+    pub(crate) operation: &'static str,
+    pub(crate) manifests: Vec<Listed>,
+    pub(crate) added: Counts,
+    pub(crate) removed: Counts,
+}
+
+/// What the summary of a snapshot says about some files.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Counts {
+    pub(crate) records: i64,
+    pub(crate) data_files: i64,
+    pub(crate) bytes: i64,
+    pub(crate) delete_files: i64,
+    pub(crate) positions: i64,
+}
+
+/// Commits what `propose` makes of the present table, and asks it again after each conflict. False
+/// if it has nothing to propose, or if the table has the mark already. `before` is the table for
+/// which files were written.
+pub(crate) async fn commit(
+    catalog: &impl Transactions,
+    before: &Metadata,
+    mark: Option<&Mark>,
+    mut propose: impl AsyncFnMut(&Attempt) -> Result<Option<Proposal>, Failure>,
+) -> Result<bool, Failure> {
     for conflicts in 0..CONFLICTS_MAX {
         // Making the files takes long, so the table is read again even before the first try.
-        table = session.load().await?;
-        if table.table_uuid != uuid {
+        let table = catalog.load().await?;
+        if table.table_uuid != before.table_uuid {
             return Err(Failure::again("the table was replaced while files were written for it"));
         }
-        if has(&table, batch)? {
-            return Ok(());
+        if mark.map_or(Ok(false), |it| it.is_in(&table))? {
+            return Ok(false);
         }
-        let present = manifests(&table).await?;
-        // A merge takes long enough to cause a conflict, so it is kept for the next try.
-        if !merged.as_ref().is_some_and(|it| it.fits(&present)) {
-            merged =
-                Merged::of(&table, &format, &present, &format!("{prefix}-{conflicts}")).await?;
-        }
-        let change = change(&table, &new, bytes, present, merged.as_ref(), batch).await?;
-        match session.commit(&change).await {
-            Ok(true) => return Ok(()),
+        let (id, sequence) = ((random() >> 1).cast_signed(), table.last_sequence_number + 1);
+        let attempt = Attempt { manifests: manifests(&table).await?, table, id, sequence };
+        let Some(proposal) = propose(&attempt).await? else { return Ok(false) };
+        match catalog.commit(&change(&attempt, &proposal, mark).await?).await {
+            Ok(true) => return Ok(true),
             Ok(false) => {}
             // Older catalogs call it a bad request if another branch has taken the sequence number.
             Err(failure)
-                if failure.is_final()
-                    && session.load().await?.last_sequence_number > table.last_sequence_number => {}
+                if failure.is_final() && catalog.load().await?.last_sequence_number >= sequence => {
+            }
             Err(failure) => return Err(failure),
         }
         let pause = random() % ((conflicts + 1) * PAUSE_STEP_MILLIS);
-        tokio::time::sleep(Duration::from_millis(pause)).await;
+        catalog.back_off(Duration::from_millis(pause)).await;
     }
-    Err(Failure::again("other writers keep changing the table first; give the sink fewer tasks"))
-}
-
-fn mark(batch: &Batch<'_>) -> String {
-    format!("gear.{}", batch.writer())
-}
-
-/// True if the table has the batch.
-fn has(table: &Metadata, batch: &Batch<'_>) -> Result<bool, Failure> {
-    let (name, next) = (mark(batch), batch.number());
-    let last = table.property::<u64>(&name).unwrap_or(0);
-    if last < next - 1 {
-        return Err(Failure::stop(format_args!(
-            "the table was dropped and created again, or its property `{name}` was changed: it has \
-             batch {last}, and the next one is {next}. Start from an older savepoint, or set the \
-             property to {} to go on without the rows between",
-            next - 1
-        )));
-    }
-    Ok(last >= next)
+    Err(Failure::again(
+        "other writers keep changing the table first; let them commit less often, or give the \
+         sink fewer tasks",
+    ))
 }
 
 /// The manifests of the present snapshot.
-async fn manifests(table: &Metadata) -> Result<Vec<Listed>, Failure> {
+pub(crate) async fn manifests(table: &Metadata) -> Result<Vec<Listed>, Failure> {
     let Some(url) = table.main().map(|it| &it.manifest_list) else { return Ok(Vec::new()) };
     let list = container::read(&storage::read(url).await?);
     list.map_err(|reason| Failure::stop(format_args!("{url}: {reason}")))
 }
 
+fn summary(table: &Metadata, proposal: &Proposal) -> BTreeMap<String, String> {
+    let Proposal { operation, added, removed, .. } = *proposal;
+    let mut summary = BTreeMap::from([("operation".to_owned(), operation.to_owned())]);
+    for (what, gone, more, fewer) in [
+        ("records", "deleted", added.records, removed.records),
+        ("data-files", "deleted", added.data_files, removed.data_files),
+        ("files-size", "removed", added.bytes, removed.bytes),
+        ("delete-files", "removed", added.delete_files, removed.delete_files),
+        ("position-deletes", "removed", added.positions, removed.positions),
+        ("equality-deletes", "removed", 0, 0),
+    ] {
+        let changes = [("added", more), (gone, fewer)].into_iter().filter(|it| it.1 != 0);
+        summary.extend(changes.map(|(how, count)| (format!("{how}-{what}"), count.to_string())));
+        let name = format!("total-{what}");
+        let before = table.main().map_or(Some(0), |it| it.summary.get(&name)?.parse::<i64>().ok());
+        summary.extend(before.map(|it| (name, it.saturating_add(more - fewer).to_string())));
+    }
+    summary
+}
+
 /// Stores the list of a new snapshot, and returns the request that commits it.
 async fn change(
-    table: &Metadata,
-    new: &Listed,
-    bytes: i64,
-    present: Vec<Listed>,
-    merged: Option<&Merged>,
-    batch: &Batch<'_>,
+    attempt: &Attempt,
+    proposal: &Proposal,
+    mark: Option<&Mark>,
 ) -> Result<Value, Failure> {
-    let (id, sequence) = ((random() >> 1).cast_signed(), table.last_sequence_number + 1);
-    let (parent, mut manifests) = (table.main(), vec![new.added_by(id, sequence)]);
-    manifests.extend(merged.map(|it| it.listed.added_by(id, sequence)));
-    manifests.extend(present.into_iter().filter(|old| merged.is_none_or(|it| !it.replaces(old))));
+    let Attempt { ref table, id, sequence, .. } = *attempt;
+    let parent = table.main();
     let parent_id = json!(parent.map(|it| it.snapshot_id));
     let header = [
         ("snapshot-id", id.to_string()),
@@ -136,21 +180,7 @@ async fn change(
         ("format-version", "2".into()),
     ];
     let url = format!("{}/snap-{id}-gear.avro", table.folder("metadata"));
-    storage::create(url.clone(), manifest::list(&header, &manifests)).await?;
-
-    let mut summary = BTreeMap::from([("operation".to_owned(), "append".to_owned())]);
-    let added = [
-        ("records", new.added_rows_count),
-        ("data-files", new.added_files_count),
-        ("files-size", bytes),
-    ];
-    summary.extend(added.map(|(what, count)| (format!("added-{what}"), count.to_string())));
-    let same = ["delete-files", "position-deletes", "equality-deletes"].map(|what| (what, 0));
-    for (what, more) in added.into_iter().chain(same) {
-        let name = format!("total-{what}");
-        let before = parent.map_or(Some(0), |it| it.summary.get(&name)?.parse::<i64>().ok());
-        summary.extend(before.map(|before| (name, before.saturating_add(more).to_string())));
-    }
+    storage::create(url.clone(), manifest::list(&header, &proposal.manifests)).await?;
     // Catalogs refuse a snapshot that is much older than the table's last change.
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
     let mut snapshot = json!({
@@ -158,7 +188,7 @@ async fn change(
         "sequence-number": sequence,
         "timestamp-ms": now.max(table.last_updated_ms),
         "manifest-list": url,
-        "summary": summary,
+        "summary": summary(table, proposal),
         "schema-id": table.current_schema_id,
     });
     if parent.is_some() {
@@ -168,15 +198,14 @@ async fn change(
     let moved = [("action", "set-snapshot-ref"), ("ref-name", "main"), ("type", "branch")];
     branch.extend(moved.map(|(name, text)| (name.to_owned(), text.into())));
     branch.insert("snapshot-id".into(), id.into());
+    let mut updates = vec![json!({"action": "add-snapshot", "snapshot": snapshot}), branch.into()];
+    let properties = mark.map(|it| json!({it.property(): it.batch.to_string()}));
+    updates.extend(properties.map(|it| json!({"action": "set-properties", "updates": it})));
     Ok(json!({
         "requirements": [
             {"type": "assert-table-uuid", "uuid": table.table_uuid},
             {"type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": parent_id},
         ],
-        "updates": [
-            {"action": "add-snapshot", "snapshot": snapshot},
-            branch,
-            {"action": "set-properties", "updates": {mark(batch): batch.number().to_string()}},
-        ],
+        "updates": updates,
     }))
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
 use gear_connectors::internal::avro::Typed;
-use gear_connectors::internal::versioned::damaged;
 use gear_connectors::kit::Failure;
 use gear_parquet::write::{self, FieldId};
 use parquet::file::metadata::ParquetMetaData;
@@ -13,7 +12,7 @@ use super::metadata::Metadata;
 use super::partition::{Part, Partition};
 use super::scalar::Scalar;
 use super::schema::{NOT_A_STRUCT, Type, fit};
-use super::storage;
+use super::{staged, storage};
 
 /// More partitions in one batch mean that a column such as an id makes them.
 const PARTITIONS_MAX: usize = 10_000;
@@ -22,8 +21,9 @@ const FILES_AT_ONCE: usize = 16;
 
 /// How rows of a type become files of a table.
 pub(crate) struct Files {
-    typed: Typed,
-    ids: Vec<FieldId>,
+    /// Its fields have the names of their columns.
+    pub(crate) typed: Typed,
+    pub(crate) ids: Vec<FieldId>,
     pub(crate) partitions: Vec<Partition>,
 }
 
@@ -63,7 +63,7 @@ impl Files {
         staged: &'a [u8],
         prefix: &str,
     ) -> Result<Vec<DataFile<'a>>, Failure> {
-        let groups = self.split(staged).ok_or_else(|| Failure::stop(damaged("a staged row")))?;
+        let groups = self.split(staged).ok_or_else(staged::damaged)?;
         if groups.len() > PARTITIONS_MAX {
             return Err(Failure::stop(format_args!(
                 "one batch has rows of more than {PARTITIONS_MAX} partitions; give the table fewer \
@@ -92,8 +92,7 @@ impl Files {
         let Typed::Record(_, fields) = &self.typed else { return None };
         let (mut groups, mut key) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
         while !staged.is_empty() && groups.len() <= PARTITIONS_MAX {
-            let len = u32::from_le_bytes(staged.split_off(..4)?.try_into().ok()?);
-            let row = staged.split_off(..len as usize)?;
+            let (_, row) = staged::take(&mut staged)?;
             key.clear();
             for partition in &self.partitions {
                 key.push(partition.of(fields, row)?);
@@ -109,7 +108,7 @@ impl Files {
 
 /// The statistics of the columns that are not nested, over all row groups. Floats get no bounds:
 /// a reader would also have to know of NaN. Nor do UUIDs, which Java compares in another order.
-fn columns(typed: &Typed, footer: &ParquetMetaData) -> Vec<Column> {
+pub(crate) fn columns(typed: &Typed, footer: &ParquetMetaData) -> Vec<Column> {
     let described = footer.file_metadata().schema_descr().columns().iter().enumerate();
     let column = |(index, column): (usize, &parquet::schema::types::ColumnDescPtr)| {
         let (_, typed) = typed.fields().iter().find(|(name, _)| name == column.name())?;

@@ -1,4 +1,5 @@
-//! Apache Iceberg: a sink that appends to a table of a REST catalog, exactly once.
+//! Apache Iceberg: sinks that append to a table of a REST catalog, or keep the current row of each
+//! key there, exactly once.
 //!
 //! ```
 //! use gear_iceberg as iceberg;
@@ -16,10 +17,11 @@
 //! ```
 //!
 //! The crate `iceberg` is not used. After a conflict it applies an append again without a look at
-//! the table's properties, where the sink notes which batches are there.
+//! the table's properties, where the sink notes which batches are there. Nor does it write deletes.
 
 #![forbid(unsafe_code)]
 
+mod append;
 mod catalog;
 mod commit;
 mod container;
@@ -31,29 +33,25 @@ mod narrow;
 mod partition;
 mod scalar;
 mod schema;
+mod staged;
 mod storage;
+mod target;
 #[cfg(test)]
 mod tests;
 mod transform;
+mod writers;
 
-use std::fmt;
-use std::marker::PhantomData;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use gear_connectors::internal::avro::Plan;
 use gear_connectors::internal::avro::Typed;
-use gear_connectors::internal::avro::encode;
-use gear_connectors::internal::{dropped_columns, http, versioned};
-use gear_connectors::kit::{self, Batch, Failure, KitSink, Refused, Writer};
+use gear_connectors::kit::{self, KitSink, Writer};
 use gear_core::api::Record;
 use serde::{Deserialize, Serialize};
 
-use catalog::Session;
+use target::Target;
+pub use writers::TableWriter;
 
-const TAG: u8 = b'I';
-const VERSION: u8 = 1;
 /// Each batch is a snapshot of the table, and has a file for each partition.
 const BATCH_AGE: Duration = Duration::from_secs(60);
 const BATCH_BYTES: u64 = 128 * 1_024 * 1_024;
@@ -214,94 +212,10 @@ impl Table {
     where
         for<'a> T::View<'a>: Serialize + Deserialize<'a>,
     {
-        let typed = Typed::of::<T::View<'static>>().map(schema::signed).and_then(|mut typed| {
-            self.columns.iter().try_for_each(|(it, kind)| typed.declare(it, kind))?;
-            Ok(typed)
-        });
-        let mut plan = typed.as_ref().map(Typed::plan).unwrap_or_default();
-        // One such time makes the whole table unreadable for most programs.
-        plan.has_years_of_sql = true;
-        let writer = TableWriter {
-            table: self,
-            typed,
-            plan,
-            dropped: Mutex::default(),
-            records: PhantomData,
-        };
-        kit::sink(writer).batch_after(BATCH_AGE).batch_bytes(BATCH_BYTES).timeout(TIMEOUT)
+        sink(TableWriter::new(Target::new(self, Typed::of::<T::View<'static>>())))
     }
 }
 
-/// Appends to a table; made by [`Table::append`].
-pub struct TableWriter<T> {
-    table: Table,
-    /// A type without a schema stops the job at its start.
-    typed: Result<Typed, String>,
-    plan: Plan,
-    /// The fields that the last batch was written without.
-    dropped: Mutex<Vec<String>>,
-    records: PhantomData<fn(T)>,
-}
-
-impl<T: Record> Writer for TableWriter<T>
-where
-    for<'a> T::View<'a>: Serialize,
-{
-    type In = T;
-
-    fn place(&self) -> String {
-        let Table { catalog, name, .. } = &self.table;
-        let warehouse = catalog.warehouse.as_ref().map(|it| format!("/{it}")).unwrap_or_default();
-        format!("{}{warehouse}/{name}", http::shown(&catalog.url))
-    }
-
-    /// A row of Avro, behind its length.
-    #[inline]
-    fn encode(&self, record: &T::View<'_>, out: &mut Vec<u8>) -> Result<(), Refused> {
-        let begin = out.len() + 4;
-        out.extend([0; 4]);
-        encode(&self.plan, record, out);
-        let len = u32::try_from(out.len() - begin)?;
-        out[begin - 4..begin].copy_from_slice(&len.to_le_bytes());
-        Ok(())
-    }
-
-    fn layout(&self) -> Vec<u8> {
-        versioned::encode(TAG, VERSION, &self.typed.as_ref().ok()).expect("postcard encodes it")
-    }
-
-    async fn check(&self) -> Result<(), Failure> {
-        let typed = self.typed.as_ref().map_err(Failure::stop)?;
-        let session = Session::open(&self.table, false).await?;
-        if self.table.creates && session.find().await?.is_none() {
-            session
-                .create(schema::of(typed, &self.table.partitions).map_err(Failure::stop)?)
-                .await?;
-        }
-        let metadata = session.load().await?;
-        data::Files::new(&metadata, typed).map_err(Failure::stop)?;
-        storage::probe(&metadata.folder("metadata")).await
-    }
-
-    async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
-        let typed = versioned::decode(TAG, VERSION, "a batch's schema", batch.layout());
-        let typed: Option<Typed> = typed.map_err(Failure::stop)?;
-        let typed = typed.ok_or_else(|| Failure::stop(versioned::damaged("a batch's schema")))?;
-        let (session, mut dropped) = (Session::open(&self.table, true).await?, Vec::new());
-        commit::append(&session, batch, &typed, self.typed.as_ref().ok(), &mut dropped).await?;
-        self.dropped.lock().unwrap_or_else(PoisonError::into_inner).extend(dropped);
-        Ok(())
-    }
-
-    fn take_warnings(&self) -> Vec<String> {
-        let dropped =
-            std::mem::take(&mut *self.dropped.lock().unwrap_or_else(PoisonError::into_inner));
-        Vec::from_iter(dropped_columns(&dropped, format_args!("the table `{}`", self.table.name)))
-    }
-}
-
-impl<T> fmt::Debug for TableWriter<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TableWriter").field("table", &self.table.name).finish_non_exhaustive()
-    }
+fn sink<W: Writer>(writer: W) -> KitSink<W> {
+    kit::sink(writer).batch_after(BATCH_AGE).batch_bytes(BATCH_BYTES).timeout(TIMEOUT)
 }

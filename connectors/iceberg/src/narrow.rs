@@ -4,6 +4,7 @@
 use gear_connectors::internal::avro::{Typed, take_bytes, take_long};
 
 use super::schema::{Field, Type};
+use super::staged::{self, Action};
 
 /// The staged type without these fields. Adds their names to `dropped`.
 pub(crate) fn narrowed(
@@ -48,11 +49,13 @@ pub(crate) fn narrowed(
 pub(crate) fn rows(from: &Typed, to: &Typed, mut staged: &[u8]) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(staged.len());
     while !staged.is_empty() {
-        let begin = out.len() + 4;
-        out.extend(staged.split_off(..4)?);
-        copy(from, to, &mut staged, &mut out)?;
-        let len = (out.len() - begin) as u32;
-        out[begin - 4..begin].copy_from_slice(&len.to_le_bytes());
+        let (action, mut row) = staged::take(&mut staged)?;
+        let begin = staged::begin(&mut out);
+        match action {
+            Action::Write => copy(from, to, &mut row, &mut out)?,
+            Action::Delete => out.extend(row),
+        }
+        staged::end(action, begin, &mut out).ok()?;
     }
     Some(out)
 }
@@ -140,7 +143,8 @@ mod tests {
     #[test]
     fn a_field_goes_at_any_depth_but_only_if_the_present_type_lacks_it_too() {
         let (old, new) = (Typed::of::<Old>().unwrap(), Typed::of::<New>().unwrap());
-        let table = Type::deserialize(&crate::schema::of(&new, &[]).unwrap()["schema"]).unwrap();
+        let table =
+            Type::deserialize(&crate::schema::of(&new, &[]).unwrap()["schema"]).unwrap();
         let mut dropped = Vec::new();
         assert_eq!(narrowed(&old, &table, Some(&old), &mut dropped), old);
         let narrow = narrowed(&old, &table, Some(&new), &mut dropped);

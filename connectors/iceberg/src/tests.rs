@@ -6,6 +6,8 @@ use std::net::TcpListener;
 use gear_core::time::EventTime;
 use serde_json::{Value, json};
 
+use super::catalog::Session;
+use super::commit::Transactions as _;
 use super::*;
 
 #[derive(Clone, Debug, Deserialize, Serialize, Record)]
@@ -149,7 +151,7 @@ fn a_value_that_does_not_fit_its_declared_column_is_refused_with_its_field() {
         let table = rest("http://localhost").table("a.b").column("texts.element", kind);
         let writer = table.append::<Sale>().into_writer().unwrap();
         let sale = Sale { texts: vec![text.into()] };
-        writer.typed.clone()?;
+        writer.target.typed.clone()?;
         gear_connectors::internal::guarded(|| writer.encode(&sale, &mut Vec::new()).unwrap())
     };
     for (kind, good, bad, says) in [

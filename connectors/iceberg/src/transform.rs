@@ -45,9 +45,8 @@ impl Transform {
 
         Some(match (self, source) {
             (Self::Day, Date | Time) => Date,
-            (Self::Hour, Time)
-            | (Self::Year | Self::Month, Date | Time)
-            | (Self::Bucket(_), Int | Long | Decimal { .. } | Text | Bytes | Date | Time | Uuid) => {
+            (Self::Hour, Time) | (Self::Year | Self::Month, Date | Time) => Int,
+            (Self::Bucket(_), Int | Long | Decimal { .. } | Text | Bytes | Date | Time | Uuid) => {
                 Int
             }
             (Self::Identity | Self::Void, Boolean | Date | Time)

@@ -1,0 +1,41 @@
+//! Adds the rows of a batch to a table.
+
+use gear_connectors::kit::Failure;
+
+use super::commit::{Attempt, Counts, Proposal, Transactions, commit};
+use super::manifest::Format;
+use super::merge::Merged;
+use super::storage;
+use super::target::Delivery;
+
+pub(crate) async fn append(
+    catalog: &impl Transactions,
+    delivery: &Delivery<'_>,
+) -> Result<(), Failure> {
+    let Delivery { table, mark, files, staged, .. } = *delivery;
+    let name = mark.new_name();
+    let stored = files.store(staged, &format!("{}/{name}", table.folder("data"))).await?;
+    let (format, prefix) =
+        (Format::new(table, &files.partitions), format!("{}/{name}", table.folder("metadata")));
+    let (content, new) = format.of_files(format!("{prefix}{}", format.ending()), &stored);
+    storage::create(new.manifest_path.clone(), content).await?;
+    let added = Counts {
+        records: new.added_rows_count,
+        data_files: new.added_files_count,
+        bytes: stored.iter().map(|file| file.bytes).sum(),
+        ..Counts::default()
+    };
+    let mut merged: Option<Merged> = None;
+    let propose = async |attempt: &Attempt| {
+        let Attempt { table, manifests: present, id, sequence } = attempt;
+        // A merge takes long enough to cause a conflict, so it is kept for the next try.
+        if !merged.as_ref().is_some_and(|it| it.fits(present)) {
+            merged = Merged::of(table, &format, present, &format!("{prefix}-{id:x}")).await?;
+        }
+        let own = [&new].into_iter().chain(merged.as_ref().map(|it| &it.listed));
+        let kept = present.iter().filter(|old| merged.as_ref().is_none_or(|it| !it.replaces(old)));
+        let manifests = own.map(|it| it.added_by(*id, *sequence)).chain(kept.cloned()).collect();
+        Ok(Some(Proposal { operation: "append", manifests, added, removed: Counts::default() }))
+    };
+    commit(catalog, table, Some(mark), propose).await.map(drop)
+}

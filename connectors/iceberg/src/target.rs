@@ -1,0 +1,108 @@
+//! The table of a sink: its check at the start, and the delivery of a batch of any kind. A batch
+//! may be that of an earlier version of the job.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use gear_connectors::internal::avro::Typed;
+use gear_connectors::internal::{dropped_columns, http};
+use gear_connectors::kit::{Batch, Failure};
+
+use super::catalog::Session;
+use super::commit::{Mark, Transactions};
+use super::data::Files;
+use super::metadata::Metadata;
+use super::staged::{self, Layout};
+use super::{Table, append, narrow, schema, storage};
+
+/// A batch that its table lacks.
+pub(crate) struct Delivery<'a> {
+    pub(crate) table: &'a Metadata,
+    pub(crate) mark: &'a Mark,
+    pub(crate) files: &'a Files,
+    pub(crate) staged: &'a [u8],
+}
+
+pub(crate) struct Target {
+    pub(crate) table: Table,
+    /// A type without a schema stops the job at its start.
+    pub(crate) typed: Result<Typed, String>,
+    memory: Mutex<Memory>,
+}
+
+/// What lasts from one delivery to the next. It can be lost at any time.
+#[derive(Default)]
+struct Memory {
+    warnings: Vec<String>,
+}
+
+impl Target {
+    pub(crate) fn new(table: Table, typed: Result<Typed, String>) -> Self {
+        let typed = typed.map(schema::signed).and_then(|mut typed| {
+            table.columns.iter().try_for_each(|(it, kind)| typed.declare(it, kind))?;
+            Ok(typed)
+        });
+        Self { table, typed, memory: Mutex::default() }
+    }
+
+    fn memory(&self) -> MutexGuard<'_, Memory> {
+        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn place(&self) -> String {
+        let Table { catalog, name, .. } = &self.table;
+        let warehouse = catalog.warehouse.as_ref().map(|it| format!("/{it}")).unwrap_or_default();
+        format!("{}{warehouse}/{name}", http::shown(&catalog.url))
+    }
+
+    pub(crate) fn layout(&self) -> Vec<u8> {
+        Layout::encode(self.typed.as_ref().ok(), &[])
+    }
+
+    pub(crate) fn take_warnings(&self) -> Vec<String> {
+        std::mem::take(&mut self.memory().warnings)
+    }
+
+    pub(crate) async fn check(&self) -> Result<(), Failure> {
+        let typed = self.typed.as_ref().map_err(Failure::stop)?;
+        let session = Session::open(&self.table, false).await?;
+        if self.table.creates && session.find().await?.is_none() {
+            let request = schema::of(typed, &self.table.partitions);
+            session.create(request.map_err(Failure::stop)?).await?;
+        }
+        let table = session.load().await?;
+        Files::new(&table, typed).map_err(Failure::stop)?;
+        storage::probe(&table.folder("metadata")).await?;
+        Ok(())
+    }
+
+    pub(crate) async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
+        let mark = Mark { writer: batch.writer(), batch: batch.number() };
+        let session = Session::open(&self.table, true).await?;
+        self.deliver_to(&session, &mark, batch.layout(), batch.bytes()).await
+    }
+
+    pub(crate) async fn deliver_to(
+        &self,
+        catalog: &impl Transactions,
+        mark: &Mark,
+        layout: &[u8],
+        staged: &[u8],
+    ) -> Result<(), Failure> {
+        let (layout, table) =
+            (Layout::decode(layout).map_err(Failure::stop)?, &catalog.load().await?);
+        if mark.is_in(table)? {
+            return Ok(());
+        }
+        let (columns, mut dropped) = (table.columns().map_err(Failure::stop)?, Vec::new());
+        let typed =
+            narrow::narrowed(&layout.typed, &columns, self.typed.as_ref().ok(), &mut dropped);
+        let narrow = (!dropped.is_empty()).then(|| narrow::rows(&layout.typed, &typed, staged));
+        let narrow = narrow.map(|it| it.ok_or_else(staged::damaged)).transpose()?;
+        let files = &Files::new(table, &typed).map_err(Failure::stop)?;
+        let delivery = Delivery { table, mark, files, staged: narrow.as_deref().unwrap_or(staged) };
+        append::append(catalog, &delivery).await?;
+        let warning = dropped_columns(&dropped, format_args!("the table `{}`", self.table.name));
+        self.memory().warnings.extend(warning);
+        Ok(())
+    }
+}
