@@ -6,6 +6,7 @@ use std::io::Read as _;
 use gear_connectors::formats::avro::Schema;
 use gear_connectors::internal::avro;
 use gear_connectors::internal::avro::{put_bytes, put_long, take_bytes, take_long};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -41,6 +42,16 @@ pub(crate) fn write<T>(
         file.extend(SYNC);
     }
     file
+}
+
+/// As [`write()`], for values whose type has the fields of the schema.
+pub(crate) fn serialize(
+    schema: &Value,
+    header: &[(&str, String)],
+    values: &[impl Serialize],
+) -> Vec<u8> {
+    let parsed = Schema::parse(&schema.to_string()).expect("the specification has this schema");
+    write(schema, header, values, |value, out| avro::encode(parsed.plan(), value, out))
 }
 
 /// The parts of a file.

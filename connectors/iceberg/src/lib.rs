@@ -26,6 +26,7 @@ mod catalog;
 mod commit;
 mod container;
 mod data;
+mod entry;
 mod manifest;
 mod merge;
 mod metadata;
@@ -39,18 +40,20 @@ mod target;
 #[cfg(test)]
 mod tests;
 mod transform;
+mod upsert;
 mod writers;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
+use gear_connectors::formats::debezium::Change;
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::kit::{self, KitSink, Writer};
 use gear_core::api::Record;
 use serde::{Deserialize, Serialize};
 
 use target::Target;
-pub use writers::TableWriter;
+pub use writers::{TableWriter, UpsertWriter};
 
 /// Each batch is a snapshot of the table, and has a file for each partition.
 const BATCH_AGE: Duration = Duration::from_secs(60);
@@ -119,6 +122,7 @@ impl Catalog {
             creates: false,
             columns: Vec::new(),
             partitions: Vec::new(),
+            key: Vec::new(),
         }
     }
 }
@@ -133,6 +137,7 @@ pub struct Table {
     columns: Vec<(String, String)>,
     /// Fields and their transforms, for a table that is created.
     partitions: Vec<(String, String)>,
+    key: Vec<String>,
 }
 
 impl Table {
@@ -213,6 +218,44 @@ impl Table {
         for<'a> T::View<'a>: Serialize + Deserialize<'a>,
     {
         sink(TableWriter::new(Target::new(self, Typed::of::<T::View<'static>>())))
+    }
+
+    /// The fields that identify a row, for [`Self::upsert`] and [`Self::apply`]. They are integers,
+    /// texts, bytes, booleans, times, dates, UUIDs or decimals, and not an `Option`. A new table
+    /// has them as its identifier fields. One that has others is refused.
+    #[must_use]
+    pub fn key(mut self, fields: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.key = fields.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// A sink that keeps the last record of each [key](Self::key). It has one task, commits as
+    /// [`Self::append`] does, and compacts the table.
+    ///
+    /// A record replaces the whole row, so a column without a field becomes null. If a value does
+    /// not fit its column, the record is quarantined, and the row of its key is deleted. A replay
+    /// from the quarantine that succeeds replaces a newer row too.
+    #[must_use]
+    pub fn upsert<T: Record>(self) -> KitSink<UpsertWriter<T>>
+    where
+        for<'a> T::View<'a>: Serialize + Deserialize<'a>,
+    {
+        let target = Target::new(self, Typed::written::<T>());
+        let writer = UpsertWriter::new(target, |plans, row, out| plans.put(None, Some(row), out));
+        sink(writer).in_order().in_one_task()
+    }
+
+    /// As [`Self::upsert`], for changes: it also deletes rows. Of an old row, only the key counts.
+    #[must_use]
+    pub fn apply<T: Record>(self) -> KitSink<UpsertWriter<Change<T>>>
+    where
+        for<'a> T::View<'a>: Serialize + Deserialize<'a>,
+    {
+        let target = Target::new(self, Typed::written::<T>());
+        let writer = UpsertWriter::<Change<T>>::new(target, |plans, change, out| {
+            plans.put(change.before(), change.after(), out)
+        });
+        sink(writer).in_order().in_one_task()
     }
 }
 

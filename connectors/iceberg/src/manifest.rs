@@ -2,18 +2,15 @@
 //! Iceberg's specification. Most readers find fields by their ids, but some by their names.
 
 use gear_connectors::internal::avro::{put_bytes, put_long};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::container;
 use super::data::{Column, DataFile};
+use super::entry::{ADDED, DATA, DELETED, EXISTING, Entry};
 use super::metadata::Metadata;
 use super::partition::Partition;
 use super::scalar::Scalar;
-
-/// The status of a file that an earlier snapshot has added, and of one that this one adds.
-const EXISTING: i64 = 0;
-const ADDED: i64 = 1;
 
 fn record(name: &str, fields: impl IntoIterator<Item = Value>) -> Value {
     json!({"type": "record", "name": name, "fields": fields.into_iter().collect::<Value>()})
@@ -58,8 +55,12 @@ pub(crate) struct Format<'a> {
     header: [(&'static str, String); 6],
 }
 
-/// The schema of a manifest's entries.
-fn entry_schema(partitions: &[Partition], avro: fn(&Partition) -> (String, Value)) -> Value {
+/// The schema of a manifest's entries. Their files have `more` fields than an append writes.
+fn entry_schema(
+    partitions: &[Partition],
+    avro: fn(&Partition) -> (String, Value),
+    more: &[Value],
+) -> Value {
     let part = |it: &Partition| {
         let (name, kind) = avro(it);
         optional(it.id, &name, kind)
@@ -81,7 +82,7 @@ fn entry_schema(partitions: &[Partition], avro: fn(&Partition) -> (String, Value
         optional(1, "snapshot_id", "long"),
         optional(3, "sequence_number", "long"),
         optional(4, "file_sequence_number", "long"),
-        field(2, "data_file", record("r2", file)),
+        field(2, "data_file", record("r2", [&file, more].concat())),
     ];
     record("manifest_entry", entry)
 }
@@ -99,7 +100,7 @@ impl<'a> Format<'a> {
         Self {
             partitions,
             spec: table.default_spec_id,
-            schema: entry_schema(partitions, Partition::avro),
+            schema: entry_schema(partitions, Partition::avro, &[]),
             header,
         }
     }
@@ -107,7 +108,8 @@ impl<'a> Format<'a> {
     /// Ends the names of the manifests whose entries are encoded in this way, and of no others.
     pub(crate) fn ending(&self) -> String {
         // Names do not change the encoding. So a merge also gives older entries the present ones.
-        let unnamed = entry_schema(self.partitions, |it| (format!("p{}", it.id), it.avro_type()));
+        let unnamed =
+            entry_schema(self.partitions, |it| (format!("p{}", it.id), it.avro_type()), &[]);
         let schema = crc32c::crc32c(unnamed.to_string().as_bytes());
         format!("-gear-{}-{schema:08x}.avro", self.spec)
     }
@@ -189,6 +191,48 @@ impl<'a> Format<'a> {
         Some((content, listed))
     }
 
+    /// The manifest of a table without partitions that has these entries, all of one content.
+    pub(crate) fn of_entries(
+        &self,
+        url: String,
+        content: i32,
+        entries: &[Entry],
+    ) -> (Vec<u8>, Listed) {
+        let offsets = json!({"type": "array", "element-id": 133, "items": "long"});
+        let more = [
+            by_column(108, "column_sizes", 117, "long"),
+            by_column(137, "nan_value_counts", 138, "long"),
+            optional(131, "key_metadata", "bytes"),
+            optional(132, "split_offsets", offsets),
+            optional(140, "sort_order_id", "int"),
+            optional(143, "referenced_data_file", "string"),
+        ];
+        let mut header = self.header.clone();
+        let [.., (_, kind)] = &mut header;
+        *kind = if content == DATA { "data" } else { "deletes" }.into();
+        let bytes =
+            container::serialize(&entry_schema(&[], Partition::avro, &more), &header, entries);
+        let with = |status| entries.iter().filter(move |it| it.status == status);
+        let rows = |status| with(status).map(|it| it.data_file.record_count).sum();
+        let sequences = with(EXISTING).filter_map(|it| it.sequence_number);
+        let listed = Listed {
+            manifest_path: url,
+            manifest_length: bytes.len() as i64,
+            partition_spec_id: self.spec,
+            content,
+            min_sequence_number: sequences.min().unwrap_or(i64::MAX),
+            added_files_count: with(ADDED).count() as i64,
+            existing_files_count: with(EXISTING).count() as i64,
+            deleted_files_count: with(DELETED).count() as i64,
+            added_rows_count: rows(ADDED),
+            existing_rows_count: rows(EXISTING),
+            deleted_rows_count: rows(DELETED),
+            partitions: Some(Vec::new()),
+            ..Listed::default()
+        };
+        (bytes, listed)
+    }
+
     fn listed(
         &self,
         url: String,
@@ -206,8 +250,7 @@ impl<'a> Format<'a> {
 
     fn put_file(&self, file: &DataFile<'_>, out: &mut Vec<u8>) {
         put_inheriting(out);
-        // The content is data.
-        put_long(0, out);
+        put_long(DATA.into(), out);
         put_bytes(file.url.as_bytes(), out);
         put_bytes(b"PARQUET", out);
         for (partition, part) in self.partitions.iter().zip(&file.partition) {
@@ -239,22 +282,22 @@ fn put_inheriting(out: &mut Vec<u8>) {
 
 /// An entry of a list. The defaults and the other names are those of format 1, which a table can
 /// have had before.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Listed {
     pub(crate) manifest_path: String,
     pub(crate) manifest_length: i64,
-    partition_spec_id: i32,
+    pub(crate) partition_spec_id: i32,
     #[serde(default)]
-    content: i32,
+    pub(crate) content: i32,
     #[serde(default)]
-    sequence_number: i64,
+    pub(crate) sequence_number: i64,
     #[serde(default)]
     min_sequence_number: i64,
-    added_snapshot_id: i64,
+    pub(crate) added_snapshot_id: i64,
     #[serde(alias = "added_data_files_count")]
     pub(crate) added_files_count: i64,
     #[serde(alias = "existing_data_files_count")]
-    existing_files_count: i64,
+    pub(crate) existing_files_count: i64,
     #[serde(alias = "deleted_data_files_count")]
     deleted_files_count: i64,
     pub(crate) added_rows_count: i64,
@@ -265,7 +308,7 @@ pub(crate) struct Listed {
 }
 
 /// The values that a field of the partitions has in a manifest.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Summary {
     contains_null: bool,
     contains_nan: Option<bool>,
@@ -307,29 +350,5 @@ pub(crate) fn list(header: &[(&str, String)], manifests: &[Listed]) -> Vec<u8> {
         optional(507, "partitions", summaries),
         optional(519, "key_metadata", "bytes"),
     ];
-    container::write(&record("manifest_file", entry), header, manifests, |it, out| {
-        put_bytes(it.manifest_path.as_bytes(), out);
-        let numbers = [
-            it.manifest_length,
-            it.partition_spec_id.into(),
-            it.content.into(),
-            it.sequence_number,
-            it.min_sequence_number,
-            it.added_snapshot_id,
-            it.added_files_count,
-            it.existing_files_count,
-            it.deleted_files_count,
-            it.added_rows_count,
-            it.existing_rows_count,
-            it.deleted_rows_count,
-        ];
-        numbers.into_iter().for_each(|number| put_long(number, out));
-        put_array(it.partitions.as_deref(), out, |summary, out| {
-            out.push(summary.contains_null.into());
-            put_optional(summary.contains_nan, out, |it, out| out.push(it.into()));
-            put_optional(summary.lower_bound.as_deref(), out, put_bytes);
-            put_optional(summary.upper_bound.as_deref(), out, put_bytes);
-        });
-        put_optional(it.key_metadata.as_deref(), out, put_bytes);
-    })
+    container::serialize(&record("manifest_file", entry), header, manifests)
 }

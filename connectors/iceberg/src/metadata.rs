@@ -39,7 +39,7 @@ pub(crate) struct Snapshot {
 }
 
 impl Metadata {
-    /// Refuses a table to which the sink cannot append.
+    /// Refuses a table to which the sink cannot write.
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.format_version != 2 {
             return Err(format!(
@@ -92,6 +92,26 @@ impl Metadata {
     /// A property of the table, unless it is missing or malformed.
     pub(crate) fn property<T: std::str::FromStr>(&self, name: &str) -> Option<T> {
         self.properties.get(name)?.to_lowercase().parse().ok()
+    }
+
+    /// The ids of columns by their names, for files that were imported without ids.
+    pub(crate) fn name_mapping(&self) -> Vec<(i32, String)> {
+        #[derive(Default, Deserialize)]
+        #[serde(default, rename_all = "kebab-case")]
+        struct Mapped {
+            field_id: Option<i32>,
+            names: Vec<String>,
+            fields: Option<Vec<Self>>,
+        }
+        let text = self.properties.get("schema.name-mapping.default");
+        let mut next: Vec<Mapped> =
+            text.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
+        let mut all = Vec::new();
+        while let Some(Mapped { field_id, names, fields }) = next.pop() {
+            all.extend(names.into_iter().filter_map(|name| Some((field_id?, name))));
+            next.extend(fields.unwrap_or_default());
+        }
+        all
     }
 
     /// Where new files of `data` or of `metadata` go.

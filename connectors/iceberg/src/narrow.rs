@@ -144,7 +144,7 @@ mod tests {
     fn a_field_goes_at_any_depth_but_only_if_the_present_type_lacks_it_too() {
         let (old, new) = (Typed::of::<Old>().unwrap(), Typed::of::<New>().unwrap());
         let table =
-            Type::deserialize(&crate::schema::of(&new, &[]).unwrap()["schema"]).unwrap();
+            Type::deserialize(&crate::schema::of(&new, &[], &[]).unwrap()["schema"]).unwrap();
         let mut dropped = Vec::new();
         assert_eq!(narrowed(&old, &table, Some(&old), &mut dropped), old);
         let narrow = narrowed(&old, &table, Some(&new), &mut dropped);

@@ -171,7 +171,11 @@ fn new_type(typed: &Typed, ids: &mut i32) -> Type {
 }
 
 /// The request that creates a table for a type, without the table's name.
-pub(crate) fn of(typed: &Typed, partitions: &[(String, String)]) -> Result<Value, String> {
+pub(crate) fn of(
+    typed: &Typed,
+    partitions: &[(String, String)],
+    key: &[usize],
+) -> Result<Value, String> {
     let schema = new_type(typed, &mut 0);
     let Type::Struct { fields } = &schema else { return Err(NOT_A_STRUCT.into()) };
     let partition = |(id, (name, transform)): (usize, &(String, String))| {
@@ -188,6 +192,9 @@ pub(crate) fn of(typed: &Typed, partitions: &[(String, String)]) -> Result<Value
         (PARTITION_IDS..).zip(partitions).map(partition).collect::<Result<Value, String>>()?;
     super::partition::Partition::all(&spec, fields, &[])?;
     let spec = json!({"spec-id": 0, "fields": spec});
+    let key: Value = key.iter().map(|index| fields[*index].id).collect();
+    let mut schema = json!(schema);
+    schema["identifier-field-ids"] = key;
     Ok(json!({"schema": schema, "partition-spec": spec, "properties": {"format-version": "2"}}))
 }
 

@@ -2,6 +2,8 @@
 
 use std::fs;
 use std::io::Write as _;
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use gear_connectors::internal::objects;
@@ -56,6 +58,18 @@ pub(crate) async fn read(url: &str) -> Result<Vec<u8>, Failure> {
     match place(url)? {
         Place::Object(url) => objects::read(&url).await.map_err(failure),
         Place::File(path) => fs::read(path).map_err(on(url)),
+    }
+}
+
+pub(crate) async fn read_range(url: &str, range: Range<u64>) -> Result<Vec<u8>, Failure> {
+    match place(url)? {
+        Place::Object(url) => objects::read_range(&url, range).await.map_err(failure),
+        Place::File(path) => {
+            let mut bytes = vec![0; (range.end - range.start) as usize];
+            let read =
+                fs::File::open(path).and_then(|it| it.read_exact_at(&mut bytes, range.start));
+            read.map(|()| bytes).map_err(on(url))
+        }
     }
 }
 

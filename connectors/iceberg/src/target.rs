@@ -12,6 +12,7 @@ use super::commit::{Mark, Transactions};
 use super::data::Files;
 use super::metadata::Metadata;
 use super::staged::{self, Layout};
+use super::upsert::{self, Key, Listing};
 use super::{Table, append, narrow, schema, storage};
 
 /// A batch that its table lacks.
@@ -33,6 +34,7 @@ pub(crate) struct Target {
 #[derive(Default)]
 struct Memory {
     warnings: Vec<String>,
+    listing: Listing,
 }
 
 impl Target {
@@ -55,7 +57,7 @@ impl Target {
     }
 
     pub(crate) fn layout(&self) -> Vec<u8> {
-        Layout::encode(self.typed.as_ref().ok(), &[])
+        Layout::encode(self.typed.as_ref().ok(), &self.table.key)
     }
 
     pub(crate) fn take_warnings(&self) -> Vec<String> {
@@ -64,14 +66,19 @@ impl Target {
 
     pub(crate) async fn check(&self) -> Result<(), Failure> {
         let typed = self.typed.as_ref().map_err(Failure::stop)?;
+        let key = Key::fields(typed, &self.table.key).map_err(Failure::stop)?;
         let session = Session::open(&self.table, false).await?;
         if self.table.creates && session.find().await?.is_none() {
-            let request = schema::of(typed, &self.table.partitions);
+            let request = schema::of(typed, &self.table.partitions, &key);
             session.create(request.map_err(Failure::stop)?).await?;
         }
         let table = session.load().await?;
-        Files::new(&table, typed).map_err(Failure::stop)?;
+        let files = Files::new(&table, typed).map_err(Failure::stop)?;
         storage::probe(&table.folder("metadata")).await?;
+        if !key.is_empty() {
+            Key::new(&table, &files.typed, &key).map_err(Failure::stop)?;
+            Listing::default().update(&table, &super::commit::manifests(&table).await?).await?;
+        }
         Ok(())
     }
 
@@ -100,9 +107,27 @@ impl Target {
         let narrow = narrow.map(|it| it.ok_or_else(staged::damaged)).transpose()?;
         let files = &Files::new(table, &typed).map_err(Failure::stop)?;
         let delivery = Delivery { table, mark, files, staged: narrow.as_deref().unwrap_or(staged) };
-        append::append(catalog, &delivery).await?;
+        match &Key::fields(&typed, &layout.key).map_err(Failure::stop)?[..] {
+            [] => append::append(catalog, &delivery).await?,
+            key => self.upsert(catalog, &delivery, key).await?,
+        }
         let warning = dropped_columns(&dropped, format_args!("the table `{}`", self.table.name));
         self.memory().warnings.extend(warning);
+        Ok(())
+    }
+
+    async fn upsert(
+        &self,
+        catalog: &impl Transactions,
+        delivery: &Delivery<'_>,
+        key: &[usize],
+    ) -> Result<(), Failure> {
+        let key = Key::new(delivery.table, &delivery.files.typed, key).map_err(Failure::stop)?;
+        let mut listing = std::mem::take(&mut self.memory().listing);
+        if !upsert::upsert(catalog, delivery, &key, &mut listing).await? {
+            return Ok(());
+        }
+        self.memory().listing = listing;
         Ok(())
     }
 }

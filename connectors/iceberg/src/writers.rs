@@ -3,13 +3,18 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-use gear_connectors::internal::avro::{Plan, Typed, encode};
+use gear_connectors::internal::avro::{Plan, Typed, checked_encode, encode};
 use gear_connectors::kit::{Batch, Failure, Refused, Writer};
 use gear_core::api::Record;
 use serde::Serialize;
 
 use super::staged::{self, Action};
 use super::target::Target;
+use super::upsert::{HAS_PARTITIONS, Key};
+
+/// Sorting takes about this much memory for each entry of an upsert. Shorter entries are padded,
+/// because the kit limits a batch by its bytes, and expects a delivery to need as many again.
+const ENTRY_BYTES_MIN: usize = 32;
 
 fn plan_of(target: &Target, make: impl FnOnce(&Typed) -> Plan) -> Plan {
     let mut plan = target.typed.as_ref().map(make).unwrap_or_default();
@@ -50,7 +55,13 @@ pub struct TableWriter<T> {
 }
 
 impl<T> TableWriter<T> {
-    pub(crate) fn new(target: Target) -> Self {
+    pub(crate) fn new(mut target: Target) -> Self {
+        if !target.table.key.is_empty() {
+            target.typed =
+                Err("`.append()` does not replace rows; call `.upsert()` or `.apply()`, \
+                                or remove `.key(..)`"
+                    .into());
+        }
         Self { plan: plan_of(&target, Typed::plan), target, records: PhantomData }
     }
 }
@@ -74,6 +85,96 @@ where
 impl<T> fmt::Debug for TableWriter<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TableWriter")
+            .field("table", &self.target.table.name)
+            .finish_non_exhaustive()
+    }
+}
+
+/// How a row and its key are encoded.
+pub(crate) struct Plans {
+    row: Plan,
+    key: Plan,
+}
+
+impl Plans {
+    /// Appends a whole entry, or nothing.
+    #[inline]
+    fn entry(&self, action: Action, row: &impl Serialize, out: &mut Vec<u8>) -> Result<(), String> {
+        let (len, begin) = (out.len(), staged::begin(out));
+        let plan = if action == Action::Write { &self.row } else { &self.key };
+        let encoded = checked_encode(plan, row, out);
+        out.resize(out.len().max(len + ENTRY_BYTES_MIN), 0);
+        encoded
+            .and_then(|()| Ok(staged::end(action, begin, out)?))
+            .inspect_err(|_| out.truncate(len))
+    }
+
+    /// Stages a change. A key that cannot be encoded is in no table, and needs no delete.
+    #[inline]
+    pub(crate) fn put<T: Serialize>(
+        &self,
+        old: Option<&T>,
+        new: Option<&T>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refused> {
+        let Some(new) = new else {
+            return Ok(old.map_or(Ok(()), |old| self.entry(Action::Delete, old, out))?);
+        };
+        let first = out.len();
+        if old.is_some_and(|old| self.entry(Action::Delete, old, out).is_ok()) {
+            // Only an update that has changed the key deletes the old one.
+            let second = out.len();
+            let _ = self.entry(Action::Delete, new, out);
+            out.truncate(if out[first..second] == out[second..] { first } else { second });
+        }
+        self.entry(Action::Write, new, out).map_err(|mut reason| {
+            if self.entry(Action::Delete, new, out).is_ok() {
+                reason += "; the sink has deleted the row of its key";
+            }
+            Refused::from(reason).keep_output()
+        })
+    }
+}
+
+type Put<In> = fn(&Plans, &<In as Record>::View<'_>, &mut Vec<u8>) -> Result<(), Refused>;
+
+/// Keeps the current row of each key in a table; made by [`Table::upsert`](crate::Table::upsert)
+/// and [`Table::apply`](crate::Table::apply).
+pub struct UpsertWriter<In: Record> {
+    pub(crate) target: Target,
+    plans: Plans,
+    put: Put<In>,
+}
+
+impl<In: Record> UpsertWriter<In> {
+    pub(crate) fn new(mut target: Target, put: Put<In>) -> Self {
+        if target.table.key.is_empty() {
+            target.typed =
+                Err("name the fields that identify a row, as in `.key([\"id\"])`".into());
+        } else if !target.table.partitions.is_empty() {
+            target.typed = Err(HAS_PARTITIONS.into());
+        }
+        let key =
+            |it: &Typed| it.projection(&Key::fields(it, &target.table.key).unwrap_or_default());
+        let plans = Plans { row: plan_of(&target, Typed::plan), key: plan_of(&target, key) };
+        Self { target, plans, put }
+    }
+}
+
+impl<In: Record> Writer for UpsertWriter<In> {
+    type In = In;
+
+    #[inline]
+    fn encode(&self, record: &In::View<'_>, out: &mut Vec<u8>) -> Result<(), Refused> {
+        (self.put)(&self.plans, record, out)
+    }
+
+    delegate_to_target!();
+}
+
+impl<In: Record> fmt::Debug for UpsertWriter<In> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("UpsertWriter")
             .field("table", &self.target.table.name)
             .finish_non_exhaustive()
     }

@@ -1,0 +1,172 @@
+//! Upserts by merge-on-read: a batch adds its rows, and position deletes for the rows that they
+//! replace. Many readers refuse equality deletes.
+//!
+//! Each commit looks its keys up in the snapshot that it requires. An index in the job's state
+//! would be wrong after another program's compaction, and then double rows.
+
+mod deletes;
+mod key;
+mod listing;
+mod plan;
+mod rolling;
+mod scan;
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use gear_connectors::internal::avro::Typed;
+use gear_connectors::kit::Failure;
+
+pub(crate) use self::key::Key;
+use self::key::{Filter, Sorted};
+pub(crate) use self::listing::Listing;
+use self::plan::{Edit, Fate, LiveFile};
+use self::rolling::RollingWriter;
+use self::scan::Scan;
+use crate::commit::{Attempt, Mark, Transactions, commit};
+use crate::entry::ContentFile;
+use crate::metadata::Metadata;
+use crate::scalar::Scalar;
+use crate::staged;
+use crate::target::Delivery;
+
+pub(crate) const HAS_PARTITIONS: &str = "the sink cannot update or delete rows of a table with \
+    partitions; take a table without them, or append the changes";
+/// The files, or columns of one, that are read or written side by side.
+const FILES_AT_ONCE: usize = 8;
+
+/// The seeded bugs that the tests have to find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bug {
+    /// As with an index, rows are found only where the sink has put them.
+    RememberPositions,
+    CallAllAppend,
+    SkipEmptyCommit,
+}
+
+impl Bug {
+    fn is_seeded(self) -> bool {
+        false
+    }
+}
+
+fn new_prefix(table: &Metadata, mark: &Mark) -> String {
+    format!("{}/{}", table.folder("data"), mark.new_name())
+}
+
+/// Applies a batch. False if another process has done so meanwhile.
+pub(crate) async fn upsert(
+    catalog: &impl Transactions,
+    delivery: &Delivery<'_>,
+    key: &Key,
+    listing: &mut Listing,
+) -> Result<bool, Failure> {
+    let Delivery { table, mark, files, staged } = *delivery;
+    let changes = Sorted::new(key, staged).ok_or_else(staged::damaged)?.deduplicated();
+    let mut writer = RollingWriter::new(files, new_prefix(table, mark));
+    writer.write(changes.rows()).await?;
+    let new = writer.finish().await?;
+    let lookup =
+        Lookup { delivery, key, changes, filter: OnceCell::new(), done: RefCell::default() };
+    let propose = async |attempt: &Attempt| {
+        listing.update(&attempt.table, &attempt.manifests).await?;
+        let (snapshot, names) = (listing.snapshot(), attempt.table.name_mapping());
+        // The positions of shared delete files move to those of their data files.
+        let mut shared = deletes::read_shared(&snapshot).await?;
+        let obsolete = snapshot.shared.iter().chain(&snapshot.dangling);
+        let removed = obsolete.map(|it| it.data_file.file_path.clone()).collect();
+        let mut edit = Edit { added: new.clone(), removed };
+        let edits =
+            snapshot.files.iter().map(|(path, it)| lookup.delete(it, shared.remove(path), &names));
+        let mut edits = stream::iter(edits).buffer_unordered(FILES_AT_ONCE);
+        while let Some(more) = edits.try_next().await? {
+            edit.extend(&more);
+        }
+        // A batch that changes nothing needs its mark too, or a stale process could apply it later.
+        if Bug::SkipEmptyCommit.is_seeded() && edit.added.is_empty() && edit.removed.is_empty() {
+            return Ok(None);
+        }
+        listing.propose(attempt, &edit, edit.operation()).await.map(Some)
+    };
+    commit(catalog, table, Some(mark), propose).await
+}
+
+/// Deletes the rows that have the keys of a batch.
+struct Lookup<'a> {
+    delivery: &'a Delivery<'a>,
+    key: &'a Key,
+    changes: Sorted<'a>,
+    /// A batch of new, ascending keys reads no file, and needs none.
+    filter: OnceCell<Filter>,
+    /// The edits so far, by [`LiveFile::paths`]. After a conflict, only changed files are read.
+    done: RefCell<BTreeMap<BTreeSet<String>, Edit>>,
+}
+
+impl Lookup<'_> {
+    /// Deletes them in one file, together with the rows at the positions `also`.
+    async fn delete(
+        &self,
+        file: &LiveFile<'_>,
+        also: Option<Vec<i64>>,
+        names: &[(i32, String)],
+    ) -> Result<Edit, Failure> {
+        let (paths, data) = (file.paths(), file.data);
+        if let Some(edit) = self.done.borrow().get(&paths).filter(|_| also.is_none()) {
+            return Ok(edit.clone());
+        }
+        let mut positions = self.find(data, names).await?;
+        positions.extend(also.iter().flatten());
+        let fate = match positions.is_empty() {
+            true => Fate::Unchanged,
+            false => Fate::of(data.record_count, deletes::read(file).await?, &positions),
+        };
+        let edit = match fate {
+            Fate::Unchanged => Edit::default(),
+            Fate::Removed => Edit { added: Vec::new(), removed: paths.clone() },
+            Fate::Deletes(all) => {
+                let url = new_prefix(self.delivery.table, self.delivery.mark) + "-deletes.parquet";
+                let removed = file.deletes.iter().map(|it| it.file_path.clone()).collect();
+                Edit { added: vec![deletes::write(url, &data.file_path, &all).await?], removed }
+            }
+        };
+        if also.is_none() {
+            self.done.borrow_mut().insert(paths, edit.clone());
+        }
+        Ok(edit)
+    }
+
+    /// Their positions in a file, also of those that are deleted.
+    async fn find(&self, file: &ContentFile, names: &[(i32, String)]) -> Result<Vec<i64>, Failure> {
+        let bounds = |id, typed: &Typed| {
+            // Java's manifests have UUIDs in another order than Parquet's row groups.
+            let bounds = file.bounds(id).filter(|_| *typed.required() != Typed::Uuid)?;
+            Some(bounds.map(|it| Scalar::of_bound(typed, it)))
+        };
+        let mut positions = Vec::new();
+        if self.changes.within(bounds).is_empty()
+            || Bug::RememberPositions.is_seeded() && !file.file_path.contains("/data/gear-")
+        {
+            return Ok(positions);
+        }
+        let scan = Scan::open(file, &self.key.typed, &self.key.ids, names).await?;
+        for (mut position, group) in scan.groups() {
+            let bounds =
+                |id, typed: &Typed| Scalar::range(typed, scan.projection.statistics(group, id)?);
+            let candidates = self.changes.within(bounds);
+            if candidates.is_empty() {
+                continue;
+            }
+            let filter = self.filter.get_or_init(|| self.changes.filter());
+            let mut visit = |key: &[u8]| {
+                if filter.may_contain(key) && candidates.contains(key) {
+                    positions.push(position);
+                }
+                position += 1;
+            };
+            let mut rows = scan.rows(group).await?;
+            while scan.step(&mut rows, &mut visit)? {}
+        }
+        Ok(positions)
+    }
+}

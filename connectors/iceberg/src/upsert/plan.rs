@@ -1,0 +1,165 @@
+//! The decisions of a commit, as pure functions of a snapshot's entries.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Bug;
+use crate::commit::Counts;
+use crate::entry::{ADDED, ContentFile, DATA, DELETED, Entry};
+use crate::manifest::Listed;
+
+/// A manifest with fewer entries is merged into the next new one.
+const ENTRIES_MIN: usize = if cfg!(test) { 2 } else { 100 };
+
+/// A manifest with its live entries. They have the status `EXISTING`, and inherit nothing.
+pub(super) struct Manifest {
+    pub(super) listed: Listed,
+    pub(super) entries: Vec<Entry>,
+}
+
+/// A data file, and the delete files that are only for it.
+pub(super) struct LiveFile<'a> {
+    pub(super) data: &'a ContentFile,
+    pub(super) sequence: Option<i64>,
+    pub(super) deletes: Vec<&'a ContentFile>,
+}
+
+impl LiveFile<'_> {
+    /// The paths of all these files, which never change. So equal paths mean equal rows.
+    pub(super) fn paths(&self) -> BTreeSet<String> {
+        self.deletes.iter().chain([&self.data]).map(|it| it.file_path.clone()).collect()
+    }
+}
+
+/// The files of a snapshot.
+#[derive(Default)]
+pub(super) struct Snapshot<'a> {
+    pub(super) files: BTreeMap<&'a str, LiveFile<'a>>,
+    /// Delete files of other programs that may be for several data files.
+    pub(super) shared: Vec<&'a Entry>,
+    /// Delete files whose data file is gone.
+    pub(super) dangling: Vec<&'a Entry>,
+}
+
+impl<'a> Snapshot<'a> {
+    pub(super) fn of(manifests: &'a [Manifest]) -> Self {
+        let entries = manifests.iter().flat_map(|it| &it.entries);
+        let (data, deletes): (Vec<_>, Vec<_>) =
+            entries.partition(|it| it.data_file.content == DATA);
+        let mut snapshot = Self::default();
+        for Entry { data_file: data, sequence_number, .. } in data {
+            let file = LiveFile { data, sequence: *sequence_number, deletes: Vec::new() };
+            snapshot.files.insert(&data.file_path, file);
+        }
+        for entry in deletes {
+            match entry.data_file.referenced().map(|path| snapshot.files.get_mut(path)) {
+                None => snapshot.shared.push(entry),
+                Some(Some(file)) if file.sequence <= entry.sequence_number => {
+                    file.deletes.push(&entry.data_file);
+                }
+                Some(_) => snapshot.dangling.push(entry),
+            }
+        }
+        snapshot
+    }
+}
+
+/// What becomes of a data file in which rows are deleted.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Fate {
+    Unchanged,
+    Removed,
+    /// One file with these positions replaces its delete files.
+    Deletes(Vec<i64>),
+}
+
+impl Fate {
+    /// `deleted` has the positions so far, ascending, each once, and all inside the file.
+    pub(super) fn of(rows: i64, mut deleted: Vec<i64>, more: &[i64]) -> Self {
+        let before = deleted.len();
+        deleted.extend(more);
+        normalize(&mut deleted, rows);
+        match deleted.len() {
+            count if count as i64 == rows => Self::Removed,
+            count if count == before => Self::Unchanged,
+            _ => Self::Deletes(deleted),
+        }
+    }
+}
+
+/// Leaves the positions of a file with this many rows in ascending order, each once.
+pub(super) fn normalize(positions: &mut Vec<i64>, rows: i64) {
+    positions.retain(|it| (0..rows).contains(it));
+    // This sort merges runs that are sorted already.
+    positions.sort();
+    positions.dedup();
+}
+
+/// The files that a snapshot adds, and the paths of those that it removes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Edit {
+    pub(super) added: Vec<ContentFile>,
+    pub(super) removed: BTreeSet<String>,
+}
+
+impl Edit {
+    pub(super) fn extend(&mut self, other: &Self) {
+        self.added.extend_from_slice(&other.added);
+        self.removed.extend(other.removed.iter().cloned());
+    }
+
+    /// The operation of a batch's snapshot. Iceberg's compaction does not look for deletes in an
+    /// `append`, and would bring their rows back.
+    pub(super) fn operation(&self) -> &'static str {
+        let is_data = |it: &ContentFile| it.content == DATA;
+        if self.removed.is_empty() && self.added.iter().all(is_data)
+            || Bug::CallAllAppend.is_seeded()
+        {
+            "append"
+        } else if self.added.iter().any(is_data) {
+            "overwrite"
+        } else {
+            "delete"
+        }
+    }
+
+    /// The manifests that the snapshot `id` keeps, and the entries of its new ones.
+    pub(super) fn apply(&self, manifests: &[Manifest], id: i64) -> (Vec<Listed>, Vec<Entry>) {
+        let added = |file: &ContentFile| Entry {
+            status: ADDED,
+            snapshot_id: Some(id),
+            data_file: file.clone(),
+            ..Entry::default()
+        };
+        let is_removed = |it: &Entry| self.removed.contains(&it.data_file.file_path);
+        let (mut kept, mut entries) = (Vec::new(), Vec::from_iter(self.added.iter().map(added)));
+        for manifest in manifests {
+            let joins_new = manifest.entries.len() < ENTRIES_MIN
+                && self.added.iter().any(|it| it.content == manifest.listed.content);
+            if !joins_new && !manifest.entries.iter().any(is_removed) {
+                kept.push(manifest.listed.clone());
+                continue;
+            }
+            entries.extend(manifest.entries.iter().map(|it| match is_removed(it) {
+                // The expiry of snapshots finds the files to delete by such entries.
+                true => Entry { status: DELETED, snapshot_id: Some(id), ..it.clone() },
+                false => it.clone(),
+            }));
+        }
+        (kept, entries)
+    }
+}
+
+/// Counts the entries with a status.
+pub(super) fn counts(entries: &[Entry], status: i64) -> Counts {
+    let mut counts = Counts::default();
+    for Entry { data_file: file, .. } in entries.iter().filter(|it| it.status == status) {
+        let (files, rows) = match file.content {
+            DATA => (&mut counts.data_files, &mut counts.records),
+            _ => (&mut counts.delete_files, &mut counts.positions),
+        };
+        *files += 1;
+        *rows += file.record_count;
+        counts.bytes += file.file_size_in_bytes;
+    }
+    counts
+}

@@ -1,0 +1,63 @@
+//! Writes rows to data files of a bounded size.
+
+use gear_connectors::kit::Failure;
+use gear_parquet::write::{FileWriter, GROUP_BYTES};
+
+use crate::data::{Files, columns};
+use crate::entry::ContentFile;
+use crate::storage;
+
+/// A file ends with the row group that brings it to this many bytes. It is in memory until then.
+const FILE_BYTES: usize = if cfg!(test) { 2_000 } else { 48 * 1_024 * 1_024 };
+/// The most rows of a row group. A change reads the keys of its whole group.
+pub(super) const GROUP_ROWS: usize = if cfg!(test) { 7 } else { 1_024 * 1_024 };
+
+pub(super) struct RollingWriter<'a> {
+    files: &'a Files,
+    /// Begins the URL of each file.
+    prefix: String,
+    open: Option<FileWriter>,
+    stored: Vec<ContentFile>,
+}
+
+impl<'a> RollingWriter<'a> {
+    pub(super) const fn new(files: &'a Files, prefix: String) -> Self {
+        Self { files, prefix, open: None, stored: Vec::new() }
+    }
+
+    /// Adds row groups with these rows.
+    pub(super) async fn write(&mut self, rows: impl Iterator<Item = &[u8]>) -> Result<(), Failure> {
+        let mut rows = rows.peekable();
+        while let Some(first) = rows.next() {
+            let (mut group, mut bytes) = (vec![first], first.len());
+            while let Some(row) =
+                rows.next_if(|it| group.len() < GROUP_ROWS && bytes + it.len() <= GROUP_BYTES)
+            {
+                bytes += row.len();
+                group.push(row);
+            }
+            let file = match self.open.take() {
+                Some(mut file) => file.write(&group).map(|()| file),
+                None => FileWriter::new(&self.files.typed, &self.files.ids, &[], None, &group),
+            };
+            if self.open.insert(file.map_err(Failure::stop)?).bytes() >= FILE_BYTES {
+                self.roll().await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn roll(&mut self) -> Result<(), Failure> {
+        let Some(file) = self.open.take() else { return Ok(()) };
+        let (bytes, footer) = file.finish().map_err(Failure::stop)?;
+        let url = format!("{}-{}.parquet", self.prefix, self.stored.len());
+        let (rows, columns) =
+            (footer.file_metadata().num_rows(), columns(&self.files.typed, &footer));
+        self.stored.push(ContentFile::of_data(url.clone(), rows, bytes.len(), &columns));
+        storage::create(url, bytes).await
+    }
+
+    pub(super) async fn finish(mut self) -> Result<Vec<ContentFile>, Failure> {
+        self.roll().await.map(|()| self.stored)
+    }
+}
