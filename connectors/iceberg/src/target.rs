@@ -35,6 +35,7 @@ pub(crate) struct Target {
 struct Memory {
     warnings: Vec<String>,
     listing: Listing,
+    failed_compactions: u32,
 }
 
 impl Target {
@@ -127,7 +128,19 @@ impl Target {
         if !upsert::upsert(catalog, delivery, &key, &mut listing).await? {
             return Ok(());
         }
-        self.memory().listing = listing;
+        // The batch is in the table, so a failure of the compaction does not repeat its delivery.
+        let failure = upsert::compact(catalog, delivery.mark, &key, &mut listing).await.err();
+        let memory = &mut *self.memory();
+        memory.listing = listing;
+        memory.failed_compactions =
+            if failure.is_some() { memory.failed_compactions + 1 } else { 0 };
+        if let Some(failure) = failure.filter(|_| memory.failed_compactions.is_power_of_two()) {
+            memory.warnings.push(format!(
+                "the table `{}` has its rows, but was not compacted, so reading it gets slower: \
+                 {failure}",
+                self.table.name
+            ));
+        }
         Ok(())
     }
 }

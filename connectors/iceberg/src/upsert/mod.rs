@@ -4,6 +4,7 @@
 //! Each commit looks its keys up in the snapshot that it requires. An index in the job's state
 //! would be wrong after another program's compaction, and then double rows.
 
+mod compaction;
 mod deletes;
 mod key;
 mod listing;
@@ -18,6 +19,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::kit::Failure;
 
+pub(crate) use self::compaction::compact;
 pub(crate) use self::key::Key;
 use self::key::{Filter, Sorted};
 pub(crate) use self::listing::Listing;

@@ -9,6 +9,18 @@ use crate::manifest::Listed;
 
 /// A manifest with fewer entries is merged into the next new one.
 const ENTRIES_MIN: usize = if cfg!(test) { 2 } else { 100 };
+/// A data file is rewritten when this share of its rows is deleted.
+const DELETED_MAX: f64 = 0.3;
+/// Or when that share times its age in commits reaches this. Each commit and each query pays for
+/// the deleted rows again, and together they have then paid for the whole file (ski rental).
+const DELETED_COMMITS_MAX: f64 = 2.0;
+/// This many files with fewer live bytes are merged.
+const SMALL_FILES_MAX: usize = 5;
+const SMALL_BYTES: f64 = 16.0 * 1_024.0 * 1_024.0;
+/// One compaction rewrites this many live bytes at most, or else one file.
+const COMPACTION_BYTES: f64 = 128.0 * 1_024.0 * 1_024.0;
+/// And this many files, which are read one after the other.
+const COMPACTION_FILES: usize = 200;
 
 /// A manifest with its live entries. They have the status `EXISTING`, and inherit nothing.
 pub(super) struct Manifest {
@@ -27,6 +39,21 @@ impl LiveFile<'_> {
     /// The paths of all these files, which never change. So equal paths mean equal rows.
     pub(super) fn paths(&self) -> BTreeSet<String> {
         self.deletes.iter().chain([&self.data]).map(|it| it.file_path.clone()).collect()
+    }
+
+    fn deleted_share(&self) -> f64 {
+        let deleted: f64 = self.deletes.iter().map(|it| it.record_count as f64).sum();
+        (deleted / self.data.record_count as f64).min(1.0)
+    }
+
+    fn is_sparse(&self, sequence: i64) -> bool {
+        let (share, age) =
+            (self.deleted_share(), sequence as f64 - self.sequence.unwrap_or(0) as f64);
+        share >= DELETED_MAX || share * age >= DELETED_COMMITS_MAX
+    }
+
+    fn live_bytes(&self) -> f64 {
+        self.data.file_size_in_bytes as f64 * (1.0 - self.deleted_share())
     }
 }
 
@@ -60,6 +87,46 @@ impl<'a> Snapshot<'a> {
             }
         }
         snapshot
+    }
+
+    /// True if it has these data files with exactly these delete files.
+    pub(super) fn has_unchanged(&self, paths: &BTreeSet<String>) -> bool {
+        let present = paths.iter().filter_map(|it| self.files.get(&**it)).flat_map(LiveFile::paths);
+        self.shared.is_empty() && present.collect::<BTreeSet<_>>() == *paths
+    }
+
+    /// The files that a compaction rewrites after the commit with this sequence number. Small ones
+    /// are size-tiered: a file joins only if the smaller ones have half of its bytes, so a row is
+    /// merged O(log n) times.
+    pub(super) fn to_compact(&self, sequence: i64) -> Vec<&LiveFile<'a>> {
+        // The next batch gives each of their data files its own delete file.
+        if !self.shared.is_empty() {
+            return Vec::new();
+        }
+        let (mut sparse, mut small): (Vec<_>, Vec<_>) =
+            self.files.values().partition(|it| it.is_sparse(sequence));
+        sparse.sort_by(|one, other| other.deleted_share().total_cmp(&one.deleted_share()));
+        small.retain(|it| it.live_bytes() < SMALL_BYTES);
+        small.sort_by(|one, other| one.live_bytes().total_cmp(&other.live_bytes()));
+        let (mut count, mut smaller) = (0, 0.0);
+        for (index, file) in small.iter().enumerate().filter(|_| small.len() >= SMALL_FILES_MAX) {
+            if file.live_bytes() <= 2.0 * smaller {
+                count = index + 1;
+            } else if count > 0 {
+                break;
+            }
+            smaller += file.live_bytes();
+        }
+        let (mut chosen, mut bytes) = (Vec::new(), 0.0);
+        for file in small.into_iter().take(count).chain(sparse).take(COMPACTION_FILES) {
+            if chosen.is_empty() || bytes + file.live_bytes() <= COMPACTION_BYTES {
+                bytes += file.live_bytes();
+                chosen.push(file);
+            }
+        }
+        // Keys often grow with time, so the new files get narrow bounds.
+        chosen.sort_by_key(|it| it.sequence);
+        chosen
     }
 }
 
@@ -162,4 +229,34 @@ pub(super) fn counts(entries: &[Entry], status: i64) -> Counts {
         counts.bytes += file.file_size_in_bytes;
     }
     counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The MiB of the files to compact. Each has its MiB, and that many of 100 rows are deleted.
+    fn chosen(age: i64, files: &[(usize, i64)]) -> Vec<i64> {
+        let files = files.iter().enumerate().flat_map(|(index, &(size, deleted))| {
+            let deletes =
+                ContentFile::of_deletes(format!("d{index}"), deleted, 1, &index.to_string());
+            [ContentFile::of_data(index.to_string(), 100, size << 20, &[]), deletes]
+        });
+        let entries = files.map(|data_file| Entry { data_file, ..Entry::default() }).collect();
+        let manifests = [Manifest { listed: Listed::default(), entries }];
+        Snapshot::of(&manifests)
+            .to_compact(age)
+            .iter()
+            .map(|it| it.data.file_size_in_bytes >> 20)
+            .collect()
+    }
+
+    #[test]
+    fn a_compaction_is_bounded_and_takes_what_pays() {
+        assert_eq!(chosen(1, &[(1, 0), (1, 0), (2, 0), (50, 29)]), [0; 0]);
+        assert_eq!(chosen(1, &[(15, 0), (1, 0), (1, 0), (2, 0), (1, 0)]), [1, 1, 1, 2]);
+        assert_eq!(chosen(1, &[(100, 30), (101, 50), (102, 40)]), [101, 102]);
+        assert_eq!(chosen(1, &[(512, 40), (513, 30)]), [512]);
+        assert_eq!(chosen(50, &[(50, 0), (51, 3), (52, 5)]), [52]);
+    }
 }
