@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn what_is_written_is_read_and_a_file_that_is_cut_inside_a_block_is_refused() {
-        let numbers: Vec<i64> = (-300..300).collect();
+        let numbers: Vec<i64> = if crate::tests::is_full() { -300..300 } else { -70..5 }.collect();
         let file =
             write(&"long".into(), &[("a", "b".into())], &numbers, |it, out| put_long(*it, out));
         assert_eq!(read(&file), Ok(numbers));

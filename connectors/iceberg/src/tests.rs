@@ -16,6 +16,10 @@ struct Click {
     shop: Option<u32>,
 }
 
+pub(crate) fn is_full() -> bool {
+    std::env::var("GEAR_TEST_SIZE").is_ok_and(|it| it == "full")
+}
+
 fn table(folder: &std::path::Path) -> Value {
     std::fs::create_dir_all(folder.join("metadata")).unwrap();
     json!({

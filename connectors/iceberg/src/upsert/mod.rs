@@ -11,6 +11,8 @@ mod listing;
 mod plan;
 mod rolling;
 mod scan;
+#[cfg(test)]
+mod tests;
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +51,10 @@ enum Bug {
 
 impl Bug {
     fn is_seeded(self) -> bool {
-        false
+        cfg_select! {
+            test => tests::BUG.get() == Some(self),
+            _ => false,
+        }
     }
 }
 

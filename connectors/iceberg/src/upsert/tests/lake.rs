@@ -1,0 +1,168 @@
+//! A catalog in memory with one table on the disk, and a reader that follows the specification.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+
+use futures_util::FutureExt as _;
+use gear_connectors::internal::avro::{Typed, encode};
+use gear_connectors::kit::Failure;
+use gear_parquet::write::{self, FieldId};
+use parquet::file::reader::SerializedFileReader;
+use parquet::record::{Row, RowAccessor as _};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::commit::{Attempt, Transactions, commit, random};
+use crate::entry::{ContentFile, DATA, DELETED, Entry};
+use crate::manifest::Listed;
+use crate::metadata::Metadata;
+use crate::target::Target;
+use crate::upsert::plan::Edit;
+use crate::upsert::{Key, Listing};
+use crate::{container, schema};
+
+pub(super) struct Lake {
+    folder: tempfile::TempDir,
+    pub(super) table: RefCell<Value>,
+}
+
+fn avro<T: serde::de::DeserializeOwned>(path: &str) -> Vec<T> {
+    container::read(&fs::read(path).unwrap()).unwrap()
+}
+
+fn rows(entry: &Entry) -> impl Iterator<Item = Row> + use<> {
+    let reader = SerializedFileReader::try_from(&*entry.data_file.file_path).unwrap();
+    reader.into_iter().map(Result::unwrap)
+}
+
+impl Lake {
+    /// The table that a sink would create.
+    pub(super) fn new(target: &Target) -> Self {
+        // The sink syncs each file, which takes most of the time on a disk.
+        let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+        let typed = target.typed.as_ref().unwrap();
+        let key = Key::fields(typed, &target.table.key).unwrap();
+        let mut schema = schema::of(typed, &[], &key).unwrap()["schema"].take();
+        schema["schema-id"] = json!(0);
+        let table = json!({
+            "format-version": 2, "table-uuid": "u", "location": folder.path(), "last-updated-ms": 1,
+            "current-schema-id": 0, "schemas": [schema], "snapshots": [],
+            "default-spec-id": 0, "partition-specs": [{"spec-id": 0, "fields": []}],
+        });
+        Self { folder, table: table.into() }
+    }
+
+    pub(super) fn metadata(&self) -> Metadata {
+        Metadata::deserialize(&*self.table.borrow()).unwrap()
+    }
+
+    /// Gives the table another schema, by a change of its columns.
+    pub(super) fn alter(&self, change: impl FnOnce(&mut Vec<Value>)) {
+        let (mut schema, id) =
+            (self.metadata().schema().clone(), self.metadata().current_schema_id + 1);
+        let mut table = self.table.borrow_mut();
+        change(schema["fields"].as_array_mut().unwrap());
+        (schema["schema-id"], table["current-schema-id"]) = (json!(id), json!(id));
+        table["schemas"].as_array_mut().unwrap().push(schema);
+    }
+
+    pub(super) fn manifests(&self) -> Vec<Listed> {
+        self.metadata().main().map(|it| avro(&it.manifest_list)).unwrap_or_default()
+    }
+
+    /// The live entries.
+    pub(super) fn entries(&self) -> Vec<Entry> {
+        let mut all = Vec::new();
+        for listed in self.manifests() {
+            for mut entry in avro::<Entry>(&listed.manifest_path) {
+                entry.sequence_number.get_or_insert(listed.sequence_number);
+                all.extend((entry.status != DELETED).then_some(entry));
+            }
+        }
+        all
+    }
+
+    /// The live rows, by their files and positions.
+    pub(super) fn scan(&self) -> BTreeMap<(String, i64), Row> {
+        let (mut entries, mut live) = (self.entries(), BTreeMap::new());
+        entries.sort_by_key(|it| (it.sequence_number, it.data_file.content));
+        for entry in &entries {
+            if entry.data_file.content == DATA {
+                live.extend(
+                    (0..).map(|at| (entry.data_file.file_path.clone(), at)).zip(rows(entry)),
+                );
+                continue;
+            }
+            let place = |row: Row| (row.get_string(0).unwrap().clone(), row.get_long(1).unwrap());
+            let places: Vec<_> = rows(entry).map(place).collect();
+            assert!(places.is_sorted() && places.len() as i64 == entry.data_file.record_count);
+            places.iter().for_each(|place| _ = live.remove(place));
+        }
+        live
+    }
+
+    /// The live rows as sorted texts.
+    pub(super) fn lines(&self) -> Vec<String> {
+        let mut lines: Vec<_> = self.scan().values().map(Row::to_string).collect();
+        lines.sort();
+        lines
+    }
+
+    /// Stores a file of another program, which has no bounds in its manifest.
+    pub(super) fn store<T: Serialize + Deserialize<'static>>(
+        &self,
+        ids: &[i32],
+        rows: &[T],
+    ) -> ContentFile {
+        let (typed, mut encoded) = (Typed::of::<T>().unwrap(), vec![Vec::new(); rows.len()]);
+        rows.iter().zip(&mut encoded).for_each(|(row, out)| encode(&typed.plan(), row, out));
+        let ids: Vec<_> = ids.iter().map(|id| FieldId { id: *id, is_local: false }).collect();
+        let encoded: Vec<_> = encoded.iter().map(Vec::as_slice).collect();
+        let (bytes, _) = write::file(&typed, &ids, &[], None, &encoded).unwrap();
+        let path = format!("{}/{}", self.folder.path().display(), random());
+        fs::write(&path, &bytes).unwrap();
+        ContentFile::of_data(path, rows.len() as i64, bytes.len(), &[])
+    }
+
+    /// A commit of another program.
+    pub(super) fn edit(
+        &self,
+        operation: &'static str,
+        added: ContentFile,
+        removed: BTreeSet<String>,
+    ) {
+        let (edit, mut listing) = (Edit { added: vec![added], removed }, Listing::default());
+        let propose = async |attempt: &Attempt| {
+            listing.update(&attempt.table, &attempt.manifests).await?;
+            listing.propose(attempt, &edit, operation).await.map(Some)
+        };
+        assert!(wait(commit(self, &self.metadata(), None, propose)).unwrap());
+    }
+}
+
+/// Nothing here waits for anything outside, so it needs no runtime.
+pub(super) fn wait<T>(future: impl Future<Output = T>) -> T {
+    let mut future = Box::pin(future);
+    std::iter::repeat_with(|| future.as_mut().now_or_never()).flatten().next().unwrap()
+}
+
+impl Transactions for Lake {
+    async fn load(&self) -> Result<Metadata, Failure> {
+        Ok(self.metadata())
+    }
+
+    async fn commit(&self, change: &Value) -> Result<bool, Failure> {
+        let (mut table, snapshot) = (self.table.borrow_mut(), &change["updates"][0]["snapshot"]);
+        if change["requirements"][1]["snapshot-id"] != table["current-snapshot-id"] {
+            return Ok(false);
+        }
+        table["current-snapshot-id"] = snapshot["snapshot-id"].clone();
+        table["last-sequence-number"] = snapshot["sequence-number"].clone();
+        table["snapshots"] = json!([snapshot]);
+        for (name, value) in change["updates"][2]["updates"].as_object().into_iter().flatten() {
+            table["properties"][name] = value.clone();
+        }
+        Ok(true)
+    }
+}
