@@ -126,7 +126,7 @@ struct Options {
     /// Another URL for the copy of `items`
     #[arg(long)]
     target: Option<String>,
-    /// A catalog of Iceberg, which gets the changes of `items`
+    /// A catalog of Iceberg, which gets the changes and the rows of `items`
     #[arg(long)]
     lake: Option<String>,
     /// Reads `items` as another type
@@ -204,7 +204,7 @@ fn items(app: &mut App<Options>, source: &postgres::Database, slot: &str) {
         let second = changes.clone().filter_map("second", |(at, it)| at.is_none().then_some(it));
         second.sink("second-copy", target.apply::<Item>(&format!("{also} copy")));
     }
-    let table = lake.map(|url| iceberg::rest(url).table(&format!("shop.{slot}")).create());
+    let catalog = lake.map(iceberg::rest);
     macro_rules! write_as {
         ($row:ty, $convert:expr) => {{
             #[derive(Clone, Debug, Deserialize, Serialize, Record)]
@@ -216,7 +216,11 @@ fn items(app: &mut App<Options>, source: &postgres::Database, slot: &str) {
             let first =
                 changes.filter_map("first", |(at, it)| Some((at?, it.map($convert)))).fork();
             first.clone().map("change", |it| it.1).sink("copy", target.apply::<$row>("items copy"));
-            if let Some(table) = table {
+            if let Some(catalog) = catalog {
+                let rows = catalog.table(&format!("rows.{slot}")).create().key(["id"]);
+                let rows = rows.apply::<$row>().batch_after(millis(300));
+                first.clone().map("row", |it| it.1).sink("rows", rows);
+                let table = catalog.table(&format!("shop.{slot}")).create();
                 let sink = table.append::<Logged>().batch_after(millis(300));
                 let log = |(at, it): (EventTime, Change<$row>)| Logged {
                     at,

@@ -329,7 +329,8 @@ impl Run {
             .all(|it| is_copied(it) && (!self.is_kept || self.items.has_total(it)))
     }
 
-    /// True if the changes in Iceberg follow each other, and lead to the rows of the table.
+    /// True if the changes in Iceberg follow each other, and lead to the rows of the table, and
+    /// if the copy in Iceberg has these rows.
     fn is_logged(&self) -> bool {
         #[derive(PartialEq, Deserialize)]
         struct Item {
@@ -354,7 +355,11 @@ impl Run {
             rows.extend(after.map(|it| (it.id, it)));
         }
         let table = self.items.sql("SELECT json_agg(items ORDER BY id) FROM items");
-        rows.into_values().eq(serde_json::from_str::<Vec<Item>>(&table).unwrap())
+        let table: Vec<Item> = serde_json::from_str(&table).unwrap();
+        let mut copy =
+            python::<Item>(&self.items.services, &["read", &format!("rows.{}", self.name)]);
+        copy.sort_by_key(|it| it.id);
+        rows.values().eq(&table) && copy == table
     }
 }
 

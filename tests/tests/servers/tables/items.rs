@@ -56,7 +56,8 @@ impl Items {
         self.room.start(&[&[&*self.url, "items", "--epoch-interval=100ms"], options].concat())
     }
 
-    /// A job that also appends each change to the table `shop.<database>` of Iceberg.
+    /// A job that also appends each change to the table `shop.<database>` of Iceberg, and keeps a
+    /// copy in `rows.<database>`.
     pub(super) fn job_with_lake(&self, catalog: &str, options: &[&str]) -> Running {
         let own = [&*self.url, "items", "--epoch-interval=100ms", "--lake", catalog];
         let mut command = self.room.command(&[&own, options].concat());

@@ -9,6 +9,7 @@ mod iceberg;
 mod items;
 mod migrations;
 mod postgres;
+mod spark;
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};

@@ -1,0 +1,166 @@
+//! Spark reads and changes the tables of Iceberg that Gear writes.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::process::{Child, Command, Stdio};
+
+use gear_node::prelude::{EventTime, Record, iceberg, kit};
+use gear_tests::process::Dice;
+use gear_tests::services::{Kind, Services};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::iceberg::python;
+use super::items::{COLUMNS, Items};
+
+struct Spark(Child);
+
+impl Spark {
+    fn start(services: &Services) -> Self {
+        let mut command = Command::new(gear_tests::root().join("tests/tables/spark"));
+        command.env("CATALOG_URL", services.catalog_url()).envs(services.s3_variables());
+        Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap())
+    }
+
+    fn try_sql(&mut self, statement: &str) -> Result<Vec<Value>, String> {
+        writeln!(self.0.stdin.as_mut().unwrap(), "{}", statement.replace('\n', " ")).unwrap();
+        let answer = BufReader::new(self.0.stdout.as_mut().unwrap()).lines().next();
+        serde_json::from_str(&answer.expect("Spark has ended").unwrap()).unwrap()
+    }
+
+    #[track_caller]
+    fn sql(&mut self, statement: &str) -> Vec<Value> {
+        self.try_sql(statement).unwrap()
+    }
+}
+
+impl Drop for Spark {
+    /// It ends with its input.
+    fn drop(&mut self) {
+        let _ = self.0.wait();
+    }
+}
+
+const WRITES: &str = r"\set id random(1, 6000)
+    \set other random(1, 6000)
+    INSERT INTO items VALUES (:id, 'é' || :other, 0)
+      ON CONFLICT (id) DO UPDATE SET user_id = items.user_id + 1, name = NULL;
+    DELETE FROM items WHERE id = :other AND id % 3 = 0;
+    UPDATE items SET id = 6000 + txid_current() WHERE id = :other AND id % 30 = 1;";
+
+/// Each moves rows or their deletes, and together they change no value.
+const MAINTENANCE: [&str; 7] = [
+    "CALL system.rewrite_data_files(table => 'rows.beside', options => map('rewrite-all', 'true'))",
+    "UPDATE rows.beside SET name = name WHERE id % 7 = 0",
+    "INSERT INTO rows.beside VALUES (-1, 'a', 1), (-2, 'b', 2)",
+    "DELETE FROM rows.beside WHERE id < 0",
+    "CALL system.rewrite_position_delete_files('rows.beside', map('rewrite-all', 'true'))",
+    "CALL system.rewrite_manifests('rows.beside')",
+    "CALL system.expire_snapshots('rows.beside', TIMESTAMP '2999-01-01 00:00:00')",
+];
+
+#[test]
+fn a_copy_has_the_rows_of_postgres_after_kills_and_the_maintenance_of_spark() {
+    let table = format!(
+        "CREATE TABLE items ({COLUMNS}); CREATE PUBLICATION PUB FOR TABLE items;
+         INSERT INTO items SELECT i, i, 0 FROM generate_series(1, 5000) i"
+    );
+    let (items, mut dice) = (Items::on(Kind::Tables, "beside", &table), Dice::new());
+    let start = |tasks: u64| {
+        items.job_with_lake(items.services.catalog_url(), &[&format!("--parallelism={tasks}")])
+    };
+    let mut spark = Spark::start(&items.services);
+    spark.sql("CREATE NAMESPACE IF NOT EXISTS rows");
+    spark.sql(
+        "CREATE TABLE rows.beside (id bigint, name string, user_id bigint) TBLPROPERTIES (
+           'write.update.mode' = 'merge-on-read', 'write.delete.mode' = 'merge-on-read',
+           'write.delete.granularity' = 'partition', 'commit.retry.num-retries' = '1')",
+    );
+    let doubles = "SELECT id FROM rows.beside WHERE id > 0 GROUP BY id HAVING count(*) > 1";
+    items.while_writing(WRITES, || {
+        for statement in MAINTENANCE {
+            let mut job = start(1 + dice.below(3));
+            for _ in 0..2 + dice.below(3) {
+                let before = spark.sql("TABLE rows.beside.refs");
+                assert!(
+                    job.wait_until(|| spark.sql("TABLE rows.beside.refs") != before),
+                    "{}",
+                    job.err()
+                );
+            }
+            // Beside the job, Spark may lose the race for the commit.
+            println!("{statement}: {:?}", spark.try_sql(statement));
+            assert_eq!(spark.sql(doubles), [(); 0].map(Value::from));
+            assert!(!job.has_ended(), "{}", job.err());
+            let _ = job.kill();
+            // The catalog may still carry out the last commit of the job.
+            spark.try_sql(statement).or_else(|_| spark.try_sql(statement)).unwrap();
+        }
+    });
+    spark.sql("ALTER TABLE rows.beside RENAME COLUMN user_id TO owner");
+    items.sql("UPDATE items SET user_id = -user_id WHERE id % 2 = 0");
+    let query = "SELECT id, name, user_id AS owner FROM items";
+    let expected = items.sql(&format!("SELECT json_agg(t ORDER BY id) FROM ({query}) t"));
+    let (expected, mut job): (Vec<Value>, _) = (serde_json::from_str(&expected).unwrap(), start(2));
+    assert!(
+        job.wait_until(|| spark.sql("TABLE rows.beside ORDER BY id") == expected),
+        "{}",
+        job.err()
+    );
+    let mut found = python::<Value>(&items.services, &["read", "rows.beside"]);
+    found.sort_by_key(|it| it["id"].as_i64());
+    assert!(found == expected && !job.err().contains("not compacted"), "{}", job.err());
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize, Record)]
+struct Sale {
+    n: u64,
+    at: EventTime,
+    day: String,
+    name: Option<String>,
+    size: i32,
+    price: String,
+}
+
+#[test]
+fn rows_are_in_the_partitions_that_spark_computes() {
+    let items = Items::on(Kind::Tables, "transforms", "");
+    let mut spark = Spark::start(&items.services);
+    let transforms = [
+        ("at_month", "months(at)"),
+        ("day_year", "years(day)"),
+        ("name_bucket", "bucket(5, name)"),
+        ("name_trunc", "truncate(2, name)"),
+        ("size_bucket", "bucket(16, size)"),
+        ("size_trunc", "truncate(10, size)"),
+        ("price_bucket", "bucket(7, price)"),
+        ("price_trunc", "truncate(50, price)"),
+    ];
+    // This process has no keys for S3, so the table is on the disk.
+    spark.sql("CREATE NAMESPACE t");
+    spark.sql(&format!(
+        "CREATE TABLE t.sales (n bigint, at timestamp, day date, name string, size int,
+           price decimal(20, 2)) PARTITIONED BY ({}) LOCATION 'file:{}'
+           TBLPROPERTIES ('commit.manifest.min-count-to-merge' = '3')",
+        transforms.map(|it| it.1).join(", "),
+        items.room.path("sales").display()
+    ));
+    let sale = |n: u64| {
+        let size = (n % 5) as i32 * 64 - 129;
+        let name = (size > -100).then(|| format!("é{}", "😀".repeat(n as usize % 5)));
+        let (day, price) = (format!("{}-12-31", 1970 + size), format!("{size}.28"));
+        Sale { n, at: EventTime::from_seconds(i64::from(size) * 86_400), day, name, size, price }
+    };
+    let table = iceberg::rest(items.services.catalog_url()).table("t.sales");
+    let table = table.column("day", "date").column("price", "decimal(20, 2)");
+    let read = |filter| python::<Sale>(&items.services, &["read", "t.sales", filter]);
+    let writer = || table.clone().append::<Sale>().into_writer().unwrap();
+    kit::check_sink(writer, sale, async || read("true").iter().map(|it| it.n).collect());
+    let same = transforms.map(|(name, call)| format!("_partition.{name} <=> system.{call}"));
+    let same = spark.sql(&format!("SELECT DISTINCT {} AS same FROM t.sales", same.join(" AND ")));
+    assert_eq!(same, [json!({"same": true})]);
+    // Readers skip manifests and files by their bounds.
+    let filter = "price = -1.28 AND size = -1 AND day = '1969-12-31'";
+    let counts =
+        [read(filter).len(), spark.sql(&format!("SELECT n FROM t.sales WHERE {filter}")).len()];
+    assert_eq!(counts, [read("true").len() / 5; 2]);
+}
