@@ -131,6 +131,7 @@ fn files(name: &str, what: &New, origin: &Origin) -> Vec<(&'static str, Vec<u8>)
         true => ("EventTime", "window.start"),
         false => ("String", "window.start.to_string()"),
     };
+    let slot = name.replace('-', "_");
     let value = |word: &str| match word {
         "name" => name.to_owned(),
         "rust" => env!("CARGO_PKG_RUST_VERSION").to_owned(),
@@ -139,7 +140,8 @@ fn files(name: &str, what: &New, origin: &Origin) -> Vec<(&'static str, Vec<u8>)
         "options" => options.clone(),
         "minute_type" => minute_type.to_owned(),
         "minute" => minute.to_owned(),
-        "source" => indented(&source.code.replace("@slot@", &name.replace('-', "_"))),
+        "slot" => slot.clone(),
+        "source" => indented(&source.code.replace("@slot@", &slot)),
         "input" => indented(&what.from.test_input()),
         "sink" => indented(sink.code),
         _ => unreachable!("the templates have no other word between two `@`"),
@@ -150,10 +152,16 @@ fn files(name: &str, what: &New, origin: &Origin) -> Vec<(&'static str, Vec<u8>)
         let parts = parts.map(|(at, part)| if at % 2 == 0 { part.to_owned() } else { value(part) });
         parts.collect::<String>().into_bytes()
     };
+    let (main, tests) = match (what.from, what.to) {
+        (Source::Postgres, Sink::Iceberg) => {
+            (include_str!("template/copy.rs.in"), include_str!("template/copy_tests.rs.in"))
+        }
+        _ => (include_str!("template/main.rs.in"), include_str!("template/tests.rs.in")),
+    };
     let mut files = vec![
         ("Cargo.toml", filled(include_str!("template/Cargo.toml.in"))),
-        ("src/main.rs", filled(include_str!("template/main.rs.in"))),
-        ("src/tests.rs", filled(include_str!("template/tests.rs.in"))),
+        ("src/main.rs", filled(main)),
+        ("src/tests.rs", filled(tests)),
         (".gitignore", b"/gear-state\n/out\n/password\n/target\n".to_vec()),
     ];
     files.extend(origin.lock_file().map(|lock| ("Cargo.lock", lock)));
