@@ -1,8 +1,8 @@
 """Measures the connectors of PostgreSQL and Iceberg, each beside its reference.
 
-python3 tests/tables/figures.py target/release/table_figures [ROWS [kept]]
+python3 tests/tables/figures.py target/release/table_figures [ROWS [kept|upserts]]
 
-With `kept`, it measures tables whose rows the source keeps.
+With `kept`, it measures tables whose rows the source keeps, and with `upserts` a copy in Iceberg.
 """
 
 import os
@@ -19,7 +19,7 @@ SERVICES = HERE.parent / "services"
 CACHE = Path(os.environ.get("GEAR_SERVICES_CACHE", HERE.parent.parent / "target/services"))
 JOB = Path(sys.argv[1]).resolve()
 ROWS = int(sys.argv[2]) if len(sys.argv) > 2 else 1_000_000
-IS_KEPT = sys.argv[3:] == ["kept"]
+PART = sys.argv[3] if len(sys.argv) > 3 else ""
 SECRET = "known-to-every-test"
 TABLE = """DROP TABLE IF EXISTS orders; DROP PUBLICATION IF EXISTS figures;
     CREATE TABLE orders (id bigint PRIMARY KEY, customer bigint, cents bigint, at timestamptz, note text);
@@ -89,6 +89,14 @@ def after_snapshot(command: list[object]) -> subprocess.Popen[bytes]:
     return job
 
 
+def update(rows: int) -> None:
+    """Makes a backlog of updates that are spread evenly over a table, also for the slot `other`."""
+    sql(f"""SELECT pg_create_logical_replication_slot('other', 'pgoutput');
+        SELECT format('UPDATE orders SET cents = cents + 1 WHERE id = ANY (%L)', array_agg(i * 7919 % {rows}))
+          FROM generate_series(0::bigint, {ROWS - 1}) i GROUP BY i / 1000 \\gexec
+        VACUUM ANALYZE orders; CHECKPOINT""")
+
+
 def measure_kept() -> None:
     """Updates spread evenly over a table of three times as many rows, of 100 bytes each."""
     rows = 3 * ROWS
@@ -102,10 +110,7 @@ def measure_kept() -> None:
         job = after_snapshot([*gear("read", rows=0), memory])
         job.send_signal(signal.SIGINT)
         job.wait()
-        sql(f"""SELECT pg_create_logical_replication_slot('other', 'pgoutput');
-            SELECT format('UPDATE orders SET cents = cents + 1 WHERE id = ANY (%L)', array_agg(i * 7919 % {rows}))
-              FROM generate_series(0::bigint, {ROWS - 1}) i GROUP BY i / 1000 \\gexec
-            VACUUM ANALYZE orders; CHECKPOINT""")
+        update(rows)
         other = receive()
         report(f"updates, {name}", timed(*read)[0], "`pg_recvlogical`", other)
 
@@ -125,7 +130,60 @@ def measure_kept() -> None:
         sql("TRUNCATE ticks")
 
 
-def measure(addresses: dict[str, str]) -> None:
+def scan(table: str, what: str, rows: int) -> float:
+    """The seconds in which pyiceberg reads all `rows` of a table, or pyarrow its `keys`."""
+    seconds, count = subprocess.check_output([HERE / "iceberg", "time", table, what]).split()
+    assert int(count) == rows, count
+    return float(seconds)
+
+
+def upsert(table: str, rows: int, *options: str) -> tuple[float, int]:
+    """The seconds and the resident MiB of a process that writes rows to a table of Iceberg."""
+    command, began = [*gear("rows", rows=rows), f"--table={table}", "--memory=512M", *options], time.monotonic()
+    with open("err", "w") as err:
+        _, status, usage = os.wait4(subprocess.Popen(map(str, command), stdout=err, stderr=err).pid, 0)
+    assert status == 0 and "not compacted" not in Path("err").read_text(), Path("err").read_text()
+    return time.monotonic() - began, usage.ru_maxrss >> 10
+
+
+def measure_upserts() -> None:
+    """A backlog of updates, commits to a large table, and scans after many commits."""
+    rows = 20 * ROWS
+    print("filling the large table: %.1f s, %d MiB" % upsert("a.large", rows), flush=True)
+    other = scan("a.large", "keys", rows)
+    for name, seeds in [("fresh", range(3)), ("with a tenth of its rows updated", range(3, 6))]:
+        if seeds.start:
+            print("updating a tenth: %.1f s, %d MiB" % upsert("a.large", rows // 10, f"--among={rows}", "--seed=9"))
+        own, peak = sorted(upsert("a.large", 60_000, f"--among={rows}", f"--seed={it}") for it in seeds)[1]
+        print(f"60,000 updates, {name}: {own:.2f} s, {peak} MiB; pyarrow {other:.2f} s; {own / other:.1f}", flush=True)
+
+    for table in ["a.fresh", "a.aged"]:
+        upsert(table, ROWS)
+    for seed in range(11):
+        # A staged row has 75 bytes, so these are 50 commits. One update shows what any delete costs the reader.
+        rows, batch = ROWS // 10 if seed else 1, f"--batch-bytes={ROWS * 75 // 500}"
+        upsert("a.aged", rows, f"--among={ROWS}", f"--seed={seed}", batch)
+        if seed in [0, 7, 8, 9, 10]:
+            own, other = scan("a.aged", "rows", ROWS), scan("a.fresh", "rows", ROWS)
+            print(f"scan after commit {50 * seed + 1}: {own:.2f} s, fresh {other:.2f} s; {own / other:.1f}", flush=True)
+
+    sql(TABLE)
+    timed(*gear("append", rows=3 * ROWS))
+    copy = gear("copy")
+    job = after_snapshot(gear("copy", rows=0))
+    job.send_signal(signal.SIGINT)
+    job.wait()
+    update(3 * ROWS)
+    other, began = receive(), time.monotonic()
+    job = subprocess.Popen(map(str, copy), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+    assert b"all read\n" in job.stdout
+    job.send_signal(signal.SIGINT)
+    job.wait()
+    report("a backlog of updates", time.monotonic() - began, "`pg_recvlogical`", other)
+    scan("a.copy", "rows", 3 * ROWS)
+
+
+def measure() -> None:
     """Runs each pair once."""
     for action, statements in [("append", "\\copy orders FROM rows"), ("upsert", UPSERT)]:
         sql(TABLE)
@@ -157,7 +215,7 @@ def measure(addresses: dict[str, str]) -> None:
     rows = 5 * ROWS
     for _ in range(2):
         # The first round warms the servers up.
-        own, _ = timed(*gear("iceberg", addresses["CATALOG_URL"], rows))
+        own, _ = timed(*gear("iceberg", found["CATALOG_URL"], rows))
         other, _ = timed(*gear("parquet", f"s3://gear/{time.time_ns()}", rows))
     report("Iceberg", own, "Parquet sink", other, rows)
 
@@ -172,7 +230,8 @@ with tempfile.TemporaryDirectory() as room:
     url = found["POSTGRES_URL"]
     os.environ |= {"PGPASSWORD": SECRET, "AWS_ACCESS_KEY_ID": "gear", "AWS_SECRET_ACCESS_KEY": SECRET}
     os.environ |= {"AWS_ENDPOINT_URL": found["S3_ENDPOINT"], "AWS_ALLOW_HTTP": "true", "AWS_REGION": "us-east-1"}
+    os.environ["CATALOG_URL"] = found["CATALOG_URL"]
     try:
-        measure_kept() if IS_KEPT else measure(found)
+        {"": measure, "kept": measure_kept, "upserts": measure_upserts}[PART]()
     finally:
         subprocess.run([SERVICES / "down", "--now", f"{room}/servers"], check=True)

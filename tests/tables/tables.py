@@ -7,15 +7,18 @@ create TABLE FOLDER    creates a table of clicks in two partitions, with one row
 append TABLE           adds such a row
 meddle TABLE           adds a row with only a time, and expires all older snapshots
 drop TABLE COLUMN      drops a column
+time TABLE rows|keys   prints the seconds of a scan, or of pyarrow's scan of the column `id`, and the rows
 """
 
 import contextlib
 import json
 import os
 import sys
+import timeit
 from datetime import datetime, timezone
 
 import pyarrow as pa
+import pyarrow.parquet as pq
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.exceptions import CommitFailedException
 from pyiceberg.table import Table
@@ -90,6 +93,11 @@ def main(action: str, name: str, argument: str = "true") -> None:
         with contextlib.suppress(CommitFailedException):
             table.append(pa.Table.from_pylist([{"at": datetime.now(timezone.utc)}], table.schema().as_arrow()))
             table.maintenance.expire_snapshots().older_than(datetime.now(timezone.utc)).commit()
+    elif action == "time":
+        paths = [it.file.file_path.removeprefix("s3://") for it in table.scan().plan_files()]
+        keys = lambda: pq.read_table(paths, columns=["id"], filesystem=table.io.fs_by_scheme("s3", "gear"))
+        read = keys if argument == "keys" else lambda: table.scan().to_arrow()
+        print(sorted(timeit.repeat(read, number=1, repeat=5))[2], len(read()))
     elif action == "drop":
         table.update_schema().delete_column(argument).commit()
     else:

@@ -1,5 +1,6 @@
 //! Gear's side of `tests/tables/figures.py`, which times it.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -18,12 +19,22 @@ struct Order {
 
 #[derive(clap::Args, Clone, Debug)]
 struct Options {
-    /// `append`, `upsert`, `read`, `delay`, `iceberg` or `parquet`
+    /// `append`, `upsert`, `read`, `delay`, `copy`, `rows`, `iceberg` or `parquet`
     action: String,
     /// The database, the catalog, or the folder
     url: String,
     /// The records to write, or to read before the process ends
     count: u64,
+    /// The table of Iceberg for `copy` and `rows`
+    #[arg(long, default_value = "a.copy")]
+    table: String,
+    /// `rows` updates random ones of this many rows
+    #[arg(long)]
+    among: Option<u64>,
+    #[arg(long, default_value_t = 0)]
+    seed: u64,
+    #[arg(long, default_value_t = 128 << 20)]
+    batch_bytes: u64,
 }
 
 fn order(id: u64) -> Order {
@@ -41,7 +52,7 @@ fn main() -> ExitCode {
 
 fn job(app: &mut App<Options>) -> Result<()> {
     static READ: AtomicU64 = AtomicU64::new(0);
-    let Options { action, url, count } = app.options().clone();
+    let Options { action, url, count, table, among, seed, batch_bytes } = app.options().clone();
     let database = postgres::connect(&url).password_file("password");
     if action == "read" {
         let changes = database.changes("figures").table("orders", |it: Change<Order>, _| it);
@@ -53,6 +64,31 @@ fn job(app: &mut App<Options>) -> Result<()> {
         app.source("orders", changes.slot("gear"))
             .inspect("end", end)
             .sink("out", blackhole::sink());
+        return Ok(());
+    }
+    let catalog = iceberg::rest(std::env::var("CATALOG_URL").unwrap_or_default());
+    let table = catalog.table(&table).create().key(["id"]);
+    if action == "copy" {
+        let changes = database.changes("figures").table("orders", |it: Change<Order>, _| it);
+        // The script then stops the job, which commits its last batch.
+        let end = move |_: &_| {
+            if READ.fetch_add(1, Ordering::Relaxed) + 1 == count {
+                println!("all read");
+            }
+        };
+        app.source("orders", changes.slot("gear"))
+            .inspect("end", end)
+            .sink("out", table.apply::<Order>());
+        return Ok(());
+    }
+    if action == "rows" {
+        let id = move |n| {
+            among.map_or(n, |rows| {
+                BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, n)) % rows
+            })
+        };
+        let orders = app.source("orders", generate::from_fn(count, 1, move |n| order(id(n))));
+        orders.sink("out", table.upsert::<Order>().batch_bytes(batch_bytes));
         return Ok(());
     }
     if action == "delay" {
