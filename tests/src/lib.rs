@@ -130,6 +130,9 @@ pub mod pages {
     #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/connectors/iceberg.md")]
     pub struct Iceberg;
+    #[cfg(feature = "services")]
+    #[doc = include_str!("../../docs/connectors/iceberg-upserts.md")]
+    pub struct IcebergUpserts;
     #[doc = include_str!("../../docs/connectors/your-own.md")]
     pub struct YourOwn;
     #[doc = include_str!("../../docs/connectors/without-the-kit.md")]
