@@ -30,7 +30,6 @@ bugs! {
     pass_before_clock: PassBeforeClock, 10_527, OUTPUT;
     forget_merged_changes: ForgetMergedChanges, 443, OUTPUT;
     forget_emitted: ForgetEmitted, 10_106, OUTPUT;
-    forget_session_ends: ForgetSessionEnds, 830, OUTPUT;
 }
 
 fn in_rare_seeds(bug: Bug, known: u64, rule: &str) {
@@ -42,6 +41,7 @@ bugs! {
     forget_early_counts: ForgetEarlyCounts, 11_416, OUTPUT;
     confuse_partners: ConfusePartners, 11_579, OUTPUT;
     forget_clock: ForgetClock, 363, OUTPUT;
+    forget_session_ends: ForgetSessionEnds, 1_312, OUTPUT;
     forget_tombstones: ForgetTombstones, 10_039, OUTPUT;
     forget_slides: ForgetSlides, 10_039, OUTPUT;
     lose_small_credits: LoseSmallCredits, 10_024, "liveness:";
