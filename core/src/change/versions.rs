@@ -19,6 +19,14 @@ pub struct Version<'a> {
     pub worked: bool,
 }
 
+/// The size that an app has chosen within its range does not make it another version.
+fn is_same(one: &AppSpec, other: &AppSpec) -> bool {
+    match (one.range(), other.range()) {
+        (None, None) => one == other,
+        (first, second) => one.resized(0, first) == other.resized(0, second),
+    }
+}
+
 /// The versions of an app.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -68,7 +76,8 @@ impl<'a> Versions<'a> {
     pub fn kept(&self, to: Option<AppId>, by_number: bool) -> Result<Option<AppId>, Refusal> {
         let old = self.predecessor().filter(|old| to.is_none_or(|to| to == old.app));
         let Some(old) = old else { return Ok(None) };
-        let returns = self.last_other(old).is_some_and(|it| it.spec == inherited(&self.app.spec));
+        let returns =
+            self.last_other(old).is_some_and(|it| is_same(&it.spec, &inherited(&self.app.spec)));
         // The number of the version that prepares can only mean that this one is not wanted.
         if returns && to.is_none() && !by_number {
             return Err(Refusal::ReturnsAlready(self.app.app, old.app));
@@ -89,12 +98,13 @@ impl<'a> Versions<'a> {
         if let Some(to) = to {
             let found = self.all.iter().find(|it| it.status.app == to);
             return found
-                .filter(|it| to < app && it.spec != now)
+                .filter(|it| to < app && !is_same(&it.spec, &now))
                 .ok_or(Refusal::NotEarlier(to, app));
         }
         let found = self.last_other(self.app);
         // If a rollback has failed itself, it can be repeated.
-        match self.taken_back(&now).filter(|it| found.is_none_or(|to| to.spec != it.spec)) {
+        match self.taken_back(&now).filter(|it| found.is_none_or(|to| !is_same(&to.spec, &it.spec)))
+        {
             Some(it) => Err(Refusal::TakenBack(it.status.app, app, found.map(|it| it.status.app))),
             None => found.ok_or(Refusal::NoEarlier(app)),
         }
@@ -103,7 +113,9 @@ impl<'a> Versions<'a> {
     /// The last version before this one that differs from it and has worked.
     fn last_other(&self, of: &AppStatus) -> Option<&Version<'a>> {
         let now = self.all.iter().find(|it| it.status.app == of.app)?;
-        self.all.iter().rfind(|it| it.status.app < of.app && it.worked && it.spec != now.spec)
+        self.all
+            .iter()
+            .rfind(|it| it.status.app < of.app && it.worked && !is_same(&it.spec, &now.spec))
     }
 
     /// The last change if it was taken back already: the new version has failed before its first
@@ -117,6 +129,6 @@ impl<'a> Versions<'a> {
         let failed = self.all.iter().rfind(|it| it.status.app < self.app.app)?;
         let before = self.all.iter().rfind(|it| it.status.app < failed.status.app && it.worked)?;
         let has_failed = matches!(failed.status.outcome, Some(AppOutcome::Failed { .. }));
-        (has_failed && !failed.worked && before.spec == *now).then_some(failed)
+        (has_failed && !failed.worked && is_same(&before.spec, now)).then_some(failed)
     }
 }

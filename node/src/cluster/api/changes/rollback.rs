@@ -104,6 +104,15 @@ mod tests {
     }
 
     #[test]
+    fn a_size_that_the_app_has_chosen_makes_no_version_to_return_to() {
+        let mut apps = versions(&[(1, 5), (2, 7), (2, 9)]);
+        for (size, app) in (2..).zip(&mut apps) {
+            app.spec = app.spec.resized(size, "1..8".parse().ok());
+        }
+        assert_eq!(earlier(&apps[2], &apps, None).ok(), Some(1));
+    }
+
+    #[test]
     fn an_app_returns_to_the_last_other_version_that_worked() {
         let apps = versions(&[(1, 5), (2, 7), (3, 7), (4, 9), (4, 12)]);
         let to = |to| earlier(&apps[4], &apps, to).map_err(|it| it.code);
