@@ -10,7 +10,7 @@ use gear_core::api::{FileInfo, Files};
 use gear_core::effect::IoError;
 use parquet::basic::Compression;
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
+use parquet::file::metadata::{ParquetMetaData, ParquetStatisticsPolicy, RowGroupMetaData};
 use serde::{Deserialize, Serialize};
 
 use super::assembly::Assembly;
@@ -353,7 +353,7 @@ impl Range {
         if *at.footer.get_or_insert(crc) != crc {
             return Err(replaced());
         }
-        let metadata = guarded(|| super::footer::decode(footer))?;
+        let metadata = guarded(|| super::footer::decode(footer, ParquetStatisticsPolicy::SkipAll))?;
         // Spark and pandas give a file without rows other types, or no columns at all.
         if metadata.row_groups().iter().all(|group| group.num_rows() == 0) {
             return Err(Pause::End);

@@ -17,9 +17,12 @@ const PAGE_HEADER_BYTES_MAX: u64 = 100;
 
 /// Dremio has put fields of its own where the format later put others. Thrift skips a field of an
 /// unexpected type, but the library does not. So they get ids that it does not know.
-pub(crate) fn decode(mut footer: Vec<u8>) -> Result<ParquetMetaData, ParquetError> {
+pub(crate) fn decode(
+    mut footer: Vec<u8>,
+    statistics: ParquetStatisticsPolicy,
+) -> Result<ParquetMetaData, ParquetError> {
     let options = ParquetMetaDataOptions::new()
-        .with_column_stats_policy(ParquetStatisticsPolicy::SkipAll)
+        .with_column_stats_policy(statistics)
         .with_size_stats_policy(ParquetStatisticsPolicy::SkipAll);
     let decode =
         |it: &[u8]| ParquetMetaDataReader::decode_metadata_with_options(it, Some(&options));

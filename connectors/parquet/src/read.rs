@@ -8,13 +8,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use gear_connectors::internal::avro::{Logical, Part, Time, Typed, Unit};
 use parquet::basic::Repetition;
 use parquet::errors::Result;
-use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader, RowGroupMetaData};
+use parquet::file::metadata::{
+    ColumnChunkMetaData, ParquetMetaData, ParquetStatisticsPolicy, RowGroupMetaData,
+};
 use parquet::file::statistics::Statistics;
 use parquet::schema::types::Type;
 
 use super::assembly::{Node, leaves_of, meaning};
 use super::columns::{Column, Conversion, Number};
 use super::file::{FOOTER_BYTES_MAX, GROUP_BYTES_MAX, STEP_ROWS, TAIL_BYTES};
+use super::footer;
 use super::pages::wrong;
 use super::write::{FieldId, Levels};
 
@@ -65,7 +68,7 @@ impl Projection {
         };
         guarded(|| {
             let footer = &end[start..end.len() - TAIL_BYTES as usize];
-            let footer = ParquetMetaDataReader::decode_metadata(footer)?;
+            let footer = footer::decode(footer.into(), ParquetStatisticsPolicy::KeepAll)?;
             let mut builder = Builder { ids, names, leaves: Vec::new() };
             let field = footer.file_metadata().schema();
             let node = builder.value(Found { field, id: 0, leaf: 0 }, typed, Levels::default())?;
@@ -84,10 +87,17 @@ impl Projection {
         group.columns().get(leaf.index)?.statistics()
     }
 
+    fn chunks(&self, group: &RowGroupMetaData) -> Result<Vec<ColumnChunkMetaData>> {
+        // The end of the last column matters only for files from before 2014.
+        let chunk = |it: &Leaf| footer::corrected(group.column(it.index), &self.footer, u64::MAX);
+        self.leaves.iter().map(chunk).collect()
+    }
+
     /// The bytes of the file that [`Self::rows`] needs.
     pub fn ranges(&self, group: &RowGroupMetaData) -> Result<Vec<Range<u64>>> {
         guarded(|| {
-            let all = self.leaves.iter().map(|leaf| group.column(leaf.index).byte_range());
+            let chunks = self.chunks(group)?;
+            let all = chunks.iter().map(ColumnChunkMetaData::byte_range);
             if all.clone().map(|it| it.1).fold(0, u64::saturating_add) > GROUP_BYTES_MAX {
                 return wrong("a row group has more than 1 GiB; write it with smaller ones");
             }
@@ -97,11 +107,10 @@ impl Projection {
 
     pub fn rows(&self, group: &RowGroupMetaData, ranges: Vec<Vec<u8>>) -> Result<Rows<'_>> {
         let undecoded = usize::try_from(group.num_rows())?;
-        let column = |(leaf, bytes): (&Leaf, Vec<u8>)| {
-            Column::new(group.column(leaf.index), bytes.into(), undecoded)
-        };
-        let columns = guarded(|| self.leaves.iter().zip(ranges).map(column).collect())?;
-        Ok(Rows { node: &self.node, columns, undecoded })
+        let column = |(chunk, bytes): (_, Vec<u8>)| Column::new(&chunk, bytes.into(), undecoded);
+        let columns =
+            guarded(|| self.chunks(group)?.into_iter().zip(ranges).map(column).collect())?;
+        Ok(Rows { node: &self.node, columns, undecoded, decoded: 0 })
     }
 }
 
@@ -110,30 +119,32 @@ pub struct Rows<'a> {
     node: &'a Node,
     columns: Vec<Column>,
     undecoded: usize,
+    /// The rows that wait in the columns.
+    decoded: usize,
 }
 
 impl Rows<'_> {
-    /// Shows the next few rows to a function. False if there were none.
+    /// Shows the next rows to a function, a few KB of them or one. False if there were none.
     #[inline]
     pub fn step(&mut self, mut visit: impl FnMut(&[u8])) -> Result<bool> {
-        let count = self.undecoded.min(STEP_ROWS as usize);
-        guarded(|| self.columns.iter_mut().try_for_each(|column| column.read(count)))?;
-        self.undecoded -= count;
+        if self.decoded == 0 {
+            let count = self.undecoded.min(STEP_ROWS as usize);
+            guarded(|| self.columns.iter_mut().try_for_each(|column| column.read(count)))?;
+            (self.undecoded, self.decoded) = (self.undecoded - count, count);
+        }
         // Several are written before one is read: a wide load of freshly stored bytes stalls.
-        let (mut rows, mut ends) = (Vec::with_capacity(RUN_BYTES), Vec::with_capacity(count));
-        for left in (0..count).rev() {
+        let (mut rows, mut ends) =
+            (Vec::with_capacity(2 * RUN_BYTES), Vec::with_capacity(self.decoded));
+        while ends.len() < self.decoded && rows.len() < RUN_BYTES {
             if self.node.put(&mut self.columns, &mut rows).is_none() {
                 return wrong("a value does not fit the table's column, or a row is too large");
             }
             ends.push(rows.len());
-            if left == 0 || rows.len() >= RUN_BYTES {
-                let mut start = 0;
-                ends.drain(..)
-                    .for_each(|end| visit(&rows[std::mem::replace(&mut start, end)..end]));
-                rows.clear();
-            }
         }
-        Ok(count > 0)
+        self.decoded -= ends.len();
+        let mut start = 0;
+        ends.iter().for_each(|&end| visit(&rows[std::mem::replace(&mut start, end)..end]));
+        Ok(!ends.is_empty())
     }
 }
 
