@@ -39,6 +39,9 @@ struct Books {
     files: BTreeMap<String, Vec<u8>>,
     log: Vec<u64>,
     forgotten: usize,
+    id: Option<String>,
+    /// The ids that checks and deliveries have got.
+    expected: Vec<Option<String>>,
 }
 
 #[derive(Clone, Default)]
@@ -67,7 +70,13 @@ impl Writer for Server {
         if *number == u64::MAX { Err("it is too large".into()) } else { Ok(()) }
     }
 
+    async fn identify(&self, known: Option<&str>) -> Result<Option<String>, Failure> {
+        self.books().expected.push(known.map(String::from));
+        Ok(self.books().id.clone())
+    }
+
     async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
+        self.books().expected.push(batch.output_id().map(String::from));
         let writer = if self.1 == Bug::OneMarkForAll { String::new() } else { batch.writer() };
         let is_new = || self.books().marks.get(&writer).is_none_or(|mark| *mark < batch.number());
         let mark = |books: &mut Books| _ = books.marks.insert(writer.clone(), batch.number());
@@ -314,6 +323,22 @@ fn a_savepoint_hands_on_only_what_is_not_delivered_and_only_for_the_same_place()
     assert_eq!(connector.inherit(&bytes, false), Ok(None));
     let opened = Task::new(&connector).call(|it, cx| it.open(&[Pending { bytes, ..saved }], cx));
     assert!(opened.unwrap_err().contains("committed output for `elsewhere`"));
+}
+
+#[test]
+fn a_restart_knows_the_id_of_its_output_and_a_sink_without_one_keeps_its_format() {
+    for (id, version) in [(None, 1), (Some("é\n1".to_owned()), 2)] {
+        let server = Server::default();
+        server.books().id.clone_from(&id);
+        let mut task = Task::new(&sink(server.clone()));
+        task.call(|writer, cx| writer.open(&[], cx)).unwrap();
+        let saved = task.epoch(1, [1]);
+        assert_eq!(saved.bytes[1], version);
+        let mut next = Task { store: task.store, ..Task::new(&sink(server.clone())) };
+        next.call(|writer, cx| writer.open(&[saved], cx)).unwrap();
+        assert_eq!(server.books().expected, [None, id.clone(), id.clone(), id]);
+        assert!(next.io.take_warnings().is_empty());
+    }
 }
 
 /// Hands its reporter out, and pushes without an end.

@@ -49,6 +49,7 @@ pub fn check_sink<W: Writer<In: Owned>>(
     });
     let mut task = || tasks.next().expect("numbers do not end");
     let (writer, mut first, written) = (new(), task(), std::cell::Cell::new(0));
+    let output_id = retry(|| writer.identify(None));
     let seal = |task: &mut BatchId, count: u64| {
         (task.number, task.epoch) = (task.number + 1, task.epoch.next());
         let mut bytes = Vec::new();
@@ -57,7 +58,7 @@ pub fn check_sink<W: Writer<In: Owned>>(
             encoded
                 .unwrap_or_else(|refused| panic!("record {number} is refused: {}", refused.reason));
         }
-        Sealed { id: *task, layout: writer.layout(), bytes }
+        Sealed { id: *task, layout: writer.layout(), bytes, output_id: output_id.clone() }
     };
     let compare = |after: &str| {
         let found = call(PATIENCE, async { Ok(read_back().await) });
@@ -65,7 +66,6 @@ pub fn check_sink<W: Writer<In: Owned>>(
         assert_once(after, 0..written.get(), &found);
     };
 
-    retry(|| writer.check());
     let oldest = seal(&mut first, RECORDS);
     oldest.deliver(&*writer);
     seal(&mut first, MANY_RECORDS).deliver(&*writer);
@@ -101,16 +101,20 @@ pub fn check_sink<W: Writer<In: Owned>>(
     compare("deliveries of several tasks at once, each of which runs twice");
 
     let (writer, mut again) = (new(), BatchId { index: first.index, ..task() });
-    retry(|| writer.check());
+    retry(|| writer.identify(output_id.as_deref()));
     oldest.deliver(&*writer);
     seal(&mut again, RECORDS).deliver(&*writer);
     compare("a start from a savepoint, which repeats an old batch and counts from 1 again");
 }
 
 /// Makes a call until it succeeds, as the kit does.
-fn retry<F: Future<Output = Result<(), Failure>>>(attempt: impl Fn() -> F) {
+fn retry<T, F: Future<Output = Result<T, Failure>>>(attempt: impl Fn() -> F) -> T {
     let began = Instant::now();
-    while let Err(failure) = call(PATIENCE, async { attempt().await }) {
+    loop {
+        let failure = match call(PATIENCE, async { attempt().await }) {
+            Ok(value) => return value,
+            Err(failure) => failure,
+        };
         assert!(!failure.is_final() && began.elapsed() < PATIENCE, "a call has failed: {failure}");
         thread::sleep(RETRY_PAUSE);
     }
@@ -120,11 +124,13 @@ struct Sealed {
     id: BatchId,
     layout: Vec<u8>,
     bytes: Vec<u8>,
+    output_id: Option<String>,
 }
 
 impl Sealed {
     fn batch(&self) -> Batch<'_> {
-        Batch { id: self.id, layout: &self.layout, bytes: &self.bytes }
+        let Self { id, layout, bytes, output_id } = self;
+        Batch { id: *id, layout, bytes, output_id: output_id.as_deref(), memory: None }
     }
 
     fn deliver(&self, writer: &impl Writer) {

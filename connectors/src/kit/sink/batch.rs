@@ -1,6 +1,7 @@
 //! A batch, and the calls with which a sink's task hands it to the driver.
 
 use gear_core::effect::{Blob, IoError, IoErrorKind, IoRequest};
+use gear_core::escape::one_line;
 use gear_core::id::Epoch;
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +27,8 @@ pub struct Batch<'a> {
     pub(crate) id: BatchId,
     pub(crate) layout: &'a [u8],
     pub(crate) bytes: &'a [u8],
+    pub(crate) output_id: Option<&'a str>,
+    pub(crate) memory: Option<usize>,
 }
 
 impl<'a> Batch<'a> {
@@ -60,6 +63,18 @@ impl<'a> Batch<'a> {
     pub const fn layout(&self) -> &'a [u8] {
         self.layout
     }
+
+    /// What [`Writer::identify`](super::Writer::identify) has returned.
+    #[must_use]
+    pub const fn output_id(&self) -> Option<&'a str> {
+        self.output_id
+    }
+
+    /// The bytes that the delivery should hold at most beside the batch; `None` without a budget.
+    #[must_use]
+    pub const fn memory(&self) -> Option<usize> {
+        self.memory
+    }
 }
 
 /// What a task asks of the driver.
@@ -68,6 +83,8 @@ pub(crate) struct Command<'a> {
     /// The batch to deliver. Without one, the driver checks that it can deliver.
     pub(crate) batch: Option<BatchId>,
     pub(crate) layout: &'a [u8],
+    pub(super) output_id: Option<&'a str>,
+    pub(super) memory: Option<usize>,
 }
 
 impl<'a> Command<'a> {
@@ -85,6 +102,30 @@ impl<'a> Command<'a> {
 
     /// The batch, whose records are `bytes`.
     pub(crate) fn batch(self, bytes: &'a [u8]) -> Option<Batch<'a>> {
-        self.batch.map(|id| Batch { id, layout: self.layout, bytes })
+        let Self { batch, layout, output_id, memory } = self;
+        batch.map(|id| Batch { id, layout, bytes, output_id, memory })
+    }
+}
+
+/// What the driver answers: a line for each warning, and then the id that a check has found.
+pub(super) struct Reply {
+    pub(super) warnings: Vec<String>,
+    pub(super) output_id: Option<String>,
+}
+
+impl Reply {
+    /// Stands before the id. UTF-8 never has it.
+    const SEPARATOR: u8 = 0xff;
+
+    pub(super) fn encode(self) -> Vec<u8> {
+        let lines = self.warnings.into_iter().flat_map(|it| (one_line(it) + "\n").into_bytes());
+        let id = self.output_id.map(|id| [&[Self::SEPARATOR], id.as_bytes()].concat());
+        lines.chain(id.unwrap_or_default()).collect()
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Self {
+        let mut parts = bytes.split(|it| *it == Self::SEPARATOR).map(String::from_utf8_lossy);
+        let warnings = parts.next().unwrap_or_default().lines().map(String::from).collect();
+        Self { warnings, output_id: parts.next().map(String::from) }
     }
 }

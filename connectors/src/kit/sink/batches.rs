@@ -15,7 +15,7 @@ use gear_core::effect::{Blob, IoError, IoErrorKind};
 use gear_core::id::{Epoch, Token};
 use gear_core::time::{Duration, Time, WallTime};
 
-use super::batch::{BatchId, Command};
+use super::batch::{BatchId, Command, Reply};
 use super::staged::{Delivery, Staged};
 use super::state::{SavedBatch, SinkState, WHAT};
 use crate::faults::{BatchFault, Faults};
@@ -76,6 +76,8 @@ pub(crate) struct Batches<F> {
     batching: Batching,
     /// Describes the encoding of new records. It is saved with them.
     pub(crate) layout: Vec<u8>,
+    /// See [`Writer::identify`](super::Writer::identify).
+    output_id: Option<String>,
     /// The id of the last batch that this start has sealed.
     last: BatchId,
     /// Records that are not in a segment yet. Bytes after `buffered` are of a record that failed.
@@ -107,6 +109,7 @@ impl<F: Faults> Batches<F> {
         Self {
             batching,
             layout,
+            output_id: None,
             last: BatchId { index: task.index, start, number: 0, epoch: Epoch(0) },
             buffer: Vec::new(),
             buffered: 0,
@@ -147,9 +150,11 @@ impl<F: Faults> Batches<F> {
     }
 
     fn restore(&mut self, pending: &Pending) -> Result<(), String> {
-        let SinkState { place, layout, forgotten, batches, .. } =
+        let SinkState { place, output_id, layout, forgotten, batches, .. } =
             SinkState::decode(&pending.bytes)?;
-        if place != self.batching.place && !batches.is_empty() {
+        if place == self.batching.place {
+            self.output_id = output_id;
+        } else if !batches.is_empty() {
             return Err(format!(
                 "the sink now writes to `{}`, but committed output for `{place}` may not be there \
                  yet; start the job once more with that place and stop it, which delivers all",
@@ -170,7 +175,8 @@ impl<F: Faults> Batches<F> {
     }
 
     fn check_request(&self) -> gear_core::effect::IoRequest {
-        let command = Command { batch: None, layout: &self.layout };
+        let output_id = self.output_id.as_deref();
+        let command = Command { batch: None, layout: &self.layout, output_id, memory: None };
         command.request(&self.batching.service, Blob::default())
     }
 
@@ -274,7 +280,8 @@ impl<F: Faults> Batches<F> {
             self.commit(epoch, cx);
         }
         let (place, layout) = (self.batching.place.clone(), self.layout.clone());
-        SinkState { epoch, place, layout, forgotten: 0, batches }.encode()
+        let output_id = self.output_id.clone();
+        SinkState { epoch, place, output_id, layout, forgotten: 0, batches }.encode()
     }
 
     /// The batches that a sink state names.
@@ -311,15 +318,19 @@ impl<F: Faults> Batches<F> {
             && let Some((token, _)) = first.due
         {
             self.delivery = Some(Delivery::of(first));
-            cx.io.again(token, self.next_request(), cx.now);
+            let request = self.next_request(cx.io);
+            cx.io.again(token, request, cx.now);
         }
     }
 
     /// The next request of the delivery.
-    fn next_request(&mut self) -> Request {
+    fn next_request(&mut self, io: &IoQueue) -> Request {
         let under_way = self.delivery.as_mut().zip(self.queue.front_mut());
         let (delivery, batch) = under_way.expect("the first batch is being delivered");
-        delivery.next_request(batch, &self.batching.service, &self.layout)
+        let (output_id, memory) =
+            (self.output_id.as_deref(), io.memory().map(|it| it / MEMORY_PARTS));
+        let command = Command { batch: None, layout: &self.layout, output_id, memory };
+        delivery.next_request(batch, &self.batching.service, command)
     }
 
     /// See [`gear_core::api::Sink::answered`].
@@ -336,7 +347,7 @@ impl<F: Faults> Batches<F> {
             Ok(answer) => answer,
             Err(error) if is_call && error.kind == IoErrorKind::Unavailable => {
                 let request =
-                    if is_check { self.check_request().into() } else { self.next_request() };
+                    if is_check { self.check_request().into() } else { self.next_request(cx.io) };
                 return Ok(Answered::Again { request, at: self.on_failure(&error, cx) });
             }
             Err(error) if is_call => return Err(error.to_string()),
@@ -347,7 +358,7 @@ impl<F: Faults> Batches<F> {
             Some(Delivery::Loading { body, segments }) if is_delivery => {
                 body.extend_from_slice(&answer);
                 *segments += 1;
-                return Ok(Answered::Again { request: self.next_request(), at: cx.now });
+                return Ok(Answered::Again { request: self.next_request(cx.io), at: cx.now });
             }
             _ if is_delivery => {
                 self.queue.pop_front();
@@ -358,8 +369,11 @@ impl<F: Faults> Batches<F> {
         }
         if is_call {
             self.outage.end();
-            // The driver answers with a line for each warning.
-            String::from_utf8_lossy(&answer).lines().for_each(|line| cx.io.warn(line.to_owned()));
+            let Reply { warnings, output_id } = Reply::decode(&answer);
+            warnings.into_iter().for_each(|line| cx.io.warn(line));
+            if is_check {
+                self.output_id = output_id;
+            }
         }
         Ok(Answered::Done)
     }

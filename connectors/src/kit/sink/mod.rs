@@ -17,12 +17,11 @@ use gear_core::api::sink::{
     Answered, ObjectRef, Pending, Sink, SinkConnector, SinkContext, SinkTask, Waiting,
 };
 use gear_core::effect::IoError;
-use gear_core::escape::one_line;
 use gear_core::id::{Epoch, Token};
 
 use super::{Failure, Refused};
 use crate::faults::{Faults, NoFaults};
-use batch::{Batch, Command};
+use batch::{Batch, Command, Reply};
 use batches::{Batches, Batching};
 use state::SinkState;
 
@@ -30,6 +29,8 @@ use state::SinkState;
 const BATCH_BYTES_DEFAULT: u64 = 1_000_000;
 /// Default limit for the time of one call of a writer.
 pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
+const REPLAY_IS_OUT_OF_ORDER: &str = "replayed records replace the rows of their keys, also newer \
+    ones; if such a key has changed since, send its current row again";
 
 /// Writes records to a server. [`sink`] makes a sink of it.
 ///
@@ -65,6 +66,17 @@ pub trait Writer: Send + Sync + 'static {
     /// task calls it when it starts.
     fn check(&self) -> impl Future<Output = Result<(), Failure>> {
         async { Ok(()) }
+    }
+
+    /// Takes the place of [`Self::check`] for an output that is right only with all earlier
+    /// records, such as a copy of a table. It returns an id that a new output at the same place
+    /// would not have. Checkpoints keep that, and later starts get it as `known`.
+    fn identify(
+        &self,
+        known: Option<&str>,
+    ) -> impl Future<Output = Result<Option<String>, Failure>> {
+        let _ = known;
+        async { self.check().await.map(|()| None) }
     }
 
     /// Describes what [`Self::encode`] appends, for example by the names of columns. It is saved
@@ -183,7 +195,8 @@ impl<W: Writer, F: Faults> SinkConnector for KitSink<W, F> {
 
     fn sink(&self, task: &SinkTask) -> KitWriter<W, F> {
         let writer = Arc::clone(&self.driver.writer);
-        KitWriter { batches: Batches::new(self.batching.clone(), writer.layout(), task), writer }
+        let batches = Batches::new(self.batching.clone(), writer.layout(), task);
+        KitWriter { writer, batches, warns_of_replay: self.needs_order }
     }
 
     fn transactional(&self) -> bool {
@@ -223,6 +236,7 @@ impl<W: Writer, F: Faults> SinkConnector for KitSink<W, F> {
 pub struct KitWriter<W, F = NoFaults> {
     writer: Arc<W>,
     batches: Batches<F>,
+    warns_of_replay: bool,
 }
 
 impl<W, F> fmt::Debug for KitWriter<W, F> {
@@ -254,7 +268,12 @@ impl<W: Writer, F: Faults> Sink for KitWriter<W, F> {
         cx: &mut SinkContext<'_>,
     ) -> Result<(), String> {
         match self.writer.encode(&view, self.batches.buffer()) {
-            Ok(()) => self.batches.note_record(cx),
+            Ok(()) => {
+                if cx.io.is_replaying() && std::mem::take(&mut self.warns_of_replay) {
+                    cx.io.warn(REPLAY_IS_OUT_OF_ORDER.into());
+                }
+                self.batches.note_record(cx);
+            }
             Err(Refused { reason, keeps_output }) => {
                 if keeps_output && !cx.io.is_replaying() {
                     self.batches.note_record(cx);
@@ -344,15 +363,14 @@ impl<W: Writer> Driver for Deliverer<W> {
 
 impl<W: Writer> Connection for Deliverer<W> {
     fn call(&mut self, command: &[u8], body: &[u8]) -> Result<Vec<u8>, IoError> {
-        let batch = Command::decode(&self.name, command)?.batch(body);
+        let command = Command::decode(&self.name, command)?;
         let called = crate::kit::call(self.timeout, async {
-            match &batch {
-                Some(batch) => self.writer.deliver(batch).await,
-                None => self.writer.check().await,
+            match &command.batch(body) {
+                Some(batch) => self.writer.deliver(batch).await.map(|()| None),
+                None => self.writer.identify(command.output_id).await,
             }
         });
-        called.map_err(|failure| failure.into_io_error(&self.name))?;
-        let warnings = self.writer.take_warnings().into_iter();
-        Ok(warnings.flat_map(|text| (one_line(text) + "\n").into_bytes()).collect())
+        let output_id = called.map_err(|failure| failure.into_io_error(&self.name))?;
+        Ok(Reply { warnings: self.writer.take_warnings(), output_id }.encode())
     }
 }

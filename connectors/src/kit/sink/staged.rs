@@ -52,7 +52,7 @@ impl Delivery {
         &mut self,
         batch: &mut Staged,
         service: &str,
-        layout: &[u8],
+        command: Command<'_>,
     ) -> Request {
         let body = match self {
             Self::Sent(body) => body.clone(),
@@ -68,8 +68,8 @@ impl Delivery {
             }
         };
         *self = Self::Sent(body.clone());
-        let layout = batch.layout.as_deref().unwrap_or(layout);
-        Command { batch: batch.id, layout }.request(service, body).into()
+        let layout = batch.layout.as_deref().unwrap_or(command.layout);
+        Command { batch: batch.id, layout, ..command }.request(service, body).into()
     }
 
     pub(super) fn allocated(&self) -> usize {

@@ -8,6 +8,8 @@ use crate::versioned;
 
 pub(crate) const TAG: u8 = b'B';
 const VERSION: u8 = 1;
+/// The id of the output follows. Sinks without one keep the version that releases read.
+const VERSION_WITH_ID: u8 = 2;
 pub(super) const WHAT: &str = "the saved state of a sink";
 
 /// The batches of a task that may not have been delivered.
@@ -16,6 +18,9 @@ pub(crate) struct SinkState {
     pub(crate) epoch: Epoch,
     /// Where they go.
     pub(crate) place: String,
+    /// What [`Writer::identify`](super::Writer::identify) has found there.
+    #[serde(skip)]
+    pub(super) output_id: Option<String>,
     /// The layout of the task's own batches.
     pub(crate) layout: Vec<u8>,
     /// How many objects at the front of those beside this sink state belong to no batch any more.
@@ -36,11 +41,18 @@ pub(super) struct SavedBatch {
 
 impl SinkState {
     pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
-        versioned::encode(TAG, VERSION, self)
+        match &self.output_id {
+            None => versioned::encode(TAG, VERSION, self),
+            Some(id) => versioned::encode(TAG, VERSION_WITH_ID, &(self, id)),
+        }
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        versioned::decode(TAG, VERSION, WHAT, bytes)
+        if bytes.get(1) == Some(&VERSION) {
+            return versioned::decode(TAG, VERSION, WHAT, bytes);
+        }
+        let (state, id) = versioned::decode(TAG, VERSION_WITH_ID, WHAT, bytes)?;
+        Ok(Self { output_id: Some(id), ..state })
     }
 
     /// The sink state of an epoch whose sealed batches have all been delivered.
