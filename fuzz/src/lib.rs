@@ -28,6 +28,7 @@ targets! {
     csv_decode,
     frame_decode,
     graph_validate,
+    iceberg_manifest,
     input_clock,
     json_decode,
     kafka_position,

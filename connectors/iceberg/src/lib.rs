@@ -262,3 +262,11 @@ impl Table {
 fn sink<W: Writer>(writer: W) -> KitSink<W> {
     kit::sink(writer).batch_after(BATCH_AGE).batch_bytes(BATCH_BYTES).timeout(TIMEOUT)
 }
+
+/// Reads bytes as a manifest and as a list of them, for the fuzzer. True if they are one of these.
+#[doc(hidden)]
+#[must_use]
+pub fn is_manifest(bytes: &[u8]) -> bool {
+    container::read::<entry::Entry>(bytes).is_ok()
+        || container::read::<manifest::Listed>(bytes).is_ok()
+}
