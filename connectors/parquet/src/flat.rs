@@ -166,7 +166,7 @@ impl<'r> Cell<'r> for Field<'_, 'r> {
     #[inline(always)]
     fn give<S: DeserializeSeed<'r>>(self, field: S) -> Result<S::Value, Unusual> {
         let Origin::Converted { value, part } = *self.origin else {
-            return field.deserialize(Value(&self));
+            return Value::give(&self, field);
         };
         let Row { plan, lender, .. } = *self.row;
         let bytes = self.row.converted(value).ok_or(Unusual)?;

@@ -56,7 +56,7 @@ pub trait Cell<'de>: Sized {
     /// If the full decoder has to decide.
     #[inline(always)]
     fn give<S: DeserializeSeed<'de>>(self, field: S) -> Result<S::Value, Unusual> {
-        field.deserialize(Value(&self))
+        Value::give(&self, field)
     }
 }
 
@@ -96,8 +96,9 @@ impl<C> Selection<C> {
         &'s self,
         cell: impl Fn(&'s C) -> Option<X>,
     ) -> Option<V> {
-        let row = &mut Row { left: &self.columns, names: self.names.as_deref(), cell };
-        V::deserialize(&mut *row).ok().filter(|_| row.left.is_empty())
+        let row =
+            &mut Row { left: &self.columns, names: self.names.as_deref(), cell, has_failed: false };
+        V::deserialize(&mut *row).ok().filter(|_| row.left.is_empty() && !row.has_failed)
     }
 }
 
@@ -105,6 +106,7 @@ struct Row<'s, C, F> {
     left: &'s [C],
     names: Option<&'s [&'static str]>,
     cell: F,
+    has_failed: bool,
 }
 
 impl<'s, 'de, C, X: Cell<'de>, F: Fn(&'s C) -> Option<X>> Deserializer<'de> for &mut Row<'s, C, F> {
@@ -112,7 +114,11 @@ impl<'s, 'de, C, X: Cell<'de>, F: Fn(&'s C) -> Option<X>> Deserializer<'de> for 
 
     #[inline(always)]
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unusual> {
-        if self.names.is_some() { visitor.visit_map(self) } else { visitor.visit_seq(self) }
+        let row = &mut *self;
+        let value =
+            if row.names.is_some() { visitor.visit_map(row) } else { visitor.visit_seq(row) };
+        self.has_failed = value.is_err();
+        value
     }
 
     serde::forward_to_deserialize_any! {
@@ -165,14 +171,39 @@ impl<'s, 'de, C, X: Cell<'de>, F: Fn(&'s C) -> Option<X>> SeqAccess<'de> for &mu
 
 /// The deserializer of a cell.
 #[derive(Debug)]
-pub struct Value<'c, X>(pub &'c X);
+pub struct Value<'c, X> {
+    cell: &'c X,
+    /// A field may catch an error, as `csv::invalid_option` does. It would then take a value that
+    /// is only unusual for a wrong one.
+    has_failed: &'c mut bool,
+}
+
+impl<'de, X: Cell<'de>> Value<'_, X> {
+    /// Gives a cell to a field.
+    ///
+    /// # Errors
+    /// If the full decoder has to decide.
+    #[inline(always)]
+    pub fn give<S: DeserializeSeed<'de>>(cell: &X, field: S) -> Result<S::Value, Unusual> {
+        let mut has_failed = false;
+        let value = field.deserialize(Value { cell, has_failed: &mut has_failed });
+        if has_failed { Err(Unusual) } else { value }
+    }
+
+    #[inline(always)]
+    fn need<T>(&mut self, value: Option<T>) -> Result<T, Unusual> {
+        *self.has_failed |= value.is_none();
+        value.ok_or(Unusual)
+    }
+}
 
 /// Methods that give a visitor what a method of the cell returns.
 macro_rules! plain {
     ($($method:ident: $get:ident => $visit:ident),* $(,)?) => {$(
         #[inline(always)]
-        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unusual> {
-            visitor.$visit(self.0.$get().ok_or(Unusual)?.try_into().map_err(|_| Unusual)?)
+        fn $method<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Unusual> {
+            let value = self.need(self.cell.$get().and_then(|it| it.try_into().ok()))?;
+            self.need(visitor.$visit::<Unusual>(value).ok())
         }
     )*};
 }
@@ -180,8 +211,8 @@ macro_rules! plain {
 macro_rules! unusual {
     ($($method:ident($($unused:ty),*))*) => {$(
         #[inline]
-        fn $method<V: Visitor<'de>>(self, $(_: $unused,)* _: V) -> Result<V::Value, Unusual> {
-            Err(Unusual)
+        fn $method<V: Visitor<'de>>(mut self, $(_: $unused,)* _: V) -> Result<V::Value, Unusual> {
+            self.need(None)
         }
     )*};
 }
@@ -190,10 +221,10 @@ impl<'de, X: Cell<'de>> Deserializer<'de> for Value<'_, X> {
     type Error = Unusual;
 
     #[inline(always)]
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unusual> {
+    fn deserialize_any<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Unusual> {
         match EventTime::is_read_by::<V>() {
-            true => visitor.visit_i64(self.0.time().ok_or(Unusual)?.0),
-            false => self.0.any(visitor),
+            true => visitor.visit_i64(self.need(self.cell.time())?.0),
+            false => self.need(self.cell.any(visitor).ok()),
         }
     }
 
@@ -209,13 +240,14 @@ impl<'de, X: Cell<'de>> Deserializer<'de> for Value<'_, X> {
     }
 
     #[inline(always)]
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unusual> {
-        visit_text(self.0.text().ok_or(Unusual)?, visitor)
+    fn deserialize_string<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Unusual> {
+        let text = self.need(self.cell.text())?;
+        self.need(visit_text::<V, Unusual>(text, visitor).ok())
     }
 
     #[inline(always)]
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unusual> {
-        if self.0.is_null().ok_or(Unusual)? {
+    fn deserialize_option<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Unusual> {
+        if self.need(self.cell.is_null())? {
             visitor.visit_none()
         } else {
             visitor.visit_some(self)
@@ -233,12 +265,13 @@ impl<'de, X: Cell<'de>> Deserializer<'de> for Value<'_, X> {
 
     #[inline]
     fn deserialize_enum<V: Visitor<'de>>(
-        self,
+        mut self,
         _: &'static str,
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Unusual> {
-        visitor.visit_enum(BorrowedStrDeserializer::new(self.0.text().ok_or(Unusual)?))
+        let name = BorrowedStrDeserializer::<Unusual>::new(self.need(self.cell.text())?);
+        self.need(visitor.visit_enum(name).ok())
     }
 
     unusual! {

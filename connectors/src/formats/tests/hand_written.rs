@@ -45,3 +45,19 @@ fn a_key_that_is_needed_only_in_a_later_record_is_not_skipped() {
     let lines = "{\"paid\":false,\"amount\":1}\n{\"paid\":true,\"amount\":2}\n";
     assert_eq!(read(&json::source([PATH]), lines), expected);
 }
+
+#[test]
+fn a_field_that_catches_errors_gets_a_value_that_is_only_unusual() {
+    fn or_none<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
+        Ok(u64::deserialize(from).ok())
+    }
+    #[derive(Clone, Debug, PartialEq, Deserialize, Record)]
+    struct Row {
+        id: u8,
+        #[serde(deserialize_with = "or_none")]
+        count: Option<u64>,
+    }
+    let rows = read(&csv::source([PATH]), format!("id,count\n1,4\n1,+5\n1,{}\n1,x\n", u64::MAX));
+    let expected = [Some(4), Some(5), Some(u64::MAX), None].map(|count| Ok(Row { id: 1, count }));
+    assert_eq!(rows, Ok(expected.into()));
+}
