@@ -12,11 +12,10 @@ use super::PATIENCE;
 
 /// How often the feeder checks which records are due. This is how late it can make a record.
 const TICK: Duration = Duration::from_millis(1);
-/// Settings of the feeder's producer. It favours low latency over throughput, appends no record
-/// twice, and notices quickly when a broker has returned.
-const SETTINGS: [(&str, &str); 5] = [
+/// Settings of the feeder's producer. It appends no record twice, and notices quickly when a broker
+/// has returned.
+const SETTINGS: [(&str, &str); 4] = [
     ("enable.idempotence", "true"),
-    ("linger.ms", "1"),
     ("queue.buffering.max.messages", "1000000"),
     ("reconnect.backoff.ms", "50"),
     ("reconnect.backoff.max.ms", "500"),
@@ -55,10 +54,25 @@ impl Feeder {
         pace: Pace,
         fill: impl FnMut(u64, &mut Vec<u8>) + Send + 'static,
     ) -> Self {
+        Self::start_batched(brokers, topic, pace, TICK, fill)
+    }
+
+    /// As [`Self::start`], but records wait this long for others of their partition.
+    ///
+    /// # Panics
+    /// If the thread cannot be started.
+    #[must_use]
+    pub fn start_batched(
+        brokers: &str,
+        topic: &str,
+        pace: Pace,
+        linger: Duration,
+        fill: impl FnMut(u64, &mut Vec<u8>) + Send + 'static,
+    ) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let began = Instant::now();
         let mut config = ClientConfig::new();
-        config.set("bootstrap.servers", brokers);
+        config.set("bootstrap.servers", brokers).set("linger.ms", linger.as_millis().to_string());
         for (name, value) in SETTINGS {
             config.set(name, value);
         }

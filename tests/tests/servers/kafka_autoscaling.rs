@@ -18,6 +18,9 @@ const WORDS_IN: &str = "autoscaling-words";
 const COUNTS_OUT: &str = "autoscaling-counts";
 const PARTITIONS: u32 = 12;
 const VOCABULARY: u64 = 1_000;
+/// With a request for each record, the broker and the feeder take one of two slow cores. A sleep
+/// then lasts 2 ms, and no size within the range is enough.
+const LINGER: Duration = Duration::from_millis(100);
 
 #[test]
 fn an_app_grows_with_its_input_and_keeps_its_size_through_changes() {
@@ -37,7 +40,13 @@ fn an_app_grows_with_its_input_and_keeps_its_size_through_changes() {
     cluster.wait_for_epochs(AppId(1), 1);
     let feed = |rate| {
         let word = |it: u64, out: &mut Vec<u8>| out.extend(format!("w{}", it % VOCABULARY).bytes());
-        Feeder::start(brokers, WORDS_IN, Pace { partitions: PARTITIONS, rate }, word)
+        Feeder::start_batched(
+            brokers,
+            WORDS_IN,
+            Pace { partitions: PARTITIONS, rate },
+            LINGER,
+            word,
+        )
     };
     let low = feed(500);
     cluster.wait_for_epochs(AppId(1), 10);
