@@ -70,6 +70,7 @@ const HOUSES: &[House] = &[
             "gear-core",
             "gear-net",
             "gear-connectors",
+            "gear-iceberg",
             "gear-parquet",
             "gear-postgres",
             "gear-node",
