@@ -37,5 +37,5 @@ for statement in sys.stdin:
     try:
         answer = {"Ok": [row.asDict(recursive=True) for row in spark.sql(statement).collect()]}
     except (Py4JJavaError, PySparkException) as error:
-        answer = {"Err": str(error)[:1_000]}
+        answer = {"Err": "\n".join(it[:1_000] for it in str(error).splitlines() if not it.startswith("\t"))}
     print(json.dumps(answer, default=str), flush=True)

@@ -27,6 +27,14 @@ impl Spark {
         serde_json::from_str(&answer.expect("Spark has ended").unwrap()).unwrap()
     }
 
+    /// False if another commit has come first.
+    fn wins(&mut self, statement: &str) -> bool {
+        let Err(said) = self.try_sql(statement) else { return true };
+        let conflicts = ["ValidationException", "CommitFailedException"];
+        assert!(conflicts.iter().any(|it| said.contains(it)), "{statement}: {said}");
+        false
+    }
+
     #[track_caller]
     fn sql(&mut self, statement: &str) -> Vec<Value> {
         self.try_sql(statement).unwrap()
@@ -40,7 +48,7 @@ impl Drop for Spark {
     }
 }
 
-const WRITES: &str = r"\set id random(1, 6000)
+pub(super) const WRITES: &str = r"\set id random(1, 6000)
     \set other random(1, 6000)
     INSERT INTO items VALUES (:id, 'é' || :other, 0)
       ON CONFLICT (id) DO UPDATE SET user_id = items.user_id + 1, name = NULL;
@@ -88,12 +96,12 @@ fn a_copy_has_the_rows_of_postgres_after_kills_and_the_maintenance_of_spark() {
                 );
             }
             // Beside the job, Spark may lose the race for the commit.
-            println!("{statement}: {:?}", spark.try_sql(statement));
+            println!("{statement}: {}", spark.wins(statement));
             assert_eq!(spark.sql(doubles), [(); 0].map(Value::from));
             assert!(!job.has_ended(), "{}", job.err());
             let _ = job.kill();
             // The catalog may still carry out the last commit of the job.
-            spark.try_sql(statement).or_else(|_| spark.try_sql(statement)).unwrap();
+            assert!(spark.wins(statement) || spark.wins(statement), "{statement}");
         }
     });
     spark.sql("ALTER TABLE rows.beside RENAME COLUMN user_id TO owner");
