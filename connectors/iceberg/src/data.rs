@@ -25,6 +25,8 @@ pub(crate) struct Files {
     pub(crate) typed: Typed,
     pub(crate) ids: Vec<FieldId>,
     pub(crate) partitions: Vec<Partition>,
+    /// The names of the columns without a field.
+    pub(crate) omitted: Vec<String>,
 }
 
 /// A file that is stored.
@@ -54,7 +56,9 @@ impl Files {
         let typed =
             fitted.map_err(|reason| format!("{reason}; change the table or the job's type"))?;
         let partitions = Partition::all(metadata.spec(), columns, typed.fields())?;
-        Ok(Self { typed, ids, partitions })
+        let omitted = columns.iter().filter(|it| ids.iter().all(|own| own.id != it.id));
+        let omitted = omitted.map(|it| it.name.clone()).collect();
+        Ok(Self { typed, ids, partitions, omitted })
     }
 
     /// Stores the rows of a batch in files whose URLs begin with `prefix`.

@@ -21,6 +21,8 @@ pub(crate) struct Delivery<'a> {
     pub(crate) mark: &'a Mark,
     pub(crate) files: &'a Files,
     pub(crate) staged: &'a [u8],
+    /// See [`Batch::memory`].
+    pub(crate) memory: Option<usize>,
 }
 
 pub(crate) struct Target {
@@ -65,10 +67,11 @@ impl Target {
         std::mem::take(&mut self.memory().warnings)
     }
 
-    pub(crate) async fn check(&self) -> Result<(), Failure> {
+    /// Returns the UUID of a table with a key: a new table would lack the rows that do not change.
+    pub(crate) async fn check(&self, known: Option<&str>) -> Result<Option<String>, Failure> {
         let typed = self.typed.as_ref().map_err(Failure::stop)?;
         let key = Key::fields(typed, &self.table.key).map_err(Failure::stop)?;
-        let session = Session::open(&self.table, false).await?;
+        let session = Session::open(&self.table, false).await?.expecting(known);
         if self.table.creates && session.find().await?.is_none() {
             let request = schema::of(typed, &self.table.partitions, &key);
             session.create(request.map_err(Failure::stop)?).await?;
@@ -76,17 +79,34 @@ impl Target {
         let table = session.load().await?;
         let files = Files::new(&table, typed).map_err(Failure::stop)?;
         storage::probe(&table.folder("metadata")).await?;
-        if !key.is_empty() {
-            Key::new(&table, &files.typed, &key).map_err(Failure::stop)?;
-            Listing::default().update(&table, &super::commit::manifests(&table).await?).await?;
+        if key.is_empty() {
+            return Ok(None);
         }
-        Ok(())
+        Key::new(&table, &files.typed, &key).map_err(Failure::stop)?;
+        let mut listing = Listing::default();
+        listing.update(&table, &super::commit::manifests(&table).await?).await?;
+        let (memory, name) = (&mut *self.memory(), &self.table.name);
+        if known.is_none() && listing.has_rows() {
+            memory.warnings.push(format!(
+                "the table `{name}` has rows from before this job, and keeps those whose keys the \
+                 job does not get; for an exact copy, empty it and start over with --fresh"
+            ));
+        }
+        if !files.omitted.is_empty() {
+            memory.warnings.push(format!(
+                "each update of the table `{name}` sets `{}` to null, because it replaces the \
+                 whole row; give the job's type a field for each column",
+                files.omitted.join("`, `")
+            ));
+        }
+        memory.listing = listing;
+        Ok(Some(table.table_uuid))
     }
 
     pub(crate) async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
         let mark = Mark { writer: batch.writer(), batch: batch.number() };
-        let session = Session::open(&self.table, true).await?;
-        self.deliver_to(&session, &mark, batch.layout(), batch.bytes()).await
+        let session = Session::open(&self.table, true).await?.expecting(batch.output_id());
+        self.deliver_to(&session, &mark, batch.layout(), batch.bytes(), batch.memory()).await
     }
 
     pub(crate) async fn deliver_to(
@@ -95,6 +115,7 @@ impl Target {
         mark: &Mark,
         layout: &[u8],
         staged: &[u8],
+        memory: Option<usize>,
     ) -> Result<(), Failure> {
         let (layout, table) =
             (Layout::decode(layout).map_err(Failure::stop)?, &catalog.load().await?);
@@ -107,7 +128,8 @@ impl Target {
         let narrow = (!dropped.is_empty()).then(|| narrow::rows(&layout.typed, &typed, staged));
         let narrow = narrow.map(|it| it.ok_or_else(staged::damaged)).transpose()?;
         let files = &Files::new(table, &typed).map_err(Failure::stop)?;
-        let delivery = Delivery { table, mark, files, staged: narrow.as_deref().unwrap_or(staged) };
+        let staged = narrow.as_deref().unwrap_or(staged);
+        let delivery = Delivery { table, mark, files, staged, memory };
         match &Key::fields(&typed, &layout.key).map_err(Failure::stop)?[..] {
             [] => append::append(catalog, &delivery).await?,
             key => self.upsert(catalog, &delivery, key).await?,
@@ -129,7 +151,7 @@ impl Target {
             return Ok(());
         }
         // The batch is in the table, so a failure of the compaction does not repeat its delivery.
-        let failure = upsert::compact(catalog, delivery.mark, &key, &mut listing).await.err();
+        let failure = upsert::compact(catalog, delivery, &key, &mut listing).await.err();
         let memory = &mut *self.memory();
         memory.listing = listing;
         memory.failed_compactions =

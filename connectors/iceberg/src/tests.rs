@@ -183,3 +183,16 @@ fn an_infinite_time_is_refused_with_its_field() {
     }
     assert_eq!(encoded("9999-12-31T23:59:59Z".parse().unwrap()), Ok(()));
 }
+
+#[test]
+fn a_new_table_has_the_transforms_of_the_specification() {
+    use gear_core::time::EventTime;
+    let table = rest("http://localhost").table("a.b").by_month("f0").by_year("f1");
+    let table = table.by_bucket("f2", 4).by_truncation("f2", 2);
+    let typed = Typed::of::<(EventTime, EventTime, String)>().unwrap();
+    let request = schema::of(&typed, &table.partitions, &[]).unwrap();
+    let of = |what| [0, 1, 2, 3].map(|at| request["partition-spec"]["fields"][at][what].clone());
+    assert_eq!(of("transform"), ["month", "year", "bucket[4]", "truncate[2]"]);
+    assert_eq!(of("name"), ["f0_month", "f1_year", "f2_bucket", "f2_truncate"]);
+    assert!(schema::of(&typed, &table.by_bucket("f0", 0).partitions, &[]).is_err());
+}

@@ -34,7 +34,11 @@ macro_rules! delegate_to_target {
         }
 
         async fn check(&self) -> Result<(), Failure> {
-            self.target.check().await
+            self.identify(None).await.map(drop)
+        }
+
+        async fn identify(&self, known: Option<&str>) -> Result<Option<String>, Failure> {
+            self.target.check(known).await
         }
 
         async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {

@@ -2,35 +2,35 @@
 //! one of their files, which each batch brings, makes their commit fail.
 
 use gear_connectors::kit::Failure;
-use gear_parquet::write::GROUP_BYTES;
 
 use super::key::{Key, Sorted};
 use super::plan::{Edit, LiveFile};
-use super::rolling::{GROUP_ROWS, RollingWriter};
+use super::rolling::{GROUP_ROWS, RollingWriter, Sizes};
 use super::scan::Scan;
 use super::{Listing, deletes, new_prefix};
-use crate::commit::{Attempt, Mark, Transactions, commit, manifests};
+use crate::commit::{Attempt, Transactions, commit, manifests};
 use crate::data::Files;
 use crate::entry::ContentFile;
 use crate::metadata::Metadata;
 use crate::schema::Type;
 use crate::staged::{self, Action};
+use crate::target::Delivery;
 
 /// Does one compaction, if one is due. It gives up if another program changes one of its files.
 pub(crate) async fn compact(
     catalog: &impl Transactions,
-    mark: &Mark,
+    delivery: &Delivery<'_>,
     key: &Key,
     listing: &mut Listing,
 ) -> Result<(), Failure> {
     let table = catalog.load().await?;
     listing.update(&table, &manifests(&table).await?).await?;
-    let snapshot = listing.snapshot();
-    let inputs = snapshot.to_compact(table.last_sequence_number);
+    let (snapshot, sizes) = (listing.snapshot(), Sizes::within(delivery.memory));
+    let inputs = snapshot.to_compact(table.last_sequence_number, sizes.file);
     if inputs.is_empty() {
         return Ok(());
     }
-    let added = rewrite(&table, key, &inputs, new_prefix(&table, mark)).await?;
+    let added = rewrite(&table, key, &inputs, new_prefix(&table, delivery.mark), sizes).await?;
     let edit = Edit { added, removed: inputs.iter().flat_map(|it| it.paths()).collect() };
     let propose = async |attempt: &Attempt| {
         listing.update(&attempt.table, &attempt.manifests).await?;
@@ -44,11 +44,12 @@ pub(crate) async fn compact(
 
 /// Stores the live rows of some files with all columns of the table, also those that the job does
 /// not know. Each row group is sorted by itself.
-pub(super) async fn rewrite(
+async fn rewrite(
     table: &Metadata,
     key: &Key,
     inputs: &[&LiveFile<'_>],
     prefix: String,
+    sizes: Sizes,
 ) -> Result<Vec<ContentFile>, Failure> {
     let columns = table.columns().map_err(Failure::stop)?;
     let (Type::Struct { fields }, Some(typed)) = (&columns, columns.typed()) else {
@@ -61,7 +62,7 @@ pub(super) async fn rewrite(
     let key = Key::new(table, &typed, &Vec::from_iter((0..fields.len()).filter(is_key)));
     let (key, files) =
         (key.map_err(Failure::stop)?, Files::new(table, &typed).map_err(Failure::stop)?);
-    let (names, mut writer) = (table.name_mapping(), RollingWriter::new(&files, prefix));
+    let (names, mut writer) = (table.name_mapping(), RollingWriter::new(&files, prefix, sizes));
     let mut flush = async |rows: &[u8]| {
         writer.write(Sorted::new(&key, rows).ok_or_else(staged::damaged)?.rows()).await
     };
@@ -82,7 +83,7 @@ pub(super) async fn rewrite(
             })? {
                 framed.map_err(Failure::stop)?;
                 // A little early, so that the rows of the last step need no group of their own.
-                if buffer.len() > GROUP_BYTES / 8 * 7 || count > GROUP_ROWS * 7 / 8 {
+                if buffer.len() > sizes.group / 8 * 7 || count > GROUP_ROWS * 7 / 8 {
                     flush(&buffer).await?;
                     buffer.clear();
                     count = 0;

@@ -26,7 +26,7 @@ pub(crate) use self::key::Key;
 use self::key::{Filter, Sorted};
 pub(crate) use self::listing::Listing;
 use self::plan::{Edit, Fate, LiveFile};
-use self::rolling::RollingWriter;
+use self::rolling::{RollingWriter, Sizes};
 use self::scan::Scan;
 use crate::commit::{Attempt, Mark, Transactions, commit};
 use crate::entry::ContentFile;
@@ -69,9 +69,9 @@ pub(crate) async fn upsert(
     key: &Key,
     listing: &mut Listing,
 ) -> Result<bool, Failure> {
-    let Delivery { table, mark, files, staged } = *delivery;
+    let Delivery { table, mark, files, staged, memory } = *delivery;
     let changes = Sorted::new(key, staged).ok_or_else(staged::damaged)?.deduplicated();
-    let mut writer = RollingWriter::new(files, new_prefix(table, mark));
+    let mut writer = RollingWriter::new(files, new_prefix(table, mark), Sizes::within(memory));
     writer.write(changes.rows()).await?;
     let new = writer.finish().await?;
     let lookup =

@@ -14,10 +14,12 @@ const DELETED_MAX: f64 = 0.3;
 /// Or when that share times its age in commits reaches this. Each commit and each query pays for
 /// the deleted rows again, and together they have then paid for the whole file (ski rental).
 const DELETED_COMMITS_MAX: f64 = 2.0;
-/// This many files with fewer live bytes are merged.
+/// This many files are merged if each has less than this share of the bytes of a full one. In
+/// tests, a file is mostly its footer.
 const SMALL_FILES_MAX: usize = 5;
-const SMALL_BYTES: f64 = 16.0 * 1_024.0 * 1_024.0;
-/// One compaction rewrites this many live bytes at most, or else one file.
+const SMALL_SHARE: f64 = if cfg!(test) { 4.0 } else { 1.0 / 3.0 };
+/// One compaction rewrites this many live bytes of small files at most, and as many of sparse ones
+/// or else one of them. With one budget for both, either kind could starve the other.
 const COMPACTION_BYTES: f64 = 128.0 * 1_024.0 * 1_024.0;
 /// And this many files, which are read one after the other.
 const COMPACTION_FILES: usize = 200;
@@ -97,8 +99,8 @@ impl<'a> Snapshot<'a> {
 
     /// The files that a compaction rewrites after the commit with this sequence number. Small ones
     /// are size-tiered: a file joins only if the smaller ones have half of its bytes, so a row is
-    /// merged O(log n) times.
-    pub(super) fn to_compact(&self, sequence: i64) -> Vec<&LiveFile<'a>> {
+    /// merged O(log n) times. A new file has `full` bytes.
+    pub(super) fn to_compact(&self, sequence: i64, full: usize) -> Vec<&LiveFile<'a>> {
         // The next batch gives each of their data files its own delete file.
         if !self.shared.is_empty() {
             return Vec::new();
@@ -106,22 +108,23 @@ impl<'a> Snapshot<'a> {
         let (mut sparse, mut small): (Vec<_>, Vec<_>) =
             self.files.values().partition(|it| it.is_sparse(sequence));
         sparse.sort_by(|one, other| other.deleted_share().total_cmp(&one.deleted_share()));
-        small.retain(|it| it.live_bytes() < SMALL_BYTES);
+        small.retain(|it| it.live_bytes() < full as f64 * SMALL_SHARE);
         small.sort_by(|one, other| one.live_bytes().total_cmp(&other.live_bytes()));
         let (mut count, mut smaller) = (0, 0.0);
         for (index, file) in small.iter().enumerate().filter(|_| small.len() >= SMALL_FILES_MAX) {
             if file.live_bytes() <= 2.0 * smaller {
                 count = index + 1;
-            } else if count > 0 {
-                break;
             }
             smaller += file.live_bytes();
         }
-        let (mut chosen, mut bytes) = (Vec::new(), 0.0);
-        for file in small.into_iter().take(count).chain(sparse).take(COMPACTION_FILES) {
-            if chosen.is_empty() || bytes + file.live_bytes() <= COMPACTION_BYTES {
-                bytes += file.live_bytes();
-                chosen.push(file);
+        let mut chosen = Vec::new();
+        for kind in [&small[..count], &sparse] {
+            let mut bytes = 0.0;
+            for (index, &file) in kind.iter().enumerate().take(COMPACTION_FILES) {
+                if index == 0 || bytes + file.live_bytes() <= COMPACTION_BYTES {
+                    bytes += file.live_bytes();
+                    chosen.push(file);
+                }
             }
         }
         // Keys often grow with time, so the new files get narrow bounds.
@@ -245,7 +248,7 @@ mod tests {
         let entries = files.map(|data_file| Entry { data_file, ..Entry::default() }).collect();
         let manifests = [Manifest { listed: Listed::default(), entries }];
         Snapshot::of(&manifests)
-            .to_compact(age)
+            .to_compact(age, (f64::from(16 << 20) / SMALL_SHARE) as usize)
             .iter()
             .map(|it| it.data.file_size_in_bytes >> 20)
             .collect()
@@ -258,5 +261,11 @@ mod tests {
         assert_eq!(chosen(1, &[(100, 30), (101, 50), (102, 40)]), [101, 102]);
         assert_eq!(chosen(1, &[(512, 40), (513, 30)]), [512]);
         assert_eq!(chosen(50, &[(50, 0), (51, 3), (52, 5)]), [52]);
+    }
+
+    #[test]
+    fn tiny_files_hide_neither_larger_tiers_nor_a_large_sparse_file() {
+        let files = [(1, 0), (1, 0), (9, 0), (9, 0), (9, 0), (512, 40)];
+        assert_eq!(chosen(1, &files), [1, 1, 9, 9, 9, 512]);
     }
 }

@@ -11,8 +11,27 @@ use crate::storage;
 const FILE_BYTES: usize = if cfg!(test) { 2_000 } else { 48 * 1_024 * 1_024 };
 /// The most rows of a row group. A change reads the keys of its whole group.
 pub(super) const GROUP_ROWS: usize = if cfg!(test) { 7 } else { 1_024 * 1_024 };
+/// With less memory than this, files would get too many.
+const MEMORY_MIN: usize = 16 * 1_024 * 1_024;
+
+/// The bytes of the rows of a row group, and of a file.
+#[derive(Clone, Copy)]
+pub(super) struct Sizes {
+    pub(super) group: usize,
+    pub(super) file: usize,
+}
+
+impl Sizes {
+    /// A compaction holds a file and about four row groups: one as it is stored, one as rows, their
+    /// sorted keys, and their new pages.
+    pub(super) fn within(memory: Option<usize>) -> Self {
+        let half = memory.unwrap_or(usize::MAX).max(MEMORY_MIN) / 2;
+        Self { group: GROUP_BYTES.min(half / 4), file: FILE_BYTES.min(half) }
+    }
+}
 
 pub(super) struct RollingWriter<'a> {
+    sizes: Sizes,
     files: &'a Files,
     /// Begins the URL of each file.
     prefix: String,
@@ -21,8 +40,8 @@ pub(super) struct RollingWriter<'a> {
 }
 
 impl<'a> RollingWriter<'a> {
-    pub(super) const fn new(files: &'a Files, prefix: String) -> Self {
-        Self { files, prefix, open: None, stored: Vec::new() }
+    pub(super) const fn new(files: &'a Files, prefix: String, sizes: Sizes) -> Self {
+        Self { sizes, files, prefix, open: None, stored: Vec::new() }
     }
 
     /// Adds row groups with these rows.
@@ -31,7 +50,7 @@ impl<'a> RollingWriter<'a> {
         while let Some(first) = rows.next() {
             let (mut group, mut bytes) = (vec![first], first.len());
             while let Some(row) =
-                rows.next_if(|it| group.len() < GROUP_ROWS && bytes + it.len() <= GROUP_BYTES)
+                rows.next_if(|it| group.len() < GROUP_ROWS && bytes + it.len() <= self.sizes.group)
             {
                 bytes += row.len();
                 group.push(row);
@@ -40,7 +59,7 @@ impl<'a> RollingWriter<'a> {
                 Some(mut file) => file.write(&group).map(|()| file),
                 None => FileWriter::new(&self.files.typed, &self.files.ids, &[], None, &group),
             };
-            if self.open.insert(file.map_err(Failure::stop)?).bytes() >= FILE_BYTES {
+            if self.open.insert(file.map_err(Failure::stop)?).bytes() >= self.sizes.file {
                 self.roll().await?;
             }
         }

@@ -11,7 +11,9 @@ use gear_tests::services::{BUCKET, Kind, PASSWORD, Services};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::Shop;
+use super::items::{COLUMNS, Items, ROWS};
+use super::spark::WRITES;
+use super::{Shop, TABLES};
 
 /// The first app of a cluster.
 const APP: &str = "1";
@@ -183,4 +185,62 @@ fn the_example_has_each_change_once_and_the_totals_of_sql_after_kills_and_change
     };
     cluster.wait_for("Iceberg has all changes", |_| has_all());
     assert!(!(cluster.logs() + &run(&["app", APP]).ok().out).contains(PASSWORD));
+}
+
+fn items(name: &str) -> Items {
+    let table = format!("CREATE TABLE items ({COLUMNS}); CREATE PUBLICATION PUB FOR TABLE items");
+    Items::on(Kind::Tables, name, &format!("{table}; {ROWS}"))
+}
+
+fn is_copy(items: &Items, table: &str) -> bool {
+    let mut rows = python::<serde_json::Value>(&items.services, &["read", table]);
+    rows.sort_by_key(|it| it["id"].as_i64());
+    let expected = items.sql("SELECT json_agg(t ORDER BY id) FROM items t");
+    rows == serde_json::from_str::<Vec<serde_json::Value>>(&expected).unwrap()
+}
+
+#[test]
+fn a_copy_that_was_dropped_while_its_job_was_down_is_not_made_again_in_part() {
+    let items = items("dropped");
+    let start = |options| items.job_with_lake(items.services.catalog_url(), options);
+    let copy = |options, change| {
+        items.sql(change);
+        let mut job = start(options);
+        items.await_equal(&mut job);
+        assert!(job.wait_until(|| is_copy(&items, "rows.dropped")), "{}", job.err());
+        assert!(!job.err().contains("has rows from before"), "{}", job.err());
+    };
+    copy(&[], "");
+    copy(&[], "UPDATE items SET user_id = 7");
+    python::<()>(&items.services, &["remove", "rows.dropped"]);
+    let _ = start(&[]).wait().refused(&["rows.dropped", "was dropped", "--fresh"]);
+    copy(&["--fresh"], "UPDATE items SET user_id = 8 WHERE id = 1");
+    let mut job = start(&["--fresh", "--narrow"]);
+    job.wait_for_err("has rows from before");
+    job.wait_for_err("sets `user_id` to null");
+}
+
+#[test]
+fn a_copy_on_a_cluster_has_the_rows_of_postgres_after_kills_and_changes() {
+    let (items, mut cluster) = (items("clustered"), Cluster::new(NODE, 1));
+    let (url, catalog) = (&*items.url, items.services.catalog_url());
+    cluster.keep_checkpoints_at(&format!("s3://{BUCKET}/copy"), &items.services.s3_variables());
+    cluster.set_variable("AWS_REGION", "us-east-1");
+    cluster.start_nodes(1);
+    let password = items.room.path("password").display().to_string();
+    let job = [url, "items", "--password", &password, "--lake", catalog, "--epoch-interval=200ms"];
+    let (room, at, mut dice) = (Room::new(NODE), cluster.serves(0).to_string(), Dice::new());
+    items.while_writing(WRITES, || {
+        let mut app = cluster.submit(Path::new(TABLES), 2, &job);
+        for executors in ["3", "1..3"] {
+            cluster.wait_for_epochs(app, 10 + dice.below(15));
+            cluster.children(0).into_keys().for_each(kill);
+            cluster.wait_for_epochs(app, 10);
+            let number = app.0.to_string();
+            let _ = room.run(&["scale", "--cluster", &at, &number, "--executors", executors]).ok();
+            app.0 += 1;
+        }
+        cluster.wait_for_epochs(app, 10);
+    });
+    cluster.wait_for("the copy is right", |_| is_copy(&items, "rows.clustered"));
 }

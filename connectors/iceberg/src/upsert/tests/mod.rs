@@ -59,7 +59,7 @@ fn try_deliver<T: Record>(
     records: &[T::View<'_>],
 ) -> Result<(), Failure> {
     let mark = Mark { writer: random().to_string(), batch: 1 };
-    wait(writer.target.deliver_to(lake, &mark, &writer.layout(), &stage(writer, records)))
+    wait(writer.target.deliver_to(lake, &mark, &writer.layout(), &stage(writer, records), None))
 }
 
 #[track_caller]
@@ -208,7 +208,8 @@ fn rows_keep_their_values_when_columns_are_renamed_widened_moved_dropped_and_add
     // A batch of the old version still waits when a column is dropped.
     lake.alter(|columns| _ = columns.split_off(4));
     let mark = Mark { writer: "old".into(), batch: 1 };
-    wait(new.target.deliver_to(&lake, &mark, &old.layout(), &stage(&old, &[wide(2)]))).unwrap();
+    wait(new.target.deliver_to(&lake, &mark, &old.layout(), &stage(&old, &[wide(2)]), None))
+        .unwrap();
     assert_eq!(lake.lines()[0], "{gone: 5, key: 2, price: -1.50, size: 0.5}");
     assert!(lake.scan().len() == 2 && new.take_warnings()[0].contains("`tags`"));
 }

@@ -105,7 +105,9 @@ impl World {
             let (staged, layout) = (stage(&writer, &self.batches[index]), writer.layout());
             // As if the task had started again for each batch: no later mark covers a missing one.
             let mark = Mark { writer: index.to_string(), batch: 1 };
-            while let Err(failure) = writer.target.deliver_to(self, &mark, &layout, &staged).await {
+            while let Err(failure) =
+                writer.target.deliver_to(self, &mark, &layout, &staged, None).await
+            {
                 assert!(!failure.is_final(), "{failure}");
             }
             self.apply(index + 1);
