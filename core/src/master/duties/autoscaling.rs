@@ -52,6 +52,13 @@ pub(super) fn may_scale(id: AppId, state: &State) -> bool {
         && !state.running().filter_map(|(_, it)| runs_on(it, state)).any(|(before, _)| before == id)
 }
 
+/// The executors of an app. One that moves to another node counts once: its replacement may wait
+/// for room that only a step down will free.
+fn granted(app: &App) -> impl Iterator<Item = (ExecutorId, &Assignment)> {
+    let is_gone = |old: ExecutorId| app.executors.get(old.0.into()).is_none();
+    app.executors().filter(move |(_, it)| it.replaces.is_none_or(is_gone))
+}
+
 /// Adds and removes executors. It does nothing if this change already concerns a process, because
 /// that may need the same room.
 pub(super) fn resize<F: Faults>(view: &View<'_>, failures: &Failures, change: &mut Change) {
@@ -63,24 +70,21 @@ pub(super) fn resize<F: Faults>(view: &View<'_>, failures: &Failures, change: &m
     let demands = view.state.running().filter_map(|(id, app)| {
         let demand = view.apps.heard_master(id, app.term())?.demand.as_ref()?;
         // An executor that replaces another one has no task yet, and would be taken for a spare.
-        let moves = app.executors().any(|(_, it)| it.replaces.is_some());
+        let moves = app.executors().any(|(_, it)| it.replaces.is_some() && it.place.is_some());
         let wanted = app.spec().range()?.clamp(demand.wanted) as usize;
-        (wanted != app.executors.len() && !moves && may_scale(id, view.state)).then_some((
-            id,
-            app,
-            wanted,
-            &demand.spare,
-        ))
+        let is_due = wanted != granted(app).count() && !moves && may_scale(id, view.state);
+        is_due.then_some((id, app, wanted, &demand.spare))
     });
     let mut demands: Vec<_> = demands.collect();
     demands.sort_by_key(|(_, app, ..)| core::cmp::Reverse(app.spec().priority));
     let mut room = None;
     for (id, app, wanted, spare) in demands {
-        let Some(count) = wanted.checked_sub(app.executors.len()) else {
-            let unplaced = app.executors().filter(|(_, it)| it.place.is_none()).map(|it| it.0);
+        let has = granted(app).count();
+        let Some(count) = wanted.checked_sub(has) else {
+            let unplaced = granted(app).filter(|(_, it)| it.place.is_none()).map(|it| it.0);
             let spare =
                 spare.iter().rev().copied().filter(|it| !app.executors.is_gone(it.0.into()));
-            let leaving = unplaced.chain(spare).take(app.executors.len() - wanted);
+            let leaving = unplaced.chain(spare).take(has - wanted);
             leaving.for_each(|executor| remove(id, executor, change));
             continue;
         };

@@ -7,7 +7,7 @@ use super::updates::{Cluster, SECOND};
 use super::world::{World, executor, spec};
 use crate::control::{AppSpec, AutoscalingStatus, Decision, Demand, Reply, Request};
 use crate::fault::{Fault, Faults, NoFaults};
-use crate::id::{AppId, ExecutorId};
+use crate::id::{AppId, ExecutorId, NodeId};
 
 fn submit<F: Faults + Debug>(world: &mut World<F>) -> AppId {
     let arguments = vec!["--autoscale-executors=1..6".into()];
@@ -76,4 +76,27 @@ fn no_app_grows_into_room_for_which_another_one_waits() {
     assert_eq!(beside_an_executor_of::<NoFaults>(4), 1);
     assert_eq!(beside_an_executor_of::<NoFaults>(5), 3, "that one could never run here");
     assert_eq!(beside_an_executor_of::<Greedy>(4), 3);
+}
+
+#[test]
+fn an_app_shrinks_while_the_replacement_of_an_executor_waits_for_room() {
+    for spare in [[1, 2], [2, 3]] {
+        let mut world = Cluster::with_workers(1, 1, 1);
+        let app = submit(&mut world);
+        world.start_worker(12, 2, &[]);
+        ask(&mut world, app, 3, &[]);
+        // The move of executor 2 fails, and then the only free slot goes away.
+        world.bad.insert(13);
+        world.start_worker(13, 1, &[]);
+        world.command(Request::Drain { node: NodeId(12), drains: true });
+        world.run(SECOND);
+        world.stop_worker(13);
+        world.run(10 * SECOND);
+        assert!(world.app(app).executors().any(|it| it.1.replaces.is_some()));
+        ask(&mut world, app, 1, &spare);
+        world.run(5 * SECOND);
+        let [left] = world.executors(app)[..] else { panic!("{:?}", world.app(app)) };
+        assert_eq!(world.worker_of(executor(app, left)), Some(11));
+        assert_eq!(world.app(app).executors.len(), 1);
+    }
 }
