@@ -143,9 +143,11 @@ impl fmt::Display for Reason {
                 write!(f, "back to {}: {from} read only {more:.0} % more; {limit}", executors(to))
             }
             Self::CannotHelp(limit) => write!(f, "more executors cannot help: {limit}"),
-            Self::AtMaximum(max) => {
-                write!(f, "the app is behind, and needs more than its maximum of {max} executors")
-            }
+            Self::AtMaximum(max) => write!(
+                f,
+                "the app is behind at its maximum of {max} executors: raise that, or add a node if \
+                 the machines are full"
+            ),
             Self::KeepsMemory(count) => {
                 write!(f, "the load is low, but the state needs the memory of {count} executors")
             }
