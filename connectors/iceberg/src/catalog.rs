@@ -30,7 +30,6 @@ pub(crate) struct Session<'a> {
     prefix: String,
     namespace: Vec<&'a str>,
     name: &'a str,
-    uuid: Option<&'a str>,
     /// A refused login then does not end the job: a person can renew the token.
     has_worked: bool,
 }
@@ -50,8 +49,7 @@ impl<'a> Session<'a> {
         let client =
             http::client(url, catalog.authority.as_deref(), TIMEOUT, Policy::custom(follow));
         let client = client.map_err(Failure::stop)?;
-        let mut session =
-            Self { client, url, token: None, prefix, namespace, name, uuid: None, has_worked };
+        let mut session = Self { client, url, token: None, prefix, namespace, name, has_worked };
         session.token = match &catalog.login {
             None => None,
             Some(Login::Token(path)) => Some(session.secret(path)?),
@@ -95,41 +93,6 @@ impl<'a> Session<'a> {
 
     fn table_url(&self) -> Result<Url, Failure> {
         self.below(&["namespaces", &self.namespace.join(LEVELS), "tables", self.name])
-    }
-
-    /// Accepts only the table with this UUID.
-    pub(crate) fn expecting(self, uuid: Option<&'a str>) -> Self {
-        Self { uuid, ..self }
-    }
-
-    /// The table as it is now, if it exists.
-    pub(crate) async fn find(&self) -> Result<Option<Metadata>, Failure> {
-        let table = self.fetch().await?;
-        match self.uuid {
-            Some(uuid) if table.as_ref().is_none_or(|it| it.table_uuid != uuid) => {
-                Err(Failure::stop(format_args!(
-                    "the table with the UUID {uuid} was dropped, renamed or replaced, and a new \
-                     one would get only later changes; restore it, or start over with --fresh"
-                )))
-            }
-            _ => Ok(table),
-        }
-    }
-
-    async fn fetch(&self) -> Result<Option<Metadata>, Failure> {
-        #[derive(Deserialize)]
-        struct Loaded {
-            metadata: Metadata,
-        }
-        let mut url = self.table_url()?;
-        url.set_query(Some("snapshots=refs"));
-        let Answer::Body(body) = self.ask(self.client.get(url)).await? else { return Ok(None) };
-        let loaded = serde_json::from_slice(&body).map_err(|error| {
-            Failure::stop(format_args!("it is not a table of format 2: {}", reason(error)))
-        });
-        let Loaded { metadata } = loaded?;
-        metadata.check().map_err(Failure::stop)?;
-        Ok(Some(metadata))
     }
 
     /// Creates the namespace, and the table with this schema and these partitions. Another task may
@@ -205,9 +168,20 @@ impl<'a> Session<'a> {
 }
 
 impl Transactions for Session<'_> {
-    async fn load(&self) -> Result<Metadata, Failure> {
-        let missing = "the table does not exist; correct its name, or call `.create()`";
-        self.find().await?.ok_or_else(|| Failure::stop(missing))
+    async fn find(&self) -> Result<Option<Metadata>, Failure> {
+        #[derive(Deserialize)]
+        struct Loaded {
+            metadata: Metadata,
+        }
+        let mut url = self.table_url()?;
+        url.set_query(Some("snapshots=refs"));
+        let Answer::Body(body) = self.ask(self.client.get(url)).await? else { return Ok(None) };
+        let loaded = serde_json::from_slice(&body).map_err(|error| {
+            Failure::stop(format_args!("it is not a table of format 2: {}", reason(error)))
+        });
+        let Loaded { metadata } = loaded?;
+        metadata.check().map_err(Failure::stop)?;
+        Ok(Some(metadata))
     }
 
     async fn commit(&self, change: &Value) -> Result<bool, Failure> {

@@ -27,7 +27,23 @@ pub(crate) fn random() -> u64 {
 
 /// A table in its catalog.
 pub(crate) trait Transactions {
-    async fn load(&self) -> Result<Metadata, Failure>;
+    /// The table as it is now, if it exists.
+    async fn find(&self) -> Result<Option<Metadata>, Failure>;
+
+    /// With a UUID, only the table that has it is accepted.
+    async fn load(&self, uuid: Option<&str>) -> Result<Metadata, Failure> {
+        let table = self.find().await?.filter(|it| uuid.is_none_or(|uuid| it.table_uuid == uuid));
+        table.ok_or_else(|| match uuid {
+            Some(uuid) => Failure::stop(format_args!(
+                "the job has written to the table with the UUID {uuid}, which was dropped or has \
+                 another name, and a new one would get only later changes; restore that table, \
+                 name it in the job, or start over with --fresh"
+            )),
+            None => {
+                Failure::stop("the table does not exist; correct its name, or call `.create()`")
+            }
+        })
+    }
 
     /// Changes the table. False if a requirement does not hold.
     async fn commit(&self, change: &Value) -> Result<bool, Failure>;
@@ -109,7 +125,7 @@ pub(crate) async fn commit(
 ) -> Result<bool, Failure> {
     for conflicts in 0..CONFLICTS_MAX {
         // Making the files takes long, so the table is read again even before the first try.
-        let table = catalog.load().await?;
+        let table = catalog.load(None).await?;
         if table.table_uuid != before.table_uuid {
             return Err(Failure::again("the table was replaced while files were written for it"));
         }
@@ -124,8 +140,8 @@ pub(crate) async fn commit(
             Ok(false) => {}
             // Older catalogs call it a bad request if another branch has taken the sequence number.
             Err(failure)
-                if failure.is_final() && catalog.load().await?.last_sequence_number >= sequence => {
-            }
+                if failure.is_final()
+                    && catalog.load(None).await?.last_sequence_number >= sequence => {}
             Err(failure) => return Err(failure),
         }
         let pause = random() % ((conflicts + 1) * PAUSE_STEP_MILLIS);

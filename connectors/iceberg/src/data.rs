@@ -56,8 +56,7 @@ impl Files {
         let typed =
             fitted.map_err(|reason| format!("{reason}; change the table or the job's type"))?;
         let partitions = Partition::all(metadata.spec(), columns, typed.fields())?;
-        let omitted = columns.iter().filter(|it| ids.iter().all(|own| own.id != it.id));
-        let omitted = omitted.map(|it| it.name.clone()).collect();
+        let omitted = schema.omitted(&ids);
         Ok(Self { typed, ids, partitions, omitted })
     }
 

@@ -78,6 +78,23 @@ impl Type {
         }
     }
 
+    /// The names of the fields in it, at any depth, that a file with these ids lacks.
+    pub(crate) fn omitted(&self, ids: &[FieldId]) -> Vec<String> {
+        let of_field = |Field { id, name, kind, .. }: &Field| {
+            if ids.iter().all(|it| it.id != *id) {
+                return vec![name.clone()];
+            }
+            kind.omitted(ids).iter().map(|inner| format!("{name}.{inner}")).collect()
+        };
+        match self {
+            Self::Struct { fields } => fields.iter().flat_map(of_field).collect(),
+            Self::List { element: inner, .. } | Self::Map { value: inner, .. } => {
+                inner.omitted(ids)
+            }
+            Self::Primitive(_) => Vec::new(),
+        }
+    }
+
     /// The type that holds all of its values, if the sink can write them.
     pub(crate) fn typed(&self) -> Option<Typed> {
         let inner = |kind: &Self, is_required: bool| {

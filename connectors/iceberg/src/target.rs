@@ -38,6 +38,8 @@ struct Memory {
     warnings: Vec<String>,
     listing: Listing,
     failed_compactions: u32,
+    /// The columns without a field of which the user knows.
+    omitted: Vec<String>,
 }
 
 impl Target {
@@ -71,12 +73,13 @@ impl Target {
     pub(crate) async fn check(&self, known: Option<&str>) -> Result<Option<String>, Failure> {
         let typed = self.typed.as_ref().map_err(Failure::stop)?;
         let key = Key::fields(typed, &self.table.key).map_err(Failure::stop)?;
-        let session = Session::open(&self.table, false).await?.expecting(known);
-        if self.table.creates && session.find().await?.is_none() {
+        let session = Session::open(&self.table, false).await?;
+        let known = known.filter(|_| !key.is_empty());
+        if self.table.creates && known.is_none() && session.find().await?.is_none() {
             let request = schema::of(typed, &self.table.partitions, &key);
             session.create(request.map_err(Failure::stop)?).await?;
         }
-        let table = session.load().await?;
+        let table = session.load(known).await?;
         let files = Files::new(&table, typed).map_err(Failure::stop)?;
         storage::probe(&table.folder("metadata")).await?;
         if key.is_empty() {
@@ -85,6 +88,7 @@ impl Target {
         Key::new(&table, &files.typed, &key).map_err(Failure::stop)?;
         let mut listing = Listing::default();
         listing.update(&table, &super::commit::manifests(&table).await?).await?;
+        self.warn_of_omitted_columns(&files);
         let (memory, name) = (&mut *self.memory(), &self.table.name);
         if known.is_none() && listing.has_rows() {
             memory.warnings.push(format!(
@@ -92,33 +96,49 @@ impl Target {
                  job does not get; for an exact copy, empty it and start over with --fresh"
             ));
         }
-        if !files.omitted.is_empty() {
-            memory.warnings.push(format!(
-                "each update of the table `{name}` sets `{}` to null, because it replaces the \
-                 whole row; give the job's type a field for each column",
-                files.omitted.join("`, `")
-            ));
-        }
         memory.listing = listing;
         Ok(Some(table.table_uuid))
     }
 
+    /// Warns again whenever the owner of the table adds such a column.
+    fn warn_of_omitted_columns(&self, files: &Files) {
+        let memory = &mut *self.memory();
+        if files.omitted.iter().any(|it| !memory.omitted.contains(it)) {
+            memory.warnings.push(format!(
+                "each update of the table `{}` sets `{}` to null, because it replaces the whole \
+                 row; give the job's type a field for each column",
+                self.table.name,
+                files.omitted.join("`, `")
+            ));
+        }
+        memory.omitted.clone_from(&files.omitted);
+    }
+
     pub(crate) async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
         let mark = Mark { writer: batch.writer(), batch: batch.number() };
-        let session = Session::open(&self.table, true).await?.expecting(batch.output_id());
-        self.deliver_to(&session, &mark, batch.layout(), batch.bytes(), batch.memory()).await
+        let session = Session::open(&self.table, true).await?;
+        self.deliver_to(
+            &session,
+            batch.output_id(),
+            &mark,
+            batch.layout(),
+            batch.bytes(),
+            batch.memory(),
+        )
+        .await
     }
 
     pub(crate) async fn deliver_to(
         &self,
         catalog: &impl Transactions,
+        uuid: Option<&str>,
         mark: &Mark,
         layout: &[u8],
         staged: &[u8],
         memory: Option<usize>,
     ) -> Result<(), Failure> {
         let (layout, table) =
-            (Layout::decode(layout).map_err(Failure::stop)?, &catalog.load().await?);
+            (Layout::decode(layout).map_err(Failure::stop)?, &catalog.load(uuid).await?);
         if mark.is_in(table)? {
             return Ok(());
         }
@@ -146,6 +166,7 @@ impl Target {
         key: &[usize],
     ) -> Result<(), Failure> {
         let key = Key::new(delivery.table, &delivery.files.typed, key).map_err(Failure::stop)?;
+        self.warn_of_omitted_columns(delivery.files);
         let mut listing = std::mem::take(&mut self.memory().listing);
         if !upsert::upsert(catalog, delivery, &key, &mut listing).await? {
             return Ok(());

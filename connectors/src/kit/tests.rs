@@ -341,6 +341,20 @@ fn a_restart_knows_the_id_of_its_output_and_a_sink_without_one_keeps_its_format(
     }
 }
 
+#[test]
+fn the_id_of_an_output_is_also_expected_at_another_place() {
+    let server = Server::default();
+    server.books().id = Some("first".into());
+    let mut task = Task::new(&sink(server.clone()));
+    task.call(|writer, cx| writer.open(&[], cx)).unwrap();
+    let mut saved = task.epoch(1, []);
+    let mut state = sink::state::SinkState::decode(&saved.bytes).unwrap();
+    state.place = "elsewhere".into();
+    saved.bytes = state.encode().unwrap();
+    Task::new(&sink(server.clone())).call(|writer, cx| writer.open(&[saved], cx)).unwrap();
+    assert_eq!(server.books().expected, [None, Some("first".into())]);
+}
+
 /// Hands its reporter out, and pushes without an end.
 #[derive(Clone, Default)]
 struct Endless(Arc<Mutex<Option<Reporter>>>);

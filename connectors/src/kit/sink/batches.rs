@@ -152,9 +152,9 @@ impl<F: Faults> Batches<F> {
     fn restore(&mut self, pending: &Pending) -> Result<(), String> {
         let SinkState { place, output_id, layout, forgotten, batches, .. } =
             SinkState::decode(&pending.bytes)?;
-        if place == self.batching.place {
-            self.output_id = output_id;
-        } else if !batches.is_empty() {
+        // Another place may be the same output under a new name. The writer finds that out.
+        self.output_id = output_id;
+        if place != self.batching.place && !batches.is_empty() {
             return Err(format!(
                 "the sink now writes to `{}`, but committed output for `{place}` may not be there \
                  yet; start the job once more with that place and stop it, which delivers all",

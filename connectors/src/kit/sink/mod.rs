@@ -70,7 +70,8 @@ pub trait Writer: Send + Sync + 'static {
 
     /// Takes the place of [`Self::check`] for an output that is right only with all earlier
     /// records, such as a copy of a table. It returns an id that a new output at the same place
-    /// would not have. Checkpoints keep that, and later starts get it as `known`.
+    /// would not have. Checkpoints keep that, and later starts get it as `known`, also if
+    /// [`Self::place`] has changed.
     fn identify(
         &self,
         known: Option<&str>,

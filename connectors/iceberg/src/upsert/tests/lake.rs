@@ -148,8 +148,8 @@ pub(super) fn wait<T>(future: impl Future<Output = T>) -> T {
 }
 
 impl Transactions for Lake {
-    async fn load(&self) -> Result<Metadata, Failure> {
-        Ok(self.metadata())
+    async fn find(&self) -> Result<Option<Metadata>, Failure> {
+        Ok(Some(self.metadata()))
     }
 
     async fn commit(&self, change: &Value) -> Result<bool, Failure> {

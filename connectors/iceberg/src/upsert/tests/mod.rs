@@ -59,7 +59,8 @@ fn try_deliver<T: Record>(
     records: &[T::View<'_>],
 ) -> Result<(), Failure> {
     let mark = Mark { writer: random().to_string(), batch: 1 };
-    wait(writer.target.deliver_to(lake, &mark, &writer.layout(), &stage(writer, records), None))
+    let staged = stage(writer, records);
+    wait(writer.target.deliver_to(lake, Some("u"), &mark, &writer.layout(), &staged, None))
 }
 
 #[track_caller]
@@ -198,7 +199,9 @@ fn rows_keep_their_values_when_columns_are_renamed_widened_moved_dropped_and_add
         columns.swap(1, 3);
     });
     let new = table(&["id"]).apply::<Narrow>().into_writer().unwrap();
-    deliver(&lake, &new, &[Change::Delete(Narrow { id: -1 }), Change::Insert(Narrow { id: 3 })]);
+    let changes = [Change::Delete(Narrow { id: -1 }), Change::Insert(Narrow { id: 3 })];
+    try_deliver(&lake, &new, &changes).unwrap();
+    assert!(matches!(&new.take_warnings()[..], [it] if it.contains("`lines`, `tags` to null")));
     let rest = r#"lines: [null, {title: "x", id: 7}], tags: {"a" -> [], "b" -> [1, 2]}}"#;
     let kept = format!("{{gone: null, size: 0.5, price: -1.50, key: 2, {rest}");
     assert_eq!(lake.lines(), [&kept, "{key: 3}"]);
@@ -208,7 +211,7 @@ fn rows_keep_their_values_when_columns_are_renamed_widened_moved_dropped_and_add
     // A batch of the old version still waits when a column is dropped.
     lake.alter(|columns| _ = columns.split_off(4));
     let mark = Mark { writer: "old".into(), batch: 1 };
-    wait(new.target.deliver_to(&lake, &mark, &old.layout(), &stage(&old, &[wide(2)]), None))
+    wait(new.target.deliver_to(&lake, None, &mark, &old.layout(), &stage(&old, &[wide(2)]), None))
         .unwrap();
     assert_eq!(lake.lines()[0], "{gone: 5, key: 2, price: -1.50, size: 0.5}");
     assert!(lake.scan().len() == 2 && new.take_warnings()[0].contains("`tags`"));
@@ -231,12 +234,24 @@ fn an_imported_file_is_read_by_the_name_mapping_and_may_have_null_or_repeated_ke
 }
 
 #[test]
+fn a_nested_column_that_is_added_while_the_job_runs_is_named_once() {
+    let writer = table(&["f0"]).upsert::<(i64, Vec<Item>)>().into_writer().unwrap();
+    let (lake, rows) = (Lake::new(&writer.target), [(1, vec![item(2, "a")])]);
+    deliver(&lake, &writer, &rows);
+    let note = json!({"id": 9, "name": "note", "required": false, "type": "string"});
+    lake.alter(|all| all[1]["type"]["element"]["fields"].as_array_mut().unwrap().push(note));
+    try_deliver(&lake, &writer, &rows).unwrap();
+    assert!(writer.take_warnings()[0].contains("sets `f1.note` to null"));
+    deliver(&lake, &writer, &rows);
+}
+
+#[test]
 fn a_failed_compaction_only_warns() {
     let (writer, lake) = (items(), Lake::new(&items().target));
-    lake.alter(|all| all.push(json!({"id": 9, "name": "t", "required": false, "type": "time"})));
     deliver(&lake, &writer, &inserts([1, 2], "a"));
+    lake.alter(|all| all.push(json!({"id": 9, "name": "t", "required": false, "type": "time"})));
     try_deliver(&lake, &writer, &inserts([1], "b")).unwrap();
-    assert!(writer.take_warnings()[0].contains("was not compacted") && lake.scan().len() == 2);
+    assert!(writer.take_warnings()[1].contains("was not compacted") && lake.scan().len() == 2);
 }
 
 #[test]
@@ -266,7 +281,8 @@ fn a_table_whose_rows_cannot_be_replaced_stops_the_job_and_stays_as_it_is() {
         *lake.table.borrow_mut().pointer_mut(place).unwrap() = json!([value]);
     }
     type Harm = fn(&Lake);
-    let harms: [(Harm, &str); 4] = [
+    let harms: [(Harm, &str); 5] = [
+        (|lake| lake.table.borrow_mut()["table-uuid"] = json!("new"), "only later changes"),
         (|lake| add(lake, 2, "PARQUET"), "has equality deletes"),
         (|lake| add(lake, 0, "ORC"), "not Parquet"),
         (|lake| set(lake, "/schemas/0/identifier-field-ids", json!(1)), "identifier fields `name`"),

@@ -106,7 +106,7 @@ impl World {
             // As if the task had started again for each batch: no later mark covers a missing one.
             let mark = Mark { writer: index.to_string(), batch: 1 };
             while let Err(failure) =
-                writer.target.deliver_to(self, &mark, &layout, &staged, None).await
+                writer.target.deliver_to(self, Some("u"), &mark, &layout, &staged, None).await
             {
                 assert!(!failure.is_final(), "{failure}");
             }
@@ -162,11 +162,11 @@ impl World {
 }
 
 impl Transactions for World {
-    async fn load(&self) -> Result<Metadata, Failure> {
+    async fn find(&self) -> Result<Option<Metadata>, Failure> {
         self.pause().await;
         let table = self.lake.metadata();
         self.pause().await;
-        Ok(table)
+        Ok(Some(table))
     }
 
     async fn commit(&self, change: &Value) -> Result<bool, Failure> {
