@@ -283,6 +283,13 @@ fn a_damaged_record_may_be_fallen_back_behind() {
 }
 
 #[test]
+fn a_url_in_place_of_the_state_folder_gets_a_warning() {
+    let room = Room::new(WORD_COUNT);
+    room.write("text.txt", "a b a");
+    let _ = room.run(&["text.txt", "--state", "s3://bucket/gear"]).ok().says(&["--checkpoints"]);
+}
+
+#[test]
 fn a_folder_that_cannot_be_is_named() {
     let room = Room::new(WORD_COUNT);
     room.write("text.txt", "a b a");

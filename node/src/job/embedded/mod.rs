@@ -257,6 +257,12 @@ pub(crate) fn run_with(
     }
     let name = &job.graph.name;
     let folder = state_folder(name, options);
+    // Not an error, because such a folder may hold the state of an earlier run.
+    if folder.to_string_lossy().contains("://") {
+        let text = "--state takes no URL, so it names a folder on this machine; to keep the state \
+                    in S3 or HDFS, give the URL to --checkpoints";
+        notice(Level::Warning, text);
+    }
     let registry = registry(job, &folder, options);
     // A job without state makes sure that it can write to its places, before it creates anything.
     if options.checkpoints.is_none() && !folder.join("log").exists() {
