@@ -186,6 +186,70 @@ fn an_append_reads_nothing_and_a_look_up_reads_one_page() {
     assert!((1..=100).contains(&READS.get()), "{}", READS.get());
 }
 
+/// What the key holds, and how many pages are read to show it.
+fn shown(rig: &mut Rig) -> (Vec<u64>, u64) {
+    READS.set(0);
+    give(rig, &[SHOW], 0..1);
+    (said(rig), READS.get())
+}
+
+#[test]
+fn a_map_that_serves_as_a_queue_does_not_get_slower_with_its_removed_entries() {
+    let mut rig = restored(&plain(), 100);
+    give(&mut rig, &[CLEAR], 0..1);
+    give(&mut rig, &[SET], 0..100);
+    let mut reads = Vec::new();
+    for round in 0..8 {
+        give(&mut rig, &[SET], 100 * round + 100..100 * round + 200);
+        give(&mut rig, &[REMOVE], 100 * round..100 * round + 100);
+        commit(&mut rig, round + 2);
+        let (values, pages) = shown(&mut rig);
+        assert!(values.into_iter().eq(100 * round + 100..100 * round + 200));
+        reads.push(pages);
+    }
+    assert!(reads.iter().all(|it| (1..300).contains(it)), "{reads:?}");
+}
+
+#[test]
+fn to_go_through_a_key_or_to_clear_it_takes_reads_in_proportion_to_its_size() {
+    for order in [SHOW, CLEAR, SHORTEN] {
+        let [small, large] = [100, 500].map(|numbers| {
+            let mut rig = restored(&plain(), numbers);
+            READS.set(0);
+            give(&mut rig, &[order], 0..1);
+            READS.get()
+        });
+        assert!(small > 0 && large <= 8 * small, "order {order}: {small} and {large} reads");
+    }
+}
+
+#[test]
+fn a_cleared_key_gets_no_old_entry_back_and_its_neighbours_lose_none() {
+    let mut rig = restored(&plain(), 100);
+    for (key, it) in (0..100).flat_map(|it| [(6, it), (8, it)]) {
+        rig.batch::<Order>(0, &[(0, (key, SET, it))]);
+        rig.settle();
+    }
+    give(&mut rig, &[CLEAR, SET, APPEND], 50..51);
+    commit(&mut rig, 2);
+    let mut rig = plain().start("s", 1, restore(2, &[&rig]));
+    give(&mut rig, &[GET], 0..100);
+    assert_eq!(shown(&mut rig).0, [50; 3]);
+    rig.batch::<Order>(0, &[(0, (6, SHOW, 0)), (0, (8, SHOW, 0))]);
+    rig.settle();
+    assert!(said(&mut rig).into_iter().eq((0..100).chain(0..100)));
+}
+
+#[test]
+fn a_map_and_a_list_that_are_emptied_bit_by_bit_leave_no_page() {
+    let mut rig = restored(&plain(), 100);
+    give(&mut rig, &[REMOVE, SHORTEN], 0..99);
+    assert_eq!(shown(&mut rig).0, [99; 2]);
+    give(&mut rig, &[REMOVE, SHORTEN], 99..100);
+    (2..8).for_each(|epoch| commit(&mut rig, epoch));
+    assert!(!has_lsm(&rig, 7), "{:?}", rig.snapshots[&7]);
+}
+
 #[test]
 fn a_failed_read_fails_the_task_also_if_the_job_catches_it() {
     let away = StoreReply::Failed { reason: "it is away".into(), retriable: true };
