@@ -24,8 +24,12 @@ pub struct Scenario {
 }
 
 /// All scenarios. If this were a constant, each program that uses it would compile the engine
-/// again, for the functions in it.
-pub static SCENARIOS: &[Scenario] = &[
+/// again, for the functions in it. A static is compiled even if nothing uses it, so the unit tests
+/// get an empty one, which saves minutes. Tests that need a scenario or a [`Swarm`] are in the
+/// package `sim`.
+pub static SCENARIOS: &[Scenario] = if cfg!(test) { &[] } else { ALL };
+
+const ALL: &[Scenario] = &[
     Scenario {
         name: direct::NAME,
         about: "one process: an app master and its executors",

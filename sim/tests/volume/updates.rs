@@ -1,6 +1,6 @@
 //! Many seeds of jobs that are updated, scaled and rolled back while they run.
 
-use gear_sim::cluster::{FaultKind, Wanted, run_changes, run_parts, run_updates};
+use gear_sim::cluster::{FaultKind, Swarm, Wanted, Work as _, run_changes, run_parts, run_updates};
 use gear_sim::report::{Ensemble, Options, Report};
 use gear_sim::scenario;
 use gear_sim::steps::{Blow, OF_PARALLELISM, OF_VERSIONS};
@@ -74,4 +74,14 @@ fn an_app_survives_failures_after_its_fifth_change() {
     let all = check(MANY_SEEDS, scenario.run);
     let state = "an app master was lost after the fifth change of its app";
     assert!(!all_seeds() || all.rare.contains_key(state), "{:?}", all.rare);
+}
+
+#[test]
+fn the_plan_accepts_parts_that_the_operator_draws() {
+    let is_part = |seed: &u64| {
+        let swarm = Swarm::draw_parts(*seed);
+        swarm.version(&swarm.specs()[0], 1, false).is_some_and(|it| it.part().is_some())
+    };
+    let parts = (500_000..500_020).filter(is_part).count();
+    assert!(parts >= 10, "{parts} of 20");
 }

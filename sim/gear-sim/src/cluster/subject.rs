@@ -541,17 +541,3 @@ pub(crate) fn never_ran<'a>(work: &dyn Work, ran: impl Iterator<Item = &'a str>)
     });
     unseen.map(|(_, spec)| format!("{}: it has ended, but never ran", spec.name)).collect()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cluster::Swarm;
-
-    #[test]
-    fn an_app_that_never_ran_is_seen() {
-        let work = Swarm::draw(1).undisturbed(Some(2));
-        assert_eq!(never_ran(&work, ["app-0", "app-1"].into_iter()), Vec::<String>::new());
-        let wrong = never_ran(&work, ["app-0"].into_iter());
-        assert!(wrong.len() == 1 && wrong[0].starts_with("app-1: "), "{wrong:?}");
-    }
-}

@@ -637,18 +637,3 @@ fn rows(disk: &ModelDisk, violations: &mut Vec<String>) -> output::Rows {
     }
     sinks
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_plan_accepts_parts_that_the_operator_draws() {
-        let is_part = |seed: &u64| {
-            let swarm = Swarm::draw_parts(*seed);
-            swarm.version(&swarm.spec(0), 1, false).is_some_and(|it| it.part().is_some())
-        };
-        let parts = (500_000..500_020).filter(is_part).count();
-        assert!(parts >= 10, "{parts} of 20");
-    }
-}

@@ -14,6 +14,7 @@ use gear_core::id::{AppId, ConnectionId, Incarnation, MasterTerm, NodeId, Token}
 use gear_core::task;
 use gear_core::time::{Duration, Time};
 
+use super::subject::never_ran;
 use super::*;
 
 /// What all toy processes of a run have seen.
@@ -228,12 +229,12 @@ impl Assembly for Toys {
     }
 }
 
-/// No apps.
-struct Idle;
+/// Apps with these names and without a job.
+struct Idle(&'static [&'static str]);
 
 impl Work for Idle {
     fn specs(&self) -> Vec<AppSpec> {
-        Vec::new()
+        self.0.iter().map(|name| spec(name, 1)).collect()
     }
 
     fn files(&self) -> ModelDisk {
@@ -264,7 +265,7 @@ fn run(seed: u64, keep: bool) -> (Report, Met) {
     let wanted = Wanted { faults: Some(survivable()), ..Wanted::default() };
     let setup = Setup::draw(seed, 1, &wanted);
     let toys = Toys::default();
-    let report = simulate(&setup, &toys, &Idle, &Options { keep, print: false });
+    let report = simulate(&setup, &toys, &Idle(&[]), &Options { keep, print: false });
     (report, toys.met.take())
 }
 
@@ -322,4 +323,12 @@ fn a_seed_of_the_world_means_one_trace() {
         }
         assert_eq!(one.hash, two.hash, "seed {seed}");
     }
+}
+
+#[test]
+fn an_app_that_never_ran_is_seen() {
+    let work = Idle(&["app-0", "app-1"]);
+    assert_eq!(never_ran(&work, ["app-0", "app-1"].into_iter()), Vec::<String>::new());
+    let wrong = never_ran(&work, ["app-0"].into_iter());
+    assert!(wrong.len() == 1 && wrong[0].starts_with("app-1: "), "{wrong:?}");
 }
