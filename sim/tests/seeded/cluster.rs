@@ -49,10 +49,10 @@ fn in_updates(bug: Bug, known: u64, rule: &str) {
 bugs! {
     Fault, in_updates;
     hide_open_files: HideOpenFiles, 47, "marks:";
-    return_to_any: ReturnToAny, 196, "updates:";
+    return_to_any: ReturnToAny, 162, "updates:";
     forget_last_changes: ForgetLastChanges, 418, OUTPUT;
     begin_before_end: BeginBeforeEnd, 6, "outcomes:";
-    return_twice: ReturnTwice, 320, "updates:";
+    return_twice: ReturnTwice, 58, "updates:";
 }
 
 fn in_parts(bug: Bug, known: u64, rule: &str) {
@@ -61,7 +61,7 @@ fn in_parts(bug: Bug, known: u64, rule: &str) {
 
 bugs! {
     Fault, in_parts;
-    run_replaced_code: RunReplacedCode, 448, "marks:";
+    run_replaced_code: RunReplacedCode, 62, "marks:";
 }
 
 fn in_overload(bug: Bug, known: u64, rule: &str) {
@@ -137,7 +137,7 @@ bugs! {
     forget_parallelism: ForgetParallelism, 10, "no user asked for this end";
     work_behind_last_barrier: WorkBehindLastBarrier, 2, OUTPUT;
     keep_any_task: KeepAnyTask, 10_202, "quarantine:";
-    keep_old_names: KeepOldNames, 22, "was deleted";
+    keep_old_names: KeepOldNames, 243, "was deleted";
     stay_paused: StayPaused, 0, "no user asked for this end";
     keep_clock_secret: KeepClockSecret, 0, "watermarks:";
     keep_old_inputs: KeepOldInputs, 0, "panicked";

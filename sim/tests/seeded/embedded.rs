@@ -17,7 +17,7 @@ fn in_the_engine(bug: Bug, known: u64, rule: &str) {
 bugs! {
     Fault, in_the_engine;
     snapshot_before_alignment: SnapshotBeforeAlignment, 57, OUTPUT;
-    commit_before_record: CommitBeforeRecord, 2, OUTPUT;
+    commit_before_record: CommitBeforeRecord, 52, OUTPUT;
     forget_state_on_restore: ForgetStateOnRestore, 2, OUTPUT;
     report_before_stored: ReportBeforeStored, 1, "which is missing";
     follow_any_jump: FollowAnyJump, 72, OUTPUT;
@@ -39,7 +39,7 @@ fn in_rare_seeds(bug: Bug, known: u64, rule: &str) {
 bugs! {
     Fault, in_rare_seeds;
     forget_early_counts: ForgetEarlyCounts, 11_416, OUTPUT;
-    confuse_partners: ConfusePartners, 11_579, OUTPUT;
+    confuse_partners: ConfusePartners, 3_435, OUTPUT;
     forget_clock: ForgetClock, 363, OUTPUT;
     forget_session_ends: ForgetSessionEnds, 1_312, OUTPUT;
     forget_tombstones: ForgetTombstones, 10_039, OUTPUT;

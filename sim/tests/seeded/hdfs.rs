@@ -41,5 +41,5 @@ bugs! {
 
 bugs! {
     host::Fault, in_hdfs;
-    commit_before_record: CommitBeforeRecord, 22, "liveness:";
+    commit_before_record: CommitBeforeRecord, 49, "liveness:";
 }

@@ -21,11 +21,11 @@ bugs! {
     cut_only_at_barrier: CutOnlyAtBarrier, 0, "liveness:";
     pass_cold_wakes: PassColdWakes, 13, OUTPUT;
     record_before_expiry: RecordBeforeExpiry, 13, OUTPUT;
-    drop_tombstones_early: DropTombstonesEarly, 13, OUTPUT;
-    ignore_part_range: IgnorePartRange, 293, OUTPUT;
+    drop_tombstones_early: DropTombstonesEarly, 2, OUTPUT;
+    ignore_part_range: IgnorePartRange, 38, OUTPUT;
     list_part_later: ListPartLater, 38, "the job failed:";
     failed_read_is_absent: FailedReadIsAbsent, 0, OUTPUT;
-    forget_interrupted_cut: ForgetInterruptedCut, 433, OUTPUT;
+    forget_interrupted_cut: ForgetInterruptedCut, 322, OUTPUT;
     wake_beyond_horizon: WakeBeyondHorizon, 13, OUTPUT;
     watermark_before_backlog: WatermarkBeforeBacklog, 13, OUTPUT;
     write_page_unread: WritePageUnread, 14, OUTPUT;
