@@ -123,12 +123,15 @@ pub(crate) async fn commit(
     mark: Option<&Mark>,
     mut propose: impl AsyncFnMut(&Attempt) -> Result<Option<Proposal>, Failure>,
 ) -> Result<bool, Failure> {
+    // The next try of the delivery finds out whether another table will do.
+    let reload = async || {
+        let gone = "the table was dropped or replaced while files were written for it";
+        let table = catalog.find().await?.filter(|it| it.table_uuid == before.table_uuid);
+        table.ok_or_else(|| Failure::again(gone))
+    };
     for conflicts in 0..CONFLICTS_MAX {
         // Making the files takes long, so the table is read again even before the first try.
-        let table = catalog.load(None).await?;
-        if table.table_uuid != before.table_uuid {
-            return Err(Failure::again("the table was replaced while files were written for it"));
-        }
+        let table = reload().await?;
         if mark.map_or(Ok(false), |it| it.is_in(&table))? {
             return Ok(false);
         }
@@ -140,8 +143,7 @@ pub(crate) async fn commit(
             Ok(false) => {}
             // Older catalogs call it a bad request if another branch has taken the sequence number.
             Err(failure)
-                if failure.is_final()
-                    && catalog.load(None).await?.last_sequence_number >= sequence => {}
+                if failure.is_final() && reload().await?.last_sequence_number >= sequence => {}
             Err(failure) => return Err(failure),
         }
         let pause = random() % ((conflicts + 1) * PAUSE_STEP_MILLIS);

@@ -23,7 +23,7 @@ pub(crate) async fn compact(
     key: &Key,
     listing: &mut Listing,
 ) -> Result<(), Failure> {
-    let table = catalog.load(None).await?;
+    let table = catalog.load(Some(&delivery.table.table_uuid)).await?;
     listing.update(&table, &manifests(&table).await?).await?;
     let (snapshot, sizes) = (listing.snapshot(), Sizes::within(delivery.memory));
     let inputs = snapshot.to_compact(table.last_sequence_number, sizes.file);

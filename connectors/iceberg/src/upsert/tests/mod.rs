@@ -15,8 +15,9 @@ use serde_json::json;
 
 use self::lake::{Lake, wait};
 use super::Bug;
-use crate::commit::{Mark, random};
+use crate::commit::{Mark, Transactions, random};
 use crate::entry::{PATH_ID, POSITION_DELETES};
+use crate::metadata::Metadata;
 use crate::tests::is_full;
 use crate::{Table, UpsertWriter, rest};
 
@@ -243,6 +244,36 @@ fn a_nested_column_that_is_added_while_the_job_runs_is_named_once() {
     try_deliver(&lake, &writer, &rows).unwrap();
     assert!(writer.take_warnings()[0].contains("sets `f1.note` to null"));
     deliver(&lake, &writer, &rows);
+}
+
+#[test]
+fn a_table_that_is_dropped_or_replaced_during_a_delivery_gets_no_commit_and_stops_the_job() {
+    /// After this many loads, the table has another UUID or is gone.
+    struct Replaced<'a>(&'a Lake, Cell<i32>, Option<&'a str>);
+    impl Transactions for Replaced<'_> {
+        async fn find(&self) -> Result<Option<Metadata>, Failure> {
+            let uuid = if self.1.replace(self.1.get() - 1) > 0 { Some("u") } else { self.2 };
+            self.0.table.borrow_mut()["table-uuid"] = json!(uuid);
+            Ok(uuid.map(|_| self.0.metadata()))
+        }
+
+        async fn commit(&self, change: &serde_json::Value) -> Result<bool, Failure> {
+            assert_eq!(self.0.metadata().table_uuid, "u");
+            self.0.commit(change).await
+        }
+    }
+    for (uuid, loads) in [Some("new"), None].into_iter().flat_map(|it| [(it, 1), (it, 2), (it, 3)])
+    {
+        let (writer, lake) = (items(), Lake::new(&items().target));
+        deliver(&lake, &writer, &inserts([1, 2], "a"));
+        let (catalog, layout) = (Replaced(&lake, loads.into(), uuid), writer.layout());
+        let (mark, staged) =
+            (Mark { writer: "w".into(), batch: 1 }, stage(&writer, &inserts([1], "b")));
+        let deliver =
+            || writer.target.deliver_to(&catalog, Some("u"), &mark, &layout, &staged, None);
+        let stop = (0..2).find_map(|_| wait(deliver()).err().filter(Failure::is_final)).unwrap();
+        assert!(stop.to_string().contains("only later changes"), "{stop}");
+    }
 }
 
 #[test]
