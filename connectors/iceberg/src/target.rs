@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::{dropped_columns, http};
-use gear_connectors::kit::{Batch, Failure};
+use gear_connectors::kit::{Batch, Failure, Known};
 
 use super::catalog::Session;
 use super::commit::{Mark, Transactions};
@@ -14,6 +14,15 @@ use super::metadata::Metadata;
 use super::staged::{self, Layout};
 use super::upsert::{self, Key, Listing};
 use super::{Table, append, narrow, schema, storage};
+
+/// A batch as a checkpoint has it.
+pub(crate) struct Sealed<'a> {
+    pub(crate) mark: &'a Mark,
+    /// That of its table, if no other one will do.
+    pub(crate) uuid: Option<&'a str>,
+    pub(crate) layout: &'a [u8],
+    pub(crate) staged: &'a [u8],
+}
 
 /// A batch that its table lacks.
 pub(crate) struct Delivery<'a> {
@@ -70,16 +79,23 @@ impl Target {
     }
 
     /// Returns the UUID of a table with a key: a new table would lack the rows that do not change.
-    pub(crate) async fn check(&self, known: Option<&str>) -> Result<Option<String>, Failure> {
+    pub(crate) async fn check(&self, known: Known<'_>) -> Result<Option<String>, Failure> {
         let typed = self.typed.as_ref().map_err(Failure::stop)?;
         let key = Key::fields(typed, &self.table.key).map_err(Failure::stop)?;
         let session = Session::open(&self.table, false).await?;
-        let known = known.filter(|_| !key.is_empty());
-        if self.table.creates && known.is_none() && session.find().await?.is_none() {
+        let uuid = known.output_id.filter(|_| !key.is_empty());
+        if self.table.creates && uuid.is_none() && session.find().await?.is_none() {
             let request = schema::of(typed, &self.table.partitions, &key);
             session.create(request.map_err(Failure::stop)?).await?;
+            if known.is_restored {
+                self.memory().warnings.push(format!(
+                    "the table `{}` did not exist when the job resumed, so it was created, and gets \
+                     only later rows; for all rows, drop it and start over with --fresh",
+                    self.table.name
+                ));
+            }
         }
-        let table = session.load(known).await?;
+        let table = session.load(uuid).await?;
         let files = Files::new(&table, typed).map_err(Failure::stop)?;
         storage::probe(&table.folder("metadata")).await?;
         if key.is_empty() {
@@ -90,7 +106,7 @@ impl Target {
         listing.update(&table, &super::commit::manifests(&table).await?).await?;
         self.warn_of_omitted_columns(&files);
         let (memory, name) = (&mut *self.memory(), &self.table.name);
-        if known.is_none() && listing.has_rows() {
+        if uuid.is_none() && listing.has_rows() {
             memory.warnings.push(format!(
                 "the table `{name}` has rows from before this job, and keeps those whose keys the \
                  job does not get; for an exact copy, empty it and start over with --fresh"
@@ -117,26 +133,18 @@ impl Target {
     pub(crate) async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
         let mark = Mark { writer: batch.writer(), batch: batch.number() };
         let session = Session::open(&self.table, true).await?;
-        self.deliver_to(
-            &session,
-            batch.output_id(),
-            &mark,
-            batch.layout(),
-            batch.bytes(),
-            batch.memory(),
-        )
-        .await
+        let (layout, staged) = (batch.layout(), batch.bytes());
+        let sealed = Sealed { mark: &mark, uuid: batch.output_id(), layout, staged };
+        self.deliver_to(&session, sealed, batch.memory()).await
     }
 
     pub(crate) async fn deliver_to(
         &self,
         catalog: &impl Transactions,
-        uuid: Option<&str>,
-        mark: &Mark,
-        layout: &[u8],
-        staged: &[u8],
+        Sealed { mark, uuid, layout, staged }: Sealed<'_>,
         memory: Option<usize>,
     ) -> Result<(), Failure> {
+        let is_of_this_version = layout == self.layout();
         let (layout, table) =
             (Layout::decode(layout).map_err(Failure::stop)?, &catalog.load(uuid).await?);
         if mark.is_in(table)? {
@@ -150,6 +158,9 @@ impl Target {
         let files = &Files::new(table, &typed).map_err(Failure::stop)?;
         let staged = narrow.as_deref().unwrap_or(staged);
         let delivery = Delivery { table, mark, files, staged, memory };
+        if is_of_this_version && !layout.key.is_empty() {
+            self.warn_of_omitted_columns(files);
+        }
         match &Key::fields(&typed, &layout.key).map_err(Failure::stop)?[..] {
             [] => append::append(catalog, &delivery).await?,
             key => self.upsert(catalog, &delivery, key).await?,
@@ -166,7 +177,6 @@ impl Target {
         key: &[usize],
     ) -> Result<(), Failure> {
         let key = Key::new(delivery.table, &delivery.files.typed, key).map_err(Failure::stop)?;
-        self.warn_of_omitted_columns(delivery.files);
         let mut listing = std::mem::take(&mut self.memory().listing);
         if !upsert::upsert(catalog, delivery, &key, &mut listing).await? {
             return Ok(());

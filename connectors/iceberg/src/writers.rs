@@ -4,7 +4,7 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use gear_connectors::internal::avro::{Plan, Typed, checked_encode, encode};
-use gear_connectors::kit::{Batch, Failure, Refused, Writer};
+use gear_connectors::kit::{Batch, Failure, Known, Refused, Writer};
 use gear_core::api::Record;
 use serde::Serialize;
 
@@ -34,10 +34,10 @@ macro_rules! delegate_to_target {
         }
 
         async fn check(&self) -> Result<(), Failure> {
-            self.identify(None).await.map(drop)
+            self.identify(Known::default()).await.map(drop)
         }
 
-        async fn identify(&self, known: Option<&str>) -> Result<Option<String>, Failure> {
+        async fn identify(&self, known: Known<'_>) -> Result<Option<String>, Failure> {
             self.target.check(known).await
         }
 

@@ -27,7 +27,7 @@ mod tests;
 
 pub use check::{check_sink, check_source};
 pub use failure::{Failure, Refused};
-pub use sink::batch::Batch;
+pub use sink::batch::{Batch, Known};
 pub use sink::{Deliverer, KitSink, KitWriter, Writer, sink};
 pub use source::output::Output;
 pub use source::reporter::Reporter;

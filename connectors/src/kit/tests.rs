@@ -70,8 +70,8 @@ impl Writer for Server {
         if *number == u64::MAX { Err("it is too large".into()) } else { Ok(()) }
     }
 
-    async fn identify(&self, known: Option<&str>) -> Result<Option<String>, Failure> {
-        self.books().expected.push(known.map(String::from));
+    async fn identify(&self, known: Known<'_>) -> Result<Option<String>, Failure> {
+        self.books().expected.push(known.output_id.map(String::from));
         Ok(self.books().id.clone())
     }
 

@@ -11,7 +11,7 @@ use gear_core::id::Epoch;
 use super::{PATIENCE, assert_once};
 use crate::kit::call;
 use crate::kit::sink::batch::BatchId;
-use crate::kit::{Batch, Failure, Writer};
+use crate::kit::{Batch, Failure, Known, Writer};
 use crate::random::mix;
 use crate::runtime::{wait_until, within};
 
@@ -49,7 +49,7 @@ pub fn check_sink<W: Writer<In: Owned>>(
     });
     let mut task = || tasks.next().expect("numbers do not end");
     let (writer, mut first, written) = (new(), task(), std::cell::Cell::new(0));
-    let output_id = retry(|| writer.identify(None));
+    let output_id = retry(|| writer.identify(Known::default()));
     let seal = |task: &mut BatchId, count: u64| {
         (task.number, task.epoch) = (task.number + 1, task.epoch.next());
         let mut bytes = Vec::new();
@@ -101,7 +101,7 @@ pub fn check_sink<W: Writer<In: Owned>>(
     compare("deliveries of several tasks at once, each of which runs twice");
 
     let (writer, mut again) = (new(), BatchId { index: first.index, ..task() });
-    retry(|| writer.identify(output_id.as_deref()));
+    retry(|| writer.identify(Known { is_restored: true, output_id: output_id.as_deref() }));
     oldest.deliver(&*writer);
     seal(&mut again, RECORDS).deliver(&*writer);
     compare("a start from a savepoint, which repeats an old batch and counts from 1 again");

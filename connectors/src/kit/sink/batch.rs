@@ -77,13 +77,24 @@ impl<'a> Batch<'a> {
     }
 }
 
+/// What a task knows of its output from earlier runs.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Known<'a> {
+    /// The task has resumed from a checkpoint or a savepoint.
+    pub is_restored: bool,
+    /// What [`Writer::identify`](super::Writer::identify) has returned.
+    #[serde(borrow)]
+    pub output_id: Option<&'a str>,
+}
+
 /// What a task asks of the driver.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Command<'a> {
     /// The batch to deliver. Without one, the driver checks that it can deliver.
     pub(crate) batch: Option<BatchId>,
     pub(crate) layout: &'a [u8],
-    pub(super) output_id: Option<&'a str>,
+    pub(super) known: Known<'a>,
     pub(super) memory: Option<usize>,
 }
 
@@ -102,7 +113,7 @@ impl<'a> Command<'a> {
 
     /// The batch, whose records are `bytes`.
     pub(crate) fn batch(self, bytes: &'a [u8]) -> Option<Batch<'a>> {
-        let Self { batch, layout, output_id, memory } = self;
+        let Self { batch, layout, known: Known { output_id, .. }, memory } = self;
         batch.map(|id| Batch { id, layout, bytes, output_id, memory })
     }
 }

@@ -15,7 +15,7 @@ use gear_core::effect::{Blob, IoError, IoErrorKind};
 use gear_core::id::{Epoch, Token};
 use gear_core::time::{Duration, Time, WallTime};
 
-use super::batch::{BatchId, Command, Reply};
+use super::batch::{BatchId, Command, Known, Reply};
 use super::staged::{Delivery, Staged};
 use super::state::{SavedBatch, SinkState, WHAT};
 use crate::faults::{BatchFault, Faults};
@@ -78,6 +78,7 @@ pub(crate) struct Batches<F> {
     pub(crate) layout: Vec<u8>,
     /// See [`Writer::identify`](super::Writer::identify).
     output_id: Option<String>,
+    is_restored: bool,
     /// The id of the last batch that this start has sealed.
     last: BatchId,
     /// Records that are not in a segment yet. Bytes after `buffered` are of a record that failed.
@@ -110,6 +111,7 @@ impl<F: Faults> Batches<F> {
             batching,
             layout,
             output_id: None,
+            is_restored: false,
             last: BatchId { index: task.index, start, number: 0, epoch: Epoch(0) },
             buffer: Vec::new(),
             buffered: 0,
@@ -153,7 +155,7 @@ impl<F: Faults> Batches<F> {
         let SinkState { place, output_id, layout, forgotten, batches, .. } =
             SinkState::decode(&pending.bytes)?;
         // Another place may be the same output under a new name. The writer finds that out.
-        self.output_id = output_id;
+        (self.output_id, self.is_restored) = (output_id, true);
         if place != self.batching.place && !batches.is_empty() {
             return Err(format!(
                 "the sink now writes to `{}`, but committed output for `{place}` may not be there \
@@ -175,8 +177,8 @@ impl<F: Faults> Batches<F> {
     }
 
     fn check_request(&self) -> gear_core::effect::IoRequest {
-        let output_id = self.output_id.as_deref();
-        let command = Command { batch: None, layout: &self.layout, output_id, memory: None };
+        let known = Known { is_restored: self.is_restored, output_id: self.output_id.as_deref() };
+        let command = Command { batch: None, layout: &self.layout, known, memory: None };
         command.request(&self.batching.service, Blob::default())
     }
 
@@ -327,9 +329,9 @@ impl<F: Faults> Batches<F> {
     fn next_request(&mut self, io: &IoQueue) -> Request {
         let under_way = self.delivery.as_mut().zip(self.queue.front_mut());
         let (delivery, batch) = under_way.expect("the first batch is being delivered");
-        let (output_id, memory) =
-            (self.output_id.as_deref(), io.memory().map(|it| it / MEMORY_PARTS));
-        let command = Command { batch: None, layout: &self.layout, output_id, memory };
+        let known = Known { is_restored: self.is_restored, output_id: self.output_id.as_deref() };
+        let memory = io.memory().map(|it| it / MEMORY_PARTS);
+        let command = Command { batch: None, layout: &self.layout, known, memory };
         delivery.next_request(batch, &self.batching.service, command)
     }
 

@@ -21,7 +21,7 @@ use gear_core::id::{Epoch, Token};
 
 use super::{Failure, Refused};
 use crate::faults::{Faults, NoFaults};
-use batch::{Batch, Command, Reply};
+use batch::{Batch, Command, Known, Reply};
 use batches::{Batches, Batching};
 use state::SinkState;
 
@@ -70,12 +70,9 @@ pub trait Writer: Send + Sync + 'static {
 
     /// Takes the place of [`Self::check`] for an output that is right only with all earlier
     /// records, such as a copy of a table. It returns an id that a new output at the same place
-    /// would not have. Checkpoints keep that, and later starts get it as `known`, also if
+    /// would not have. Checkpoints keep that, and later starts get it in `known`, also if
     /// [`Self::place`] has changed.
-    fn identify(
-        &self,
-        known: Option<&str>,
-    ) -> impl Future<Output = Result<Option<String>, Failure>> {
+    fn identify(&self, known: Known<'_>) -> impl Future<Output = Result<Option<String>, Failure>> {
         let _ = known;
         async { self.check().await.map(|()| None) }
     }
@@ -368,7 +365,7 @@ impl<W: Writer> Connection for Deliverer<W> {
         let called = crate::kit::call(self.timeout, async {
             match &command.batch(body) {
                 Some(batch) => self.writer.deliver(batch).await.map(|()| None),
-                None => self.writer.identify(command.output_id).await,
+                None => self.writer.identify(command.known).await,
             }
         });
         let output_id = called.map_err(|failure| failure.into_io_error(&self.name))?;

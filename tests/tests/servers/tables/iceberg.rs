@@ -209,9 +209,12 @@ fn a_copy_that_was_dropped_while_its_job_was_down_is_not_made_again_in_part() {
         items.await_equal(&mut job);
         assert!(job.wait_until(|| is_copy(&items, "rows.dropped")), "{}", job.err());
         assert!(!job.err().contains("has rows from before"), "{}", job.err());
+        assert!(!job.err().contains("only later rows"), "{}", job.err());
     };
     copy(&[], "");
     copy(&[], "UPDATE items SET user_id = 7");
+    python::<()>(&items.services, &["remove", "shop.dropped"]);
+    start(&[]).wait_for_err("only later rows");
     python::<()>(&items.services, &["remove", "rows.dropped"]);
     let _ = start(&[]).wait().refused(&["rows.dropped", "was dropped", "--fresh"]);
     copy(&["--fresh"], "UPDATE items SET user_id = 8 WHERE id = 1");

@@ -18,6 +18,7 @@ use super::Bug;
 use crate::commit::{Mark, Transactions, random};
 use crate::entry::{PATH_ID, POSITION_DELETES};
 use crate::metadata::Metadata;
+use crate::target::{Sealed, Target};
 use crate::tests::is_full;
 use crate::{Table, UpsertWriter, rest};
 
@@ -59,9 +60,20 @@ fn try_deliver<T: Record>(
     writer: &UpsertWriter<T>,
     records: &[T::View<'_>],
 ) -> Result<(), Failure> {
-    let mark = Mark { writer: random().to_string(), batch: 1 };
-    let staged = stage(writer, records);
-    wait(writer.target.deliver_to(lake, Some("u"), &mark, &writer.layout(), &staged, None))
+    wait(deliver_as(&random().to_string(), lake, &writer.target, writer, records))
+}
+
+/// Delivers the first batch of a start. `writer` may be of an earlier version than `target`.
+async fn deliver_as<T: Record>(
+    start: &str,
+    catalog: &impl Transactions,
+    target: &Target,
+    writer: &UpsertWriter<T>,
+    records: &[T::View<'_>],
+) -> Result<(), Failure> {
+    let mark = &Mark { writer: start.into(), batch: 1 };
+    let (layout, staged) = (&writer.layout(), &stage(writer, records));
+    target.deliver_to(catalog, Sealed { mark, uuid: Some("u"), layout, staged }, None).await
 }
 
 #[track_caller]
@@ -211,11 +223,18 @@ fn rows_keep_their_values_when_columns_are_renamed_widened_moved_dropped_and_add
 
     // A batch of the old version still waits when a column is dropped.
     lake.alter(|columns| _ = columns.split_off(4));
-    let mark = Mark { writer: "old".into(), batch: 1 };
-    wait(new.target.deliver_to(&lake, None, &mark, &old.layout(), &stage(&old, &[wide(2)]), None))
-        .unwrap();
+    wait(deliver_as("old", &lake, &new.target, &old, &[wide(2)])).unwrap();
     assert_eq!(lake.lines()[0], "{gone: 5, key: 2, price: -1.50, size: 0.5}");
     assert!(lake.scan().len() == 2 && new.take_warnings()[0].contains("`tags`"));
+}
+
+#[test]
+fn a_waiting_batch_gives_no_advice_to_add_a_field_that_the_job_has_now() {
+    let old = table(&["f0"]).upsert::<(i64, i64)>().into_writer().unwrap();
+    let new = table(&["f0"]).upsert::<(i64, i64, Option<i64>)>().into_writer().unwrap();
+    let lake = Lake::new(&new.target);
+    wait(deliver_as("old", &lake, &new.target, &old, &[(1, 2)])).unwrap();
+    assert_eq!((lake.scan().len(), new.take_warnings()), (1, vec![]));
 }
 
 #[test]
@@ -266,11 +285,8 @@ fn a_table_that_is_dropped_or_replaced_during_a_delivery_gets_no_commit_and_stop
     {
         let (writer, lake) = (items(), Lake::new(&items().target));
         deliver(&lake, &writer, &inserts([1, 2], "a"));
-        let (catalog, layout) = (Replaced(&lake, loads.into(), uuid), writer.layout());
-        let (mark, staged) =
-            (Mark { writer: "w".into(), batch: 1 }, stage(&writer, &inserts([1], "b")));
-        let deliver =
-            || writer.target.deliver_to(&catalog, Some("u"), &mark, &layout, &staged, None);
+        let (catalog, rows) = (Replaced(&lake, loads.into(), uuid), inserts([1], "b"));
+        let deliver = || deliver_as("w", &catalog, &writer.target, &writer, &rows);
         let stop = (0..2).find_map(|_| wait(deliver()).err().filter(Failure::is_final)).unwrap();
         assert!(stop.to_string().contains("only later changes"), "{stop}");
     }

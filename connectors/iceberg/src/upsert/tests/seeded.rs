@@ -102,12 +102,9 @@ impl World {
     async fn deliver(&self) {
         let writer = items();
         for index in self.delivered.get().saturating_sub(1)..BATCHES {
-            let (staged, layout) = (stage(&writer, &self.batches[index]), writer.layout());
             // As if the task had started again for each batch: no later mark covers a missing one.
-            let mark = Mark { writer: index.to_string(), batch: 1 };
-            while let Err(failure) =
-                writer.target.deliver_to(self, Some("u"), &mark, &layout, &staged, None).await
-            {
+            let (start, rows) = (index.to_string(), &self.batches[index]);
+            while let Err(failure) = deliver_as(&start, self, &writer.target, &writer, rows).await {
                 assert!(!failure.is_final(), "{failure}");
             }
             self.apply(index + 1);
