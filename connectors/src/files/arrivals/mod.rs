@@ -32,13 +32,6 @@ const RETRY_MAX: Duration = Duration::from_secs(600);
 const UNREADABLE_MAX: usize = 1_000;
 /// A file that has not grown for this long is tried, although it does not look whole.
 const UNFINISHED_MAX: Duration = Duration::from_secs(60);
-/// How errors end for a source that stops at them. This one needs no restart.
-const ADVICE_TO_RESTART: [&str; 4] = [
-    ", and start over with --fresh",
-    ", or start over with --fresh",
-    ", then start the job again",
-    "; start the job again when the file can be read",
-];
 
 /// False for a file that its writer has not finished.
 type IsWhole = fn(&FileInfo, &mut dyn Files) -> bool;
@@ -244,7 +237,6 @@ impl Arrivals {
         if self.keeps_order {
             return Err(reason.to_owned());
         }
-        let reason = ADVICE_TO_RESTART.into_iter().fold(reason, str::trim_end_matches);
         self.open.remove(&path);
         let pause = self.unreadable.get(&path).map_or(RETRY_MIN, |it| RETRY_MAX.min(2 * it.pause));
         let unreadable = Unreadable { pause, next: Some((cx.now + pause, partition)) };

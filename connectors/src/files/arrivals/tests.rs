@@ -40,7 +40,7 @@ impl Bucket {
         let said: Vec<_> = std::iter::from_fn(|| self.reader.notice()).collect();
         assert_eq!(said.len(), warnings.len(), "{said:?}");
         assert!(warnings.iter().all(|it| said.concat().contains(it)), "{said:?}");
-        assert!(!said.concat().contains("--fresh"), "{said:?}");
+        assert!(!["--fresh", "job again"].iter().any(|it| said.concat().contains(it)), "{said:?}");
     }
 }
 

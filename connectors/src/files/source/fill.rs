@@ -256,7 +256,7 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
         let form = match form {
             Ok(form) => form,
             Err(kind) if may_skip => return self.skip_refused(kind, cx).map(Some),
-            Err(kind) => return Err(ReadError::Final(format!("{path}: {}", refused(kind)))),
+            Err(kind) => return Err(ReadError::refused(format!("{path}: {}", refused(kind)))),
         };
         let cursor = self.parts.current().cursor();
         let is_skipped = matches!(form, Form::Coded { compression: Some(_) })

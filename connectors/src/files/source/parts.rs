@@ -260,7 +260,8 @@ impl Parts {
             let mut partition = part.partition(&[]);
             // Without a position, a corrected object can take its place.
             partition.position.take_if(|_| part.cursor().offset == 0);
-            self.arrivals.fail(partition, &error.text(), cx)?;
+            let reason = if self.arrivals.keeps_order { error.text() } else { error.reason() };
+            self.arrivals.fail(partition, &reason, cx)?;
         } else {
             self.arrivals.end(&part.cursor().path);
         }

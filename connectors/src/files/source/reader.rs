@@ -379,7 +379,7 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
 
     /// The text of an error, for the user. Notes whether another try can help.
     pub(crate) fn failed(&mut self, error: ReadError) -> String {
-        self.has_failed_for_good |= matches!(error, ReadError::Final(_));
+        self.has_failed_for_good |= error.is_final();
         error.text()
     }
 

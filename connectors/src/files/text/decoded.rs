@@ -467,7 +467,7 @@ impl Coded {
         };
         format!(
             "the record that begins {location} {what} (byte {at} of the text); repair the file, or \
-             leave it out of the source's pattern, and start over with --fresh"
+             leave it out of the source's pattern"
         )
     }
 
@@ -552,7 +552,7 @@ impl Coded {
 pub(crate) fn refused(kind: &str) -> String {
     format!(
         "the file is {kind}, which cannot be read as lines; convert it to text, or leave it out of \
-         the source's pattern, and start over with --fresh"
+         the source's pattern"
     )
 }
 

@@ -9,6 +9,10 @@ pub(crate) enum ReadError {
     Unavailable(IoError),
     /// This user may not read the file.
     Denied(IoError),
+    /// Another error of the file system.
+    Io(IoError),
+    /// The content of the file is wrong. The reason ends with what to do about the file.
+    Content { reason: String, is_final: bool },
     /// The task fails, with the text for the user. Another try may help: another node may have the
     /// file, or its writer may not have finished it.
     Failed(String),
@@ -17,14 +21,31 @@ pub(crate) enum ReadError {
 }
 
 impl ReadError {
-    /// The text for the user.
+    pub(crate) const fn refused(reason: String) -> Self {
+        Self::Content { reason, is_final: true }
+    }
+
+    pub(crate) const fn is_final(&self) -> bool {
+        matches!(self, Self::Final(_) | Self::Content { is_final: true, .. })
+    }
+
+    /// The text for the user of a job that stops.
     pub(crate) fn text(self) -> String {
+        let restart = match self {
+            Self::Denied(_) => ", then start the job again",
+            Self::Io(_) => "; start the job again when the file can be read",
+            Self::Content { .. } => ", and start over with --fresh",
+            Self::Unavailable(_) | Self::Failed(_) | Self::Final(_) => "",
+        };
+        self.reason() + restart
+    }
+
+    /// The text for the user of a job that retries the file.
+    pub(crate) fn reason(self) -> String {
         match self {
-            Self::Unavailable(error) => error.to_string(),
-            Self::Denied(error) => {
-                format!("{error}; give this user the right to read it, then start the job again")
-            }
-            Self::Failed(reason) | Self::Final(reason) => reason,
+            Self::Unavailable(error) | Self::Io(error) => error.to_string(),
+            Self::Denied(error) => format!("{error}; give this user the right to read it"),
+            Self::Content { reason, .. } | Self::Failed(reason) | Self::Final(reason) => reason,
         }
     }
 }
@@ -54,10 +75,10 @@ impl CodedError {
         let (reason, advice) = match &mut self {
             Self::Io(_) => return self,
             Self::Refused(reason) => (reason, "; convert it to text"),
-            Self::Damaged(reason) => (reason, "; start the job again when the file is complete"),
+            Self::Damaged(reason) => (reason, "; try again when the file is complete"),
         };
         *reason += advice;
-        *reason += ", or leave the file out of the source's pattern, and start over with --fresh";
+        *reason += ", or leave the file out of the source's pattern";
         self
     }
 
@@ -65,8 +86,10 @@ impl CodedError {
     pub(crate) fn of(self, path: &str) -> ReadError {
         match self {
             Self::Io(error) => read_error(error, 0),
-            Self::Refused(reason) => ReadError::Final(format!("{path}: {reason}")),
-            Self::Damaged(reason) => ReadError::Failed(format!("{path}: {reason}")),
+            Self::Refused(reason) => ReadError::refused(format!("{path}: {reason}")),
+            Self::Damaged(reason) => {
+                ReadError::Content { reason: format!("{path}: {reason}"), is_final: false }
+            }
         }
     }
 }
@@ -80,7 +103,7 @@ pub(crate) fn read_error(error: IoError, offset: u64) -> ReadError {
             "{error}: the file disappeared before the job had read it from byte {offset} on; put \
              it back, or start over with --fresh"
         )),
-        _ => ReadError::Failed(format!("{error}; start the job again when the file can be read")),
+        _ => ReadError::Io(error),
     }
 }
 

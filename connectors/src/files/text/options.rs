@@ -233,17 +233,16 @@ impl TextOptions {
             Piece::Lines => first_row(&text, &coded.take_records(), self.framing),
             Piece::Nothing => None,
             Piece::TooLong(..) | Piece::Later => {
-                return Err(ReadError::Final(format!(
+                return Err(ReadError::refused(format!(
                     "{path}: the first row is longer than {max} bytes, so it names no columns; \
-                     leave the file out of the source's pattern, and start over with --fresh"
+                     leave the file out of the source's pattern"
                 )));
             }
         };
         if L::IS_TEXT && header.is_some_and(|header| str::from_utf8(header).is_err()) {
-            return Err(ReadError::Final(format!(
+            return Err(ReadError::refused(format!(
                 "{path}: the names of its columns are not UTF-8; name the file's encoding with \
-                 `.encoding(..)` of the source, or convert the file with `iconv`, and start over \
-                 with --fresh"
+                 `.encoding(..)` of the source, or convert the file with `iconv`"
             )));
         }
         if header.is_none() && is_followed {
