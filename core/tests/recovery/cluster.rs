@@ -2,25 +2,21 @@
 //! disk.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 
 use gear_core::api::files::NoFiles;
-use gear_core::app::{
-    AppMaster, AppPlan, Outcome, Placement, QuarantineReply, QuarantineRequest, plan_job,
-};
-use gear_core::checkpoint::Identity;
+use gear_core::app::{AppMaster, Outcome, QuarantineReply, QuarantineRequest};
 use gear_core::control::Address;
 use gear_core::effect::{Effect, IoError, IoErrorKind, IoRequest, Place, StoreRequest};
-use gear_core::executor::{Activity, Executor, Program};
+use gear_core::executor::{Activity, Executor};
 use gear_core::flow::chain::push::Unguarded;
 use gear_core::host::Faults;
 use gear_core::id::{AppTerm, ExecutorId, TaskId, Token};
 use gear_core::message::{Input, Message};
 use gear_core::random::Random;
-use gear_core::task::{QuarantineGroup, QuarantinePolicy, TaskOptions, World};
-use gear_core::time::{Duration, Time, WallTime};
+use gear_core::task::{QuarantineGroup, World};
+use gear_core::time::{Time, WallTime};
 
-use crate::job::{Numbers, job};
+use crate::job::{Numbers, job, plan, program, write};
 use gear_core::dsl::Job;
 
 /// A process: an app master with its number, or an executor.
@@ -104,22 +100,13 @@ impl<F: Faults> Cluster<F> {
         cluster
     }
 
-    fn plan(&self) -> AppPlan {
-        let job = (self.job)(self.numbers);
-        let identity = Identity { app: "app".into(), digest: 1, arguments: String::new() };
-        let placement = Placement::on_executors(&job.graph, self.wanted);
-        let plan = plan_job(&job, identity, self.masters as u64, placement, &mut NoFiles);
-        let mut plan = plan.expect("the sources are known");
-        plan.term = Some(AppTerm(self.masters as u64));
-        plan.epoch_interval = Some(Duration::from_millis(100));
-        plan
-    }
-
     /// Starts a new app master. The present one is left behind.
     pub(crate) fn start_master(&mut self) -> Who {
         self.masters += 1;
         let who = Who::Master(self.masters);
-        let machine = Machine::Master(Box::new(AppMaster::new(self.plan())));
+        let mut plan = plan(&(self.job)(self.numbers), self.masters as u64, self.wanted);
+        plan.term = Some(AppTerm(self.masters as u64));
+        let machine = Machine::Master(Box::new(AppMaster::new(plan)));
         let mut inbox = VecDeque::from([Input::Start]);
         inbox.push_back(Input::Executors { granted: self.granted.clone() });
         for executor in &self.granted {
@@ -188,10 +175,7 @@ impl<F: Faults> Cluster<F> {
     pub(crate) fn launch(&mut self) {
         let id = ExecutorId(self.next);
         self.next += 1;
-        let options = TaskOptions { align: true, quarantine: QuarantinePolicy::Keep };
-        let job = (self.job)(self.numbers);
-        let program = Program { graph: job.graph, factories: job.factories, options };
-        let executor = Executor::new(id, Arc::new(program), 0);
+        let executor = Executor::new(id, program((self.job)(self.numbers)), 0);
         let machine = Machine::Executor(Box::new(executor), None);
         self.nodes.insert(Who::Executor(id), Node { machine, inbox: VecDeque::new(), due: None });
         self.granted.insert(id);
@@ -381,33 +365,12 @@ impl<F: Faults> Cluster<F> {
             let reason = "the disk is full".to_owned();
             Err(IoError { path: "disk".into(), reason, kind: IoErrorKind::Full })
         } else {
-            self.write(request).map(|()| Vec::new())
+            write(&mut self.files, request)
         };
         if let Some(node) = self.nodes.get_mut(&who) {
             node.inbox.push_back(Input::IoDone { task, token, result });
         }
         true
-    }
-
-    fn write(&mut self, request: IoRequest) -> Result<(), IoError> {
-        match request {
-            IoRequest::Write { path, bytes, .. } => {
-                self.files.insert(path, bytes);
-            }
-            IoRequest::Publish { from, to } => match self.files.remove(&from) {
-                Some(bytes) => {
-                    self.files.insert(to, bytes);
-                }
-                None if self.files.contains_key(&to) => {}
-                None => {
-                    let reason = "there is no such file".to_owned();
-                    return Err(IoError { path: from, reason, kind: IoErrorKind::NotFound });
-                }
-            },
-            IoRequest::Sync { .. } => {}
-            other => panic!("the sink of this job does not ask for {other:?}"),
-        }
-        Ok(())
     }
 
     fn step_clock(&mut self) -> bool {

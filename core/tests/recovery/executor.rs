@@ -11,7 +11,7 @@ use gear_core::clock::Watermarks;
 use gear_core::dag::Partitioner;
 use gear_core::dsl::{App, GraphBuilder, Job, Settings};
 use gear_core::effect::{Effect, Place, StoreReply, StoreRequest};
-use gear_core::executor::{Activity, Executor, Program};
+use gear_core::executor::{Activity, Executor};
 use gear_core::flow::batch::Batch;
 use gear_core::flow::chain::push::{Guard, Pause};
 use gear_core::host::NoFaults;
@@ -20,10 +20,10 @@ use gear_core::message::{
     Barrier, Deployment, EpochStart, Input, Item, Message, Partition, TaskDeployment, TaskPhase,
     TaskReport,
 };
-use gear_core::task::{QuarantinePolicy, TaskOptions, World};
+use gear_core::task::World;
 use gear_core::time::{Duration, EventTime, Time, WallTime, seconds};
 
-use crate::job::{Numbers, epochs, job};
+use crate::job::{Numbers, epochs, job, program};
 
 const HERE: ExecutorId = ExecutorId(0);
 const ELSEWHERE: ExecutorId = ExecutorId(1);
@@ -74,10 +74,9 @@ impl Rig {
 
     /// An executor whose tasks can hold this many bytes together.
     fn within(memory: usize, job: Job, pause: Pause) -> Self {
-        let options = TaskOptions { align: true, quarantine: QuarantinePolicy::Keep };
-        let program = Program { graph: job.graph, factories: job.factories, options };
+        let program = program(job);
         let graph = Some(program.graph.digest());
-        let (executor, now) = (Executor::new(HERE, Arc::new(program), memory), Time::ZERO);
+        let (executor, now) = (Executor::new(HERE, program, memory), Time::ZERO);
         Self { executor, fx: Vec::new(), pause, now, graph }
     }
 

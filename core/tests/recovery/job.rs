@@ -1,16 +1,21 @@
 //! A job whose output is known, with its sources and sinks.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use gear_core::api::files::Files;
+use gear_core::api::files::{Files, NoFiles};
 use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
 use gear_core::api::{Owned, Record};
+use gear_core::app::{AppPlan, Placement, plan_job};
+use gear_core::checkpoint::Identity;
 use gear_core::dsl::{App, Job, Settings};
-use gear_core::effect::{IoError, IoRequest};
+use gear_core::effect::{IoError, IoErrorKind, IoRequest};
+use gear_core::executor::Program;
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
 use gear_core::message::{Partition, Pending};
+use gear_core::task::{QuarantinePolicy, TaskOptions};
 use gear_core::time::{Duration, EventTime};
 
 /// The folder of the visible output.
@@ -233,4 +238,43 @@ pub(crate) fn visible(files: &BTreeMap<String, Vec<u8>>) -> BTreeMap<(String, Ve
         }
     }
     rows
+}
+
+pub(crate) fn plan(job: &Job, incarnation: u64, executors: u32) -> AppPlan {
+    let identity = Identity { app: "app".into(), digest: 1, arguments: String::new() };
+    let placement = Placement::on_executors(&job.graph, executors);
+    let mut plan =
+        plan_job(job, identity, incarnation, placement, &mut NoFiles).expect("it has sources");
+    plan.epoch_interval = Some(Duration::from_millis(100));
+    plan
+}
+
+pub(crate) fn program(job: Job) -> Arc<Program> {
+    let options = TaskOptions { align: true, quarantine: QuarantinePolicy::Keep };
+    Arc::new(Program { graph: job.graph, factories: job.factories, options })
+}
+
+/// Performs a request of the job's sink.
+pub(crate) fn write(
+    files: &mut BTreeMap<String, Vec<u8>>,
+    request: IoRequest,
+) -> Result<Vec<u8>, IoError> {
+    match request {
+        IoRequest::Write { path, bytes, .. } => {
+            files.insert(path, bytes);
+        }
+        IoRequest::Publish { from, to } => match files.remove(&from) {
+            Some(bytes) => {
+                files.insert(to, bytes);
+            }
+            None if files.contains_key(&to) => {}
+            None => {
+                let reason = "there is no such file".to_owned();
+                return Err(IoError { path: from, reason, kind: IoErrorKind::NotFound });
+            }
+        },
+        IoRequest::Sync { .. } => {}
+        other => panic!("the sink of this job does not ask for {other:?}"),
+    }
+    Ok(Vec::new())
 }

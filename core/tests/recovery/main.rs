@@ -5,6 +5,7 @@ mod cluster;
 mod earlier;
 mod executor;
 mod faults;
+mod hosted;
 mod job;
 mod random;
 mod replays;

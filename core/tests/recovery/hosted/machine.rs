@@ -7,11 +7,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use gear_core::api::files::NoFiles;
-use gear_core::app::{AppPlan, Placement, plan_job};
-use gear_core::checkpoint::Identity;
+use gear_core::app::AppPlan;
 use gear_core::control::{Address, LaunchOrder, ProcessId, Reply, Request, Resources, Role};
 use gear_core::dsl::Job;
-use gear_core::effect::{IoError, IoErrorKind, IoRequest, StoreReply, StoreRequest};
+use gear_core::effect::{IoError, IoErrorKind, StoreReply, StoreRequest};
 use gear_core::executor::{Activity, PreparedState, Program};
 use gear_core::flow::chain::push::{CurrentTurn, Guard};
 use gear_core::host::process::{
@@ -23,11 +22,11 @@ use gear_core::host::{
 };
 use gear_core::id::{ConnectionId, Incarnation, NodeId, RequestId, TaskId};
 use gear_core::master::quorum::Formation;
-use gear_core::task::{QuarantinePolicy, TaskOptions, World};
+use gear_core::task::World;
 use gear_core::time::{Duration, Time, WallTime};
 
-use crate::job::{Numbers, job};
-use crate::memory::Measured;
+use super::memory::Measured;
+use crate::job::{Numbers, job, plan, program, write};
 
 const CLUSTER: u64 = 4;
 
@@ -169,12 +168,8 @@ impl Machine {
         let job = (self.job)(self.numbers);
         let hosted: Box<dyn Process> = match process.role {
             Role::AppMaster(_) => {
-                let identity = Identity { app: "app".into(), digest: 1, arguments: String::new() };
                 let masters = [(NodeId(1), Address("node-1".into()))].into();
-                let placement = Placement::on_executors(&job.graph, order.spec.executors);
-                let plan = plan_job(&job, identity, 0, placement, &mut NoFiles);
-                let mut plan = plan.expect("the sources are known");
-                plan.epoch_interval = Some(Duration::from_millis(100));
+                let mut plan = plan(&job, 0, order.spec.executors);
                 let refused = order.spec.name == REFUSED;
                 if refused {
                     // Without an input, there is no plan.
@@ -187,9 +182,7 @@ impl Machine {
                 })
             }
             Role::Executor(_) => {
-                let options = TaskOptions { align: true, quarantine: QuarantinePolicy::Keep };
-                let program = Program { graph: job.graph, factories: job.factories, options };
-                let program = Arc::new(program);
+                let program = program(job);
                 let state = self.read_ahead(&order, &program);
                 let watchdog = Box::new(PulseProcess::new(CLUSTER, &order));
                 let address = Address(format!("watchdog-{id}"));
@@ -359,8 +352,7 @@ impl Machine {
                         let reason = "the file system is read-only".to_owned();
                         Err(IoError { path: "out".into(), reason, kind: IoErrorKind::Denied })
                     } else {
-                        self.write(request);
-                        Ok(Vec::new())
+                        Ok(write(&mut self.files, request).expect("staged files stay"))
                     };
                     self.hear(id, ProcessInput::IoDone { task, token, result });
                 }
@@ -422,22 +414,6 @@ impl Machine {
             names.iter_mut().for_each(|name| *name = name[folder.len() + 1..].to_owned());
         }
         reply
-    }
-
-    fn write(&mut self, request: IoRequest) {
-        match request {
-            IoRequest::Write { path, bytes, .. } => {
-                self.files.insert(path, bytes);
-            }
-            IoRequest::Publish { from, to } => match self.files.remove(&from) {
-                Some(bytes) => {
-                    self.files.insert(to, bytes);
-                }
-                None => assert!(self.files.contains_key(&to), "{from} is to be published"),
-            },
-            IoRequest::Sync { .. } => {}
-            other => panic!("the sink of this job does not ask for {other:?}"),
-        }
     }
 
     fn disk(&mut self, id: u64, request: DiskRequest) -> DiskReply {

@@ -1,8 +1,6 @@
 //! The processes of a cluster as their drivers see them: commands, metrics, and what operators can
 //! do to a running app.
 
-#[path = "../recovery/job.rs"]
-mod job;
 mod machine;
 mod memory;
 
@@ -17,8 +15,9 @@ use gear_core::limits::{BUSY_MAX, FILE_READ_MAX, GRACE};
 use gear_core::master::duties::TERMS_PER_APP;
 use gear_core::task::QuarantineGroup;
 use gear_core::time::Duration;
-use job::{Numbers, OUT, expected, visible};
 use machine::{Machine, REFUSED};
+
+use crate::job::{Numbers, OUT, expected, visible};
 
 const NUMBERS: Numbers = Numbers { partitions: 2, len: 300 };
 

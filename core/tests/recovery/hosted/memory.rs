@@ -11,9 +11,9 @@ use gear_core::limits::WAITING_MEMORY_PARTS;
 use gear_core::task::World;
 use gear_core::time::Time;
 
+use super::machine::Machine;
+use super::{finish, spec, status, submit};
 use crate::job::{KEYS, Numbers, epochs, expected, visible};
-use crate::machine::Machine;
-use crate::{finish, spec, status, submit};
 
 /// An executor that says how much can wait on the channels from others.
 pub(crate) struct Measured {
