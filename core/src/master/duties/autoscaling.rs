@@ -55,7 +55,7 @@ pub(super) fn may_scale(id: AppId, state: &State) -> bool {
 /// The executors of an app. One that moves to another node counts once: its replacement may wait
 /// for room that only a step down will free.
 fn granted(app: &App) -> impl Iterator<Item = (ExecutorId, &Assignment)> {
-    let is_gone = |old: ExecutorId| app.executors.get(old.0.into()).is_none();
+    let is_gone = |old: ExecutorId| app.executors.is_gone(old.0.into());
     app.executors().filter(move |(_, it)| it.replaces.is_none_or(is_gone))
 }
 
