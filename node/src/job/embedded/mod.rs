@@ -229,11 +229,14 @@ pub enum RunError {
     },
 }
 
+fn is_url(folder: &Path) -> bool {
+    folder.to_string_lossy().contains("://")
+}
+
 /// The whole path of a state folder: cron and systemd start jobs in other folders than their users.
 /// The URL of a folder in a checkpoint store stays as it is.
 fn whole(folder: &Path) -> String {
-    let is_url = folder.to_str().is_some_and(|folder| folder.contains("://"));
-    let path = if is_url { None } else { std::path::absolute(folder).ok() };
+    let path = if is_url(folder) { None } else { std::path::absolute(folder).ok() };
     path.as_deref().unwrap_or(folder).display().to_string()
 }
 
@@ -258,7 +261,7 @@ pub(crate) fn run_with(
     let name = &job.graph.name;
     let folder = state_folder(name, options);
     // Not an error, because such a folder may hold the state of an earlier run.
-    if folder.to_string_lossy().contains("://") {
+    if is_url(&folder) {
         let text = "--state takes no URL, so it names a folder on this machine; to keep the state \
                     in S3 or HDFS, give the URL to --checkpoints";
         notice(Level::Warning, text);
