@@ -6,6 +6,7 @@ use core::fmt::{self, Debug, Formatter};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::api::record::{Malformed, Owned, Record, Ref};
+use crate::api::text::{owned_text, text_of};
 use crate::time::{EventTime, WallTime};
 
 /// A record type that can be the key of a state. Derive it for a struct whose fields are keys.
@@ -296,7 +297,7 @@ impl Key for Ref<str> {
 
     #[inline]
     fn load<'a>(stored: &'a StoredBytes, arena: &'a KeyArena) -> &'a str {
-        core::str::from_utf8(stored.get(arena)).expect("a string was stored")
+        text_of(stored.get(arena)).expect("a string was stored")
     }
 
     #[inline(always)]
@@ -322,7 +323,7 @@ impl Key for alloc::string::String {
 
     #[inline(always)]
     fn load<'a>(stored: &'a StoredBytes, arena: &'a KeyArena) -> Self {
-        Self::from(Ref::<str>::load(stored, arena))
+        owned_text(Ref::<str>::load(stored, arena))
     }
 
     #[inline(always)]

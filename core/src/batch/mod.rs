@@ -1,5 +1,6 @@
 //! Batches: encoded records one behind the other, as they travel between tasks.
 
+pub(crate) mod inlined;
 pub(crate) mod prefetch;
 
 use alloc::string::{String, ToString};
@@ -161,16 +162,12 @@ impl Batch {
         records: &mut ArrayVec<Taken<T::View<'a>>, N>,
     ) -> Result<(), String> {
         let mut reader = self.reader(offset);
-        let mut wrong = None;
-        // Without link-time optimization, `push` would be a call that copies each record again.
-        records.extend((records.len()..N).map_while(
-            #[inline(always)]
-            |_| {
-                let (at, view) = reader.next::<T>().map_err(|it| wrong = Some(it)).ok()??;
-                Some(Taken { at, view, end: self.len() - reader.remaining() })
-            },
-        ));
-        wrong.map_or(Ok(()), |malformed| Err(malformed.to_string()))
+        while records.len() < N
+            && let Some((at, view)) = reader.next::<T>().map_err(|it| it.to_string())?
+        {
+            inlined::push(records, Taken { at, view, end: self.len() - reader.remaining() });
+        }
+        Ok(())
     }
 
     /// Reads the records from `offset` bytes on.

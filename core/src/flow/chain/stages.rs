@@ -9,7 +9,7 @@ use arrayvec::ArrayVec;
 
 use crate::api::either::Either;
 use crate::api::record::{Meta, Owned, Record, encoded};
-use crate::batch::Batch;
+use crate::batch::{Batch, inlined};
 use crate::clock::PartitionClocks;
 use crate::flow::chain::push::{
     Guard, Push, Quarantined, REPLAYED, ReplayOutcome, enter_here, guarded,
@@ -292,7 +292,7 @@ impl<'e, 'a, U: Record> Emitter<'e, 'a, U> {
         if self.waiting.is_full() {
             self.sink.take_all(&mut self.waiting);
         }
-        self.waiting.push(view);
+        inlined::push(&mut self.waiting, view);
     }
 
     /// Emits a record that borrows from something that does not live as long as the input record.

@@ -24,13 +24,14 @@ const LOOK_UP_PAGES: &[&str] =
 /// A counting allocator is an unsafe trait, a thread's processor time is a call of libc, the
 /// processor's hints are instructions, memory that processes share has to be mapped, only in C does
 /// librdkafka take records by their topic's handle and give many at once, a text that has been
-/// checked need not be checked again, a short one is copied without calls, and io_uring uses memory
-/// after its call has returned.
+/// checked need not be checked again, texts and records are copied without calls, and io_uring uses
+/// memory after its call has returned.
 const UNSAFE_FILES: &[&str] = &[
     "connectors/src/files/text/utf8.rs",
     "connectors/src/kafka/driver/fetched.rs",
     "connectors/src/kafka/driver/outlet.rs",
     "core/src/api/text.rs",
+    "core/src/batch/inlined.rs",
     "core/src/batch/prefetch.rs",
     "net/src/shared/memory.rs",
     "net/src/uring/operation.rs",

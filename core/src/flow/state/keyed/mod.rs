@@ -47,6 +47,7 @@ use crate::api::key::Key;
 use crate::api::process::Timer;
 use crate::api::record::Record;
 use crate::api::state::State;
+use crate::batch::inlined;
 use crate::fault::Fault;
 use crate::flow::logic::{Captured, SnapshotOrder};
 use crate::id::Epoch;
@@ -311,7 +312,7 @@ impl<K: Key, V: State, M, T: Key> PerKey<K, V, M, T> {
         for key in keys {
             let hash = K::hash(&key, 0);
             self.storage.request(hash, &key);
-            lookups.push(Lookup { key, hash, found: None });
+            inlined::push(lookups, Lookup { key, hash, found: None });
         }
         for Lookup { key, hash, found } in lookups.iter_mut() {
             *found = self.storage.guess(*hash, key).map(handle);

@@ -13,6 +13,7 @@ use super::PerWindow;
 use crate::api::key::Key;
 use crate::api::state::State;
 use crate::api::window::Window;
+use crate::batch::inlined;
 use crate::flow::state::panes::{Panes, WindowId};
 use crate::flow::state::storage::Storage;
 use crate::flow::state::table::AHEAD;
@@ -135,7 +136,7 @@ impl<K: Key, V: State> Slides<K, V> {
             for number in from..end.min(from + AHEAD) {
                 let hash = self.values.hash(slide.pane(number));
                 panes.prefetch(window, hash);
-                hashes.push(hash);
+                inlined::push(&mut hashes, hash);
             }
             hashes.iter().for_each(|hash| panes.prefetch_pane(window, *hash));
             for (number, hash) in (from..).zip(&hashes) {
