@@ -22,6 +22,7 @@ enum Job {
     #[cfg(feature = "parquet")]
     Parquet,
     Filter,
+    Stdin,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -42,6 +43,14 @@ fn job(app: &mut App<Options>) -> Result<()> {
             let key = |number: u64| (number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) % KEYS;
             app.source("keys", generate::from_fn(input.parse().expect("it is a number"), 2, key))
                 .key_by(|key| *key)
+                .count("counts")
+                .map("line", |(_, count)| count.to_string())
+                .sink("out", files::lines_sink::<String>(output));
+        }
+        Job::Stdin => {
+            app.source("lines", stdin::lines())
+                .map("length", |line| line.len() as u64)
+                .key_by(|length| *length)
                 .count("counts")
                 .map("line", |(_, count)| count.to_string())
                 .sink("out", files::lines_sink::<String>(output));
