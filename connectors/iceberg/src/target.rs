@@ -89,7 +89,7 @@ impl Target {
             session.create(request.map_err(Failure::stop)?).await?;
             if known.is_restored {
                 self.memory().warnings.push(format!(
-                    "the table `{}` did not exist when the job resumed, so it was created, and gets \
+                    "the table `{}` did not exist when the job resumed, so it is new, and gets \
                      only later rows; for all rows, drop it and start over with --fresh",
                     self.table.name
                 ));
