@@ -84,17 +84,12 @@ pub mod pages {
     pub struct StateEvolution;
     #[doc = include_str!("../../docs/guide/bad-records.md")]
     pub struct BadRecords;
-    // CSV, Protocol Buffers and Avro are features.
-    #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/connectors/formats.md")]
     pub struct Formats;
-    #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/connectors/csv.md")]
     pub struct Csv;
-    #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/connectors/protobuf.md")]
     pub struct Protobuf;
-    #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/connectors/avro.md")]
     pub struct Avro;
     #[doc = include_str!("../../docs/connectors/borrowing.md")]
@@ -111,26 +106,20 @@ pub mod pages {
     pub struct Folders;
     #[doc = include_str!("../../docs/connectors/object-stores.md")]
     pub struct ObjectStores;
-    #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/connectors/parquet.md")]
     pub struct Parquet;
-    #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/connectors/registry.md")]
     pub struct Registry;
     #[doc = include_str!("../../docs/connectors/debezium.md")]
     pub struct Debezium;
     #[doc = include_str!("../../docs/connectors/following-buckets.md")]
     pub struct FollowingBuckets;
-    #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/connectors/postgres.md")]
     pub struct Postgres;
-    #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/connectors/postgres-changes.md")]
     pub struct PostgresChanges;
-    #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/connectors/iceberg.md")]
     pub struct Iceberg;
-    #[cfg(feature = "services")]
     #[doc = include_str!("../../docs/connectors/iceberg-upserts.md")]
     pub struct IcebergUpserts;
     #[doc = include_str!("../../docs/connectors/your-own.md")]

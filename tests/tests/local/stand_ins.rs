@@ -14,7 +14,6 @@ use crate::accounts::failure;
 #[expect(dead_code, unreachable_pub, reason = "a program that is tested from within")]
 #[path = "../../../node/examples/kafka_counts.rs"]
 mod kafka_counts;
-#[cfg(feature = "services")]
 #[expect(dead_code, unreachable_pub, reason = "a program that is tested from within")]
 #[path = "../../../node/examples/orders.rs"]
 mod orders;
@@ -192,7 +191,6 @@ fn a_job_reads_the_simulated_time_and_an_assertion_of_a_judge_has_its_seed() {
     );
 }
 
-#[cfg(feature = "services")]
 mod tables {
     use std::collections::BTreeMap;
 

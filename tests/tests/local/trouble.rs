@@ -10,7 +10,6 @@ use gear_tests::words;
 const WORD_COUNT: &str = env!("CARGO_BIN_EXE_job_word_count");
 const HOSTILE: &str = env!("CARGO_BIN_EXE_job_hostile");
 
-#[cfg(feature = "services")]
 #[test]
 fn files_that_are_written_whole_end_early_if_the_memory_is_small() {
     let room = Room::new(env!("CARGO_BIN_EXE_job_lake"));
@@ -26,7 +25,6 @@ fn files_that_are_written_whole_end_early_if_the_memory_is_small() {
     );
 }
 
-#[cfg(feature = "services")]
 #[test]
 fn parquet_in_folders_that_records_choose_is_read_back() {
     let [writer, reader] = [(); 2].map(|()| Room::new(env!("CARGO_BIN_EXE_job_lake")));

@@ -285,3 +285,17 @@ fn strings_are_read_as_the_compiler_does() {
     ));
     assert!(!can_be("the folder {} is in use", "is in use ... folder"));
 }
+
+/// Cargo gives a test the path of a program even if it does not build that.
+#[test]
+fn the_tests_of_the_readme_start_no_program_that_needs_a_feature() {
+    let packages = gear_tidy::metadata().packages.iter().filter(|it| *it.name == "gear-tests");
+    let targets = packages.flat_map(|it| &it.targets).filter(|it| !it.required_features.is_empty());
+    let variables: Vec<_> = targets.map(|it| format!("\"CARGO_BIN_EXE_{}\"", it.name)).collect();
+    assert!(!variables.is_empty());
+    for entry in fs::read_dir(gear_tidy::root().join("tests/tests/local")).unwrap() {
+        let path = entry.unwrap().path();
+        let text = fs::read_to_string(&path).unwrap_or_default();
+        assert_eq!(variables.iter().find(|it| text.contains(*it)), None, "in {}", path.display());
+    }
+}
