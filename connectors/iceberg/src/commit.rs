@@ -60,8 +60,15 @@ pub(crate) struct Mark {
 }
 
 impl Mark {
+    const PREFIX: &str = "gear.";
+
     fn property(&self) -> String {
-        format!("gear.{}", self.writer)
+        format!("{}{}", Self::PREFIX, self.writer)
+    }
+
+    /// True if the table has a batch of any job.
+    pub(crate) fn is_any_in(table: &Metadata) -> bool {
+        table.properties.keys().any(|name| name.starts_with(Self::PREFIX))
     }
 
     /// Begins the names of new files. Nothing is ever replaced or deleted, because a commit that

@@ -21,7 +21,7 @@ pub(crate) struct Metadata {
     pub(crate) default_spec_id: i32,
     partition_specs: Vec<Value>,
     #[serde(default)]
-    properties: BTreeMap<String, String>,
+    pub(crate) properties: BTreeMap<String, String>,
     #[serde(default)]
     snapshots: Vec<Snapshot>,
     #[serde(default)]

@@ -87,18 +87,20 @@ impl Target {
         if self.table.creates && uuid.is_none() && session.find().await?.is_none() {
             let request = schema::of(typed, &self.table.partitions, &key);
             session.create(request.map_err(Failure::stop)?).await?;
-            if known.is_restored {
-                self.memory().warnings.push(format!(
-                    "the table `{}` did not exist when the job resumed, so it is new, and gets \
-                     only later rows; for all rows, drop it and start over with --fresh",
-                    self.table.name
-                ));
-            }
         }
         let table = session.load(uuid).await?;
         let files = Files::new(&table, typed).map_err(Failure::stop)?;
         storage::probe(&table.folder("metadata")).await?;
         if key.is_empty() {
+            // Another task, an earlier try or the user may have created the table.
+            if known.is_restored && !Mark::is_any_in(&table) {
+                self.memory().warnings.push(format!(
+                    "the job has resumed, and the table `{}` has none of its rows. If the table \
+                     was dropped meanwhile, it gets only later rows; for all rows, drop it and \
+                     start over with --fresh",
+                    self.table.name
+                ));
+            }
             return Ok(None);
         }
         Key::new(&table, &files.typed, &key).map_err(Failure::stop)?;
@@ -141,12 +143,11 @@ impl Target {
     pub(crate) async fn deliver_to(
         &self,
         catalog: &impl Transactions,
-        Sealed { mark, uuid, layout, staged }: Sealed<'_>,
+        Sealed { mark, uuid, layout: encoded, staged }: Sealed<'_>,
         memory: Option<usize>,
     ) -> Result<(), Failure> {
-        let is_of_this_version = layout == self.layout();
         let (layout, table) =
-            (Layout::decode(layout).map_err(Failure::stop)?, &catalog.load(uuid).await?);
+            (Layout::decode(encoded).map_err(Failure::stop)?, &catalog.load(uuid).await?);
         if mark.is_in(table)? {
             return Ok(());
         }
@@ -158,12 +159,15 @@ impl Target {
         let files = &Files::new(table, &typed).map_err(Failure::stop)?;
         let staged = narrow.as_deref().unwrap_or(staged);
         let delivery = Delivery { table, mark, files, staged, memory };
-        if is_of_this_version && !layout.key.is_empty() {
-            self.warn_of_omitted_columns(files);
-        }
         match &Key::fields(&typed, &layout.key).map_err(Failure::stop)?[..] {
             [] => append::append(catalog, &delivery).await?,
-            key => self.upsert(catalog, &delivery, key).await?,
+            key => {
+                // A batch of an earlier version may lack a field that the job has now.
+                if encoded == self.layout() {
+                    self.warn_of_omitted_columns(files);
+                }
+                self.upsert(catalog, &delivery, key).await?;
+            }
         }
         let warning = dropped_columns(&dropped, format_args!("the table `{}`", self.table.name));
         self.memory().warnings.extend(warning);

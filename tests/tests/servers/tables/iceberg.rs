@@ -208,6 +208,8 @@ fn a_copy_that_was_dropped_while_its_job_was_down_is_not_made_again_in_part() {
         let mut job = start(options);
         items.await_equal(&mut job);
         assert!(job.wait_until(|| is_copy(&items, "rows.dropped")), "{}", job.err());
+        let logged = || python::<serde_json::Value>(&items.services, &["read", "shop.dropped"]);
+        assert!(job.wait_until(|| !logged().is_empty()), "{}", job.err());
         assert!(!job.err().contains("has rows from before"), "{}", job.err());
         assert!(!job.err().contains("only later rows"), "{}", job.err());
     };

@@ -223,7 +223,9 @@ fn rows_keep_their_values_when_columns_are_renamed_widened_moved_dropped_and_add
 
     // A batch of the old version still waits when a column is dropped.
     lake.alter(|columns| _ = columns.split_off(4));
-    wait(deliver_as("old", &lake, &new.target, &old, &[wide(2)])).unwrap();
+    let (mark, staged) = (&Mark { writer: "old".into(), batch: 1 }, &stage(&old, &[wide(2)]));
+    let sealed = Sealed { mark, uuid: None, layout: &old.layout(), staged };
+    wait(new.target.deliver_to(&lake, sealed, None)).unwrap();
     assert_eq!(lake.lines()[0], "{gone: 5, key: 2, price: -1.50, size: 0.5}");
     assert!(lake.scan().len() == 2 && new.take_warnings()[0].contains("`tags`"));
 }
