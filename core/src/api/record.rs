@@ -7,7 +7,7 @@ use core::fmt::{Debug, Write as _};
 use core::marker::PhantomData;
 
 use crate::api::conversion::{Conversion, StoredType, skip};
-pub use crate::api::text::{append, owned_text};
+pub use crate::api::text::{append, append_text, owned_text};
 use crate::api::text::{overwrite, text_of};
 use crate::time::{EventTime, WallTime};
 

@@ -50,6 +50,13 @@ pub fn owned_text(text: &str) -> String {
 #[inline(always)]
 pub(crate) fn overwrite(target: &mut String, text: &str) {
     target.clear();
+    append_text(text, target);
+}
+
+/// Does what `String::push_str` does.
+#[doc(hidden)]
+#[inline(always)]
+pub fn append_text(text: &str, target: &mut String) {
     // SAFETY: it gets all bytes of a text, or none.
     append(text.as_bytes(), unsafe { target.as_mut_vec() });
 }
@@ -64,6 +71,12 @@ unsafe fn copy(bytes: &[u8], to: *mut u8) {
     // SAFETY: a word is not longer than the bytes, so each copy is within them and their room.
     unsafe {
         match len {
+            0 => {}
+            1..=3 => {
+                to.write(*from);
+                to.add(len / 2).write(*from.add(len / 2));
+                to.add(len - 1).write(*from.add(len - 1));
+            }
             4..=7 => {
                 to.copy_from_nonoverlapping(from, 4);
                 to.add(len - 4).copy_from_nonoverlapping(from.add(len - 4), 4);
@@ -87,11 +100,18 @@ unsafe fn copy(bytes: &[u8], to: *mut u8) {
 /// long for them as this check, which is inlined.
 #[inline(always)]
 pub(crate) fn text_of(bytes: &[u8]) -> Option<&str> {
-    if is_ascii(bytes) {
-        // SAFETY: ASCII is UTF-8.
+    if is_ascii(bytes) || is_utf8(bytes) {
+        // SAFETY: the bytes were checked just above, and ASCII is UTF-8.
         return Some(unsafe { core::str::from_utf8_unchecked(bytes) });
     }
-    core::str::from_utf8(bytes).ok()
+    None
+}
+
+/// simdutf8 leaves less than a block to the standard library, which branches at each character.
+fn is_utf8(bytes: &[u8]) -> bool {
+    let mut block = [0; 64];
+    let padded = block.get_mut(..bytes.len()).map(|front| front.copy_from_slice(bytes));
+    simdutf8::basic::from_utf8(padded.map_or(bytes, |()| &block)).is_ok()
 }
 
 /// Looks at words that may overlap, so the length of a text decides few branches.
@@ -130,12 +150,14 @@ mod tests {
 
     #[test]
     fn a_wrong_byte_is_found_at_any_place() {
-        for len in 0..40 {
+        for len in 0..70 {
             let mut bytes = alloc::vec![0x7f; len];
             assert_eq!(text_of(&bytes).map(str::len), Some(len));
             for at in 0..len {
-                bytes[at] = 0x80;
-                assert_eq!(text_of(&bytes), None, "at {at} of {len}");
+                for wrong in [0x80, 0xc3] {
+                    bytes[at] = wrong;
+                    assert_eq!(text_of(&bytes), None, "at {at} of {len}");
+                }
                 bytes[at] = b'a';
             }
         }

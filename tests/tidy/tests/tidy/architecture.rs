@@ -119,6 +119,7 @@ const LINKED_INTO_CORE: &[&str] = &[
     "serde",
     "serde_bytes",
     "serde_core",
+    "simdutf8",
     "thiserror",
     "xxhash-rust",
 ];
