@@ -129,6 +129,7 @@ fn first(bytes: &[u8], mut from: usize, marks: impl Fn(u8x16) -> u8x16) -> usize
 /// no call of `memcpy`, and no loop.
 #[inline(always)]
 fn padded(rest: &[u8]) -> [u8; LANES] {
+    #[inline(always)]
     fn joined<const N: usize>(rest: &[u8], word: impl Fn([u8; N]) -> u128) -> Option<u128> {
         Some(word(*rest.first_chunk()?) | (word(*rest.last_chunk()?) << (8 * (rest.len() - N))))
     }

@@ -22,6 +22,7 @@ mod plan;
 mod source;
 #[cfg(test)]
 mod source_tests;
+mod template;
 mod tokens;
 mod writer;
 

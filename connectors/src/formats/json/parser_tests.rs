@@ -9,8 +9,10 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::decode;
 use super::parser::Parser;
+use super::template::Template;
+use super::tokens::Tokens;
+use super::{decode, encode};
 
 #[derive(Debug, Deserialize)]
 #[expect(dead_code, reason = "the fields are compared as they are printed")]
@@ -152,7 +154,45 @@ proptest! {
         let mut characters: Vec<char> = text.chars().collect();
         let at = place.index(characters.len());
         characters.splice(at..at + removed, rubbish.chars());
-        agrees_for_all_types(&characters.into_iter().collect::<String>());
+        let damaged: String = characters.into_iter().collect();
+        agrees_for_all_types(&damaged);
+        templates_change_nothing(&[text, damaged]);
+    }
+}
+
+/// Skips each text with the template of each.
+fn templates_change_nothing(texts: &[String]) {
+    for learnt in texts {
+        let template = Template::of(Tokens::new(learnt));
+        for text in texts {
+            let mut tokens = Tokens::new(text);
+            let end = tokens.skip().map(|()| tokens.offset());
+            assert_eq!(template.end_of_value(text, 0), end, "{text} after {learnt}");
+        }
+    }
+}
+
+#[test]
+fn an_object_may_differ_from_its_template_at_any_place_and_beyond_its_limits() {
+    let usual = r#"{"a":1,"a key of 24 bytes":{"c":"x","d":{},"e":[2]},"f":null}"#;
+    assert!(!Template::of(Tokens::new(usual)).is_empty());
+    let deep = |levels| format!("{}1{}", r#"{"a":"#.repeat(levels), "}".repeat(levels));
+    let mut texts = [0, 1, 4, 5, 63, 64].map(deep).to_vec();
+    texts.extend([63, 64, 65].map(|more| format!(r#"{{"a":1{}}}"#, r#","b":2"#.repeat(more))));
+    texts.push(usual.replace('d', &"d".repeat(200)));
+    texts.extend((0..usual.len()).map(|at| [&usual[..at], "\"", &usual[at + 1..]].concat()));
+    texts.extend((0..usual.len()).map(|at| [&usual[..at], &usual[at + 1..]].concat()));
+    templates_change_nothing(&texts);
+}
+
+#[test]
+fn each_character_is_escaped_as_serde_json_does() {
+    let all: String = ('\0'..='é').collect();
+    for text in all.chars().map(String::from).chain([all.clone()]) {
+        let mut written = Vec::new();
+        encode(&text, &mut written);
+        assert_eq!(written, serde_json::to_vec(&text).unwrap());
+        assert_eq!(decode::<String>(&written), Ok(text));
     }
 }
 

@@ -10,15 +10,14 @@ use std::num::NonZeroUsize;
 
 use hashbrown::HashTable;
 
-use super::tokens::{Literal, Text, Tokens};
+use super::template::Template;
+use super::tokens::{LITERAL_BYTES_MAX, Literal, Text, Tokens};
 use crate::formats::names::{field_of, is_derived};
 use crate::random::mix;
 use crate::scan::block_at;
 
-/// The most keys that are learnt for a struct, and the most bytes in front of a value. Objects can
-/// have data as their keys.
+/// The most keys that are learnt for a struct. Objects can have data as their keys.
 const KEYS_MAX: usize = 1_000;
-const LITERAL_BYTES_MAX: usize = 128;
 /// A larger buffer for texts is not kept for the next value.
 const BUFFER_BYTES_MAX: usize = 64 * 1_024;
 
@@ -78,6 +77,8 @@ struct Key {
     next: usize,
     next_role: Role,
     role: Role,
+    /// That of an object that was skipped as its value.
+    template: Template,
     name: Box<str>,
     owner: usize,
 }
@@ -118,7 +119,8 @@ impl Object {
 
 impl Key {
     fn new(owner: usize, name: &str, role: Role) -> Self {
-        Self { literal: Literal::never(), next: 0, next_role: role, role, name: name.into(), owner }
+        let (literal, template) = (Literal::never(), Template::default());
+        Self { literal, next: 0, next_role: role, role, template, name: name.into(), owner }
     }
 }
 
@@ -214,8 +216,12 @@ impl Plans {
         let mut tokens = Tokens::new(text);
         tokens.seek(at);
         loop {
-            tokens.skip()?;
             let last = self.keys.get(key)?;
+            if last.template.is_empty() {
+                tokens.skip()?;
+            } else {
+                tokens.seek(last.template.end_of_value(text, tokens.offset())?);
+            }
             if !matches!(last.next_role, Role::Ignored(None)) || !tokens.literal(&last.literal) {
                 return Some((key, NonZeroUsize::new(tokens.offset())?));
             }
@@ -311,6 +317,9 @@ impl Plans {
         } else if object.last != *begin + 1 && literal.len() <= LITERAL_BYTES_MAX {
             keys[before].literal.set(literal.as_bytes());
             (keys[before].next, keys[before].next_role) = (object.last, role);
+            if matches!(role, Role::Ignored(None)) && keys[object.last].template.is_empty() {
+                keys[object.last].template = Template::of(*tokens);
+            }
         }
         Some(Some(role))
     }

@@ -3,11 +3,15 @@
 
 use std::ops::Range;
 
+use gear_core::api::record::append_text;
+
 use crate::formats::digits::{DIGITS_THAT_FIT, Digits};
 use crate::scan::{block_at, chunk, special_in_json};
 
 /// How deeply a value that is skipped may nest: one bit of a number stands for each level.
 const SKIPPED_DEPTH_MAX: u32 = u64::BITS - 1;
+/// The most bytes in front of a value that are learnt.
+pub(super) const LITERAL_BYTES_MAX: usize = 128;
 
 /// The value of each hexadecimal digit, and -1 for other bytes. A branch for letters is often
 /// mispredicted.
@@ -67,9 +71,13 @@ impl Literal {
         bytes.clone_into(&mut self.bytes);
     }
 
+    /// Compares what follows the head.
     #[inline(never)]
     fn begins(&self, bytes: &[u8], at: usize) -> bool {
-        bytes[at..].starts_with(&self.bytes)
+        match self.bytes.len() {
+            len @ 16..=32 => block_at(bytes, at + len - 16) == block_at(&self.bytes, len - 16),
+            _ => bytes[at..].starts_with(&self.bytes),
+        }
     }
 }
 
@@ -163,13 +171,15 @@ impl<'de> Tokens<'de> {
     }
 
     fn unescape(&mut self, beginning: &str, buffer: &mut String) -> Option<()> {
+        // A copy can stay in registers.
+        let mut tokens = *self;
         buffer.clear();
-        buffer.push_str(beginning);
-        while self.byte()? != b'"' {
-            buffer.push(self.escape()?);
-            buffer.push_str(self.plain()?);
+        append_text(beginning, buffer);
+        while tokens.byte()? != b'"' {
+            append_text(tokens.escape()?.encode_utf8(&mut [0; 4]), buffer);
+            append_text(tokens.plain()?, buffer);
         }
-        self.at += 1;
+        self.at = tokens.at + 1;
         Some(())
     }
 
@@ -255,6 +265,12 @@ impl<'de> Tokens<'de> {
     /// Checks and skips a value of any kind.
     #[inline(always)]
     pub(super) fn skip(&mut self) -> Option<()> {
+        self.skip_within(0)
+    }
+
+    /// The same inside of this many objects that are being skipped.
+    #[inline(always)]
+    pub(super) fn skip_within(&mut self, open: u32) -> Option<()> {
         // The rare kinds work on a copy, so that this one can stay in registers.
         match self.byte()? {
             b'"' => return self.skip_string(),
@@ -262,14 +278,14 @@ impl<'de> Tokens<'de> {
             b'0'..=b'9' => return self.unsigned().map(drop),
             _ => {}
         }
-        self.at = Self::end_of_value(self.text, self.at)?;
+        self.at = Self::end_of_value(self.text, self.at, open)?;
         Some(())
     }
 
-    fn end_of_value(text: &'de str, at: usize) -> Option<usize> {
+    fn end_of_value(text: &'de str, at: usize, open: u32) -> Option<usize> {
         let mut tokens = Self { text, at };
         match tokens.peek()? {
-            b'{' | b'[' => tokens.skip_nested(),
+            b'{' | b'[' => tokens.skip_nested(SKIPPED_DEPTH_MAX - open),
             first => tokens.skip_scalar(first),
         }?;
         Some(tokens.at)
@@ -303,8 +319,15 @@ impl<'de> Tokens<'de> {
         }
     }
 
+    /// Skips a key and its colon.
     #[inline(always)]
-    fn skip_nested(&mut self) -> Option<()> {
+    pub(super) fn skip_key(&mut self) -> Option<()> {
+        self.skip_string()?;
+        self.mark(b':')
+    }
+
+    #[inline(always)]
+    fn skip_nested(&mut self, depth_max: u32) -> Option<()> {
         // The lowest bit is 1 inside of an object, and 0 inside of an array.
         let (mut objects, mut depth) = (0_u64, 0);
         let end = |objects: u64| if objects & 1 == 1 { b'}' } else { b']' };
@@ -314,7 +337,7 @@ impl<'de> Tokens<'de> {
             if is_open {
                 self.at += 1;
                 objects = (objects << 1) | u64::from(first == b'{');
-                depth = Some(depth + 1).filter(|depth| *depth <= SKIPPED_DEPTH_MAX)?;
+                depth = Some(depth + 1).filter(|depth| *depth <= depth_max)?;
             } else {
                 self.skip_scalar(first)?;
             }
@@ -328,8 +351,7 @@ impl<'de> Tokens<'de> {
                 }
             }
             if objects & 1 == 1 {
-                self.skip_string()?;
-                self.mark(b':')?;
+                self.skip_key()?;
             }
         }
     }

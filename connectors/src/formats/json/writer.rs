@@ -26,6 +26,12 @@ pub(super) struct Members<'o> {
     is_first: bool,
 }
 
+/// Names are constants. The compiler decides this for them, but calls `starts_with` each time.
+#[inline(always)]
+fn is_private(name: &str) -> bool {
+    matches!(name.as_bytes(), [b'$', ..]) && name.starts_with(PRIVATE)
+}
+
 #[cold]
 fn not_finite(number: impl Display) -> Error {
     Error::custom(format_args!(
@@ -37,6 +43,25 @@ fn not_finite(number: impl Display) -> Error {
 #[cold]
 fn in_field(name: &str, error: &Error) -> Error {
     Error::custom(format_args!("field `{name}`: {error}"))
+}
+
+/// Appends a text whose first escape is needed at this offset.
+fn append_escaped(text: &[u8], mut at: usize, out: &mut Vec<u8>) {
+    /// What follows the backslash for each control character.
+    const LETTERS: &[u8; 32] = b"uuuuuuuubtnufruuuuuuuuuuuuuuuuuu";
+    let mut from = 0;
+    while let Some(byte) = text.get(at) {
+        let letter = *LETTERS.get(usize::from(*byte)).unwrap_or(byte);
+        append(&text[from..at], out);
+        append(&[b'\\', letter], out);
+        if letter == b'u' {
+            let digit = |value: u8| b"0123456789abcdef"[usize::from(value)];
+            append(&[b'0', b'0', digit(byte >> 4), digit(byte & 0xf)], out);
+        }
+        from = at + 1;
+        at = special_in_json(text, from);
+    }
+    append(&text[from..], out);
 }
 
 /// A type of serde_json, such as `RawValue`: a struct with one field, and the same name for both.
@@ -123,11 +148,11 @@ impl<'o> Serializer for Writer<'o> {
 
     #[inline]
     fn serialize_str(self, text: &str) -> Result<(), Error> {
-        if special_in_json(text.as_bytes(), 0) < text.len() {
-            return serde_json::to_writer(self.0, text);
-        }
         self.0.push(b'"');
-        append(text.as_bytes(), self.0);
+        match special_in_json(text.as_bytes(), 0) {
+            at if at < text.len() => append_escaped(text.as_bytes(), at, self.0),
+            _ => append(text.as_bytes(), self.0),
+        }
         self.0.push(b'"');
         Ok(())
     }
@@ -213,7 +238,7 @@ impl<'o> Serializer for Writer<'o> {
 
     #[inline]
     fn serialize_struct(self, name: &'static str, _: usize) -> Result<Members<'o>, Error> {
-        if name.starts_with(PRIVATE) {
+        if is_private(name) {
             return Ok(Members { out: self.0, end: b"", is_first: true });
         }
         self.begin(b'{', b"}")
@@ -253,7 +278,7 @@ impl Members<'_> {
 
     #[inline(always)]
     fn field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<(), Error> {
-        if name.starts_with(PRIVATE) {
+        if is_private(name) {
             return Private(name, value).write(self.out);
         }
         self.name(name)?;
