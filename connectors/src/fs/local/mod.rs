@@ -25,11 +25,13 @@ mod claims;
 pub(crate) mod find;
 pub(crate) mod once;
 mod system;
+mod write_back;
 
 pub use claims::set_owner;
 pub(crate) use claims::{Claim, Claims};
 use once::Once;
 pub(crate) use system::Local;
+use write_back::WriteBack;
 
 /// How many files a driver keeps open.
 pub const OPEN_FILES_MAX: usize = 64;
@@ -70,6 +72,7 @@ pub struct IoPerformer {
     /// Staged files whose names are durable. Their folder need not be synced at every barrier.
     named: BTreeSet<String>,
     continued: Continued,
+    write_back: WriteBack,
 }
 
 /// Open files by path. When there are too many, the least recently used one is closed.
@@ -477,8 +480,7 @@ impl IoPerformer {
             }
         }
         file.write_all_at(bytes, offset).map_err(|error| failed(path, &error))?;
-        #[cfg(target_os = "linux")]
-        start_write_back(file, offset..offset + bytes.len() as u64);
+        self.write_back.on_write(path, file, offset..offset + bytes.len() as u64);
         Ok(())
     }
 
@@ -486,6 +488,7 @@ impl IoPerformer {
         let file = self.open.get(path, || OpenOptions::new().write(true).open(path));
         let result = file.and_then(File::sync_data);
         result.map_err(|error| failed(path, &error))?;
+        self.write_back.wait(path)?;
         if !self.named.contains(path) {
             sync_parent(path)?;
             self.named.insert(path.to_owned());
@@ -521,6 +524,7 @@ impl IoPerformer {
     fn forget(&mut self, path: &str) {
         self.open.forget(path);
         self.named.remove(path);
+        self.write_back.forget(path);
     }
 }
 
@@ -570,19 +574,6 @@ fn sync_parent(path: &str) -> Result<(), IoError> {
     let folder = parent(path);
     let result = File::open(folder).and_then(|folder| folder.sync_all());
     result.map_err(|error| failed(&folder.to_string_lossy(), &error))
-}
-
-/// Lets the disk write each full piece of a file while the job continues, so that the sync at the
-/// end of an epoch has little left to do. Linux takes this advice for dirty pages as
-/// `sync_file_range`, and keeps them in its cache.
-#[cfg(target_os = "linux")]
-fn start_write_back(file: &File, written: std::ops::Range<u64>) {
-    const PIECE_BYTES: u64 = 4 * 1_024 * 1_024;
-    let [from, to] = [written.start, written.end].map(|at| at - at % PIECE_BYTES);
-    if let Some(len) = std::num::NonZero::new(to - from) {
-        // The sync reports what goes wrong.
-        let _ = rustix::fs::fadvise(file, from, Some(len), rustix::fs::Advice::DontNeed);
-    }
 }
 
 fn copy_prefix(from: &str, to: &str, len: u64, crc: u32) -> Result<(), IoError> {
