@@ -32,7 +32,7 @@ const LOAD_BYTES_MAX: usize = 16 << 20;
 /// Entries that a flush writes or a sweep moves in one step, which then takes a few milliseconds.
 const ENTRIES_PER_SLICE: usize = 4_096;
 /// To load a larger collection takes longer than to read a page of it while the thread waits.
-const KEY_BYTES_MAX: usize = 8 << 10;
+const KEY_BYTES_MAX: usize = 3 << 10;
 const KEY_ENTRIES_MAX: usize = 32;
 /// The end of a list is written with each flush until it has this length, and then once more.
 const PAGE_BYTES: usize = 2 << 10;

@@ -5,6 +5,10 @@ use super::large_values::pinned_beyond;
 use super::{Context, LsmBackend, Next};
 use crate::fault::Fault;
 
+/// A flush begins when groups with this fraction of the keys in memory need one. If a single group
+/// could start it, most flushes would be tiny, and each adds a sorted run that loads have to read.
+const FLUSH_FRACTION: usize = 4;
+
 /// What a sweep has achieved.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
@@ -77,11 +81,14 @@ impl LsmBackend {
             if swept.evicts {
                 self.note_eviction(cx);
             }
-            if swept.needs_flush && cx.has_bug(Fault::CutOnlyAtBarrier) {
+            if swept.needs_flush {
                 has_found = true;
-            } else if swept.needs_flush {
-                self.begin_flush(None, cx);
-                return Some(Progress::Evicts);
+                self.awaiting_flush += swept.seen.max(1);
+                let is_due = self.awaiting_flush >= cx.cache().residents().len() / FLUSH_FRACTION;
+                if is_due && !cx.has_bug(Fault::CutOnlyAtBarrier) {
+                    self.begin_flush(None, cx);
+                    return Some(Progress::Evicts);
+                }
             }
             if has_found && (left == 0 || swept.evicts && self.memory_used(cx) <= cx.limits.share) {
                 break;

@@ -100,6 +100,8 @@ struct LsmBackend {
     drops_memory: bool,
     /// The key group that was swept last.
     swept: usize,
+    /// The keys of the groups whose sweeps have asked for a flush since the last one.
+    awaiting_flush: usize,
     /// Sorted runs of this size or more have proved too large for the memory.
     fits_below: usize,
     has_evicted: bool,
@@ -211,6 +213,7 @@ impl LsmBackend {
             is_at_end: false,
             drops_memory: false,
             swept: 0,
+            awaiting_flush: 0,
             fits_below: usize::MAX,
             has_evicted: false,
             is_exhausted: false,

@@ -99,6 +99,7 @@ impl LsmBackend {
     }
 
     pub(super) fn begin_flush(&mut self, mut barrier: Option<Barrier>, cx: &mut Context<'_>) {
+        self.awaiting_flush = 0;
         cx.cache().begin_flush(core::mem::take(&mut self.needs_full));
         let clocks = [cx.cache().event_times().0.0, self.tree.timers_done()[WALL]];
         if let Some(expiry) = cx.cache().lazy_expiry().filter(|_| self.import.is_none()) {

@@ -305,3 +305,20 @@ fn state_that_fits_keeps_the_format_of_the_release_137cd92b_and_is_split_later()
     assert_eq!(format(&rig, 2), PAGES_VERSION);
     assert_eq!(said(&mut rig), (0..100).collect::<Vec<_>>().repeat(4));
 }
+
+#[test]
+fn a_few_changed_keys_start_no_flush_while_unchanged_ones_can_leave_the_memory() {
+    LIMITS.set(Some(2));
+    let mut rig = plain().task("s", 1);
+    let mut files_after = |keys: std::ops::Range<u64>, changes_each: u64| {
+        for key in keys {
+            let order = if key % changes_each == 0 { APPEND } else { GET };
+            rig.batch::<Order>(0, &[(0, (key % 1_000, order, 0))]);
+            rig.settle();
+        }
+        rig.store.len()
+    };
+    let before = files_after(0..1_000, 1);
+    let files = files_after(0..2_000, 20) - before;
+    assert!(files < 30, "{files} files for 100 changes");
+}
