@@ -42,6 +42,8 @@ pub const SNAPSHOT_VERSION_SINCE: u16 = 9;
 const WHOLE_VALUES_VERSION: u16 = 1;
 /// The length of the beginning of a snapshot, which says its format.
 pub const HEADER: usize = 6;
+/// To combine two checksums takes longer than to read this many bytes again.
+const COMBINED_BYTES_MIN: usize = 256 << 10;
 const FOOTER: usize = 12;
 const RUN_HEADER: usize = 16;
 const RUN_INDEX: usize = 24;
@@ -380,8 +382,12 @@ impl SnapshotWriter {
         if self.has_growth {
             self.bytes[MAGIC.len()..HEADER].copy_from_slice(&SNAPSHOT_VERSION.to_le_bytes());
         }
-        let header = crc32c::crc32c(&self.bytes[..HEADER]);
-        self.crc = crc32c::crc32c_combine(header, self.crc, self.checked - HEADER);
+        self.crc = if self.checked < COMBINED_BYTES_MIN {
+            crc32c::crc32c(&self.bytes[..self.checked])
+        } else {
+            let header = crc32c::crc32c(&self.bytes[..HEADER]);
+            crc32c::crc32c_combine(header, self.crc, self.checked - HEADER)
+        };
         let crc = self.crc;
         u32::encode(&crc, &mut self.bytes);
         self.update_checksum();
