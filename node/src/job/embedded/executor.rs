@@ -24,6 +24,9 @@ use super::{Inbox, ThreadChannels};
 /// How long an idle thread polls for messages before it sleeps: about as long as falling asleep and
 /// waking up take.
 const SPIN: Duration = Duration::from_micros(50);
+/// After a longer wait, it sleeps at once, until a wait is shorter again: adaptive spinning. An
+/// epoch has several waits for the disk.
+const SHORT_WAIT: Duration = Duration::from_micros(200);
 /// The longest sleep of an idle thread without a deadline.
 const SLEEP_MAX: Duration = Duration::from_millis(500);
 /// Time between two updates of the tasks' metrics.
@@ -90,6 +93,7 @@ pub(crate) fn run(
     let (mut metrics_at, mut all_metrics_at) = (Time::ZERO, Time::ZERO);
     let mut tasks = 0;
     let mut idle_since: Option<Time> = None;
+    let mut spins = true;
     loop {
         inbox.take(&mut mail);
         let (wall, now) = (clock::wall(), clock::now());
@@ -127,7 +131,7 @@ pub(crate) fn run(
             continue;
         }
         let since = *idle_since.get_or_insert(now);
-        rest(inbox, since, until);
+        rest(inbox, since, until, &mut spins);
     }
     show(&mut executor, status);
     *status.all_metrics.lock().unwrap_or_else(PoisonError::into_inner) = executor.task_figures();
@@ -168,7 +172,7 @@ fn turns(
 }
 
 /// Waits for messages: polls for a moment, then sleeps.
-fn rest(inbox: &Inbox, since: Time, until: Option<Time>) {
+fn rest(inbox: &Inbox, since: Time, until: Option<Time>, spins: &mut bool) {
     loop {
         // Reading the clock costs more than checking for messages, so it is read less often.
         for _ in 0..8 {
@@ -182,10 +186,11 @@ fn rest(inbox: &Inbox, since: Time, until: Option<Time>) {
             return;
         }
         let left = until.map_or(SLEEP_MAX, |until| until.since(now));
-        if now.since(since) < SPIN || left < SPIN {
+        if *spins && now.since(since) < SPIN || left < SPIN {
             continue;
         }
         inbox.sleep(left.min(SLEEP_MAX) - SPIN / 2);
+        *spins = clock::now().since(since) < SHORT_WAIT;
         return;
     }
 }
