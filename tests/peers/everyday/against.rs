@@ -36,24 +36,28 @@ struct Options {
     shape: Option<String>,
 }
 
+/// Writes how often each number occurs.
+macro_rules! count {
+    ($numbers:expr, $output:expr) => {
+        $numbers
+            .key_by(|number| *number)
+            .count("counts")
+            .map("line", |(_, count)| count.to_string())
+            .sink("out", files::lines_sink::<String>($output))
+    };
+}
+
 fn job(app: &mut App<Options>) -> Result<()> {
     let Options { job, input, output, shape } = app.options().clone();
     match job {
         Job::Keyed => {
             let key = |number: u64| (number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) % KEYS;
-            app.source("keys", generate::from_fn(input.parse().expect("it is a number"), 2, key))
-                .key_by(|key| *key)
-                .count("counts")
-                .map("line", |(_, count)| count.to_string())
-                .sink("out", files::lines_sink::<String>(output));
+            let records = input.parse().expect("it is a number");
+            count!(app.source("keys", generate::from_fn(records, 2, key)), output);
         }
         Job::Stdin => {
-            app.source("lines", stdin::lines())
-                .map("length", |line| line.len() as u64)
-                .key_by(|length| *length)
-                .count("counts")
-                .map("line", |(_, count)| count.to_string())
-                .sink("out", files::lines_sink::<String>(output));
+            let lines = app.source("lines", stdin::lines());
+            count!(lines.map("length", |line| line.len() as u64), output);
         }
         Job::Json => {
             let views = app.source("views", json::source::<View>([input]));
