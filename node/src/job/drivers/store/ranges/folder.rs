@@ -21,8 +21,10 @@ use super::path_in;
 const APP: &str = "parts-";
 /// The name of a file that is being written ends with this.
 const UNFINISHED: &str = ".new";
-/// This fraction of the disk stays free.
+/// This fraction of the disk stays free, but no more than [`FREE_BYTES_MAX`].
 const FREE_FRACTION: u64 = 10;
+/// A large disk that is nearly full still has room for a cache.
+const FREE_BYTES_MAX: u64 = 4 << 30;
 /// When the disk is short, this many bytes more are freed, so that not each copy needs a search.
 const SLACK_BYTES: u64 = 256 * 1_024 * 1_024;
 /// A copy that was used within this time does not give way to another. Otherwise, a state that is
@@ -98,7 +100,7 @@ impl Folder {
             }
         }
         if lacking > 0 {
-            let text = "less than a tenth of its disk would be free";
+            let text = "its disk is nearly full";
             return Err(io::Error::new(ErrorKind::StorageFull, text));
         }
         Ok(())
@@ -171,8 +173,12 @@ fn unused(metadata: &fs::Metadata) -> Duration {
 
 fn room(folder: &Path) -> io::Result<i128> {
     let disk = rustix::fs::statvfs(folder)?;
-    let blocks = i128::from(disk.f_bavail) - i128::from(disk.f_blocks / FREE_FRACTION);
-    Ok(blocks * i128::from(disk.f_frsize))
+    let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+    Ok(above_reserve(bytes(disk.f_bavail), bytes(disk.f_blocks)))
+}
+
+pub(super) fn above_reserve(free: u64, capacity: u64) -> i128 {
+    i128::from(free) - i128::from((capacity / FREE_FRACTION).min(FREE_BYTES_MAX))
 }
 
 fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {

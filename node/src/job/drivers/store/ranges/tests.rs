@@ -383,3 +383,9 @@ async fn a_waiting_thread_reads_a_copy_and_otherwise_outlasts_an_outage_until_it
     node.remote.is_away.store(false, Relaxed);
     assert_eq!(patient.await.unwrap(), right);
 }
+
+#[test]
+fn a_large_disk_has_room_for_copies_when_less_than_a_tenth_is_free() {
+    assert_eq!(folder::above_reserve(13 << 30, 250 << 30), 9 << 30);
+    assert_eq!(folder::above_reserve(1 << 30, 20 << 30), -1 << 30);
+}
