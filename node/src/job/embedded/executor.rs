@@ -214,9 +214,7 @@ fn perform(
                 channels.inbox(to).send(Input::Message { from, message });
             }
             Effect::Store { token, request } => {
-                // This cannot fail, because the receiver lives until the process ends.
-                let _ =
-                    channels.store.send(Request { reply_to: Arc::clone(inbox), token, request });
+                channels.store.send(Request { reply_to: Arc::clone(inbox), token, request });
             }
             Effect::Io { task, token, request } => {
                 let reply_to = Arc::clone(inbox);

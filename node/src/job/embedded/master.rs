@@ -152,8 +152,7 @@ fn perform(channels: &ThreadChannels, fx: &mut Vec<Effect>, progress: &mut Progr
             }
             Effect::Store { token, request } => {
                 let reply_to = Arc::clone(&channels.master);
-                // This cannot fail, because the receiver lives until the process ends.
-                let _ = channels.store.send(Request { reply_to, token, request });
+                channels.store.send(Request { reply_to, token, request });
             }
             Effect::Notice(Notice { level, text }) => progress.notice(level, &text),
             Effect::Io { .. } => unreachable!("an app master has no connectors"),

@@ -35,7 +35,6 @@ use gear_core::id::{ExecutorId, TaskId};
 use gear_core::message::Input;
 use gear_core::request::BlockingRanges;
 use gear_core::task::{QuarantinePolicy, TaskOptions};
-use tokio::sync::mpsc::UnboundedSender;
 
 use crate::job::drivers::IoThread;
 use crate::job::drivers::store::{
@@ -64,7 +63,7 @@ type Inbox = Mailbox<Input>;
 struct ThreadChannels {
     master: Arc<Inbox>,
     executors: Vec<Arc<Inbox>>,
-    store: UnboundedSender<store::Request>,
+    store: store::StoreSender,
     pages: Arc<dyn BlockingRanges>,
     io: IoThread,
 }

@@ -69,6 +69,16 @@ impl JobStore {
         &self.objects
     }
 
+    /// True if [`Self::perform`] needs no runtime for this request. Without one, it then blocks.
+    pub(crate) fn needs_no_runtime(&self, request: &StoreRequest) -> bool {
+        let is_plain = match request {
+            StoreRequest::Put { name, .. } => !is_sst_file(name),
+            StoreRequest::Create { .. } | StoreRequest::Delete { .. } => true,
+            _ => false,
+        };
+        is_plain && matches!(self.parts, Parts::InPlace(_))
+    }
+
     /// Performs a request of a job. Each read of files has a thread of its own while it lasts, so
     /// that the large reads of a merge do not delay a load.
     pub(crate) async fn perform(&self, request: StoreRequest) -> StoreReply {
