@@ -527,6 +527,10 @@ impl<K: Key, V: State> Group<K, V> {
         }
     }
 
+    pub(super) fn has_tombstones(&self) -> bool {
+        !self.graves.is_empty()
+    }
+
     /// Frees removed entries up to the stamp `limit`, which no later snapshot needs as tombstones.
     /// It looks at up to `budget` entries. Gives how many it looked at, and the newest stamp it
     /// freed.

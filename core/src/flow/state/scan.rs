@@ -204,8 +204,10 @@ impl<K: Key, V: State> Table<K, V> {
         let mut left = budget;
         let (mut at, mut groups) = self.sweep;
         while left > 0 && groups > 0 {
-            let done = self.reclaim_tombstones(at, left);
-            left -= done;
+            // Each epoch sweeps all groups twice, and in a short one few have anything to free.
+            if self.groups[at].has_tombstones() {
+                left -= self.reclaim_tombstones(at, left);
+            }
             if left > 0 {
                 at = if at + 1 == self.groups.len() { 0 } else { at + 1 };
                 groups -= 1;
