@@ -133,7 +133,7 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
         let root = &mut AtKey { states: &mut self.states, key, hash };
         let mut paged;
         let states: &mut dyn KeyedStates = if has_pages {
-            paged = PagedKey { root, declared: &self.declared, key, hash, joined: Vec::new() };
+            paged = PagedKey::new(root, &self.declared, key, hash);
             &mut paged
         } else {
             root
@@ -174,7 +174,7 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
         };
         let (value, key) = (self.states.store.take(entry), self.encoded.as_slice());
         let root = &mut AtKey { states: &mut self.states, key, hash };
-        let mut paged = PagedKey { root, declared: &self.declared, key, hash, joined: Vec::new() };
+        let mut paged = PagedKey::new(root, &self.declared, key, hash);
         paged.split(state, &field, &value.bytes);
     }
 

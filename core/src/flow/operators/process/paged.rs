@@ -43,8 +43,6 @@ fn page_of(content: &[u8]) -> Page {
 struct Place<'f> {
     state: u16,
     field: &'f [u8],
-    /// The encoded key of its entry.
-    key: Vec<u8>,
     /// The page with its value or its tail; none if that is in the root.
     tail: Option<PageId>,
     /// The counts of its sealed pages. They have the hash of the tail, and are loaded with it.
@@ -53,37 +51,44 @@ struct Place<'f> {
 
 /// One key's view of the states.
 pub(super) struct PagedKey<'a> {
-    pub(super) root: &'a mut dyn Root,
-    pub(super) declared: &'a States,
-    pub(super) key: &'a [u8],
-    pub(super) hash: u64,
+    root: &'a mut dyn Root,
+    declared: &'a States,
+    key: &'a [u8],
+    hash: u64,
     /// What was read last.
-    pub(super) joined: Vec<u8>,
+    joined: Vec<u8>,
+    /// The key that [`Self::encode_entry`] has made last.
+    entry: Vec<u8>,
 }
 
-impl PagedKey<'_> {
-    fn entry_key(&self, state: u16, field: &[u8]) -> Vec<u8> {
-        let mut key = Vec::with_capacity(8 + field.len() + self.key.len());
-        <(u16, Ref<[u8]>)>::encode(&(state, field), &mut key);
-        key.extend_from_slice(self.key);
-        key
+impl<'a> PagedKey<'a> {
+    pub(super) fn new(
+        root: &'a mut dyn Root,
+        declared: &'a States,
+        key: &'a [u8],
+        hash: u64,
+    ) -> Self {
+        Self { root, declared, key, hash, joined: Vec::new(), entry: Vec::new() }
     }
 
-    fn counts_of_map(&self, state: u16) -> PageId {
-        PageId::new(self.hash, PageKind::Counts, OF_MAP, &self.entry_key(state, &[]))
+    fn encode_entry(&mut self, state: u16, field: &[u8]) {
+        self.entry.clear();
+        self.entry.reserve(32 + field.len() + self.key.len());
+        <(u16, Ref<[u8]>)>::encode(&(state, field), &mut self.entry);
+        self.entry.extend_from_slice(self.key);
+    }
+
+    fn counts_of_map(&mut self, state: u16) -> PageId {
+        self.encode_entry(state, &[]);
+        PageId::new(self.hash, PageKind::Counts, OF_MAP, &self.entry)
     }
 
     fn place<'f>(&mut self, state: u16, field: &'f [u8]) -> Place<'f> {
-        let key = self.entry_key(state, field);
-        let tail = is_of_map(field).then(|| self.root.pager().part(self.hash, &key, TAIL));
+        self.encode_entry(state, field);
+        let tail = is_of_map(field).then(|| self.root.pager().part(self.hash, &self.entry, TAIL));
         let hash = tail.as_ref().map_or(self.hash, |tail| tail.hash);
-        Place {
-            state,
-            field,
-            sealed: PageId::new(hash, PageKind::Counts, OF_LIST, &key),
-            key,
-            tail,
-        }
+        let sealed = PageId::new(hash, PageKind::Counts, OF_LIST, &self.entry);
+        Place { state, field, tail, sealed }
     }
 
     /// None unless the field belongs to a split map, or is a list with sealed pages.
@@ -128,7 +133,7 @@ impl PagedKey<'_> {
         let mut pager = self.root.pager();
         let (count, _) = pager.counts(&place.sealed);
         for number in 0..count {
-            let id = pager.part(self.hash, &place.key, number);
+            let id = pager.part(self.hash, place.sealed.key(), number);
             pager.set(id, None);
         }
         if count > 0 {
@@ -151,7 +156,7 @@ impl PagedKey<'_> {
             let full = &tail[..tail.len() - rest.len()];
             if full.len() >= page_bytes {
                 let (count, bytes) = pager.counts(&place.sealed);
-                let id = pager.part(self.hash, &place.key, count);
+                let id = pager.part(self.hash, place.sealed.key(), count);
                 pager.set(id, Some(page_of(full)));
                 pager.set_counts(place.sealed.clone(), count + 1, bytes + full.len() as u64);
                 tail = rest;
@@ -172,7 +177,7 @@ impl KeyedStates for PagedKey<'_> {
         let Some(place) = self.find(state, field) else { return self.root.read(state, field) };
         self.joined.clear();
         for number in 0..self.root.pager().counts(&place.sealed).0 {
-            let id = self.root.pager().part(self.hash, &place.key, number);
+            let id = self.root.pager().part(self.hash, place.sealed.key(), number);
             let found = self.join_page(&id).then_some(()).ok_or(Malformed::new("page of a list"));
             self.root.pager().or_fail(found);
         }

@@ -115,7 +115,7 @@ impl<S: Storage, M, T: Key> Keyed<S, M, T> {
         let pages = self.pages.as_mut().ok_or(OF_RUN)?;
         pages.insert_stored(entry, page, &self.clocks);
         if conversions.is_some() && name.kind != PageKind::Timer && !name.key.is_empty() {
-            pages.imported.push(PageId { hash: entry.hash, name: entry.key.to_vec() });
+            pages.imported.push(PageId::named(entry.hash, entry.key));
         }
         Ok(())
     }

@@ -6,6 +6,9 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Deref;
+
+use arrayvec::ArrayVec;
 
 use crate::api::key::{Key, KeyArena, Scoped};
 use crate::api::record::{Malformed, Record, Ref};
@@ -46,16 +49,55 @@ impl<'a> PageName<'a> {
     }
 }
 
+/// An encoded name. A record needs a dozen, so short ones are not allocated.
+#[derive(Clone, Debug)]
+pub(crate) enum NameBytes {
+    Inline(ArrayVec<u8, 64>),
+    Heap(Vec<u8>),
+}
+
+impl NameBytes {
+    #[inline]
+    fn concat<const N: usize>(parts: [&[u8]; N]) -> Self {
+        let mut bytes = ArrayVec::new();
+        match parts.iter().try_for_each(|part| bytes.try_extend_from_slice(part)) {
+            Ok(()) => Self::Inline(bytes),
+            Err(_) => Self::Heap(parts.concat()),
+        }
+    }
+}
+
+impl Deref for NameBytes {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match self {
+            Self::Inline(bytes) => bytes,
+            Self::Heap(bytes) => bytes,
+        }
+    }
+}
+
 /// A page, whether it exists or not.
 #[derive(Clone, Debug)]
 pub struct PageId {
     pub(crate) hash: u64,
-    pub(crate) name: Vec<u8>,
+    pub(crate) name: NameBytes,
 }
 
 impl PageId {
     pub(crate) fn new(hash: u64, kind: PageKind, number: u64, key: &[u8]) -> Self {
-        Self { hash, name: [&[kind as u8][..], &number.to_le_bytes(), key].concat() }
+        Self { hash, name: NameBytes::concat([&[kind as u8], &number.to_le_bytes(), key]) }
+    }
+
+    /// The key in a name that [`Self::new`] has made.
+    pub(crate) fn key(&self) -> &[u8] {
+        &self.name[size_of::<u8>() + size_of::<u64>()..]
+    }
+
+    pub(crate) fn named(hash: u64, name: &[u8]) -> Self {
+        Self { hash, name: NameBytes::concat([name]) }
     }
 
     pub(super) fn view(&self) -> (&[u8], u64) {
@@ -102,5 +144,19 @@ impl Key for Hashed {
 
     fn matches(stored: &u64, hash: &u64, _: &KeyArena) -> bool {
         stored == hash
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_keeps_a_key_of_any_length() {
+        for key in (0..100).map(|len| (0..len).collect::<Vec<u8>>()) {
+            let id = PageId::new(1, PageKind::Part, 7, &key);
+            let name = PageName::decode(&id.name).unwrap();
+            assert_eq!((name.number, name.key, id.key()), (7, &key[..], &key[..]));
+        }
     }
 }

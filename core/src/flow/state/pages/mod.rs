@@ -163,7 +163,7 @@ impl Pages {
     /// That page, unless it is later than `limit`. The caller has to remove it.
     pub(super) fn pop_due(&mut self, now: EventTime, limit: EventTime) -> Option<PageId> {
         let (name, hash) = self.table.key(self.time_index.pop_event(now, limit)?.1);
-        Some(PageId { hash, name: name.to_vec() })
+        Some(PageId::named(hash, name))
     }
 
     /// The names and the lengths of the pages in memory that have this hash.

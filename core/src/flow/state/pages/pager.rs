@@ -163,7 +163,7 @@ impl<'a> Pager<'a> {
             reader_of(self.0).aside = Some((id.hash, found));
         }
         let (_, found) = reader_of(self.0).aside.as_ref()?;
-        found.iter().find(|(name, _)| *name == id.name).map(|(_, page)| page)
+        found.iter().find(|(name, _)| **name == *id.name).map(|(_, page)| page)
     }
 
     /// The bytes of a page. A call that reads many keeps only the first ones in memory.
@@ -222,7 +222,7 @@ impl<'a> Pager<'a> {
 
     /// The counts of the pages of a root that wake.
     pub(crate) fn waking(root: u64) -> PageId {
-        PageId { hash: root, name: WAKING.into() }
+        PageId::named(root, &WAKING)
     }
 
     /// A number of pages, and what else the operator notes about them. Zeros without pages.
