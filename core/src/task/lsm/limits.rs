@@ -120,6 +120,14 @@ impl Limits {
         }
     }
 
+    /// Each page costs a read of its own, mostly from the page cache, and short blocks make that
+    /// cheaper. They need larger indexes, so they end when the SST files take much memory.
+    pub(super) const fn shorten_blocks(&mut self, bytes_of_ssts: usize) {
+        if bytes_of_ssts < self.budget.indexes {
+            self.lengths.block = SST_BLOCK_BYTES / 4;
+        }
+    }
+
     /// Those of the SST files that a compaction of this many bytes writes.
     pub(super) fn lengths_of_compaction(&self, bytes: u64) -> Lengths {
         let longest = (SST_TIMES_MAX * self.lengths.file).min(SST_BYTES_MAX) as u64;

@@ -87,10 +87,12 @@ impl<F: Faults> Task<F> {
     pub(crate) fn set_share(&mut self, share: usize, budget: usize) {
         if !self.large.limits.counts_entries {
             (self.large.limits, self.large.budget) = (Limits::of_share(share), budget);
+            let Some(backend) = &mut self.large.backend else { return };
+            if backend.tree.has_pages {
+                self.large.limits.shorten_blocks(backend.bytes_of_ssts());
+            }
             // Otherwise the executor could stop for memory that the next flush would have freed.
-            if let Some(backend) =
-                self.large.backend.as_mut().filter(|it| it.bytes_of_ssts() > share)
-            {
+            if backend.bytes_of_ssts() > share {
                 backend.tree.shrink_to(self.large.limits.budget);
             }
         }
