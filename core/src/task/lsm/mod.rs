@@ -100,7 +100,8 @@ struct LsmBackend {
     drops_memory: bool,
     /// The key group that was swept last.
     swept: usize,
-    /// The keys of the groups whose sweeps have asked for a flush since the last one.
+    /// The keys of the groups whose sweeps have asked for a flush since the last one. A group
+    /// counts at each sweep, so that a few get their flush when nothing else can be evicted.
     awaiting_flush: usize,
     /// Sorted runs of this size or more have proved too large for the memory.
     fits_below: usize,

@@ -307,7 +307,7 @@ fn state_that_fits_keeps_the_format_of_the_release_137cd92b_and_is_split_later()
 }
 
 #[test]
-fn a_few_changed_keys_start_no_flush_while_unchanged_ones_can_leave_the_memory() {
+fn a_few_changed_keys_start_few_flushes_while_unchanged_ones_can_leave_the_memory() {
     LIMITS.set(Some(2));
     let mut rig = plain().task("s", 1);
     let mut files_after = |keys: std::ops::Range<u64>, changes_each: u64| {
