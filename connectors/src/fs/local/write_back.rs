@@ -25,7 +25,8 @@ pub(super) struct WriteBack(BTreeMap<String, Arc<OnceLock<Result<(), IoError>>>>
 
 impl WriteBack {
     pub(super) fn on_write(&mut self, path: &str, file: &File, written: Range<u64>) {
-        if written.start / PIECE_BYTES == written.end / PIECE_BYTES {
+        // A file that is written as a whole is synced next anyway.
+        if written.start == 0 || written.start / PIECE_BYTES == written.end / PIECE_BYTES {
             return;
         }
         self.0.retain(|_, result| !matches!(result.get(), Some(Ok(()))));
@@ -70,10 +71,11 @@ mod tests {
         performer.write(path, 0, b"a").unwrap();
         // A pipe cannot be synced.
         let pipe = File::from(OwnedFd::from(io::pipe().unwrap().1));
-        performer.write_back.on_write(path, &pipe, 0..PIECE_BYTES);
+        performer.write_back.on_write(path, &pipe, 1..PIECE_BYTES);
         assert_eq!(performer.sync(path).unwrap_err().path, *path);
         performer.write(path, 1, &piece).unwrap();
-        performer.write(other, 0, &piece).unwrap();
+        performer.write(other, 0, b"b").unwrap();
+        performer.write(other, 1, &piece).unwrap();
         assert!(performer.sync(path).is_err() && performer.sync(other).is_ok());
         performer.write(path, 0, b"a new file").unwrap();
         performer.sync(path).unwrap();
