@@ -9,7 +9,6 @@ pub mod tombstone;
 pub use crate::files::arrivals::Arrivals;
 pub use crate::files::sink::batched::Compression;
 pub use crate::files::sink::own_folders::leave_out;
-pub use crate::files::text::utf8::short_text;
 #[cfg(any(feature = "avro", feature = "csv", feature = "json", feature = "protobuf"))]
 pub use crate::formats::bounds::reason;
 pub use crate::formats::cells::{Cell, Selection, Unusual, Value};
@@ -25,6 +24,7 @@ pub use crate::fs::{ONCE, io_error};
 pub use crate::kit::failure::{Outage, call};
 pub use crate::random::{SplitMix, mix};
 pub use crate::runtime::Polled;
+pub use gear_core::api::record::text_of as short_text;
 
 /// Rows as values of Avro, which is how sinks stage them.
 #[cfg(feature = "avro")]

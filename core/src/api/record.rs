@@ -7,8 +7,8 @@ use core::fmt::{Debug, Write as _};
 use core::marker::PhantomData;
 
 use crate::api::conversion::{Conversion, StoredType, skip};
-pub use crate::api::text::{append, append_text, owned_text};
-use crate::api::text::{overwrite, text_of};
+use crate::api::text::overwrite;
+pub use crate::api::text::{append, append_text, owned_text, text_of};
 use crate::time::{EventTime, WallTime};
 
 /// A type whose values flow between operators. Derive it: `#[derive(Clone, Debug, Record)]`.

@@ -98,8 +98,10 @@ unsafe fn copy(bytes: &[u8], to: *mut u8) {
 ///
 /// Most texts in records are short and ASCII. The call of `str::from_utf8` takes several times as
 /// long for them as this check, which is inlined.
+#[doc(hidden)]
 #[inline(always)]
-pub(crate) fn text_of(bytes: &[u8]) -> Option<&str> {
+#[must_use]
+pub fn text_of(bytes: &[u8]) -> Option<&str> {
     if is_ascii(bytes) || is_utf8(bytes) {
         // SAFETY: the bytes were checked just above, and ASCII is UTF-8.
         return Some(unsafe { core::str::from_utf8_unchecked(bytes) });

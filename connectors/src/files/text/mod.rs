@@ -16,5 +16,5 @@ pub(crate) mod records;
 pub(crate) mod rows;
 #[cfg(test)]
 pub(super) mod tests;
-pub(crate) mod utf8;
+mod utf8;
 pub(super) mod warnings;

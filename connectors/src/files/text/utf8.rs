@@ -1,16 +1,6 @@
 //! Checks UTF-8 with the widest vector instructions that the processor has.
 #![expect(unsafe_code, reason = "the standard library would check the text a second time")]
 
-/// Short bytes as text. Most are ASCII, which needs no call.
-#[inline]
-pub fn short_text(bytes: &[u8]) -> Option<&str> {
-    if !bytes.is_ascii() {
-        return simdutf8::basic::from_utf8(bytes).ok();
-    }
-    // SAFETY: ASCII is UTF-8.
-    Some(unsafe { str::from_utf8_unchecked(bytes) })
-}
-
 /// The bytes as text, or the same bytes if they are not UTF-8. `String::from_utf8` looks at each
 /// character beyond ASCII by itself.
 pub(super) fn text_of(bytes: Vec<u8>) -> Result<String, Vec<u8>> {
