@@ -1,6 +1,8 @@
 """Runs programs, and measures them."""
 
 import os
+import shutil
+import signal
 import subprocess
 import threading
 import time
@@ -48,12 +50,26 @@ def measure(command: Command, folder: Path, variables: dict[str, str] | None = N
     The times are those of the whole process, unless it prints `took SECONDS PROCESSOR_SECONDS`.
     """
     log, environment = folder / "log", os.environ | (variables or {})
+    # A direct child would inherit the highest resident set of this script.
+    if not (gnu_time := shutil.which("time")):
+        raise Failure("GNU time is missing: install the package `time`")
     with log.open("wb") as out:
         began = time.perf_counter()
         process = subprocess.Popen(
-            command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, stdout=out, stderr=out
+            [gnu_time, "--format", "\npeak %M", *command],
+            cwd=folder,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=out,
+            stderr=out,
+            start_new_session=True,
         )
-    watchdog = threading.Timer(PATIENCE, process.kill)
+
+    def kill() -> None:
+        if process.returncode is None:
+            os.killpg(process.pid, signal.SIGKILL)
+
+    watchdog = threading.Timer(PATIENCE, kill)
     watchdog.start()
     try:
         _, status, usage = os.wait4(process.pid, 0)
@@ -62,12 +78,14 @@ def measure(command: Command, folder: Path, variables: dict[str, str] | None = N
     finally:
         watchdog.cancel()
         # After an interrupt, the engine would go on without this script.
-        process.kill()
+        kill()
     if process.returncode != 0:
         raise Failure(f"it has ended with the status {process.returncode}: see {log}")
-    processor_seconds = usage.ru_utime + usage.ru_stime
+    processor_seconds, kibibytes = usage.ru_utime + usage.ru_stime, 0
     with log.open(errors="replace") as lines:
         for line in lines:
             if line.startswith("took "):
                 seconds, processor_seconds = map(float, line.split()[1:])
-    return Cost(seconds, processor_seconds, usage.ru_maxrss / 1024)
+            elif line.startswith("peak "):
+                kibibytes = int(line.split()[1])
+    return Cost(seconds, processor_seconds, kibibytes / 1024)
