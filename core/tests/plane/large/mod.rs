@@ -6,6 +6,7 @@ mod pages;
 mod pauses;
 mod script;
 pub(crate) mod store;
+mod timers;
 
 use std::cell::Cell;
 
