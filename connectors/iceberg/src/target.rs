@@ -95,10 +95,10 @@ impl Target {
             // Another task, an earlier try or the user may have created the table.
             if known.is_restored && !Mark::is_any_in(&table) {
                 self.memory().warnings.push(format!(
-                    "the job has resumed, and the table `{}` has no property `gear.*` from a commit. \
-                     Ignore this if the job has written nothing yet, or if you removed these \
-                     properties. A table that was dropped meanwhile gets only later rows; for all \
-                     rows, start over with --fresh and an empty table",
+                    "the job has resumed, and the table `{}` has no property `gear.*` from a \
+                     commit. Ignore this if the job has written nothing yet, or if you removed \
+                     these properties. A table that was dropped meanwhile gets only later rows; \
+                     for all rows, start over with --fresh and an empty table",
                     self.table.name
                 ));
             }
