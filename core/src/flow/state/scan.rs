@@ -26,9 +26,10 @@ pub(super) struct Scan<V> {
     begun: bool,
     /// What entries held that were written since the barrier, by group, in the order of the writes.
     /// Each value names the next one of its chunk: a list for each chunk would cost an allocation
-    /// for every few values, and a large group takes too long to sort.
-    pub(super) kept: Vec<Vec<OldValue<V>>>,
-    /// Bytes of memory of `kept`.
+    /// for every few values, and a large group takes too long to sort. It ends at the last group
+    /// that has any.
+    kept: Vec<Vec<OldValue<V>>>,
+    /// Bytes of memory of the values in `kept`.
     bytes: usize,
 }
 
@@ -43,15 +44,15 @@ impl<V> fmt::Debug for Scan<V> {
 }
 
 impl<V> Scan<V> {
-    pub(super) fn new(wanted: Wanted, groups: usize) -> Self {
+    pub(super) const fn new(wanted: Wanted) -> Self {
         Self {
             wanted,
             unreached: None,
             group: 0,
             chunk: 0,
             begun: false,
-            kept: (0..groups).map(|_| Vec::new()).collect(),
-            bytes: groups * size_of::<Vec<OldValue<V>>>(),
+            kept: Vec::new(),
+            bytes: 0,
         }
     }
 
@@ -72,6 +73,9 @@ impl<V> Scan<V> {
     /// Keeps what an entry of a group held until the scan has written it. `first` says where the
     /// first old value of the same chunk is.
     pub(super) fn keep_old_value(&mut self, at: usize, mut kept: OldValue<V>, first: &mut u32) {
+        if at >= self.kept.len() {
+            self.kept.resize_with(at + 1, Vec::new);
+        }
         let group = &mut self.kept[at];
         let before = group.capacity();
         kept.next = mem::replace(first, group.len() as u32);
@@ -81,12 +85,19 @@ impl<V> Scan<V> {
 
     /// Bytes of memory in use.
     pub(super) const fn allocated(&self) -> usize {
-        self.bytes
+        self.bytes + self.kept.capacity() * size_of::<Vec<OldValue<V>>>()
     }
 
+    /// The old values of the group that is being written.
+    pub(super) fn old_values(&self) -> &[OldValue<V>] {
+        self.kept.get(self.group).map_or(&[], Vec::as_slice)
+    }
+
+    #[inline]
     pub(super) fn next_group(&mut self) {
-        let written = mem::take(&mut self.kept[self.group]);
-        self.bytes -= written.capacity() * size_of::<OldValue<V>>();
+        if let Some(written) = self.kept.get_mut(self.group).filter(|it| !it.is_empty()) {
+            self.bytes -= mem::take(written).capacity() * size_of::<OldValue<V>>();
+        }
         self.group += 1;
         self.chunk = 0;
     }
@@ -113,7 +124,7 @@ impl<K: Key, V: State> Table<K, V> {
     pub fn begin_snapshot(&mut self, epoch: Epoch, base: Option<Epoch>) -> Option<Epoch> {
         assert!(self.scan.is_none(), "one snapshot at a time");
         let wanted = self.epochs.end_epoch(epoch, base);
-        self.scan = Some(Scan::new(wanted, self.groups.len()));
+        self.scan = Some(Scan::new(wanted));
         self.sweep.1 = self.groups.len();
         wanted.base.map(|base| self.epochs.epoch(base))
     }
@@ -148,14 +159,14 @@ impl<K: Key, V: State> Table<K, V> {
         let mut left = budget_entries;
         while left > 0 && scan.group < self.groups.len() {
             let group = &self.groups[scan.group];
-            if scan.chunk == group.chunk_count() || !scan.wanted.may_have_change(group.stamp) {
+            if !scan.wanted.may_have_change(group.stamp) || scan.chunk == group.chunk_count() {
                 scan.next_group();
                 left -= 1;
                 continue;
             }
             if group.chunk_touched(scan.chunk, scan.wanted) {
                 let number = self.first + scan.group as u32;
-                let kept = &scan.kept[scan.group];
+                let kept = scan.old_values();
                 let before = out.len();
                 self.change_group(scan.group, |group| {
                     group.scan_chunk(scan.chunk, scan.wanted, kept, |key, arena, change| {
@@ -203,7 +214,7 @@ impl<K: Key, V: State> Table<K, V> {
     fn sweep_groups(&mut self, budget: usize) {
         let mut left = budget;
         let (mut at, mut groups) = self.sweep;
-        while left > 0 && groups > 0 {
+        while self.has_removed && left > 0 && groups > 0 {
             // Each epoch sweeps all groups twice, and in a short one few have anything to free.
             if self.groups[at].has_tombstones() {
                 left -= self.reclaim_tombstones(at, left);

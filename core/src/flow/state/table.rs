@@ -50,6 +50,8 @@ pub struct Table<K: Key, V: State> {
     /// The next group to search for tombstones to free, and how many groups are still to be
     /// searched.
     pub(super) sweep: (usize, usize),
+    /// False until the first tombstone. Most tables never get one, and need no search.
+    pub(super) has_removed: bool,
     pub(super) len: usize,
     pub(super) bytes: usize,
     /// True if an object was restored that belongs to other key groups, holds other types, or does
@@ -88,6 +90,7 @@ impl<K: Key, V: State> Table<K, V> {
             epochs: Epochs::new(),
             scan: None,
             sweep: (0, 0),
+            has_removed: false,
             len: 0,
             bytes: groups.len() * size_of::<Group<K, V>>(),
             is_foreign: false,
@@ -276,6 +279,7 @@ impl<K: Key, V: State> Table<K, V> {
         self.value_for_write(at, index)?;
         let open = self.epochs.open;
         let value = self.change_group(at, |group| group.put_tombstone(index, open));
+        self.has_removed = true;
         self.len -= 1;
         self.reclaim_tombstones(at, 1);
         value

@@ -106,7 +106,7 @@ pub trait Cache {
 
 impl<K: Key, V: State> Table<K, V> {
     pub(in crate::flow::state) fn begin_flush(&mut self, is_full: bool) {
-        let mut scan = Scan::new(self.epochs.flush(is_full), self.groups.len());
+        let mut scan = Scan::new(self.epochs.flush(is_full));
         scan.unreached = self.scan.take().filter(|_| !is_full).map(|it| (it.group, it.wanted.base));
         self.scan = Some(scan);
     }
@@ -118,7 +118,7 @@ impl<K: Key, V: State> Table<K, V> {
         each: &mut dyn FnMut(&K::Stored, &KeyArena, Change<&V>),
     ) -> Option<usize> {
         let mut scan = self.scan.take().filter(|scan| scan.group < self.groups.len())?;
-        let (wanted, kept) = (scan.wanted_of(scan.group), &scan.kept[scan.group]);
+        let (wanted, kept) = (scan.wanted_of(scan.group), scan.old_values());
         let seen = self.change_group(scan.group, |group| {
             if !wanted.may_have_change(group.stamp) {
                 return 0;
