@@ -224,7 +224,7 @@ pub(crate) const LSM_FROM_BYTES: usize = 64 << 20;
 /// If more sorted runs wait for a compaction, a task takes no further records: each costs every
 /// load.
 pub(crate) const SORTED_RUNS_MAX: usize = 32;
-/// What is read to load one key. A disk reads no less.
+/// What is read to load one key. A disk reads no less. Small trees with pages have shorter blocks.
 pub(crate) const SST_BLOCK_BYTES: usize = 4_000;
 /// The shortest and the longest objects of a sorted run. Each record of the commit log names all of
 /// them, and each is built in memory.

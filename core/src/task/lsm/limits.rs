@@ -146,3 +146,18 @@ impl Limits {
             .unwrap_or(usize::MAX)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn blocks_are_short_only_while_their_indexes_fit() {
+        let block_with = |bytes_of_ssts| {
+            let mut limits = Limits::of_share(32 << 20);
+            limits.shorten_blocks(bytes_of_ssts);
+            limits.lengths_of_compaction(1 << 30).block
+        };
+        assert_eq!([0, 3 << 20, 4 << 20].map(block_with), [1_000, 1_000, 4_000]);
+    }
+}

@@ -88,11 +88,12 @@ impl<F: Faults> Task<F> {
         if !self.large.limits.counts_entries {
             (self.large.limits, self.large.budget) = (Limits::of_share(share), budget);
             let Some(backend) = &mut self.large.backend else { return };
+            let bytes_of_ssts = backend.bytes_of_ssts();
             if backend.tree.has_pages {
-                self.large.limits.shorten_blocks(backend.bytes_of_ssts());
+                self.large.limits.shorten_blocks(bytes_of_ssts);
             }
             // Otherwise the executor could stop for memory that the next flush would have freed.
-            if backend.bytes_of_ssts() > share {
+            if bytes_of_ssts > share {
                 backend.tree.shrink_to(self.large.limits.budget);
             }
         }

@@ -72,7 +72,9 @@ impl Rig {
             if last.replace(entry.hash) != Some(entry.hash) && writer.is_full(LENGTHS) {
                 complete(&mut writer);
             }
-            writer.put_encoded(&entry, encoded, LENGTHS);
+            // A task that gets a new share changes the length of blocks within a file.
+            let block = LENGTHS.block >> (entry.key[0] % 3);
+            writer.put_encoded(&entry, encoded, Lengths { block, ..LENGTHS });
         }
         complete(&mut writer);
     }
