@@ -21,10 +21,12 @@ use super::path_in;
 const APP: &str = "parts-";
 /// The name of a file that is being written ends with this.
 const UNFINISHED: &str = ".new";
-/// This fraction of the disk stays free, but no more than [`FREE_BYTES_MAX`].
+/// This fraction of the disk stays free: below it, Kubernetes evicts pods.
 const FREE_FRACTION: u64 = 10;
-/// A large disk that is nearly full still has room for a cache.
-const FREE_BYTES_MAX: u64 = 4 << 30;
+/// On a large disk that others have nearly filled, the cache may still have this size,
+const SMALL_CACHE_BYTES: i128 = 1 << 30;
+/// provided that this much stays free.
+const FREE_BYTES_MIN: i128 = 4 << 30;
 /// When the disk is short, this many bytes more are freed, so that not each copy needs a search.
 const SLACK_BYTES: u64 = 256 * 1_024 * 1_024;
 /// A copy that was used within this time does not give way to another. Otherwise, a state that is
@@ -39,8 +41,9 @@ pub(super) struct Folder {
     /// The cache folder.
     pub(super) root: PathBuf,
     pub(super) app: PathBuf,
-    /// How many bytes more may be written to the disk of a folder; negative if it is short.
-    pub(super) room: fn(&Path) -> io::Result<i128>,
+    /// How many bytes more may be written to a cache folder of this size; negative if its disk is
+    /// short.
+    pub(super) room: fn(&Path, u64) -> io::Result<i128>,
 }
 
 /// A file in the cache folder.
@@ -83,11 +86,16 @@ impl Folder {
 
     /// Removes the least used copies of all apps until this many bytes can be written.
     pub(super) fn make_room(&self, bytes: u64) -> io::Result<()> {
-        let mut lacking = i128::from(bytes) - (self.room)(&self.root)?;
-        if lacking <= 0 {
+        // Usually there is room whatever the size of the cache, so it need not be listed.
+        if (self.room)(&self.root, u64::MAX)? >= i128::from(bytes) {
             return Ok(());
         }
         let mut all: Vec<Found> = self.apps().flat_map(|app| tasks(&app)).flat_map(files).collect();
+        let cached = all.iter().map(|it| it.len).sum();
+        let mut lacking = i128::from(bytes) - (self.room)(&self.root, cached)?;
+        if lacking <= 0 {
+            return Ok(());
+        }
         all.sort_by_key(|it| std::cmp::Reverse(it.unused));
         // A disk that is short needs room more than the job needs speed.
         let is_short = |lacking| lacking > i128::from(bytes);
@@ -171,14 +179,16 @@ fn unused(metadata: &fs::Metadata) -> Duration {
     metadata.modified().ok().and_then(|time| time.elapsed().ok()).unwrap_or_default()
 }
 
-fn room(folder: &Path) -> io::Result<i128> {
+fn room(folder: &Path, cached: u64) -> io::Result<i128> {
     let disk = rustix::fs::statvfs(folder)?;
     let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-    Ok(above_reserve(bytes(disk.f_bavail), bytes(disk.f_blocks)))
+    Ok(above_reserve(bytes(disk.f_bavail), bytes(disk.f_blocks), cached))
 }
 
-pub(super) fn above_reserve(free: u64, capacity: u64) -> i128 {
-    i128::from(free) - i128::from((capacity / FREE_FRACTION).min(FREE_BYTES_MAX))
+pub(super) fn above_reserve(free: u64, capacity: u64, cached: u64) -> i128 {
+    let free = i128::from(free);
+    let for_small_cache = (SMALL_CACHE_BYTES - i128::from(cached)).min(free - FREE_BYTES_MIN);
+    (free - i128::from(capacity / FREE_FRACTION)).max(for_small_cache)
 }
 
 fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {

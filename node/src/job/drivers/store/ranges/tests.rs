@@ -137,7 +137,7 @@ impl Node {
     fn new() -> Self {
         let disk = TempDir::new().expect("there is a folder");
         let mut folder = Folder::new(disk.path().join(CACHE_NAME), "s3://bucket/apps/app-1");
-        folder.room = |_| Ok(i128::from(u64::MAX));
+        folder.room = |_, _| Ok(i128::from(u64::MAX));
         Self { remote: Arc::default(), folder, _disk: disk }
     }
 
@@ -300,7 +300,7 @@ async fn the_least_used_copies_give_way_when_the_disk_is_short() {
         age(&node.copy(part), 2 * IN_USE);
     }
     parts[0].read(&store, false).await;
-    node.folder.room = |_| Ok(0);
+    node.folder.room = |_, _| Ok(0);
     let (store, cache) = node.start();
     store.perform(parts[2].put()).await;
     assert!(!cache.has_warned());
@@ -312,7 +312,7 @@ async fn the_least_used_copies_give_way_when_the_disk_is_short() {
     assert!(cache.has_warned());
     // Something else fills the disk.
     age(&node.copy(&parts[0]), IN_USE / 2);
-    node.folder.room = |_| Ok(-100);
+    node.folder.room = |_, _| Ok(-100);
     node.start().1.tidy(Duration::ZERO).await;
     assert_eq!(parts.each_ref().map(|it| node.copy(it).exists()), [false, false, true, false]);
 }
@@ -385,7 +385,10 @@ async fn a_waiting_thread_reads_a_copy_and_otherwise_outlasts_an_outage_until_it
 }
 
 #[test]
-fn a_large_disk_has_room_for_copies_when_less_than_a_tenth_is_free() {
-    assert_eq!(folder::above_reserve(13 << 30, 250 << 30), 9 << 30);
-    assert_eq!(folder::above_reserve(1 << 30, 20 << 30), -1 << 30);
+fn only_a_small_cache_may_leave_less_than_a_tenth_of_a_disk_free() {
+    let room = |[free, capacity, cached]: [u64; 3]| {
+        folder::above_reserve(free << 30, capacity << 30, cached << 30) >> 30
+    };
+    assert_eq!([[30, 250, 99], [25, 250, 99], [13, 250, 99]].map(room), [5, 0, -12]);
+    assert_eq!([[13, 250, 0], [13, 250, 3], [4, 250, 0], [1, 20, 1]].map(room), [1, -2, 0, -1]);
 }
