@@ -45,7 +45,7 @@ impl Request {
 pub(crate) struct StoreSender {
     store: JobStore,
     writers: Vec<SyncSender<Request>>,
-    deleter: SyncSender<Request>,
+    deleter: Option<SyncSender<Request>>,
     runtime: UnboundedSender<Request>,
 }
 
@@ -53,7 +53,7 @@ impl StoreSender {
     pub(crate) fn send(&self, mut request: Request) {
         let direct = match &request.request {
             other if !self.store.needs_no_runtime(other) => &[],
-            StoreRequest::Delete { .. } => std::slice::from_ref(&self.deleter),
+            StoreRequest::Delete { .. } => self.deleter.as_slice(),
             _ => &self.writers[..],
         };
         for thread in direct {
@@ -86,8 +86,11 @@ impl StoreDriver {
             threads.push(thread().spawn(move || serve_blocking(&store, &incoming))?);
             Ok(sender)
         };
-        let writers = (0..WRITERS).map(|_| direct(0)).collect::<Result<_, _>>()?;
-        let deleter = direct(DELETES_QUEUED)?;
+        let (mut writers, mut deleter) = (Vec::new(), None);
+        if store.is_local() {
+            writers = (0..WRITERS).map(|_| direct(0)).collect::<Result<_, _>>()?;
+            deleter = Some(direct(DELETES_QUEUED)?);
+        }
         let sender = StoreSender { store, writers, deleter, runtime: requests };
         Ok(Self { sender: Some(sender), threads, pages })
     }
@@ -121,7 +124,9 @@ fn serve_blocking(store: &JobStore, incoming: &Receiver<Request>) {
     for request in incoming {
         // Outside a runtime, `LocalFileSystem` does its I/O in `poll`, and waits for nothing.
         let mut performing = std::pin::pin!(request.perform(store));
-        while performing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {}
+        while performing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 }
 

@@ -76,7 +76,11 @@ impl JobStore {
             StoreRequest::Create { .. } | StoreRequest::Delete { .. } => true,
             _ => false,
         };
-        is_plain && matches!(self.parts, Parts::InPlace(_))
+        is_plain && self.is_local()
+    }
+
+    pub(crate) const fn is_local(&self) -> bool {
+        matches!(self.parts, Parts::InPlace(_))
     }
 
     /// Performs a request of a job. Each read of files has a thread of its own while it lasts, so
