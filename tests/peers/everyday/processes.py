@@ -69,6 +69,10 @@ def measure(command: Command, folder: Path, variables: dict[str, str] | None = N
         if process.returncode is None:
             os.killpg(process.pid, signal.SIGKILL)
 
+    # The engine has a session of its own, so these signals do not reach it.
+    for ending in (signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(ending) == signal.SIG_DFL:
+            signal.signal(ending, signal.default_int_handler)
     watchdog = threading.Timer(PATIENCE, kill)
     watchdog.start()
     try:
