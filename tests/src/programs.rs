@@ -4,9 +4,13 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// Builds programs with these features, and in the same profile as this program. Returns `None` if
-/// the build fails; cargo has then printed why.
+/// the build fails; cargo has then printed why. `GEAR_PROGRAMS` can name a folder that has them.
 #[must_use]
 pub fn programs(features: &[&str], names: &[&str]) -> Option<Vec<PathBuf>> {
+    if let Some(folder) = std::env::var_os("GEAR_PROGRAMS") {
+        let folder = std::path::absolute(folder).ok()?;
+        return Some(names.iter().map(|name| folder.join(name)).collect());
+    }
     let folder = std::env::current_exe().ok()?.parent()?.to_owned();
     // Cargo names the folder after the profile, except for this one.
     let profile = match folder.file_name()?.to_str()? {

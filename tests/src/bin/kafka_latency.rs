@@ -1,7 +1,7 @@
 //! Measures how long records take from Kafka to Kafka with exactly once. The reference is a bare
 //! loop that reads, writes and commits transactions with the same settings.
 //!
-//! `cargo run --profile dist -p gear-tests --features measure --bin kafka_latency`
+//! `cargo run --release -p gear-tests --features measure --bin kafka_latency`
 //!
 //! The time of a record starts when it is due to be appended to the first topic, and ends when a
 //! consumer of committed records gets it from the second one. So if a record is appended late or

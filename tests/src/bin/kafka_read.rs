@@ -1,7 +1,7 @@
 //! Measures how fast the Kafka source reads, beside a bare loop over a consumer with the same
 //! settings.
 //!
-//! `cargo run --profile dist -p gear-tests --features measure --bin kafka_read`
+//! `cargo run --release -p gear-tests --features measure --bin kafka_read`
 //!
 //! Both read the same topic from its first to its last record, in turn, and each with a new client.
 //! The time starts when the client is created and ends with the last record. The best round counts.

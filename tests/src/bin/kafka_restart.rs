@@ -1,6 +1,6 @@
 //! Measures how long a job from Kafka to Kafka pauses when an executor or the broker is killed.
 //!
-//! `cargo run --profile dist -p gear-tests --features measure --bin kafka_restart`
+//! `cargo run --release -p gear-tests --features measure --bin kafka_restart`
 //!
 //! The job runs on a cluster of three nodes. Records are appended to every partition all the time,
 //! and a consumer of committed records reads the output. The pause ends when every partition has

@@ -1,7 +1,7 @@
 //! Measures how fast the transactional Kafka sink writes, beside a bare producer with the same
 //! settings that commits as often.
 //!
-//! `cargo run --profile dist -p gear-tests --features measure --bin kafka_write`
+//! `cargo run --release -p gear-tests --features measure --bin kafka_write`
 //!
 //! Both write the same records in turn, each to a new topic. The time starts when the client or the
 //! job is created and ends when the last record is committed. A consumer of committed records then
