@@ -402,13 +402,12 @@ pub trait Source: Send + 'static {
     where
         Self: Sized,
     {
-        match self.advance(cx)? {
-            Advance::Record => {}
-            other => return Ok(other),
+        let advance = self.advance(cx);
+        if matches!(advance, Ok(Advance::Record)) {
+            let (meta, view) = self.current();
+            take(meta, view);
         }
-        let (meta, view) = self.current();
-        take(meta, view);
-        Ok(Advance::Record)
+        advance
     }
 
     /// Asked after [`Self::open`] or [`Self::advance`] has failed. Return true if each further try

@@ -137,12 +137,22 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
     /// Reads the records of one slice; `None` if the source may have more.
     #[inline]
     fn slice(&mut self, cx: &mut Cx<'_>) -> Result<Option<Polled>, String> {
+        // A loop for each, or the usual one would prepare the other's call for every record.
+        match (&self.source, &self.claims) {
+            (Replaceable::Real(_), None) => self.read::<true>(cx),
+            _ => self.read::<false>(cx),
+        }
+    }
+
+    /// With `IS_DIRECT`, the source is the real one, and has no claims.
+    #[inline(never)]
+    fn read<const IS_DIRECT: bool>(&mut self, cx: &mut Cx<'_>) -> Result<Option<Polled>, String> {
         let mut context = SourceContext { now: cx.now, wall: cx.wall, files: cx.files };
         let (mut partition, now) = (u32::MAX, cx.now);
         self.next.outputs().begin_slice(context.files.records_per_turn());
         let Self { source, next, places, pacer, records, pushing, claims, .. } = self;
         while next.outputs().in_slice() {
-            let advance = Self::advance(
+            let advance = Self::advance::<IS_DIRECT>(
                 source,
                 claims,
                 &mut context,
@@ -169,34 +179,26 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                     }
                 },
             );
-            match advance? {
-                Advance::Record => {}
-                other => return self.without_record(other, now),
+            if !matches!(advance, Ok(Advance::Record)) {
+                return self.without_record(advance?, now);
             }
+            // It owns nothing, and to drop it would take a call.
+            core::mem::forget(advance);
         }
         Ok(None)
     }
 
     #[inline(always)]
-    fn advance(
+    fn advance<const IS_DIRECT: bool>(
         source: &mut Replaceable<S, AnyReader>,
         claims: &mut Option<ReadClaims>,
         cx: &mut SourceContext<'_>,
-        take: impl FnMut(Meta, <S::Out as Record>::View<'_>),
+        mut take: impl FnMut(Meta, <S::Out as Record>::View<'_>),
     ) -> Result<Advance, String> {
-        match (source, claims) {
-            (Replaceable::Real(source), None) => source.advance_with(cx, take),
-            (source, claims) => Self::advance_in_two_steps(source, claims, cx, take),
+        if IS_DIRECT {
+            let Replaceable::Real(source) = source else { unreachable!("it is not replaced") };
+            return source.advance_with(cx, take);
         }
-    }
-
-    #[inline(never)]
-    fn advance_in_two_steps(
-        source: &mut Replaceable<S, AnyReader>,
-        claims: &mut Option<ReadClaims>,
-        cx: &mut SourceContext<'_>,
-        take: impl FnOnce(Meta, <S::Out as Record>::View<'_>),
-    ) -> Result<Advance, String> {
         let advance = match claims {
             Some(claims) => claims.advance(source, cx)?,
             None => source.advance(cx)?,
