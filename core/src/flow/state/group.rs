@@ -70,6 +70,15 @@ pub(super) struct OldValue<V> {
     change: Change<V>,
 }
 
+impl<V: State> OldValue<V> {
+    pub(super) fn heap_bytes(&self) -> usize {
+        match &self.change {
+            Change::Removed => 0,
+            Change::Whole(value) | Change::Growth(value) => value.heap_bytes(),
+        }
+    }
+}
+
 /// The data of a chunk that the hit path does not need.
 struct ChunkMeta {
     /// The last write to any of its entries.

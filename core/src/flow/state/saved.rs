@@ -73,6 +73,12 @@ pub(crate) trait Snapshotted {
         None
     }
 
+    /// As [`Cache::stalls_writes`].
+    #[inline(always)]
+    fn is_stalled(&mut self) -> bool {
+        false
+    }
+
     /// Bytes of memory.
     fn allocated(&self) -> usize;
 

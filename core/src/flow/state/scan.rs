@@ -31,6 +31,9 @@ pub(super) struct Scan<V> {
     kept: Vec<Vec<OldValue<V>>>,
     /// Bytes of memory of the values in `kept`.
     bytes: usize,
+    /// The bytes that these values may hold on the heap. Without a limit, they are not counted.
+    copied_max: Option<usize>,
+    copied: usize,
 }
 
 impl<V> fmt::Debug for Scan<V> {
@@ -43,7 +46,7 @@ impl<V> fmt::Debug for Scan<V> {
     }
 }
 
-impl<V> Scan<V> {
+impl<V: State> Scan<V> {
     pub(super) const fn new(wanted: Wanted) -> Self {
         Self {
             wanted,
@@ -53,6 +56,8 @@ impl<V> Scan<V> {
             begun: false,
             kept: Vec::new(),
             bytes: 0,
+            copied_max: None,
+            copied: 0,
         }
     }
 
@@ -79,6 +84,9 @@ impl<V> Scan<V> {
         let group = &mut self.kept[at];
         let before = group.capacity();
         kept.next = mem::replace(first, group.len() as u32);
+        if self.copied_max.is_some() {
+            self.copied += kept.heap_bytes();
+        }
         group.push(kept);
         self.bytes += (group.capacity() - before) * size_of::<OldValue<V>>();
     }
@@ -96,6 +104,10 @@ impl<V> Scan<V> {
     #[inline]
     pub(super) fn next_group(&mut self) {
         if let Some(written) = self.kept.get_mut(self.group).filter(|it| !it.is_empty()) {
+            if self.copied > 0 {
+                let freed = written.iter().map(OldValue::heap_bytes).sum();
+                self.copied = self.copied.saturating_sub(freed);
+            }
             self.bytes -= mem::take(written).capacity() * size_of::<OldValue<V>>();
         }
         self.group += 1;
@@ -133,6 +145,17 @@ impl<K: Key, V: State> Table<K, V> {
     #[must_use]
     pub const fn is_snapshotting(&self) -> bool {
         self.scan.is_some()
+    }
+
+    /// Limits the heap memory of the values that are copied on write during the active scan.
+    pub(super) fn limit_copies(&mut self, bytes: usize) {
+        self.scan.iter_mut().for_each(|scan| scan.copied_max = Some(bytes));
+    }
+
+    /// True while they take more.
+    #[inline(always)]
+    pub(super) fn exceeds_copy_limit(&self) -> bool {
+        self.scan.as_ref().is_some_and(|it| it.copied_max.is_some_and(|most| it.copied > most))
     }
 
     /// Writes the next part of the snapshot to the section `section`. It looks at about

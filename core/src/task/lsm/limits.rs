@@ -140,6 +140,11 @@ impl Limits {
         self.share.saturating_add(self.share / 8)
     }
 
+    /// The memory for copy-on-write during a flush: what is free, and an eighth of the share.
+    pub(super) fn copied_bytes(&self, used: usize) -> usize {
+        (self.hard_limit() - used.min(self.share)).max(self.paging.step_bytes)
+    }
+
     /// A stored size in the unit of `share`.
     pub(super) fn in_share_units(&self, size: Size) -> usize {
         usize::try_from(if self.counts_entries { size.entries } else { size.bytes })

@@ -109,6 +109,8 @@ impl LsmBackend {
         let (is_oldest, run) = (self.tree.count() == 0, self.tree.new_run());
         let (writer, group) = (SstWriter::default(), Unsorted::default());
         let (groups, entries, used_before) = (0, 0, self.memory_used(cx));
+        let for_copies = cx.limits.copied_bytes(used_before);
+        cx.cache().limit_copies(for_copies);
         self.flush =
             Some(Flush { barrier, run, is_oldest, writer, group, groups, entries, used_before });
     }

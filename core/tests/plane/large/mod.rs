@@ -1,6 +1,7 @@
 //! A task with memory for three keys, at moments that simulations seldom reach.
 
 mod backlog;
+mod copies;
 mod operators;
 mod pages;
 mod pauses;

@@ -261,7 +261,7 @@ pub(crate) fn one_by_one<S: StatefulOperator + ?Sized>(
                 let meta = Meta { at, partition: work.channel };
                 step.record(meta, work.cursor, &view, out, cx);
                 work.cursor = work.batch.len() - reader.remaining();
-                if step.ends_slice() {
+                if step.ends_slice() || step.store_mut().is_stalled() {
                     break;
                 }
             }
@@ -490,7 +490,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
             self.running = Running::Other;
             let records = self.emitted.slice.min(work.batch.count() as usize);
             self.chain.next.outputs().count_for_step(records);
-            if !self.drain(cx)? {
+            if !self.drain(cx)? || self.step.store_mut().is_stalled() {
                 return Ok(());
             }
         }

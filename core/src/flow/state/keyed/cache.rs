@@ -258,6 +258,15 @@ impl<S: Storage, M, T: Key> Cache for Keyed<S, M, T> {
         self.pages.iter_mut().for_each(|pages| pages.begin_flush(is_full));
     }
 
+    fn limit_copies(&mut self, bytes: usize) {
+        self.storage.table().limit_copies(bytes);
+    }
+
+    #[inline(always)]
+    fn stalls_writes(&mut self) -> bool {
+        self.is_lsm && self.storage.table().exceeds_copy_limit()
+    }
+
     fn flush_group(&mut self, out: &mut Unsorted) -> Option<usize> {
         let Self { format, unseen_at, residents, .. } = self;
         let entries = self.storage.table().flush_group(&mut |key, arena, change| {

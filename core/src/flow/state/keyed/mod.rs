@@ -535,6 +535,11 @@ impl<S: Storage, M, T: Key> Snapshotted for Keyed<S, M, T> {
         (!residents.is_whole() || residents.is_starting).then_some(residents)
     }
 
+    #[inline(always)]
+    fn is_stalled(&mut self) -> bool {
+        self.stalls_writes()
+    }
+
     fn committed(&mut self, epoch: Epoch) {
         if self.is_lsm {
             return;

@@ -82,6 +82,13 @@ pub trait Cache {
     /// to run to its end.
     fn begin_flush(&mut self, is_full: bool);
 
+    /// A value that changes before this flush has written it is copied. While such copies hold more
+    /// than this many bytes, the flush [stalls writes](Self::stalls_writes).
+    fn limit_copies(&mut self, bytes: usize);
+
+    /// True if records have to wait until the flush has freed some copies.
+    fn stalls_writes(&mut self) -> bool;
+
     /// Gives the next key group of the flush to `out`. Returns how many entries it has looked at;
     /// none after the last group.
     fn flush_group(&mut self, out: &mut Unsorted) -> Option<usize>;
