@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
-use std::task::{Context, Waker};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
@@ -122,11 +121,8 @@ async fn serve(store: JobStore, mut incoming: UnboundedReceiver<Request>) {
 
 fn serve_blocking(store: &JobStore, incoming: &Receiver<Request>) {
     for request in incoming {
-        // Outside a runtime, `LocalFileSystem` does its I/O in `poll`, and waits for nothing.
-        let mut performing = std::pin::pin!(request.perform(store));
-        while performing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        // Outside a runtime of tokio, `LocalFileSystem` does its I/O on this thread.
+        futures_executor::block_on(request.perform(store));
     }
 }
 
