@@ -392,3 +392,15 @@ fn only_a_small_cache_may_leave_less_than_a_tenth_of_a_disk_free() {
     assert_eq!([[30, 250, 99], [25, 250, 99], [13, 250, 99]].map(room), [5, 0, -12]);
     assert_eq!([[13, 250, 0], [13, 250, 3], [4, 250, 0], [1, 20, 1]].map(room), [1, -2, 0, -1]);
 }
+
+#[tokio::test]
+async fn a_small_cache_on_a_nearly_full_disk_grows_up_to_its_size() {
+    let mut node = Node::new();
+    node.folder.room = |_, cached| Ok(250 - i128::from(cached));
+    let parts = [1, 2, 3].map(|number| Part::new(number, 100));
+    let (store, _) = node.start();
+    for part in &parts {
+        assert_eq!(store.perform(part.put()).await, StoreReply::Done);
+    }
+    assert_eq!(parts.each_ref().map(|it| node.copy(it).exists()), [true, true, false]);
+}
