@@ -1,6 +1,6 @@
 //! Builds programs of this package that another program of it runs.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Builds programs with these features, and in the same profile as this program. Returns `None` if
@@ -8,8 +8,7 @@ use std::process::Command;
 #[must_use]
 pub fn programs(features: &[&str], names: &[&str]) -> Option<Vec<PathBuf>> {
     if let Some(folder) = std::env::var_os("GEAR_PROGRAMS") {
-        let folder = std::path::absolute(folder).ok()?;
-        return Some(names.iter().map(|name| folder.join(name)).collect());
+        return built_in(folder.as_ref(), names);
     }
     let folder = std::env::current_exe().ok()?.parent()?.to_owned();
     // Cargo names the folder after the profile, except for this one.
@@ -32,11 +31,18 @@ pub fn programs(features: &[&str], names: &[&str]) -> Option<Vec<PathBuf>> {
     build.args(["--features", &features.join(",")]);
     build.args(names.iter().flat_map(|name| ["--bin", name]));
     let built = build.status().is_ok_and(|status| status.success());
-    built.then(|| names.iter().map(|name| folder.join(name)).collect())
+    built_in(&folder, names).filter(|_| built)
+}
+
+/// The paths of programs that are in this folder already.
+#[must_use]
+pub fn built_in(folder: &Path, names: &[&str]) -> Option<Vec<PathBuf>> {
+    let folder = std::path::absolute(folder).ok()?;
+    Some(names.iter().map(|name| folder.join(name)).collect())
 }
 
 /// Makes a path that lasts as long as the process.
 #[must_use]
-pub fn kept(path: &std::path::Path) -> &'static str {
+pub fn kept(path: &Path) -> &'static str {
     Box::leak(path.display().to_string().into_boxed_str())
 }

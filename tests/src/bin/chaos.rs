@@ -13,7 +13,7 @@ use gear_tests::chaos::large::Large;
 use gear_tests::chaos::measure::Bench;
 use gear_tests::chaos::updates::{Medium, Updates};
 use gear_tests::cluster::Cluster;
-use gear_tests::programs::{kept, programs};
+use gear_tests::programs::{built_in, kept, programs};
 use gear_tests::services::Services;
 
 /// Runs a cluster of real processes, injects failures by a plan that depends only on a seed, and
@@ -73,9 +73,7 @@ struct Options {
 /// Runs a job with this many bytes of memory, and prints how it went.
 fn large(memory: u64, folder: Option<PathBuf>) -> ExitCode {
     let names = ["node_program", "job_large"];
-    let given = folder.and_then(|folder| std::path::absolute(folder).ok());
-    let given = given.map(|folder| names.map(|name| folder.join(name)).to_vec());
-    let built = given.or_else(|| programs(&[], &names));
+    let built = folder.map_or_else(|| programs(&[], &names), |folder| built_in(&folder, &names));
     let Some([node, job]) = built.as_deref() else { return ExitCode::FAILURE };
     let (node, job) = (kept(node), job.clone());
     let cluster = Cluster::new(node, 1);
