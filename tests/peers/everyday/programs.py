@@ -30,13 +30,6 @@ def plain() -> Path:
     return built(HERE / "plain", "everyday-plain", "--locked")
 
 
-@cache
-def gear(package: Path, name: str, *options: str) -> Path:
-    """A job of Gear, with the versions of the libraries that Gear is tested with."""
-    shutil.copy(PEERS / "../../Cargo.lock", package)
-    return built(package, name, "--bin", name, *options)
-
-
 def profile() -> str:
     """The profiles that `gear-node new` writes."""
     manifest = (PEERS / "../../node/new/src/template/Cargo.toml.in").read_text()
@@ -44,13 +37,14 @@ def profile() -> str:
 
 
 @cache
-def everyday(has_servers: bool) -> Path:
-    """The everyday jobs, with the profile that `gear-node new` writes."""
-    config, name = CACHE / "profile.toml", "everyday-job"
+def gear(name: str, has_servers: bool = False) -> Path:
+    """A job with the profile that `gear-node new` writes, and the libraries that Gear is tested with."""
+    shutil.copy(PEERS / "../../Cargo.lock", HERE / "job")
+    config = CACHE / "profile.toml"
     CACHE.mkdir(parents=True, exist_ok=True)
     config.write_text(profile())
     features = "servers" if has_servers else ""
-    program = gear(HERE / "job", name, "--config", str(config), "--features", features)
+    program = built(HERE / "job", name, "--bin", name, "--config", str(config), "--features", features)
     # The build with the other features has the same name.
     return Path(shutil.copy(program, CACHE / f"{name}{features}"))
 
