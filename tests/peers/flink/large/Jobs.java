@@ -32,7 +32,7 @@ import org.apache.flink.streaming.api.windowing.assigners.TumblingEventTimeWindo
 import org.apache.flink.util.Collector;
 
 /**
- * The jobs of `large/job/src/main.rs` for Flink, in one process: `Jobs WORK KEYS HOT_KEYS
+ * The jobs of Gear's `large-job` for Flink, in one process: `Jobs WORK KEYS HOT_KEYS
  * sync|async TTL_MILLIS [SETTING=VALUE...]`. An event has a key, the number of the record,
  * and 100 bytes.
  */
