@@ -15,6 +15,8 @@ pub(super) enum Drained {
     Interrupted,
     /// The step has taken long enough.
     Paused,
+    /// A flush has to free some memory first.
+    Stalled,
     /// The outputs are full.
     Waits,
 }
@@ -41,6 +43,10 @@ impl<F: Faults> Task<F> {
             drained = if logic.drain(cx)? { Drained::All(wall) } else { Drained::Waits };
             Ok(())
         })?;
+        if self.logic.cache().is_some_and(|cache| cache.stalls_writes()) {
+            self.fires_until = Some(wall);
+            return Ok(Drained::Stalled);
+        }
         let outputs = self.logic.outputs();
         if drained != Drained::Interrupted && outputs.has_to_pause() {
             self.fires_until = Some(wall);

@@ -347,6 +347,10 @@ impl<F: Faults> Task<F> {
                 self.store_quarantined()?;
                 return Ok(Turn::Busy);
             }
+            Drained::Stalled => {
+                self.store_quarantined()?;
+                return Ok(self.wait_for_flush());
+            }
             Drained::Waits => {
                 self.starved.set_running(false, world.now);
                 self.store_quarantined()?;

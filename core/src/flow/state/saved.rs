@@ -63,6 +63,7 @@ pub(crate) trait Snapshotted {
     fn committed(&mut self, _epoch: Epoch) {}
 
     /// The store as a cache of an LSM tree; none if all of its state has to be in memory.
+    #[inline(always)]
     fn cache(&mut self) -> Option<&mut dyn Cache> {
         None
     }
@@ -71,12 +72,6 @@ pub(crate) trait Snapshotted {
     #[inline(always)]
     fn absent(&mut self) -> Option<&mut Residents> {
         None
-    }
-
-    /// As [`Cache::stalls_writes`].
-    #[inline(always)]
-    fn is_stalled(&mut self) -> bool {
-        false
     }
 
     /// Bytes of memory.

@@ -28,11 +28,18 @@ pub(super) struct Scan<V> {
     /// Each value names the next one of its chunk: a list for each chunk would cost an allocation
     /// for every few values, and a large group takes too long to sort. It ends at the last group
     /// that has any.
-    kept: Vec<Vec<OldValue<V>>>,
+    kept: Vec<Kept<V>>,
     /// Bytes of memory of the values in `kept`.
     bytes: usize,
     /// The bytes that these values may hold on the heap. Without a limit, they are not counted.
     copied_max: Option<usize>,
+    copied: usize,
+}
+
+/// The old values of a group.
+struct Kept<V> {
+    values: Vec<OldValue<V>>,
+    /// Their part of [`Scan::copied`].
     copied: usize,
 }
 
@@ -79,13 +86,15 @@ impl<V: State> Scan<V> {
     /// first old value of the same chunk is.
     pub(super) fn keep_old_value(&mut self, at: usize, mut kept: OldValue<V>, first: &mut u32) {
         if at >= self.kept.len() {
-            self.kept.resize_with(at + 1, Vec::new);
+            self.kept.resize_with(at + 1, || Kept { values: Vec::new(), copied: 0 });
         }
-        let group = &mut self.kept[at];
+        let Kept { values: group, copied } = &mut self.kept[at];
         let before = group.capacity();
         kept.next = mem::replace(first, group.len() as u32);
         if self.copied_max.is_some() {
-            self.copied += kept.heap_bytes();
+            let bytes = kept.heap_bytes();
+            *copied += bytes;
+            self.copied += bytes;
         }
         group.push(kept);
         self.bytes += (group.capacity() - before) * size_of::<OldValue<V>>();
@@ -93,22 +102,19 @@ impl<V: State> Scan<V> {
 
     /// Bytes of memory in use.
     pub(super) const fn allocated(&self) -> usize {
-        self.bytes + self.kept.capacity() * size_of::<Vec<OldValue<V>>>()
+        self.bytes + self.kept.capacity() * size_of::<Kept<V>>()
     }
 
     /// The old values of the group that is being written.
     pub(super) fn old_values(&self) -> &[OldValue<V>] {
-        self.kept.get(self.group).map_or(&[], Vec::as_slice)
+        self.kept.get(self.group).map_or(&[], |it| &it.values)
     }
 
     #[inline]
     pub(super) fn next_group(&mut self) {
-        if let Some(written) = self.kept.get_mut(self.group).filter(|it| !it.is_empty()) {
-            if self.copied > 0 {
-                let freed = written.iter().map(OldValue::heap_bytes).sum();
-                self.copied = self.copied.saturating_sub(freed);
-            }
-            self.bytes -= mem::take(written).capacity() * size_of::<OldValue<V>>();
+        if let Some(written) = self.kept.get_mut(self.group).filter(|it| !it.values.is_empty()) {
+            self.copied -= mem::take(&mut written.copied);
+            self.bytes -= mem::take(&mut written.values).capacity() * size_of::<OldValue<V>>();
         }
         self.group += 1;
         self.chunk = 0;
@@ -117,8 +123,8 @@ impl<V: State> Scan<V> {
     /// Counts again what [`Self::allocated`] says.
     #[cfg(test)]
     pub(super) fn recount_bytes(&self) -> usize {
-        let kept: usize = self.kept.iter().map(Vec::capacity).sum();
-        kept * size_of::<OldValue<V>>() + self.kept.capacity() * size_of::<Vec<OldValue<V>>>()
+        let kept: usize = self.kept.iter().map(|it| it.values.capacity()).sum();
+        kept * size_of::<OldValue<V>>() + self.kept.capacity() * size_of::<Kept<V>>()
     }
 }
 
@@ -155,7 +161,11 @@ impl<K: Key, V: State> Table<K, V> {
     /// True while they take more.
     #[inline(always)]
     pub(super) fn exceeds_copy_limit(&self) -> bool {
-        self.scan.as_ref().is_some_and(|it| it.copied_max.is_some_and(|most| it.copied > most))
+        mem::needs_drop::<V>()
+            && self
+                .scan
+                .as_ref()
+                .is_some_and(|it| it.copied_max.is_some_and(|most| it.copied > most))
     }
 
     /// Writes the next part of the snapshot to the section `section`. It looks at about

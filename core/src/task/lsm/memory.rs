@@ -37,9 +37,6 @@ impl LsmBackend {
     ) -> Result<Option<Next>, TaskError> {
         let (used, limits) = (self.memory_used(cx), cx.limits);
         self.is_exhausted = false;
-        if self.flush.is_some() && cx.cache().stalls_writes() {
-            return Ok(Some(Next::Waits));
-        }
         if used <= limits.share {
             return Ok(None);
         }

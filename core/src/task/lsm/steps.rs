@@ -156,6 +156,11 @@ impl<F: Faults> Task<F> {
         Ok(self.turn_after(next))
     }
 
+    /// How a step ends while a flush stalls writes.
+    pub(in crate::task) fn wait_for_flush(&mut self) -> Turn {
+        self.turn_after(Next::Waits).unwrap_or(Turn::Busy)
+    }
+
     fn turn_after(&mut self, next: Next) -> Option<Turn> {
         self.large.waited.set_running(next != Next::Record, self.now);
         if let Some(backend) = &mut self.large.backend {

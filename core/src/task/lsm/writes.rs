@@ -119,6 +119,8 @@ impl LsmBackend {
     /// left.
     pub(super) fn end_flush(&mut self, cx: &mut Context<'_>) {
         if let Some(mut flush) = self.flush.take_if(|flush| !flush.has_barrier()) {
+            // Nothing frees its copies before the next flush.
+            cx.cache().limit_copies(usize::MAX);
             flush.complete_sst(&mut self.tree, cx);
         }
         while self.flush.is_some() {

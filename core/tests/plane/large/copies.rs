@@ -20,15 +20,19 @@ impl Clone for Large {
     }
 }
 
-/// How many values are copied if each key has a record right behind a barrier.
-fn copied_for_a_flush(limits: usize) -> u64 {
+fn sessions(limits: usize) -> Plane {
     LIMITS.set(Some(limits));
-    let plane = Plane::of(true, |numbers: Stream<u64>| {
+    Plane::of(true, |numbers: Stream<u64>| {
         let sessions = numbers.key_by(|key| *key).window(Session::gap(Duration::from_secs(1)));
         let first = Large { bytes: vec![0; 20_000] };
         let counts = sessions.fold("s", first, |it, _| it.bytes[0] += 1, |_, _| unreachable!());
         counts.map("count", |(.., it)| it.bytes[0]).sink("out", drain());
-    });
+    })
+}
+
+/// How many values are copied if each key has a record right behind a barrier.
+fn copied_for_a_flush(limits: usize) -> u64 {
+    let plane = sessions(limits);
     let copies = |rig: &mut Rig| {
         COPIES.set(0);
         give_all(rig, |_| 0);
@@ -51,5 +55,25 @@ fn copied_for_a_flush(limits: usize) -> u64 {
 #[test]
 fn records_wait_for_a_flush_only_if_their_copies_do_not_fit() {
     let (short, ample) = (copied_for_a_flush(2), copied_for_a_flush(3));
+    assert!(short < KEYS / 4 && ample > KEYS * 3 / 4, "{short} and {ample} copies");
+}
+
+/// The most values that one step copies if all sessions end right behind a barrier.
+fn copied_by_timers(limits: usize) -> u64 {
+    let (mut rig, mut most) = (sessions(limits).task("s", 1), 0);
+    give_all(&mut rig, |_| 0);
+    COPIES.set(0);
+    rig.barrier(0, 1, None);
+    rig.watermark(0, 5_000_000);
+    while rig.step() {
+        most = most.max(COPIES.take());
+    }
+    assert_eq!(rig.records::<u8>(0).len(), KEYS as usize);
+    most
+}
+
+#[test]
+fn timers_wait_for_a_flush_only_if_their_copies_do_not_fit() {
+    let (short, ample) = (copied_by_timers(2), copied_by_timers(3));
     assert!(short < KEYS / 4 && ample > KEYS * 3 / 4, "{short} and {ample} copies");
 }

@@ -93,6 +93,13 @@ pub(crate) trait StatefulOperator: Send {
         false
     }
 
+    /// As [`Cache::stalls_writes`].
+    #[inline(always)]
+    fn stalls_writes(&mut self) -> bool {
+        let Some(cache) = self.store_mut().cache() else { return false };
+        cache.stalls_writes()
+    }
+
     /// Undoes what the present call, which panicked, has changed. `work` is the batch of the
     /// record; its cursor stands at the record. There is none for a timer.
     ///
@@ -261,7 +268,7 @@ pub(crate) fn one_by_one<S: StatefulOperator + ?Sized>(
                 let meta = Meta { at, partition: work.channel };
                 step.record(meta, work.cursor, &view, out, cx);
                 work.cursor = work.batch.len() - reader.remaining();
-                if step.ends_slice() || step.store_mut().is_stalled() {
+                if step.ends_slice() || step.stalls_writes() {
                     break;
                 }
             }
@@ -447,7 +454,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
                 return Err("a page of its state cannot be read".into());
             }
             self.send_side()?;
-            if !self.pass_on()? {
+            if !self.pass_on()? || self.step.stalls_writes() {
                 return Ok(false);
             }
             let mut more = false;
@@ -465,7 +472,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
                 more = true;
                 // Each of many timers may take long.
                 self.chain.next.outputs().count_for_step(1);
-                if !self.chain.next.outputs().has_room() {
+                if !self.chain.next.outputs().has_room() || self.step.stalls_writes() {
                     break;
                 }
             }
@@ -490,7 +497,7 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for Stateful<S, P> {
             self.running = Running::Other;
             let records = self.emitted.slice.min(work.batch.count() as usize);
             self.chain.next.outputs().count_for_step(records);
-            if !self.drain(cx)? || self.step.store_mut().is_stalled() {
+            if !self.drain(cx)? {
                 return Ok(());
             }
         }

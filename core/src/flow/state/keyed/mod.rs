@@ -525,6 +525,7 @@ impl<S: Storage, M, T: Key> Snapshotted for Keyed<S, M, T> {
         self.timers.as_mut().is_none_or(|timers| timers.write_snapshot(TIMERS, entries, out))
     }
 
+    #[inline(always)]
     fn cache(&mut self) -> Option<&mut dyn Cache> {
         Some(self)
     }
@@ -533,11 +534,6 @@ impl<S: Storage, M, T: Key> Snapshotted for Keyed<S, M, T> {
     fn absent(&mut self) -> Option<&mut Residents> {
         let residents = &mut self.residents;
         (!residents.is_whole() || residents.is_starting).then_some(residents)
-    }
-
-    #[inline(always)]
-    fn is_stalled(&mut self) -> bool {
-        self.stalls_writes()
     }
 
     fn committed(&mut self, epoch: Epoch) {

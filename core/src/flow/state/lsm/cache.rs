@@ -86,7 +86,7 @@ pub trait Cache {
     /// than this many bytes, the flush [stalls writes](Self::stalls_writes).
     fn limit_copies(&mut self, bytes: usize);
 
-    /// True if records have to wait until the flush has freed some copies.
+    /// True if records and timers have to wait until the flush has freed some copies.
     fn stalls_writes(&mut self) -> bool;
 
     /// Gives the next key group of the flush to `out`. Returns how many entries it has looked at;
