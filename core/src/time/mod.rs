@@ -279,7 +279,8 @@ impl Visitor<'_> for AsWritten {
 
     #[inline]
     fn visit_i64<E: Error>(self, number: i64) -> Result<EventTime, E> {
-        if core::any::type_name::<E>().ends_with("::ErrorWithUnits") {
+        // Without link-time optimization, `ends_with` would compare the names for each record.
+        if core::any::type_name::<E>().as_bytes().last_chunk() == Some(b"::ErrorWithUnits") {
             let answer = E::custom(InMicros(number));
             return format!("{answer}").parse().map(EventTime).map_err(|_| answer);
         }
