@@ -7,6 +7,10 @@ use syn::ext::IdentExt as _;
 
 use crate::input::{Body, Field, Input};
 
+/// A small record is decoded into registers. Inlining a larger one, or any in a debug build, only
+/// makes the build longer.
+const INLINED_FIELDS_MAX: usize = 6;
+
 pub(crate) fn expand(input: &Input) -> TokenStream {
     let (api, stable_name) = (&input.attribute.api, &input.attribute.stable_name);
     let (family, view) = (input.family(), input.with_lifetime(&quote!('view)));
@@ -17,6 +21,12 @@ pub(crate) fn expand(input: &Input) -> TokenStream {
     };
     let elided = input.with_lifetime(&quote!('_));
     let (decode_into, versions) = (decode_into(input), versions(input));
+    let is_small = input.fields().count() <= INLINED_FIELDS_MAX;
+    let inline = if is_small {
+        quote!(#[cfg_attr(not(debug_assertions), inline(always))])
+    } else {
+        quote!(#[inline])
+    };
     quote! {
         const _: () = {
             #[allow(unused_imports)]
@@ -34,7 +44,7 @@ pub(crate) fn expand(input: &Input) -> TokenStream {
                     #encode
                 }
 
-                #[inline]
+                #inline
                 fn decode<'view>(
                     input: &mut &'view [u8],
                 ) -> ::core::result::Result<#view, #api::Malformed> {

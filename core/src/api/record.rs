@@ -365,9 +365,9 @@ impl Record for String {
         Ref::<str>::encode(&view.as_str(), out);
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn decode(input: &mut &[u8]) -> Result<Self, Malformed> {
-        Ref::<str>::decode(input).map(owned_text)
+        Ok(owned_text(Ref::<str>::decode(input)?))
     }
 
     #[inline]

@@ -1,14 +1,30 @@
-//! Without link-time optimization, `ArrayVec::push` is inlined only if it happens to be in the
-//! codegen unit of its caller. As a call, it copies each record again.
+//! Moves records without copies through memory. Such a copy reads two fields at once just after
+//! they were written one by one, which stalls store forwarding.
+
+use core::mem::ManuallyDrop;
 
 use arrayvec::ArrayVec;
 
-/// Does what `ArrayVec::push` does.
+/// Returns the record after a call that panics only on a defect; it leaks then. To be dropped
+/// during a panic, the record would need an address.
+#[inline(always)]
+pub(crate) fn holding<T>(record: T, call: impl FnOnce()) -> T {
+    let record = ManuallyDrop::new(record);
+    call();
+    ManuallyDrop::into_inner(record)
+}
+
+/// Does what `ArrayVec::push` does. Without link-time optimization, that is inlined only if it
+/// happens to be in the codegen unit of its caller.
 #[inline(always)]
 #[expect(unsafe_code, reason = "each safe way is such a call")]
 pub(crate) fn push<T, const N: usize>(values: &mut ArrayVec<T, N>, value: T) {
     let len = values.len();
-    assert!(len < N, "invariant: the caller has left room");
+    let value = holding(
+        value,
+        #[inline(always)]
+        || assert!(len < N, "invariant: the caller has left room"),
+    );
     // SAFETY: the slot is within the capacity, and is written before it counts.
     unsafe {
         values.as_mut_ptr().add(len).write(value);

@@ -165,7 +165,8 @@ impl Batch {
         while records.len() < N
             && let Some((at, view)) = reader.next::<T>().map_err(|it| it.to_string())?
         {
-            inlined::push(records, Taken { at, view, end: self.len() - reader.remaining() });
+            let end = self.len() - reader.remaining();
+            inlined::push(records, Taken { at, view, end, _niche: Niche::Only });
         }
         Ok(())
     }
@@ -184,6 +185,14 @@ pub(crate) struct Taken<V> {
     pub(crate) view: V,
     /// Where it ends in its batch.
     pub(crate) end: usize,
+    _niche: Niche,
+}
+
+/// The tag of an iterator's `Option`. Otherwise that is in a `String` of the record, which is then
+/// moved in two pieces, and its next move stalls store forwarding.
+#[repr(u64)]
+enum Niche {
+    Only,
 }
 
 /// A place between two records of a batch.

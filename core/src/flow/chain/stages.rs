@@ -460,8 +460,14 @@ impl<T: Record, P: Push<T>> Push<T> for Watermarked<T, P> {
     #[inline(always)]
     fn push(&mut self, meta: Meta, view: T::View<'_>) {
         let meta = Meta { at: self.clocks.time_of(meta.at), ..meta };
-        if let Some(reason) = self.clocks.refusal(meta.partition, meta.at) {
-            return self.next.outputs().quarantine::<T>(&self.name, meta, &view, reason);
+        let mut refusal = None;
+        let view = inlined::holding(
+            view,
+            #[inline(always)]
+            || refusal = self.clocks.refusal(meta.partition, meta.at),
+        );
+        if let Some(reason) = refusal {
+            return self.next.outputs().quarantine::<T>(&self.name, meta, &{ view }, reason);
         }
         self.next.push(meta, view);
         // The record may have panicked further on. Then it runs again, and must not count twice.

@@ -20,6 +20,7 @@ use crate::api::record::{Meta, Record, type_name};
 use crate::api::source::{
     Advance, ConnectorFigure, Source, SourceConnector, SourceContext, TimeOrder,
 };
+use crate::batch::inlined::holding;
 use crate::clock::PartitionClocks;
 use crate::flow::chain::push::{Guard, Push, Quarantined, REPLAYED, ReplayOutcome};
 use crate::flow::logic::at_most_once::{ReadClaims, put_claim};
@@ -159,15 +160,21 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                 #[inline(always)]
                 |meta, view| {
                     *records += 1;
-                    if meta.partition != partition {
-                        partition = meta.partition;
-                        places.enter(partition, *records - 1);
-                        pacer.touch(partition);
-                        next.outputs().mark_active();
-                        if let Some(clocks) = next.clocks() {
-                            clocks.on_batch(partition, now);
-                        }
-                    }
+                    let view = holding(
+                        view,
+                        #[inline(always)]
+                        || {
+                            if meta.partition != partition {
+                                partition = meta.partition;
+                                places.enter(partition, *records - 1);
+                                pacer.touch(partition);
+                                next.outputs().mark_active();
+                                if let Some(clocks) = next.clocks() {
+                                    clocks.on_batch(partition, now);
+                                }
+                            }
+                        },
+                    );
                     next.outputs().begin_record();
                     *pushing = true;
                     next.push(meta, view);

@@ -50,7 +50,7 @@ where
             |record| Some((spans.only_near(record.at, near)?, key.key(&record.view))),
             || aggregator.empty().map(Pane::new),
         );
-        for (Taken { at, view, end }, pane) in records.drain(..).zip(panes) {
+        for (Taken { at, view, end, .. }, pane) in records.drain(..).zip(panes) {
             out.begin();
             self.begin();
             if let Some(pane) = pane {
