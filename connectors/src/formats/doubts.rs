@@ -48,7 +48,8 @@ impl Doubts {
     /// Call it before a record is decoded. Operators on the same thread decode values too.
     #[inline]
     pub fn begin(&self) {
-        BARE.set(0);
+        // `set` would be a call.
+        BARE.replace(0);
     }
 
     /// Call it when a record of `input` has been decoded.

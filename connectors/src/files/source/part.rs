@@ -121,6 +121,7 @@ impl Part {
     }
 
     /// The place in the file of a split or a tail. Other partitions have no file.
+    #[inline(always)]
     pub(crate) const fn file(&self) -> Option<&Cursor> {
         match self {
             Self::Split(split) => Some(&split.cursor),
@@ -130,6 +131,7 @@ impl Part {
     }
 
     /// The place in the file of the partition that is being read.
+    #[inline(always)]
     pub(crate) const fn cursor(&self) -> &Cursor {
         self.file().expect("only splits and tails are read")
     }

@@ -129,7 +129,7 @@ pub(crate) enum NextLine {
 
 impl Lines {
     /// Moves to the next line.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn advance<L: Line + ?Sized>(&mut self, line_bytes_max: usize) -> NextLine {
         if self.next >= self.owned {
             return NextLine::Nothing;

@@ -145,7 +145,7 @@ impl Plans {
         PLANS.try_with(|plans| plans.replace(None)).ok().flatten().unwrap_or_default()
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn put_back(mut self: Box<Self>) {
         self.deferred.clear();
         if self.buffer.capacity() > BUFFER_BYTES_MAX {
