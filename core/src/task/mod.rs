@@ -349,7 +349,7 @@ impl<F: Faults> Task<F> {
             }
             Drained::Stalled => {
                 self.store_quarantined()?;
-                return Ok(self.wait_for_flush());
+                return Ok(self.wait_for_lsm());
             }
             Drained::Waits => {
                 self.starved.set_running(false, world.now);

@@ -156,18 +156,21 @@ impl<F: Faults> Task<F> {
         Ok(self.turn_after(next))
     }
 
-    /// How a step ends while a flush stalls writes.
-    pub(in crate::task) fn wait_for_flush(&mut self) -> Turn {
-        self.turn_after(Next::Waits).unwrap_or(Turn::Busy)
+    /// How a step ends while the next record has to wait for the LSM tree.
+    pub(in crate::task) fn wait_for_lsm(&mut self) -> Turn {
+        self.large.waited.set_running(true, self.now);
+        if self.has_worked_on_lsm() { Turn::Busy } else { Turn::Waits(None) }
     }
 
     fn turn_after(&mut self, next: Next) -> Option<Turn> {
-        self.large.waited.set_running(next != Next::Record, self.now);
+        if next == Next::Record {
+            self.large.waited.set_running(false, self.now);
+            return None;
+        }
         if let Some(backend) = &mut self.large.backend {
             backend.has_worked |= next == Next::Again;
         }
-        let waits = if self.has_worked_on_lsm() { Turn::Busy } else { Turn::Waits(None) };
-        (next != Next::Record).then_some(waits)
+        Some(self.wait_for_lsm())
     }
 
     /// Completes the snapshot that is being written, without a pause, and ends any other flush.

@@ -22,7 +22,7 @@ use crate::flow::chain::tail::KeyFn;
 use crate::flow::logic::stateful::{Emitted, StatefulOperator};
 use crate::flow::logic::{Cx, Work};
 use crate::flow::state::saved::NoMeta;
-use crate::flow::state::{AHEAD, Cache as _, Keep, Lookup, PerKey};
+use crate::flow::state::{AHEAD, Keep, Lookup, PerKey};
 use crate::time::EventTime;
 
 /// How the records of a key become one value.
@@ -326,7 +326,7 @@ where
         _: &Cx<'_>,
     ) -> Result<(), String> {
         for _ in 0..out.slice.div_ceil(AHEAD) {
-            if !self.some(work, out)? || self.store.stalls_writes() {
+            if !self.some(work, out)? || self.stalls_writes() {
                 break;
             }
         }
