@@ -7,8 +7,8 @@ use syn::ext::IdentExt as _;
 
 use crate::input::{Body, Field, Input};
 
-/// A small record is decoded into registers. Inlining a larger one, or any in a debug build, only
-/// makes the build longer.
+/// An estimate of how many fields fit into registers. Forced inlining makes the build longer, so
+/// larger records and debug builds go without it.
 const INLINED_FIELDS_MAX: usize = 6;
 
 pub(crate) fn expand(input: &Input) -> TokenStream {

@@ -5,13 +5,13 @@ use core::mem::ManuallyDrop;
 
 use arrayvec::ArrayVec;
 
-/// Returns the record after a call that panics only on a defect; it leaks then. To be dropped
-/// during a panic, the record would need an address.
+/// Returns the record, and the result of a call that panics only on a defect. The record leaks
+/// then: to be dropped during a panic, it would need an address.
 #[inline(always)]
-pub(crate) fn holding<T>(record: T, call: impl FnOnce()) -> T {
+pub(crate) fn holding<T, R>(record: T, call: impl FnOnce() -> R) -> (T, R) {
     let record = ManuallyDrop::new(record);
-    call();
-    ManuallyDrop::into_inner(record)
+    let result = call();
+    (ManuallyDrop::into_inner(record), result)
 }
 
 /// Does what `ArrayVec::push` does. Without link-time optimization, that is inlined only if it
@@ -20,7 +20,7 @@ pub(crate) fn holding<T>(record: T, call: impl FnOnce()) -> T {
 #[expect(unsafe_code, reason = "each safe way is such a call")]
 pub(crate) fn push<T, const N: usize>(values: &mut ArrayVec<T, N>, value: T) {
     let len = values.len();
-    let value = holding(
+    let (value, ()) = holding(
         value,
         #[inline(always)]
         || assert!(len < N, "invariant: the caller has left room"),

@@ -460,13 +460,13 @@ impl<T: Record, P: Push<T>> Push<T> for Watermarked<T, P> {
     #[inline(always)]
     fn push(&mut self, meta: Meta, view: T::View<'_>) {
         let meta = Meta { at: self.clocks.time_of(meta.at), ..meta };
-        let mut refusal = None;
-        let view = inlined::holding(
+        let (view, refusal) = inlined::holding(
             view,
             #[inline(always)]
-            || refusal = self.clocks.refusal(meta.partition, meta.at),
+            || self.clocks.refusal(meta.partition, meta.at),
         );
         if let Some(reason) = refusal {
+            // The braces move the record, so only a refused one needs an address.
             return self.next.outputs().quarantine::<T>(&self.name, meta, &{ view }, reason);
         }
         self.next.push(meta, view);

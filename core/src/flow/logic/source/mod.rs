@@ -160,18 +160,14 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                 #[inline(always)]
                 |meta, view| {
                     *records += 1;
-                    let view = holding(
+                    let (view, ()) = holding(
                         view,
                         #[inline(always)]
                         || {
                             if meta.partition != partition {
                                 partition = meta.partition;
                                 places.enter(partition, *records - 1);
-                                pacer.touch(partition);
-                                next.outputs().mark_active();
-                                if let Some(clocks) = next.clocks() {
-                                    clocks.on_batch(partition, now);
-                                }
+                                Self::mark_active(next, pacer, partition, now);
                             }
                         },
                     );
@@ -193,6 +189,16 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             core::mem::forget(advance);
         }
         Ok(None)
+    }
+
+    /// A partition has records, so neither it nor the task is idle.
+    #[inline(always)]
+    fn mark_active(next: &mut P, pacer: &mut Pacer, partition: u32, now: Time) {
+        pacer.touch(partition);
+        next.outputs().mark_active();
+        if let Some(clocks) = next.clocks() {
+            clocks.on_batch(partition, now);
+        }
     }
 
     #[inline(always)]
