@@ -4,14 +4,20 @@
 //! which is faster for whole lines, but its call takes longer than such a field. So these searches
 //! are inlined, with the vector instructions that every x86-64 and ARM processor has.
 
-use wide::u8x16;
+#[cfg(target_arch = "x86_64")]
+mod sse2;
+
+#[cfg(target_arch = "x86_64")]
+use sse2::Block;
+#[cfg(not(target_arch = "x86_64"))]
+use wide::u8x16 as Block;
 
 const LANES: usize = 16;
 
 /// The offset of the first of these three bytes from `from` on; the length of `bytes` without one.
 #[inline(always)]
 pub(crate) fn any_of(bytes: &[u8], from: usize, [one, two, three]: [u8; 3]) -> usize {
-    let is = |block: u8x16, byte| block.simd_eq(u8x16::splat(byte));
+    let is = |block: Block, byte| block.simd_eq(Block::splat(byte));
     first(bytes, from, |block| is(block, one) | is(block, two) | is(block, three))
 }
 
@@ -26,9 +32,9 @@ pub(crate) fn delimiters(
     [one, two, three]: [u8; 3],
     mut found: impl FnMut(usize) -> bool,
 ) {
-    let is = |block: u8x16, byte| block.simd_eq(u8x16::splat(byte));
+    let is = |block: Block, byte| block.simd_eq(Block::splat(byte));
     let (blocks, _) = bytes.get(from..).unwrap_or_default().as_chunks::<LANES>();
-    for (number, block) in blocks.iter().map(|block| u8x16::from_array(*block)).enumerate() {
+    for (number, block) in blocks.iter().map(|block| Block::from_array(*block)).enumerate() {
         let stops = (is(block, one) | is(block, two) | is(block, three)).to_bitmask();
         let mut bits = is(block, delimiter).to_bitmask() & stops.wrapping_sub(1) & !stops;
         while bits != 0 {
@@ -48,8 +54,8 @@ pub(crate) fn delimiters(
 #[cfg(feature = "json")]
 #[inline(always)]
 pub(crate) fn special_in_json(bytes: &[u8], from: usize) -> usize {
-    let is = |block: u8x16, byte| block.simd_eq(u8x16::splat(byte));
-    let is_control = |block: u8x16| block.min(u8x16::splat(0x1f)).simd_eq(block);
+    let is = |block: Block, byte| block.simd_eq(Block::splat(byte));
+    let is_control = |block: Block| block.min(Block::splat(0x1f)).simd_eq(block);
     first(bytes, from, |block| is(block, b'"') | is(block, b'\\') | is_control(block))
 }
 
@@ -58,8 +64,8 @@ pub(crate) fn special_in_json(bytes: &[u8], from: usize) -> usize {
 pub(crate) fn bitmask_of(block: &[u8; 64], byte: u8) -> u64 {
     let mut bits = 0;
     for number in 0..4 {
-        let lanes = u8x16::from_array(block.as_chunks().0[number]);
-        bits |= u64::from(lanes.simd_eq(u8x16::splat(byte)).to_bitmask()) << (LANES * number);
+        let lanes = Block::from_array(block.as_chunks().0[number]);
+        bits |= u64::from(lanes.simd_eq(Block::splat(byte)).to_bitmask()) << (LANES * number);
     }
     bits
 }
@@ -67,10 +73,10 @@ pub(crate) fn bitmask_of(block: &[u8; 64], byte: u8) -> u64 {
 /// The offset of the first line break from `from` on; the length of `bytes` without one.
 #[inline(always)]
 pub(crate) fn line_end(bytes: &[u8], mut from: usize) -> usize {
-    let is_end = |block: u8x16| block.simd_eq(u8x16::splat(b'\n'));
+    let is_end = |block: Block| block.simd_eq(Block::splat(b'\n'));
     while let Some(blocks) = chunk::<{ 2 * LANES }>(bytes, from) {
         let ([low, high], _) = blocks.as_chunks() else { break };
-        let bits = |block: &[u8; LANES]| is_end(u8x16::from_array(*block)).to_bitmask();
+        let bits = |block: &[u8; LANES]| is_end(Block::from_array(*block)).to_bitmask();
         match bits(low) | bits(high) << LANES {
             0 => from += 2 * LANES,
             bits => return from + bits.trailing_zeros() as usize,
@@ -108,8 +114,8 @@ pub(crate) fn chunk<const N: usize>(bytes: &[u8], at: usize) -> Option<&[u8; N]>
 
 /// The offset of the first byte from `from` on that `marks` marks.
 #[inline(always)]
-fn first(bytes: &[u8], mut from: usize, marks: impl Fn(u8x16) -> u8x16) -> usize {
-    let found = |block: &[u8; LANES]| marks(u8x16::from_array(*block)).to_bitmask();
+fn first(bytes: &[u8], mut from: usize, marks: impl Fn(Block) -> Block) -> usize {
+    let found = |block: &[u8; LANES]| marks(Block::from_array(*block)).to_bitmask();
     while let Some(block) = chunk(bytes, from) {
         match found(block) {
             0 => from += LANES,
